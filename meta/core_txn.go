@@ -60,19 +60,28 @@ type commandState struct {
 	work  int
 }
 
-// eventSubject returns the default subject of the command's events. The text is stored, so it must not change.
+// The subjects of content events, or their prefixes. They are stored, so they must not change.
+const (
+	subjectRestore   = "restore"
+	subjectPromoted  = "promoted from "
+	subjectAdopted   = "adopted from "
+	subjectForEver   = "for ever"
+	subjectRetention = "retention run "
+)
+
+// eventSubject returns the default subject of the command's events.
 func (s commandState) eventSubject() string {
 	switch {
 	case s.restoring:
-		return "restore"
+		return subjectRestore
 	case s.promotedFrom != "":
-		return "promoted from " + s.promotedFrom
+		return subjectPromoted + s.promotedFrom
 	case s.adoptedFrom != "":
-		return "adopted from " + s.adoptedFrom
+		return subjectAdopted + s.adoptedFrom
 	case s.cause.GetForEver():
-		return "for ever"
+		return subjectForEver
 	case s.cause.GetRun() > 0:
-		return fmt.Sprintf("retention run %d rule %s", s.cause.GetRun(), s.cause.GetRule())
+		return fmt.Sprintf("%s%d rule %s", subjectRetention, s.cause.GetRun(), s.cause.GetRule())
 	}
 	return ""
 }

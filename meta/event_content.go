@@ -71,7 +71,7 @@ func (t *change) addContentDetails(e *metav1.Event) {
 	if t.system.GetVersion() < versionOfExternalAuth || ContentAction(e.GetAction()) == "" {
 		return
 	}
-	e.Host, e.UserAgent = t.env.GetHost(), t.env.GetUserAgent()
+	e.Host, e.UserAgent, e.Cause = t.env.GetHost(), t.env.GetUserAgent(), t.explicitCause()
 	switch d := Digest(e.GetAfter()); e.GetAction() {
 	case metav1.Action_ACTION_PUT_TAG:
 		t.withManifest(t.manifest(e.GetRepository(), d), e)

@@ -133,7 +133,7 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 
 // expireReplaced deletes a replaced image with its platforms and attachments, if nothing has changed since it was evaluated.
 // It returns false if the image stays, or if v is a tag.
-func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue) bool {
+func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue, once bool) bool {
 	if t.system.GetVersion() < versionOfSafeguards || !NamesReplacedImage(v.GetTag()) {
 		return false
 	}
@@ -149,7 +149,7 @@ func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue) bool {
 	}
 	// The history entry lets the run be undone. The image is recorded as ENDING_MOVED and its attachments as ENDING_COLLECTED,
 	// because a full trash evicts entries with these endings instead of blocking pushes (trash_evict.go).
-	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, Run: c.GetRun(), Rule: v.GetRule()}
+	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, Run: c.GetRun(), Rule: v.GetRule(), Once: once}
 	value := t.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()})
 	t.trash().addEntryFor(t.life(repository), "", value, metav1.Ending_ENDING_MOVED, Window(t.system, repository, tag))
 	t.scheduleDeletion(repository, d)

@@ -158,7 +158,8 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 		s.Runs--
 	}
 	t.put(prefixKey(nil, rangeRetentionState), s)
-	t.put(indexKey(nil, rangeRun, t.index), &metav1.Run{Begun: t.stamp(), Scheduled: c.GetScheduled(), Repositories: scope})
+	once := c.GetOnce() && t.system.GetVersion() >= versionOfSafeguards
+	t.put(indexKey(nil, rangeRun, t.index), &metav1.Run{Begun: t.stamp(), Scheduled: c.GetScheduled(), Repositories: scope, Once: once})
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RUN_RETENTION, Subject: scope})
 	return nil, nil
 }
@@ -205,11 +206,11 @@ func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 	result := countResult(0, false)
 	count := result.GetCount()
 	for _, v := range c.GetTags() {
-		if t.expireReplaced(c, v) {
+		if t.expireReplaced(c, v, row.GetOnce()) {
 			count.Rows++
 			continue
 		}
-		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_RETENTION, Run: c.GetRun(), Rule: v.GetRule()}
+		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_RETENTION, Run: c.GetRun(), Rule: v.GetRule(), Once: row.GetOnce()}
 		if d := Digest(v.GetDigest()); t.unchangedSincePlan(c, v, s) && t.dropTag(repository, v.GetTag(), d) == nil {
 			t.startGrace(repository, d)
 			t.scheduleDeletion(repository, d)

@@ -42,6 +42,7 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 	case row != nil && !row.GetRestoring(), row == nil && c.GetDone():
 		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted; finish that with `pontoon repo delete %[1]s`, then restore it", l.Repository)
 	case row == nil:
+		t.restoring = t.system.GetVersion() >= versionOfSafeguards // labels the event of the new repository
 		t.ensureRepository(l.Repository)
 		row = t.repository(l.Repository)
 		row.Created = t.formerLife(l).GetCreated()

@@ -20,6 +20,7 @@ const (
 var webhookFeature = feature{
 	commands: []commandSpec{
 		command(versionOfExternalAuth, mayCreateWebhook, withChange(webhooks.create)),
+		command(versionOfSafeguards, adminOfAny, withChange(webhooks.update)),
 		command(versionOfExternalAuth, adminOfAny, withChange(webhooks.remove)),
 		command(versionOfExternalAuth, adminOfAny, withChange(webhooks.resend)),
 		command(versionOfExternalAuth, nodesOnly, withChange(webhooks.advance)),
@@ -31,6 +32,7 @@ var webhookFeature = feature{
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_CREATE_WEBHOOK:  "webhook.create",
+		metav1.Action_ACTION_UPDATE_WEBHOOK:  "webhook.update",
 		metav1.Action_ACTION_REMOVE_WEBHOOK:  "webhook.remove",
 		metav1.Action_ACTION_SET_ASIDE:       "webhook.setaside",
 		metav1.Action_ACTION_RESEND_NOTICES:  "webhook.resend",
@@ -59,9 +61,9 @@ func webhookCursor(name string) []byte { return cursorKey("", "webhook "+name) }
 
 func deadLetterKey(name, id string) []byte { return addName(nameKey(nil, rangeDeadLetter, name), id) }
 
-// checkNew validates a new webhook. A project may use only names with its own prefix, so that it cannot take or discover
-// another project's names.
-func (t webhooks) checkNew(w *metav1.Webhook) error {
+// check validates a new or updated webhook. A project may use only names with its own prefix, so that it cannot take or
+// discover another project's names.
+func (t webhooks) check(w *metav1.Webhook, isNew bool) error {
 	if err := policy.CheckPattern(w.GetRepositories()); err != nil {
 		return invalid(metav1.Noun_NOUN_WEBHOOK, "%v", err)
 	}
@@ -74,7 +76,7 @@ func (t webhooks) checkNew(w *metav1.Webhook) error {
 		return invalid(metav1.Noun_NOUN_WEBHOOK, "name of a webhook for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", w.GetRepositories(), w.GetName(), prefix)
 	case proto.Size(w) > maxWebhookBytes:
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook: has more than %d bytes with its URL, secret and headers", maxWebhookBytes)
-	case len(t.webhooksUnder("")) >= maxWebhooks, prefix != "" && len(t.webhooksUnder(prefix)) >= maxProjectWebhooks:
+	case isNew && len(t.webhooksUnder("")) >= maxWebhooks, isNew && prefix != "" && len(t.webhooksUnder(prefix)) >= maxProjectWebhooks:
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "a project may have %d webhooks, and the cluster %d: delete one", maxProjectWebhooks, maxWebhooks)
 	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK, "the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")
@@ -97,7 +99,7 @@ func (t webhooks) create(c *metav1.CreateWebhook) (*metav1.Result, error) {
 	if strings.HasPrefix(w.GetName(), ConfiguredWebhook) && t.env.GetActor().GetMethod() == "system" {
 		at = EndOf(min(c.GetAfter(), t.index-1))
 	} else if err == nil {
-		err = t.checkNew(w)
+		err = t.check(w, true)
 	}
 	if err != nil {
 		return nil, err
@@ -109,9 +111,36 @@ func (t webhooks) create(c *metav1.CreateWebhook) (*metav1.Result, error) {
 		Name: w.GetName(), Repositories: w.GetRepositories(), Actions: w.GetActions(), Format: w.GetFormat(), Sealed: w.GetSealed(),
 		Created: t.stamp(), Maker: t.creator(),
 	}
+	if t.system.GetVersion() >= versionOfSafeguards {
+		row.Options = w.GetOptions()
+	}
 	t.save(row)
 	t.put(webhookCursor(row.GetName()), &metav1.Cursor{Index: at.Index, N: at.N})
 	t.emitEvent(metav1.Action_ACTION_CREATE_WEBHOOK, row)
+	return nil, nil
+}
+
+// update replaces a webhook's settings. The actor becomes the creator, because the webhook would otherwise deliver events
+// to the actor's receiver with another user's permissions.
+func (t webhooks) update(c *metav1.UpdateWebhook) (*metav1.Result, error) {
+	next := c.GetWebhook()
+	w, err := t.updatableWebhook(t.rights, next.GetName())
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(t.check(next, false), accounts(t).may(policy.Administer, next.GetRepositories())); err != nil {
+		return nil, err
+	}
+	if next.GetCreated().GetIndex() != w.GetCreated().GetIndex() || next.GetUpdated() != w.GetUpdated() || w.GetUpdated() == t.index {
+		return nil, conflict(metav1.Noun_NOUN_WEBHOOK, "webhook %s: was changed at the same time: try again", w.GetName())
+	}
+	w.Repositories, w.Actions, w.Format, w.Sealed, w.Options = next.GetRepositories(), next.GetActions(), next.GetFormat(), next.GetSealed(), next.GetOptions()
+	w.Maker, w.Updated = t.creator(), t.index
+	if p := w.GetProgress(); p != nil { // these describe the previous receiver
+		p.Accepted, p.Failure, p.Failing, p.Hindrance = nil, "", 0, ""
+	}
+	t.save(w)
+	t.emitEvent(metav1.Action_ACTION_UPDATE_WEBHOOK, w)
 	return nil, nil
 }
 
@@ -202,7 +231,7 @@ func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
 			t.put(webhookCursor(w.GetName()), to)
 			w.Progress = s.GetProgress()
 		}
-		if len(s.GetSealed()) > 0 {
+		if len(s.GetSealed()) > 0 && s.GetUpdated() == w.GetUpdated() {
 			w.Sealed = s.GetSealed()
 		}
 		t.save(w)

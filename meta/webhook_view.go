@@ -18,6 +18,9 @@ func (v *View) Webhooks() Webhooks { return Webhooks{v} }
 // Possible returns KIND_UNSUPPORTED until the cluster version supports webhooks.
 func (h Webhooks) Possible() error { return needsVersion(versionOfExternalAuth, h.v.system) }
 
+// SupportsOptions returns KIND_UNSUPPORTED until the cluster version supports options and updates of webhooks.
+func (h Webhooks) SupportsOptions() error { return needsVersion(versionOfSafeguards, h.v.system) }
+
 // All returns all webhooks, sorted by name.
 func (h Webhooks) All() ([]*metav1.Webhook, error) { return h.v.webhooksUnder(""), h.v.err }
 
@@ -27,6 +30,11 @@ func (h Webhooks) Named(name string) (*metav1.Webhook, error) { return h.v.webho
 // Own returns a webhook if the caller administers its repositories, and otherwise KIND_UNKNOWN.
 func (h Webhooks) Own(rights policy.Rights, name string) (*metav1.Webhook, error) {
 	return h.v.ownWebhook(rights, name)
+}
+
+// Updatable is like Own, but also rejects an endpoint from the configuration file.
+func (h Webhooks) Updatable(rights policy.Rights, name string) (*metav1.Webhook, error) {
+	return h.v.updatableWebhook(rights, name)
 }
 
 // Cursor returns the position of the last event that a webhook has processed.
@@ -107,6 +115,14 @@ func (r *rows) ownWebhook(rights policy.Rights, name string) (*metav1.Webhook, e
 		return w, r.err
 	}
 	return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %.80q: not found in your projects: see `pontoon webhook list`", name)
+}
+
+func (r *rows) updatableWebhook(rights policy.Rights, name string) (*metav1.Webhook, error) {
+	w, err := r.ownWebhook(rights, name)
+	if err == nil && strings.HasPrefix(name, ConfiguredWebhook) {
+		return nil, invalid(metav1.Noun_NOUN_WEBHOOK, "webhook %s: is defined in the configuration file: change notifications.endpoints on every node", name)
+	}
+	return w, err
 }
 
 func (r *rows) webhooksUnder(prefix string) (all []*metav1.Webhook) {

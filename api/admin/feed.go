@@ -207,7 +207,7 @@ func changeOf(e meta.EventItem, rights policy.Rights) *adminv1.Change {
 	c := &adminv1.Change{
 		Id: e.ID(), Time: timestampOf(e.GetWallTime()), Action: meta.ContentAction(e.GetAction()), Repository: e.GetRepository(), Tag: e.GetTag(),
 		MediaType: e.GetMediaType(), Size: e.GetSize(), User: e.GetActor(), Host: e.GetHost(), UserAgent: e.GetUserAgent(), RequestId: e.GetRequestId(),
-		Findings: e.GetFindings(),
+		Findings: e.GetFindings(), Cause: meta.EventCause(e.Event),
 	}
 	if len(e.GetBefore()) > 0 {
 		c.Digest = meta.Digest(e.GetBefore()).String()

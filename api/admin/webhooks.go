@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -38,14 +40,19 @@ func (s webhookService) CreateWebhook(ctx context.Context, req *adminv1.CreateWe
 		return nil, err
 	}
 	// Authorize before resolving a host name for the caller.
-	if err := viewAsCaller(ctx, s.ledger, req.GetRepositories(), func(v callerView) error { return v.Webhooks().Possible() }); err != nil {
+	if err := viewAsCaller(ctx, s.ledger, req.GetRepositories(), func(v callerView) error {
+		if proto.Size(req.GetOptions()) > 0 {
+			return v.Webhooks().SupportsOptions()
+		}
+		return v.Webhooks().Possible()
+	}); err != nil {
 		return nil, suggestProject(req, err)
 	}
 	row, err := s.notifier.Prepare(ctx, req)
 	if err == nil {
 		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}}})
 	}
-	return &adminv1.CreateWebhookResponse{Name: req.GetName()}, err
+	return &adminv1.CreateWebhookResponse{Name: req.GetName(), Options: req.GetOptions()}, err
 }
 
 // suggestProject adds a hint to the denial that a project's admin gets if the webhook's name lacks the project.
@@ -86,6 +93,9 @@ func (s webhookService) describeWithFailures(v callerView, name string) (*adminv
 	all, err := v.Webhooks().SetAside(name)
 	for _, failure := range all {
 		e := failure.GetNotice().GetEvent()
+		if e.GetRepository() != "" && !v.rights.Allows(policy.Pull, e.GetRepository()) { // from before an update of the pattern
+			continue
+		}
 		w.Events = append(w.Events, &adminv1.SetAsideEvent{
 			Id: failure.GetNotice().GetId(), Time: timestampOf(e.GetWallTime()), Action: failure.GetNotice().GetAction(),
 			Repository: e.GetRepository(), Tag: e.GetTag(), Reason: failure.GetReason(), Again: failure.GetAgain(),

@@ -39,3 +39,7 @@ func TestWebhooksOfOtherProjectsAreHidden(t *testing.T) {
 		}
 	}
 }
+
+func (fakeNotifier) PrepareUpdate(_ context.Context, old *metav1.Webhook, _ *adminv1.UpdateWebhookRequest) (*metav1.Webhook, error) {
+	return old, nil
+}

@@ -1,21 +1,16 @@
 package notify
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -30,75 +25,6 @@ const (
 
 func webhookError(kind metav1.Kind, format string, args ...any) error {
 	return meta.Refuse(kind, metav1.Noun_NOUN_WEBHOOK, format, args...)
-}
-
-// Prepare validates a request and returns the webhook's row with the target encrypted, or a KIND_INVALID error. The name
-// and the repository pattern are validated later, by the state machine.
-func (n *Notifier) Prepare(ctx context.Context, req *adminv1.CreateWebhookRequest) (row *metav1.Webhook, err error) {
-	row = &metav1.Webhook{Name: req.GetName(), Repositories: req.GetRepositories(), Format: cmp.Or(req.GetFormat(), payload.CloudEvents)}
-	if row.Actions, err = expandActions(row.GetFormat(), req.GetActions()); err != nil {
-		return nil, err
-	}
-	t, err := n.parseTarget(ctx, req.GetTarget())
-	if err != nil {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "receiver: %v", err)
-	}
-	plain, err := json.Marshal(t)
-	if err == nil {
-		row.Sealed, err = n.cfg.Keys.Seal(sealPurpose(row), plain)
-	}
-	return row, err
-}
-
-func (n *Notifier) parseTarget(ctx context.Context, given *adminv1.WebhookTarget) (target, error) {
-	t := target{URL: given.GetUrl(), Secret: given.GetSecret(), Headers: http.Header{}}
-	for _, line := range given.GetHeaders() {
-		name, value, _ := strings.Cut(line, ":")
-		if value = strings.TrimSpace(value); value == "" {
-			return t, errHeader
-		}
-		// net/http would drop these headers. Host is not supported, because it would expose other sites behind an address
-		// that the egress filter allows.
-		if canonical := http.CanonicalHeaderKey(name); slices.Contains([]string{"Host", "Content-Length", "Transfer-Encoding", "Trailer"}, canonical) {
-			return t, fmt.Errorf("the header %s is set automatically: remove it", canonical)
-		}
-		t.Headers.Add(name, value)
-	}
-	u, err := url.Parse(t.URL)
-	if err := cmp.Or(CheckTarget(t.URL, t.Headers), err); err != nil {
-		return t, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
-	defer cancel()
-	if _, err := n.cfg.Dialer.Addresses(ctx, u.Hostname()); errors.Is(err, egress.ErrForbidden) { // other errors are ignored: the name may resolve later
-		return t, err
-	}
-	return t, nil
-}
-
-// expandActions validates action names and expands a noun such as "tag" to its changes. Pulls are frequent and must be
-// listed explicitly.
-func expandActions(format string, names []string) (actions []string, err error) {
-	if !payload.Tells(format, "tag.push") {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution or harbor", format)
-	}
-	if len(names) == 0 {
-		return []string{"tag.push"}, nil
-	}
-	known := slices.DeleteFunc(append(meta.ContentActions(), "blob.pull", "manifest.pull"), func(a string) bool { return !payload.Tells(format, a) })
-	for _, name := range names {
-		before := len(actions)
-		for _, a := range known {
-			if a == name || strings.HasPrefix(a, name+".") && a != name+".pull" {
-				actions = append(actions, a)
-			}
-		}
-		if len(actions) == before {
-			return nil, webhookError(metav1.Kind_KIND_INVALID, "action: got %.80q, but the format %s supports only %s", name, format, strings.Join(known, ", "))
-		}
-	}
-	slices.Sort(actions)
-	return slices.Compact(actions), nil
 }
 
 // Test sends a test message, which refers to no image. It fails if the webhook may not send or another test of it is in
@@ -130,6 +56,7 @@ func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook 
 	w := &adminv1.Webhook{
 		Name: row.GetName(), Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), State: stateActive,
 		Maker: row.GetMaker().GetSubject(), Created: timestamppb.New(time.Unix(0, row.GetCreated().GetWallTime())), SetAside: row.GetSetAside(),
+		Options: describeOptions(row.GetOptions()),
 	}
 	if h, err := n.resolveTarget(row); err == nil {
 		if u, err := url.Parse(h.URL); err == nil {

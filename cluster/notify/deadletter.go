@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -75,7 +76,9 @@ func (c *sender) deadLetter(ctx context.Context, e delivery, o outcome) error {
 // prepares a follow-up with the current digest.
 func (c *sender) planResend(v *meta.View, e *delivery) error {
 	all, err := v.Webhooks().SetAside(c.name)
-	i := slices.IndexFunc(all, func(s *metav1.SetAside) bool { return s.GetAgain() && c.round.failed[s.GetNotice().GetId()] == "" })
+	i := slices.IndexFunc(all, func(s *metav1.SetAside) bool {
+		return s.GetAgain() && c.round.failed[s.GetNotice().GetId()] == "" && e.rights.Allows(policy.Pull, s.GetNotice().GetEvent().GetRepository()) // NOTIFY-4
+	})
 	if err != nil || i < 0 {
 		return err
 	}
@@ -90,7 +93,7 @@ func (c *sender) planResend(v *meta.View, e *delivery) error {
 	case e.catchUp == nil && tag.GetRevision() > e.cursor.Index: // the event of that tag update has yet to be delivered
 		return nil
 	}
-	if e.followUp, err = e.catchUpNotice(v, old.GetRepository(), meta.TagItem{Name: old.GetTag(), Tag: tag}); e.followUp != nil {
+	if e.followUp, err = e.catchUpNotice(v, old.GetRepository(), meta.TagItem{Name: old.GetTag(), Tag: tag}, old.GetAfter()); e.followUp != nil {
 		e.followUp.Id += "-" + e.notice.GetId() // otherwise the receiver might drop it as a duplicate
 		e.followUpMessage = c.n.message(v, e.hook, e.followUp)
 	}

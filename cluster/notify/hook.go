@@ -19,9 +19,6 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// requestTimeout limits a request of a webhook that was created through the admin API.
-const requestTimeout = 10 * time.Second
-
 var (
 	errPaused        = errors.New("the cluster was restored: unless this is a recovery test, run `pontoon cluster resume`")
 	errNotConfigured = errors.New("this endpoint is missing or disabled in the configuration: its events are kept until it is enabled again, or until `pontoon webhook delete`")
@@ -68,9 +65,10 @@ func (n *Notifier) resolveTarget(row *metav1.Webhook) (*hook, error) {
 	var t target
 	plain, _, err := n.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed())
 	if err := cmp.Or(err, json.Unmarshal(plain, &t)); err != nil {
-		return nil, fmt.Errorf("%w: add that secret back as an additional line, or create the webhook again", err)
+		return nil, fmt.Errorf("%w: add that secret back as an additional line, or set the URL, secret and headers again with `pontoon webhook update`", err)
 	}
-	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: requestTimeout}, row: row, secret: t.Secret}, nil
+	timeout := cmp.Or(time.Duration(row.GetOptions().GetTimeout()), defaultTimeout)
+	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: timeout}, row: row, secret: t.Secret}, nil
 }
 
 // rights returns the permissions of the webhook's creator, or the reason why the webhook is paused or stopped (NOTIFY-4).
@@ -103,7 +101,34 @@ func (h *hook) subscribes(action, mediaType string) bool {
 }
 
 func (h *hook) shouldDeliver(action string, e *metav1.Event) bool {
-	return h.subscribes(action, e.GetMediaType()) && covers(h.row, e.GetRepository()) && h.rights.Allows(policy.Pull, e.GetRepository())
+	return h.subscribes(action, e.GetMediaType()) && covers(h.row, e.GetRepository()) && h.rights.Allows(policy.Pull, e.GetRepository()) &&
+		h.acceptsTag(e.GetTag()) && (action != "tag.push" || isNewImage(e) || h.wantsAllPushes())
+}
+
+// acceptsTag reports whether the webhook's tag filters accept an event. They do not apply to events without a tag.
+func (h *hook) acceptsTag(tag string) bool {
+	o := h.row.GetOptions()
+	return tag == "" || (len(o.GetTags()) == 0 || policy.MatchesTag(o.GetTags(), tag)) && !policy.MatchesTag(o.GetExceptTags(), tag)
+}
+
+// wantsAllPushes reports whether the receiver gets tag pushes that are not new images (NOTIFY-7). A receiver of deletions
+// or manifests tracks the registry's content, and would be out of date without them.
+func (h *hook) wantsAllPushes() bool {
+	return isConfigured(h.row) || h.row.GetOptions().GetAllPushes() ||
+		slices.ContainsFunc(h.row.GetActions(), func(a string) bool { return a == "tag.delete" || a == "manifest.push" || a == "manifest.delete" })
+}
+
+// isNewImage reports whether a tag push is a reason to deploy. A restore that moves an existing tag is a rollback, and is
+// one. A restore of a deleted tag is not.
+func isNewImage(e *metav1.Event) bool {
+	return !isAttachment(e) && (meta.EventCause(e) != meta.CauseRestore || len(e.GetBefore()) > 0)
+}
+
+// isAttachment reports whether an event's tag holds the signatures, attestations, SBOM or referrers of another manifest.
+// Some builds give an image a tag without a suffix, such as sha256-<hex>, but a list of referrers is always an OCI index.
+func isAttachment(e *metav1.Event) bool {
+	subject := meta.SubjectOfTag(strings.Replace(e.GetTag(), "sha512-", "sha256-", 1)) // longer digests are cut to 64 digits
+	return subject != "" && subject != meta.Digest(e.GetAfter()) && (strings.Contains(e.GetTag(), ".") || e.GetMediaType() == v1.MediaTypeImageIndex)
 }
 
 func testNotice() *metav1.Notice {
@@ -118,6 +143,7 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 		Event: notice.GetId(), Action: notice.GetAction(), Time: time.Unix(0, e.GetWallTime()), Repository: e.GetRepository(), Tag: e.GetTag(),
 		MediaType: e.GetMediaType(), Size: e.GetSize(), User: e.GetActor(), UserAgent: e.GetUserAgent(), RequestID: e.GetRequestId(),
 		Address: e.GetClientAddress(), Node: e.GetNodeId(), Marks: payload.Marks{CatchUp: notice.GetCatchUp()}, RelativeURL: h.RelativeURLs,
+		Cause: meta.EventCause(e), NoNewImage: notice.GetAction() == "tag.push" && !isNewImage(e),
 	}
 	if u, err := url.Parse(cmp.Or(n.cfg.Host, n.cfg.Own())); err == nil {
 		m.Scheme, m.Registry = cmp.Or(u.Scheme, "https"), u.Host

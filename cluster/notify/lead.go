@@ -156,6 +156,13 @@ func (c *sender) activate(v *meta.View, row *metav1.Webhook, recent eventSummary
 	_, rightsErr := c.n.rights(v, row)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.updated != row.GetUpdated() { // the probe and the failure belong to the previous receiver
+		c.updated, c.progress.Accepted, c.progress.Failure, c.progress.Failing = row.GetUpdated(), nil, "", 0
+		select {
+		case c.wake <- struct{}{}:
+		default:
+		}
+	}
 	if c.progress.Hindrance = ""; targetErr != nil { // its filters are unknown on this node, so any event counts as waiting
 		next, _, _ := v.Events(c.cursor, 1) // summarizeEvents has already reported an unreadable state
 		if c.progress.Hindrance = targetErr.Error(); c.progress.GetWaiting() == 0 && len(next) > 0 {
@@ -189,7 +196,7 @@ func (c *sender) pendingStep() *metav1.WebhookStep {
 	if c.sealed == nil && proto.Equal(c.progress, c.stored) && c.unreported < reportAfter && (c.unreported == 0 || time.Since(c.storedAt) < reportInterval) {
 		return nil
 	}
-	return &metav1.WebhookStep{Name: c.name, Created: c.created, Cursor: cursorOf(c.cursor), Progress: proto.CloneOf(c.progress), Sealed: c.sealed}
+	return &metav1.WebhookStep{Name: c.name, Created: c.created, Cursor: cursorOf(c.cursor), Progress: proto.CloneOf(c.progress), Sealed: c.sealed, Updated: c.updated}
 }
 
 func (c *sender) markStored(s *metav1.WebhookStep) {

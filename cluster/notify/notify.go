@@ -17,12 +17,15 @@
 //   - NOTIFY-5: No receiver delays another. All cursors are stored together once a second, and rarely if nothing was
 //     sent.
 //   - NOTIFY-6: URLs, secrets, headers and the receiver's response text never reach a log, an error, an unencrypted row
-//     or another origin.
+//     or another origin. An update that changes the origin must replace them.
+//   - NOTIFY-7: A webhook that subscribes to tag pushes, but not to deletions or manifests, receives only new images
+//     unless it opts out: no restores of deleted tags, and no tags of signatures, attestations or referrers.
 //
 // # Non-guarantees
 //
 //   - A new leader repeats the deliveries that its predecessor had not yet recorded.
-//   - Pull events are attempted once, and are dropped when their queue is full.
+//   - Pull events are attempted once, and are dropped when their queue is full or their webhook is updated.
+//   - An update applies to the events that are still pending. It does not replay events that were skipped.
 package notify
 
 import (

@@ -30,7 +30,7 @@ func (n *Notifier) updateSubscribers(ctx context.Context, senders *sync.WaitGrou
 		old[l.row.GetName()] = l
 	}
 	for _, row := range rows {
-		if l := old[row.GetName()]; l != nil && (isConfigured(row) || identityOf(l.row) == identityOf(row)) {
+		if l := old[row.GetName()]; l != nil && (isConfigured(row) || identityOf(l.row) == identityOf(row) && l.row.GetUpdated() == row.GetUpdated()) {
 			next = append(next, l)
 			delete(old, row.GetName())
 		} else if h, err := n.resolveTarget(row); err == nil && (h.subscribes("manifest.pull", "") || h.subscribes("blob.pull", "")) {

@@ -58,7 +58,7 @@ func (s *search) searchEvents(v *meta.View, h *hook) error {
 			return err
 		}
 		s.cursor, s.read = e.EventCursor, s.read+1
-		if i+1 < len(page) && isSamePush(e, page[i+1]) && h.shouldDeliver("tag.push", page[i+1].Event) || !h.shouldDeliver(action, e.Event) {
+		if i+1 < len(page) && isSamePush(e, page[i+1]) && h.subscribes("tag.push", page[i+1].GetMediaType()) || !h.shouldDeliver(action, e.Event) {
 			continue
 		}
 		s.notice = &metav1.Notice{Id: e.ID(), Action: action, Event: e.Event}
@@ -93,6 +93,9 @@ func (h *hook) repositoryPrefix() string {
 // updated later, because their events are still in the log.
 func (s *search) searchTags(v *meta.View, h *hook) error {
 	position := s.catchUp
+	if prefix := h.repositoryPrefix(); position.GetRepository() < prefix { // an update has narrowed the pattern
+		position.Repository, position.Tag = prefix, ""
+	}
 	if position.GetRepository() == "" || !covers(h.row, position.GetRepository()) {
 		return s.nextRepository(v, h)
 	}
@@ -104,7 +107,7 @@ func (s *search) searchTags(v *meta.View, h *hook) error {
 		if position.Tag = tag.Name; meta.EndOf(tag.GetRevision()).Compare(s.cursor) <= 0 || tag.GetRevision() > position.GetThrough().GetIndex() {
 			continue
 		}
-		if s.notice, err = h.catchUpNotice(v, position.GetRepository(), tag); err != nil || s.notice != nil {
+		if s.notice, err = h.catchUpNotice(v, position.GetRepository(), tag, nil); err != nil || s.notice != nil {
 			return err
 		}
 	}
@@ -114,12 +117,16 @@ func (s *search) searchTags(v *meta.View, h *hook) error {
 	return s.nextRepository(v, h)
 }
 
-// catchUpNotice returns a notice with the tag's current digest, or nil if the webhook does not subscribe to it.
-func (h *hook) catchUpNotice(v *meta.View, repository string, tag meta.TagItem) (*metav1.Notice, error) {
+// catchUpNotice returns a notice with the tag's current digest, or nil if the webhook does not subscribe to it. before is
+// the digest that the receiver has for the tag, or nil if that is unknown.
+func (h *hook) catchUpNotice(v *meta.View, repository string, tag meta.TagItem, before []byte) (*metav1.Notice, error) {
 	row, err := v.Manifest(repository, meta.Digest(tag.GetDigest()))
 	e := &metav1.Event{
 		Repository: repository, Tag: tag.Name, After: tag.GetDigest(), MediaType: row.GetMediaType(), Size: row.GetSize(),
 		WallTime: tag.GetPushed().GetWallTime(), Actor: tag.GetPushed().GetActor(),
+	}
+	if tag.GetRestored() {
+		e.Cause, e.Before = meta.CauseRestore, before
 	}
 	if err != nil || !h.shouldDeliver("tag.push", e) {
 		return nil, err

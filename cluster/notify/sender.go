@@ -32,11 +32,14 @@ type sender struct {
 	n *Notifier
 	identity
 
-	// Owned by the term's goroutine: the progress last stored and when, and a re-encrypted target that has yet to be
-	// stored.
+	// Owned by the term's goroutine: the progress last stored and when, a re-encrypted target that has yet to be stored,
+	// and Webhook.updated at the last poll.
 	stored   *metav1.WebhookProgress
 	storedAt time.Time
 	sealed   []byte
+	updated  uint64
+	// wake ends the delay before a retry when the webhook is updated.
+	wake chan struct{}
 
 	// Owned by run: the number of consecutive failures, and the last time at which an outage was the likely cause.
 	failures     int64
@@ -65,6 +68,7 @@ type delivery struct {
 
 func newSender(n *Notifier, v *meta.View, row *metav1.Webhook) (c *sender, err error) {
 	c = &sender{n: n, identity: identityOf(row), stored: cmp.Or(row.GetProgress(), &metav1.WebhookProgress{}), storedAt: time.Now()}
+	c.updated, c.wake = row.GetUpdated(), make(chan struct{}, 1)
 	c.progress, c.suspectSince = proto.CloneOf(c.stored), time.Unix(0, c.stored.GetFailing())
 	c.cursor, err = v.Webhooks().Cursor(c.name)
 	return c, err
@@ -170,13 +174,24 @@ func (c *sender) deliver(ctx context.Context, e delivery) bool {
 		c.n.cfg.Log.Warn("a webhook dead-lettered an event", "webhook", c.name, "event", e.notice.GetId(), "why", o.summary)
 		c.advanceCursor(e.search, nil)
 	case !isConfigured(e.row):
-		return pace.Sleep(ctx, job.Backoff{Initial: minRetryDelay, Max: maxRetryDelay}.Delay(int(c.failures)))
+		return c.backOff(ctx)
 	case c.failures < e.Threshold:
 		return pace.Sleep(ctx, minRetryDelay)
 	default:
 		return pace.Sleep(ctx, e.Backoff)
 	}
 	return true
+}
+
+// backOff waits until the next attempt is due or the webhook is updated. It returns false if ctx is done.
+func (c *sender) backOff(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+	case <-c.wake:
+		c.failures = 0
+	case <-time.After(job.Backoff{Initial: minRetryDelay, Max: maxRetryDelay}.Delay(int(c.failures))):
+	}
+	return ctx.Err() == nil
 }
 
 func (c *sender) recordFailure(e delivery, o outcome) {

@@ -55,6 +55,10 @@ type Message struct {
 	User       string `json:"user,omitempty"`
 	UserAgent  string `json:"userAgent,omitempty"`
 	RequestID  string `json:"requestId,omitempty"`
+	// Cause is the cause in the change feed, such as "push" or "restore". It is empty for pulls and tests.
+	Cause string `json:"cause,omitempty"`
+	// NoNewImage is set for a tag push that receivers should not deploy, such as that of a signature.
+	NoNewImage bool `json:"-"`
 	// Findings is nil unless Action is NewFindings.
 	Findings *Findings `json:"findings,omitempty"`
 	Marks
@@ -75,6 +79,20 @@ type Marks struct {
 	CatchUp bool `json:"catchUp,omitempty"`
 	// Resent is set if the event was dead-lettered, so that later events may have been delivered before it.
 	Resent bool `json:"resent,omitempty"`
+}
+
+// extension is the "pontoon" member of the Harbor and distribution formats.
+type extension struct {
+	Marks
+	Cause string `json:"cause,omitempty"`
+}
+
+// extension omits the causes that the action implies, so that ordinary events have only the members of their format.
+func (m Message) extension() extension {
+	if m.Cause == "push" || m.Cause == "delete" || m.Cause == "scan" {
+		return extension{Marks: m.Marks}
+	}
+	return extension{m.Marks, m.Cause}
 }
 
 // ID returns a version 8 UUID (RFC 9562) that is stable across retries. It includes the time so that IDs differ between
@@ -137,10 +155,10 @@ func (o object) omitEmpty() object {
 }
 
 // cloudEvent returns a CloudEvents 1.0 event in structured mode. Argo CD Image Updater treats every event whose type
-// contains "image" as a new tag, so only tag pushes have such a type.
+// contains "image" as a new tag, so only pushes of new images have such a type.
 func cloudEvent(m Message) any {
 	kind := "pontoon." + m.Action
-	if m.Action == "tag.push" {
+	if m.Action == "tag.push" && !m.NoNewImage {
 		kind = "pontoon.image.push"
 	}
 	return object{
@@ -173,7 +191,7 @@ func harborEvent(m Message) any {
 			"resources":  []object{resource},
 			"repository": object{"date_created": m.Created, "name": name, "namespace": project, "repo_full_name": m.Repository, "repo_type": kind},
 		},
-		"id": m.ID(), "pontoon": m.Marks,
+		"id": m.ID(), "pontoon": m.extension(),
 	}.omitEmpty()
 }
 
@@ -217,6 +235,6 @@ func distributionEnvelope(m Message) any {
 	request["id"], request["useragent"] = m.RequestID, m.UserAgent
 	return object{"events": []object{object{
 		"id": m.ID(), "timestamp": m.Time.UTC(), "action": action, "target": target.omitEmpty(), "request": request,
-		"actor": object{"name": m.User}.omitEmpty(), "source": object{"addr": m.Registry, "instanceID": m.Node}.omitEmpty(), "pontoon": m.Marks,
+		"actor": object{"name": m.User}.omitEmpty(), "source": object{"addr": m.Registry, "instanceID": m.Node}.omitEmpty(), "pontoon": m.extension(),
 	}.omitEmpty()}}
 }

@@ -90,7 +90,7 @@ func (a *app) writeEvents(w io.Writer, res *adminv1.WatchEventsResponse) (err er
 	}
 	for _, e := range res.GetEvents() {
 		line(e, e.GetId(), e.GetTime().AsTime().Format(time.RFC3339), e.GetAction(), strings.TrimSuffix(e.GetRepository()+":"+e.GetTag(), ":"),
-			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser())+formatNewVulnerabilities(e))
+			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser())+formatNewVulnerabilities(e), verb.Cell(e.GetCause()))
 	}
 	return err
 }

@@ -20,9 +20,12 @@ type webhookClient = adminv1connect.WebhookServiceClient
 
 var webhookService = newService(adminv1connect.NewWebhookServiceClient)
 
+// webhookTestTimeout exceeds the longest timeout that a webhook can have.
+const webhookTestTimeout = 6 * time.Minute
+
 func newWebhook(a *app) *cobra.Command {
 	return group("webhook", "Manage webhooks for push, pull and delete events",
-		newWebhookCreate(a), newWebhookList(a), newWebhookShow(a), newWebhookDelete(a), newWebhookTest(a), newWebhookResend(a))
+		newWebhookCreate(a), newWebhookList(a), newWebhookShow(a), newWebhookUpdate(a), newWebhookDelete(a), newWebhookTest(a), newWebhookResend(a))
 }
 
 func newWebhookShow(a *app) *cobra.Command {
@@ -62,6 +65,7 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 		rows = append(rows, []string{
 			h.GetName(), h.GetRepositories(), verb.Cell(h.GetActions()...), h.GetFormat(), verb.Cell(h.GetReceiver()), verb.Cell(h.GetMaker()),
 			h.GetState(), h.GetLag().AsDuration().Round(time.Second).String(), fmt.Sprint(h.GetSetAside()), a.formatTime(h.GetDelivered()),
+			formatWebhookOptions(h.GetOptions()),
 		})
 		if h.GetReason() != "" {
 			warnings = append(warnings, h.GetName()+": "+h.GetReason())
@@ -74,11 +78,29 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 			events = append(events, []string{e.GetId(), a.formatTime(e.GetTime()), e.GetAction(), e.GetRepository(), verb.Cell(e.GetTag()), reason})
 		}
 	}
-	a.writeTable(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tCREATOR\tSTATE\tLAG\tDEAD-LETTERED\tDELIVERED", rows)
+	a.writeTable(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tCREATOR\tSTATE\tLAG\tDEAD-LETTERED\tDELIVERED\tOPTIONS", rows)
 	if verb.Warn(w, warnings); len(events) > 0 {
 		verb.Say(w, "")
 		a.writeTable(w, "DEAD-LETTERED\tTIME\tACTION\tREPOSITORY\tTAG\tWHY", events)
 	}
+}
+
+// formatWebhookOptions returns the options that differ from their defaults, as flags.
+func formatWebhookOptions(o *adminv1.WebhookOptions) string {
+	var flags []string
+	if len(o.GetTags()) > 0 {
+		flags = append(flags, "--tag="+strings.Join(o.GetTags(), ","))
+	}
+	if len(o.GetExceptTags()) > 0 {
+		flags = append(flags, "--except-tag="+strings.Join(o.GetExceptTags(), ","))
+	}
+	if o.GetTimeout() != nil {
+		flags = append(flags, "--timeout="+o.GetTimeout().AsDuration().String())
+	}
+	if o.GetAllPushes() {
+		flags = append(flags, "--all-pushes")
+	}
+	return verb.Cell(strings.Join(flags, " "))
 }
 
 // confirmWebhookChange previews a change to a webhook and reports whether to apply it. The preview lists the events with
@@ -128,7 +150,7 @@ func newWebhookTest(a *app) *cobra.Command {
 		Use: "test NAME", Short: "Send a test request, which refers to no image; the exit code is 1 if it fails",
 		Example: "  pontoon webhook test team/flux", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, webhookService, webhookClient.TestWebhook, &adminv1.TestWebhookRequest{Name: args[0]})
+			res, err := call(cmd.Context(), a, webhookService.withTimeout(webhookTestTimeout), webhookClient.TestWebhook, &adminv1.TestWebhookRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
@@ -19,15 +21,16 @@ import (
 const maxWebhookFileSize = 16 << 10
 
 func newWebhookCreate(a *app) *cobra.Command {
-	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}}, ""
+	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}, Options: &adminv1.WebhookOptions{}}, ""
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME URL", Short: "Create a webhook that sends a project's events to a URL",
 		Long: "Create a webhook that sends a project's future events to a URL. Without PROJECT/, it applies to all repositories.\n" +
 			"The webhook has your permissions, and stops if you are no longer an admin of its repositories.\n" +
 			"If the URL or a header contains a secret, pass the whole value as @FILE, or as @- to read standard input.",
 		Example: "  pontoon webhook create team/flux https://flux.example.com/hook/bed6d00b --secret-file token\n" +
+			"  pontoon webhook create team/deploy https://ci.example.com/deploy --tag 'v*' --except-tag '*-rc*' --timeout 1m\n" +
 			"  pontoon webhook create team/chat @url.txt --repositories team/app --action tag --header @headers.txt",
-		Args: exactArgs(2), PreRunE: nonEmptyFlags("repositories", "action", "format", "secret-file", "header"),
+		Args: exactArgs(2), PreRunE: nonEmptyFlags("repositories", "action", "format", "secret-file", "header", "tag", "except-tag"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if strings.Contains(args[0], "://") { // names are recorded in the audit log, and a URL may be secret
 				return usageErrorf(cmd, "expected the name first, then the URL")
@@ -37,24 +40,53 @@ func newWebhookCreate(a *app) *cobra.Command {
 			if err := readWebhookTarget(cmd.InOrStdin(), req.GetTarget(), secretFile); err != nil {
 				return usageErrorf(cmd, "%v", err)
 			}
+			if proto.Size(req.GetOptions()) == 0 {
+				req.Options = nil
+			}
 			res, err := call(cmd.Context(), a, webhookService, webhookClient.CreateWebhook, req)
 			if err != nil {
 				return err
 			}
-			if !strings.ContainsAny(req.GetRepositories(), "/*") {
-				verb.Say(cmd.ErrOrStderr(), "warning: %s matches only the repository with exactly that name. For the whole project, "+
-					"delete the webhook and create it for '%[1]s/**'", req.GetRepositories())
+			if req.GetOptions() != nil && res.GetOptions() == nil {
+				return a.undoWebhookWithoutOptions(cmd.Context(), req.GetName())
 			}
+			warnOfSingleRepository(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories())
 			return a.showf(res, "created webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())
 		},
 	}
+	addWebhookFlags(cmd, req, &secretFile)
+	return cmd
+}
+
+// warnOfSingleRepository warns if a webhook's pattern looks like the name of a project.
+func warnOfSingleRepository(w io.Writer, name, repositories string) {
+	if repositories != "" && !strings.ContainsAny(repositories, "/*") {
+		verb.Say(w, "warning: %s matches only the repository with exactly that name. For the whole project, "+
+			"run `pontoon webhook update %s --repositories '%[1]s/**'`", repositories, name)
+	}
+}
+
+// addWebhookFlags adds the flags that `webhook create` and `webhook update` share.
+func addWebhookFlags(cmd *cobra.Command, req *adminv1.CreateWebhookRequest, secretFile *string) {
 	f := cmd.Flags()
 	f.StringVar(&req.Repositories, "repositories", "", "send events only for this repository or `PATTERN` in the project")
 	f.StringSliceVar(&req.Actions, "action", nil, "the actions to send: those of pontoon events, manifest.pull or blob.pull (default tag.push)")
 	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution or harbor")
-	f.StringVar(&secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
+	f.StringVar(secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
 	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")
-	return cmd
+	f.StringSliceVar(&req.Options.Tags, "tag", nil, "send events only for tags that match this `PATTERN`")
+	f.StringSliceVar(&req.Options.ExceptTags, "except-tag", nil, "send no events for tags that match this `PATTERN`")
+	f.Var(optionalDuration{value: &req.Options.Timeout, zero: "0"}, "timeout", "wait this `DURATION` for the receiver's response, from 1s to 5m (default 10s)")
+	f.BoolVar(&req.Options.AllPushes, "all-pushes", false, "also send tag.push for restored tags, and for the tags of signatures, attestations and referrers")
+}
+
+// undoWebhookWithoutOptions deletes a webhook that a node of an earlier release created without its options.
+func (a *app) undoWebhookWithoutOptions(ctx context.Context, name string) error {
+	const problem = "the node's release does not support --tag, --except-tag, --timeout or --all-pushes: upgrade the cluster first"
+	if _, err := call(ctx, a, webhookService, webhookClient.RemoveWebhook, &adminv1.RemoveWebhookRequest{Name: name}); err != nil {
+		return fmt.Errorf("%s. The webhook was created without them: run `pontoon webhook delete %s`: %w", problem, name, err)
+	}
+	return errors.New(problem)
 }
 
 // readWebhookTarget replaces each @FILE in t with the contents of the file, and reads the secret from secretFile.

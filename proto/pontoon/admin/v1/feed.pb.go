@@ -237,7 +237,10 @@ type Change struct {
 	UserAgent string `protobuf:"bytes,13,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
 	RequestId string `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Set for finding.new. The event's digest is that of the scanned platform.
-	Findings      *v1.NewFindings `protobuf:"bytes,15,opt,name=findings,proto3" json:"findings,omitempty"`
+	Findings *v1.NewFindings `protobuf:"bytes,15,opt,name=findings,proto3" json:"findings,omitempty"`
+	// What caused the event: push, delete, bulk-delete, restore, promotion, replication, import, pull-through, eviction,
+	// retention, gc or scan.
+	Cause         string `protobuf:"bytes,16,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,6 +380,13 @@ func (x *Change) GetFindings() *v1.NewFindings {
 	return nil
 }
 
+func (x *Change) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 var File_pontoon_admin_v1_feed_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_feed_proto_rawDesc = "" +
@@ -393,7 +403,7 @@ const file_pontoon_admin_v1_feed_proto_rawDesc = "" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"K\n" +
 	"\x03Gap\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xbe\x03\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xd4\x03\n" +
 	"\x06Change\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -415,7 +425,8 @@ const file_pontoon_admin_v1_feed_proto_rawDesc = "" +
 	"user_agent\x18\r \x01(\tR\tuserAgent\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x0e \x01(\tR\trequestId\x128\n" +
-	"\bfindings\x18\x0f \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings2p\n" +
+	"\bfindings\x18\x0f \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings\x12\x14\n" +
+	"\x05cause\x18\x10 \x01(\tR\x05cause2p\n" +
 	"\vFeedService\x12a\n" +
 	"\vWatchEvents\x12$.pontoon.admin.v1.WatchEventsRequest\x1a%.pontoon.admin.v1.WatchEventsResponse\"\x03\x90\x02\x010\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 

@@ -32,8 +32,10 @@ type CreateWebhookRequest struct {
 	// Actions of the change feed, manifest.pull or blob.pull. Defaults to tag.push.
 	Actions []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
 	// One of distribution, harbor or cloudevents. Defaults to cloudevents.
-	Format        string         `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`
-	Target        *WebhookTarget `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
+	Format string         `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`
+	Target *WebhookTarget `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
+	// Needs command version 10.
+	Options       *WebhookOptions `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +105,224 @@ func (x *CreateWebhookRequest) GetTarget() *WebhookTarget {
 	return nil
 }
 
+func (x *CreateWebhookRequest) GetOptions() *WebhookOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+type WebhookOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Tag patterns. An event with a tag is sent if it matches tags, or tags is empty, and does not match except_tags.
+	Tags       []string `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"`
+	ExceptTags []string `protobuf:"bytes,2,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
+	// The limit of one request, from 1 second to 5 minutes. Defaults to 10 seconds.
+	Timeout *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// Also send tag.push for deleted tags that were restored, and for the tags of signatures, attestations and referrers.
+	// A webhook with the action tag.delete, manifest.push or manifest.delete always sends these.
+	AllPushes     bool `protobuf:"varint,4,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WebhookOptions) Reset() {
+	*x = WebhookOptions{}
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WebhookOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WebhookOptions) ProtoMessage() {}
+
+func (x *WebhookOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WebhookOptions.ProtoReflect.Descriptor instead.
+func (*WebhookOptions) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *WebhookOptions) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *WebhookOptions) GetExceptTags() []string {
+	if x != nil {
+		return x.ExceptTags
+	}
+	return nil
+}
+
+func (x *WebhookOptions) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+func (x *WebhookOptions) GetAllPushes() bool {
+	if x != nil {
+		return x.AllPushes
+	}
+	return false
+}
+
+type UpdateWebhookRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The fields to replace: repositories, actions, format, url, secret, headers, tags, except_tags, timeout or all_pushes.
+	// A listed field that is empty gets its default. If url changes the scheme, host or port, a stored secret and stored
+	// headers must be replaced too.
+	Fields        []string        `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
+	Repositories  string          `protobuf:"bytes,3,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	Actions       []string        `protobuf:"bytes,4,rep,name=actions,proto3" json:"actions,omitempty"`
+	Format        string          `protobuf:"bytes,5,opt,name=format,proto3" json:"format,omitempty"`
+	Target        *WebhookTarget  `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
+	Options       *WebhookOptions `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateWebhookRequest) Reset() {
+	*x = UpdateWebhookRequest{}
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateWebhookRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateWebhookRequest) ProtoMessage() {}
+
+func (x *UpdateWebhookRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateWebhookRequest.ProtoReflect.Descriptor instead.
+func (*UpdateWebhookRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *UpdateWebhookRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UpdateWebhookRequest) GetFields() []string {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
+func (x *UpdateWebhookRequest) GetRepositories() string {
+	if x != nil {
+		return x.Repositories
+	}
+	return ""
+}
+
+func (x *UpdateWebhookRequest) GetActions() []string {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
+}
+
+func (x *UpdateWebhookRequest) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
+func (x *UpdateWebhookRequest) GetTarget() *WebhookTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *UpdateWebhookRequest) GetOptions() *WebhookOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+type UpdateWebhookResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateWebhookResponse) Reset() {
+	*x = UpdateWebhookResponse{}
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateWebhookResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateWebhookResponse) ProtoMessage() {}
+
+func (x *UpdateWebhookResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateWebhookResponse.ProtoReflect.Descriptor instead.
+func (*UpdateWebhookResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *UpdateWebhookResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // WebhookTarget is stored encrypted and is never returned.
 type WebhookTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -117,7 +337,7 @@ type WebhookTarget struct {
 
 func (x *WebhookTarget) Reset() {
 	*x = WebhookTarget{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[1]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -129,7 +349,7 @@ func (x *WebhookTarget) String() string {
 func (*WebhookTarget) ProtoMessage() {}
 
 func (x *WebhookTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[1]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -142,7 +362,7 @@ func (x *WebhookTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookTarget.ProtoReflect.Descriptor instead.
 func (*WebhookTarget) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WebhookTarget) GetUrl() string {
@@ -167,15 +387,17 @@ func (x *WebhookTarget) GetHeaders() []string {
 }
 
 type CreateWebhookResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The options of the request. A node of an earlier release ignores them and omits this field.
+	Options       *WebhookOptions `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateWebhookResponse) Reset() {
 	*x = CreateWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -187,7 +409,7 @@ func (x *CreateWebhookResponse) String() string {
 func (*CreateWebhookResponse) ProtoMessage() {}
 
 func (x *CreateWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -200,7 +422,7 @@ func (x *CreateWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWebhookResponse.ProtoReflect.Descriptor instead.
 func (*CreateWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateWebhookResponse) GetName() string {
@@ -208,6 +430,13 @@ func (x *CreateWebhookResponse) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *CreateWebhookResponse) GetOptions() *WebhookOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
 }
 
 type ListWebhooksRequest struct {
@@ -220,7 +449,7 @@ type ListWebhooksRequest struct {
 
 func (x *ListWebhooksRequest) Reset() {
 	*x = ListWebhooksRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -232,7 +461,7 @@ func (x *ListWebhooksRequest) String() string {
 func (*ListWebhooksRequest) ProtoMessage() {}
 
 func (x *ListWebhooksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -245,7 +474,7 @@ func (x *ListWebhooksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWebhooksRequest.ProtoReflect.Descriptor instead.
 func (*ListWebhooksRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListWebhooksRequest) GetName() string {
@@ -264,7 +493,7 @@ type ListWebhooksResponse struct {
 
 func (x *ListWebhooksResponse) Reset() {
 	*x = ListWebhooksResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -276,7 +505,7 @@ func (x *ListWebhooksResponse) String() string {
 func (*ListWebhooksResponse) ProtoMessage() {}
 
 func (x *ListWebhooksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -289,7 +518,7 @@ func (x *ListWebhooksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWebhooksResponse.ProtoReflect.Descriptor instead.
 func (*ListWebhooksResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListWebhooksResponse) GetWebhooks() []*Webhook {
@@ -318,13 +547,14 @@ type Webhook struct {
 	Delivered     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=delivered,proto3" json:"delivered,omitempty"`
 	SetAside      int32                  `protobuf:"varint,12,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	Events        []*SetAsideEvent       `protobuf:"bytes,13,rep,name=events,proto3" json:"events,omitempty"`
+	Options       *WebhookOptions        `protobuf:"bytes,14,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Webhook) Reset() {
 	*x = Webhook{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +566,7 @@ func (x *Webhook) String() string {
 func (*Webhook) ProtoMessage() {}
 
 func (x *Webhook) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +579,7 @@ func (x *Webhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Webhook.ProtoReflect.Descriptor instead.
 func (*Webhook) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Webhook) GetName() string {
@@ -443,6 +673,13 @@ func (x *Webhook) GetEvents() []*SetAsideEvent {
 	return nil
 }
 
+func (x *Webhook) GetOptions() *WebhookOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
 type SetAsideEvent struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -459,7 +696,7 @@ type SetAsideEvent struct {
 
 func (x *SetAsideEvent) Reset() {
 	*x = SetAsideEvent{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +708,7 @@ func (x *SetAsideEvent) String() string {
 func (*SetAsideEvent) ProtoMessage() {}
 
 func (x *SetAsideEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +721,7 @@ func (x *SetAsideEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAsideEvent.ProtoReflect.Descriptor instead.
 func (*SetAsideEvent) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetAsideEvent) GetId() string {
@@ -545,7 +782,7 @@ type RemoveWebhookRequest struct {
 
 func (x *RemoveWebhookRequest) Reset() {
 	*x = RemoveWebhookRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -557,7 +794,7 @@ func (x *RemoveWebhookRequest) String() string {
 func (*RemoveWebhookRequest) ProtoMessage() {}
 
 func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -570,7 +807,7 @@ func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveWebhookRequest) GetName() string {
@@ -588,7 +825,7 @@ type RemoveWebhookResponse struct {
 
 func (x *RemoveWebhookResponse) Reset() {
 	*x = RemoveWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +837,7 @@ func (x *RemoveWebhookResponse) String() string {
 func (*RemoveWebhookResponse) ProtoMessage() {}
 
 func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +850,7 @@ func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{11}
 }
 
 type TestWebhookRequest struct {
@@ -625,7 +862,7 @@ type TestWebhookRequest struct {
 
 func (x *TestWebhookRequest) Reset() {
 	*x = TestWebhookRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +874,7 @@ func (x *TestWebhookRequest) String() string {
 func (*TestWebhookRequest) ProtoMessage() {}
 
 func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +887,7 @@ func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookRequest.ProtoReflect.Descriptor instead.
 func (*TestWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TestWebhookRequest) GetName() string {
@@ -671,7 +908,7 @@ type TestWebhookResponse struct {
 
 func (x *TestWebhookResponse) Reset() {
 	*x = TestWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -683,7 +920,7 @@ func (x *TestWebhookResponse) String() string {
 func (*TestWebhookResponse) ProtoMessage() {}
 
 func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -696,7 +933,7 @@ func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookResponse.ProtoReflect.Descriptor instead.
 func (*TestWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TestWebhookResponse) GetAccepted() bool {
@@ -726,7 +963,7 @@ type ResendEventsRequest struct {
 
 func (x *ResendEventsRequest) Reset() {
 	*x = ResendEventsRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +975,7 @@ func (x *ResendEventsRequest) String() string {
 func (*ResendEventsRequest) ProtoMessage() {}
 
 func (x *ResendEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +988,7 @@ func (x *ResendEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResendEventsRequest.ProtoReflect.Descriptor instead.
 func (*ResendEventsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResendEventsRequest) GetName() string {
@@ -784,7 +1021,7 @@ type ResendEventsResponse struct {
 
 func (x *ResendEventsResponse) Reset() {
 	*x = ResendEventsResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +1033,7 @@ func (x *ResendEventsResponse) String() string {
 func (*ResendEventsResponse) ProtoMessage() {}
 
 func (x *ResendEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +1046,7 @@ func (x *ResendEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResendEventsResponse.ProtoReflect.Descriptor instead.
 func (*ResendEventsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResendEventsResponse) GetEvents() int32 {
@@ -823,23 +1060,42 @@ var File_pontoon_admin_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/admin/v1/webhook.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb9\x01\n" +
+	"\x1epontoon/admin/v1/webhook.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf5\x01\n" +
 	"\x14CreateWebhookRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x18\n" +
 	"\aactions\x18\x03 \x03(\tR\aactions\x12\x16\n" +
 	"\x06format\x18\x04 \x01(\tR\x06format\x127\n" +
-	"\x06target\x18\x05 \x01(\v2\x1f.pontoon.admin.v1.WebhookTargetR\x06target\"S\n" +
+	"\x06target\x18\x05 \x01(\v2\x1f.pontoon.admin.v1.WebhookTargetR\x06target\x12:\n" +
+	"\aoptions\x18\x06 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"\x99\x01\n" +
+	"\x0eWebhookOptions\x12\x12\n" +
+	"\x04tags\x18\x01 \x03(\tR\x04tags\x12\x1f\n" +
+	"\vexcept_tags\x18\x02 \x03(\tR\n" +
+	"exceptTags\x123\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
+	"\n" +
+	"all_pushes\x18\x04 \x01(\bR\tallPushes\"\x8d\x02\n" +
+	"\x14UpdateWebhookRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06fields\x18\x02 \x03(\tR\x06fields\x12\"\n" +
+	"\frepositories\x18\x03 \x01(\tR\frepositories\x12\x18\n" +
+	"\aactions\x18\x04 \x03(\tR\aactions\x12\x16\n" +
+	"\x06format\x18\x05 \x01(\tR\x06format\x127\n" +
+	"\x06target\x18\x06 \x01(\v2\x1f.pontoon.admin.v1.WebhookTargetR\x06target\x12:\n" +
+	"\aoptions\x18\a \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"+\n" +
+	"\x15UpdateWebhookResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"S\n" +
 	"\rWebhookTarget\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x12\x18\n" +
-	"\aheaders\x18\x03 \x03(\tR\aheaders\"+\n" +
+	"\aheaders\x18\x03 \x03(\tR\aheaders\"g\n" +
 	"\x15CreateWebhookResponse\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\")\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
+	"\aoptions\x18\x02 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\")\n" +
 	"\x13ListWebhooksRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x14ListWebhooksResponse\x125\n" +
-	"\bwebhooks\x18\x01 \x03(\v2\x19.pontoon.admin.v1.WebhookR\bwebhooks\"\xc6\x03\n" +
+	"\bwebhooks\x18\x01 \x03(\v2\x19.pontoon.admin.v1.WebhookR\bwebhooks\"\x82\x04\n" +
 	"\aWebhook\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x18\n" +
@@ -854,7 +1110,8 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x03lag\x128\n" +
 	"\tdelivered\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\tdelivered\x12\x1b\n" +
 	"\tset_aside\x18\f \x01(\x05R\bsetAside\x127\n" +
-	"\x06events\x18\r \x03(\v2\x1f.pontoon.admin.v1.SetAsideEventR\x06events\"\xc7\x01\n" +
+	"\x06events\x18\r \x03(\v2\x1f.pontoon.admin.v1.SetAsideEventR\x06events\x12:\n" +
+	"\aoptions\x18\x0e \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"\xc7\x01\n" +
 	"\rSetAsideEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -884,7 +1141,9 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\fListWebhooks\x12%.pontoon.admin.v1.ListWebhooksRequest\x1a&.pontoon.admin.v1.ListWebhooksResponse\"\x03\x90\x02\x01\x12`\n" +
 	"\rRemoveWebhook\x12&.pontoon.admin.v1.RemoveWebhookRequest\x1a'.pontoon.admin.v1.RemoveWebhookResponse\x12Z\n" +
 	"\vTestWebhook\x12$.pontoon.admin.v1.TestWebhookRequest\x1a%.pontoon.admin.v1.TestWebhookResponse\x12]\n" +
-	"\fResendEvents\x12%.pontoon.admin.v1.ResendEventsRequest\x1a&.pontoon.admin.v1.ResendEventsResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\fResendEvents\x12%.pontoon.admin.v1.ResendEventsRequest\x1a&.pontoon.admin.v1.ResendEventsResponse2x\n" +
+	"\x14WebhookUpdateService\x12`\n" +
+	"\rUpdateWebhook\x12&.pontoon.admin.v1.UpdateWebhookRequest\x1a'.pontoon.admin.v1.UpdateWebhookResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_webhook_proto_rawDescOnce sync.Once
@@ -898,47 +1157,58 @@ func file_pontoon_admin_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_webhook_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_pontoon_admin_v1_webhook_proto_goTypes = []any{
 	(*CreateWebhookRequest)(nil),  // 0: pontoon.admin.v1.CreateWebhookRequest
-	(*WebhookTarget)(nil),         // 1: pontoon.admin.v1.WebhookTarget
-	(*CreateWebhookResponse)(nil), // 2: pontoon.admin.v1.CreateWebhookResponse
-	(*ListWebhooksRequest)(nil),   // 3: pontoon.admin.v1.ListWebhooksRequest
-	(*ListWebhooksResponse)(nil),  // 4: pontoon.admin.v1.ListWebhooksResponse
-	(*Webhook)(nil),               // 5: pontoon.admin.v1.Webhook
-	(*SetAsideEvent)(nil),         // 6: pontoon.admin.v1.SetAsideEvent
-	(*RemoveWebhookRequest)(nil),  // 7: pontoon.admin.v1.RemoveWebhookRequest
-	(*RemoveWebhookResponse)(nil), // 8: pontoon.admin.v1.RemoveWebhookResponse
-	(*TestWebhookRequest)(nil),    // 9: pontoon.admin.v1.TestWebhookRequest
-	(*TestWebhookResponse)(nil),   // 10: pontoon.admin.v1.TestWebhookResponse
-	(*ResendEventsRequest)(nil),   // 11: pontoon.admin.v1.ResendEventsRequest
-	(*ResendEventsResponse)(nil),  // 12: pontoon.admin.v1.ResendEventsResponse
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 14: google.protobuf.Duration
+	(*WebhookOptions)(nil),        // 1: pontoon.admin.v1.WebhookOptions
+	(*UpdateWebhookRequest)(nil),  // 2: pontoon.admin.v1.UpdateWebhookRequest
+	(*UpdateWebhookResponse)(nil), // 3: pontoon.admin.v1.UpdateWebhookResponse
+	(*WebhookTarget)(nil),         // 4: pontoon.admin.v1.WebhookTarget
+	(*CreateWebhookResponse)(nil), // 5: pontoon.admin.v1.CreateWebhookResponse
+	(*ListWebhooksRequest)(nil),   // 6: pontoon.admin.v1.ListWebhooksRequest
+	(*ListWebhooksResponse)(nil),  // 7: pontoon.admin.v1.ListWebhooksResponse
+	(*Webhook)(nil),               // 8: pontoon.admin.v1.Webhook
+	(*SetAsideEvent)(nil),         // 9: pontoon.admin.v1.SetAsideEvent
+	(*RemoveWebhookRequest)(nil),  // 10: pontoon.admin.v1.RemoveWebhookRequest
+	(*RemoveWebhookResponse)(nil), // 11: pontoon.admin.v1.RemoveWebhookResponse
+	(*TestWebhookRequest)(nil),    // 12: pontoon.admin.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),   // 13: pontoon.admin.v1.TestWebhookResponse
+	(*ResendEventsRequest)(nil),   // 14: pontoon.admin.v1.ResendEventsRequest
+	(*ResendEventsResponse)(nil),  // 15: pontoon.admin.v1.ResendEventsResponse
+	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_webhook_proto_depIdxs = []int32{
-	1,  // 0: pontoon.admin.v1.CreateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
-	5,  // 1: pontoon.admin.v1.ListWebhooksResponse.webhooks:type_name -> pontoon.admin.v1.Webhook
-	13, // 2: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
-	14, // 3: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
-	13, // 4: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
-	6,  // 5: pontoon.admin.v1.Webhook.events:type_name -> pontoon.admin.v1.SetAsideEvent
-	13, // 6: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
-	0,  // 7: pontoon.admin.v1.WebhookService.CreateWebhook:input_type -> pontoon.admin.v1.CreateWebhookRequest
-	3,  // 8: pontoon.admin.v1.WebhookService.ListWebhooks:input_type -> pontoon.admin.v1.ListWebhooksRequest
-	7,  // 9: pontoon.admin.v1.WebhookService.RemoveWebhook:input_type -> pontoon.admin.v1.RemoveWebhookRequest
-	9,  // 10: pontoon.admin.v1.WebhookService.TestWebhook:input_type -> pontoon.admin.v1.TestWebhookRequest
-	11, // 11: pontoon.admin.v1.WebhookService.ResendEvents:input_type -> pontoon.admin.v1.ResendEventsRequest
-	2,  // 12: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
-	4,  // 13: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
-	8,  // 14: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
-	10, // 15: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
-	12, // 16: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
-	12, // [12:17] is the sub-list for method output_type
-	7,  // [7:12] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	4,  // 0: pontoon.admin.v1.CreateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
+	1,  // 1: pontoon.admin.v1.CreateWebhookRequest.options:type_name -> pontoon.admin.v1.WebhookOptions
+	16, // 2: pontoon.admin.v1.WebhookOptions.timeout:type_name -> google.protobuf.Duration
+	4,  // 3: pontoon.admin.v1.UpdateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
+	1,  // 4: pontoon.admin.v1.UpdateWebhookRequest.options:type_name -> pontoon.admin.v1.WebhookOptions
+	1,  // 5: pontoon.admin.v1.CreateWebhookResponse.options:type_name -> pontoon.admin.v1.WebhookOptions
+	8,  // 6: pontoon.admin.v1.ListWebhooksResponse.webhooks:type_name -> pontoon.admin.v1.Webhook
+	17, // 7: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
+	16, // 8: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
+	17, // 9: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
+	9,  // 10: pontoon.admin.v1.Webhook.events:type_name -> pontoon.admin.v1.SetAsideEvent
+	1,  // 11: pontoon.admin.v1.Webhook.options:type_name -> pontoon.admin.v1.WebhookOptions
+	17, // 12: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
+	0,  // 13: pontoon.admin.v1.WebhookService.CreateWebhook:input_type -> pontoon.admin.v1.CreateWebhookRequest
+	6,  // 14: pontoon.admin.v1.WebhookService.ListWebhooks:input_type -> pontoon.admin.v1.ListWebhooksRequest
+	10, // 15: pontoon.admin.v1.WebhookService.RemoveWebhook:input_type -> pontoon.admin.v1.RemoveWebhookRequest
+	12, // 16: pontoon.admin.v1.WebhookService.TestWebhook:input_type -> pontoon.admin.v1.TestWebhookRequest
+	14, // 17: pontoon.admin.v1.WebhookService.ResendEvents:input_type -> pontoon.admin.v1.ResendEventsRequest
+	2,  // 18: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:input_type -> pontoon.admin.v1.UpdateWebhookRequest
+	5,  // 19: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
+	7,  // 20: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
+	11, // 21: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
+	13, // 22: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
+	15, // 23: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
+	3,  // 24: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:output_type -> pontoon.admin.v1.UpdateWebhookResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_webhook_proto_init() }
@@ -952,9 +1222,9 @@ func file_pontoon_admin_v1_webhook_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_webhook_proto_rawDesc), len(file_pontoon_admin_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_pontoon_admin_v1_webhook_proto_goTypes,
 		DependencyIndexes: file_pontoon_admin_v1_webhook_proto_depIdxs,

@@ -184,7 +184,9 @@ type AcmeOrder struct {
 	Tokens    map[string]string `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	ClusterId string            `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The issued certificate chain in DER form, leaf first.
-	Chain         [][]byte `protobuf:"bytes,7,rep,name=chain,proto3" json:"chain,omitempty"`
+	Chain [][]byte `protobuf:"bytes,7,rep,name=chain,proto3" json:"chain,omitempty"`
+	// For the served certificate, once the CA has suggested a renewal window.
+	Renewal       *AcmeRenewal `protobuf:"bytes,8,opt,name=renewal,proto3" json:"renewal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +270,75 @@ func (x *AcmeOrder) GetChain() [][]byte {
 	return nil
 }
 
+func (x *AcmeOrder) GetRenewal() *AcmeRenewal {
+	if x != nil {
+		return x.Renewal
+	}
+	return nil
+}
+
+// AcmeRenewal is a certificate's renewal information (RFC 9773). Times are in Unix nanoseconds.
+type AcmeRenewal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The window that the CA suggests, and the random time within it at which the certificate is renewed.
+	Start         int64 `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`
+	End           int64 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
+	Chosen        int64 `protobuf:"varint,3,opt,name=chosen,proto3" json:"chosen,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcmeRenewal) Reset() {
+	*x = AcmeRenewal{}
+	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcmeRenewal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcmeRenewal) ProtoMessage() {}
+
+func (x *AcmeRenewal) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcmeRenewal.ProtoReflect.Descriptor instead.
+func (*AcmeRenewal) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_acme_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AcmeRenewal) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *AcmeRenewal) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *AcmeRenewal) GetChosen() int64 {
+	if x != nil {
+		return x.Chosen
+	}
+	return 0
+}
+
 // PutAcme replaces the row, if it still has the revision given in acme.
 type PutAcme struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -280,7 +351,7 @@ type PutAcme struct {
 
 func (x *PutAcme) Reset() {
 	*x = PutAcme{}
-	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +363,7 @@ func (x *PutAcme) String() string {
 func (*PutAcme) ProtoMessage() {}
 
 func (x *PutAcme) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +376,7 @@ func (x *PutAcme) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAcme.ProtoReflect.Descriptor instead.
 func (*PutAcme) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_acme_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_meta_v1_acme_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PutAcme) GetAcme() *Acme {
@@ -331,7 +402,7 @@ type RenewCertificate struct {
 
 func (x *RenewCertificate) Reset() {
 	*x = RenewCertificate{}
-	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -343,7 +414,7 @@ func (x *RenewCertificate) String() string {
 func (*RenewCertificate) ProtoMessage() {}
 
 func (x *RenewCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_acme_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -356,7 +427,7 @@ func (x *RenewCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewCertificate.ProtoReflect.Descriptor instead.
 func (*RenewCertificate) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_acme_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_acme_proto_rawDescGZIP(), []int{5}
 }
 
 var File_pontoon_meta_v1_acme_proto protoreflect.FileDescriptor
@@ -375,7 +446,7 @@ const file_pontoon_meta_v1_acme_proto_rawDesc = "" +
 	"\vaccount_key\x18\x01 \x01(\fR\n" +
 	"accountKey\x122\n" +
 	"\x06served\x18\x02 \x01(\v2\x1a.pontoon.meta.v1.AcmeOrderR\x06served\x124\n" +
-	"\apending\x18\x03 \x01(\v2\x1a.pontoon.meta.v1.AcmeOrderR\apending\"\x93\x02\n" +
+	"\apending\x18\x03 \x01(\v2\x1a.pontoon.meta.v1.AcmeOrderR\apending\"\xcb\x02\n" +
 	"\tAcmeOrder\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05hosts\x18\x02 \x03(\tR\x05hosts\x12\x10\n" +
@@ -384,10 +455,15 @@ const file_pontoon_meta_v1_acme_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x03(\v2&.pontoon.meta.v1.AcmeOrder.TokensEntryR\x06tokens\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x06 \x01(\tR\tclusterId\x12\x14\n" +
-	"\x05chain\x18\a \x03(\fR\x05chain\x1a9\n" +
+	"\x05chain\x18\a \x03(\fR\x05chain\x126\n" +
+	"\arenewal\x18\b \x01(\v2\x1c.pontoon.meta.v1.AcmeRenewalR\arenewal\x1a9\n" +
 	"\vTokensEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
+	"\vAcmeRenewal\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\x03R\x03end\x12\x16\n" +
+	"\x06chosen\x18\x03 \x01(\x03R\x06chosen\"L\n" +
 	"\aPutAcme\x12)\n" +
 	"\x04acme\x18\x01 \x01(\v2\x15.pontoon.meta.v1.AcmeR\x04acme\x12\x16\n" +
 	"\x06issued\x18\x02 \x01(\tR\x06issued\"\x12\n" +
@@ -405,25 +481,27 @@ func file_pontoon_meta_v1_acme_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_acme_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_acme_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_pontoon_meta_v1_acme_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_pontoon_meta_v1_acme_proto_goTypes = []any{
 	(*Acme)(nil),             // 0: pontoon.meta.v1.Acme
 	(*AcmeKeys)(nil),         // 1: pontoon.meta.v1.AcmeKeys
 	(*AcmeOrder)(nil),        // 2: pontoon.meta.v1.AcmeOrder
-	(*PutAcme)(nil),          // 3: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil), // 4: pontoon.meta.v1.RenewCertificate
-	nil,                      // 5: pontoon.meta.v1.AcmeOrder.TokensEntry
+	(*AcmeRenewal)(nil),      // 3: pontoon.meta.v1.AcmeRenewal
+	(*PutAcme)(nil),          // 4: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil), // 5: pontoon.meta.v1.RenewCertificate
+	nil,                      // 6: pontoon.meta.v1.AcmeOrder.TokensEntry
 }
 var file_pontoon_meta_v1_acme_proto_depIdxs = []int32{
 	2, // 0: pontoon.meta.v1.AcmeKeys.served:type_name -> pontoon.meta.v1.AcmeOrder
 	2, // 1: pontoon.meta.v1.AcmeKeys.pending:type_name -> pontoon.meta.v1.AcmeOrder
-	5, // 2: pontoon.meta.v1.AcmeOrder.tokens:type_name -> pontoon.meta.v1.AcmeOrder.TokensEntry
-	0, // 3: pontoon.meta.v1.PutAcme.acme:type_name -> pontoon.meta.v1.Acme
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 2: pontoon.meta.v1.AcmeOrder.tokens:type_name -> pontoon.meta.v1.AcmeOrder.TokensEntry
+	3, // 3: pontoon.meta.v1.AcmeOrder.renewal:type_name -> pontoon.meta.v1.AcmeRenewal
+	0, // 4: pontoon.meta.v1.PutAcme.acme:type_name -> pontoon.meta.v1.Acme
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_acme_proto_init() }
@@ -437,7 +515,7 @@ func file_pontoon_meta_v1_acme_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_acme_proto_rawDesc), len(file_pontoon_meta_v1_acme_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

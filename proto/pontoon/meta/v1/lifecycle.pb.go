@@ -436,11 +436,13 @@ func (x *FormerLife) GetUntil() int64 {
 // Cause is the reason why a command ends tag values. As a row, it records why a manifest is queued for deletion after its
 // tag, index or subject.
 type Cause struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ending        Ending                 `protobuf:"varint,1,opt,name=ending,proto3,enum=pontoon.meta.v1.Ending" json:"ending,omitempty"`
-	Run           uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`
-	Rule          string                 `protobuf:"bytes,3,opt,name=rule,proto3" json:"rule,omitempty"`
-	ForEver       bool                   `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Ending  Ending                 `protobuf:"varint,1,opt,name=ending,proto3,enum=pontoon.meta.v1.Ending" json:"ending,omitempty"`
+	Run     uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`
+	Rule    string                 `protobuf:"bytes,3,opt,name=rule,proto3" json:"rule,omitempty"`
+	ForEver bool                   `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
+	// Copied from Run.once. Since version 10.
+	Once          bool `protobuf:"varint,5,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -499,6 +501,13 @@ func (x *Cause) GetRule() string {
 func (x *Cause) GetForEver() bool {
 	if x != nil {
 		return x.ForEver
+	}
+	return false
+}
+
+func (x *Cause) GetOnce() bool {
+	if x != nil {
+		return x.Once
 	}
 	return false
 }
@@ -1207,9 +1216,11 @@ type Run struct {
 	Ended     *Stamp                 `protobuf:"bytes,2,opt,name=ended,proto3" json:"ended,omitempty"`
 	Scheduled bool                   `protobuf:"varint,3,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
 	// The pattern of the repositories that the run is limited to.
-	Repositories  string `protobuf:"bytes,4,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	Removed       int64  `protobuf:"varint,5,opt,name=removed,proto3" json:"removed,omitempty"`
-	Undone        *Stamp `protobuf:"bytes,6,opt,name=undone,proto3" json:"undone,omitempty"`
+	Repositories string `protobuf:"bytes,4,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	Removed      int64  `protobuf:"varint,5,opt,name=removed,proto3" json:"removed,omitempty"`
+	Undone       *Stamp `protobuf:"bytes,6,opt,name=undone,proto3" json:"undone,omitempty"`
+	// True if the run uses a one-off rule, such as a deletion by pattern. Since version 10.
+	Once          bool `protobuf:"varint,7,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1284,6 +1295,13 @@ func (x *Run) GetUndone() *Stamp {
 		return x.Undone
 	}
 	return nil
+}
+
+func (x *Run) GetOnce() bool {
+	if x != nil {
+		return x.Once
+	}
+	return false
 }
 
 // SetRetention replaces the rules whose repositories the actor administers. An admin of ** also sets the other fields of
@@ -1993,12 +2011,13 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x120\n" +
 	"\adeleted\x18\x02 \x01(\v2\x16.pontoon.meta.v1.StampR\adeleted\x12\x16\n" +
 	"\x06policy\x18\x03 \x01(\x04R\x06policy\x12\x14\n" +
-	"\x05until\x18\x04 \x01(\x03R\x05until\"y\n" +
+	"\x05until\x18\x04 \x01(\x03R\x05until\"\x8d\x01\n" +
 	"\x05Cause\x12/\n" +
 	"\x06ending\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.EndingR\x06ending\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x12\n" +
 	"\x04rule\x18\x03 \x01(\tR\x04rule\x12\x19\n" +
-	"\bfor_ever\x18\x04 \x01(\bR\aforEver\"\x91\x01\n" +
+	"\bfor_ever\x18\x04 \x01(\bR\aforEver\x12\x12\n" +
+	"\x04once\x18\x05 \x01(\bR\x04once\"\x91\x01\n" +
 	"\x0eRestoreContent\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -2065,14 +2084,15 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\bschedule\x18\t \x01(\tR\bschedule\"J\n" +
 	"\x03Era\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12!\n" +
-	"\fclock_offset\x18\x02 \x01(\x03R\vclockOffset\"\xed\x01\n" +
+	"\fclock_offset\x18\x02 \x01(\x03R\vclockOffset\"\x81\x02\n" +
 	"\x03Run\x12,\n" +
 	"\x05begun\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x05begun\x12,\n" +
 	"\x05ended\x18\x02 \x01(\v2\x16.pontoon.meta.v1.StampR\x05ended\x12\x1c\n" +
 	"\tscheduled\x18\x03 \x01(\bR\tscheduled\x12\"\n" +
 	"\frepositories\x18\x04 \x01(\tR\frepositories\x12\x18\n" +
 	"\aremoved\x18\x05 \x01(\x03R\aremoved\x12.\n" +
-	"\x06undone\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\x06undone\"d\n" +
+	"\x06undone\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\x06undone\x12\x12\n" +
+	"\x04once\x18\a \x01(\bR\x04once\"d\n" +
 	"\fSetRetention\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x128\n" +
 	"\x06policy\x18\x02 \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x06policy\"\xa2\x01\n" +

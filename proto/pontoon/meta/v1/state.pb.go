@@ -297,6 +297,7 @@ const (
 	Action_ACTION_RESEND_NOTICES     Action = 50
 	Action_ACTION_DROP_NOTICES       Action = 51
 	Action_ACTION_RESUME_WEBHOOKS    Action = 52
+	Action_ACTION_UPDATE_WEBHOOK     Action = 53
 	Action_ACTION_ISSUE_CERTIFICATE  Action = 55
 	Action_ACTION_RENEW_CERTIFICATE  Action = 56
 	Action_ACTION_ADOPT_STORE        Action = 100
@@ -378,6 +379,7 @@ var (
 		50:  "ACTION_RESEND_NOTICES",
 		51:  "ACTION_DROP_NOTICES",
 		52:  "ACTION_RESUME_WEBHOOKS",
+		53:  "ACTION_UPDATE_WEBHOOK",
 		55:  "ACTION_ISSUE_CERTIFICATE",
 		56:  "ACTION_RENEW_CERTIFICATE",
 		100: "ACTION_ADOPT_STORE",
@@ -456,6 +458,7 @@ var (
 		"ACTION_RESEND_NOTICES":     50,
 		"ACTION_DROP_NOTICES":       51,
 		"ACTION_RESUME_WEBHOOKS":    52,
+		"ACTION_UPDATE_WEBHOOK":     53,
 		"ACTION_ISSUE_CERTIFICATE":  55,
 		"ACTION_RENEW_CERTIFICATE":  56,
 		"ACTION_ADOPT_STORE":        100,
@@ -2983,7 +2986,9 @@ type Event struct {
 	MediaType string `protobuf:"bytes,19,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64  `protobuf:"varint,20,opt,name=size,proto3" json:"size,omitempty"`
 	// For a deleted tag, set if wall_time does not fully describe the deletion. Since version 8.
-	Provenance    *Provenance  `protobuf:"bytes,21,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	Provenance *Provenance `protobuf:"bytes,21,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	// The cause of a content event, if the other fields do not imply it. Read it with meta.EventCause. Since version 10.
+	Cause         string       `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`
 	Findings      *NewFindings `protobuf:"bytes,30,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3164,6 +3169,13 @@ func (x *Event) GetProvenance() *Provenance {
 		return x.Provenance
 	}
 	return nil
+}
+
+func (x *Event) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
 }
 
 func (x *Event) GetFindings() *NewFindings {
@@ -4886,7 +4898,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xa8\x05\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xbe\x05\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -4918,7 +4930,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x04size\x18\x14 \x01(\x03R\x04size\x12;\n" +
 	"\n" +
 	"provenance\x18\x15 \x01(\v2\x1b.pontoon.meta.v1.ProvenanceR\n" +
-	"provenance\x128\n" +
+	"provenance\x12\x14\n" +
+	"\x05cause\x18\x16 \x01(\tR\x05cause\x128\n" +
 	"\bfindings\x18\x1e \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings\"p\n" +
 	"\vNewFindings\x12\x18\n" +
 	"\ascanner\x18\x01 \x01(\tR\ascanner\x12\x14\n" +
@@ -5070,7 +5083,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x8a\x0f\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xa5\x0f\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5124,7 +5137,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x10ACTION_SET_ASIDE\x101\x12\x19\n" +
 	"\x15ACTION_RESEND_NOTICES\x102\x12\x17\n" +
 	"\x13ACTION_DROP_NOTICES\x103\x12\x1a\n" +
-	"\x16ACTION_RESUME_WEBHOOKS\x104\x12\x1c\n" +
+	"\x16ACTION_RESUME_WEBHOOKS\x104\x12\x19\n" +
+	"\x15ACTION_UPDATE_WEBHOOK\x105\x12\x1c\n" +
 	"\x18ACTION_ISSUE_CERTIFICATE\x107\x12\x1c\n" +
 	"\x18ACTION_RENEW_CERTIFICATE\x108\x12\x16\n" +
 	"\x12ACTION_ADOPT_STORE\x10d\x12\x17\n" +

@@ -38,8 +38,12 @@ type Webhook struct {
 	Maker    *WebhookMaker    `protobuf:"bytes,7,opt,name=maker,proto3" json:"maker,omitempty"`
 	Progress *WebhookProgress `protobuf:"bytes,8,opt,name=progress,proto3" json:"progress,omitempty"`
 	// The number of dead-lettered notices, and how many of them are marked for resending.
-	SetAside      int32 `protobuf:"varint,9,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	Again         int32 `protobuf:"varint,10,opt,name=again,proto3" json:"again,omitempty"`
+	SetAside int32 `protobuf:"varint,9,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
+	Again    int32 `protobuf:"varint,10,opt,name=again,proto3" json:"again,omitempty"`
+	// The log index of the last UpdateWebhook, or 0.
+	Updated uint64 `protobuf:"varint,11,opt,name=updated,proto3" json:"updated,omitempty"`
+	// Set by the creator. Since version 10.
+	Options       *WebhookOptions `protobuf:"bytes,12,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -144,6 +148,92 @@ func (x *Webhook) GetAgain() int32 {
 	return 0
 }
 
+func (x *Webhook) GetUpdated() uint64 {
+	if x != nil {
+		return x.Updated
+	}
+	return 0
+}
+
+func (x *Webhook) GetOptions() *WebhookOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+// WebhookOptions are the optional settings of a webhook.
+type WebhookOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Tag patterns. An event with a tag is delivered if it matches tags, or tags is empty, and does not match except_tags.
+	Tags       []string `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"`
+	ExceptTags []string `protobuf:"bytes,2,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
+	// The limit of one request. 0 selects the default.
+	Timeout int64 `protobuf:"varint,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// Also deliver the tag pushes that are not new images.
+	AllPushes     bool `protobuf:"varint,4,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WebhookOptions) Reset() {
+	*x = WebhookOptions{}
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WebhookOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WebhookOptions) ProtoMessage() {}
+
+func (x *WebhookOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WebhookOptions.ProtoReflect.Descriptor instead.
+func (*WebhookOptions) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *WebhookOptions) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *WebhookOptions) GetExceptTags() []string {
+	if x != nil {
+		return x.ExceptTags
+	}
+	return nil
+}
+
+func (x *WebhookOptions) GetTimeout() int64 {
+	if x != nil {
+		return x.Timeout
+	}
+	return 0
+}
+
+func (x *WebhookOptions) GetAllPushes() bool {
+	if x != nil {
+		return x.AllPushes
+	}
+	return false
+}
+
 // WebhookMaker is the identity whose permissions a webhook or mirror uses. It is the creator's Actor without the login
 // secret, but with that secret's limit.
 type WebhookMaker struct {
@@ -163,7 +253,7 @@ type WebhookMaker struct {
 
 func (x *WebhookMaker) Reset() {
 	*x = WebhookMaker{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[1]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -175,7 +265,7 @@ func (x *WebhookMaker) String() string {
 func (*WebhookMaker) ProtoMessage() {}
 
 func (x *WebhookMaker) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[1]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -188,7 +278,7 @@ func (x *WebhookMaker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookMaker.ProtoReflect.Descriptor instead.
 func (*WebhookMaker) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *WebhookMaker) GetSubject() string {
@@ -260,7 +350,7 @@ type WebhookProgress struct {
 
 func (x *WebhookProgress) Reset() {
 	*x = WebhookProgress{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -272,7 +362,7 @@ func (x *WebhookProgress) String() string {
 func (*WebhookProgress) ProtoMessage() {}
 
 func (x *WebhookProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -285,7 +375,7 @@ func (x *WebhookProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookProgress.ProtoReflect.Descriptor instead.
 func (*WebhookProgress) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WebhookProgress) GetWaiting() int64 {
@@ -351,7 +441,7 @@ type CatchUp struct {
 
 func (x *CatchUp) Reset() {
 	*x = CatchUp{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -363,7 +453,7 @@ func (x *CatchUp) String() string {
 func (*CatchUp) ProtoMessage() {}
 
 func (x *CatchUp) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -376,7 +466,7 @@ func (x *CatchUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatchUp.ProtoReflect.Descriptor instead.
 func (*CatchUp) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CatchUp) GetThrough() *Cursor {
@@ -415,7 +505,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +517,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +530,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Notice) GetId() string {
@@ -483,7 +573,7 @@ type SetAside struct {
 
 func (x *SetAside) Reset() {
 	*x = SetAside{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +585,7 @@ func (x *SetAside) String() string {
 func (*SetAside) ProtoMessage() {}
 
 func (x *SetAside) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +598,7 @@ func (x *SetAside) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAside.ProtoReflect.Descriptor instead.
 func (*SetAside) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetAside) GetNotice() *Notice {
@@ -544,7 +634,7 @@ type CreateWebhook struct {
 
 func (x *CreateWebhook) Reset() {
 	*x = CreateWebhook{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -556,7 +646,7 @@ func (x *CreateWebhook) String() string {
 func (*CreateWebhook) ProtoMessage() {}
 
 func (x *CreateWebhook) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -569,7 +659,7 @@ func (x *CreateWebhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWebhook.ProtoReflect.Descriptor instead.
 func (*CreateWebhook) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CreateWebhook) GetWebhook() *Webhook {
@@ -586,6 +676,53 @@ func (x *CreateWebhook) GetAfter() uint64 {
 	return 0
 }
 
+// UpdateWebhook replaces the settings of a webhook, and makes the actor its creator. The cursor and the dead-lettered
+// notices are kept. Since version 10.
+type UpdateWebhook struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The command is rejected (conflict) unless created and updated have their current values.
+	Webhook       *Webhook `protobuf:"bytes,1,opt,name=webhook,proto3" json:"webhook,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateWebhook) Reset() {
+	*x = UpdateWebhook{}
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateWebhook) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateWebhook) ProtoMessage() {}
+
+func (x *UpdateWebhook) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateWebhook.ProtoReflect.Descriptor instead.
+func (*UpdateWebhook) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *UpdateWebhook) GetWebhook() *Webhook {
+	if x != nil {
+		return x.Webhook
+	}
+	return nil
+}
+
 type RemoveWebhook struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -595,7 +732,7 @@ type RemoveWebhook struct {
 
 func (x *RemoveWebhook) Reset() {
 	*x = RemoveWebhook{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +744,7 @@ func (x *RemoveWebhook) String() string {
 func (*RemoveWebhook) ProtoMessage() {}
 
 func (x *RemoveWebhook) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +757,7 @@ func (x *RemoveWebhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhook.ProtoReflect.Descriptor instead.
 func (*RemoveWebhook) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveWebhook) GetName() string {
@@ -643,7 +780,7 @@ type ResendNotices struct {
 
 func (x *ResendNotices) Reset() {
 	*x = ResendNotices{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -655,7 +792,7 @@ func (x *ResendNotices) String() string {
 func (*ResendNotices) ProtoMessage() {}
 
 func (x *ResendNotices) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -668,7 +805,7 @@ func (x *ResendNotices) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResendNotices.ProtoReflect.Descriptor instead.
 func (*ResendNotices) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ResendNotices) GetName() string {
@@ -702,7 +839,7 @@ type ResumeWebhooks struct {
 
 func (x *ResumeWebhooks) Reset() {
 	*x = ResumeWebhooks{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +851,7 @@ func (x *ResumeWebhooks) String() string {
 func (*ResumeWebhooks) ProtoMessage() {}
 
 func (x *ResumeWebhooks) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +864,7 @@ func (x *ResumeWebhooks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeWebhooks.ProtoReflect.Descriptor instead.
 func (*ResumeWebhooks) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{11}
 }
 
 // AdvanceWebhooks records the leader's progress for several webhooks. Deleted webhooks are skipped.
@@ -740,7 +877,7 @@ type AdvanceWebhooks struct {
 
 func (x *AdvanceWebhooks) Reset() {
 	*x = AdvanceWebhooks{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +889,7 @@ func (x *AdvanceWebhooks) String() string {
 func (*AdvanceWebhooks) ProtoMessage() {}
 
 func (x *AdvanceWebhooks) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +902,7 @@ func (x *AdvanceWebhooks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceWebhooks.ProtoReflect.Descriptor instead.
 func (*AdvanceWebhooks) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AdvanceWebhooks) GetSteps() []*WebhookStep {
@@ -784,8 +921,9 @@ type WebhookStep struct {
 	// cursor and progress are ignored if the cursor would move back.
 	Cursor   *Cursor          `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Progress *WebhookProgress `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The same target, encrypted with a newer key.
+	// The same target, encrypted with a newer key. It is ignored unless updated equals Webhook.updated.
 	Sealed   []byte    `protobuf:"bytes,5,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Updated  uint64    `protobuf:"varint,8,opt,name=updated,proto3" json:"updated,omitempty"`
 	SetAside *SetAside `protobuf:"bytes,6,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	// The ID of a dead-lettered notice that has now been delivered.
 	Resent        string `protobuf:"bytes,7,opt,name=resent,proto3" json:"resent,omitempty"`
@@ -795,7 +933,7 @@ type WebhookStep struct {
 
 func (x *WebhookStep) Reset() {
 	*x = WebhookStep{}
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +945,7 @@ func (x *WebhookStep) String() string {
 func (*WebhookStep) ProtoMessage() {}
 
 func (x *WebhookStep) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +958,7 @@ func (x *WebhookStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookStep.ProtoReflect.Descriptor instead.
 func (*WebhookStep) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WebhookStep) GetName() string {
@@ -858,6 +996,13 @@ func (x *WebhookStep) GetSealed() []byte {
 	return nil
 }
 
+func (x *WebhookStep) GetUpdated() uint64 {
+	if x != nil {
+		return x.Updated
+	}
+	return 0
+}
+
 func (x *WebhookStep) GetSetAside() *SetAside {
 	if x != nil {
 		return x.SetAside
@@ -876,7 +1021,7 @@ var File_pontoon_meta_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/webhook.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"\xe3\x02\n" +
+	"\x1dpontoon/meta/v1/webhook.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"\xb8\x03\n" +
 	"\aWebhook\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x18\n" +
@@ -888,7 +1033,16 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\bprogress\x18\b \x01(\v2 .pontoon.meta.v1.WebhookProgressR\bprogress\x12\x1b\n" +
 	"\tset_aside\x18\t \x01(\x05R\bsetAside\x12\x14\n" +
 	"\x05again\x18\n" +
-	" \x01(\x05R\x05again\"\xcc\x01\n" +
+	" \x01(\x05R\x05again\x12\x18\n" +
+	"\aupdated\x18\v \x01(\x04R\aupdated\x129\n" +
+	"\aoptions\x18\f \x01(\v2\x1f.pontoon.meta.v1.WebhookOptionsR\aoptions\"~\n" +
+	"\x0eWebhookOptions\x12\x12\n" +
+	"\x04tags\x18\x01 \x03(\tR\x04tags\x12\x1f\n" +
+	"\vexcept_tags\x18\x02 \x03(\tR\n" +
+	"exceptTags\x12\x18\n" +
+	"\atimeout\x18\x03 \x01(\x03R\atimeout\x12\x1d\n" +
+	"\n" +
+	"all_pushes\x18\x04 \x01(\bR\tallPushes\"\xcc\x01\n" +
 	"\fWebhookMaker\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x18\n" +
@@ -922,7 +1076,9 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\x05again\x18\x03 \x01(\bR\x05again\"Y\n" +
 	"\rCreateWebhook\x122\n" +
 	"\awebhook\x18\x01 \x01(\v2\x18.pontoon.meta.v1.WebhookR\awebhook\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\x04R\x05after\"#\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\"C\n" +
+	"\rUpdateWebhook\x122\n" +
+	"\awebhook\x18\x01 \x01(\v2\x18.pontoon.meta.v1.WebhookR\awebhook\"#\n" +
 	"\rRemoveWebhook\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"I\n" +
 	"\rResendNotices\x12\x12\n" +
@@ -931,13 +1087,14 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\x04drop\x18\x03 \x01(\bR\x04drop\"\x10\n" +
 	"\x0eResumeWebhooks\"E\n" +
 	"\x0fAdvanceWebhooks\x122\n" +
-	"\x05steps\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.WebhookStepR\x05steps\"\x92\x02\n" +
+	"\x05steps\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.WebhookStepR\x05steps\"\xac\x02\n" +
 	"\vWebhookStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12/\n" +
 	"\x06cursor\x18\x03 \x01(\v2\x17.pontoon.meta.v1.CursorR\x06cursor\x12<\n" +
 	"\bprogress\x18\x04 \x01(\v2 .pontoon.meta.v1.WebhookProgressR\bprogress\x12\x16\n" +
-	"\x06sealed\x18\x05 \x01(\fR\x06sealed\x126\n" +
+	"\x06sealed\x18\x05 \x01(\fR\x06sealed\x12\x18\n" +
+	"\aupdated\x18\b \x01(\x04R\aupdated\x126\n" +
 	"\tset_aside\x18\x06 \x01(\v2\x19.pontoon.meta.v1.SetAsideR\bsetAside\x12\x16\n" +
 	"\x06resent\x18\a \x01(\tR\x06resentBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
@@ -953,45 +1110,49 @@ func file_pontoon_meta_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_webhook_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_pontoon_meta_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_pontoon_meta_v1_webhook_proto_goTypes = []any{
 	(*Webhook)(nil),         // 0: pontoon.meta.v1.Webhook
-	(*WebhookMaker)(nil),    // 1: pontoon.meta.v1.WebhookMaker
-	(*WebhookProgress)(nil), // 2: pontoon.meta.v1.WebhookProgress
-	(*CatchUp)(nil),         // 3: pontoon.meta.v1.CatchUp
-	(*Notice)(nil),          // 4: pontoon.meta.v1.Notice
-	(*SetAside)(nil),        // 5: pontoon.meta.v1.SetAside
-	(*CreateWebhook)(nil),   // 6: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),   // 7: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),   // 8: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),  // 9: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil), // 10: pontoon.meta.v1.AdvanceWebhooks
-	(*WebhookStep)(nil),     // 11: pontoon.meta.v1.WebhookStep
-	(*Stamp)(nil),           // 12: pontoon.meta.v1.Stamp
-	(*Limit)(nil),           // 13: pontoon.meta.v1.Limit
-	(*Cursor)(nil),          // 14: pontoon.meta.v1.Cursor
-	(*Event)(nil),           // 15: pontoon.meta.v1.Event
+	(*WebhookOptions)(nil),  // 1: pontoon.meta.v1.WebhookOptions
+	(*WebhookMaker)(nil),    // 2: pontoon.meta.v1.WebhookMaker
+	(*WebhookProgress)(nil), // 3: pontoon.meta.v1.WebhookProgress
+	(*CatchUp)(nil),         // 4: pontoon.meta.v1.CatchUp
+	(*Notice)(nil),          // 5: pontoon.meta.v1.Notice
+	(*SetAside)(nil),        // 6: pontoon.meta.v1.SetAside
+	(*CreateWebhook)(nil),   // 7: pontoon.meta.v1.CreateWebhook
+	(*UpdateWebhook)(nil),   // 8: pontoon.meta.v1.UpdateWebhook
+	(*RemoveWebhook)(nil),   // 9: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),   // 10: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),  // 11: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil), // 12: pontoon.meta.v1.AdvanceWebhooks
+	(*WebhookStep)(nil),     // 13: pontoon.meta.v1.WebhookStep
+	(*Stamp)(nil),           // 14: pontoon.meta.v1.Stamp
+	(*Limit)(nil),           // 15: pontoon.meta.v1.Limit
+	(*Cursor)(nil),          // 16: pontoon.meta.v1.Cursor
+	(*Event)(nil),           // 17: pontoon.meta.v1.Event
 }
 var file_pontoon_meta_v1_webhook_proto_depIdxs = []int32{
-	12, // 0: pontoon.meta.v1.Webhook.created:type_name -> pontoon.meta.v1.Stamp
-	1,  // 1: pontoon.meta.v1.Webhook.maker:type_name -> pontoon.meta.v1.WebhookMaker
-	2,  // 2: pontoon.meta.v1.Webhook.progress:type_name -> pontoon.meta.v1.WebhookProgress
-	13, // 3: pontoon.meta.v1.WebhookMaker.limit:type_name -> pontoon.meta.v1.Limit
-	4,  // 4: pontoon.meta.v1.WebhookProgress.accepted:type_name -> pontoon.meta.v1.Notice
-	3,  // 5: pontoon.meta.v1.WebhookProgress.catch_up:type_name -> pontoon.meta.v1.CatchUp
-	14, // 6: pontoon.meta.v1.CatchUp.through:type_name -> pontoon.meta.v1.Cursor
-	15, // 7: pontoon.meta.v1.Notice.event:type_name -> pontoon.meta.v1.Event
-	4,  // 8: pontoon.meta.v1.SetAside.notice:type_name -> pontoon.meta.v1.Notice
-	0,  // 9: pontoon.meta.v1.CreateWebhook.webhook:type_name -> pontoon.meta.v1.Webhook
-	11, // 10: pontoon.meta.v1.AdvanceWebhooks.steps:type_name -> pontoon.meta.v1.WebhookStep
-	14, // 11: pontoon.meta.v1.WebhookStep.cursor:type_name -> pontoon.meta.v1.Cursor
-	2,  // 12: pontoon.meta.v1.WebhookStep.progress:type_name -> pontoon.meta.v1.WebhookProgress
-	5,  // 13: pontoon.meta.v1.WebhookStep.set_aside:type_name -> pontoon.meta.v1.SetAside
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	14, // 0: pontoon.meta.v1.Webhook.created:type_name -> pontoon.meta.v1.Stamp
+	2,  // 1: pontoon.meta.v1.Webhook.maker:type_name -> pontoon.meta.v1.WebhookMaker
+	3,  // 2: pontoon.meta.v1.Webhook.progress:type_name -> pontoon.meta.v1.WebhookProgress
+	1,  // 3: pontoon.meta.v1.Webhook.options:type_name -> pontoon.meta.v1.WebhookOptions
+	15, // 4: pontoon.meta.v1.WebhookMaker.limit:type_name -> pontoon.meta.v1.Limit
+	5,  // 5: pontoon.meta.v1.WebhookProgress.accepted:type_name -> pontoon.meta.v1.Notice
+	4,  // 6: pontoon.meta.v1.WebhookProgress.catch_up:type_name -> pontoon.meta.v1.CatchUp
+	16, // 7: pontoon.meta.v1.CatchUp.through:type_name -> pontoon.meta.v1.Cursor
+	17, // 8: pontoon.meta.v1.Notice.event:type_name -> pontoon.meta.v1.Event
+	5,  // 9: pontoon.meta.v1.SetAside.notice:type_name -> pontoon.meta.v1.Notice
+	0,  // 10: pontoon.meta.v1.CreateWebhook.webhook:type_name -> pontoon.meta.v1.Webhook
+	0,  // 11: pontoon.meta.v1.UpdateWebhook.webhook:type_name -> pontoon.meta.v1.Webhook
+	13, // 12: pontoon.meta.v1.AdvanceWebhooks.steps:type_name -> pontoon.meta.v1.WebhookStep
+	16, // 13: pontoon.meta.v1.WebhookStep.cursor:type_name -> pontoon.meta.v1.Cursor
+	3,  // 14: pontoon.meta.v1.WebhookStep.progress:type_name -> pontoon.meta.v1.WebhookProgress
+	6,  // 15: pontoon.meta.v1.WebhookStep.set_aside:type_name -> pontoon.meta.v1.SetAside
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_webhook_proto_init() }
@@ -1007,7 +1168,7 @@ func file_pontoon_meta_v1_webhook_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_webhook_proto_rawDesc), len(file_pontoon_meta_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

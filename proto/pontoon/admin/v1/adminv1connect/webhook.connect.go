@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// WebhookServiceName is the fully-qualified name of the WebhookService service.
 	WebhookServiceName = "pontoon.admin.v1.WebhookService"
+	// WebhookUpdateServiceName is the fully-qualified name of the WebhookUpdateService service.
+	WebhookUpdateServiceName = "pontoon.admin.v1.WebhookUpdateService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -48,6 +50,9 @@ const (
 	// WebhookServiceResendEventsProcedure is the fully-qualified name of the WebhookService's
 	// ResendEvents RPC.
 	WebhookServiceResendEventsProcedure = "/pontoon.admin.v1.WebhookService/ResendEvents"
+	// WebhookUpdateServiceUpdateWebhookProcedure is the fully-qualified name of the
+	// WebhookUpdateService's UpdateWebhook RPC.
+	WebhookUpdateServiceUpdateWebhookProcedure = "/pontoon.admin.v1.WebhookUpdateService/UpdateWebhook"
 )
 
 // WebhookServiceClient is a client for the pontoon.admin.v1.WebhookService service.
@@ -248,4 +253,81 @@ func (UnimplementedWebhookServiceHandler) TestWebhook(context.Context, *v1.TestW
 
 func (UnimplementedWebhookServiceHandler) ResendEvents(context.Context, *v1.ResendEventsRequest) (*v1.ResendEventsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.WebhookService.ResendEvents is not implemented"))
+}
+
+// WebhookUpdateServiceClient is a client for the pontoon.admin.v1.WebhookUpdateService service.
+type WebhookUpdateServiceClient interface {
+	// UpdateWebhook keeps the webhook's position in the events and its dead-lettered events. The caller becomes its creator.
+	UpdateWebhook(context.Context, *v1.UpdateWebhookRequest) (*v1.UpdateWebhookResponse, error)
+}
+
+// NewWebhookUpdateServiceClient constructs a client for the pontoon.admin.v1.WebhookUpdateService
+// service. By default, it uses the Connect protocol with the binary Protobuf Codec, asks for
+// gzipped responses, and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply
+// the connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewWebhookUpdateServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) WebhookUpdateServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	webhookUpdateServiceMethods := v1.File_pontoon_admin_v1_webhook_proto.Services().ByName("WebhookUpdateService").Methods()
+	return &webhookUpdateServiceClient{
+		updateWebhook: connect.NewClient[v1.UpdateWebhookRequest, v1.UpdateWebhookResponse](
+			httpClient,
+			baseURL+WebhookUpdateServiceUpdateWebhookProcedure,
+			connect.WithSchema(webhookUpdateServiceMethods.ByName("UpdateWebhook")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// webhookUpdateServiceClient implements WebhookUpdateServiceClient.
+type webhookUpdateServiceClient struct {
+	updateWebhook *connect.Client[v1.UpdateWebhookRequest, v1.UpdateWebhookResponse]
+}
+
+// UpdateWebhook calls pontoon.admin.v1.WebhookUpdateService.UpdateWebhook.
+func (c *webhookUpdateServiceClient) UpdateWebhook(ctx context.Context, req *v1.UpdateWebhookRequest) (*v1.UpdateWebhookResponse, error) {
+	response, err := c.updateWebhook.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// WebhookUpdateServiceHandler is an implementation of the pontoon.admin.v1.WebhookUpdateService
+// service.
+type WebhookUpdateServiceHandler interface {
+	// UpdateWebhook keeps the webhook's position in the events and its dead-lettered events. The caller becomes its creator.
+	UpdateWebhook(context.Context, *v1.UpdateWebhookRequest) (*v1.UpdateWebhookResponse, error)
+}
+
+// NewWebhookUpdateServiceHandler builds an HTTP handler from the service implementation. It returns
+// the path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewWebhookUpdateServiceHandler(svc WebhookUpdateServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	webhookUpdateServiceMethods := v1.File_pontoon_admin_v1_webhook_proto.Services().ByName("WebhookUpdateService").Methods()
+	webhookUpdateServiceUpdateWebhookHandler := connect.NewUnaryHandlerSimple(
+		WebhookUpdateServiceUpdateWebhookProcedure,
+		svc.UpdateWebhook,
+		connect.WithSchema(webhookUpdateServiceMethods.ByName("UpdateWebhook")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/pontoon.admin.v1.WebhookUpdateService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case WebhookUpdateServiceUpdateWebhookProcedure:
+			webhookUpdateServiceUpdateWebhookHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedWebhookUpdateServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedWebhookUpdateServiceHandler struct{}
+
+func (UnimplementedWebhookUpdateServiceHandler) UpdateWebhook(context.Context, *v1.UpdateWebhookRequest) (*v1.UpdateWebhookResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.WebhookUpdateService.UpdateWebhook is not implemented"))
 }

@@ -1,0 +1,217 @@
+package notify
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/cluster/egress"
+	"github.com/pontoon-registry/pontoon/cluster/payload"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// The default and the limits of the request timeout of a webhook that was created through the admin API.
+const defaultTimeout, minTimeout, maxTimeout = 10 * time.Second, time.Second, 5 * time.Minute
+
+// Prepare validates a request and returns the webhook's row with the target encrypted, or a KIND_INVALID error. The name
+// and the repository pattern are validated later, by the state machine.
+func (n *Notifier) Prepare(ctx context.Context, req *adminv1.CreateWebhookRequest) (row *metav1.Webhook, err error) {
+	row = &metav1.Webhook{Name: req.GetName(), Repositories: req.GetRepositories(), Format: cmp.Or(req.GetFormat(), payload.CloudEvents)}
+	if row.Actions, err = expandActions(row.GetFormat(), req.GetActions()); err != nil {
+		return nil, err
+	}
+	if row.Options, err = parseOptions(req.GetOptions()); err != nil {
+		return nil, err
+	}
+	t, err := n.parseTarget(ctx, req.GetTarget())
+	if err != nil {
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "receiver: %v", err)
+	}
+	plain, err := json.Marshal(t)
+	if err == nil {
+		row.Sealed, err = n.cfg.Keys.Seal(sealPurpose(row), plain)
+	}
+	return row, err
+}
+
+// PrepareUpdate is like Prepare, but takes the fields that req does not list from the existing row.
+func (n *Notifier) PrepareUpdate(ctx context.Context, old *metav1.Webhook, req *adminv1.UpdateWebhookRequest) (row *metav1.Webhook, err error) {
+	o := cmp.Or(describeOptions(old.GetOptions()), &adminv1.WebhookOptions{})
+	merged := &adminv1.CreateWebhookRequest{Name: old.GetName(), Repositories: old.GetRepositories(), Actions: old.GetActions(), Format: old.GetFormat(), Options: o}
+	for _, field := range req.GetFields() {
+		switch field {
+		case "repositories":
+			merged.Repositories = cmp.Or(req.GetRepositories(), old.GetName()[:strings.Index(old.GetName(), "/")+1]+policy.Everything)
+		case "actions":
+			merged.Actions = req.GetActions()
+		case "format":
+			merged.Format = req.GetFormat()
+		case "tags":
+			o.Tags = req.GetOptions().GetTags()
+		case "except_tags":
+			o.ExceptTags = req.GetOptions().GetExceptTags()
+		case "timeout":
+			o.Timeout = req.GetOptions().GetTimeout()
+		case "all_pushes":
+			o.AllPushes = req.GetOptions().GetAllPushes()
+		case "url", "secret", "headers": // see mergeTarget
+		default:
+			return nil, webhookError(metav1.Kind_KIND_INVALID, "fields: %.80q is not a setting of a webhook", field)
+		}
+	}
+	if merged.Target, err = n.mergeTarget(old, req); err != nil {
+		return nil, err
+	}
+	if row, err = n.Prepare(ctx, merged); err == nil {
+		row.Created, row.Updated = old.GetCreated(), old.GetUpdated()
+	}
+	return row, err
+}
+
+// mergeTarget returns the target after an update. Nobody can read the stored secret and headers, so they are never
+// carried over to another origin (NOTIFY-6).
+func (n *Notifier) mergeTarget(old *metav1.Webhook, req *adminv1.UpdateWebhookRequest) (*adminv1.WebhookTarget, error) {
+	keeps := func(field string) bool { return !slices.Contains(req.GetFields(), field) }
+	t := cmp.Or(proto.CloneOf(req.GetTarget()), &adminv1.WebhookTarget{})
+	if !keeps("url") && !keeps("secret") && !keeps("headers") {
+		return t, nil
+	}
+	stored, err := n.resolveTarget(old)
+	if err != nil {
+		return nil, webhookError(metav1.Kind_KIND_PRECONDITION, "webhook %s: %v", old.GetName(), err)
+	}
+	if keeps("url") {
+		t.Url = stored.URL
+	}
+	var kept []string
+	if keeps("secret") {
+		if t.Secret = stored.secret; t.GetSecret() != "" {
+			kept = append(kept, "--secret-file or --no-secret")
+		}
+	}
+	if keeps("headers") {
+		t.Headers = nil
+		for name, values := range stored.Headers {
+			for _, value := range values {
+				t.Headers = append(t.Headers, name+": "+value)
+			}
+		}
+		if len(t.GetHeaders()) > 0 {
+			kept = append(kept, "--header or --no-headers")
+		}
+	}
+	if to := originOf(t.GetUrl()); len(kept) > 0 && to != "" && to != originOf(stored.URL) { // Prepare rejects a malformed URL
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "webhook %s: stored secrets and headers are not sent to another scheme, host or port: also use %s",
+			old.GetName(), strings.Join(kept, ", and "))
+	}
+	return t, nil
+}
+
+// originOf returns the scheme, host and port of a URL in a comparable form, or "" if CheckTarget rejects the URL.
+func originOf(address string) string {
+	u, err := url.Parse(address)
+	if err != nil || CheckTarget(address, nil) != nil {
+		return ""
+	}
+	// Only ASCII is folded: other letters that differ in case can name different hosts.
+	host := strings.Map(func(r rune) rune {
+		if 'A' <= r && r <= 'Z' {
+			return r + 'a' - 'A'
+		}
+		return r
+	}, u.Hostname())
+	return fmt.Sprintf("%s %s %s", u.Scheme, host, cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]))
+}
+
+// parseOptions validates options and returns their stored form, which is nil if all have their defaults.
+func parseOptions(given *adminv1.WebhookOptions) (*metav1.WebhookOptions, error) {
+	for _, pattern := range slices.Concat(given.GetTags(), given.GetExceptTags()) {
+		if err := policy.CheckTagPattern(pattern); err != nil {
+			return nil, webhookError(metav1.Kind_KIND_INVALID, "tags: %v", err)
+		}
+	}
+	timeout := given.GetTimeout().AsDuration()
+	if timeout != 0 && (timeout < minTimeout || timeout > maxTimeout) {
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "timeout: got %v, expected %v to %v", timeout, minTimeout, maxTimeout)
+	}
+	if proto.Size(given) == 0 {
+		return nil, nil
+	}
+	return &metav1.WebhookOptions{Tags: given.GetTags(), ExceptTags: given.GetExceptTags(), Timeout: int64(timeout), AllPushes: given.GetAllPushes()}, nil
+}
+
+// describeOptions is the inverse of parseOptions.
+func describeOptions(o *metav1.WebhookOptions) *adminv1.WebhookOptions {
+	if o == nil {
+		return nil
+	}
+	out := &adminv1.WebhookOptions{Tags: o.GetTags(), ExceptTags: o.GetExceptTags(), AllPushes: o.GetAllPushes()}
+	if o.GetTimeout() != 0 {
+		out.Timeout = durationpb.New(time.Duration(o.GetTimeout()))
+	}
+	return out
+}
+
+func (n *Notifier) parseTarget(ctx context.Context, given *adminv1.WebhookTarget) (target, error) {
+	t := target{URL: given.GetUrl(), Secret: given.GetSecret(), Headers: http.Header{}}
+	for _, line := range given.GetHeaders() {
+		name, value, _ := strings.Cut(line, ":")
+		if value = strings.TrimSpace(value); value == "" {
+			return t, errHeader
+		}
+		// net/http would drop these headers. Host is not supported, because it would expose other sites behind an address
+		// that the egress filter allows.
+		if canonical := http.CanonicalHeaderKey(name); slices.Contains([]string{"Host", "Content-Length", "Transfer-Encoding", "Trailer"}, canonical) {
+			return t, fmt.Errorf("the header %s is set automatically: remove it", canonical)
+		}
+		t.Headers.Add(name, value)
+	}
+	u, err := url.Parse(t.URL)
+	if err := cmp.Or(CheckTarget(t.URL, t.Headers), err); err != nil {
+		return t, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
+	defer cancel()
+	if _, err := n.cfg.Dialer.Addresses(ctx, u.Hostname()); errors.Is(err, egress.ErrForbidden) { // other errors are ignored: the name may resolve later
+		return t, err
+	}
+	return t, nil
+}
+
+// expandActions validates action names and expands a noun such as "tag" to its changes. Pulls are frequent and must be
+// listed explicitly.
+func expandActions(format string, names []string) (actions []string, err error) {
+	if !payload.Tells(format, "tag.push") {
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution or harbor", format)
+	}
+	if len(names) == 0 {
+		return []string{"tag.push"}, nil
+	}
+	known := slices.DeleteFunc(append(meta.ContentActions(), "blob.pull", "manifest.pull"), func(a string) bool { return !payload.Tells(format, a) })
+	for _, name := range names {
+		before := len(actions)
+		for _, a := range known {
+			if a == name || strings.HasPrefix(a, name+".") && a != name+".pull" {
+				actions = append(actions, a)
+			}
+		}
+		if len(actions) == before {
+			return nil, webhookError(metav1.Kind_KIND_INVALID, "action: got %.80q, but the format %s supports only %s", name, format, strings.Join(known, ", "))
+		}
+	}
+	slices.Sort(actions)
+	return slices.Compact(actions), nil
+}

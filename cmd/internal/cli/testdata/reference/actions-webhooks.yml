@@ -1,0 +1,1 @@
+webhook.update: The settings of a webhook were changed.
