@@ -41,6 +41,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
 		serve(adminv1connect.NewWebhookServiceHandler)(newWebhookService(c)),
+		serve(adminv1connect.NewWebhookUpdateServiceHandler)(newWebhookUpdateService(c)),
 	}
 }
 
@@ -64,6 +65,8 @@ var methods = map[string]method{
 	adminv1connect.WebhookServiceRemoveWebhookProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_WEBHOOK),
 	adminv1connect.WebhookServiceTestWebhookProcedure:   onNamed(policy.Administer).auditCall("webhook.test"),
 	adminv1connect.WebhookServiceResendEventsProcedure:  onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_RESEND_NOTICES),
+
+	adminv1connect.WebhookUpdateServiceUpdateWebhookProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_WEBHOOK),
 
 	adminv1connect.MirrorServiceCreateMirrorProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_CREATE_MIRROR),
 	adminv1connect.MirrorServiceListMirrorsProcedure:  onNamed(policy.Administer),

@@ -22,6 +22,7 @@ func (c *call) caller(actor *metav1.Actor) push.Caller {
 			UserAgent:     meta.ClientText(redact.Text(c.r.UserAgent())),
 			RequestId:     c.RequestID(c.r.Context()),
 			Provenance:    c.provenance(),
+			Job:           meta.ClientText(c.r.Header.Get(meta.HeaderJob)),
 		},
 		Applied: func(res *metav1.Result) { c.setRevision(res.GetIndex()) },
 	}

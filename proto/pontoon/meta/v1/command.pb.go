@@ -169,6 +169,7 @@ type Command struct {
 	//	*Command_ResendNotices
 	//	*Command_ResumeWebhooks
 	//	*Command_AdvanceWebhooks
+	//	*Command_UpdateWebhook
 	//	*Command_PutAcme
 	//	*Command_RenewCertificate
 	//	*Command_AdoptStore
@@ -868,6 +869,15 @@ func (x *Command) GetAdvanceWebhooks() *AdvanceWebhooks {
 	return nil
 }
 
+func (x *Command) GetUpdateWebhook() *UpdateWebhook {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UpdateWebhook); ok {
+			return x.UpdateWebhook
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutAcme() *PutAcme {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_PutAcme); ok {
@@ -1363,7 +1373,7 @@ type Command_SetPin struct {
 }
 
 type Command_NoteAccount struct {
-	// Since version 7, except for sessions (9) and failed binds (10).
+	// Since version 7, except for sessions (9), and failed binds and update_webhook (10).
 	NoteAccount *NoteAccount `protobuf:"bytes,130,opt,name=note_account,json=noteAccount,proto3,oneof"`
 }
 
@@ -1413,6 +1423,10 @@ type Command_ResumeWebhooks struct {
 
 type Command_AdvanceWebhooks struct {
 	AdvanceWebhooks *AdvanceWebhooks `protobuf:"bytes,149,opt,name=advance_webhooks,json=advanceWebhooks,proto3,oneof"`
+}
+
+type Command_UpdateWebhook struct {
+	UpdateWebhook *UpdateWebhook `protobuf:"bytes,265,opt,name=update_webhook,json=updateWebhook,proto3,oneof"`
 }
 
 type Command_PutAcme struct {
@@ -1670,6 +1684,8 @@ func (*Command_ResumeWebhooks) isCommand_Kind() {}
 
 func (*Command_AdvanceWebhooks) isCommand_Kind() {}
 
+func (*Command_UpdateWebhook) isCommand_Kind() {}
+
 func (*Command_PutAcme) isCommand_Kind() {}
 
 func (*Command_RenewCertificate) isCommand_Kind() {}
@@ -1748,7 +1764,9 @@ type Envelope struct {
 	// The name of this cluster's mirror that proposed the command.
 	Mirror string `protobuf:"bytes,9,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	// The original push time of the tags that a mirror or an import writes. Since version 10.
-	PushTime      *PushTime `protobuf:"bytes,10,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
+	PushTime *PushTime `protobuf:"bytes,10,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
+	// The kind of job that the client claims to be, such as "import". It only labels events. Since version 10.
+	Job           string `protobuf:"bytes,20,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1851,6 +1869,13 @@ func (x *Envelope) GetPushTime() *PushTime {
 		return x.PushTime
 	}
 	return nil
+}
+
+func (x *Envelope) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
 }
 
 type Actor struct {
@@ -5435,7 +5460,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xda4\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa45\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5526,7 +5551,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0eremove_webhook\x18\x92\x01 \x01(\v2\x1e.pontoon.meta.v1.RemoveWebhookH\x00R\rremoveWebhook\x12H\n" +
 	"\x0eresend_notices\x18\x93\x01 \x01(\v2\x1e.pontoon.meta.v1.ResendNoticesH\x00R\rresendNotices\x12K\n" +
 	"\x0fresume_webhooks\x18\x94\x01 \x01(\v2\x1f.pontoon.meta.v1.ResumeWebhooksH\x00R\x0eresumeWebhooks\x12N\n" +
-	"\x10advance_webhooks\x18\x95\x01 \x01(\v2 .pontoon.meta.v1.AdvanceWebhooksH\x00R\x0fadvanceWebhooks\x126\n" +
+	"\x10advance_webhooks\x18\x95\x01 \x01(\v2 .pontoon.meta.v1.AdvanceWebhooksH\x00R\x0fadvanceWebhooks\x12H\n" +
+	"\x0eupdate_webhook\x18\x89\x02 \x01(\v2\x1e.pontoon.meta.v1.UpdateWebhookH\x00R\rupdateWebhook\x126\n" +
 	"\bput_acme\x18\x9b\x01 \x01(\v2\x18.pontoon.meta.v1.PutAcmeH\x00R\aputAcme\x12Q\n" +
 	"\x11renew_certificate\x18\x9c\x01 \x01(\v2!.pontoon.meta.v1.RenewCertificateH\x00R\x10renewCertificate\x12?\n" +
 	"\vadopt_store\x18\xa0\x01 \x01(\v2\x1b.pontoon.meta.v1.AdoptStoreH\x00R\n" +
@@ -5564,7 +5590,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12?\n" +
 	"\vmeasure_day\x18\xe1\x01 \x01(\v2\x1b.pontoon.meta.v1.MeasureDayH\x00R\n" +
 	"measureDayB\x06\n" +
-	"\x04kind\"\x88\x03\n" +
+	"\x04kind\"\x9a\x03\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12\x1d\n" +
@@ -5580,7 +5606,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"provenance\x12\x16\n" +
 	"\x06mirror\x18\t \x01(\tR\x06mirror\x126\n" +
 	"\tpush_time\x18\n" +
-	" \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\"\xbb\x02\n" +
+	" \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\x12\x10\n" +
+	"\x03job\x18\x14 \x01(\tR\x03job\"\xbb\x02\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
@@ -5971,50 +5998,51 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*ResendNotices)(nil),     // 81: pontoon.meta.v1.ResendNotices
 	(*ResumeWebhooks)(nil),    // 82: pontoon.meta.v1.ResumeWebhooks
 	(*AdvanceWebhooks)(nil),   // 83: pontoon.meta.v1.AdvanceWebhooks
-	(*PutAcme)(nil),           // 84: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),  // 85: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),        // 86: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),      // 87: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),       // 88: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),        // 89: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),      // 90: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),         // 91: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),      // 92: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),      // 93: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),      // 94: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),       // 95: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),          // 96: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),       // 97: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),         // 98: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),        // 99: pontoon.meta.v1.EvictImage
-	(*CreateMirror)(nil),      // 100: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),      // 101: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),       // 102: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),     // 103: pontoon.meta.v1.AdvanceMirror
-	(*UpdateMirror)(nil),      // 104: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),  // 105: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),        // 106: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),  // 107: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),     // 108: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),       // 109: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),         // 110: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 111: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),        // 112: pontoon.meta.v1.MeasureDay
-	(*Provenance)(nil),        // 113: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),          // 114: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),           // 115: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 116: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 117: pontoon.meta.v1.Node
-	(*Part)(nil),              // 118: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 119: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 120: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),       // 121: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),        // 122: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 123: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 124: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 125: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 126: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 127: pontoon.meta.v1.CycleOutcome
+	(*UpdateWebhook)(nil),     // 84: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),           // 85: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),  // 86: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),        // 87: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),      // 88: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),       // 89: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),        // 90: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),      // 91: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),         // 92: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),      // 93: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),      // 94: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),      // 95: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),       // 96: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),          // 97: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),       // 98: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),         // 99: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),        // 100: pontoon.meta.v1.EvictImage
+	(*CreateMirror)(nil),      // 101: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),      // 102: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),       // 103: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),     // 104: pontoon.meta.v1.AdvanceMirror
+	(*UpdateMirror)(nil),      // 105: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),  // 106: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),        // 107: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),  // 108: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),     // 109: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),       // 110: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),         // 111: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 112: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),        // 113: pontoon.meta.v1.MeasureDay
+	(*Provenance)(nil),        // 114: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),          // 115: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),           // 116: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 117: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 118: pontoon.meta.v1.Node
+	(*Part)(nil),              // 119: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 120: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 121: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),       // 122: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),        // 123: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 124: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 125: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 126: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 127: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 128: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6088,68 +6116,69 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	81,  // 68: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
 	82,  // 69: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
 	83,  // 70: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	84,  // 71: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	85,  // 72: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	86,  // 73: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	87,  // 74: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	88,  // 75: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	89,  // 76: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	90,  // 77: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	91,  // 78: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	92,  // 79: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	93,  // 80: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	94,  // 81: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	95,  // 82: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	96,  // 83: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	97,  // 84: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	98,  // 85: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	99,  // 86: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	100, // 87: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	101, // 88: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	102, // 89: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	103, // 90: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	104, // 91: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	105, // 92: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	106, // 93: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	107, // 94: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	108, // 95: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	109, // 96: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	110, // 97: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	111, // 98: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	112, // 99: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	3,   // 100: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 101: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	113, // 102: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	114, // 103: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 104: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	115, // 105: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 106: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 107: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 108: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 109: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 110: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	116, // 111: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	117, // 112: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	118, // 113: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	119, // 114: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 115: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	120, // 116: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 117: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	121, // 118: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 119: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	122, // 120: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 121: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	123, // 122: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	124, // 123: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	125, // 124: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	126, // 125: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	127, // 126: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 127: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	128, // [128:128] is the sub-list for method output_type
-	128, // [128:128] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	84,  // 71: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	85,  // 72: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	86,  // 73: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	87,  // 74: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	88,  // 75: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	89,  // 76: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	90,  // 77: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	91,  // 78: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	92,  // 79: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	93,  // 80: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	94,  // 81: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	95,  // 82: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	96,  // 83: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	97,  // 84: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	98,  // 85: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	99,  // 86: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	100, // 87: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	101, // 88: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	102, // 89: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	103, // 90: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	104, // 91: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	105, // 92: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	106, // 93: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	107, // 94: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	108, // 95: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	109, // 96: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	110, // 97: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	111, // 98: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	112, // 99: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	113, // 100: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	3,   // 101: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 102: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	114, // 103: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	115, // 104: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 105: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	116, // 106: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 107: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 108: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 109: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 110: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 111: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	117, // 112: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	118, // 113: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	119, // 114: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	120, // 115: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 116: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	121, // 117: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 118: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	122, // 119: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 120: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	123, // 121: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 122: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	124, // 123: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	125, // 124: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	126, // 125: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	127, // 126: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	128, // 127: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 128: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	129, // [129:129] is the sub-list for method output_type
+	129, // [129:129] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6244,6 +6273,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_ResendNotices)(nil),
 		(*Command_ResumeWebhooks)(nil),
 		(*Command_AdvanceWebhooks)(nil),
+		(*Command_UpdateWebhook)(nil),
 		(*Command_PutAcme)(nil),
 		(*Command_RenewCertificate)(nil),
 		(*Command_AdoptStore)(nil),
