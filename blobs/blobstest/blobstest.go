@@ -94,6 +94,7 @@ var cases = []struct {
 	{"ArchivesKeepWhatIsPutOnce", testArchive},
 	{"ArchivesListInTheOrderOfNames", testArchiveOrder},
 	{"ArchivesHaveOneWinner", testArchiveRace},
+	{"PutKeyIsAtomic", testPutKey},
 	{"UploadsAtOnceDoNotMix", testConcurrentUploads},
 	{"EndedContextsEndCalls", testCanceledContext},
 	{"MemoryDoesNotGrowWithTheLayer", testMemory},

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// archiveTempDir holds the temporary files of Archive.Put. No key or archive name starts with an underscore.
+	// archiveTempDir holds the temporary files of Archive.Put and Store.PutKey. No key or archive name starts with an underscore.
 	archiveTempDir = "_archive"
 	// staleTempAge is the age at which a temporary file is assumed to belong to a dead process.
 	staleTempAge = time.Hour

@@ -24,7 +24,7 @@
 //	<root>/<epoch>/<upload>/<attempt>[.<n>]   one file per key
 //	<root>/_objects/<name>                    blobs.Objects; the first line holds the version
 //	<root>/<name with a dash>                 blobs.Archive; the content only
-//	<root>/_archive/<random>                  temporary files of Archive.Put
+//	<root>/_archive/<random>                  temporary files of Archive.Put and PutKey
 package fs
 
 import (

@@ -103,6 +103,21 @@ type truncatedReader struct{}
 
 func (truncatedReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
+// PutKey implements blobs.KeyWriter.
+func (s *Store) PutKey(ctx context.Context, key string, size int64, r io.Reader) error {
+	if _, _, err := blobs.ParseKey(key); err != nil {
+		return fmt.Errorf("put: %w", err)
+	}
+	var content bytes.Buffer
+	if err := blobs.CopyExactly(ctx, &content, r, size); err != nil {
+		return fmt.Errorf("put %s: %w", key, err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.objects[key] = object{data: content.Bytes(), modified: time.Now()}
+	return nil
+}
+
 // Stat implements blobs.Store.
 func (s *Store) Stat(_ context.Context, key string) (int64, error) {
 	s.mu.Lock()

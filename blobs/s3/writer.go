@@ -37,6 +37,8 @@ type writer struct {
 	key   string // key of the multipart upload
 	id    string
 	ended bool
+	// target is the key that the finished object must have, or empty; see Store.PutKey.
+	target string
 
 	// ctx lasts for the whole attempt, because parts are uploaded between calls.
 	ctx         context.Context
@@ -62,6 +64,14 @@ var errEnded = errors.New("the attempt has ended")
 // Writer implements blobs.Store. It reads and verifies the tail of a.From (BLOB-6), which becomes the start of the next
 // part.
 func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
+	w, err := s.newWriter(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+func (s *Store) newWriter(ctx context.Context, a blobs.Attempt) (*writer, error) {
 	if err := a.Validate(); err != nil {
 		return nil, err
 	}
@@ -194,7 +204,7 @@ func (w *writer) startPart(ctx context.Context) error {
 		return fmt.Errorf("part %d: at most %d: %w", number, maxParts, blobs.ErrNoRoom)
 	}
 	if w.id == "" {
-		key := w.nextKey()
+		key := w.resultKey()
 		id, err := w.s.createMultipart(ctx, key)
 		if err != nil {
 			return err
@@ -267,6 +277,14 @@ func (w *writer) nextKey() string {
 	defer w.mu.Unlock()
 	w.objects++
 	return w.attempt.Key(w.objects - 1)
+}
+
+// resultKey returns the key for a multipart upload or tail, which may become the finished object.
+func (w *writer) resultKey() string {
+	if w.target != "" {
+		return w.target
+	}
+	return w.nextKey()
 }
 
 // fail records the first error, cancels the running uploads, and returns the first error.
@@ -359,14 +377,14 @@ func (w *writer) flushPending() (tail *blobs.Piece, err error) {
 	if size == 0 || w.start+size == w.attempt.From.Size { // no new bytes were written
 		return nil, nil
 	}
-	if w.id != "" && w.s.layout.isPart(w.start, size, w.attempt.Chunk || w.s.needsEvenParts.Load()) {
+	if w.id != "" && (w.target != "" || w.s.layout.isPart(w.start, size, w.attempt.Chunk || w.s.needsEvenParts.Load())) {
 		return nil, w.startPart(w.ctx)
 	}
 	c := w.pending.take()
 	w.s.pool.markInFlight(w.account, len(c.slabs))
 	defer w.s.pool.releaseInFlight(w.account, c.slabs)
 	defer w.deleteSpilled(c.spilled)
-	piece, err := w.s.putPiece(w.ctx, w.nextKey(), c)
+	piece, err := w.s.putPiece(w.ctx, w.resultKey(), c)
 	return &piece, err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -65,8 +66,9 @@ type pass struct {
 	backoff      time.Duration
 	until        time.Time
 	lastDecision uint64
-	// blobLimiter and byteLimiter limit the blobs started and the bytes read per second.
-	blobLimiter, byteLimiter *rate.Limiter
+	// blobLimiter and reader limit the blobs started and the bytes read per second.
+	blobLimiter *rate.Limiter
+	reader      *paced.Reader
 }
 
 // runBatch processes a batch if one is due, and reports whether more work can start immediately.
@@ -172,8 +174,8 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	if p.byteLimiter == nil {
-		p.byteLimiter = rate.NewLimiter(rate.Limit(store.BytesPerSecond), readSize)
+	if p.reader == nil {
+		p.reader = paced.NewReader(store.BytesPerSecond)
 	}
 	worker := storeWorker{p, store, b}
 	if !b.row.IsSettling {

@@ -6,17 +6,14 @@ import (
 	"fmt"
 	"io"
 
-	digest "github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
-
-// readSize is the size of one read, in bytes.
-const readSize = 256 << 10
 
 // noFault is the fault value of an intact blob.
 const noFault = metav1.BlobFault_BLOB_FAULT_UNSPECIFIED
@@ -67,55 +64,21 @@ func (sw storeWorker) verify(ctx context.Context, blob meta.AdoptedBlob) error {
 	return err
 }
 
-// findFault reads a blob and returns its fault, if any. Content counts as wrong only if two reads have the same wrong
-// digest, because corruption in transit differs each time.
+// findFault reads a blob and returns its fault, if any.
 func (sw storeWorker) findFault(ctx context.Context, blob meta.AdoptedBlob) (metav1.BlobFault, error) {
-	first, err := sw.read(ctx, sw.store.Blobs, blob.GetKey(), blob, io.Discard)
-	switch {
-	case errors.Is(err, blobs.ErrNotFound):
-		return metav1.BlobFault_BLOB_FAULT_MISSING, nil
-	case err != nil:
-		if size, checkErr := sw.store.Blobs.Stat(ctx, blob.GetKey()); checkErr == nil && size < blob.GetSize() {
-			return metav1.BlobFault_BLOB_FAULT_WRONG, nil
-		}
+	switch fault, err := sw.pass.reader.Check(ctx, sw.store.Blobs, layerAt(blob.GetKey(), blob)); fault {
+	case paced.Missing:
+		return metav1.BlobFault_BLOB_FAULT_MISSING, err
+	case paced.Wrong:
+		return metav1.BlobFault_BLOB_FAULT_WRONG, err
+	default:
 		return noFault, err
-	case first == blob.Digest.String():
-		return noFault, nil
 	}
-	second, err := sw.read(ctx, sw.store.Blobs, blob.GetKey(), blob, io.Discard)
-	if err == nil && second != first {
-		err = errors.New("its content differs on every read: check the network and any proxy between this node and the store")
-	}
-	return metav1.BlobFault_BLOB_FAULT_WRONG, err
 }
 
-// read copies the first blob.Size bytes of an object to w, within the rate limit, and returns their digest.
-func (sw storeWorker) read(ctx context.Context, from blobs.Source, key string, blob meta.AdoptedBlob, w io.Writer) (string, error) {
-	r, err := from.Open(ctx, key, 0, blob.GetSize())
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = r.Close() }() // read-only, so the error does not matter
-	sum := digest.Digest(blob.Digest.String()).Algorithm().Digester()
-	w = io.MultiWriter(sum.Hash(), w)
-	buffer := make([]byte, min(blob.GetSize(), readSize))
-	for left := blob.GetSize(); left > 0; left -= readSize {
-		chunk := buffer[:min(left, readSize)]
-		if err := sw.pass.byteLimiter.WaitN(ctx, len(chunk)); err != nil {
-			return "", err
-		}
-		if _, err := io.ReadFull(r, chunk); err != nil {
-			return "", fmt.Errorf("read %s: %w", key, err)
-		}
-		if _, err := w.Write(chunk); err != nil {
-			return "", err
-		}
-	}
-	return sum.Digest().String(), nil
+func layerAt(key string, blob meta.AdoptedBlob) paced.Layer {
+	return paced.Layer{Key: key, Digest: blob.Digest.String(), Size: blob.GetSize()}
 }
-
-// errDigestMismatch means that a copy does not match the blob's digest.
-var errDigestMismatch = errors.New("the copy has a different digest")
 
 // migrate copies a blob as part of an upload (ADOPTED-4), with a server-side copy if possible and otherwise through this
 // node.
@@ -133,7 +96,7 @@ func (sw storeWorker) migrate(ctx context.Context, blob meta.AdoptedBlob, upload
 		sw.batch.copied = append(sw.batch.copied, &metav1.CopiedBlob{Digest: blob.Digest.Bytes(), Size: blob.GetSize(), Key: key})
 		return nil
 	}
-	if errors.Is(err, errDigestMismatch) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, io.ErrUnexpectedEOF) {
 		if fault, checkErr := sw.findFault(ctx, blob); checkErr == nil && fault != noFault {
 			if err = sw.pass.MayBeLost(ctx, sw.store.Name, blob.GetKey(), blob.GetSize()); err == nil {
 				sw.batch.addResult(blob, fault)
@@ -161,11 +124,7 @@ func (sw storeWorker) copyServerSide(ctx context.Context, blob meta.AdoptedBlob,
 	if err != nil || !blob.Unverified {
 		return key, err
 	}
-	computed, err := sw.read(ctx, sw.pass.cfg.Own, key, blob, io.Discard)
-	if err == nil && computed != blob.Digest.String() {
-		err = errDigestMismatch
-	}
-	return key, err
+	return key, sw.pass.reader.Copy(ctx, io.Discard, sw.pass.cfg.Own, layerAt(key, blob))
 }
 
 func (sw storeWorker) copyThroughNode(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
@@ -175,12 +134,8 @@ func (sw storeWorker) copyThroughNode(ctx context.Context, blob meta.AdoptedBlob
 		return "", err
 	}
 	defer w.Abandon()
-	computed, err := sw.read(ctx, sw.store.Blobs, blob.GetKey(), blob, w)
-	if err != nil {
+	if err := sw.pass.reader.Copy(ctx, w, sw.store.Blobs, layerAt(blob.GetKey(), blob)); err != nil {
 		return "", err
-	}
-	if computed != blob.Digest.String() {
-		return "", errDigestMismatch
 	}
 	p, err := w.Close(ctx)
 	if err != nil {

@@ -1,0 +1,170 @@
+// Package paced reads, verifies and copies stored layers at a limited rate, for background jobs.
+//
+// # Guarantees
+//
+//   - Memory use does not depend on the size of a layer (BLOB-1).
+//   - A layer is reported as wrong only if it is too short, or if two reads have the same wrong digest. Corruption in
+//     transit differs each time.
+//   - A copy appears in the target store only if the bytes that were read have the layer's digest.
+//
+// # Non-guarantees
+//
+//   - Bytes beyond the layer's size are not read. They are never served either.
+package paced
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	digest "github.com/opencontainers/go-digest"
+	"golang.org/x/time/rate"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+)
+
+// readSize is the maximum size of one read, in bytes.
+const readSize = 256 << 10
+
+// Layer is a layer and its key in a store.
+type Layer struct {
+	// Digest has the form "algorithm:hex".
+	Key, Digest string
+	Size        int64
+}
+
+// MismatchError is the error of a stream whose bytes do not have the layer's digest.
+type MismatchError struct {
+	// Computed is the digest of the bytes that were read.
+	Computed string
+}
+
+func (e *MismatchError) Error() string { return "the stored bytes have the digest " + e.Computed }
+
+// Unwrap returns blobs.ErrCorrupt.
+func (e *MismatchError) Unwrap() error { return blobs.ErrCorrupt }
+
+// Reader reads layers. All its streams share one rate limit. It is safe for concurrent use.
+type Reader struct{ limiter *rate.Limiter }
+
+// NewReader returns a Reader with the given rate; see SetRate.
+func NewReader(bytesPerSecond int64) *Reader {
+	return &Reader{rate.NewLimiter(limit(bytesPerSecond), readSize)}
+}
+
+// SetRate changes the rate limit, also for open streams. 0 means no limit.
+func (r *Reader) SetRate(bytesPerSecond int64) { r.limiter.SetLimit(limit(bytesPerSecond)) }
+
+func limit(bytesPerSecond int64) rate.Limit {
+	if bytesPerSecond <= 0 {
+		return rate.Inf
+	}
+	return rate.Limit(bytesPerSecond)
+}
+
+// Open returns a stream of the layer. If the digest does not match, the stream ends with a *MismatchError instead of its
+// last bytes. The caller must close it.
+func (r *Reader) Open(ctx context.Context, from blobs.Source, l Layer) (io.ReadCloser, error) {
+	want, err := digest.Parse(l.Digest)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", l.Key, err)
+	}
+	source, err := from.Open(ctx, l.Key, 0, l.Size)
+	if err != nil {
+		return nil, err
+	}
+	return &stream{ReadCloser: source, ctx: ctx, limiter: r.limiter, key: l.Key, left: l.Size, want: want, sum: want.Algorithm().Digester()}, nil
+}
+
+// stream verifies and paces a layer.
+type stream struct {
+	io.ReadCloser
+	ctx     context.Context
+	limiter *rate.Limiter
+	key     string
+	left    int64
+	want    digest.Digest
+	sum     digest.Digester
+}
+
+func (s *stream) Read(p []byte) (int, error) {
+	p = p[:min(int64(len(p)), s.left, readSize)]
+	if err := s.limiter.WaitN(s.ctx, len(p)); err != nil {
+		return 0, err
+	}
+	if _, err := io.ReadFull(s.ReadCloser, p); errors.Is(err, io.EOF) {
+		return 0, fmt.Errorf("read %s: %w", s.key, io.ErrUnexpectedEOF)
+	} else if err != nil {
+		return 0, fmt.Errorf("read %s: %w", s.key, err)
+	}
+	s.sum.Hash().Write(p)
+	if s.left -= int64(len(p)); s.left > 0 {
+		return len(p), nil
+	}
+	if computed := s.sum.Digest(); computed != s.want {
+		return 0, fmt.Errorf("read %s: %w", s.key, &MismatchError{computed.String()})
+	}
+	return len(p), io.EOF
+}
+
+// Copy writes the layer to w. It returns a *MismatchError if the digest does not match.
+func (r *Reader) Copy(ctx context.Context, w io.Writer, from blobs.Source, l Layer) error {
+	s, err := r.Open(ctx, from, l)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = s.Close() }() // read-only, so the error does not matter
+	return blobs.CopyExactly(ctx, w, s, l.Size)
+}
+
+// CopyKey stores the layer in another store, under the same key. It returns a *MismatchError, and stores nothing, if the
+// digest does not match.
+func (r *Reader) CopyKey(ctx context.Context, to blobs.KeyWriter, from blobs.Source, l Layer) error {
+	s, err := r.Open(ctx, from, l)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = s.Close() }() // read-only, so the error does not matter
+	return to.PutKey(ctx, l.Key, l.Size, s)
+}
+
+// Fault is the result of Check.
+type Fault int
+
+// The results of Check.
+const (
+	Intact  Fault = iota
+	Missing       // the store has no such key
+	Wrong         // the object is too short or has another digest
+)
+
+// Check reads the layer and returns its fault. An error means that the layer's state is unknown.
+func (r *Reader) Check(ctx context.Context, from blobs.Source, l Layer) (Fault, error) {
+	var first, second *MismatchError
+	err := r.Copy(ctx, io.Discard, from, l)
+	switch {
+	case err == nil:
+		return Intact, nil
+	case errors.Is(err, blobs.ErrNotFound):
+		return Missing, nil
+	case errors.As(err, &first):
+		err = r.Copy(ctx, io.Discard, from, l)
+		if errors.As(err, &second) && *second == *first {
+			return Wrong, nil
+		}
+		if err == nil || second != nil {
+			err = errors.New("its content differs on every read: check the network and any proxy between this node and the store")
+		}
+		return Intact, err
+	case errors.Is(err, blobs.ErrCorrupt): // The driver has compared a checksum of its own.
+		if err = r.Copy(ctx, io.Discard, from, l); errors.Is(err, blobs.ErrCorrupt) {
+			return Wrong, nil
+		}
+		return Intact, err
+	}
+	if size, statErr := from.Stat(ctx, l.Key); statErr == nil && size < l.Size {
+		return Wrong, nil
+	}
+	return Intact, err
+}
