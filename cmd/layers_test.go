@@ -43,7 +43,7 @@ var allowedImports = map[string][]string{
 	"cluster/audit":           {"cluster/disk", "cluster/follow", "cluster/journal", "cluster/pace", "meta", "meta/policy", "meta/units", "blobs", "proto/*"},
 	"cluster/acme":            {"cluster/pace", "meta", "proto/*"},
 	"cluster/transfer":        {"meta", "blobs", "blobs/remote", "proto/*", "cluster/pace"},
-	"cluster/adopted": {"cluster/pace", "meta", "blobs", "proto/*", "blobs/paced"},
+	"cluster/adopted":         {"cluster/pace", "meta", "blobs", "proto/*", "blobs/paced"},
 	"cluster/signature":       {"meta", "proto/*"},
 	"cluster/examine":         {"cluster/follow", "cluster/pace", "cluster/signature", "meta", "proto/*"},
 	"cluster/signtest":        {"meta", "meta/kv", "proto/*"},
@@ -137,7 +137,7 @@ var allowedTestImports = map[string][]string{
 	"api/console":           {"api/oci", "api/push", "blobs", "blobs/*", "meta/kv"},
 	"api":                   {"blobs/*", "meta/kv"},
 	"cluster/internal/job":  {"meta/kv"},
-	"blobs/paced": {"blobs/mem"},
+	"blobs/paced":           {"blobs/mem"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

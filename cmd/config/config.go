@@ -39,6 +39,7 @@ import (
 type Config struct {
 	Log        LogConfig
 	Storage    StorageConfig
+	Replica    ReplicaConfig
 	Stores     []OldStoreConfig
 	Cache      CacheConfig
 	Proxy      ProxyConfig

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,13 +24,7 @@ type OldStoreConfig struct {
 }
 
 // Place returns a string that identifies the store's bucket or directory.
-func (c OldStoreConfig) Place() string {
-	if c.Storage.Driver == "s3" {
-		c.Storage.S3.RootDirectory = strings.Trim(c.Storage.S3.RootDirectory, "/")
-		return c.Storage.S3.Place()
-	}
-	return "filesystem " + filepath.Clean(c.Storage.Filesystem.RootDirectory)
-}
+func (c OldStoreConfig) Place() string { return c.Storage.Place() }
 
 func storesKeys() []key {
 	return []key{{

@@ -57,10 +57,13 @@ func isZero(v any) bool {
 // whose section already shows the selection.
 func (l *Loaded) relevant(path string) bool {
 	switch section, rest, _ := strings.Cut(path, "."); {
-	case path == "storage", path == "auth.none", path == "loglevel":
+	case path == "storage", path == "replica", path == "auth.none", path == "loglevel":
 		return false
 	case section == "storage" && (strings.HasPrefix(rest, "s3.") || strings.HasPrefix(rest, "filesystem.")):
 		return strings.HasPrefix(rest, l.Storage.Driver+".")
+	case section == "replica":
+		driver, _, nested := strings.Cut(rest, ".")
+		return l.Replica.Configured() && (!nested || driver == l.Replica.Storage.Driver)
 	case strings.HasPrefix(path, "backup.s3."):
 		return l.Backup.Enabled && l.Backup.ownBucket
 	case path == "auth":

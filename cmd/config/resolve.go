@@ -17,6 +17,7 @@ func (c *Config) resolve(p *parser) {
 	c.resolveLegacy(p)
 	c.resolveNetwork(p)
 	c.Storage.Driver = p.choose("storage", "filesystem", "filesystem", "s3")
+	c.Replica.Storage.Driver = p.choose("replica", "", "filesystem", "s3")
 	c.Auth.resolve(p)
 	plain := c.HTTP.TLS.Mode == "none" // set explicitly
 	if c.HTTP.TLS.Mode = p.chooseTLS(c.HTTP.Addr); !plain {
@@ -142,6 +143,7 @@ func (p *parser) chooseTLS(addr string) string {
 // check records a problem, with a remedy, for each invalid combination of settings.
 func (c *Config) check(p *parser) {
 	c.checkStorage(p)
+	c.checkReplica(p)
 	c.checkCache(p)
 	c.checkProxy(p)
 	c.checkHTTP(p)

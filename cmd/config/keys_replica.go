@@ -1,0 +1,68 @@
+package config
+
+import (
+	"path/filepath"
+	"strings"
+)
+
+// ReplicaConfig holds the replica section: a second store that holds a copy of the layers and backups.
+type ReplicaConfig struct {
+	// Storage holds the driver and the driver's section. Its Driver is empty if no replica is configured.
+	Storage StorageConfig
+}
+
+// Configured reports whether the configuration has a replica.
+func (c ReplicaConfig) Configured() bool { return c.Storage.Driver != "" }
+
+// replicaKeys returns the keys of the replica section. The driver keys are those of the storage section.
+func replicaKeys(c *ReplicaConfig) []key {
+	keys := []key{{path: "replica", into: text{&c.Storage.Driver, oneOf("filesystem", "s3")},
+		doc: "Storage driver of the replica, a second store for layers and backups: filesystem or s3. Default: the driver whose section is configured, otherwise no replica."}}
+	for _, k := range storageKeys(&c.Storage) {
+		name := strings.TrimPrefix(k.path, "storage.")
+		if !strings.HasPrefix(name, "s3.") && !strings.HasPrefix(name, "filesystem.") {
+			continue
+		}
+		if k.doc = "The same as " + k.path + ", for the replica."; name == "filesystem.rootdirectory" {
+			k.doc = "Directory of the replica. Required for a filesystem replica."
+		}
+		k.path = "replica." + name
+		keys = append(keys, k)
+	}
+	return keys
+}
+
+func (c *Config) checkReplica(p *parser) {
+	r := c.Replica.Storage
+	switch {
+	case !c.Replica.Configured():
+		return
+	case r.Driver == "s3":
+		r.S3.check(p, "replica.s3")
+	case r.Filesystem.RootDirectory == "":
+		p.problem("replica.filesystem.rootdirectory", "is missing: set it to a directory on another disk or server than the storage")
+		return
+	case !c.Cluster.Alone() && !r.Filesystem.Shared:
+		p.problem("replica", "a local directory (%s) cannot be the replica of a cluster: use replica.s3, "+
+			"or set replica.filesystem.shared: true if every node mounts the same directory", r.Filesystem.RootDirectory)
+	}
+	if r.overlaps(c.Storage) {
+		p.problem("replica", "is %s, which overlaps the storage, %s: choose another bucket or directory", r.Place(), c.Storage.Place())
+	}
+}
+
+// Place returns a string that identifies the bucket or directory.
+func (c StorageConfig) Place() string {
+	if c.Driver == "s3" {
+		c.S3.RootDirectory = strings.Trim(c.S3.RootDirectory, "/")
+		return c.S3.Place()
+	}
+	return "filesystem " + filepath.Clean(c.Filesystem.RootDirectory)
+}
+
+// overlaps reports whether the two locations are the same, or one contains the other. It compares only their names.
+func (c StorageConfig) overlaps(other StorageConfig) bool {
+	asPath := func(c StorageConfig) string { return strings.Replace(c.Place(), " below ", "/", 1) + "/" }
+	a, b := asPath(c), asPath(other)
+	return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)
+}
