@@ -64,6 +64,11 @@ type Facts struct {
 // case-sensitive, the manifest and its descriptors must not have duplicate keys, and a body cannot be both an image and
 // an index (CVE-2021-41190).
 func ParseManifest(mediaType string, body []byte) (*Facts, error) {
+	return parseManifest(mediaType, body, nil)
+}
+
+// parseManifest implements ParseManifest. It adds the declared sizes of blobs and children to sizes, unless that is nil.
+func parseManifest(mediaType string, body []byte, sizes map[Digest]int64) (*Facts, error) {
 	if len(body) > MaxManifest {
 		return nil, tooLarge(metav1.Noun_NOUN_MANIFEST, "manifest: got %d bytes, at most %d are accepted", len(body), MaxManifest)
 	}
@@ -74,7 +79,7 @@ func ParseManifest(mediaType string, body []byte) (*Facts, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &manifestParser{doc: doc, seen: make(map[Digest]bool), facts: &Facts{}}
+	p := &manifestParser{doc: doc, seen: make(map[Digest]bool), facts: &Facts{}, sizes: sizes}
 	if err := p.parseMediaType(mediaType); err != nil {
 		return nil, err
 	}
@@ -89,6 +94,7 @@ type manifestParser struct {
 	doc   jsonObject
 	seen  map[Digest]bool
 	facts *Facts
+	sizes map[Digest]int64
 	// optional is the set of facts.Optional. A layer that the manifest also lists under another media type is required.
 	optional map[Digest]bool
 	// configType is config.mediaType, the default artifact type of an image.
@@ -213,7 +219,14 @@ func (p *manifestParser) parseCommon() error {
 	return err
 }
 
+func (p *manifestParser) noteSize(d descriptor) {
+	if p.sizes != nil {
+		p.sizes[d.digest] = d.size
+	}
+}
+
 func (p *manifestParser) blob(d descriptor) {
+	p.noteSize(d)
 	switch {
 	case isNonDistributable(d.mediaType):
 		if p.optional == nil {
@@ -230,6 +243,7 @@ func (p *manifestParser) blob(d descriptor) {
 }
 
 func (p *manifestParser) child(d descriptor) {
+	p.noteSize(d)
 	if !p.seen[d.digest] {
 		p.seen[d.digest] = true
 		p.facts.Children = append(p.facts.Children, d.digest)

@@ -194,18 +194,14 @@ func (c *Client) PushBlob(ctx context.Context, repository string, d digest.Diges
 	if err != nil {
 		return err
 	}
-	if to.RawQuery != "" { // append without re-encoding, because the query may be signed
-		to.RawQuery += "&"
-	}
-	to.RawQuery += "digest=" + url.QueryEscape(d.String())
 	body := &upload{r: c.throttle(ctx, r), size: size}
 	_, err = c.doWrite(ctx, &request{
-		method: http.MethodPut, url: to, scope: start.scope, header: http.Header{"Content-Type": {"application/octet-stream"}}, stream: body,
+		method: http.MethodPut, url: withDigest(to, d), scope: start.scope, header: http.Header{"Content-Type": {"application/octet-stream"}}, stream: body,
 	})
 	if err == nil {
 		return nil
 	}
-	c.cancelUpload(ctx, resp, start.scope)
+	c.cancelUpload(ctx, to, start.scope)
 	return cmp.Or(body.err, err)
 }
 
@@ -221,12 +217,20 @@ func (c *Client) newUploadRequest(repository string, d digest.Digest) (*request,
 	return r, nil
 }
 
-func (c *Client) cancelUpload(ctx context.Context, started *response, scope string) {
+// withDigest returns the URL that commits an upload. The query is not encoded again, because it may be signed.
+func withDigest(location *url.URL, d digest.Digest) *url.URL {
+	to := *location
+	if to.RawQuery != "" {
+		to.RawQuery += "&"
+	}
+	to.RawQuery += "digest=" + url.QueryEscape(d.String())
+	return &to
+}
+
+func (c *Client) cancelUpload(ctx context.Context, location *url.URL, scope string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
-	if to, err := started.location(); err == nil {
-		_, _ = c.doWrite(ctx, &request{method: http.MethodDelete, url: to, scope: scope}) // best effort; registries expire abandoned uploads
-	}
+	_, _ = c.doWrite(ctx, &request{method: http.MethodDelete, url: location, scope: scope}) // best effort; registries expire abandoned uploads
 }
 
 // MountBlob mounts a blob into repository from the repository from of the same registry. If from is empty, the registry
@@ -253,7 +257,9 @@ func (c *Client) MountBlob(ctx context.Context, repository, from string, d diges
 	case err != nil:
 		return false, err
 	case resp.StatusCode != http.StatusCreated:
-		c.cancelUpload(ctx, resp, pushScope)
+		if to, err := resp.location(); err == nil {
+			c.cancelUpload(ctx, to, pushScope)
+		}
 	}
 	return resp.StatusCode == http.StatusCreated, nil
 }

@@ -1,24 +1,16 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 
-	godigest "github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
-)
-
-const (
-	// bufferSize is the size of the buffer for copying a blob.
-	bufferSize = 256 << 10
-	// maxResumes limits how often an interrupted blob is resumed without a delay.
-	maxResumes = 100
 )
 
 // copyBlobs ensures that the Target has the blobs of a manifest. It checks them even if the Target has the manifest,
@@ -60,14 +52,20 @@ func (ic *imageCopy) copyBlob(ctx context.Context, d meta.Digest, size int64, op
 
 func (ic *imageCopy) ensureBlob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
 	location := ic.locations.get(d)
-	if has, err := ic.config.Target.HasBlob(ctx, ic.To, d); has || err != nil || ic.config.Dry && location == ic.To {
+	// An unfinished upload may have left a truncated blob, which only Uploads can detect.
+	unfinished := !ic.config.Dry && ic.config.Uploads.has(ctx, ic.To, d)
+	has, err := ic.config.Target.HasBlob(ctx, ic.To, d)
+	if has && !unfinished || err != nil || ic.config.Dry && location == ic.To {
 		return err
 	}
-	mounted, err := ic.mount(ctx, d, location)
+	mounted := false
+	if !unfinished {
+		mounted, err = ic.mount(ctx, d, location)
+	}
 	switch {
 	case err != nil, mounted:
 	case !ic.config.Dry:
-		err = ic.send(ctx, d, size)
+		size, err = ic.send(ctx, d, size)
 	case optional: // It would be copied only if the Source has it.
 		var in io.ReadCloser
 		if in, err = ic.open(ctx, d, 0); err == nil {
@@ -103,37 +101,28 @@ func (ic *imageCopy) mount(ctx context.Context, d meta.Digest, from string) (boo
 	return mounted && err == nil, nil
 }
 
-// send streams a blob to the Target. It opens the Source first, so that a missing layer leaves no upload at the Target.
-func (ic *imageCopy) send(ctx context.Context, d meta.Digest, size int64) error {
-	select {
-	case ic.slots <- struct{}{}:
-		defer func() { <-ic.slots }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	reading, stop := context.WithCancel(ctx)
-	defer stop()
-	in, err := ic.open(reading, d, 0)
+// send streams a blob to the Target and returns its size. It opens the Source first, so that a missing layer leaves no
+// upload at the Target.
+func (ic *imageCopy) send(ctx context.Context, d meta.Digest, declared int64) (size int64, err error) {
+	release, err := ic.config.Admit(ctx, declared)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	r, w := io.Pipe()
-	var source errgroup.Group
-	source.Go(func() error {
-		err := ic.stream(reading, in, &blobVerifier{to: w, digest: d, size: size, sum: algorithm(d).Digester(), sent: ic.config.Sent})
-		targetStopped := reading.Err() != nil || errors.Is(err, io.ErrClosedPipe) // The Target stopped first.
-		if _ = w.CloseWithError(err); targetStopped {                             // always returns nil
-			return nil
-		}
-		return err
-	})
-	err = ic.config.Target.PutBlob(ctx, ic.To, d, size, r)
-	stop()
-	_ = r.Close() // always returns nil
-	if cause := source.Wait(); cause != nil {
-		return cause
+	defer release()
+	in, err := ic.newBlobReader(ctx, d, declared)
+	if err != nil {
+		return 0, err
 	}
-	return err
+	defer in.close()
+	if uploads := ic.config.Uploads; uploads != nil {
+		err = uploads.put(ctx, ic.To, in)
+	} else {
+		err = ic.config.Target.PutBlob(ctx, ic.To, d, in.size, in)
+	}
+	if err != nil {
+		err = cmp.Or(in.close(), err)
+	}
+	return in.size, err
 }
 
 func (ic *imageCopy) open(ctx context.Context, d meta.Digest, offset int64) (io.ReadCloser, error) {
@@ -142,70 +131,4 @@ func (ic *imageCopy) open(ctx context.Context, d meta.Digest, offset int64) (io.
 		return nil, ErrIncomplete
 	}
 	return in, err
-}
-
-// stream copies a blob from in to out, and reopens it at the current offset after an interruption. It closes in.
-func (ic *imageCopy) stream(ctx context.Context, in io.ReadCloser, out *blobVerifier) error {
-	buffer := make([]byte, min(out.size, bufferSize-1)+1)
-	for resumes := 0; ; resumes++ {
-		began := out.offset
-		err := ic.retry(ctx, func() (err error) {
-			if in == nil {
-				if in, err = ic.open(ctx, out.digest, out.offset); err != nil {
-					return err
-				}
-			}
-			err = out.copyFrom(in, buffer)
-			_ = in.Close() // read-only, so the error does not matter
-			if in = nil; Passing(err) && out.offset > began && resumes < maxResumes {
-				return errInterrupted
-			}
-			return err
-		})
-		if !errors.Is(err, errInterrupted) {
-			return err
-		}
-	}
-}
-
-// errInterrupted ends an attempt that made progress. The next attempt starts immediately, with a new retry timeout.
-var errInterrupted = errors.New("interrupted")
-
-// blobVerifier forwards a blob, and forwards its last bytes only if the digest matches.
-type blobVerifier struct {
-	to           io.Writer
-	digest       meta.Digest
-	size, offset int64
-	sum          godigest.Digester
-	sent         func(int64)
-}
-
-// copyFrom reads from in until the blob is complete or in fails.
-func (c *blobVerifier) copyFrom(in io.Reader, buffer []byte) error {
-	for {
-		n, err := in.Read(buffer)
-		piece := buffer[:n]
-		_, _ = c.sum.Hash().Write(piece) // never fails
-		c.offset += int64(n)
-		switch {
-		case c.offset > c.size:
-			return fmt.Errorf("%w: got more than the %d bytes that the manifest declares", remote.ErrCorrupt, c.size)
-		case c.offset == c.size && c.sum.Digest().String() != c.digest.String():
-			return fmt.Errorf("%w: the received content has digest %s", remote.ErrCorrupt, c.sum.Digest())
-		case c.offset < c.size && err == io.EOF:
-			return fmt.Errorf("%w: got %d bytes, the manifest declares %d", remote.ErrCorrupt, c.offset, c.size)
-		}
-		if n > 0 {
-			if _, err := c.to.Write(piece); err != nil {
-				return err
-			}
-			c.sent(int64(n))
-		}
-		if c.offset == c.size {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
 }

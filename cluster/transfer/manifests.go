@@ -2,22 +2,21 @@ package transfer
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 
 	godigest "github.com/opencontainers/go-digest"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // manifest is a manifest that has been read and validated.
 type manifest struct {
 	Manifest
 	facts *meta.Facts
-	// sizes holds the blob sizes from the manifest's descriptors.
+	// sizes holds the sizes that the manifest declares. They may be wrong; see Sized.
 	sizes map[meta.Digest]int64
 	// atTarget is true if the target repository has the manifest.
 	atTarget bool
@@ -116,51 +115,18 @@ func (ic *imageCopy) readAt(ctx context.Context, reader Reader, repository strin
 	return parse(got)
 }
 
-// fields is a JSON object with case-sensitive keys, as in meta.ParseManifest. A struct would also accept "Size", which
-// has not been validated.
-type fields map[string]json.RawMessage
-
-// field returns the value of a key, or the zero value if it is absent or has another type. meta.ParseManifest reports
-// such errors.
-func field[T any](object fields, key string) (value T) {
-	_ = json.Unmarshal(object[key], &value)
-	return value
-}
-
 // parse verifies a manifest's digest and validates it like a pushed manifest.
 func parse(got Manifest) (*manifest, error) {
-	var o fields
-	_ = json.Unmarshal(got.Body, &o) // ParseManifest reports any error.
-	// The digest of a signed schema 1 manifest is not the hash of its bytes. It is rejected below, with a clearer error.
-	if actual := algorithm(got.Digest).FromBytes(got.Body); field[int](o, "schemaVersion") != 1 && actual.String() != got.Digest.String() {
+	facts, sizes, err := meta.ParseCopiedManifest(got.MediaType, got.Body)
+	// The digest of a signed schema 1 manifest is not the hash of its bytes. The parser's error is clearer.
+	if actual := algorithm(got.Digest).FromBytes(got.Body); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED && actual.String() != got.Digest.String() {
 		return nil, fmt.Errorf("%w: the received content has digest %s", remote.ErrCorrupt, actual)
 	}
-	got.MediaType = o.mediaType(got.MediaType)
-	facts, err := meta.ParseManifest(got.MediaType, got.Body)
 	if err != nil {
 		return nil, err
 	}
-	m := &manifest{Manifest: got, facts: facts, sizes: map[meta.Digest]int64{}}
-	for _, blob := range slices.Concat(field[[]fields](o, "layers"), field[[]fields](o, "blobs"), []fields{field[fields](o, "config")}) {
-		if d, err := meta.ParseDigest(field[string](blob, "digest")); err == nil {
-			m.sizes[d] = max(0, field[int64](blob, "size"))
-		}
-	}
-	return m, nil
-}
-
-// mediaType returns the manifest's media type, and prefers the body's own field to the type that the Source reported.
-// Early OCI manifests have no such field, and files and plain web servers report no useful type.
-func (o fields) mediaType(reported string) string {
-	switch declared := field[string](o, "mediaType"); {
-	case declared != "":
-		return declared
-	case reported == meta.MediaTypeDockerManifest, reported == meta.MediaTypeDockerList, reported == meta.MediaTypeArtifact:
-		return reported
-	case field[fields](o, "config") == nil:
-		return meta.MediaTypeIndex
-	}
-	return meta.MediaTypeImage
+	got.MediaType = facts.MediaType
+	return &manifest{Manifest: got, facts: facts, sizes: sizes}, nil
 }
 
 func algorithm(d meta.Digest) godigest.Algorithm { return godigest.Digest(d.String()).Algorithm() }

@@ -65,30 +65,28 @@ func EstimatePushTime(ctx context.Context, from Source, repository string, m Man
 // creationTime returns the creation date, in Unix nanoseconds, from an image's configuration, one of its platforms, or
 // its annotations. It returns 0 if there is none.
 func creationTime(ctx context.Context, from Source, repository string, m Manifest, withPlatforms bool) (created int64, err error) {
-	var doc struct {
-		Config      v1.Descriptor
-		Manifests   []v1.Descriptor
-		Annotations map[string]string
+	facts, _, parseErr := meta.ParseCopiedManifest(m.MediaType, m.Body)
+	if parseErr != nil {
+		return 0, nil // an invalid manifest has no date
 	}
+	var doc struct{ Config v1.Descriptor }
 	_ = json.Unmarshal(m.Body, &doc) // An unreadable field has no date.
 	if d, parseErr := meta.ParseDigest(doc.Config.Digest.String()); parseErr == nil && meta.IsImageType(doc.Config.MediaType) {
 		created, err = configTime(ctx, from, repository, d)
 	}
-	for i := 0; withPlatforms && i < min(len(doc.Manifests), maxPlatformsRead) && created == 0 && !Passing(err); i++ {
-		d, parseErr := meta.ParseDigest(doc.Manifests[i].Digest.String())
-		if parseErr != nil {
-			continue
-		}
+	for i := 0; withPlatforms && i < min(len(facts.Children), maxPlatformsRead) && created == 0 && !Passing(err); i++ {
 		var platform Manifest
-		if platform, err = from.Manifest(ctx, repository, d); err == nil {
+		if platform, err = from.Manifest(ctx, repository, facts.Children[i]); err == nil {
 			created, err = creationTime(ctx, from, repository, platform, false)
 		}
 	}
-	switch {
-	case Passing(err):
+	if Passing(err) {
 		return 0, err
-	case created == 0:
-		return plausibleTime(doc.Annotations[v1.AnnotationCreated]), nil
+	}
+	for _, a := range facts.Annotations {
+		if created == 0 && a.GetKey() == v1.AnnotationCreated {
+			created = plausibleTime(a.GetValue())
+		}
 	}
 	return created, nil
 }

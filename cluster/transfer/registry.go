@@ -12,11 +12,14 @@ import (
 )
 
 // Registry is a Source and Target that uses the OCI distribution API. It returns the errors of package remote.
-type Registry struct{ client *remote.Client }
+type Registry struct {
+	client   *remote.Client
+	listings *signatureListings
+}
 
 // Remote returns a Registry that uses c. As a Target it makes tag writes conditional, but few registries enforce the
 // condition.
-func Remote(c *remote.Client) Registry { return Registry{c} }
+func Remote(c *remote.Client) Registry { return Registry{c, &signatureListings{}} }
 
 func ociDigest(d meta.Digest) godigest.Digest { return godigest.Digest(d.String()) }
 
@@ -24,7 +27,7 @@ func ociDigest(d meta.Digest) godigest.Digest { return godigest.Digest(d.String(
 func (r Registry) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
 	found, err := r.client.HeadManifest(ctx, repository, tag)
 	if err != nil {
-		return "", err
+		return "", r.explainDenial(ctx, repository, tag, err)
 	}
 	return meta.ParseDigest(found.Digest.String())
 }
@@ -32,7 +35,10 @@ func (r Registry) Resolve(ctx context.Context, repository, tag string) (meta.Dig
 // Manifest implements Reader.
 func (r Registry) Manifest(ctx context.Context, repository string, d meta.Digest) (Manifest, error) {
 	m, err := r.client.GetManifest(ctx, repository, d.String())
-	return Manifest{d, m.MediaType, m.Body}, err
+	if err != nil {
+		return Manifest{Digest: d}, err
+	}
+	return Manifest{d, meta.ManifestType(m.MediaType, m.Body), m.Body}, nil
 }
 
 // Referrers implements Source with the referrers API or, without it, the fallback tag.
@@ -53,8 +59,8 @@ func (r Registry) Referrers(ctx context.Context, repository string, subject meta
 
 // OpenBlob implements Source.
 func (r Registry) OpenBlob(ctx context.Context, repository string, d meta.Digest, offset int64) (io.ReadCloser, error) {
-	in, _, err := r.client.OpenBlob(ctx, repository, ociDigest(d), offset)
-	return in, err
+	in, size, err := r.client.OpenBlob(ctx, repository, ociDigest(d), offset)
+	return Sized(in, size), err
 }
 
 // HasBlob implements Target.

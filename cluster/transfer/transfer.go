@@ -32,7 +32,7 @@ type Source interface {
 	// Referrers lists the manifests that have the given subject. An empty list is not an error.
 	Referrers(ctx context.Context, repository string, subject meta.Digest) ([]meta.Digest, error)
 	// OpenBlob reads a blob from offset to its end. ctx also applies to the stream. An interrupted stream must not end
-	// with io.EOF.
+	// with io.EOF. A Source that knows the blob's size should report it with Sized.
 	OpenBlob(ctx context.Context, repository string, d meta.Digest, offset int64) (io.ReadCloser, error)
 }
 
@@ -64,6 +64,11 @@ type Config struct {
 	Target Target
 	// Parallel is the number of blobs that are copied concurrently, over all calls of Copy. The default is 4.
 	Parallel int
+	// Admit, if set, waits until a blob with the declared size may be sent. Parallel then limits only the blobs of one
+	// manifest.
+	Admit func(ctx context.Context, size int64) (release func(), err error)
+	// Uploads, if set, sends blobs in place of Target.PutBlob, and resumes interrupted uploads.
+	Uploads *Uploads
 	// Patience is how long a step is retried after a transient error. By default, steps are not retried.
 	Patience time.Duration
 	// Dry selects a dry run, which writes nothing and reads no layers. The Result counts what would be written.
@@ -106,8 +111,9 @@ func (r Result) Changed() bool { return r.Manifests+r.Blobs+r.Mounted+r.Tags > 0
 const (
 	// maxDepth limits the nesting of indexes and referrers. Each level keeps one manifest in memory.
 	maxDepth = 16
-	// maxManifests limits the total number of children and referrers.
-	maxManifests = 10_000
+	// maxManifests limits the total number of children and referrers. It admits the largest index that can be pushed, with
+	// a signature for each child.
+	maxManifests = 2 * meta.MaxReferences
 	maxNotes     = 10
 )
 
@@ -115,7 +121,6 @@ const (
 // at once.
 type Copier struct {
 	config    Config
-	slots     chan struct{}
 	locks     digestLocks
 	locations locationCache
 }
@@ -126,7 +131,23 @@ func New(c Config) *Copier {
 	if c.Sent == nil {
 		c.Sent = func(int64) {}
 	}
-	return &Copier{config: c, slots: make(chan struct{}, c.Parallel)}
+	if c.Admit == nil {
+		c.Admit = admitUpTo(c.Parallel)
+	}
+	return &Copier{config: c}
+}
+
+// admitUpTo returns a Config.Admit that admits n blobs of any size at a time.
+func admitUpTo(n int) func(context.Context, int64) (func(), error) {
+	slots := make(chan struct{}, n)
+	return func(ctx context.Context, _ int64) (func(), error) {
+		select {
+		case slots <- struct{}{}:
+			return func() { <-slots }, nil
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
 }
 
 // Copy copies an image to the Target, with the attachments of the image and its children. Repeating it writes nothing. In

@@ -15,7 +15,6 @@ package layout
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -171,7 +170,7 @@ func (l *Layout) OpenBlob(_ context.Context, repository string, d meta.Digest, o
 	if err != nil {
 		return nil, err
 	}
-	return &content{io.NewSectionReader(f, offset, max(f.Size()-offset, 0)), f}, nil
+	return transfer.Sized(&content{io.NewSectionReader(f, offset, max(f.Size()-offset, 0)), f}, f.Size()), nil
 }
 
 // blob opens a blob. If the repository's file is empty, it searches all layouts, because zot on S3 uses an empty file for
@@ -217,29 +216,28 @@ func (l *Layout) Referrers(_ context.Context, repository string, subject meta.Di
 // the children of fallback tags, where regctl does. It skips unreadable manifests; copying such a manifest reports the
 // error.
 func (l *Layout) subjects(r *repository) map[meta.Digest][]meta.Digest {
-	type link struct{ Digest string }
 	referrers, seen := map[meta.Digest][]meta.Digest{}, map[meta.Digest]bool{}
-	read := func(d meta.Digest) (children []link) {
-		var m struct {
-			Subject   link
-			Manifests []link
-		}
+	read := func(d meta.Digest) (children []meta.Digest) {
 		body, err := l.readManifest(r, d)
-		if err != nil || json.Unmarshal(body, &m) != nil {
+		if err != nil {
 			return nil
 		}
-		if subject, err := meta.ParseDigest(m.Subject.Digest); err == nil && !seen[d] {
-			referrers[subject], seen[d] = append(referrers[subject], d), true
+		facts, _, err := meta.ParseCopiedManifest("", body)
+		if err != nil {
+			return nil
 		}
-		return m.Manifests
+		if facts.Subject != "" && !seen[d] {
+			referrers[facts.Subject], seen[d] = append(referrers[facts.Subject], d), true
+		}
+		return facts.Children
 	}
 	for _, d := range r.untagged {
 		read(d)
 	}
 	for tag, all := range r.tags {
 		for _, child := range read(all[0]) {
-			if d, err := meta.ParseDigest(child.Digest); err == nil && meta.SubjectOfTag(tag) != "" && !seen[d] {
-				read(d)
+			if meta.SubjectOfTag(tag) != "" && !seen[child] {
+				read(child)
 			}
 		}
 	}
