@@ -161,6 +161,7 @@ func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
 		return nil, err
 	}
 	t.clearFailures(m)
+	mirrorUploads(t).trim(m.GetName(), 0)
 	t.del(mirrorCursor(m.GetName()))
 	t.del(nameKey(nil, rangeMirror, m.GetName()))
 	t.releaseRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())

@@ -48,6 +48,9 @@ func newPair(local localSide, base *remote.Client) *pair {
 		p.source, p.target = p.target, p.source
 	}
 	c := transfer.Config{Source: p.source, Target: copyTarget{p.target, p}, Dry: local.snapshot != nil, Sent: func(n int64) { local.m.bytes.Add(uint64(n)) }}
+	if !rule.GetPull() {
+		c.Uploads = transfer.NewUploads(limited, local.m.cfg.Ledger, local.m.cfg.Sealer, local.row.GetName())
+	}
 	p.failFastCopier = transfer.New(c)
 	c.Patience = maxRateLimitWait
 	p.waitingCopier = transfer.New(c)

@@ -42,6 +42,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/transfer"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -59,7 +60,7 @@ type Pusher interface {
 	HasManifest(ctx context.Context, d meta.Digest) (bool, error)
 }
 
-// Config configures Mirrors. All fields except ReadOnly are required.
+// Config configures Mirrors. All fields except ReadOnly and Sealer are required.
 type Config struct {
 	Ledger meta.Ledger
 	Log    *slog.Logger
@@ -73,6 +74,8 @@ type Config struct {
 	HasUser func(name string) bool
 	// ReadOnly is the reason why this node may not modify images, or nil if it may. It stops only rules that pull.
 	ReadOnly error
+	// Sealer encrypts the sessions of unfinished uploads. If it is nil, a new leader starts those uploads again.
+	Sealer transfer.Sealer
 }
 
 // Mirrors runs, verifies and describes replication rules. It is safe for concurrent use.

@@ -201,7 +201,8 @@ func (s localSide) OpenBlob(ctx context.Context, repository string, d meta.Diges
 	if err != nil {
 		return nil, err
 	}
-	return s.m.cfg.Open(ctx, row, offset)
+	in, err := s.m.cfg.Open(ctx, row, offset)
+	return transfer.Sized(in, row.GetSize()), err
 }
 
 func (s localSide) envelope() *metav1.Envelope {

@@ -190,6 +190,7 @@ type Command struct {
 	//	*Command_RemoveMirror
 	//	*Command_SteerMirror
 	//	*Command_AdvanceMirror
+	//	*Command_SaveMirrorUpload
 	//	*Command_UpdateMirror
 	//	*Command_SetVerdictPolicy
 	//	*Command_PutVerdict
@@ -1058,6 +1059,15 @@ func (x *Command) GetAdvanceMirror() *AdvanceMirror {
 	return nil
 }
 
+func (x *Command) GetSaveMirrorUpload() *SaveMirrorUpload {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SaveMirrorUpload); ok {
+			return x.SaveMirrorUpload
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetUpdateMirror() *UpdateMirror {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_UpdateMirror); ok {
@@ -1510,6 +1520,10 @@ type Command_AdvanceMirror struct {
 	AdvanceMirror *AdvanceMirror `protobuf:"bytes,183,opt,name=advance_mirror,json=advanceMirror,proto3,oneof"`
 }
 
+type Command_SaveMirrorUpload struct {
+	SaveMirrorUpload *SaveMirrorUpload `protobuf:"bytes,245,opt,name=save_mirror_upload,json=saveMirrorUpload,proto3,oneof"` // since version 10
+}
+
 type Command_UpdateMirror struct {
 	UpdateMirror *UpdateMirror `protobuf:"bytes,240,opt,name=update_mirror,json=updateMirror,proto3,oneof"`
 }
@@ -1725,6 +1739,8 @@ func (*Command_RemoveMirror) isCommand_Kind() {}
 func (*Command_SteerMirror) isCommand_Kind() {}
 
 func (*Command_AdvanceMirror) isCommand_Kind() {}
+
+func (*Command_SaveMirrorUpload) isCommand_Kind() {}
 
 func (*Command_UpdateMirror) isCommand_Kind() {}
 
@@ -5455,12 +5471,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa45\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xf85\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5577,7 +5593,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\rcreate_mirror\x18\xb4\x01 \x01(\v2\x1d.pontoon.meta.v1.CreateMirrorH\x00R\fcreateMirror\x12E\n" +
 	"\rremove_mirror\x18\xb5\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveMirrorH\x00R\fremoveMirror\x12B\n" +
 	"\fsteer_mirror\x18\xb6\x01 \x01(\v2\x1c.pontoon.meta.v1.SteerMirrorH\x00R\vsteerMirror\x12H\n" +
-	"\x0eadvance_mirror\x18\xb7\x01 \x01(\v2\x1e.pontoon.meta.v1.AdvanceMirrorH\x00R\radvanceMirror\x12E\n" +
+	"\x0eadvance_mirror\x18\xb7\x01 \x01(\v2\x1e.pontoon.meta.v1.AdvanceMirrorH\x00R\radvanceMirror\x12R\n" +
+	"\x12save_mirror_upload\x18\xf5\x01 \x01(\v2!.pontoon.meta.v1.SaveMirrorUploadH\x00R\x10saveMirrorUpload\x12E\n" +
 	"\rupdate_mirror\x18\xf0\x01 \x01(\v2\x1d.pontoon.meta.v1.UpdateMirrorH\x00R\fupdateMirror\x12R\n" +
 	"\x12set_verdict_policy\x18\xc8\x01 \x01(\v2!.pontoon.meta.v1.SetVerdictPolicyH\x00R\x10setVerdictPolicy\x12?\n" +
 	"\vput_verdict\x18\xc9\x01 \x01(\v2\x1b.pontoon.meta.v1.PutVerdictH\x00R\n" +
@@ -6019,30 +6036,31 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveMirror)(nil),      // 102: pontoon.meta.v1.RemoveMirror
 	(*SteerMirror)(nil),       // 103: pontoon.meta.v1.SteerMirror
 	(*AdvanceMirror)(nil),     // 104: pontoon.meta.v1.AdvanceMirror
-	(*UpdateMirror)(nil),      // 105: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),  // 106: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),        // 107: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),  // 108: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),     // 109: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),       // 110: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),         // 111: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 112: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),        // 113: pontoon.meta.v1.MeasureDay
-	(*Provenance)(nil),        // 114: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),          // 115: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),           // 116: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 117: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 118: pontoon.meta.v1.Node
-	(*Part)(nil),              // 119: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 120: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 121: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),       // 122: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),        // 123: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 124: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 125: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 126: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 127: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 128: pontoon.meta.v1.CycleOutcome
+	(*SaveMirrorUpload)(nil),  // 105: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),      // 106: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),  // 107: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),        // 108: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),  // 109: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),     // 110: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),       // 111: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),         // 112: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 113: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),        // 114: pontoon.meta.v1.MeasureDay
+	(*Provenance)(nil),        // 115: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),          // 116: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),           // 117: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 118: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 119: pontoon.meta.v1.Node
+	(*Part)(nil),              // 120: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 121: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 122: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),       // 123: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),        // 124: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 125: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 126: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 127: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 128: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 129: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6137,48 +6155,49 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	102, // 89: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
 	103, // 90: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
 	104, // 91: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	105, // 92: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	106, // 93: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	107, // 94: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	108, // 95: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	109, // 96: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	110, // 97: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	111, // 98: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	112, // 99: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	113, // 100: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	3,   // 101: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 102: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	114, // 103: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	115, // 104: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 105: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	116, // 106: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 107: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 108: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 109: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 110: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 111: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	117, // 112: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	118, // 113: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	119, // 114: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	120, // 115: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 116: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	121, // 117: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 118: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	122, // 119: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 120: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	123, // 121: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 122: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	124, // 123: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	125, // 124: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	126, // 125: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	127, // 126: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	128, // 127: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 128: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	129, // [129:129] is the sub-list for method output_type
-	129, // [129:129] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	105, // 92: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	106, // 93: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	107, // 94: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	108, // 95: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	109, // 96: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	110, // 97: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	111, // 98: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	112, // 99: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	113, // 100: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	114, // 101: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	3,   // 102: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 103: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	115, // 104: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	116, // 105: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 106: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	117, // 107: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 108: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 109: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 110: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 111: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 112: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	118, // 113: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	119, // 114: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	120, // 115: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	121, // 116: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 117: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	122, // 118: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 119: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	123, // 120: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 121: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	124, // 122: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 123: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	125, // 124: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	126, // 125: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	127, // 126: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	128, // 127: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	129, // 128: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 129: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	130, // [130:130] is the sub-list for method output_type
+	130, // [130:130] is the sub-list for method input_type
+	130, // [130:130] is the sub-list for extension type_name
+	130, // [130:130] is the sub-list for extension extendee
+	0,   // [0:130] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6195,6 +6214,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_day_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_mirror_proto_init()
+	file_pontoon_meta_v1_mirror_upload_proto_init()
 	file_pontoon_meta_v1_proxy_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_remote_proto_init()
@@ -6294,6 +6314,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveMirror)(nil),
 		(*Command_SteerMirror)(nil),
 		(*Command_AdvanceMirror)(nil),
+		(*Command_SaveMirrorUpload)(nil),
 		(*Command_UpdateMirror)(nil),
 		(*Command_SetVerdictPolicy)(nil),
 		(*Command_PutVerdict)(nil),
