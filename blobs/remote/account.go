@@ -17,7 +17,7 @@ const (
 // Shared holds the tokens and rate limit state that all clients of one account at one registry share (REMOTE-7). Account
 // implements it within a process. Implementations must be safe for concurrent use and must not block indefinitely.
 type Shared interface {
-	// Token returns the cached token for scope, unless its Value equals refused, a token that the registry has just
+	// Token returns the cached token for scope, an opaque key, unless its Value equals refused, a token that the registry has just
 	// rejected. If the result has no Life, the caller must log in and pass the outcome to Offer, while other callers
 	// wait. The only possible error is that of ctx.
 	Token(ctx context.Context, scope, refused string) (Token, error)

@@ -1,11 +1,8 @@
 package remote
 
 import (
-	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"mime"
 	"net/http"
 	"strconv"
 	"strings"
@@ -33,7 +30,8 @@ var (
 	ErrUnsupported = errors.New("not supported")
 	// ErrRejected means that the registry rejected the name or content.
 	ErrRejected = errors.New("rejected")
-	// ErrChanged means that a precondition failed (status 412). The error also matches ErrRejected.
+	// ErrChanged means that the request's own precondition failed. The error also matches ErrRejected. Other responses with
+	// status 412, such as Harbor's for an immutable tag, match only ErrRejected.
 	ErrChanged = errors.New("changed concurrently")
 )
 
@@ -54,6 +52,14 @@ type Error struct {
 	cause error
 	// foreign is true if a redirect target that is not a registry rejected the request. It is false for a 5xx status.
 	foreign bool
+	// fromTokenServer is true if the error comes from a token request, and redirected if it comes from another origin.
+	fromTokenServer, redirected bool
+	// needsScope is true if the registry asked for an action other than pull, and denied the request all the same.
+	needsScope bool
+	// unconditional is true unless a status 412 is known to result from the request's precondition.
+	unconditional bool
+	// unsent is true if a rate limit prevented the request, and unconfirmed if a 404 did not look like a registry's.
+	unsent, unconfirmed bool
 }
 
 func (e *Error) Error() string {
@@ -69,7 +75,7 @@ func (e *Error) Error() string {
 
 // Is reports whether target is the error's Kind, or is ErrChanged and a precondition failed.
 func (e *Error) Is(target error) bool {
-	return target == e.Kind || target == ErrChanged && e.Status == http.StatusPreconditionFailed && e.Kind == ErrRejected
+	return target == e.Kind || target == ErrChanged && e.Status == http.StatusPreconditionFailed && e.Kind == ErrRejected && !e.unconditional
 }
 
 // Unwrap returns the transport's error, if any.
@@ -95,52 +101,15 @@ func newError(kind error, format string, args ...any) *Error {
 
 // sanitize makes untrusted text safe for a terminal and for a single log line.
 func sanitize(text string) string {
-	text = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
-	if r := []rune(text); len(r) > maxText {
-		return string(r[:maxText]) + "…"
+	words := strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
+	return truncate(strings.Join(words, " "), maxText)
+}
+
+func truncate(text string, characters int) string {
+	if r := []rune(text); len(r) > characters {
+		return string(r[:characters]) + "…"
 	}
 	return text
-}
-
-func contentType(res *http.Response) string {
-	t, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // a malformed header yields ""
-	return t
-}
-
-func isHTML(res *http.Response) bool { return contentType(res) == "text/html" }
-
-func htmlError(res *http.Response) *Error {
-	return &Error{Kind: ErrUnavailable, Status: res.StatusCode, Message: "the response is a web page, not a registry response: check the URL and any proxy in front of the registry"}
-}
-
-// parseErrorResponse converts an unsuccessful response to an Error, redacting any of the secrets that it quotes.
-func parseErrorResponse(res *http.Response, body []byte, secrets ...string) *Error {
-	var parsed struct {
-		Errors []struct {
-			Code, Message string
-			Detail        json.RawMessage
-		}
-		Details string // used by Docker Hub's token server
-	}
-	_ = json.Unmarshal(body, &parsed) // without a valid body, the status alone is used
-	e := &Error{Status: res.StatusCode, Message: parsed.Details, Wait: retryAfter(res.Header)}
-	var detail string
-	if len(parsed.Errors) > 0 {
-		e.Code, e.Message, detail = parsed.Errors[0].Code, parsed.Errors[0].Message, string(parsed.Errors[0].Detail)
-	}
-	e.Kind = kindOf(e.Status, e.Code, strings.ToLower(e.Message+detail))
-	if isHTML(res) && e.Code == "" {
-		if e.Message = htmlError(res).Message; errors.Is(e.Kind, ErrRejected) || errors.Is(e.Kind, ErrUnsupported) {
-			e.Kind = ErrUnavailable
-		}
-	}
-	for _, secret := range secrets {
-		if secret != "" {
-			e.Code, e.Message = strings.ReplaceAll(e.Code, secret, "…"), strings.ReplaceAll(e.Message, secret, "…")
-		}
-	}
-	e.Code, e.Message = sanitize(e.Code), sanitize(cmp.Or(e.Message, http.StatusText(e.Status)))
-	return e
 }
 
 func kindOf(status int, code, message string) error {
@@ -157,7 +126,7 @@ func kindOf(status int, code, message string) error {
 		return ErrDenied
 	case status == http.StatusNotFound && code != "BLOB_UPLOAD_UNKNOWN" && code != "BLOB_UPLOAD_INVALID":
 		return ErrNotFound
-	case status == http.StatusMethodNotAllowed, status < 500 && code == "UNSUPPORTED":
+	case status == http.StatusMethodNotAllowed, status == http.StatusNotImplemented, status < 500 && code == "UNSUPPORTED":
 		return ErrUnsupported
 	case status < 400, status >= 500, status == http.StatusRequestTimeout, status == http.StatusNotFound:
 		return ErrUnavailable

@@ -22,11 +22,10 @@ const (
 	pageSize, maxPage = 1000, 32 << 20
 	// maxPageNames limits the names per page, because short names use more memory than their encoding.
 	maxPageNames = 1_000_000
-	// maxPages and maxNames limit a whole listing.
-	maxPages, maxNames = 100_000, 10_000_000
+	// maxNames limits a whole listing.
+	maxNames     = 10_000_000
+	catalogScope = "registry:catalog:*"
 )
-
-var nextPattern = regexp.MustCompile(`<([^>]*)>[^<]*?;\s*rel="?next\b`)
 
 // errStopped ends a listing whose consumer has stopped iterating.
 var errStopped = errors.New("enough")
@@ -60,10 +59,10 @@ func (c *Client) References(ctx context.Context, repository string) iter.Seq2[st
 		}
 		if err == nil && pinned && more {
 			r.url.RawQuery = "pinned=true"
-			err = c.forEachPage(ctx, *r, func(_ *response, body []byte) error {
+			err = c.forEachPage(ctx, *r, true, func(resp *response, body []byte) error {
 				var page struct{ Pinned []digest.Digest }
 				if countValues(body) > pageSize+1 || json.Unmarshal(body, &page) != nil {
-					return newError(ErrUnavailable, "the response is not a list of pinned images")
+					return resp.unexpected("a list of pinned images", body)
 				}
 				for _, d := range page.Pinned {
 					if d.Validate() == nil && !emit(d.String()) {
@@ -82,7 +81,7 @@ func (c *Client) References(ctx context.Context, repository string) iter.Seq2[st
 // Catalog yields the names of the repositories. Many registries do not support this. An error ends the sequence.
 func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		r := &request{method: http.MethodGet, url: c.root.JoinPath("_catalog"), scope: "registry:catalog:*"}
+		r := &request{method: http.MethodGet, url: c.root.JoinPath("_catalog"), scope: catalogScope}
 		err := c.listNames(ctx, r, "repositories", namePattern, nil, func(name string) bool {
 			name, hasPrefix := strings.CutPrefix(name, c.repoPrefix)
 			return !hasPrefix || yield(name, nil)
@@ -99,48 +98,24 @@ func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 // listNames yields the names in a paginated listing. It skips names that do not match grammar, because they could not be
 // requested and must not reach a terminal. header, if not nil, is called for each page.
 func (c *Client) listNames(ctx context.Context, r *request, field string, grammar *regexp.Regexp, header func(http.Header), yield func(string) bool) error {
-	var count int
-	var last string
-	read := func(resp *response, body []byte) error {
-		if header != nil {
-			header(resp.Header)
-		}
-		if countValues(body) > maxPageNames {
-			return newError(ErrUnsupported, "a page of the list has more than %d names", maxPageNames)
-		}
-		var page map[string]json.RawMessage
-		var names []string
-		if json.Unmarshal(body, &page) != nil || json.Unmarshal(page[field], &names) != nil {
-			return newError(ErrUnavailable, "the response is not a list of %s", field)
-		}
-		if len(names) == 0 || names[len(names)-1] == last { // empty, or the registry ignored ?last=
-			return nil
-		}
-		last = names[len(names)-1]
-		if count += len(names); count > maxNames {
-			return newError(ErrUnsupported, "the list has more than %d names", maxNames)
-		}
-		for _, name := range names {
-			if len(name) <= maxName && grammar.MatchString(name) && !yield(name) {
-				return errStopped
-			}
-		}
-		return nil
+	list := &nameList{field: field, grammar: grammar, header: header, yield: yield, first: map[string]bool{}}
+	get := func(query url.Values) error {
+		r.url.RawQuery, list.pages = query.Encode(), 0
+		return c.forEachPage(ctx, *r, list.count > 0, list.read)
 	}
-	query := url.Values{"n": {strconv.Itoa(pageSize)}}
-	r.url.RawQuery = query.Encode()
-	err := c.forEachPage(ctx, *r, read)
-	for previousCount := 0; err == nil && count-previousCount == pageSize; { // the specification allows a full page without a Link header
-		previousCount = count
-		query.Set("last", last)
-		r.url.RawQuery = query.Encode()
-		if err = c.forEachPage(ctx, *r, read); count == previousCount && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) {
-			return nil // ECR accepts only its own cursor, which it would have sent if there were more
-		}
+	n := []string{strconv.Itoa(pageSize)}
+	err := get(url.Values{"n": n})
+	if status := statusOf(err); list.count == 0 && (status == http.StatusBadRequest || status == http.StatusUnprocessableEntity) {
+		err = get(nil) // the registry's maximum page size is smaller
 	}
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && count == 0 { // the registry's maximum page size is smaller
-		r.url.RawQuery = ""
-		err = c.forEachPage(ctx, *r, read)
+	for err == nil && list.pages == 1 && list.lastPageSize == pageSize { // the specification allows a full page without a Link header
+		count, last := list.count, list.last
+		err = get(url.Values{"n": n, "last": {last}})
+		ignored := err == nil && list.last == last && list.lastPageSize > 0
+		if ignored || list.count == count && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) { // ECR accepts only its own cursor
+			err = get(nil)
+			break
+		}
 	}
 	if errors.Is(err, errStopped) {
 		return nil
@@ -148,38 +123,62 @@ func (c *Client) listNames(ctx context.Context, r *request, field string, gramma
 	return err
 }
 
+// nameList is the state of a listing of tags or repositories.
+type nameList struct {
+	field   string
+	grammar *regexp.Regexp
+	header  func(http.Header)
+	yield   func(string) bool
+	// first holds the first names, which are skipped if the list has to be read again from its start.
+	first map[string]bool
+	// count is the number of names so far, and last the latest one.
+	count int
+	last  string
+	// pages is the number of pages that one request has led to, and lastPageSize the number of names on the latest.
+	pages, lastPageSize int
+}
+
+func (l *nameList) read(resp *response, body []byte) error {
+	if l.header != nil {
+		l.header(resp.Header)
+	}
+	if countValues(body) > maxPageNames {
+		return newError(ErrUnsupported, "a page of the list has more than %d names", maxPageNames)
+	}
+	names, ok := parseNames(body, l.field)
+	if !ok {
+		return resp.unexpected("a list of "+l.field, body)
+	}
+	l.pages, l.lastPageSize = l.pages+1, len(names)
+	if l.count += len(names); l.count > maxNames {
+		return newError(ErrUnsupported, "the list has more than %d names", maxNames)
+	}
+	for _, name := range names {
+		if l.last = name; len(name) > maxName || l.first[name] || !l.grammar.MatchString(name) {
+			continue
+		}
+		if len(l.first) < pageSize {
+			l.first[name] = true
+		}
+		if !l.yield(name) {
+			return errStopped
+		}
+	}
+	return nil
+}
+
+// parseNames returns the names in a page. For an empty list, the field may be null, or missing beside the repository's name.
+func parseNames(body []byte, field string) (names []string, ok bool) {
+	var page map[string]json.RawMessage
+	if json.Unmarshal(trimBOM(body), &page) != nil || bytes.ContainsAny(page["errors"], `{"`) {
+		return nil, false
+	}
+	if page[field] == nil {
+		return nil, len(page) == 1 && page["name"] != nil
+	}
+	err := json.Unmarshal(page[field], &names)
+	return names, err == nil
+}
+
 // countValues returns an upper bound on the number of values in a JSON document, without decoding it.
 func countValues(body []byte) int { return 1 + bytes.Count(body, []byte(",")) }
-
-// forEachPage calls read for each page, following Link headers (RFC 8288).
-func (c *Client) forEachPage(ctx context.Context, r request, read func(*response, []byte) error) error {
-	seen := map[string]bool{}
-	for len(seen) < maxPages {
-		resp, err := c.do(ctx, &r)
-		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) && len(seen) > 0 {
-			return newError(ErrUnavailable, "the next page of the list does not exist")
-		}
-		if err != nil {
-			return err
-		}
-		body, err := resp.read(maxPage)
-		if err == nil {
-			err = read(resp, body)
-		}
-		link := nextPattern.FindStringSubmatch(strings.Join(resp.Header.Values("Link"), ","))
-		if err != nil || link == nil {
-			return err
-		}
-		next, err := resp.from.Parse(link[1])
-		if err != nil || len(link[1]) > 4*maxURL || seen[link[1]] {
-			return newError(ErrUnavailable, "the list's next page cannot be read, or was read before")
-		}
-		seen[link[1]] = true
-		if strings.HasSuffix(r.url.Path, next.Path) { // a registry behind a proxy may not know its public host or path
-			rebased := *r.url
-			rebased.RawQuery, next = next.RawQuery, &rebased
-		}
-		r.url = next
-	}
-	return newError(ErrUnsupported, "the list has more than %d pages", maxPages)
-}

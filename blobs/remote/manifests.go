@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -22,9 +22,10 @@ const MaxManifest = 4 << 20
 const (
 	// acceptedManifestTypes lists every type, because Distribution converts manifests of types that a client omits
 	// (REMOTE-4).
-	acceptedManifestTypes = v1.MediaTypeImageIndex + ", " + v1.MediaTypeImageManifest +
-		", application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json, */*"
-	schema1 = "application/vnd.docker.distribution.manifest.v1+"
+	acceptedManifestTypes = v1.MediaTypeImageIndex + ", " + v1.MediaTypeImageManifest + ", " + dockerManifestList + ", " + dockerManifest + ", */*"
+	dockerManifestList    = "application/vnd.docker.distribution.manifest.list.v2+json"
+	dockerManifest        = "application/vnd.docker.distribution.manifest.v2+json"
+	schema1               = "application/vnd.docker.distribution.manifest.v1+"
 )
 
 // Manifest is a manifest exactly as the registry stores it.
@@ -36,6 +37,7 @@ type Manifest struct {
 
 // manifestFields holds the fields of a manifest that this package uses.
 type manifestFields struct {
+	SchemaVersion           int
 	MediaType, ArtifactType string
 	Config                  struct{ MediaType string }
 	Manifests               []json.RawMessage
@@ -48,26 +50,57 @@ func (m Manifest) fields() (fields manifestFields) {
 	return fields
 }
 
+// mediaType returns the type of a manifest that was served as the given type, which may be empty or wrong. The manifest's
+// own field comes first, because the digest covers it.
+func (f manifestFields) mediaType(served string) string {
+	isIndex := served == v1.MediaTypeImageIndex || served == dockerManifestList
+	isImage := served == v1.MediaTypeImageManifest || served == dockerManifest
+	switch {
+	case f.MediaType != "":
+		return f.MediaType
+	case f.Manifests != nil && f.Config.MediaType == "" && !isIndex:
+		return v1.MediaTypeImageIndex
+	case f.Manifests == nil && f.Config.MediaType != "" && !isImage:
+		return v1.MediaTypeImageManifest
+	}
+	return cmp.Or(served, v1.MediaTypeImageManifest)
+}
+
 func (c *Client) requestManifest(ctx context.Context, method, repository, ref string) (*response, error) {
 	r, err := c.newRequest(method, repository, "manifests", ref)
 	if err != nil {
 		return nil, err
 	}
 	r.header.Set("Accept", acceptedManifestTypes)
-	r.pull = method == http.MethodGet
+	exempt, known := c.exempt.get(repository)
+	r.pull, r.exempt = method == http.MethodGet, exempt
 	resp, err := c.do(ctx, r)
-	switch {
-	case err != nil:
-		return nil, err
-	case isHTML(resp.Response):
-		err = htmlError(resp.Response)
-	case strings.HasPrefix(contentType(resp.Response), schema1):
-		err = newError(ErrUnsupported, "the manifest uses Docker schema 1: push the image again with a current client")
-	default:
-		return resp, nil
+	// Docker Hub's pull limit does not apply to some publishers. A HEAD request shows whether this is one of them.
+	if e, ok := errors.AsType[*Error](err); ok && e.unsent && r.pull && !known && c.Budget().Refill.After(time.Now()) {
+		head, headErr := c.requestManifest(ctx, http.MethodHead, repository, ref)
+		if headErr != nil {
+			return nil, err
+		}
+		head.discard()
+		r.exempt, _ = c.exempt.get(repository)
+		resp, err = c.do(ctx, r)
 	}
-	resp.discard()
-	return nil, err
+	if errors.Is(err, ErrLimited) && r.pull && r.exempt {
+		c.exempt.put(repository, false)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.exempt.put(repository, resp.Header.Get("Ratelimit-Remaining") == "")
+	if strings.HasPrefix(contentType(resp.Response), schema1) {
+		resp.discard()
+		return nil, schema1Error()
+	}
+	return resp, nil
+}
+
+func schema1Error() error {
+	return newError(ErrUnsupported, "the manifest uses Docker schema 1: push the image again with a current client")
 }
 
 // contentDigest returns the Docker-Content-Digest header, or "" if it is missing or invalid.
@@ -89,7 +122,7 @@ func (resp *response) manifestType() string {
 func isDigest(ref string) bool { return strings.Contains(ref, ":") }
 
 // HeadManifest returns the descriptor of the manifest that a tag or digest refers to. It uses HEAD, which Docker Hub does
-// not count as a pull, and fetches the manifest only if the response lacks the digest, type or size.
+// not count as a pull, and fetches the manifest only if the response is inconclusive or lacks the digest, type or size.
 func (c *Client) HeadManifest(ctx context.Context, repository, ref string) (v1.Descriptor, error) {
 	d, _, err := c.InspectManifest(ctx, repository, ref)
 	return d, err
@@ -103,44 +136,39 @@ func (c *Client) InspectManifest(ctx context.Context, repository, ref string) (_
 	switch {
 	case err == nil:
 		resp.discard()
-		if d := resp.contentDigest(); d != "" && (!isDigest(ref) || ref == d.String()) && resp.manifestType() != "" && resp.ContentLength > 0 {
-			c.recent.add(repository, d, ref)
+		hasSize := resp.ContentLength > 0 && resp.Header.Get("Content-Encoding") == ""
+		if d := resp.contentDigest(); d != "" && (!isDigest(ref) || ref == d.String()) && resp.manifestType() != "" && hasSize {
+			c.rememberTag(repository, d, ref)
 			return v1.Descriptor{MediaType: resp.manifestType(), Digest: d, Size: resp.ContentLength}, resp.Header, nil
 		}
 		header = resp.Header
-	case !isForeign(err): // otherwise try GET: the URL may be signed only for GET, or only a body can show that a 404 is from a registry
+	case !isInconclusiveHead(err):
 		return v1.Descriptor{}, nil, err
 	}
 	m, err := c.getManifest(ctx, repository, ref)
-	c.recent.add(repository, m.Digest, ref)
+	c.rememberTag(repository, m.Digest, ref)
 	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: int64(len(m.Body))}, header, err
 }
 
-// recentTags maps repositories and digests to the tags that recently resolved to them. It is safe for concurrent use.
-type recentTags struct {
-	mu sync.Mutex // guards the fields below
-	// current replaces previous when it reaches maxRecent entries.
-	current, previous map[[2]string]string
+// isInconclusiveHead reports whether a GET may succeed after a HEAD failed with err, or at least return the reason, for
+// which a HEAD response has no body. A server may not implement HEAD, and a bucket's URL may be signed only for GET.
+func isInconclusiveHead(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || e.fromTokenServer {
+		return false
+	}
+	switch e.Status {
+	case http.StatusBadRequest, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotAcceptable,
+		http.StatusPreconditionFailed, http.StatusUnavailableForLegalReasons, http.StatusNotImplemented:
+		return true
+	}
+	return e.foreign || e.unconfirmed
 }
 
-const maxRecent = 1024
-
-func (r *recentTags) add(repository string, d digest.Digest, ref string) {
-	if d == "" || isDigest(ref) {
-		return
+func (c *Client) rememberTag(repository string, d digest.Digest, ref string) {
+	if d != "" && !isDigest(ref) {
+		c.tagOf.put([2]string{repository, d.String()}, ref)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.current == nil || len(r.current) == maxRecent {
-		r.current, r.previous = map[[2]string]string{}, r.current
-	}
-	r.current[[2]string{repository, d.String()}] = ref
-}
-
-func (r *recentTags) lookup(repository, d string) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return cmp.Or(r.current[[2]string{repository, d}], r.previous[[2]string{repository, d}])
 }
 
 // GetManifest fetches the manifest that a tag or digest refers to. It verifies the content against the requested digest
@@ -150,7 +178,7 @@ func (c *Client) GetManifest(ctx context.Context, repository, ref string) (_ Man
 	defer c.wrapError(&err, "get %s %s", repository, ref)
 	m, err := c.getManifest(ctx, repository, ref)
 	e, ok := errors.AsType[*Error](err)
-	if tag := c.recent.lookup(repository, ref); tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
+	if tag, _ := c.tagOf.get([2]string{repository, ref}); tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
 		if tagged, err := c.getManifest(ctx, repository, tag); err == nil && tagged.Digest.String() == ref {
 			return tagged, nil
 		}
@@ -163,28 +191,27 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 	if err != nil {
 		return Manifest{}, err
 	}
-	m := Manifest{MediaType: resp.manifestType(), Digest: resp.contentDigest()}
+	m := Manifest{Digest: resp.contentDigest()}
 	if m.Body, err = resp.read(MaxManifest); err != nil {
 		return Manifest{}, err
 	}
 	if isDigest(ref) {
 		m.Digest = digest.Digest(ref)
 	}
-	if m.Digest == "" {
-		m.Digest = digest.FromBytes(m.Body)
-	} else if got := m.Digest.Algorithm().FromBytes(m.Body); got != m.Digest {
+	fields := m.fields()
+	isManifest := fields.SchemaVersion != 0 || fields.MediaType != "" || fields.Config.MediaType != "" || fields.Manifests != nil
+	got := cmp.Or(m.Digest, digest.FromBytes(nil)).Algorithm().FromBytes(m.Body)
+	switch {
+	case fields.SchemaVersion == 1:
+		return Manifest{}, schema1Error()
+	case !isManifest && (m.Digest == "" || len(m.Body) == 0 || isMarkup(m.Body) || got != m.Digest && json.Valid(m.Body)):
+		return Manifest{}, resp.unexpected("a manifest", m.Body)
+	case m.Digest != "" && got != m.Digest:
 		return Manifest{}, newError(ErrCorrupt, "the manifest has the digest %s, expected %s", got, m.Digest)
+	case !json.Valid(m.Body):
+		return Manifest{}, resp.unexpected("a manifest", m.Body)
 	}
-	if !json.Valid(m.Body) {
-		return Manifest{}, newError(ErrUnavailable, "the response is not a manifest: it is not JSON")
-	}
-	if m.MediaType == "" {
-		fields, guessed := m.fields(), v1.MediaTypeImageManifest
-		if fields.Manifests != nil {
-			guessed = v1.MediaTypeImageIndex
-		}
-		m.MediaType = cmp.Or(fields.MediaType, guessed)
-	}
+	m.Digest, m.MediaType = got, fields.mediaType(resp.manifestType())
 	return m, nil
 }
 
@@ -195,9 +222,27 @@ func (c *Client) PutManifest(ctx context.Context, repository, ref string, m Mani
 	defer c.wrapError(&err, "put %s %s", repository, ref)
 	resp, err := c.putManifest(ctx, repository, ref, m)
 	if err != nil || resp.Header.Get("Oci-Subject") != "" {
-		return err
+		return c.checkPrecondition(ctx, repository, ref, err)
 	}
 	return c.updateFallbackTag(ctx, repository, m, true)
+}
+
+// checkPrecondition returns err, after making it match ErrChanged if it results from the precondition that With added.
+// Status 412 alone does not show that: Harbor ignores preconditions, and uses the status for immutable tags.
+func (c *Client) checkPrecondition(ctx context.Context, repository, ref string, err error) error {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || e.Status != http.StatusPreconditionFailed {
+		return err
+	}
+	expected := strings.Trim(c.header.Get("If-Match"), `"`)
+	switch {
+	case c.IsPontoon():
+		e.unconditional = false
+	case expected != "" || c.header.Get("If-None-Match") != "":
+		now, lookupErr := c.withoutHeaders().HeadManifest(ctx, repository, ref)
+		e.unconditional = lookupErr != nil && !errors.Is(lookupErr, ErrNotFound) || now.Digest.String() == expected
+	}
+	return err
 }
 
 // PutTag is like PutManifest, with the precondition that the tag points to previous or, if previous is empty, does not
@@ -241,8 +286,9 @@ func (c *Client) doWrite(ctx context.Context, r *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if resp.discard(); resp.StatusCode == http.StatusOK && isHTML(resp.Response) { // a captive portal responds 200 to everything
-		return nil, htmlError(resp.Response)
+	body, _ := resp.read(maxErrorBody)                             // the status suffices if the body cannot be read
+	if resp.StatusCode == http.StatusOK && isHTML(resp.Response) { // a captive portal responds 200 to everything
+		return nil, resp.pageError(body)
 	}
 	return resp, nil
 }
@@ -265,8 +311,8 @@ func (c *Client) DeleteManifest(ctx context.Context, repository, ref string) (er
 		}
 	}
 	_, err = c.doWrite(ctx, r)
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && !isDigest(ref) {
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && !e.fromTokenServer && !isDigest(ref) {
 		e.Kind = ErrUnsupported // Distribution 2 treats the tag as an invalid digest
 	}
-	return err
+	return c.checkPrecondition(ctx, repository, ref, err)
 }

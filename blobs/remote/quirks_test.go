@@ -68,8 +68,10 @@ func TestTokenRejectedWithoutChallengeIsRenewedOnce(t *testing.T) {
 		up.AddImage("a/b", "1")
 		bare := func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { w.WriteHeader(status) }
 		c := client(t, up, remote.Config{})
-		up.Fail("HEAD", "", 3, bare)
+		undo := up.Fail("", "/manifests/", 0, bare)
 		_, twice := c.HeadManifest(t.Context(), "a/b", "1")
+		undo()
+		up.Fail("HEAD", "", 1, bare)
 		if _, once := c.HeadManifest(t.Context(), "a/b", "1"); twice == nil || once != nil || up.Logins() != 3 {
 			t.Errorf("%d: %v, then %v, after %d logins", status, twice, once, up.Logins())
 		}

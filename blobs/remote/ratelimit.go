@@ -39,7 +39,7 @@ func (c *Client) waitForLimits(ctx context.Context, cost Cost) error {
 			c.updateBudget(turn.Budget)
 		}
 		if turn.Refused {
-			return &Error{Kind: ErrLimited, Wait: turn.Wait, Message: "request not sent: the request rate limit is exhausted for " + (turn.Wait + time.Second - 1).Truncate(time.Second).String()}
+			return &Error{Kind: ErrLimited, Wait: turn.Wait, unsent: true, Message: "request not sent: the request rate limit is exhausted for " + (turn.Wait + time.Second - 1).Truncate(time.Second).String()}
 		}
 		if turn.Wait > 0 {
 			select {

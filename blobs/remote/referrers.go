@@ -7,6 +7,8 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
@@ -41,7 +43,12 @@ func (c *Client) Referrers(ctx context.Context, repository string, d digest.Dige
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(found, func(r v1.Descriptor) bool { return r.Digest.Validate() != nil }), nil
+	seen := map[digest.Digest]bool{}
+	return slices.DeleteFunc(found, func(r v1.Descriptor) bool {
+		repeated := seen[r.Digest] && c.hasReferrers.Load() // pages may overlap
+		seen[r.Digest] = true
+		return repeated || r.Digest.Validate() != nil
+	}), nil
 }
 
 func (c *Client) requestReferrers(ctx context.Context, repository string, d digest.Digest) (found []v1.Descriptor, err error) {
@@ -49,14 +56,20 @@ func (c *Client) requestReferrers(ctx context.Context, repository string, d dige
 	if err := cmp.Or(err, checkDigest(d)); err != nil {
 		return nil, err
 	}
+	r.header.Set("Accept", v1.MediaTypeImageIndex+", */*")
+	r.optional = !c.hasReferrers.Load()
+	r.expectDenial = r.optional && c.referrersDenied.Load()
 	size, values := 0, 0
-	err = c.forEachPage(ctx, *r, func(_ *response, body []byte) error {
+	err = c.forEachPage(ctx, *r, false, func(resp *response, body []byte) error {
+		if size == 0 && r.optional && isMarkup(body) && (r.leavesForWebsite(resp.from) || c.servesPageForAnyRoute(ctx, repository, d)) {
+			return errNoReferrersAPI
+		}
 		if values += countValues(body); values > maxValues {
 			return tooManyValuesError()
 		}
 		var page v1.Index
-		if json.Unmarshal(body, &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
-			return newError(ErrUnavailable, "the response is not an index")
+		if json.Unmarshal(trimBOM(body), &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
+			return resp.unexpected("an index", body)
 		}
 		if size += len(body); size > maxPage {
 			return newError(ErrUnsupported, "the list has more than %d bytes", maxPage)
@@ -65,18 +78,80 @@ func (c *Client) requestReferrers(ctx context.Context, repository string, d dige
 		found = append(found, page.Manifests...)
 		return nil
 	})
-	// Registries respond to an unknown route in many ways, including with web pages. Treat those as a missing API unless
-	// the API has responded before.
-	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (errors.Is(e.Kind, ErrNotFound) || !c.hasReferrers.Load() && (e.foreign ||
-		slices.Contains([]int{http.StatusNotFound, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable}, e.Status))) {
+	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (errors.Is(e.Kind, ErrNotFound) || r.optional && isUnknownRoute(e)) {
+		if e.Status == http.StatusUnauthorized {
+			c.referrersDenied.Store(true)
+		}
 		return nil, errNoReferrersAPI
 	}
 	return found, err
 }
 
+// isUnknownRoute reports whether e is one of the many ways in which registries respond to a route that they lack. Harbor up
+// to 2.7 responds with 401. If the client really lacks access, reading the fallback tag fails as well.
+func isUnknownRoute(e *Error) bool {
+	if e.fromTokenServer || e.needsScope {
+		return false
+	}
+	return e.foreign || slices.Contains([]int{
+		http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
+		http.StatusNotAcceptable, http.StatusGone, http.StatusUnprocessableEntity, http.StatusNotImplemented,
+	}, e.Status) && !errors.Is(e.Kind, ErrLimited)
+}
+
+// servesPageForAnyRoute reports whether the server responds with a web page to a route that no registry has, as a web
+// console on the same host does.
+func (c *Client) servesPageForAnyRoute(ctx context.Context, repository string, d digest.Digest) bool {
+	r, err := c.newRequest(http.MethodGet, repository, "no-such-route", d.String())
+	if err != nil {
+		return false
+	}
+	_, body, err := c.getPage(ctx, r, false)
+	return err == nil && isMarkup(body)
+}
+
+// fallbackTagList holds the fallback tags that a repository had at some time.
+type fallbackTagList struct {
+	repository string
+	tags       map[string]bool
+	expires    time.Time
+}
+
+// hasFallbackTag reports whether the repository lists the subject's fallback tag. It is for registries that deny requests
+// for missing tags, as Artifactory can, and returns an error if the client cannot read the subject either. A tag list that
+// is denied counts as empty.
+func (c *Client) hasFallbackTag(ctx context.Context, repository string, subject digest.Digest) (bool, error) {
+	list := c.fallbackTags.Load()
+	if list == nil || list.repository != repository || time.Now().After(list.expires) {
+		list = &fallbackTagList{repository: repository, tags: map[string]bool{}}
+		for tag, err := range c.Tags(ctx, repository) {
+			if errors.Is(err, ErrDenied) {
+				_, err = c.withoutHeaders().HeadManifest(ctx, repository, subject.String())
+				return false, err
+			} else if err != nil && !errors.Is(err, ErrNotFound) {
+				return false, err
+			}
+			if algorithm, hex, _ := strings.Cut(tag, "-"); len(hex) == 64 && digest.Algorithm(algorithm).Available() {
+				list.tags[tag] = true
+			}
+			if len(list.tags) > maxValues {
+				return false, tooManyValuesError()
+			}
+		}
+		list.expires = time.Now().Add(time.Minute)
+		c.fallbackTags.Store(list)
+	}
+	return list.tags[FallbackTag(subject)], nil
+}
+
 // readFallbackTag returns the referrers listed in the subject's fallback tag.
 func (c *Client) readFallbackTag(ctx context.Context, repository string, subject digest.Digest) ([]v1.Descriptor, error) {
 	m, err := c.getManifest(ctx, repository, FallbackTag(subject))
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusForbidden && errors.Is(err, ErrDenied) && !e.fromTokenServer {
+		if listed, listErr := c.hasFallbackTag(ctx, repository, subject); listErr != nil || !listed {
+			return nil, listErr
+		}
+	}
 	switch {
 	case errors.Is(err, ErrNotFound), m.Digest == subject: // GitLab interprets the tag as the digest
 		return nil, nil
@@ -102,7 +177,7 @@ func (c *Client) updateFallbackTag(ctx context.Context, repository string, m Man
 	if _, err := c.requestReferrers(ctx, repository, fields.Subject.Digest); !errors.Is(err, errNoReferrersAPI) {
 		return err
 	}
-	c = &Client{registry: c.registry, limiters: c.limiters} // drop the precondition headers, which apply to the manifest and not to this tag
+	c = c.withoutHeaders() // drop the precondition headers, which apply to the manifest and not to this tag
 	c.fallbackTagMu.Lock()
 	defer c.fallbackTagMu.Unlock()
 	listed, err := c.readFallbackTag(ctx, repository, fields.Subject.Digest)

@@ -3,10 +3,12 @@
 //
 // # Guarantees
 //
-//   - REMOTE-1: All connections use Config.Transport, including those to token servers and redirect targets.
+//   - REMOTE-1: All requests use Config.Transport and obey Config.Limits, including requests to token servers and
+//     redirect targets.
 //   - REMOTE-2: If the registry's URL uses HTTPS, no request is sent over plain HTTP.
 //   - REMOTE-3: Passwords and tokens are sent only to the registry and the token server that it names, and are not
-//     forwarded on redirects to another scheme, host or port. Errors never contain them.
+//     forwarded on redirects to another scheme, host or port. A redirect target with a challenge of its own gets an
+//     anonymous token. Errors never contain passwords or tokens.
 //   - REMOTE-4: Manifests are never converted. Manifests, and blobs that are read from the start, are verified against
 //     their digests.
 //   - REMOTE-5: ErrNotFound is returned only if the registry itself reports it. A failed login, a 429, a 5xx or a proxy's
@@ -15,11 +17,14 @@
 //     stalls or ends early returns an error.
 //   - REMOTE-7: Clients with the same Shared log in once, share one rate limit, and all pause when the registry throttles
 //     one of them.
+//   - REMOTE-8: A list is complete, or ends with an error. Errors quote the registry's message, shortened and without
+//     control characters.
 //
 // # Non-guarantees
 //
-//   - Requests are not retried, except with a new token or in another form that some registries require. Only the caller
-//     knows whether a user is waiting.
+//   - Requests are not retried, except with the credentials that a challenge asks for, in another form that some
+//     registries require, or in the middle of a list. Only the caller knows whether a user is waiting.
+//   - A registry that denies the referrers route to a client that can read manifests is taken to lack that API.
 //   - The content of manifests is not validated.
 //   - In a registry without the referrers API, concurrent updates of a subject's fallback tag by two clients may lose a
 //     referrer, as the distribution specification warns.
@@ -42,6 +47,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -69,15 +75,18 @@ type Config struct {
 	// URL is the registry's address, in a form that ParseURL accepts.
 	URL       string
 	Transport http.RoundTripper
-	// Login is called, possibly concurrently, whenever credentials are needed. If it is nil, the client is anonymous.
+	// Login is called, possibly concurrently, whenever credentials are needed (see also LoginRejected). If it is nil, the
+	// client is anonymous.
 	Login  func(context.Context) (Login, error)
 	Limits Limits
 	// Shared holds the tokens and rate limit state. Default: a new Account for this client.
 	Shared Shared
 	// Patience is the timeout for waiting under Limits, for response headers, and for each read or write of a stream.
 	// Default: 30 s.
-	Patience  time.Duration
-	UserAgent string
+	Patience time.Duration
+	// PageRetryTimeout limits how long a page in the middle of a list is retried after transient errors. Default: 2 min.
+	PageRetryTimeout time.Duration
+	UserAgent        string
 }
 
 // Login holds a client's credentials. An IdentityToken, as provided by credential helpers, is exchanged through OAuth 2
@@ -117,6 +126,8 @@ type Client struct {
 	limiters []limiter
 	// header holds the headers added by With.
 	header http.Header
+	// onPage is the function set by OnPage.
+	onPage func()
 }
 
 // registry is the state that a client shares with the clients derived from it by Limited and With.
@@ -125,14 +136,22 @@ type registry struct {
 	// root ends with /v2/. repoPrefix is prepended to repository names; it is empty or ends with a slash.
 	root       *url.URL
 	repoPrefix string
-	// challenge is the registry's authentication challenge, or nil before the first probe. probing is held during that
-	// probe.
+	// challenge is the challenge of /v2/, or nil before the first probe. probing is held during that probe.
 	challenge atomic.Pointer[challenge]
 	probing   chan struct{}
-	budget    atomic.Pointer[Budget]
+	// learned holds the challenges of requests for which that challenge with the usual scope did not work.
+	learned recent[requestClass, challenge]
+	budget  atomic.Pointer[Budget]
 	// hasReferrers is set once the referrers API has responded. skipBlobHead is set once a GET was needed to stat a blob.
 	hasReferrers, skipBlobHead atomic.Bool
-	recent                     recentTags
+	// referrersDenied is set once the referrers route has rejected a new token without a challenge.
+	referrersDenied atomic.Bool
+	// fallbackTags caches the fallback tags of one repository (see hasFallbackTag).
+	fallbackTags atomic.Pointer[fallbackTagList]
+	// tagOf maps a repository and a digest to the tag that recently resolved to the digest.
+	tagOf recent[[2]string, string]
+	// exempt records for each repository whether its manifests come without pull limit headers.
+	exempt recent[string, bool]
 	// isPontoon is set once a response has had a header that only Pontoon sends.
 	isPontoon atomic.Bool
 	// fallbackTagMu serializes updates of fallback tags.
@@ -152,6 +171,7 @@ func New(c Config) (*Client, error) {
 		c.Shared = &Account{}
 	}
 	c.Patience, c.UserAgent = cmp.Or(c.Patience, defaultTimeout), cmp.Or(c.UserAgent, "pontoon")
+	c.PageRetryTimeout = cmp.Or(c.PageRetryTimeout, defaultPageRetryTimeout)
 	before, repoPrefix, _ := strings.Cut(u.Path+"/", "/v2/")
 	u.Path = strings.TrimSuffix(before, "/") + "/v2/"
 	r := &registry{cfg: c, root: u, repoPrefix: repoPrefix, probing: make(chan struct{}, 1)}
@@ -203,15 +223,32 @@ func (c *Client) Host() string {
 
 // Limited returns a copy of the client with additional limits that apply only to the copy.
 func (c *Client) Limited(l Limits) *Client {
-	return &Client{c.registry, append(c.limiters[:len(c.limiters):len(c.limiters)], limiter{&Account{}, l}), c.header}
+	limited := *c
+	limited.limiters = append(slices.Clip(c.limiters), limiter{&Account{}, l})
+	return &limited
 }
 
 // With returns a copy of the client that adds headers, such as If-Match, to its manifest requests. It is cheap to call.
 func (c *Client) With(h http.Header) *Client {
-	merged := http.Header{}
-	maps.Copy(merged, c.header)
-	maps.Copy(merged, h)
-	return &Client{c.registry, c.limiters, merged}
+	with := *c
+	with.header = http.Header{}
+	maps.Copy(with.header, c.header)
+	maps.Copy(with.header, h)
+	return &with
+}
+
+// withoutHeaders returns a copy of the client without the headers added by With.
+func (c *Client) withoutHeaders() *Client {
+	plain := *c
+	plain.header = nil
+	return &plain
+}
+
+// OnPage returns a copy of the client that calls f after each page of a list. It is cheap to call.
+func (c *Client) OnPage(f func()) *Client {
+	observed := *c
+	observed.onPage = f
+	return &observed
 }
 
 // Budget returns the latest known rate limit state, as reported to this client or learned through Config.Shared.
@@ -241,14 +278,13 @@ func (c *Client) newRequest(method, repository, kind, ref string) (*request, err
 	if !tagPattern.MatchString(ref) && digest.Digest(ref).Validate() != nil {
 		return nil, newError(ErrRejected, "%.80q is neither a tag nor a digest", ref)
 	}
-	actions := "pull,push"
-	switch method {
-	case http.MethodGet, http.MethodHead:
-		actions = "pull"
-	case http.MethodDelete:
-		actions = "pull,push,delete"
+	r := &request{method: method, url: c.root.JoinPath(name, kind, ref), scope: "repository:" + name + ":pull", header: http.Header{}}
+	if !r.isRead() { // also for deletions: Quay rejects the action delete, and other registries name it in a challenge
+		r.scope += ",push"
 	}
-	r := &request{method: method, url: c.root.JoinPath(name, kind, ref), scope: "repository:" + name + ":" + actions, header: http.Header{}}
+	if method == http.MethodDelete || kind == "tags" || kind == "referrers" {
+		r.operation = method + " " + kind
+	}
 	if kind == "manifests" {
 		maps.Copy(r.header, c.header)
 	}

@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"cmp"
+	"compress/gzip"
 	"context"
 	"errors"
 	"io"
@@ -25,15 +26,30 @@ type request struct {
 	method string
 	url    *url.URL
 	header http.Header
-	// scope is the space-separated list of scopes that the token needs.
+	// scope is the space-separated list of scopes that the token usually needs. A challenge may name others.
 	scope string
+	// operation distinguishes requests for which some registries require more than scope, such as deletions.
+	operation string
 	// body can be resent, but stream cannot. private is true if body contains a secret.
 	body    []byte
 	stream  *upload
 	private bool
 	// pull is true if Docker Hub counts the request as a pull.
 	pull bool
+	// exempt is true if the pull limit does not apply to the repository.
+	exempt bool
+	// expectDenial is true if the route is known to respond with 401 and no challenge, whatever the token.
+	expectDenial bool
+	// optional is true if the registry may lack the route and redirect to its website instead.
+	optional bool
 }
+
+// requestClass identifies requests that need the same credentials.
+type requestClass struct{ scope, operation string }
+
+func (r *request) class() requestClass { return requestClass{r.scope, r.operation} }
+
+func (r *request) isRead() bool { return r.method == http.MethodGet || r.method == http.MethodHead }
 
 // response is an HTTP response whose Body has an idle timeout.
 type response struct {
@@ -42,61 +58,18 @@ type response struct {
 	from     *url.URL
 	method   string
 	watchdog *watchdog
-}
-
-// do sends an authenticated request and returns a 2xx response, whose Body the caller must close, or an error.
-func (c *Client) do(ctx context.Context, r *request) (*response, error) {
-	chal, err := c.knownChallenge(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var refused string
-	for canRetry := r.stream == nil; ; canRetry = false {
-		creds, err := c.authenticate(ctx, chal, r.scope, refused)
-		if err != nil {
-			return nil, err
-		}
-		resp, err := c.send(ctx, r, creds.header)
-		if err != nil || resp.StatusCode/100 == 2 {
-			return resp, err
-		}
-		e := resp.readError(creds.secrets...)
-		if !sameOrigin(resp.from, c.root) {
-			return nil, resp.redirectedError(e, r.url)
-		}
-		if latest := parseChallenge(resp.Header); e.Status == http.StatusUnauthorized && latest.scheme != "" {
-			c.challenge.Store(latest)
-			// Do not replace a token for insufficient scope. A new token would have the same permissions and cost a
-			// login.
-			if canRetry && (latest.scheme != chal.scheme || latest.scheme == bearer && !latest.insufficient) {
-				chal, refused = latest, creds.token
-				continue
-			}
-		}
-		if canRetry && creds.token != "" && resp.mayRejectToken(e) {
-			refused = creds.token
-			continue
-		}
-		if errors.Is(e.Kind, ErrNotFound) {
-			return nil, c.confirmNotFound(ctx, resp, e)
-		}
-		return nil, e
-	}
-}
-
-// mayRejectToken reports whether a response without a challenge may mean that the token expired early. Docker Hub has
-// signaled that with a bare 401, and ECR Public signals it with 400 DENIED.
-func (resp *response) mayRejectToken(e *Error) bool {
-	return e.Status == http.StatusUnauthorized && parseChallenge(resp.Header).scheme == "" ||
-		e.Status == http.StatusBadRequest && (e.Code == "DENIED" || resp.method == http.MethodHead)
+	// secrets are redacted from errors.
+	secrets []string
 }
 
 // redirectedError adjusts an error from a redirect target. Such an error says nothing about the registry's content or
-// permissions, unless it is a 404 from another registry for the same request: registry.k8s.io redirects all requests.
+// permissions, unless it is a 404 or a denial from another registry for the same request: registry.k8s.io redirects all
+// requests.
 func (resp *response) redirectedError(e *Error, requested *url.URL) *Error {
 	fromRegistry := strings.Contains(resp.from.Path, "/v2/") && path.Base(resp.from.Path) == path.Base(requested.Path) && resp.isFromRegistry(e)
-	e.foreign = !fromRegistry && e.Status < http.StatusInternalServerError
-	if !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !fromRegistry) {
+	denied := errors.Is(e.Kind, ErrDenied) && resp.isRegistryChallenge()
+	e.redirected, e.foreign = true, !fromRegistry && !denied && !e.fromTokenServer && e.Status < http.StatusInternalServerError
+	if !denied && !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !fromRegistry) {
 		e.Kind = ErrUnavailable
 	}
 	e.Message = sanitize("redirected to " + resp.from.Host + ", which returned: " + e.Message)
@@ -104,17 +77,22 @@ func (resp *response) redirectedError(e *Error, requested *url.URL) *Error {
 }
 
 func (resp *response) isFromRegistry(e *Error) bool {
-	return e.Code != "" || resp.Header.Get("Docker-Distribution-Api-Version") != ""
+	return e.Code != "" || resp.hasRegistryHeader()
+}
+
+func (resp *response) hasRegistryHeader() bool {
+	return resp.Header.Get("Docker-Distribution-Api-Version") != ""
 }
 
 // confirmNotFound checks that a 404 came from the registry and not, for example, from a load balancer with no route
 // (REMOTE-5).
 func (c *Client) confirmNotFound(ctx context.Context, resp *response, e *Error) error {
-	switch {
-	case resp.isFromRegistry(e):
+	if e.unconfirmed = !resp.isFromRegistry(e); !e.unconfirmed {
 		return e
-	case isHTML(resp.Response):
-		return htmlError(resp.Response)
+	}
+	if isHTML(resp.Response) {
+		e.Kind = ErrUnavailable
+		return e
 	}
 	if _, err := c.probe(ctx); err != nil {
 		return err
@@ -122,12 +100,9 @@ func (c *Client) confirmNotFound(ctx context.Context, resp *response, e *Error) 
 	return e
 }
 
-// send waits for the rate limits, sends a request to the registry, and records the rate limit headers of the response.
-func (c *Client) send(ctx context.Context, r *request, authorization string) (*response, error) {
-	if err := c.waitForLimits(ctx, Cost{Request: true, Pull: r.pull}); err != nil {
-		return nil, err
-	}
-	resp, err := c.follow(ctx, r, c.root, authorization)
+// send sends a request to the registry, and records the rate limit headers of the response.
+func (c *Client) send(ctx context.Context, r *request, creds credentials) (*response, error) {
+	resp, err := c.follow(ctx, r, creds)
 	if err == nil && sameOrigin(resp.from, c.root) {
 		c.recordRateLimit(ctx, resp.Response, r.pull)
 		if resp.Header.Get("Pontoon-Revision") != "" || resp.Header.Get("Pontoon-Features") != "" {
@@ -137,20 +112,26 @@ func (c *Client) send(ctx context.Context, r *request, authorization string) (*r
 	return resp, err
 }
 
-// follow sends a request and follows redirects. It sends authorization only to the origin of trusted (REMOTE-3).
-// http.Client would also send it to subdomains and other ports, and would turn a POST into a GET.
-func (c *Client) follow(ctx context.Context, r *request, trusted *url.URL, authorization string) (*response, error) {
-	to := r.url
-	for range maxRedirects {
+// follow sends a request and follows redirects, each within the rate limits. It sends the credentials only to their origin
+// (REMOTE-3). http.Client would also send them to subdomains and other ports, and would turn a POST into a GET.
+func (c *Client) follow(ctx context.Context, r *request, creds credentials) (*response, error) {
+	to, origin := r.url, cmp.Or(creds.origin, c.root)
+	for hop := range maxRedirects {
 		if to.Scheme != "https" && to.Scheme != c.root.Scheme {
 			return nil, newError(ErrUnavailable, "the registry redirects to %s://%s, which is not HTTPS: if it is behind a proxy, configure its public URL", to.Scheme, to.Host)
 		}
-		if !sameOrigin(to, trusted) {
-			if authorization = ""; r.private {
+		if !sameOrigin(to, origin) {
+			if creds.header = ""; r.private {
 				return nil, newError(ErrUnavailable, "the token server redirects to %s, and credentials are not sent there", to.Host)
 			}
 		}
-		resp, err := c.roundTrip(ctx, r, to, authorization)
+		if err := c.waitForLimits(ctx, Cost{Request: true, Pull: r.pull && !r.exempt && hop == 0}); err != nil {
+			return nil, err
+		}
+		resp, err := c.roundTrip(ctx, r, to, creds)
+		if e, ok := errors.AsType[*Error](err); ok && hop > 0 && !sameOrigin(to, origin) {
+			e.Message, e.foreign = sanitize("redirected to "+to.Host+": "+e.Message), r.leavesForWebsite(to)
+		}
 		if err != nil || !r.canRedirect(resp.StatusCode) {
 			return resp, err
 		}
@@ -158,14 +139,23 @@ func (c *Client) follow(ctx context.Context, r *request, trusted *url.URL, autho
 		if to, err = resp.location(); err != nil {
 			return nil, err
 		}
+		if resp.StatusCode == http.StatusSeeOther && r.leavesForWebsite(to) { // GHCR's redirect to github.com, which a firewall may block
+			return nil, &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: sanitize("redirected to a page at " + to.Host), foreign: true}
+		}
 	}
 	return nil, newError(ErrUnavailable, "redirected %d times", maxRedirects)
+}
+
+// leavesForWebsite reports whether a redirect of an optional route leads to something other than that route.
+func (r *request) leavesForWebsite(to *url.URL) bool {
+	route := "/" + path.Base(path.Dir(r.url.Path)) + "/" + path.Base(r.url.Path)
+	return r.optional && !sameOrigin(to, r.url) && (!strings.HasSuffix(to.Path, route) || strings.Contains(strings.ToUpper(to.RawPath), "%2F"))
 }
 
 func (r *request) canRedirect(status int) bool {
 	switch status {
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther:
-		return r.method == http.MethodGet || r.method == http.MethodHead
+		return r.isRead()
 	case http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
 		return r.stream == nil
 	}
@@ -181,7 +171,7 @@ func sameOrigin(a, b *url.URL) bool {
 }
 
 // roundTrip sends one HTTP request. It is the only user of the transport (REMOTE-1).
-func (c *Client) roundTrip(ctx context.Context, r *request, to *url.URL, authorization string) (*response, error) {
+func (c *Client) roundTrip(ctx context.Context, r *request, to *url.URL, creds credentials) (*response, error) {
 	watched, w := newWatchdog(ctx, c.cfg.Patience)
 	req, err := http.NewRequestWithContext(watched, r.method, to.String(), bytes.NewReader(r.body))
 	if err != nil {
@@ -193,8 +183,8 @@ func (c *Client) roundTrip(ctx context.Context, r *request, to *url.URL, authori
 	}
 	req.Header.Set("User-Agent", c.cfg.UserAgent)
 	req.Header.Set("Accept-Encoding", "identity") // otherwise the transport would decompress the bytes that the digest covers
-	if authorization != "" {
-		req.Header.Set("Authorization", authorization)
+	if creds.header != "" {
+		req.Header.Set("Authorization", creds.header)
 	}
 	if r.stream != nil && r.stream.size != 0 {
 		r.stream.watchdog = w
@@ -209,7 +199,7 @@ func (c *Client) roundTrip(ctx context.Context, r *request, to *url.URL, authori
 		return nil, w.translateError(err)
 	}
 	res.Body = &watchedBody{res.Body, w}
-	return &response{res, to, r.method, w}, nil
+	return &response{res, to, r.method, w, creds.secrets}, nil
 }
 
 func (resp *response) location() (*url.URL, error) {
@@ -221,25 +211,35 @@ func (resp *response) location() (*url.URL, error) {
 	return to, nil
 }
 
-// read returns the body, which may have at most limit bytes, and closes it.
+// read returns the body and closes it. If the body has more than limit bytes, it returns the first ones and an error.
 func (resp *response) read(limit int64) ([]byte, error) {
 	defer resp.Body.Close()
 	deadline := time.AfterFunc(bodyTimeoutFactor*resp.watchdog.timeout, resp.watchdog.expire)
 	defer deadline.Stop()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	body, err := readAtMost(resp.Body, limit)
+	if err != nil || len(body) == 0 || !strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
+		return body, err
+	}
+	plain, err := gzip.NewReader(bytes.NewReader(body)) // the server ignored Accept-Encoding
+	if err == nil {
+		body, err = readAtMost(plain, limit)
+	}
+	if err != nil && !errors.Is(err, ErrUnsupported) {
+		return nil, newError(ErrUnavailable, "decompress the response: %v", err)
+	}
+	return body, err
+}
+
+func readAtMost(r io.Reader, limit int64) ([]byte, error) {
+	body, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if int64(len(body)) > limit {
-		return nil, newError(ErrUnsupported, "the response has more than %d bytes", limit)
+		return body[:limit], newError(ErrUnsupported, "the response has more than %d bytes", limit)
 	}
 	return body, err
 }
 
 // discard drains and closes the body, so that the connection can be reused.
 func (resp *response) discard() { _, _ = resp.read(maxErrorBody) }
-
-func (resp *response) readError(secrets ...string) *Error {
-	body, _ := resp.read(maxErrorBody) // the status suffices if the body cannot be read
-	return parseErrorResponse(resp.Response, body, secrets...)
-}
 
 // watchdog cancels a request if the server is silent for too long. Time spent by the caller does not count.
 type watchdog struct {

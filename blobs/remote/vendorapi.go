@@ -21,22 +21,21 @@ func (c *Client) GetJSON(ctx context.Context, pathAndQuery string, into any) (er
 	if err != nil {
 		return err
 	}
-	creds := l.basicCredentials()
-	resp, err := c.send(ctx, &request{method: http.MethodGet, url: to, header: http.Header{"Accept": {"application/json"}}}, creds.header)
+	creds := l.basicCredentials(c.root)
+	resp, err := c.send(ctx, &request{method: http.MethodGet, url: to, header: http.Header{"Accept": {"application/json"}}}, creds)
 	switch {
 	case err != nil:
 		return err
 	case resp.StatusCode != http.StatusOK && !sameOrigin(resp.from, c.root):
-		return resp.redirectedError(resp.readError(creds.secrets...), to)
+		return resp.redirectedError(resp.readError(), to)
 	case isHTML(resp.Response) && resp.StatusCode == http.StatusNotFound:
-		resp.discard()
-		return htmlError(resp.Response)
+		return resp.htmlError()
 	case resp.StatusCode != http.StatusOK:
-		return resp.readError(creds.secrets...)
+		return resp.readError()
 	}
 	body, err := resp.read(maxPage)
 	if err == nil && json.Unmarshal(body, into) != nil {
-		return newError(ErrUnavailable, "the response is not the expected JSON")
+		return resp.unexpected("the expected JSON", body)
 	}
 	return err
 }
