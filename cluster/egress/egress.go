@@ -32,6 +32,10 @@ const (
 	// At most maxTries addresses of a host are tried. Each attempt but the last is limited to tryTimeout, which also
 	// limits resolving the names from Config.Own.
 	maxTries, tryTimeout = 8, 2 * time.Second
+	// CheckProxied waits lookupTimeout for the resolver, but only briefLookupTimeout for silentFor after a timeout of that
+	// name. It remembers at most maxSilent names.
+	lookupTimeout, briefLookupTimeout = 5 * time.Second, 50 * time.Millisecond
+	silentFor, maxSilent              = time.Hour, 1024
 )
 
 // Config configures a Dialer. All fields are optional.
@@ -54,6 +58,10 @@ type Dialer struct {
 	blocked []netip.Prefix
 	// known holds the last addresses of each name in Config.Own, for use when the name does not resolve.
 	known atomic.Pointer[map[string][]netip.Addr]
+
+	mu sync.Mutex // guards silent
+	// silent holds the time at which the last full lookup of each name by CheckProxied timed out.
+	silent map[string]time.Time
 }
 
 // New returns a Dialer. It starts no goroutines.
@@ -67,7 +75,7 @@ func New(c Config) *Dialer {
 	if c.Interfaces == nil {
 		c.Interfaces = net.InterfaceAddrs
 	}
-	d := &Dialer{cfg: c}
+	d := &Dialer{cfg: c, silent: map[string]time.Time{}}
 	d.known.Store(&map[string][]netip.Addr{})
 	for _, p := range []string{
 		"0.0.0.0/8", "127.0.0.0/8", "::/96", // this machine
@@ -119,6 +127,44 @@ func (d *Dialer) Addresses(ctx context.Context, host string) (usable []netip.Add
 	if err != nil {
 		return nil, err
 	}
+	return d.allowed(ctx, all)
+}
+
+// CheckProxied checks a host that an HTTP proxy will connect to, as far as this node can resolve it. A name that does not
+// resolve passes. Behind a proxy, the resolver often ignores queries for outside names, so after one timeout CheckProxied
+// waits only briefly for that name.
+func (d *Dialer) CheckProxied(ctx context.Context, host string) error {
+	timeout := lookupTimeout
+	d.mu.Lock()
+	if time.Since(d.silent[host]) < silentFor {
+		timeout = briefLookupTimeout
+	}
+	d.mu.Unlock()
+	lookupCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	began := time.Now()
+	all, err := d.resolve(lookupCtx, host)
+	slow := time.Since(began) >= tryTimeout
+	d.mu.Lock()
+	switch {
+	case err == nil:
+		delete(d.silent, host)
+	case slow:
+		if len(d.silent) >= maxSilent {
+			clear(d.silent)
+		}
+		d.silent[host] = time.Now()
+	}
+	d.mu.Unlock()
+	if err != nil {
+		return ctx.Err()
+	}
+	_, err = d.allowed(ctx, all)
+	return err
+}
+
+// allowed returns the allowed addresses among all, or ErrForbidden if there are none.
+func (d *Dialer) allowed(ctx context.Context, all []netip.Addr) (usable []netip.Addr, err error) {
 	own, err := d.ownAddresses(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list the cluster's own addresses: %w", err)
