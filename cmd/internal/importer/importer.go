@@ -50,6 +50,8 @@ type Options struct {
 	Parallel int
 	// RetryTimeout is how long to retry while the source or target is unavailable.
 	RetryTimeout time.Duration
+	// RequestsPerSecond limits the requests to a source registry; 0 means no limit.
+	RequestsPerSecond float64
 }
 
 // Importer describes one import into Pontoon. All fields except Registry and ShowJSON are required, and FindSocket is
@@ -86,6 +88,9 @@ func (imp Importer) newRun() (*run, error) {
 		return nil, invalidf("--parallel: got %d, expected 1 to %d", imp.Parallel, maxParallel)
 	case imp.RetryTimeout < 0:
 		return nil, invalidf("--retry-timeout: got %v, expected 0 or more", imp.RetryTimeout)
+	}
+	if err := imp.sourceLimits().Validate(); err != nil {
+		return nil, invalidf("--requests: %w", err)
 	}
 	r := &run{Options: imp.Options}
 	var errs [3]error

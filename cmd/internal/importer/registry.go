@@ -36,15 +36,18 @@ type registry struct {
 	transfer.Registry
 	client *remote.Client
 	close  func()
+	// login is nil for the admin socket.
+	login func(context.Context) (remote.Login, error)
 }
 
-func newRegistry(url string, t *http.Transport, login func(context.Context) (remote.Login, error)) (*registry, error) {
-	c, err := remote.New(remote.Config{URL: url, Transport: t, Login: login, UserAgent: Agent})
+func newRegistry(config remote.Config, t *http.Transport) (*registry, error) {
+	config.Transport, config.UserAgent = t, Agent
+	c, err := remote.New(config)
 	if err != nil {
 		return nil, err
 	}
 	c = transfer.ForJob(c, meta.JobImport)
-	return &registry{transfer.Remote(c), c, t.CloseIdleConnections}, nil
+	return &registry{transfer.Remote(c), c, t.CloseIdleConnections, config.Login}, nil
 }
 
 // Ping checks that the registry responds.
@@ -53,10 +56,21 @@ func (r *registry) Ping(ctx context.Context) error { return r.client.Ping(ctx) }
 // Repositories reads the catalog.
 func (r *registry) Repositories(ctx context.Context) ([]string, error) {
 	all, err := sorted(r.client.Catalog(ctx))
-	if err != nil && !transfer.Passing(err) {
+	if err = r.adviseLogin(ctx, err); err != nil && !transfer.Passing(err) {
 		err = fmt.Errorf("%w. Many registries have no catalog, or restrict it to admins: list the repositories by name, without patterns", err)
 	}
 	return all, err
+}
+
+// adviseLogin adds advice to an error with which this registry denied an anonymous request.
+func (r *registry) adviseLogin(ctx context.Context, err error) error {
+	if !errors.Is(err, remote.ErrDenied) || r.login == nil || !strings.Contains(err.Error(), " at "+r.client.Host()+": ") {
+		return err
+	}
+	if login, loginErr := r.login(ctx); loginErr != nil || login != (remote.Login{}) {
+		return err
+	}
+	return fmt.Errorf("%w: no credentials were found; run `docker login %s` as the user who runs this command", err, r.client.Host())
 }
 
 // Images lists the tags. The distribution API cannot list untagged manifests.
@@ -112,11 +126,27 @@ func (imp Importer) openSource(ctx context.Context, address, caFile string) (*re
 	if host == "registry-1.docker.io" {
 		host = "index.docker.io" // docker stores the login under this name
 	}
-	r, err := newRegistry(u.String(), client.Transport(connections(imp.Parallel)), storedLogin(host))
+	r, err := newRegistry(remote.Config{
+		URL: u.String(), Login: storedLogin(host), Limits: imp.sourceLimits(), Shared: &queueingAccount{},
+		PageRetryTimeout: max(imp.RetryTimeout, time.Nanosecond), // 0 would select the default
+	}, client.Transport(connections(imp.Parallel)))
 	if err != nil {
 		return nil, err
 	}
-	return r, r.checkReachable(ctx, "--source-ca", "add http:// before the host name")
+	return r, r.checkReachable(r.client.Ping(ctx), "--source-ca", "add http:// before the host name")
+}
+
+func (o Options) sourceLimits() remote.Limits {
+	return remote.Limits{RequestsPerSecond: o.RequestsPerSecond}
+}
+
+// queueingAccount lets requests wait for their turn under --requests, however many --parallel has started.
+type queueingAccount struct{ remote.Account }
+
+// Reserve implements remote.Shared.
+func (a *queueingAccount) Reserve(ctx context.Context, c remote.Cost) remote.Turn {
+	c.Patience = 24 * time.Hour // longer than the queue at the highest parallelism and the lowest rate
+	return a.Account.Reserve(ctx, c)
 }
 
 // connections returns the number of connections that parallel images and their layers can need at once.
@@ -129,10 +159,10 @@ func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 		if err != nil {
 			return nil, invalidf("--registry: %w", err)
 		}
-		if r, err = newRegistry(client.URL(), client.Transport(connections(imp.Parallel)), storedLogin(client.Host())); err != nil {
+		if r, err = newRegistry(remote.Config{URL: client.URL(), Login: storedLogin(client.Host())}, client.Transport(connections(imp.Parallel))); err != nil {
 			return nil, err
 		}
-		return r, r.checkReachable(ctx, "--registry-ca", "run this on a node, without --registry")
+		return r, r.checkReachable(r.client.CheckLogin(ctx), "--registry-ca", "run this on a node, without --registry")
 	}
 	dial, err := imp.FindSocket(ctx)
 	if err != nil {
@@ -141,7 +171,7 @@ func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 	// Use HTTP/2 over one connection, because the socket allows few connections and other commands must still get one.
 	t := &http.Transport{Protocols: new(http.Protocols), MaxConnsPerHost: 1, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }}
 	t.Protocols.SetUnencryptedHTTP2(true)
-	if r, err = newRegistry("http://pontoon", t, nil); err != nil {
+	if r, err = newRegistry(remote.Config{URL: "http://pontoon"}, t); err != nil {
 		return nil, err
 	}
 	if err := r.Ping(ctx); err != nil {
@@ -152,10 +182,9 @@ func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 	return r, nil
 }
 
-// checkReachable pings the registry without retries, because a failure at the start is usually a mistake in the
-// arguments. It closes r after a failure.
-func (r *registry) checkReachable(ctx context.Context, caFlag, noTLSAdvice string) error {
-	err := r.Ping(ctx)
+// checkReachable explains the result of the first request. That is not retried, because a failure at the start is usually
+// a mistake in the arguments. It closes r after a failure.
+func (r *registry) checkReachable(err error, caFlag, noTLSAdvice string) error {
 	if err != nil {
 		r.close()
 	}

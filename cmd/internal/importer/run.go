@@ -132,6 +132,9 @@ var errUnmatched = fmt.Errorf("%w: no image matches this name", transfer.ErrGone
 // handleError records the error of one image or repository. It returns an error, which ends the import, if the remaining
 // images would fail in the same way, each after its own retry timeout.
 func (r *run) handleError(ctx context.Context, name string, err error) error {
+	if source, ok := r.source.(*registry); ok {
+		err = source.adviseLogin(ctx, err)
+	}
 	switch {
 	case err == nil:
 		return nil
