@@ -312,6 +312,7 @@ func (t *txn) dropManifest(repository string, d Digest, row *metav1.Manifest, gr
 	t.del(inRepository(nil, rangeManifest, repository, d))
 	t.del(inRepository(nil, rangePulls, repository, d))
 	t.deleteVerdict(repository, d)
+	t.deleteUpstreamListing(repository, d)
 	reports{&t.change}.deleteAttachments(repository, d)
 	t.dropLinks(repository, d, row, graced)
 	if row.GetLarge() {

@@ -234,6 +234,7 @@ func (t *contents) dropRepositoryRow(name string) {
 		t.buf.del(dueKey(deadline, nameKey(nil, rangeRepository, name)))
 	}
 	t.del(nameKey(nil, rangeRepository, name))
+	t.deleteUpstreamListing(name, "")
 	project := ProjectOf(name)
 	use := t.usage(project)
 	use.Repositories--
