@@ -21,6 +21,8 @@ type careService struct {
 	limiter *measureLimiter
 	// readOnly is Config.ReadOnly.
 	readOnly error
+	// images is Config.Images.
+	images ImageFetcher
 }
 
 func (c careService) ListFreezes(ctx context.Context, _ *adminv1.ListFreezesRequest) (*adminv1.ListFreezesResponse, error) {

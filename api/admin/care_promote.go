@@ -21,9 +21,13 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 	if err := cmp.Or(meta.ParseRepository(p.From), meta.ParseRepository(p.Repository), meta.ParseTag(p.Tag)); err != nil {
 		return nil, err
 	}
+	reference, warnings, err := c.fetchSource(ctx, p, req.GetReference())
+	if err != nil {
+		return nil, err
+	}
 	var plan meta.Promoted
-	err := viewAsCaller(ctx, c.ledger, p.Repository, func(v callerView) (err error) {
-		if p.Digest, err = v.resolve(p.From, req.GetReference()); err != nil {
+	err = viewAsCaller(ctx, c.ledger, p.Repository, func(v callerView) (err error) {
+		if p.Digest, err = v.resolve(p.From, reference); err != nil {
 			return err
 		}
 		if plan, err = p.Plan(v.View); err != nil {
@@ -48,10 +52,37 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		}
 	}
 	out := &adminv1.PromoteResponse{Digest: p.Digest.String(), Before: plan.Before.String(), Manifests: plan.Manifests, AttachedTags: plan.AttachedTags}
-	if err == nil && !req.GetPreview() {
-		out.Warnings = promotionWarnings(ctx, c.ledger, p)
+	if out.Warnings = warnings; err == nil && !req.GetPreview() {
+		out.Warnings = append(warnings, promotionWarnings(ctx, c.ledger, p)...)
 	}
 	return out, err
+}
+
+// ImageFetcher fetches images into pull-through caches. Package api/proxy implements it.
+type ImageFetcher interface {
+	// FetchImage fetches the missing platforms, layers and attachments of the image with a tag or digest, and returns its
+	// digest. The warnings say what may still be missing.
+	FetchImage(ctx context.Context, from *meta.Proxied, reference string) (d meta.Digest, warnings []string, err error)
+}
+
+// fetchSource completes the source image of a promotion if it is in a pull-through cache. It returns the reference to
+// promote, which is then the image's digest.
+func (c careService) fetchSource(ctx context.Context, p meta.Promotion, reference string) (_ string, warnings []string, err error) {
+	var from *meta.Proxied
+	err = viewAsCaller(ctx, c.ledger, p.Repository, func(v callerView) (err error) {
+		if err := v.authorize(policy.Pull, p.From); err != nil {
+			return err
+		}
+		if from, err = v.Proxies().Of(p.From); from == nil {
+			return err
+		}
+		return cmp.Or(c.readOnly, v.checkNotFrozen(p.Repository), v.checkNotHostname(p.Repository))
+	})
+	if err != nil || from == nil || c.images == nil {
+		return reference, nil, err
+	}
+	d, warnings, err := c.images.FetchImage(ctx, from, reference)
+	return d.String(), warnings, err
 }
 
 // checkNotFrozen is like Frozen, but advances the View's clock to the present before it rejects, because the clock of an

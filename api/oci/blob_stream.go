@@ -175,10 +175,15 @@ func (b storedBlob) stream(status int, in io.Reader, length int64) error {
 
 // streamChecked is like stream for a reader that holds back its own last bytes and needs no buffer.
 func (b storedBlob) streamChecked(status int, in blobs.Checked, length int64) error {
-	if err := in.Ready(); err != nil {
-		return fmt.Errorf("read blob: %w", err)
+	if b.openInFlight == nil {
+		if err := in.Ready(); err != nil {
+			return fmt.Errorf("read blob: %w", err)
+		}
 	}
 	ctl := b.beginResponse(status, length)
+	if b.openInFlight != nil {
+		_ = ctl.Flush() // the range may arrive minutes later; the next write reports any error
+	}
 	var sent int64
 	var err error
 	for err == nil && sent < length {
@@ -199,6 +204,9 @@ func (b storedBlob) streamChecked(status int, in blobs.Checked, length int64) er
 // beginResponse writes the header of a response of length bytes.
 func (b storedBlob) beginResponse(status int, length int64) *http.ResponseController {
 	b.w.Header().Set("Content-Length", strconv.FormatInt(length, 10))
+	if status == http.StatusOK { // Ollama takes the URL for its range requests from Location, even without a redirect
+		b.setBlobLocation(b.digest)
+	}
 	ctl := http.NewResponseController(b.w)
 	b.sent = true
 	_ = ctl.SetWriteDeadline(time.Now().Add(b.IdleTimeout)) // only test recorders lack deadlines

@@ -63,6 +63,7 @@ func (c *call) getManifest() error {
 			return err
 		}
 	}
+	c.completeProxied(info)
 	c.setDigestHeaders(info.digest)
 	if notModified(c.r.Header, info.digest) {
 		c.notePull(info.digest)

@@ -7,12 +7,14 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/pontoon-registry/pontoon/api/proxy"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -78,14 +80,13 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 	if tag != "" && !proxy.Fresh(c.proxied, info.tag) {
 		var doubt proxy.Doubt
 		err := c.timeUpstream(func(ctx context.Context) (err error) {
-			d, doubt, err = c.Proxy.Tag(ctx, c.proxied, tag, info.tag)
+			d, doubt, err = c.Proxy.ResolveTag(ctx, c.proxied, tag, info.tag)
 			return err
 		})
-		if err != nil {
+		if c.setStaleHeaders(doubt); err != nil {
 			c.countProxied(false, 0)
 			return nil, err
 		}
-		c.setStaleHeaders(doubt)
 	}
 	hit := lookupErr == nil && d == info.digest
 	c.cachedDigest = hit && tag == ""
@@ -128,7 +129,16 @@ func (c *call) proxyBlob(d meta.Digest, row *metav1.Blob, lookupErr error) (*met
 		}
 		return row, lookupErr
 	}
-	err := c.timeUpstream(func(ctx context.Context) (err error) {
+	sibling, err := c.readableSibling(d)
+	if err != nil {
+		return nil, err
+	}
+	err = c.timeUpstream(func(ctx context.Context) (err error) {
+		if sibling != nil {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, siblingWait)
+			defer cancel()
+		}
 		if c.r.Method == http.MethodHead {
 			row = &metav1.Blob{}
 			row.Size, err = c.Proxy.Size(ctx, c.proxied, d)
@@ -138,8 +148,54 @@ func (c *call) proxyBlob(d meta.Digest, row *metav1.Blob, lookupErr error) (*met
 		row, c.openInFlight = layer.Row, layer.Open
 		return err
 	})
+	if sibling != nil && err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+		row, err = sibling, nil
+	}
 	c.countProxied(false, row.GetSize())
 	return row, err
+}
+
+// siblingWait is how long a request waits for the upstream if it can be served from another repository.
+const siblingWait = 2 * time.Second
+
+// readableSibling returns a layer that a cached manifest of the repository references, if another repository of the proxy
+// has it and the request could pull it from there. Otherwise it returns nil. The reference alone grants nothing, because
+// anyone who publishes upstream can write any digest into a manifest (PROXY-5).
+func (c *call) readableSibling(d meta.Digest) (row *metav1.Blob, err error) {
+	err = c.Ledger.View(c.r.Context(), meta.Read{Local: true}, func(v *meta.View) error {
+		if manifest, err := v.Proxies().Lacking(c.name, d); manifest == "" {
+			return err
+		}
+		source, err := v.MountSource(d, func(repository string) bool {
+			pull := policy.Access{Repository: repository, Verb: policy.Pull}
+			other, _ := v.Proxies().Of(repository) // a denial means no
+			return other != nil && other.Proxy.GetRepositories() == c.proxied.Proxy.GetRepositories() &&
+				c.identity.InScope(pull) && c.Access.Allows(c.identity, pull) && v.Access().Judge(c.identity, pull) == nil
+		})
+		if err == nil {
+			row, err = v.Layer(source, d)
+		}
+		return err
+	})
+	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+		return nil, nil
+	}
+	return row, err
+}
+
+// containerRuntimes holds the prefixes of the User-Agent of containerd, Docker, CRI-O and Podman.
+var containerRuntimes = []string{"containerd/", "docker/", "cri-o/", "containers/", "libpod/"}
+
+// completeProxied starts to fetch the rest of an image whose manifest is being served. A HEAD is a pull only if it comes
+// from a container runtime, which sends nothing else if it has the image. Other clients use HEAD to check for updates.
+func (c *call) completeProxied(info *manifestInfo) {
+	if c.proxied == nil || c.stale || info.policy.Refusal != nil {
+		return
+	}
+	runtime := slices.ContainsFunc(containerRuntimes, func(prefix string) bool { return strings.HasPrefix(c.r.UserAgent(), prefix) })
+	if runtime || c.r.Method == http.MethodGet {
+		c.Proxy.Complete(c.proxied, info.digest, runtime)
+	}
 }
 
 // retryableIfProxied turns the 404 for a lost blob into 503 in a pull-through cache, because the next request fetches it
@@ -151,14 +207,14 @@ func (c *call) retryableIfProxied(err error) error {
 	return notFoundAsUnavailable(err)
 }
 
-// proxyTags replaces the local tags with the upstream's, unless the upstream is unavailable.
+// proxyTags replaces the local tags with the upstream's.
 func (l *nameList) proxyTags(all bool, lookupErr error) error {
 	if lookupErr != nil && !l.shouldFetch(lookupErr) {
 		return lookupErr
 	}
 	return l.timeUpstream(func(ctx context.Context) error {
-		tags, doubt, err := l.Proxy.Tags(ctx, l.proxied, len(l.names) > 0)
-		if l.setStaleHeaders(doubt); err != nil || doubt.Why != "" {
+		tags, doubt, err := l.Proxy.Tags(ctx, l.proxied, false)
+		if l.setStaleHeaders(doubt); err != nil {
 			return err
 		}
 		first, found := slices.BinarySearch(tags, l.last)
@@ -176,8 +232,8 @@ func (l *nameList) proxyTags(all bool, lookupErr error) error {
 // proxyReferrers is like proxyTags for the page of referrers that starts at the cursor.
 func (l *referrerList) proxyReferrers(at cursor) error {
 	return l.timeUpstream(func(ctx context.Context) error {
-		all, doubt, err := l.Proxy.Referrers(ctx, l.proxied, l.subject, len(l.items) > 0)
-		if l.setStaleHeaders(doubt); err != nil || doubt.Why != "" {
+		all, doubt, err := l.Proxy.Referrers(ctx, l.proxied, l.subject, false)
+		if l.setStaleHeaders(doubt); err != nil {
 			return err
 		}
 		l.items, l.size, l.full, l.at = nil, indexOverhead, false, cursor{phase: byTag}

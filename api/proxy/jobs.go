@@ -49,12 +49,18 @@ type proxySlots struct {
 	lists chan struct{}
 	// reporting is a semaphore for reporting pulls to the upstream.
 	reporting chan struct{}
+	// completing is a semaphore for completing images.
+	completing chan struct{}
 }
 
 type jobKey struct {
 	repository, item string
 	// revision is the proxy's revision, so that a configuration change takes effect at once.
 	revision uint64
+}
+
+func keyOf(from *meta.Proxied, item string) jobKey {
+	return jobKey{from.Repository, item, from.Proxy.GetSet().GetIndex()}
 }
 
 // jobs deduplicates the jobs of one kind and caches their results. The zero value is ready to use.
@@ -64,6 +70,8 @@ type jobs[T any] struct {
 	weigh func(T) int
 	// ttl is how long a result is cached. The default is listTTL.
 	ttl time.Duration
+	// listsOnly is true if the jobs add no content, so that they also run in frozen repositories and on read-only nodes.
+	listsOnly bool
 
 	mu  sync.Mutex // guards the fields below
 	all map[jobKey]*job[T]
@@ -77,7 +85,7 @@ type jobs[T any] struct {
 
 // join returns the job for an item of a repository. If there is none, it queues a new one for Run.
 func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(context.Context, *fetcher, *job[T]) error) (*job[T], error) {
-	key, proxy := jobKey{from.Repository, item, from.Proxy.GetSet().GetIndex()}, from.Proxy.GetRepositories()
+	key, proxy := keyOf(from, item), from.Proxy.GetRepositories()
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if j := js.all[key]; j != nil && (j.until.IsZero() || time.Now().Before(j.until)) {
@@ -85,7 +93,7 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(con
 	}
 	slots := js.slots[proxy]
 	if slots == nil {
-		slots = &proxySlots{lists: make(chan struct{}, maxLists), reporting: make(chan struct{}, 1)}
+		slots = &proxySlots{lists: make(chan struct{}, maxLists), reporting: make(chan struct{}, 1), completing: make(chan struct{}, maxCompleting)}
 	}
 	if js.total >= maxJobs || slots.running >= maxProxyJobs {
 		return nil, unavailable(from, "has too many pending requests from this node")
@@ -99,7 +107,11 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(con
 	slots.running++
 	js.total++
 	p.queue <- func(ctx context.Context) {
-		f, err := p.newFetcher(ctx, from)
+		newFetcher := p.newFetcher
+		if js.listsOnly {
+			newFetcher = p.newLister
+		}
+		f, err := newFetcher(ctx, from)
 		if err == nil {
 			err = f.clientError(ctx, work(ctx, f, j))
 		}
@@ -108,6 +120,16 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(con
 		close(j.done)
 	}
 	return j, nil
+}
+
+// cached returns the result of a job that has succeeded and is still cached.
+func (js *jobs[T]) cached(from *meta.Proxied, item string) (result T, ok bool) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	if j := js.all[keyOf(from, item)]; j != nil && time.Now().Before(j.until) && j.err == nil {
+		return j.result, true
+	}
+	return result, false
 }
 
 // end releases a job's slot and either caches or drops its result.

@@ -3,11 +3,14 @@ package proxy
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
+	"sync"
 	"time"
 
 	godigest "github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -28,22 +31,64 @@ func (p *Proxy) Size(ctx context.Context, from *meta.Proxied, d meta.Digest) (in
 	return j.wait(ctx)
 }
 
+// stat confirms that the upstream's repository has a layer, and returns its size.
 func (f *fetcher) stat(ctx context.Context, d meta.Digest) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 	defer cancel()
 	size, err := f.client.StatBlob(ctx, f.from.Upstream, godigest.Digest(d.String()))
-	if err == nil && size < 0 {
-		err = errors.New("HEAD of a layer: the response has no length")
+	if err == nil && size < 0 { // the upstream sends no Content-Length
+		if size = f.knownSize(ctx, d); size < 0 {
+			size, err = f.measure(ctx, d)
+		}
 	}
 	return size, f.upstreamError(ctx, metav1.Noun_NOUN_BLOB, "blob "+d.String(), err)
+}
+
+// knownSize returns the size of a layer that the proxy has stored or that a cached manifest describes, or -1.
+func (f *fetcher) knownSize(ctx context.Context, d meta.Digest) int64 {
+	size := int64(-1)
+	_ = f.viewLocal(ctx, func(v *meta.View) error { // after an error the layer is measured
+		if _, row, err := v.Proxies().Sibling(f.from, d); err == nil {
+			size = row.GetSize()
+			return nil
+		}
+		manifest, err := v.Proxies().Lacking(f.from.Repository, d)
+		if manifest == "" {
+			return err
+		}
+		var image ocispec.Manifest
+		body, err := v.ManifestBody(manifest)
+		if err := cmp.Or(err, json.Unmarshal(body, &image)); err != nil {
+			return err
+		}
+		for _, layer := range append(image.Layers, image.Config) {
+			if layer.Digest.String() == d.String() && layer.Size > 0 {
+				size = layer.Size
+			}
+		}
+		return nil
+	})
+	return size
+}
+
+// measure reads a layer to count its bytes. The deadline of ctx limits how much it reads.
+func (f *fetcher) measure(ctx context.Context, d meta.Digest) (int64, error) {
+	in, _, err := f.client.OpenBlob(ctx, f.from.Upstream, godigest.Digest(d.String()), 0)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = in.Close() }() // read-only
+	size, err := io.Copy(io.Discard, in)
+	f.blobCount.fetched.Add(uint64(size))
+	return size, err
 }
 
 // Layer is a layer that was missing from a repository.
 type Layer struct {
 	// Row locates the stored layer. During the download only its size is set.
 	Row *metav1.Blob
-	// Open reads the layer during the download, like blobs.Store.Open, and returns a blobs.Checked. It is nil once the
-	// layer is stored.
+	// Open reads the layer during the download, like blobs.Store.Open, and returns a blobs.Checked. It may return before
+	// the range has arrived. It is nil once the layer is stored.
 	Open func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
 }
 
@@ -65,7 +110,11 @@ func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (L
 
 func (p *Proxy) joinDownload(from *meta.Proxied, d meta.Digest) (*job[*download], error) {
 	return p.layers.join(p, from, string(d), func(ctx context.Context, f *fetcher, j *job[*download]) error {
-		j.result = &download{fetcher: f, digest: d, lock: lockName(from.Proxy.GetRepositories(), d), ended: j.done}
+		started := make(chan struct{})
+		j.result = &download{
+			fetcher: f, digest: d, lock: lockName(from.Proxy.GetRepositories(), d),
+			started: started, ended: j.done, markStarted: sync.OnceFunc(func() { close(started) }),
+		}
 		return j.result.run(ctx, j.markReady)
 	})
 }
@@ -75,8 +124,10 @@ type download struct {
 	*fetcher
 	digest meta.Digest
 	// lock is the name of the cluster lock. It is the same for all repositories of the proxy, because they share layers.
-	lock  string
-	ended <-chan struct{}
+	lock string
+	// started is closed by markStarted when the first bytes have arrived. ended is closed when the job is done.
+	started, ended <-chan struct{}
+	markStarted    func()
 	// source is where the bytes currently come from.
 	source sourceState
 
@@ -100,7 +151,7 @@ func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 	lock := fetchLock{fetcher: dl.fetcher, lock: dl.lock, present: present, onHolder: func(node string) { dl.source.set(layerSource{node: node}) }}
 	found, _, err := lock.check(ctx)
 	if !found && err == nil {
-		if dl.arrival = dl.cfg.Cache.Arrive(dl.layer(dl.newReader)); dl.arrival.Alive() {
+		if dl.arrival = dl.cfg.Cache.Arrive(dl.layer(dl.newReader)); dl.size > 0 {
 			markReady()
 		}
 		defer dl.arrival.Close()
@@ -160,23 +211,6 @@ func (dl *download) store(ctx context.Context) error {
 	}
 	defer func() { _ = in.Close() }() // read-only
 	return dl.repo.Blob(ctx, dl.digest, dl.size, in)
-}
-
-// open opens the layer for a client. Clients never read the upstream: if the arrival cannot serve them, they wait for the
-// job to finish and read the store.
-func (dl *download) open(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
-	return dl.arrival.Open(ctx, dl.layer(func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
-		select {
-		case <-dl.ended:
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-		last := dl.source.get()
-		if last.row == nil {
-			return nil, last.err
-		}
-		return dl.openStored(ctx, last.row, offset, length)
-	}), offset, length)
 }
 
 func (dl *download) openStored(ctx context.Context, row *metav1.Blob, offset, length int64) (io.ReadCloser, error) {

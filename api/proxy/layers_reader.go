@@ -106,7 +106,9 @@ func (r *layerReader) Read(p []byte) (n int, err error) {
 			n, err = r.in.Read(p)
 		}
 	}
-	r.offset += int64(n)
+	if r.offset += int64(n); n > 0 {
+		r.markStarted()
+	}
 	return n, err
 }
 

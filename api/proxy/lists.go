@@ -14,12 +14,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Tag and referrer lists come from the upstream and are not stored in the metadata. If the upstream is unavailable, the
-// caller lists the cached content, which is all that could be pulled anyway.
+// Tag and referrer lists come from the upstream. A list is always complete: if the upstream fails or is slow, the last
+// recorded list is served, or else the request waits or fails (PROXY-4).
 
 const (
-	// listWait is how long a request waits for the upstream if a partial list is cached. A long list takes many pages.
+	// listWait is how long a request waits for the upstream if an earlier list is recorded.
 	listWait = 10 * time.Second
+	// listTimeout limits the reading of all pages of a list. Package blobs/remote limits the wait for each page.
+	listTimeout = 5 * time.Minute
 	// maxTags limits the length of a tag list.
 	maxTags = 200_000
 )
@@ -29,10 +31,24 @@ func listTTL(from *meta.Proxied) time.Duration {
 	return min(max(time.Duration(from.Proxy.GetFresh()), 5*time.Second), time.Minute)
 }
 
-// Tags returns the upstream's tags in byte order. The caller must not modify them. cached says that the caller has local
-// tags, which it should serve if a Doubt is returned.
-func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, cached bool) ([]string, Doubt, error) {
-	return fetchList(ctx, p, &p.tagLists, from, "", cached, func(ctx context.Context, f *fetcher) (tags []string, err error) {
+// Tags returns all of the upstream's tags in byte order. The caller must not modify them. With a Doubt, they are the last
+// recorded list and the tags that have been cached since. The last parameter is ignored.
+func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, _ bool) ([]string, Doubt, error) {
+	tags, doubt, err := p.upstreamTags(ctx, from)
+	if err != nil || doubt.Why == "" {
+		return tags, doubt, err
+	}
+	err = p.viewLocal(ctx, func(v *meta.View) error {
+		cached, _, err := v.TagNames(from.Repository, "", maxTags)
+		tags = append(tags, cached...)
+		return err
+	})
+	slices.Sort(tags)
+	return slices.Compact(tags), doubt, err
+}
+
+func (p *Proxy) upstreamTags(ctx context.Context, from *meta.Proxied) ([]string, Doubt, error) {
+	return fetchList(ctx, p, &p.tagLists, from, "", func(ctx context.Context, f *fetcher) (tags []string, err error) {
 		for tag, listErr := range f.client.Tags(ctx, from.Upstream) {
 			if err = listErr; len(tags) == maxTags {
 				return nil, unavailable(from, fmt.Sprintf("has more than %d tags there, which is more than are listed", maxTags))
@@ -49,8 +65,8 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, cached bool) ([]st
 // Referrers is like Tags for the referrers of a manifest, sorted by digest. A repository that the upstream lacks has
 // none. If the upstream denies access, Referrers returns an error, because an empty list would claim that the image is
 // unsigned.
-func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, cached bool) ([]ocispec.Descriptor, Doubt, error) {
-	all, doubt, err := fetchList(ctx, p, &p.referrers, from, string(subject), cached, func(ctx context.Context, f *fetcher) ([]ocispec.Descriptor, error) {
+func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, _ bool) ([]ocispec.Descriptor, Doubt, error) {
+	all, doubt, err := fetchList(ctx, p, &p.referrers, from, subject, func(ctx context.Context, f *fetcher) ([]ocispec.Descriptor, error) {
 		all, err := f.client.Referrers(ctx, from.Upstream, godigest.Digest(subject.String()))
 		all = slices.DeleteFunc(all, func(d ocispec.Descriptor) bool {
 			_, err := meta.ParseDigest(d.Digest.String())
@@ -80,33 +96,45 @@ func weighReferrers(all []ocispec.Descriptor) (weight int) {
 	return weight
 }
 
-func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Proxied, item string, cached bool,
+// fetchList returns the result of request, or the recorded list with a Doubt. subject is empty for the tag list.
+func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Proxied, subject meta.Digest,
 	request func(context.Context, *fetcher) ([]T, error),
-) (list []T, _ Doubt, err error) {
-	j, err := js.join(p, from, item, func(ctx context.Context, f *fetcher, j *job[[]T]) error {
-		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
+) (list []T, _ Doubt, _ error) {
+	recorded, err := p.listing(ctx, from, subject)
+	if err != nil {
+		return nil, Doubt{}, err
+	}
+	j, err := js.join(p, from, string(subject), func(ctx context.Context, f *fetcher, j *job[[]T]) error {
+		ctx, cancel := context.WithTimeout(ctx, listTimeout)
 		defer cancel()
 		select {
 		case j.slots.lists <- struct{}{}:
 			defer func() { <-j.slots.lists }()
-		case <-ctx.Done():
+		case <-time.After(upstreamTimeout):
 			return unavailable(from, "has too many pending list requests from this node")
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 		list, err := request(ctx, f)
 		if err == nil {
 			j.result = list
+			recordList(ctx, p, from, subject, list)
 		}
 		return err
 	})
 	switch {
 	case err != nil:
-	case cached:
+	case len(recorded.GetList()) > 0:
 		list, err = j.waitAtMost(ctx, from, listWait)
 	default:
 		list, err = j.wait(ctx)
 	}
-	if err == nil || ctx.Err() != nil || isAbsentUpstream(err) || !cached {
+	if err == nil || ctx.Err() != nil || isAbsentUpstream(err) || len(recorded.GetList()) == 0 {
 		return list, Doubt{}, err
 	}
-	return nil, p.markStale(fmt.Errorf("%w, so only what was fetched is listed", err), 0), nil
+	list, decodeErr := decodeList[T](recorded.GetList())
+	if decodeErr != nil {
+		return nil, Doubt{}, fmt.Errorf("read the recorded list of %s: %w", from.Repository, decodeErr)
+	}
+	return list, p.markStale(fmt.Errorf("%w, so its last complete list is served", err), 0), nil
 }

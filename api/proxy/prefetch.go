@@ -96,7 +96,7 @@ func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d met
 	}
 	_, _ = p.platforms.join(p, from, string(d), func(ctx context.Context, f *fetcher, _ *job[struct{}]) error {
 		for _, m := range platforms[:min(len(platforms), maxPrefetched)] {
-			if b := f.client.Budget(); 2*b.Remaining < b.Limit { // the second half of the upstream's pull limit is reserved for clients
+			if !f.hasSparePulls() {
 				return nil
 			}
 			if err := f.fetchDescribed(ctx, m); err != nil {
@@ -105,6 +105,13 @@ func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d met
 		}
 		return nil
 	})
+}
+
+// hasSparePulls reports whether manifests may be fetched without a request. The second half of the upstream's pull limit is
+// reserved for clients.
+func (f *fetcher) hasSparePulls() bool {
+	b := f.client.Budget()
+	return 2*b.Remaining >= b.Limit
 }
 
 // fetchDescribed fetches a manifest that the upstream has listed, and ignores an entry that does not resolve.
@@ -201,7 +208,10 @@ func (f *fetcher) fetchAttached(ctx context.Context, subjects []meta.Digest, suf
 				first = cmp.Or(first, err)
 			}
 		}
-		all, _, err := f.Referrers(ctx, f.from, subject, false)
+		all, doubt, err := f.Referrers(ctx, f.from, subject, false)
+		if doubt.Why != "" { // the upstream may have added a signature since
+			err = unavailable(f.from, "does not list the referrers of "+subject.String())
+		}
 		first = cmp.Or(first, err)
 		all = slices.DeleteFunc(slices.Clone(all), func(r ocispec.Descriptor) bool { return !wanted(r) })
 		for _, referrer := range all[:min(len(all), maxPrefetched)] {

@@ -17,7 +17,8 @@ import (
 //   - It counts against Config.Transit instead of Config.Size, so it also works on a node with no cache.
 //   - It is never looked up by digest and never reuses a cached file, because its source may claim any digest.
 //   - Its readers wait however slow it is, and fall back only if it fails.
-//   - Every read, even of a range, withholds its last bytes until the whole layer's digest is verified.
+//   - A read withholds its last bytes until the whole layer's digest is verified. A range that ends before the layer's
+//     last block does so only during the first five seconds of the download.
 //
 // When its last reader closes, the file is added to the cache if it is complete and fits, and is removed otherwise. An
 // Arrival is safe for concurrent use.
@@ -37,7 +38,7 @@ func (c *Cache) Arrive(layer blobs.Layer) *Arrival {
 		c.disk.suspend(err)
 		return a
 	}
-	e := &entry{layout: newLayout(layer.Digest, layer.Size), lastProgress: time.Now(), readers: 1}
+	e := &entry{layout: newLayout(layer.Digest, layer.Size), arrived: time.Now(), lastProgress: time.Now(), readers: 1}
 	e.reserved = e.length()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -49,6 +49,8 @@ type Cache struct {
 // entry is a layer on disk that is complete or being filled.
 type entry struct {
 	layout
+	// arrived is when an Arrival's download started.
+	arrived time.Time
 
 	// Cache.mu guards the fields below.
 	lruElement *list.Element

@@ -23,8 +23,8 @@
 //   - CACHE-6: A cached copy does not hide the loss of a layer at the source, and is removed when the layer is no longer
 //     needed. Both are checked at most once a minute.
 //   - CACHE-7: An idle cache does no work other than handling Tick.
-//   - CACHE-8: The source of an Arrival is read only once, and no read of an Arrival succeeds before its digest is
-//     verified. CACHE-1 does not apply to arrivals.
+//   - CACHE-8: The source of an Arrival is read only once, and no read that includes its last byte succeeds before its
+//     digest is verified. CACHE-1 does not apply to arrivals.
 //
 // # Non-guarantees
 //

@@ -105,8 +105,8 @@ func (r *reader) fromFile() ([]byte, error) {
 // nextBlock reads the block that contains the next byte.
 func (r *reader) nextBlock() (bytes, state []byte, err error) {
 	i, began := r.pos/blockSize, time.Now()
-	if r.file.arrival && i == (r.end-1)/blockSize { // CACHE-8: withhold the last block until the digest is verified
-		if err := r.file.await(r.ctx, r.file.blocks()-1); err != nil {
+	if r.file.arrival && i == (r.end-1)/blockSize {
+		if err := r.awaitVerification(); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -114,6 +114,21 @@ func (r *reader) nextBlock() (bytes, state []byte, err error) {
 		err = r.filePace.record(began, len(bytes), slowFillTimeout)
 	}
 	return bytes, state, err
+}
+
+// verificationWait is how long after the start of an Arrival its ranges wait for the digest's verification. After that,
+// a client that reads a large layer in parts must not wait for all the other parts.
+const verificationWait = 5 * time.Second
+
+// awaitVerification waits until an Arrival is complete, or for the rest of verificationWait. The layer's last block is
+// never readable before the verification (CACHE-8).
+func (r *reader) awaitVerification() error {
+	ctx, cancel := context.WithDeadline(r.ctx, r.file.arrived.Add(verificationWait))
+	defer cancel()
+	if err := r.file.await(ctx, r.file.blocks()-1); ctx.Err() == nil {
+		return err
+	}
+	return nil
 }
 
 // fromSource returns the next bytes from the source. It also returns bytes received before an error, so that a client can

@@ -23,7 +23,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	c := admin.Config{
 		Ledger: r.ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
 		NoDelete: !r.cfg.Storage.Delete, ReadOnly: r.cfg.ReadOnly(),
-		Doctor: r.doctor, Audit: r.audit, Lifecycle: adminLifecycle(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy,
+		Doctor: r.doctor, Audit: r.audit, Lifecycle: adminLifecycle(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy, Images: r.proxy,
 	}
 	c.Remotes, c.Store = r.remotes, r.imageConfigOpener()
 	c.Signatures = r.adminSignatures()

@@ -1,0 +1,102 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+)
+
+// A client's read waits briefly for its first bytes, so that an early failure becomes an error status and not an aborted
+// response. After that the response header must be sent, because containerd waits only 30 seconds for it.
+const (
+	// openWait is that wait, counted from the first bytes of the download.
+	openWait = 500 * time.Millisecond
+	// startWait limits the wait for the first bytes of the download. It outlasts the retries of a failed request.
+	startWait = 15 * time.Second
+)
+
+// open opens a range of the layer for a client. If the range has not arrived, the returned reader waits for it.
+func (dl *download) open(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	select {
+	case <-dl.started:
+	case <-dl.ended:
+	case <-time.After(startWait):
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	attempt, cancel := context.WithCancel(ctx) // after a success, it ends with ctx
+	timeout := time.AfterFunc(openWait, cancel)
+	in, err := dl.openArrived(attempt, offset, length)
+	if timeout.Stop() {
+		return in, err
+	}
+	if err == nil {
+		_ = in.Close() // read-only
+	}
+	return &pendingRange{open: func() (io.ReadCloser, error) { return dl.openArrived(ctx, offset, length) }}, nil
+}
+
+// openArrived waits for the first bytes of a range. Clients never read the upstream: if the arrival cannot serve them, they
+// wait for the job to finish and read the store.
+func (dl *download) openArrived(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	return dl.arrival.Open(ctx, dl.layer(func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+		select {
+		case <-dl.ended:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+		last := dl.source.get()
+		if last.row == nil {
+			return nil, last.err
+		}
+		return dl.openStored(ctx, last.row, offset, length)
+	}), offset, length)
+}
+
+// pendingRange is a blobs.Checked that opens its range at the first read.
+type pendingRange struct {
+	// open returns a blobs.Checked.
+	open func() (io.ReadCloser, error)
+	in   blobs.Checked
+	err  error
+}
+
+// Ready implements blobs.Checked.
+func (r *pendingRange) Ready() error {
+	if r.in == nil && r.err == nil {
+		var in io.ReadCloser
+		if in, r.err = r.open(); r.err == nil {
+			r.in = in.(blobs.Checked)
+		}
+	}
+	if r.err != nil {
+		return r.err
+	}
+	return r.in.Ready()
+}
+
+// Read implements io.Reader.
+func (r *pendingRange) Read(p []byte) (int, error) {
+	if err := r.Ready(); err != nil {
+		return 0, err
+	}
+	return r.in.Read(p)
+}
+
+// Send implements blobs.Checked.
+func (r *pendingRange) Send(w io.Writer) (int, error) {
+	if r.in == nil {
+		return 0, nil
+	}
+	return r.in.Send(w)
+}
+
+// Close implements io.Closer.
+func (r *pendingRange) Close() error {
+	if r.in == nil {
+		return nil
+	}
+	return r.in.Close()
+}

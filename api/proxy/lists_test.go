@@ -1,0 +1,112 @@
+package proxy_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"testing"
+	"time"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const tagList = "hub/app/tags/list"
+
+// countList returns the length of a list of tags or referrers, and whether it is stale.
+func (n *node) countList(path string) string {
+	n.w.Helper()
+	var list struct{ Tags, Manifests []json.RawMessage }
+	a := n.get(path)
+	n.w.must(json.Unmarshal(a.body, &list))
+	return fmt.Sprint(len(list.Tags)+len(list.Manifests), map[bool]string{true: " stale", false: " current"}[a.isStale()])
+}
+
+func (n *node) referrers(subject ocispec.Descriptor) string {
+	n.w.Helper()
+	return n.countList("hub/app/referrers/" + subject.Digest.String())
+}
+
+// serveTagsSlowly makes the upstream list one tag per page and second. A page beyond *working fails.
+func (w *testCluster) serveTagsSlowly(pages int, working *int) {
+	w.up.Fail(http.MethodGet, "/tags/list", 0, func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
+		time.Sleep(time.Second)
+		page, _ := strconv.Atoi(r.URL.Query().Get("page"))
+		if page++; page > *working {
+			out.WriteHeader(http.StatusInternalServerError)
+			return
+		}
+		if page < pages {
+			out.Header().Set("Link", fmt.Sprintf(`<%s?page=%d>; rel="next"`, r.URL.Path, page))
+		}
+		out.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(out, `{"tags":["v%d"]}`, page)
+	})
+}
+
+func TestATagListIsCompleteOrAnError(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.nodes[0].pull("v1", w.up.AddImage("app", "v1"))
+		working := 20
+		w.serveTagsSlowly(40, &working)
+		w.nodes[0].want(503, http.MethodGet, tagList)
+		working = 40
+		w.equal("the first slow list", w.nodes[1].countList(tagList), "40 current")
+		w.equal("the next slow list", w.nodes[2].countList(tagList), "40 stale")
+		time.Sleep(5 * time.Minute)
+		working = 2
+		w.equal("a failing list", w.nodes[0].countList(tagList), "40 stale")
+	})
+}
+
+func TestATagListFromBeforeTheFirstPullIsServedOfflineWithNewerTags(t *testing.T) {
+	run(t, func(w *testCluster) {
+		n, image := w.nodes[0], w.up.AddImage("app", "v1")
+		w.up.AddImage("app", "v2")
+		n.get(tagList)
+		n.pull("v1", image)
+		n.pull("v3", w.up.AddImage("app", "v3"))
+		w.equal("tags", w.goOffline().countList(tagList), "3 stale")
+	})
+}
+
+func TestAnUnchangedListCostsNoWriteAndAFreezeDoesNotHideIt(t *testing.T) {
+	run(t, func(w *testCluster) {
+		n, image := w.nodes[0], w.up.AddImage("app", "v1")
+		n.pull("v1", image)
+		n.get(tagList)
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: &metav1.SetFreeze{Repositories: "**", Reason: "audit", Ttl: int64(time.Hour)}}}))
+		writes := w.writes.Load()
+		w.equal("tags", w.nodes[1].countList(tagList), "1 current")
+		w.equal("referrers", w.nodes[1].referrers(image.Descriptor), "0 current")
+		w.equal("writes", w.writes.Load(), writes)
+	})
+}
+
+func TestReferrersThatWereNeverListedAreAnErrorOffline(t *testing.T) {
+	run(t, func(w *testCluster) {
+		n, image := w.nodes[0], w.up.AddImage("app", "v1")
+		w.up.Fail("", "/referrers/", 0, remotetest.Down())
+		w.up.AddReferrer("app", image.Descriptor, notation, []byte("first"))
+		n.pull("v1", image)
+		n.get(manifestPath(w.up.AddReferrer("app", image.Descriptor, notation, []byte("second")).Descriptor))
+		w.goOffline().want(503, http.MethodGet, "hub/app/referrers/"+image.Digest.String())
+	})
+}
+
+func TestASignatureTagThatAppearsIsNoLongerReportedAbsent(t *testing.T) {
+	run(t, func(w *testCluster) {
+		n, image := w.nodes[0], w.up.AddImage("app", "v1")
+		path := attachedTag(image.Descriptor, ".sig")
+		n.pull("v1", image)
+		n.want(404, http.MethodGet, path)
+		w.signWithCosign(image.Descriptor)
+		time.Sleep(fresh)
+		n.get(path)
+		n.want(202, http.MethodDelete, path)
+		w.goOffline().want(503, http.MethodGet, path)
+	})
+}
