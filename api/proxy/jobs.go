@@ -59,10 +59,6 @@ type jobKey struct {
 	revision uint64
 }
 
-func keyOf(from *meta.Proxied, item string) jobKey {
-	return jobKey{from.Repository, item, from.Proxy.GetSet().GetIndex()}
-}
-
 // jobs deduplicates the jobs of one kind and caches their results. The zero value is ready to use.
 type jobs[T any] struct {
 	// weigh returns the number of entries in a result. If it is nil, results are not cached, because they are in the
@@ -85,7 +81,7 @@ type jobs[T any] struct {
 
 // join returns the job for an item of a repository. If there is none, it queues a new one for Run.
 func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(context.Context, *fetcher, *job[T]) error) (*job[T], error) {
-	key, proxy := keyOf(from, item), from.Proxy.GetRepositories()
+	key, proxy := jobKey{from.Repository, item, from.Proxy.GetSet().GetIndex()}, from.Proxy.GetRepositories()
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if j := js.all[key]; j != nil && (j.until.IsZero() || time.Now().Before(j.until)) {
@@ -120,16 +116,6 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(con
 		close(j.done)
 	}
 	return j, nil
-}
-
-// cached returns the result of a job that has succeeded and is still cached.
-func (js *jobs[T]) cached(from *meta.Proxied, item string) (result T, ok bool) {
-	js.mu.Lock()
-	defer js.mu.Unlock()
-	if j := js.all[keyOf(from, item)]; j != nil && time.Now().Before(j.until) && j.err == nil {
-		return j.result, true
-	}
-	return result, false
 }
 
 // end releases a job's slot and either caches or drops its result.

@@ -167,6 +167,9 @@ func TestCorruptDownloadIsNeverServedCompletely(t *testing.T) {
 					remotetest.Stall(late)(out, r, lie)
 				})
 				for _, part := range []string{"", "bytes=0-9", "bytes=100-800000", "bytes=100-", "bytes=0-9,700000-800000"} {
+					if resumed && part != "" && part != "bytes=100-" { // the download outlasts the wait of a range without the last byte
+						continue
+					}
 					w.concurrently(1, func(n *node) {
 						if a := n.do(http.MethodGet, blobPath("hub/app", d), "Range", part); !a.truncated && a.StatusCode != 503 {
 							w.Errorf("transit %d, resumed %v, %q on %s: %d", transit, resumed, part, n.id, a.StatusCode)

@@ -3,6 +3,7 @@ package proxy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,7 +35,13 @@ func listTTL(from *meta.Proxied) time.Duration {
 // Tags returns all of the upstream's tags in byte order. The caller must not modify them. With a Doubt, they are the last
 // recorded list and the tags that have been cached since. The last parameter is ignored.
 func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, _ bool) ([]string, Doubt, error) {
-	tags, doubt, err := p.upstreamTags(ctx, from)
+	tags, doubt, err := fetchList(ctx, p, &p.tagLists, from, "", func(ctx context.Context, f *fetcher) ([]string, error) {
+		tags, err := f.listTags(ctx)
+		if errors.Is(err, errTooManyTags) {
+			return nil, unavailable(from, fmt.Sprintf("has more than %d tags there, which is more than are listed", maxTags))
+		}
+		return tags, f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
+	})
 	if err != nil || doubt.Why == "" {
 		return tags, doubt, err
 	}
@@ -47,19 +54,22 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, _ bool) ([]string,
 	return slices.Compact(tags), doubt, err
 }
 
-func (p *Proxy) upstreamTags(ctx context.Context, from *meta.Proxied) ([]string, Doubt, error) {
-	return fetchList(ctx, p, &p.tagLists, from, "", func(ctx context.Context, f *fetcher) (tags []string, err error) {
-		for tag, listErr := range f.client.Tags(ctx, from.Upstream) {
-			if err = listErr; len(tags) == maxTags {
-				return nil, unavailable(from, fmt.Sprintf("has more than %d tags there, which is more than are listed", maxTags))
-			}
-			if meta.ParseTag(tag) == nil {
-				tags = append(tags, tag)
-			}
+var errTooManyTags = errors.New("too many tags")
+
+// listTags reads all pages of the upstream's tag list.
+func (f *fetcher) listTags(ctx context.Context) (tags []string, _ error) {
+	for tag, err := range f.client.Tags(ctx, f.from.Upstream) {
+		switch {
+		case err != nil:
+			return nil, err
+		case len(tags) == maxTags:
+			return nil, errTooManyTags
+		case meta.ParseTag(tag) == nil:
+			tags = append(tags, tag)
 		}
-		slices.Sort(tags)
-		return slices.Compact(tags), f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
-	})
+	}
+	slices.Sort(tags)
+	return slices.Compact(tags), nil
 }
 
 // Referrers is like Tags for the referrers of a manifest, sorted by digest. A repository that the upstream lacks has
@@ -67,12 +77,7 @@ func (p *Proxy) upstreamTags(ctx context.Context, from *meta.Proxied) ([]string,
 // unsigned.
 func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, _ bool) ([]ocispec.Descriptor, Doubt, error) {
 	all, doubt, err := fetchList(ctx, p, &p.referrers, from, subject, func(ctx context.Context, f *fetcher) ([]ocispec.Descriptor, error) {
-		all, err := f.client.Referrers(ctx, from.Upstream, godigest.Digest(subject.String()))
-		all = slices.DeleteFunc(all, func(d ocispec.Descriptor) bool {
-			_, err := meta.ParseDigest(d.Digest.String())
-			return err != nil
-		})
-		slices.SortFunc(all, func(a, b ocispec.Descriptor) int { return cmp.Compare(a.Digest, b.Digest) })
+		all, err := f.listReferrers(ctx, subject)
 		return all, f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
 	switch {
@@ -82,6 +87,17 @@ func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.
 		return nil, Doubt{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "%v", err)
 	}
 	return all, doubt, err
+}
+
+// listReferrers reads all pages of the upstream's list of referrers.
+func (f *fetcher) listReferrers(ctx context.Context, subject meta.Digest) ([]ocispec.Descriptor, error) {
+	all, err := f.client.Referrers(ctx, f.from.Upstream, godigest.Digest(subject.String()))
+	all = slices.DeleteFunc(all, func(d ocispec.Descriptor) bool {
+		_, err := meta.ParseDigest(d.Digest.String())
+		return err != nil
+	})
+	slices.SortFunc(all, func(a, b ocispec.Descriptor) int { return cmp.Compare(a.Digest, b.Digest) })
+	return all, err
 }
 
 // weighReferrers estimates the memory of a referrers list, in units of one long tag.

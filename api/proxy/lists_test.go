@@ -49,7 +49,8 @@ func (w *testCluster) serveTagsSlowly(pages int, working *int) {
 
 func TestATagListIsCompleteOrAnError(t *testing.T) {
 	run(t, func(w *testCluster) {
-		w.nodes[0].pull("v1", w.up.AddImage("app", "v1"))
+		w.up.AddImage("app", "v1")
+		w.nodes[0].fetchOnly("v1")
 		working := 20
 		w.serveTagsSlowly(40, &working)
 		w.nodes[0].want(503, http.MethodGet, tagList)
@@ -62,11 +63,10 @@ func TestATagListIsCompleteOrAnError(t *testing.T) {
 	})
 }
 
-func TestATagListFromBeforeTheFirstPullIsServedOfflineWithNewerTags(t *testing.T) {
+func TestTheTagListOfTheFirstPullIsServedOfflineWithNewerTags(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n, image := w.nodes[0], w.up.AddImage("app", "v1")
 		w.up.AddImage("app", "v2")
-		n.get(tagList)
 		n.pull("v1", image)
 		n.pull("v3", w.up.AddImage("app", "v3"))
 		w.equal("tags", w.goOffline().countList(tagList), "3 stale")
@@ -83,6 +83,19 @@ func TestAnUnchangedListCostsNoWriteAndAFreezeDoesNotHideIt(t *testing.T) {
 		w.equal("tags", w.nodes[1].countList(tagList), "1 current")
 		w.equal("referrers", w.nodes[1].referrers(image.Descriptor), "0 current")
 		w.equal("writes", w.writes.Load(), writes)
+	})
+}
+
+func TestBackgroundLookupsNeitherHideChangesNorCountAsFailures(t *testing.T) {
+	run(t, func(w *testCluster) {
+		n, image := w.nodes[0], w.up.AddImage("app", "v1")
+		w.up.Fail("", "/tags/list", 0, remotetest.Status(http.StatusForbidden))
+		n.pull("v1", image)
+		w.equal("failures", n.proxy.Figures().Failures, 0)
+		w.up.AddReferrer("app", image.Descriptor, notation, []byte("signature"))
+		w.signWithCosign(image.Descriptor)
+		w.equal("referrers", n.referrers(image.Descriptor), "1 current")
+		n.get(attachedTag(image.Descriptor, ".sig"))
 	})
 }
 

@@ -6,17 +6,22 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // A client requests only what it lacks and what it understands. This file fetches the rest of a pulled image, so that
 // another client on an empty host can pull the image while the upstream is down (PROXY-7).
+//
+// Its lookups of lists and tags bypass the jobs that clients use. Otherwise a client's first request could get a cached
+// response, and an upstream that denies an API which no client uses would be reported as failing.
 
 const (
 	// maxCompleting limits the images of one proxy that a node completes at once, so that most download slots remain for
@@ -29,13 +34,12 @@ const (
 	// platformWait is how long a container runtime has to request its platform of an index.
 	platformWait = 5 * time.Second
 
-	helmChartType = "application/vnd.cncf.helm.config.v1+json"
 	// attestedDigest is the annotation with which BuildKit's indexes link an attestation to a platform.
 	attestedDigest = "vnd.docker.reference.digest"
 )
 
-// Complete starts to fetch what a pull of a cached manifest may need: its layers, its attestations, its signatures and the
-// list of its referrers. It never blocks, and it contacts the upstream only for what is missing.
+// Complete starts to fetch what a pull of a cached manifest may need: its layers, its attestations, its signatures, and the
+// lists of referrers and tags. It never blocks, and it contacts the upstream only for what is missing.
 //
 // runtime says that the client is a container runtime. If such a client requests no platform of an index, it has its
 // platform already, and the common platforms are fetched.
@@ -46,6 +50,11 @@ func (p *Proxy) Complete(from *meta.Proxied, d meta.Digest, runtime bool) {
 	}
 	// If there are too many jobs, the next pull tries again.
 	_, _ = p.completions.join(p, from, item, func(ctx context.Context, f *fetcher, j *job[struct{}]) error {
+		var tagList sync.WaitGroup
+		defer tagList.Wait()
+		if f.lacksList(ctx, "") && f.lacksList(ctx, d) { // only once for each image, because a tag list may be too long to record
+			tagList.Go(func() { f.completeTagList(ctx, j.slots) })
+		}
 		err := f.completeWithRetries(ctx, j.slots, d)
 		if !runtime || len(f.unrequestedPlatforms(ctx, d)) == 0 || !sleep(ctx, platformWait) {
 			return err
@@ -66,8 +75,8 @@ func (f *fetcher) completeWithRetries(ctx context.Context, slots *proxySlots, d 
 		}
 		err := f.complete(ctx, d)
 		<-slots.completing
-		if meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE { // a quota or a missing layer will not change within seconds
-			return nil
+		if meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE && !errors.Is(err, remote.ErrUnavailable) && !errors.Is(err, remote.ErrLimited) {
+			return nil // a quota, a denial or a missing layer will not change within seconds
 		}
 		if try == completionTries || !sleep(ctx, completionPause) {
 			return err
@@ -84,7 +93,7 @@ func (f *fetcher) complete(ctx context.Context, d meta.Digest) error {
 	var layers errgroup.Group
 	layers.Go(func() error { return f.FetchLayers(ctx, f.from.Repository, d) })
 	if !f.isAttachment(ctx, d, row) {
-		err = errors.Join(f.completeTagList(ctx, row), f.completeSignatures(ctx, d), f.completeAttestations(ctx, d))
+		err = errors.Join(f.completeSignatures(ctx, d), f.completeAttestations(ctx, d))
 	}
 	return cmp.Or(layers.Wait(), err)
 }
@@ -123,19 +132,29 @@ func (f *fetcher) isAttachment(ctx context.Context, d meta.Digest, row *metav1.M
 	return len(row.GetSubject()) > 0 || slices.ContainsFunc(tags, func(tag string) bool { return meta.SubjectOfTag(tag) != "" })
 }
 
-// completeTagList records a tag list that was read before the repository existed. For a chart it requests the list, which
-// Helm needs to resolve a version range.
-func (f *fetcher) completeTagList(ctx context.Context, row *metav1.Manifest) error {
-	if recorded, err := f.listing(ctx, f.from, ""); recorded == nil || len(recorded.GetList()) > 0 {
-		return err
+// lacksList reports whether the referrers of a manifest, or the tags if subject is empty, can be recorded and are not.
+func (f *fetcher) lacksList(ctx context.Context, subject meta.Digest) bool {
+	recorded, err := f.listing(ctx, f.from, subject)
+	return err == nil && recorded != nil && len(recorded.GetList()) == 0
+}
+
+// completeTagList records the tag list, which Helm needs to resolve a version range. After a failure, a client's request for
+// the list or the pull of the next image records it.
+func (f *fetcher) completeTagList(ctx context.Context, slots *proxySlots) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	select {
+	case slots.lists <- struct{}{}:
+		defer func() { <-slots.lists }()
+	case <-ctx.Done():
+		return
 	}
-	if tags, ok := f.tagLists.cached(f.from, ""); ok {
+	if !f.lacksList(ctx, "") {
+		return
+	}
+	if tags, err := f.listTags(ctx); err == nil {
 		recordList(ctx, f.Proxy, f.from, "", tags)
-	} else if row.GetArtifactType() == helmChartType {
-		_, _, err := f.upstreamTags(ctx, f.from)
-		return err
 	}
-	return nil
 }
 
 // completeSignatures fetches the signatures of a manifest in both forms, or records that there are none. It does nothing
@@ -152,18 +171,30 @@ func (f *fetcher) completeSignatures(ctx context.Context, subject meta.Digest) e
 		row, err := f.tagRow(ctx, f.from, tag)
 		d := meta.Digest(row.GetDigest())
 		if err == nil && row == nil && !slices.Contains(recorded.GetAbsentTags(), tag) {
-			d, _, err = f.ResolveTag(ctx, f.from, tag, nil)
+			d, err = f.probeTag(ctx, subject, tag)
 		}
-		if err == nil && d != "" {
+		if first = cmp.Or(first, err); err == nil && d != "" {
 			signatures = append(signatures, d)
-		} else if !isAbsentUpstream(err) {
-			first = cmp.Or(first, err)
 		}
 	}
 	for _, d := range signatures {
 		first = cmp.Or(first, f.prefetchAttachment(ctx, d))
 	}
 	return first
+}
+
+// probeTag fetches a fallback or cosign tag and returns its digest, or records that it is absent and returns "".
+func (f *fetcher) probeTag(ctx context.Context, subject meta.Digest, tag string) (meta.Digest, error) {
+	_, err := f.client.HeadManifest(ctx, f.from.Upstream, tag)
+	if errors.Is(err, remote.ErrNotFound) {
+		f.record(ctx, f.from, subject, &metav1.RecordUpstream{Response: &metav1.RecordUpstream_AbsentTag{AbsentTag: tag}})
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	d, _, err := f.Tag(ctx, f.from, tag, nil)
+	return d, err
 }
 
 // completeReferrers returns the recorded referrers of a manifest, and requests them if there is no record.
@@ -175,9 +206,11 @@ func (f *fetcher) completeReferrers(ctx context.Context, subject meta.Digest) ([
 	if len(recorded.GetList()) > 0 {
 		return decodeList[ocispec.Descriptor](recorded.GetList())
 	}
-	all, _, err := f.Referrers(ctx, f.from, subject, false)
+	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
+	defer cancel()
+	all, err := f.listReferrers(ctx, subject)
 	if err == nil {
-		recordList(ctx, f.Proxy, f.from, subject, all) // the list may have been read before the manifest was cached
+		recordList(ctx, f.Proxy, f.from, subject, all)
 	}
 	return all, err
 }

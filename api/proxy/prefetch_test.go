@@ -21,6 +21,14 @@ func (w *testCluster) packed(d ocispec.Descriptor) meta.Digest {
 	return digest
 }
 
+// fetchOnly caches a tag of hub/app without a pull, so that nothing else is fetched.
+func (n *node) fetchOnly(tag string) {
+	var from *meta.Proxied
+	n.w.view(func(v *meta.View) { from, _ = v.Proxies().Of("hub/app") })
+	_, _, err := n.proxy.Tag(n.w.Context(), from, tag, nil)
+	n.w.must(err)
+}
+
 func (w *testCluster) setVerdictPolicy(p *metav1.VerdictPolicy) {
 	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: p}}}))
 }
@@ -176,7 +184,7 @@ func TestAttestationsAreFetchedWithoutSignatures(t *testing.T) {
 		vex := w.up.AddReferrer("app", image.Descriptor, "application/vnd.openvex+json", []byte("vex"))
 		signature := w.up.AddReferrer("app", image.Descriptor, notation, []byte("signature"))
 		tagged := w.up.AddImage("app", "sha256-"+image.Digest.Encoded()+".att", []byte("attestation"))
-		n.get(v1)
+		n.fetchOnly("v1")
 		w.must(n.proxy.FetchAttestations(w.Context(), "hub/app", w.packed(image.Descriptor)))
 		w.equal("fetched", []bool{w.has(vex.Descriptor), w.has(tagged.Descriptor), w.has(signature.Descriptor)}, []bool{true, true, false})
 	})

@@ -27,7 +27,7 @@ func TestPullsByDigestAreReportedOnlyToAPontoon(t *testing.T) {
 			path := manifestPath(image.Descriptor)
 			n.get(path)
 			synctest.Wait()
-			w.equal("HEADs after the fetch", w.up.Count(http.MethodHead, "/manifests/"), 0)
+			w.equal("HEADs after the fetch", w.up.Count(http.MethodHead, "/manifests/sha256:"), 0)
 			before := len(w.up.Requests())
 			pull := func(item string, reports int, header ...string) {
 				w.Helper()
@@ -49,7 +49,7 @@ func TestPullsByDigestAreReportedOnlyToAPontoon(t *testing.T) {
 func TestReportsRunOneAtATimeAndDoNotDelayPulls(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.up.Fail(http.MethodGet, "/manifests/", 1, asPontoon)
-		w.up.Fail(http.MethodHead, "/manifests/", 2, remotetest.Hang())
+		w.up.Fail(http.MethodHead, "/manifests/sha256:", 2, remotetest.Hang())
 		n, started := w.nodes[0], time.Now()
 		for _, layer := range []string{"a", "b"} {
 			path := manifestPath(w.up.AddImage("app", "", []byte(layer)).Descriptor)
@@ -58,9 +58,9 @@ func TestReportsRunOneAtATimeAndDoNotDelayPulls(t *testing.T) {
 		}
 		synctest.Wait()
 		w.equal("time of the pulls", time.Since(started), time.Duration(0))
-		w.equal("HEADs while the first hangs", w.up.Count(http.MethodHead, "/manifests/"), 1)
+		w.equal("HEADs while the first hangs", w.up.Count(http.MethodHead, "/manifests/sha256:"), 1)
 		time.Sleep(time.Minute)
-		w.equal("HEADs after the timeout", w.up.Count(http.MethodHead, "/manifests/"), 2)
+		w.equal("HEADs after the timeout", w.up.Count(http.MethodHead, "/manifests/sha256:"), 2)
 		w.equal("the upstream's trouble", n.proxy.Trouble("hub/**"), "")
 	})
 }

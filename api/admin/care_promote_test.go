@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"context"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// absentImages is an upstream without images. It counts the requests.
+type absentImages struct{ requests int }
+
+func (a *absentImages) FetchImage(context.Context, *meta.Proxied, string) (meta.Digest, []string, error) {
+	a.requests++
+	return "", nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_TAG, "the upstream does not have it")
+}
+
+func TestPromotionFetchesOnlyForACallerWhoMayPullAndPush(t *testing.T) {
+	f, images := newAccessFixture(t), &absentImages{}
+	f.serve(func(c *Config) { c.Images = images })
+	proxy := &metav1.Proxy{Repositories: "hub/**", Remote: "hub", Allow: []string{"app"}}
+	for _, c := range []*metav1.Command{
+		{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: &metav1.Remote{Name: "hub", Url: "https://registry.example.com"}}}},
+		{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: proxy}}},
+	} {
+		if _, err := f.ledger.Propose(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	from := func(name string) string {
+		return "{'from':'" + name + "','reference':'v1','tag':'v2','repository':'pay/api'}"
+	}
+	f.want("lead", "Promote", from("hub/app"), "permission_denied")
+	f.want("auditor", "Promote", from("hub/app"), "permission_denied")
+	f.want("root", "Promote", from("hub/other"), "not allowed to fetch")
+	f.want("root", "Promote", from("hub/app"), "the upstream does not have it")
+	if images.requests != 1 {
+		t.Errorf("got %d fetches, expected 1", images.requests)
+	}
+}
