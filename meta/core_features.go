@@ -20,7 +20,7 @@ var features = []feature{
 	// Access control.
 	accessFeature, accountFeature, sessionFeature,
 	// Other systems.
-	webhookFeature, remoteFeature, proxyFeature, mirrorFeature, mirrorUploadFeature, adoptionFeature,
+	webhookFeature, remoteFeature, proxyFeature, upstreamFeature, mirrorFeature, mirrorUploadFeature, adoptionFeature,
 	// Signatures and vulnerabilities.
 	verdictFeature, reportFeature,
 }

@@ -63,6 +63,8 @@ type Config struct {
 	Sides Sides
 	// Fetcher serves pull-through caches. If nil, the health of upstream registries is not reported.
 	Fetcher Fetcher
+	// Images completes images in pull-through caches. If nil, a promotion copies only cached content.
+	Images ImageFetcher
 	// Signatures verifies signatures. If nil, VerdictService is unimplemented.
 	Signatures *Signatures
 	// Store opens blobs, to read image configurations. If nil, image descriptions report that the configuration is

@@ -17,7 +17,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewAdoptServiceHandler)(newAdoptService(c)),
 		serve(adminv1connect.NewAuditServiceHandler)(newAuditService(c)),
 		serve(adminv1connect.NewBrowseServiceHandler)(browseService{history, images}),
-		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly}),
+		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly, c.Images}),
 		serve(adminv1connect.NewCertificateServiceHandler)(certificateService{c.Ledger, c.NoACME}),
 		serve(adminv1connect.NewCollectionServiceHandler)(&gcService{c.Ledger, c.Collector, c.Holds, cyclePollInterval, cycleStartTimeout}),
 		serve(adminv1connect.NewDoctorServiceHandler)(cmp.Or[Doctor](c.Doctor, adminv1connect.UnimplementedDoctorServiceHandler{})),

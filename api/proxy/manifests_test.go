@@ -51,7 +51,7 @@ func TestExpiredTagIsRevalidatedWithOneHead(t *testing.T) {
 		time.Sleep(fresh)
 		w.equal("after a move", w.nodes[2].want(http.StatusOK, http.MethodHead, v1).digest(), second.Digest)
 		w.nodes[0].get(manifestPath(first.Descriptor))
-		w.equal("layers that a HEAD has fetched", w.up.Count("", "/blobs/"), 0)
+		w.equal("layers that a HEAD has fetched", w.up.Count("", second.Layers[0].Digest.String()), 0)
 	})
 }
 
@@ -66,7 +66,7 @@ func TestRevalidatingEveryPullRarelyWrites(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			w.nodes[0].get(v1)
 		}
-		w.equal("HEADs", w.up.Count(http.MethodHead, ""), 11)
+		w.equal("HEADs", w.up.Count(http.MethodHead, "/v1"), 11)
 		w.equal("writes", w.writes.Load()-writes, 1)
 	})
 }
@@ -97,7 +97,7 @@ func TestUpstreamFailureServesCacheAndNever404(t *testing.T) {
 				n.pull("v1", image)
 				w.equal("the wait of the next pull", time.Since(started), "0s")
 				for _, path := range []string{"hub/app/manifests/v2", manifestPath(other.Descriptor), blobPath("hub/app", other.Layers[0]),
-					"hub/app/referrers/" + image.Digest.String(), "hub/other/tags/list"} {
+					"hub/app/referrers/" + other.Digest.String(), "hub/other/tags/list"} {
 					status := c.status
 					if name == "401" && strings.HasPrefix(path, "hub/other/") {
 						status = 404
@@ -108,7 +108,7 @@ func TestUpstreamFailureServesCacheAndNever404(t *testing.T) {
 					}
 				}
 				a = n.get("hub/app/tags/list")
-				w.equal("tags", fmt.Sprint(a.isStale(), " ", string(a.body)), `true {"name":"hub/app","tags":["v1"]}`+"\n")
+				w.equal("tags", fmt.Sprint(a.isStale(), " ", string(a.body)), `true {"name":"hub/app","tags":["v1","v2"]}`+"\n")
 				w.equal("trouble", n.proxy.Trouble("hub/**") != "", true)
 			})
 		})
@@ -284,10 +284,10 @@ func TestListsComeFromUpstreamOrCacheDuringOutage(t *testing.T) {
 		time.Sleep(fresh)
 		n.want(503, http.MethodGet, path) // An empty list would imply that the image is unsigned.
 		restore()
-		n.get(manifestPath(signature.Descriptor))
+		n.pull("v1", image)
 		w.up.Fail("", "", 0, remotetest.Down())
 		time.Sleep(fresh)
-		w.equal("in an outage", referrers(""), "1 true true")
+		w.equal("in an outage", referrers(""), "2 true true")
 	})
 }
 

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -62,6 +61,8 @@ type Proxy struct {
 	signatures, platforms jobs[struct{}]
 	// reports send pulls of cached manifests to the upstream.
 	reports jobs[struct{}]
+	// completions fetch the parts of a pulled image that its client did not request.
+	completions jobs[struct{}]
 
 	manifestCount, blobCount              counts
 	stale, failures, notStored, evictions atomic.Uint64
@@ -83,12 +84,14 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	const kindsOfJobs = 9
+	const kindsOfJobs = 10
 	p := &Proxy{cfg: c, pusher: pusher, queue: make(chan func(context.Context), kindsOfJobs*maxJobs), failing: map[string]upstreamFailure{}}
 	p.tagLists.weigh = func(tags []string) int { return len(tags) }
 	p.referrers.weigh = weighReferrers
 	p.signatures.weigh = func(struct{}) int { return 0 } // cached, so that pulls of an unsigned image share one lookup
 	p.reports.weigh, p.reports.ttl = func(struct{}) int { return 0 }, reportInterval
+	p.completions.weigh, p.completions.ttl = func(struct{}) int { return 0 }, completionInterval
+	p.tagLists.listsOnly, p.referrers.listsOnly = true, true
 	return p, nil
 }
 
@@ -128,11 +131,19 @@ func (p *Proxy) newFetcher(ctx context.Context, from *meta.Proxied) (*fetcher, e
 	if p.cfg.ReadOnly != nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_FREEZE, "nothing is fetched: %v", p.cfg.ReadOnly)
 	}
+	if err := p.viewLocal(ctx, func(v *meta.View) error { return v.Frozen(from.Repository) }); err != nil {
+		return nil, err
+	}
+	return p.newLister(ctx, from)
+}
+
+// newLister is like newFetcher for requests that add no content, which a freeze or a read-only node does not prevent.
+func (p *Proxy) newLister(ctx context.Context, from *meta.Proxied) (*fetcher, error) {
 	var known bool
 	err := p.viewLocal(ctx, func(v *meta.View) error {
 		_, err := v.Repository(from.Repository)
 		known, err = exists(err)
-		return cmp.Or(err, v.Frozen(from.Repository))
+		return err
 	})
 	if err != nil {
 		return nil, err

@@ -200,6 +200,7 @@ type Command struct {
 	//	*Command_PutReport
 	//	*Command_SetExemption
 	//	*Command_MeasureDay
+	//	*Command_RecordUpstream
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1149,6 +1150,15 @@ func (x *Command) GetMeasureDay() *MeasureDay {
 	return nil
 }
 
+func (x *Command) GetRecordUpstream() *RecordUpstream {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordUpstream); ok {
+			return x.RecordUpstream
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1560,6 +1570,10 @@ type Command_MeasureDay struct {
 	MeasureDay *MeasureDay `protobuf:"bytes,225,opt,name=measure_day,json=measureDay,proto3,oneof"`
 }
 
+type Command_RecordUpstream struct {
+	RecordUpstream *RecordUpstream `protobuf:"bytes,250,opt,name=record_upstream,json=recordUpstream,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_OpenTerm) isCommand_Kind() {}
@@ -1759,6 +1773,8 @@ func (*Command_PutReport) isCommand_Kind() {}
 func (*Command_SetExemption) isCommand_Kind() {}
 
 func (*Command_MeasureDay) isCommand_Kind() {}
+
+func (*Command_RecordUpstream) isCommand_Kind() {}
 
 // Envelope identifies who requested a command. Every command has one, because events record the actor.
 type Envelope struct {
@@ -5471,12 +5487,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xf85\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xc56\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5606,7 +5622,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"put_report\x18\xcd\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
 	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12?\n" +
 	"\vmeasure_day\x18\xe1\x01 \x01(\v2\x1b.pontoon.meta.v1.MeasureDayH\x00R\n" +
-	"measureDayB\x06\n" +
+	"measureDay\x12K\n" +
+	"\x0frecord_upstream\x18\xfa\x01 \x01(\v2\x1f.pontoon.meta.v1.RecordUpstreamH\x00R\x0erecordUpstreamB\x06\n" +
 	"\x04kind\"\x9a\x03\n" +
 	"\bEnvelope\x12,\n" +
 	"\x05actor\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ActorR\x05actor\x12%\n" +
@@ -6046,21 +6063,22 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*PutReport)(nil),         // 112: pontoon.meta.v1.PutReport
 	(*SetExemption)(nil),      // 113: pontoon.meta.v1.SetExemption
 	(*MeasureDay)(nil),        // 114: pontoon.meta.v1.MeasureDay
-	(*Provenance)(nil),        // 115: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),          // 116: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),           // 117: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 118: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 119: pontoon.meta.v1.Node
-	(*Part)(nil),              // 120: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 121: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 122: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),       // 123: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),        // 124: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 125: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 126: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 127: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 128: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 129: pontoon.meta.v1.CycleOutcome
+	(*RecordUpstream)(nil),    // 115: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),        // 116: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),          // 117: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),           // 118: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 119: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 120: pontoon.meta.v1.Node
+	(*Part)(nil),              // 121: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 122: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 123: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),       // 124: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),        // 125: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 126: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 127: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 128: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 129: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 130: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6165,39 +6183,40 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	112, // 99: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
 	113, // 100: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
 	114, // 101: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	3,   // 102: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 103: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	115, // 104: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	116, // 105: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 106: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	117, // 107: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 108: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 109: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 110: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 111: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 112: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	118, // 113: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	119, // 114: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	120, // 115: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	121, // 116: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 117: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	122, // 118: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 119: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	123, // 120: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 121: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	124, // 122: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 123: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	125, // 124: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	126, // 125: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	127, // 126: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	128, // 127: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	129, // 128: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 129: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	130, // [130:130] is the sub-list for method output_type
-	130, // [130:130] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	115, // 102: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 103: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 104: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	116, // 105: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	117, // 106: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 107: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	118, // 108: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 109: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 110: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 111: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 112: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 113: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	119, // 114: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	120, // 115: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	121, // 116: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	122, // 117: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 118: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	123, // 119: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 120: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	124, // 121: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 122: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	125, // 123: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 124: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	126, // 125: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	127, // 126: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	128, // 127: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	129, // 128: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	130, // 129: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 130: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	131, // [131:131] is the sub-list for method output_type
+	131, // [131:131] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6221,6 +6240,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_scanner_proto_init()
 	file_pontoon_meta_v1_session_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
+	file_pontoon_meta_v1_upstream_proto_init()
 	file_pontoon_meta_v1_verdict_proto_init()
 	file_pontoon_meta_v1_webhook_proto_init()
 	file_pontoon_meta_v1_command_proto_msgTypes[1].OneofWrappers = []any{
@@ -6324,6 +6344,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_PutReport)(nil),
 		(*Command_SetExemption)(nil),
 		(*Command_MeasureDay)(nil),
+		(*Command_RecordUpstream)(nil),
 	}
 	file_pontoon_meta_v1_command_proto_msgTypes[6].OneofWrappers = []any{
 		(*Result_Upload)(nil),
