@@ -128,7 +128,7 @@ func (t webhooks) update(c *metav1.UpdateWebhook) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(t.check(next, false), accounts(t).may(policy.Administer, next.GetRepositories())); err != nil {
+	if err := cmp.Or(t.check(next, false), fromPolicyError(t.rights, accounts(t).may(policy.Administer, next.GetRepositories()))); err != nil {
 		return nil, err
 	}
 	if next.GetCreated().GetIndex() != w.GetCreated().GetIndex() || next.GetUpdated() != w.GetUpdated() || w.GetUpdated() == t.index {

@@ -71,6 +71,7 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 	m.Save("token", "CANARY\r\n")
 	m.Export("DOCKER_CONFIG=" + m.Shell.Home)
 	m.MustRun(m.Block("webhook create", "pontoon ", "pontoon --registry "+g.URL()+" "), "responded with 200 OK", "user:ann")
+	m.MustRun(m.Block("webhook update", "pontoon ", "pontoon --registry "+g.URL()+" "), "updated webhook")
 	g.Nodes[1].MustCLI("webhook", "create", "team/slow", in.URL+"/slow?CANARY", "--repositories", "team/a", "--format", "harbor")
 	follower := harness.StartProcess(t, g.LogDir, "feed", m.Shell.Env, harness.Binary(t), "--registry", g.URL(), "events", "--follow", "--after", "0", "-o", "json")
 

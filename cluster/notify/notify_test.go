@@ -413,7 +413,7 @@ func TestRestoredTagIsDeliveredWhenVisibleOrAfterAMinute(t *testing.T) {
 			w.do(`open_term {term: 2 node_id: "solo" settings {grace: 1 upload_lifetime: 1 trash {keep: %d}}}`, time.Hour)
 			life := w.push("a/x", "v1")
 			w.do(`delete_repository {repository: "a/x" limit: 100}`)
-			w.create("a/r", "")
+			w.create("a/r", "", "tag")
 			w.do(`restore_repository {repository: "a/x" life: %d}`, life)
 			w.do(`restore_content {repository: "a/x" life: %d manifests: "\x01%32s" tags {tag: "v1" digest: "\x01%32[2]s"}}`, life, "v1")
 			w.respondWith(func(context.Context, string, string) int { t.Error("told while it is hidden"); return 200 })

@@ -63,3 +63,14 @@ func TestNewVulnerabilitiesAreSentOnlyInSupportingFormats(t *testing.T) {
 		t.Error("distribution's receivers would get an action that they do not know")
 	}
 }
+
+func TestForeignFormatsReportOnlyCausesThatTheActionDoesNotImply(t *testing.T) {
+	for _, format := range []string{Distribution, Harbor} {
+		for cause, want := range map[string]bool{"push": false, "restore": true} {
+			_, body, err := Write(format, "", Message{Action: "tag.push", Repository: "a/b", Tag: "v1", Cause: cause})
+			if bytes.Contains(body, []byte(`"pontoon":{"cause":"`+cause+`"}`)) != want || bytes.Contains(body, []byte("pontoon")) != want {
+				t.Errorf("%s with %s: %s, %v", format, cause, body, err)
+			}
+		}
+	}
+}

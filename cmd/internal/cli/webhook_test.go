@@ -42,3 +42,23 @@ func TestWebhookCommandsSuggestNextStep(t *testing.T) {
 		}
 	}
 }
+
+// earlierNode ignores the options of a webhook, and records which webhook is deleted.
+type earlierNode struct {
+	acceptingNode
+	removed *string
+}
+
+func (n earlierNode) RemoveWebhook(_ context.Context, req *adminv1.RemoveWebhookRequest) (*adminv1.RemoveWebhookResponse, error) {
+	*n.removed = req.GetName()
+	return &adminv1.RemoveWebhookResponse{}, nil
+}
+
+func TestWebhookIsNotCreatedWithoutItsOptions(t *testing.T) {
+	var out strings.Builder
+	a, node := newTestApp(&out), earlierNode{removed: new(string)}
+	useConnection(a, connection{client: node})
+	if err := a.execute(t.Context(), strings.Fields("webhook create team/w URL --tag v*")); err == nil || *node.removed != "team/w" {
+		t.Errorf("got %v, and %q was deleted: %s", err, *node.removed, &out)
+	}
+}
