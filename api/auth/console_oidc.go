@@ -147,11 +147,11 @@ func (a *Authenticator) redeem(r *http.Request, trip Trip) (*IDToken, error) {
 	if query.Get("code") == "" {
 		return nil, unauthenticated("%s refused the login: %.40q %.300q", trip.Provider, query.Get("error"), query.Get("error_description"))
 	}
-	raw, err := a.cfg.Elsewhere.CodeFlow.Redeem(r.Context(), trip, query.Get("code"))
+	raw, accessToken, err := a.cfg.Elsewhere.redeem(r.Context(), trip, query.Get("code"))
 	if err != nil {
 		return nil, providerError(err)
 	}
-	token, err := a.cfg.Elsewhere.Issuers.Verify(r.Context(), raw)
+	token, err := a.cfg.Elsewhere.verify(r.Context(), raw, accessToken)
 	if err != nil {
 		return nil, providerError(err)
 	}

@@ -19,8 +19,8 @@ import (
 // LoginPath is the endpoint at which an ID token is exchanged for a secret. Each token can be exchanged only once.
 //
 //	GET     responds with Providers
-//	POST    takes a form with id_token, and optionally username (the robot), expires_in (seconds) and description;
-//	        responds with a Session
+//	POST    takes a form with id_token, and optionally username (the robot), expires_in (seconds), description and
+//	        access_token (for the issuer's userinfo endpoint); responds with a Session
 //	DELETE  revokes the secret that is sent as Basic credentials
 const LoginPath = "/auth/login"
 
@@ -61,7 +61,7 @@ func (a *Authenticator) handleExchange(r *http.Request) (s *Session, err error) 
 	if err != nil || policy.CheckDescription(description) != nil {
 		return nil, badRequest("expected seconds as expires_in, and one short line as description")
 	}
-	l, err := a.byIDToken(r, r.PostForm.Get("username"), token)
+	l, err := a.byIDToken(r, r.PostForm.Get("username"), token, r.PostForm.Get("access_token"))
 	if err == nil {
 		lifetime := min(cmp.Or(time.Duration(seconds)*time.Second, l.idToken.Lifetime), l.idToken.Lifetime)
 		s, err = a.exchangeToken(r, l, &metav1.TradeToken{

@@ -15,12 +15,12 @@ func looksLikeJWT(s string) bool {
 	return (strings.HasPrefix(s, "ey") || strings.HasPrefix(s, "ew")) && strings.Count(s, ".") == 2 && len(s) > bcryptMaxLen
 }
 
-// byIDToken verifies an ID token. Its subject is resolved later, against the metadata.
-func (a *Authenticator) byIDToken(r *http.Request, user, token string) (*login, error) {
+// byIDToken verifies an ID token. Its subject is resolved later, against the metadata. accessToken may be empty.
+func (a *Authenticator) byIDToken(r *http.Request, user, token, accessToken string) (*login, error) {
 	if a.cfg.Elsewhere.Issuers == nil {
 		return unverifiedLogin(methodWorkload), unauthenticated("this registry does not accept ID tokens: auth.oidc is not configured")
 	}
-	idToken, err := a.cfg.Elsewhere.Issuers.Verify(r.Context(), token)
+	idToken, err := a.cfg.Elsewhere.verify(r.Context(), token, accessToken)
 	if err != nil {
 		err = providerError(err)
 		a.countLogin(resultOf(err))
@@ -31,7 +31,7 @@ func (a *Authenticator) byIDToken(r *http.Request, user, token string) (*login, 
 
 // byWorkload authenticates a workload's ID token that was sent as a password.
 func (a *Authenticator) byWorkload(r *http.Request, user, token string) (*login, error) {
-	l, err := a.byIDToken(r, user, token)
+	l, err := a.byIDToken(r, user, token, "")
 	if err == nil && l.idToken.Person != nil {
 		return unverifiedLogin(policy.MethodOIDC), unauthenticated("a person's ID token cannot be used as a password: run `pontoon login`")
 	}

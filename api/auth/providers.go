@@ -67,6 +67,30 @@ type Issuers interface {
 	Providers() []Provider
 }
 
+// Userinfo is optionally implemented by Issuers and a CodeFlow that can read a person's claims from the issuer's userinfo
+// endpoint.
+type Userinfo interface {
+	// RedeemTokens is like CodeFlow.Redeem, and also returns the access token.
+	RedeemTokens(ctx context.Context, t Trip, code string) (idToken, accessToken string, err error)
+	// VerifyLogin is like Issuers.Verify, and uses accessToken, unless it is empty, to read claims that idToken lacks.
+	VerifyLogin(ctx context.Context, idToken, accessToken string) (*IDToken, error)
+}
+
+func (e Elsewhere) redeem(ctx context.Context, t Trip, code string) (idToken, accessToken string, err error) {
+	if u, ok := e.CodeFlow.(Userinfo); ok {
+		return u.RedeemTokens(ctx, t, code)
+	}
+	idToken, err = e.CodeFlow.Redeem(ctx, t, code)
+	return idToken, "", err
+}
+
+func (e Elsewhere) verify(ctx context.Context, idToken, accessToken string) (*IDToken, error) {
+	if u, ok := e.Issuers.(Userinfo); ok && accessToken != "" {
+		return u.VerifyLogin(ctx, idToken, accessToken)
+	}
+	return e.Issuers.Verify(ctx, idToken)
+}
+
 // IDToken is the content of a verified ID token.
 type IDToken struct {
 	// Issuer is the name of the entry in auth.oidc.
@@ -90,6 +114,8 @@ type Provider struct {
 	// ClientSecret is set for issuers that require a secret even from public clients.
 	ClientSecret string   `json:"client_secret,omitempty"`
 	Scopes       []string `json:"scopes"`
+	// Claims lists the claims that the registry expects. If the ID token lacks one, the client also sends its access token.
+	Claims []string `json:"claims,omitempty"`
 }
 
 // TokenServer is the external token server configured in auth.token.

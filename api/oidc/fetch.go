@@ -52,6 +52,7 @@ type discoveryDocument struct {
 	Keys      string   `json:"jwks_uri"`
 	Authorize string   `json:"authorization_endpoint"`
 	Token     string   `json:"token_endpoint"`
+	Userinfo  string   `json:"userinfo_endpoint"`
 	Methods   []string `json:"token_endpoint_auth_methods_supported"`
 }
 

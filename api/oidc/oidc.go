@@ -12,13 +12,18 @@
 //   - OIDC-5: A token with an unknown key ID waits for the next fetch, because the issuer may have just rotated its keys.
 //     Anyone can send such tokens, so at most 64 wait out the 10 seconds, and the rest are checked against the known
 //     keys.
-//   - OIDC-6: Anyone can start a login, so an issuer's endpoints are cached like its keys, and at most 16 codes are
-//     exchanged at once. A code is sent only to the token endpoint, and redirects are not followed.
+//   - OIDC-6: Anyone can start a login, so an issuer's endpoints are cached like its keys, and at most 16 token and
+//     userinfo requests run at once. A code is sent only to the token endpoint, an access token only to the userinfo
+//     endpoint, and redirects are not followed.
+//   - OIDC-7: Claims that a person's ID token lacks are read from userinfo, if its sub is the same. They never replace
+//     the token's claims. If that request fails, the login fails.
 //
 // # Non-guarantees
 //
 //   - The package does not log users out at the issuer.
 //   - It does not detect that the issuer has revoked a token.
+//   - If an ID token has no at_hash and the access token is opaque, the access token may be the same person's token for
+//     another client.
 package oidc
 
 import (
@@ -38,14 +43,16 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
-// Issuers implements auth.Issuers and auth.CodeFlow. It is safe for concurrent use. Keys are fetched only while Run is
-// running.
+// Issuers implements auth.Issuers, auth.CodeFlow and auth.Userinfo. It is safe for concurrent use. Keys are fetched only
+// while Run is running.
 type Issuers struct {
 	entries   []*entry
 	caches    map[source]*keyCache
 	providers []auth.Provider
 	flows     map[string]*codeFlow
 }
+
+var _ auth.Userinfo = (*Issuers)(nil)
 
 // entry is an Entry with its keys, which come from either file or cache.
 type entry struct {
@@ -68,7 +75,9 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 		}
 		e.profile, s.entries = profiles()[e.Profile], append(s.entries, e)
 		if p := e.People; p != nil {
-			s.providers = append(s.providers, auth.Provider{Name: e.Name, Issuer: e.Issuer, ClientID: e.Audience, ClientSecret: p.PublishedSecret, Scopes: p.Scopes})
+			s.providers = append(s.providers, auth.Provider{
+				Name: e.Name, Issuer: e.Issuer, ClientID: e.Audience, ClientSecret: p.PublishedSecret, Scopes: p.Scopes, Claims: p.expectedClaims(),
+			})
 			s.flows[e.Name] = &codeFlow{Entry: e.Entry, log: log.With("issuer", e.Name), redeeming: make(chan struct{}, maxRedeeming)}
 		}
 	}
@@ -103,14 +112,19 @@ func (s *Issuers) Run(ctx context.Context) error {
 
 // Verify implements auth.Issuers.
 func (s *Issuers) Verify(ctx context.Context, token string) (*auth.IDToken, error) {
-	idToken, err := s.verify(ctx, token)
+	return s.VerifyLogin(ctx, token, "")
+}
+
+// VerifyLogin implements auth.Userinfo.
+func (s *Issuers) VerifyLogin(ctx context.Context, token, accessToken string) (*auth.IDToken, error) {
+	idToken, err := s.verify(ctx, token, accessToken)
 	if err != nil {
 		return nil, fmt.Errorf("the ID token %w", err)
 	}
 	return idToken, nil
 }
 
-func (s *Issuers) verify(ctx context.Context, token string) (*auth.IDToken, error) {
+func (s *Issuers) verify(ctx context.Context, token, accessToken string) (*auth.IDToken, error) {
 	signed, err := keyset.ParseToken(token, keyset.Algorithms())
 	if err != nil {
 		return nil, err
@@ -132,6 +146,9 @@ func (s *Issuers) verify(ctx context.Context, token string) (*auth.IDToken, erro
 	}
 	idToken := &auth.IDToken{Issuer: e.Name, Expires: unverified.Expiry.Time(), Lifetime: e.Lifetime}
 	if idToken.Claims, err = flatten(payload); err == nil && e.People != nil {
+		if err := s.flows[e.Name].addUserinfo(ctx, e, idToken.Claims, accessToken); err != nil {
+			return nil, err
+		}
 		idToken.Person, err = e.person(idToken.Claims)
 		for _, former := range e.People.FormerIssuers {
 			idToken.FormerIDs = append(idToken.FormerIDs, claims(idToken.Claims).idAt(former))

@@ -30,7 +30,7 @@ type People struct {
 	PublishedSecret string
 }
 
-const email = "email"
+const email, emailVerified = "email", "email_verified"
 
 var (
 	// emailPattern requires a dot in the domain. The ENTRY in VALUE@ENTRY has none, so the two kinds of name cannot
@@ -79,9 +79,10 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		return nil, fmt.Errorf("was issued to another client: expected %q as its azp", e.Audience)
 	case c.single("sub") == "":
 		return nil, errors.New("has no sub")
-	case c[p.GroupsClaim] == nil && (c["_claim_names/"+p.GroupsClaim] != nil || p.GroupsClaim == "groups" && c.single("hasgroups") == "true"):
-		return nil, errors.New("has a pointer in place of its groups (Azure's overage, above 200 groups): have the issuer send only those assigned to the application")
-	case p.usesEmail() && (c.single("email_verified") != "true" || !emailPattern.MatchString(c.single(email))):
+	case c.hasOverage(p.GroupsClaim):
+		return nil, errors.New("omits its groups because there are too many (Microsoft Entra ID's group overage, above 200 groups): " +
+			"have the issuer send only the groups that are assigned to the application, or use app roles with people.groupsclaim: roles")
+	case p.usesEmail() && (c.single(emailVerified) != "true" || !emailPattern.MatchString(c.single(email))):
 		return nil, errors.New("has no verified e-mail address (email, email_verified): verify it at the issuer, or have people.usernameclaim and people.allow name other claims")
 	case e.Profile == "google" && p.usesEmail() && !googleManagesEmail(c):
 		return nil, fmt.Errorf("is of a personal Google account (it has no hd claim), which does not prove that its owner still has the address %.100q: "+
@@ -101,6 +102,11 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		}
 	}
 	return person, nil
+}
+
+// hasOverage reports whether the issuer has replaced the groups with a reference to another source.
+func (c claims) hasOverage(groupsClaim string) bool {
+	return c[groupsClaim] == nil && (c["_claim_names/"+groupsClaim] != nil || groupsClaim == "groups" && c.single("hasgroups") == "true")
 }
 
 // usesEmail reports whether the email claim is used in Allow, as the user name or as the groups.

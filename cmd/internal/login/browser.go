@@ -56,28 +56,28 @@ func openBrowser(ctx context.Context, address string, prompts io.Writer) {
 }
 
 // browserFlow returns an ID token from the authorization code flow of RFC 8252, with PKCE, state and nonce.
-func browserFlow(ctx context.Context, c *oauth2.Config, port uint16, prompts io.Writer) (string, error) {
+func browserFlow(ctx context.Context, c *oauth2.Config, port uint16, prompts io.Writer) (tokens, error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
-		return "", fmt.Errorf("%w: choose another --port, or use --device", err)
+		return tokens{}, fmt.Errorf("%w: choose another --port, or use --device", err)
 	}
 	c.RedirectURL = "http://" + l.Addr().String() + CallbackPath
 	state, nonce, verifier := rand.Text(), rand.Text(), oauth2.GenerateVerifier()
 	openBrowser(ctx, c.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), oauth2.SetAuthURLParam("nonce", nonce)), prompts)
 	response, err := awaitCallback(ctx, l, state)
 	if err != nil {
-		return "", err
+		return tokens{}, err
 	}
 	if response.Get("code") == "" {
-		return "", fmt.Errorf("the identity provider denied the login: %s %s", response.Get("error"), response.Get("error_description"))
+		return tokens{}, fmt.Errorf("the identity provider denied the login: %s %s", response.Get("error"), response.Get("error_description"))
 	}
 	granted, err := c.Exchange(ctx, response.Get("code"), oauth2.VerifierOption(verifier))
 	if err != nil {
-		return "", err
+		return tokens{}, err
 	}
-	token, err := extractIDToken(granted)
-	if err == nil && tokenNonce(token) != nonce {
-		return "", errors.New("the ID token belongs to another login: the nonce differs")
+	token, err := extractTokens(granted)
+	if err == nil && tokenNonce(token.id) != nonce {
+		return tokens{}, errors.New("the ID token belongs to another login: the nonce differs")
 	}
 	return token, err
 }
@@ -117,9 +117,17 @@ func awaitCallback(ctx context.Context, l net.Listener, state string) (url.Value
 // signature: the token came directly from the issuer.
 func tokenNonce(token string) string {
 	var claims struct{ Nonce string }
-	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(strings.Split(token, ".")[1], "="))
-	if err != nil || json.Unmarshal(payload, &claims) != nil {
+	if json.Unmarshal(tokenPayload(token), &claims) != nil {
 		return ""
 	}
 	return claims.Nonce
+}
+
+// tokenPayload returns the payload of a token that matches compactJWT, or nil if it is malformed.
+func tokenPayload(token string) []byte {
+	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(strings.Split(token, ".")[1], "="))
+	if err != nil {
+		return nil
+	}
+	return payload
 }

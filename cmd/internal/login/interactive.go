@@ -3,6 +3,7 @@ package login
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -22,19 +23,23 @@ import (
 // interactiveTimeout is how long a user has to log in at the issuer.
 const interactiveTimeout = 10 * time.Minute
 
-// interactiveToken lets the user log in at one of the registry's issuers, and returns the ID token.
-func (o Options) interactiveToken(ctx context.Context, r Registry, prompts io.Writer) (string, error) {
+// tokens are an ID token and, optionally, the access token that was issued with it.
+type tokens struct{ id, access string }
+
+// interactiveToken lets the user log in at one of the registry's issuers. It returns the access token only if the ID token
+// lacks a claim that the registry expects.
+func (o Options) interactiveToken(ctx context.Context, r Registry, prompts io.Writer) (tokens, error) {
 	var offered auth.Providers
 	if err := r.call(ctx, http.MethodGet, nil, nil, &offered); err != nil {
-		return "", err
+		return tokens{}, err
 	}
 	p, err := chooseProvider(offered.Providers, o.Provider)
 	if err != nil {
-		return "", err
+		return tokens{}, err
 	}
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, oauth2.HTTPClient, issuerClient()), interactiveTimeout)
 	defer cancel()
-	var token string
+	var token tokens
 	c, err := discover(ctx, p, r.Local())
 	switch {
 	case err != nil:
@@ -44,9 +49,20 @@ func (o Options) interactiveToken(ctx context.Context, r Registry, prompts io.Wr
 		token, err = browserFlow(ctx, c, o.Port, prompts)
 	}
 	if err != nil {
-		return "", fmt.Errorf("log in at %.200s: %.500s", Printable(p.Issuer), Printable(err.Error()))
+		return tokens{}, fmt.Errorf("log in at %.200s: %.500s", Printable(p.Issuer), Printable(err.Error()))
+	}
+	if hasClaims(token.id, p.Claims) {
+		token.access = ""
 	}
 	return token, nil
+}
+
+// hasClaims reports whether an unverified ID token has a value for each of the claims. Nested claims count as missing.
+func hasClaims(idToken string, names []string) bool {
+	var claims map[string]json.RawMessage
+	return json.Unmarshal(tokenPayload(idToken), &claims) == nil && !slices.ContainsFunc(names, func(name string) bool {
+		return slices.Contains([]string{"", "null", "[]"}, string(claims[name]))
+	})
 }
 
 func chooseProvider(providers []auth.Provider, name string) (auth.Provider, error) {
@@ -123,10 +139,10 @@ func getJSON(ctx context.Context, address string, header http.Header, response a
 	return decode(res.Body, "the provider's response", response)
 }
 
-// deviceFlow returns an ID token from the device authorization flow of RFC 8628.
-func deviceFlow(ctx context.Context, c *oauth2.Config, prompts io.Writer) (string, error) {
+// deviceFlow returns the tokens from the device authorization flow of RFC 8628.
+func deviceFlow(ctx context.Context, c *oauth2.Config, prompts io.Writer) (tokens, error) {
 	if c.Endpoint.DeviceAuthURL == "" {
-		return "", errors.New("the provider does not support the device flow: omit --device. Over SSH, forward a port and specify it with --port")
+		return tokens{}, errors.New("the provider does not support the device flow: omit --device. Over SSH, forward a port and specify it with --port")
 	}
 	verifier := oauth2.GenerateVerifier() // RFC 8628 has no PKCE, but Keycloak can require it, and others ignore it
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(verifier)}
@@ -135,19 +151,19 @@ func deviceFlow(ctx context.Context, c *oauth2.Config, prompts io.Writer) (strin
 	}
 	code, err := c.DeviceAuth(ctx, options...)
 	if err != nil {
-		return "", err
+		return tokens{}, err
 	}
 	verb.Say(prompts, "On any device, open %s and enter the code %s", Printable(code.VerificationURI), Printable(code.UserCode))
 	token, err := c.DeviceAccessToken(ctx, code, oauth2.VerifierOption(verifier))
 	if err != nil {
-		return "", fmt.Errorf("wait for the code to be entered: %w", err)
+		return tokens{}, fmt.Errorf("wait for the code to be entered: %w", err)
 	}
-	return extractIDToken(token)
+	return extractTokens(token)
 }
 
-func extractIDToken(t *oauth2.Token) (string, error) {
+func extractTokens(t *oauth2.Token) (tokens, error) {
 	if token, _ := t.Extra("id_token").(string); compactJWT.MatchString(token) {
-		return token, nil
+		return tokens{token, t.AccessToken}, nil
 	}
-	return "", errors.New("the provider returned no signed ID token: allow the openid scope for the client")
+	return tokens{}, errors.New("the provider returned no signed ID token: allow the openid scope for the client")
 }

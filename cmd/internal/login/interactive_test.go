@@ -93,7 +93,16 @@ func TestDeviceFlowUsesPKCE(t *testing.T) {
 		}
 	}))
 	defer s.Close()
-	if _, err := deviceFlow(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{DeviceAuthURL: s.URL, TokenURL: s.URL}}, io.Discard); err != nil {
-		t.Error(err)
+	if got, err := deviceFlow(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{DeviceAuthURL: s.URL, TokenURL: s.URL}}, io.Discard); err != nil || got.access != "a" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestAccessTokenIsNeededOnlyForMissingClaims(t *testing.T) {
+	token := "e30." + base64.RawURLEncoding.EncodeToString([]byte(`{"email": "a@b.test", "email_verified": false, "roles": [], "hd": null}`)) + ".c2ln"
+	for names, want := range map[string]bool{"": true, "email email_verified": true, "email groups": false, "roles": false, "hd": false} {
+		if got := hasClaims(token, strings.Fields(names)); got != want {
+			t.Errorf("%q: got %v", names, got)
+		}
 	}
 }

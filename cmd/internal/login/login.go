@@ -3,7 +3,8 @@
 //
 // # Guarantees
 //
-//   - An ID token is sent only to the named registry, and is never stored.
+//   - An ID token is sent only to the named registry, and is never stored. The same applies to the issuer's access
+//     token, which is sent only if the ID token lacks a claim that the registry expects.
 //   - Requests use TLS, except on loopback, and never follow a redirect.
 //   - A secret is printed only on request.
 //
@@ -64,8 +65,11 @@ func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts
 	}
 	machine, _ := os.Hostname() // the name only helps to tell tokens apart
 	form := url.Values{
-		"id_token": {token}, "username": {o.Robot}, "expires_in": {strconv.FormatInt(int64(o.Lifetime/time.Second), 10)},
+		"id_token": {token.id}, "username": {o.Robot}, "expires_in": {strconv.FormatInt(int64(o.Lifetime/time.Second), 10)},
 		"description": {fmt.Sprintf("login on %.64s", Printable(machine))},
+	}
+	if token.access != "" {
+		form.Set("access_token", token.access)
 	}
 	if err := r.call(ctx, http.MethodPost, form, nil, &s); err != nil {
 		return s, nil, err
@@ -77,14 +81,16 @@ func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts
 	return s, files.names(), nil
 }
 
-func (o Options) idToken(ctx context.Context, r Registry, stdin io.Reader, prompts io.Writer) (string, error) {
+func (o Options) idToken(ctx context.Context, r Registry, stdin io.Reader, prompts io.Writer) (t tokens, err error) {
 	switch {
 	case o.TokenFile != "":
-		return readToken(stdin, o.TokenFile)
+		t.id, err = readToken(stdin, o.TokenFile)
 	case o.Audience != "":
-		return tokenFromGitHub(ctx, o.Audience)
+		t.id, err = tokenFromGitHub(ctx, o.Audience)
+	default:
+		t, err = o.interactiveToken(ctx, r, prompts)
 	}
-	return o.interactiveToken(ctx, r, prompts)
+	return t, err
 }
 
 func (o Options) storeSession(ctx context.Context, r Registry, files credentialFiles, s auth.Session) error {
