@@ -37,7 +37,7 @@ func TestOneNodeOrdersTheCertificateAndAllServeIt(t *testing.T) {
 		expectOrders(s, 1)
 		second := s.WaitForCertificate(first, s.Hosts...)
 		expectOrders(s, 2)
-		if age := second.NotBefore.Sub(first.NotBefore); age < 59*time.Second || age > 90*time.Second {
+		if age := second.NotBefore.Sub(first.NotBefore); age < 44*time.Second || age > 90*time.Second {
 			s.T.Errorf("renewed after %v of 90 s", age)
 		}
 		s.Front.MustRun("systemctl stop pebble")

@@ -15,11 +15,17 @@
 //     state to disk.
 //   - ACME-5: A restored cluster, which may be a recovery test, does not contact the CA for an hour unless the operator
 //     requests a renewal.
+//   - ACME-6: A certificate is renewed at a random time in the window that the CA suggests (RFC 9773), but at the latest
+//     when a sixth of its lifetime remains. Without a window, it is renewed when a third remains, or half if it is
+//     short-lived.
+//   - ACME-7: An account that the CA has deactivated or does not know is replaced. The old key is kept until the new account
+//     exists.
 //
 // # Non-guarantees
 //
 //   - Other challenge types, and therefore wildcard certificates, are not supported.
-//   - The package neither revokes certificates nor detects a revocation.
+//   - The package neither revokes certificates nor detects a revocation, unless the CA moves the renewal window.
+//   - Orders do not name the certificate that they replace, because the ACME library cannot send that field.
 package acme
 
 import (
@@ -76,6 +82,8 @@ type Keeper struct {
 	served atomic.Pointer[tls.Certificate]
 	// synced is the newest revision of the row that is known to be durable on this node.
 	synced atomic.Uint64
+	// info is owned by Lead.
+	info infoSchedule
 
 	mu   sync.Mutex // guards last, and serializes writes to served
 	last state

@@ -15,6 +15,7 @@ const (
 	// requestTimeout and maxResponseBytes limit one request to the CA.
 	requestTimeout   = 30 * time.Second
 	maxResponseBytes = 128 << 10
+	userAgent        = "pontoon"
 	// maxRetryAfter caps the delay that a CA may request. The longest rate limits of Let's Encrypt span a week.
 	maxRetryAfter = 7 * 24 * time.Hour
 )
@@ -27,14 +28,15 @@ func (c Config) client(accountKey []byte) (*protocol.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return &protocol.Client{Key: key, DirectoryURL: c.Directory, UserAgent: userAgent, RetryBackoff: retryBadNonce, HTTPClient: c.httpClient()}, nil
+}
+
+func (c Config) httpClient() *http.Client {
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxResponseBytes,
 		TLSClientConfig: &tls.Config{RootCAs: c.Roots(), MinVersion: tls.VersionTLS12},
 	}
-	return &protocol.Client{
-		Key: key, DirectoryURL: c.Directory, UserAgent: "pontoon", RetryBackoff: retryBadNonce,
-		HTTPClient: &http.Client{Transport: limitedTransport{transport}, Timeout: requestTimeout},
-	}, nil
+	return &http.Client{Transport: limitedTransport{transport}, Timeout: requestTimeout}
 }
 
 // retryBadNonce retries only responses with status 400, which is the status of a rejected nonce. All other retries wait
@@ -57,10 +59,19 @@ func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
+// errAccountClosed means that the account was deactivated or revoked. Its key cannot be registered again.
+var errAccountClosed = errors.New("the CA no longer accepts the account")
+
 // register finds or creates the account. It looks the account up first, because an external account binding may be valid
 // only once.
 func (c Config) register(ctx context.Context, client *protocol.Client) error {
 	account, err := client.GetReg(ctx, "")
+	if e, ok := errors.AsType[*protocol.Error](err); ok && e.ProblemType == "urn:ietf:params:acme:error:unauthorized" { // RFC 8555, section 7.3.6
+		return fmt.Errorf("%w: %w", errAccountClosed, err)
+	}
+	if err == nil && (account.Status == protocol.StatusDeactivated || account.Status == protocol.StatusRevoked) {
+		return fmt.Errorf("%w: it is %s", errAccountClosed, account.Status)
+	}
 	if err == nil {
 		client.KID = protocol.KeyID(account.URI)
 	}

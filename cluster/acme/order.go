@@ -23,12 +23,9 @@ const attemptTimeout = 5 * time.Minute
 func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	client, err := a.cfg.client(a.keys.GetAccountKey())
+	client, err := a.account(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if err := a.cfg.register(ctx, client); err != nil {
-		return nil, fmt.Errorf("find or create the account: %w", err)
 	}
 	order, err := a.order(ctx, client, mayOrder)
 	if err != nil {
@@ -44,6 +41,33 @@ func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 		return nil, fmt.Errorf("finalize the order: %w", err)
 	}
 	return chain, nil
+}
+
+// account returns a client with a valid account. It replaces an account that the CA has closed (ACME-7).
+func (a *attempt) account(ctx context.Context) (*protocol.Client, error) {
+	client, err := a.cfg.client(a.keys.GetAccountKey())
+	if err != nil {
+		return nil, err
+	}
+	closed := a.cfg.register(ctx, client)
+	if closed == nil {
+		return client, nil
+	} else if !errors.Is(closed, errAccountClosed) {
+		return nil, fmt.Errorf("find or create the account: %w", closed)
+	}
+	key, err := newKey()
+	if err != nil {
+		return nil, err
+	}
+	if client, err = a.cfg.client(key); err != nil {
+		return nil, err
+	}
+	if err := a.cfg.register(ctx, client); err != nil {
+		return nil, fmt.Errorf("replace the account (%s), which may need a new eab.keyid and eab.hmackey: %w", closed.Error(), err)
+	}
+	a.cfg.Log.Warn("replaced the ACME account", "reason", closed)
+	a.keys.AccountKey, a.keys.Pending = key, nil // an order belongs to its account
+	return client, a.save(ctx, "")
 }
 
 // order returns the pending order if it can still succeed or mayOrder is false (ACME-3). Otherwise it places a new order.

@@ -34,22 +34,28 @@ func (k *Keeper) Lead(ctx context.Context) error {
 	return nil
 }
 
-// step starts an attempt or re-encrypts the row if either is due. A stale read is safe: every attempt starts with a
-// write, which the state machine rejects if the row has changed.
+// step starts an attempt, updates the renewal window or re-encrypts the row if that is due. A stale read is safe: every
+// attempt starts with a write, which the state machine rejects if the row has changed.
 func (k *Keeper) step(ctx context.Context) error {
 	s, err := k.load(ctx, meta.Read{Local: true})
 	if err != nil {
 		return err
 	}
-	due := k.On() && s.due(k.cfg, k.now())
-	if !due && !k.needsReseal(s) {
+	due, renewal := k.On() && s.due(k.cfg, k.now()), k.checkRenewalInfo(ctx, s)
+	if !due && renewal == nil && !k.needsReseal(s) {
 		return nil
 	}
 	a := &attempt{Keeper: k, before: s, row: proto.CloneOf(s.row), keys: &metav1.AcmeKeys{}}
 	if proto.Merge(a.keys, s.keys); due {
 		return a.run(ctx)
 	}
-	return a.save(ctx, "")
+	if renewal != nil {
+		a.keys.Served.Renewal = renewal
+	}
+	if err = a.save(ctx, ""); err != nil {
+		k.info = infoSchedule{} // request the window again
+	}
+	return err
 }
 
 // needsReseal reports whether the row must be re-encrypted because the cluster secret was rotated.
@@ -121,7 +127,9 @@ func (a *attempt) finish(ctx context.Context, chain [][]byte) error {
 		return a.fail(ctx, fmt.Errorf("read the certificate: %w", err))
 	}
 	a.keys.Served, a.row.RequestedIn = order, ""
-	if !nearsExpiry(c.Leaf, a.now()) { // A new certificate that nears its expiry means a wrong clock, so let the delays keep growing.
+	// Let the delays keep growing if the new certificate nears its expiry, which means a wrong clock, or if the CA asks to
+	// renew each certificate as soon as it has issued it.
+	if !nearsExpiry(c.Leaf, a.now()) && !a.before.suggestsEarlyRenewal(a.now()) {
 		a.row.Attempts = 0
 		a.row.NextAttempt = min(a.row.GetNextAttempt(), a.now().Add(lifetime(c.Leaf)/3).UnixNano())
 	}

@@ -18,6 +18,8 @@ const (
 	initialRetryDelay, maxRetryDelay = 2 * time.Minute, 6 * time.Hour
 	// restoreHold is how long a restored cluster waits before it contacts the CA (ACME-5).
 	restoreHold = time.Hour
+	// shortLifetime is the longest lifetime of a short-lived certificate.
+	shortLifetime = 10 * 24 * time.Hour
 )
 
 // state is the ACME state at one log index. Its methods have no side effects.
@@ -34,9 +36,26 @@ func matchesConfig(o *metav1.AcmeOrder, c Config) bool {
 
 func lifetime(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) }
 
-// nearsExpiry reports whether at most a third of the certificate's lifetime remains.
+// nearsExpiry reports whether at most a third of the certificate's lifetime remains, or half if it is short-lived.
 func nearsExpiry(c *x509.Certificate, now time.Time) bool {
+	if lifetime(c) <= shortLifetime {
+		return c.NotAfter.Sub(now) <= lifetime(c)/2
+	}
 	return c.NotAfter.Sub(now) <= lifetime(c)/3
+}
+
+// renewalDue reports whether it is time to renew the served certificate, which must exist (ACME-6).
+func (s state) renewalDue(now time.Time) bool {
+	leaf := s.certificate.Leaf
+	if renewal := s.keys.GetServed().GetRenewal(); renewal != nil {
+		return now.UnixNano() >= renewal.GetChosen() || leaf.NotAfter.Sub(now) <= lifetime(leaf)/6
+	}
+	return nearsExpiry(leaf, now)
+}
+
+// suggestsEarlyRenewal reports whether the CA's window has made a renewal due in the first tenth of the lifetime.
+func (s state) suggestsEarlyRenewal(now time.Time) bool {
+	return s.keys.GetServed().GetRenewal() != nil && s.renewalDue(now) && now.Sub(s.certificate.Leaf.NotBefore) < lifetime(s.certificate.Leaf)/10
 }
 
 func (s state) supported() bool {
@@ -46,7 +65,7 @@ func (s state) supported() bool {
 func (s state) renewalRequested() bool { return s.row.GetRequestedIn() == s.system.GetClusterId() }
 
 func (s state) needsCertificate(c Config, now time.Time) bool {
-	return s.renewalRequested() || !matchesConfig(s.keys.GetServed(), c) || nearsExpiry(s.certificate.Leaf, now)
+	return s.renewalRequested() || !matchesConfig(s.keys.GetServed(), c) || s.renewalDue(now)
 }
 
 // resumable reports whether the pending order can be resumed. An order from before a restore belongs to the original
