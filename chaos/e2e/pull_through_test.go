@@ -28,6 +28,7 @@ func TestAnEdgeServesWhileCutOff(t *testing.T) {
 	harness.WaitCached(t, edge, "prod/app", harness.DigestOf(harness.RandomBytes("prod/apppulled", 4<<10)))
 	harness.WaitCached(t, edge, "prod/app", harness.DigestOf([]byte(`{"tag":"pulled"}`)))
 	harness.Must(t, client.Check(ctx, http.StatusForbidden, http.MethodPost, "/v2/prod/app/blobs/uploads/"))
+	harness.Must(t, client.Check(ctx, http.StatusOK, http.MethodGet, "/v2/prod/app/tags/list"))
 	restart := func(env ...string) {
 		edge.Proc.Kill()
 		edge.Env = append(edge.Env, env...)
@@ -45,7 +46,7 @@ func TestAnEdgeServesWhileCutOff(t *testing.T) {
 	}
 	centre.Proc.Kill()
 	a, err = client.Expect(ctx, http.StatusOK, http.MethodGet, "/v2/prod/app/tags/list", nil, nil)
-	if harness.Must(t, err); !bytes.Contains(a.Body, []byte(`["pulled"]`)) || a.Header.Get("Warning") == "" {
+	if harness.Must(t, err); !bytes.Contains(a.Body, []byte(`["pulled","unpulled"]`)) || a.Header.Get("Warning") == "" {
 		t.Errorf("the list: %s %v", a.Body, a.Header)
 	}
 	harness.Must(t, client.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/prod/app/manifests/unpulled"))

@@ -29,6 +29,19 @@ type Daemons struct {
 // images.
 func StartDaemons(t testing.TB) *Daemons {
 	t.Helper()
+	s := StartContainerd(t)
+	in := func(name string) string { return filepath.Join(s.home, name) }
+	harness.Must(t, os.WriteFile(in("docker.json"), []byte("{}"), 0o600))
+	s.dockerd = harness.StartProcess(t, s.home, "dockerd", nil, harness.RequireProgram(t, "dockerd"), "--containerd", s.containerdSocket, "--host", "unix://"+s.dockerSocket,
+		"--data-root", in("docker"), "--exec-root", in("docker.run"), "--pidfile", in("docker.pid"), "--config-file", in("docker.json"),
+		"--bridge", "none", "--iptables=false", "--ip-masq=false", "--ip-forward=false")
+	harness.WaitForSocket(t, s.dockerSocket)
+	return s
+}
+
+// StartContainerd starts only containerd, with an empty image store.
+func StartContainerd(t testing.TB) *Daemons {
+	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Fatal("containerd and dockerd need root: run make e2e as root")
 	}
@@ -41,17 +54,9 @@ func StartDaemons(t testing.TB) *Daemons {
 	t.Cleanup(s.stop)
 	config := fmt.Sprintf("version = 2\nroot = %q\nstate = %q\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n[grpc]\n  address = %q\n",
 		in("containerd"), in("containerd.run"), s.containerdSocket)
-	for file, content := range map[string]string{"containerd.toml": config, "docker.json": "{}"} {
-		if err := os.WriteFile(in(file), []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	harness.Must(t, os.WriteFile(in("containerd.toml"), []byte(config), 0o600))
 	s.containerd = harness.StartProcess(t, home, "containerd", nil, harness.RequireProgram(t, "containerd"), "--config", in("containerd.toml"))
 	harness.WaitForSocket(t, s.containerdSocket)
-	s.dockerd = harness.StartProcess(t, home, "dockerd", nil, harness.RequireProgram(t, "dockerd"), "--containerd", s.containerdSocket, "--host", "unix://"+s.dockerSocket,
-		"--data-root", in("docker"), "--exec-root", in("docker.run"), "--pidfile", in("docker.pid"), "--config-file", in("docker.json"),
-		"--bridge", "none", "--iptables=false", "--ip-masq=false", "--ip-forward=false")
-	harness.WaitForSocket(t, s.dockerSocket)
 	return s
 }
 

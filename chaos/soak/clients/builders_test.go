@@ -23,9 +23,7 @@ func newPodman(t testing.TB, registry string) podman {
 }
 
 func (m podman) podman(ctx context.Context, args ...string) (string, error) {
-	all := []string{"--root", filepath.Join(m.Home, "root"), "--runroot", filepath.Join(m.Home, "runroot"),
-		"--storage-driver", "vfs", "--cgroup-manager", "cgroupfs", "--events-backend", "none"}
-	return m.Run(ctx, append(all, args...)...)
+	return clienttools.Podman{Program: m.Program}.Exec(ctx, args...)
 }
 
 func (m podman) roundTrip(ctx context.Context, y *clienttools.Tally, from *clienttools.Layout, reference string) {
