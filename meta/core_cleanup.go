@@ -22,6 +22,8 @@ import (
 //	rangeFreeze           a freeze in the row may have expired
 //	rangeSeen             the imported store was decommissioned
 //	rangeReport           no repository has the scanned image any more
+//	rangeSighting         the row may have expired
+//	rangeUpstreamTag      the row may have expired
 type cleanupTask struct {
 	key   []byte
 	cause *metav1.Cause
@@ -90,6 +92,10 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		return t.deleteSeenRows(name)
 	case rangeReport:
 		return reports{&t.change}.purge(Digest(c.key[1:]))
+	case rangeSighting:
+		t.expireSighting(c.key)
+	case rangeUpstreamTag:
+		t.expireUpstreamTag(c.key)
 	case rangePin:
 		t.buf.del(c.key)
 	}

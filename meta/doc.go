@@ -110,6 +110,9 @@
 //   - META-20: From version 9 on, each tag appears exactly once in the time index, at its last write. After an upgrade
 //     this holds once View.Unordered is false. From version 10 on the index is ordered by push time, which only an actor
 //     with delete permission can choose.
+//   - META-21: From version 10 on, a manifest that a pull-through cache fetched under a minimum age gets no ordinary tag,
+//     and is not promoted, until it or one of its indexes has been known for that much cluster time or was released.
+//     Eviction neither restarts that time nor deletes the digest that a tag keeps meanwhile.
 //   - GC-1: An upload is recorded before any of its data is stored.
 //   - GC-2: A commit requires its upload to be open, at the revision that the caller saw.
 //   - GC-3: A blob or manifest that a view found to be unneeded or untagged is checked again by the command that deletes

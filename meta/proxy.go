@@ -15,8 +15,11 @@ import (
 )
 
 const (
-	rangeProxy     byte = 0x68 // name prefix, with its slash -> Proxy
-	rangeNamespace byte = 0x69 // name registry -> ProxyNamespace
+	rangeProxy       byte = 0x68 // name prefix, with its slash -> Proxy
+	rangeNamespace   byte = 0x69 // name registry -> ProxyNamespace
+	rangeSighting    byte = 0xac // name repository, digest -> ProxySighting
+	rangeUpstreamTag byte = 0xad // name repository, name tag -> UpstreamTag
+	rangeDescribed   byte = 0xae // name repository, digest, name tag -> nothing: the UpstreamTag describes that manifest
 )
 
 // proxyFeature declares the commands, key ranges and events of pull-through caches.
@@ -26,14 +29,21 @@ var proxyFeature = feature{
 		command(versionOfRemotes, adminOfRepositories, withChange(proxies.remove)),
 		command(versionOfRemotes, nodesOnly, (*txn).followUpstream, changesRepository, checksQuota),
 		command(versionOfRemotes, nodesOnly, (*txn).evictImage, changesRepository),
+		command(versionOfSafeguards, nodesOnly, (*txn).noteUpstreamTag, changesRepository),
+		command(versionOfSafeguards, nodesOnly, (*txn).admitImage, changesRepository),
+		command(versionOfSafeguards, mayReleaseImage, (*txn).releaseImage, changesRepository, allowedInProxy),
 	},
 	ranges: []keyRange{
 		{rangeProxy, "proxy", restoreKeep},
 		{rangeNamespace, "namespace", restoreKeep},
+		{rangeSighting, "sighting", restoreKeep},
+		{rangeUpstreamTag, "upstream tag", restoreKeep},
+		{rangeDescribed, "described", restoreKeep},
 	},
 	actions: actionNames{
-		metav1.Action_ACTION_SET_PROXY:    "proxy.set",
-		metav1.Action_ACTION_REMOVE_PROXY: "proxy.remove",
+		metav1.Action_ACTION_SET_PROXY:     "proxy.set",
+		metav1.Action_ACTION_REMOVE_PROXY:  "proxy.remove",
+		metav1.Action_ACTION_RELEASE_IMAGE: "proxy.release",
 	},
 }
 
@@ -134,14 +144,20 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 	return nil
 }
 
-// checkProxyAllows rejects a mount or promotion from a cached repository that its proxy no longer allows, so that the
-// content cannot be read through another repository.
+// checkProxyAllows rejects a mount or promotion from a cached repository that its proxy no longer allows, or of
+// content that has not reached its minimum age, so that the content cannot be read through another repository.
 func (t *change) checkProxyAllows(c *metav1.Command) error {
 	source := cmp.Or(c.GetMountBlob().GetFrom(), c.GetPromoteContent().GetFrom())
 	if source == "" || t.system.GetVersion() < versionOfRemotes {
 		return nil
 	}
-	_, err := t.proxied(source)
+	from, err := t.proxied(source)
+	if from != nil {
+		a := t.ages(source)
+		if err = a.checkManifests(c.GetPromoteContent().GetManifests()); c.GetMountBlob() != nil {
+			err = a.checkLayer(Digest(c.GetMountBlob().GetDigest()))
+		}
+	}
 	if err != nil && c.GetMountBlob() != nil { // the client then falls back to an upload
 		return unknown(metav1.Noun_NOUN_BLOB, "%v", err)
 	}
@@ -179,6 +195,8 @@ func CheckProxy(p *metav1.Proxy) error {
 		return bad("tag TTL, max stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
 	case p.GetStale() > 0 && p.GetStale() < p.GetFresh():
 		return bad("max stale: got %s, expected 0 or at least the tag TTL, %s: both count from the upstream's last response", units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
+	case p.GetMinAge() < 0 || p.GetMinAge() > maxMinAge:
+		return bad("minimum age: expected a duration from 0 to %s", units.Duration(maxMinAge))
 	case p.GetSize() < 0 || p.GetSize() > maxLimit:
 		return bad("size: expected bytes from 0, which is no limit, to 2^60")
 	}
@@ -193,6 +211,11 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 		return nil, err
 	}
 	p := proto.CloneOf(c.GetProxy())
+	if p.GetMinAge() > 0 || p.GetKeepRemovedTags() { // proposers try the command first, so an older node never gets it
+		if err := needsVersion(versionOfSafeguards, t.system); err != nil {
+			return nil, err
+		}
+	}
 	old := t.proxyAt(proxyPrefix(p.GetRepositories()))
 	switch current := old.GetSet().GetIndex(); {
 	case c.GetRevision() == 0 && old != nil:
@@ -220,10 +243,14 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	}
 	p.Set = t.stamp()
 	t.put(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())), p)
-	t.event(&metav1.Event{
-		Action: metav1.Action_ACTION_SET_PROXY, Repository: p.GetRepositories(),
-		Subject: fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s", p.GetRemote(), p.GetUpstream(), strings.Join(p.GetAllow(), ","), strings.Join(p.GetNamespaces(), ",")),
-	})
+	subject := fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s", p.GetRemote(), p.GetUpstream(), strings.Join(p.GetAllow(), ","), strings.Join(p.GetNamespaces(), ","))
+	if p.GetMinAge() > 0 || old.GetMinAge() > 0 {
+		subject += " min-age=" + units.Duration(p.GetMinAge())
+	}
+	if p.GetKeepRemovedTags() {
+		subject += " keep-removed-tags"
+	}
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_PROXY, Repository: p.GetRepositories(), Subject: subject})
 	return nil, nil
 }
 
@@ -298,6 +325,7 @@ func (t *txn) followUpstream(c *metav1.FollowTag) (*metav1.Result, error) {
 		if row != nil {
 			row.Confirmed = t.wall
 			t.put(tagKey(nil, repository, tag), row)
+			t.advanceUpstreamTag(repository, tag, d)
 		}
 		return nil, nil
 	}
@@ -314,5 +342,20 @@ func (t *txn) followUpstream(c *metav1.FollowTag) (*metav1.Result, error) {
 	if t.manifest(repository, d) == nil {
 		return nil, noManifest(repository, d)
 	}
-	return nil, t.setTag(repository, tag, d)
+	if SubjectOfTag(tag) == "" {
+		if a := t.ages(repository); a.remaining(d) > 0 {
+			return nil, a.denial(d)
+		}
+		t.markAdmitted(repository, d) // a tag's digest stays pullable if the minimum age is raised or turned on again
+	}
+	if err := t.setTag(repository, tag, d); err != nil {
+		return nil, err
+	}
+	if c.GetConfirmed() != 0 && t.system.GetVersion() >= versionOfSafeguards {
+		row = t.tag(repository, tag)
+		row.Confirmed = c.GetConfirmed()
+		t.put(tagKey(nil, repository, tag), row)
+	}
+	t.advanceUpstreamTag(repository, tag, d)
+	return nil, nil
 }

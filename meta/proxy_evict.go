@@ -63,12 +63,13 @@ func (t *txn) evictImage(c *metav1.EvictImage) (*metav1.Result, error) {
 		return nil, noManifest(repository, d)
 	}
 	members := im.members(d)
-	if _, index := im.lastUsed(members); index > c.GetJudged() || !isCached(t.repository(repository)) || !im.isTopLevel(d, row) {
+	if _, index := im.lastUsed(members); index > c.GetJudged() || !isCached(t.repository(repository)) || !im.isTopLevel(d, row) || t.ages(repository).standsIn(d) {
 		return nil, conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: is in use in repository %s", d, repository)
 	}
 	if err := t.guard(repository).DropManifest(d); err != nil {
 		return nil, err
 	}
+	t.recordEviction(repository, members)
 	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, ForEver: true} // bypass the trash, which would keep the blobs
 	for _, member := range members {
 		if member != d && len(t.manifest(repository, member).GetSubject()) == 0 {
@@ -92,7 +93,8 @@ type FetchedImage struct {
 	Used, Unsure int64
 	// Blobs maps each blob that the image needs to its size in bytes.
 	Blobs map[Digest]int64
-	// Kept is true if a pin, a tag protection or a freeze prevents eviction.
+	// Kept is true if a pin, a tag protection or a freeze prevents eviction, or if the image stands in for one that has not
+	// reached the minimum age.
 	Kept bool
 }
 
@@ -106,6 +108,7 @@ func (p Proxies) Images(repository string, after Digest, n int) (out []FetchedIm
 	}
 	im, guard := images{repositoryRows{&v.rows, repository}}, v.Access().Guard(v.rules.For(policy.Identity{}, nil), repository)
 	frozen, lost := v.freeze(repository, v.now()) != nil, v.retentionState().GetPullsLost().GetClusterTime()
+	ages := p.ages(&Proxied{Proxy: v.proxyOf(repository), Repository: repository})
 	for _, m := range manifests {
 		if more {
 			next = m.Digest
@@ -114,7 +117,7 @@ func (p Proxies) Images(repository string, after Digest, n int) (out []FetchedIm
 			continue
 		}
 		members := im.members(m.Digest)
-		image := FetchedImage{Digest: m.Digest, Unsure: lost, Blobs: map[Digest]int64{}, Kept: frozen || guard.DropManifest(m.Digest) != nil}
+		image := FetchedImage{Digest: m.Digest, Unsure: lost, Blobs: map[Digest]int64{}, Kept: frozen || guard.DropManifest(m.Digest) != nil || ages.standsIn(m.Digest)}
 		image.Used, _ = im.lastUsed(members)
 		for _, member := range members {
 			row := v.manifest(repository, member)

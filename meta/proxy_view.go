@@ -104,3 +104,12 @@ func (p Proxies) Sibling(of *Proxied, d Digest) (string, *metav1.Blob, error) {
 func Confirmed(row *metav1.Tag) int64 {
 	return cmp.Or(row.GetConfirmed(), row.GetPushed().GetWallTime())
 }
+
+// BlocksRestore reports whether a former value of a tag cannot be restored, because it would mix fetched and pushed
+// content (META-16).
+func (p Proxies) BlocksRestore(value Value) bool {
+	if row := p.v.repository(value.Repository); row != nil {
+		return isCached(row) || p.v.held(value.Life, Digest(value.GetDigest())).GetFetched()
+	}
+	return p.v.proxyOf(value.Repository) != nil
+}

@@ -60,7 +60,11 @@ func (h historyService) ListHistory(ctx context.Context, req *adminv1.ListHistor
 		}
 		values, next, err := v.History().Of(life, req.GetTag(), req.GetPageToken(), n)
 		for _, value := range values {
-			out.Values = append(out.Values, valueOf(v.View, value))
+			entry := valueOf(v.View, value)
+			if entry.GetEnded() != nil && v.Proxies().BlocksRestore(value) { // clients show held_until as the deadline for a restore
+				entry.HeldUntil, entry.Released = nil, "cache"
+			}
+			out.Values = append(out.Values, entry)
 		}
 		out.NextPageToken = next
 		return err
@@ -260,7 +264,7 @@ func valueOf(v *meta.View, value meta.Value) *adminv1.Value {
 	out := &adminv1.Value{
 		Repository: value.Repository, Tag: value.Tag, Digest: meta.Digest(value.GetDigest()).String(),
 		Since: actOf(value.GetSince()), Restored: value.GetRestored(), Ended: actOf(value.GetEnded()), Run: value.GetRun(), Rule: value.GetRule(),
-		Restorable: v.History().Restorable(value), NameReused: v.History().NameReused(value.Life),
+		Restorable: v.History().Restorable(value) && !v.Proxies().BlocksRestore(value), NameReused: v.History().NameReused(value.Life),
 	}
 	if out.Ending, out.Released = value.Words(); value.Claims() {
 		out.HeldUntil = timestamppb.New(time.Unix(0, v.WallTimeOf(value.GetUntil())))

@@ -97,6 +97,7 @@ func deletedRepository(v callerView, life meta.Life, former *metav1.FormerLife) 
 	ending, _ := whole.Words()
 	return &adminv1.Value{
 		Repository: life.Repository, Since: actOf(former.GetCreated()), Ended: actOf(former.GetDeleted()), Ending: ending,
-		HeldUntil: timestampOf(v.WallTimeOf(former.GetUntil())), Restorable: true, NameReused: v.History().NameReused(life),
+		HeldUntil: timestampOf(v.WallTimeOf(former.GetUntil())), Restorable: !v.Proxies().BlocksRestore(meta.Value{Life: life}),
+		NameReused: v.History().NameReused(life),
 	}
 }

@@ -46,6 +46,7 @@ func (s proxyService) describe(v callerView, row *metav1.Proxy) (*adminv1.Proxy,
 	p := &adminv1.Proxy{
 		Repositories: row.GetRepositories(), Remote: row.GetRemote(), Upstream: row.GetUpstream(), Allow: row.GetAllow(), Namespaces: row.GetNamespaces(),
 		Fresh: span(row.GetFresh()), Stale: span(row.GetStale()), Keep: span(row.GetKeep()), Size: row.GetSize(),
+		MinAge: span(row.GetMinAge()), KeepRemovedTags: row.GetKeepRemovedTags(),
 		Revision: row.GetSet().GetIndex(), Set: actOf(row.GetSet()),
 	}
 	if s.fetcher != nil {
@@ -63,6 +64,7 @@ func (s proxyService) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest
 	row := &metav1.Proxy{
 		Repositories: p.GetRepositories(), Remote: p.GetRemote(), Upstream: p.GetUpstream(), Allow: p.GetAllow(), Namespaces: p.GetNamespaces(),
 		Fresh: int64(p.GetFresh().AsDuration()), Stale: int64(p.GetStale().AsDuration()), Keep: int64(p.GetKeep().AsDuration()), Size: p.GetSize(),
+		MinAge: int64(p.GetMinAge().AsDuration()), KeepRemovedTags: p.GetKeepRemovedTags(),
 	}
 	result, err := s.proposeChange(ctx, row.GetRepositories(), &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}}})
 	return &adminv1.SetProxyResponse{Revision: result.GetIndex()}, err

@@ -11,7 +11,8 @@
 //   - PROXY-3: Nothing is stored, and no read completes successfully, before the digest is verified.
 //   - PROXY-4: Clients get "not found" only if the upstream said so, or if it accepts the credentials but denies access
 //     to a repository of which nothing is cached. An upstream that is down, slow, rate limited or faulty yields
-//     KIND_UNAVAILABLE or an error with a RetryAfter method. Cached content is then served as stale (see Doubt).
+//     KIND_UNAVAILABLE or an error with a RetryAfter method. Cached content is then served as stale (see Doubt). A
+//     denial by the upstream's policy is no failure: it yields KIND_DENIED, and the tag is not served as stale.
 //   - PROXY-5: Knowing a digest gives no access to content elsewhere in the cluster. The content is fetched, or mounted
 //     from another repository of the same proxy after the upstream has confirmed that this repository has it.
 //   - PROXY-6: A fresh tag costs no upstream request and no write. Neither does a cached digest, unless it lacks a
@@ -20,7 +21,12 @@
 //     These fetches use the same jobs as pulls, so the same rate limit, egress rules, allow list and quota apply.
 //   - PROXY-8: As an exception to PROXY-6, a pull of a cached manifest by digest is reported in the background if the
 //     upstream is a Pontoon.
-//   - Errors tell clients the kind of upstream failure, but never the upstream's address or response text.
+//   - PROXY-9: With a minimum age, a tag advances to the newest of its digests that is old enough and that the upstream
+//     still serves. The state machine measures the age (META-21). Fetches do not wait, so scans and verification run
+//     meanwhile. The caller checks meta.Wait before it serves a manifest.
+//   - PROXY-10: A HEAD request for an uncached manifest costs the upstream no GET, unless a minimum age or a policy
+//     applies. Its tag is cached as soon as any node fetches the manifest.
+//   - Errors tell clients the kind of upstream failure and quote the upstream's error message, but never its address.
 //
 // # Non-guarantees
 //

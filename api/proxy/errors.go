@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/push"
@@ -52,6 +54,48 @@ func isAbsentUpstream(err error) bool {
 	return errors.As(err, &e) && !e.denied
 }
 
+// deniedError means that a policy of the upstream denies an image.
+type deniedError struct{ err *meta.Error }
+
+func (e deniedError) Error() string { return e.err.Error() }
+func (e deniedError) Unwrap() error { return e.err }
+
+func isDeniedUpstream(err error) bool { return errors.As(err, new(deniedError)) }
+
+// responseOf returns the upstream's response that caused err. Its Status is 0 if there was none.
+func responseOf(err error) remote.Error {
+	if e, ok := errors.AsType[*remote.Error](err); ok {
+		return *e
+	}
+	return remote.Error{}
+}
+
+// mayBePolicyDenial reports whether err has the status with which the upstream denies an image by policy: 412 for Harbor,
+// and 403 for Pontoon.
+func (f *fetcher) mayBePolicyDenial(err error) bool {
+	status := responseOf(err).Status
+	return status == http.StatusPreconditionFailed || status == http.StatusForbidden && f.client.IsPontoon()
+}
+
+// isPolicyDenial tells a denial by policy from a denial of access, for which Pontoon also uses 403.
+func (f *fetcher) isPolicyDenial(err error) bool {
+	res := responseOf(err)
+	return f.mayBePolicyDenial(err) && (res.Status == http.StatusPreconditionFailed ||
+		strings.HasPrefix(res.Message, "policy violation: ") || strings.HasPrefix(res.Message, "minimum age: "))
+}
+
+// quoteResponse returns the status and message of the upstream's response, to append to an error. A message without an
+// error code is omitted, because the client composed it and it may name an internal address.
+func quoteResponse(err error) string {
+	switch res := responseOf(err); {
+	case res.Code != "":
+		return fmt.Sprintf(" (%d %s: %s)", res.Status, res.Code, res.Message)
+	case res.Status != 0:
+		return fmt.Sprintf(" (status %d)", res.Status)
+	}
+	return ""
+}
+
 // upstreamError records the outcome of an upstream request and converts its error to one for clients (PROXY-4).
 func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -65,20 +109,25 @@ func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item stri
 	case errors.Is(err, remote.ErrNotFound):
 		f.recordHealth(ctx, f.from.Proxy, nil)
 		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it", item, pattern), false}
+	case f.isPolicyDenial(err):
+		f.recordHealth(ctx, f.from.Proxy, nil)
+		return deniedError{meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "the upstream of %s denies it%s", pattern, quoteResponse(err))}
 	case errors.Is(err, remote.ErrDenied) && !f.known && !f.client.RefusesLogin(ctx): // not an upstream failure: a client's typo must not raise an alert
 		f.cfg.Log.InfoContext(ctx, "an upstream denies a request", "proxy", pattern, "repository", f.from.Upstream, "error", err)
-		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy", item, pattern), true}
+		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy%s", item, pattern, quoteResponse(err)), true}
 	}
 	f.recordHealth(ctx, f.from.Proxy, err)
 	switch {
 	case errors.Is(err, remote.ErrLimited):
-		return rateLimitedError{unavailable(f.from, "limits requests"), time.Now().Add(remote.RetryAfter(err))}
+		return rateLimitedError{unavailable(f.from, "limits requests"+quoteResponse(err)), time.Now().Add(remote.RetryAfter(err))}
 	case errors.Is(err, remote.ErrDenied):
-		return unavailable(f.from, "rejects the proxy's credentials, or none are available")
+		return unavailable(f.from, "rejects the proxy's credentials, or none are available"+quoteResponse(err))
 	case errors.Is(err, remote.ErrCorrupt), errors.Is(err, blobs.ErrCorrupt):
 		return unavailable(f.from, "sends content that does not match "+item)
 	case errors.Is(err, remote.ErrUnsupported), errors.Is(err, remote.ErrRejected):
-		return unavailable(f.from, "has "+item+" in a form that is not supported, or rejects the request")
+		return unavailable(f.from, "has "+item+" in a form that is not supported, or rejects the request"+quoteResponse(err))
+	case responseOf(err).Status != 0:
+		return unavailable(f.from, "responds with an error"+quoteResponse(err))
 	}
 	return unavailable(f.from, "does not respond")
 }

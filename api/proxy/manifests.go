@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 	"time"
 
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
 	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -48,30 +53,38 @@ func Fresh(from *meta.Proxied, tag *metav1.Tag) bool {
 }
 
 // Tag revalidates a tag that is not Fresh and returns its digest, fetching the manifest if necessary. cached is the tag's
-// row, or nil.
+// row, or nil. If no digest of the tag has reached the minimum age, Tag returns one that is waiting: the caller must check
+// meta.Wait.
 func (p *Proxy) Tag(ctx context.Context, from *meta.Proxied, tag string, cached *metav1.Tag) (d meta.Digest, _ Doubt, err error) {
 	j, err := p.tags.join(p, from, tag, func(ctx context.Context, f *fetcher, j *job[meta.Digest]) (err error) {
 		j.result, err = f.revalidate(ctx, tag)
 		return err
 	})
+	return awaitRevalidation(ctx, p, from, tag, cached, meta.Digest(cached.GetDigest()), j, err)
+}
+
+// awaitRevalidation takes the result of jobs.join and returns the job's result. If the job fails and the cached tag may
+// still be served, it returns stale.
+func awaitRevalidation[T any](ctx context.Context, p *Proxy, from *meta.Proxied, tag string, cached *metav1.Tag, stale T, j *job[T], err error) (result T, _ Doubt, _ error) {
 	age, limit := max(ageOf(cached), 0), time.Duration(from.Proxy.GetStale())
 	usable := cached != nil && (limit == 0 || age < limit)
 	switch {
 	case err != nil:
 	case usable:
-		d, err = j.waitAtMost(ctx, from, tagWait)
+		result, err = j.waitAtMost(ctx, from, tagWait)
 	default:
-		d, err = j.wait(ctx)
+		result, err = j.wait(ctx)
 	}
+	removed := isAbsentUpstream(err)
 	switch {
-	case err == nil || ctx.Err() != nil || isAbsentUpstream(err) || cached == nil:
-		return d, Doubt{}, err
-	case usable || isBlockedLocally(err):
-		return meta.Digest(cached.GetDigest()), p.markStale(err, age), nil
+	case err == nil || ctx.Err() != nil || cached == nil || isDeniedUpstream(err) || removed && !from.Proxy.GetKeepRemovedTags():
+		return result, Doubt{}, err
+	case usable || removed || isBlockedLocally(err):
+		return stale, p.markStale(err, age), nil
 	case errors.As(err, new(rateLimitedError)):
-		return "", Doubt{}, err
+		return result, Doubt{}, err
 	}
-	return "", Doubt{}, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY,
+	return result, Doubt{}, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY,
 		"tag %s: was last confirmed %s ago, and is served for %s: %v", tag, age.Round(time.Second), limit, err)
 }
 
@@ -96,56 +109,130 @@ func (f *fetcher) revalidate(ctx context.Context, tag string) (d meta.Digest, er
 	return d, err
 }
 
-// resolve resolves a tag with HEAD, which Docker Hub does not count as a pull, and then fetches the manifest by digest.
-func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) {
-	var row *metav1.Tag
-	err := f.viewLocal(ctx, func(v *meta.View) (err error) {
-		row, err = v.Tag(f.from.Repository, tag)
-		_, err = exists(err)
+// tagState is the local state of a tag. Any field may be nil.
+type tagState struct {
+	cached   *metav1.Tag
+	upstream *metav1.UpstreamTag
+	// due lists the newer digests that have reached the minimum age, newest first.
+	due []meta.Digest
+}
+
+func (f *fetcher) readTag(ctx context.Context, tag string) (s tagState, err error) {
+	err = f.viewLocal(ctx, func(v *meta.View) (err error) {
+		if s.cached, err = v.Tag(f.from.Repository, tag); err != nil && !isUnknown(err) {
+			return err
+		}
+		if s.upstream, err = v.Proxies().UpstreamTag(f.from.Repository, tag); err != nil {
+			return err
+		}
+		s.due, err = v.Proxies().DueDigests(f.from, tag, time.Now().UnixNano())
 		return err
 	})
-	if err != nil || Fresh(f.from, row) { // another job, perhaps on another node, has just revalidated it
+	return s, err
+}
+
+// resolve resolves a tag with HEAD, which Docker Hub does not count as a pull, and then fetches the manifest by digest.
+func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) {
+	state, err := f.readTag(ctx, tag)
+	row := state.cached
+	if err != nil || Fresh(f.from, row) && len(state.due) == 0 { // another job, perhaps on another node, has just revalidated it
 		return meta.Digest(row.GetDigest()), err
 	}
-	head, err := f.client.HeadManifest(ctx, f.from.Upstream, tag)
-	if err = f.upstreamError(ctx, metav1.Noun_NOUN_TAG, "tag "+tag, err); isAbsentUpstream(err) && row != nil {
-		if updateErr := f.updateTag(ctx, tag, row, ""); updateErr != nil { // delete the tag, or the next outage would serve it again
-			return "", updateErr
-		}
+	head, err := f.headManifest(ctx, tag)
+	if err != nil {
+		return "", f.dropIfWithdrawn(ctx, tag, state, err)
 	}
+	d, err := f.digestOf(tag, head)
 	if err != nil {
 		return "", err
-	}
-	d, err := meta.ParseDigest(head.Digest.String())
-	if err != nil {
-		return "", unavailable(f.from, "names tag "+tag+" by a digest that is not supported")
-	}
-	if d == meta.Digest(row.GetDigest()) && f.from.Proxy.GetFresh() == 0 && ageOf(row).Abs() < confirmInterval {
-		return d, nil
 	}
 	if d != meta.Digest(row.GetDigest()) {
 		if err := f.Manifest(ctx, f.from, d); isUnknown(err) {
 			return "", errMoved
 		} else if err != nil {
-			return "", err
+			return "", f.dropIfWithdrawn(ctx, tag, state, err)
 		}
 	}
-	return d, f.updateTag(ctx, tag, row, d)
+	if f.followsWithDelay(tag) {
+		served, admitted, err := f.advance(ctx, tag, state, d)
+		if err != nil || !admitted {
+			return d, err
+		}
+		d = served
+	}
+	if f.wasJustConfirmed(row, d) {
+		return d, nil
+	}
+	return d, f.followTag(ctx, &metav1.FollowTag{Tag: tag, Digest: d.Bytes(), Before: row.GetDigest()})
 }
 
-// updateTag records the upstream's value of a tag; an empty d deletes it. It returns an error only if a local rule blocks
-// the change or the tag has moved. After other failures the client is still served.
-func (f *fetcher) updateTag(ctx context.Context, tag string, row *metav1.Tag, d meta.Digest) error {
-	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_FollowTag{FollowTag: &metav1.FollowTag{
-		Repository: f.from.Repository, Tag: tag, Digest: d.Bytes(), Before: row.GetDigest(),
-	}}})
+// headManifest sends a HEAD request for a tag or digest.
+func (f *fetcher) headManifest(ctx context.Context, reference string) (ocispec.Descriptor, error) {
+	head, err := f.client.HeadManifest(ctx, f.from.Upstream, reference)
+	if f.mayBePolicyDenial(err) { // only the response to a GET has the reason
+		if _, getErr := f.client.GetManifest(ctx, f.from.Upstream, reference); f.mayBePolicyDenial(getErr) {
+			err = getErr
+		}
+	}
+	if strings.Contains(reference, ":") {
+		return head, f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, "manifest "+reference, err)
+	}
+	return head, f.upstreamError(ctx, metav1.Noun_NOUN_TAG, "tag "+reference, err)
+}
+
+func (f *fetcher) digestOf(tag string, head ocispec.Descriptor) (meta.Digest, error) {
+	d, err := meta.ParseDigest(head.Digest.String())
+	if err != nil {
+		return "", unavailable(f.from, "names tag "+tag+" by a digest that is not supported")
+	}
+	return d, nil
+}
+
+// wasJustConfirmed reports whether a proxy that revalidates on every pull can skip the write for an unchanged tag.
+func (f *fetcher) wasJustConfirmed(row *metav1.Tag, d meta.Digest) bool {
+	return d == meta.Digest(row.GetDigest()) && f.from.Proxy.GetFresh() == 0 && ageOf(row).Abs() < confirmInterval
+}
+
+// dropIfWithdrawn deletes a tag if cause says that the upstream has removed or denied it, because the next outage would
+// serve it again. It returns the error for the client.
+func (f *fetcher) dropIfWithdrawn(ctx context.Context, tag string, state tagState, cause error) error {
+	removed, denied := isAbsentUpstream(cause), isDeniedUpstream(cause)
+	if state.upstream != nil && (removed || denied && !f.followsWithDelay(tag)) {
+		f.forgetTag(ctx, tag)
+	}
+	if state.cached != nil && (denied || removed && !f.from.Proxy.GetKeepRemovedTags()) {
+		if err := f.followTag(ctx, &metav1.FollowTag{Tag: tag, Before: state.cached.GetDigest()}); err != nil && !denied {
+			return err
+		}
+	}
+	return cause
+}
+
+func (f *fetcher) noteTag(ctx context.Context, note *metav1.NoteUpstreamTag) error {
+	note.Repository = f.from.Repository
+	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteUpstreamTag{NoteUpstreamTag: note}})
+	return err
+}
+
+// forgetTag deletes what noteTag has recorded.
+func (f *fetcher) forgetTag(ctx context.Context, tag string) {
+	if err := f.noteTag(ctx, &metav1.NoteUpstreamTag{Tag: tag}); err != nil {
+		f.reportNotStored(ctx, "tag "+tag, err)
+	}
+}
+
+// followTag sets a cached tag, or deletes it if the digest is empty. It returns an error only if a local rule blocks the
+// change or the tag has moved. After other failures the client is still served.
+func (f *fetcher) followTag(ctx context.Context, follow *metav1.FollowTag) error {
+	follow.Repository = f.from.Repository
+	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_FollowTag{FollowTag: follow}})
 	switch {
 	case err == nil || isBlockedLocally(err):
 		return err
 	case meta.KindOf(err) == metav1.Kind_KIND_PRECONDITION || isUnknown(err):
 		return errMoved
 	}
-	f.reportNotStored(ctx, "tag "+tag, err)
+	f.reportNotStored(ctx, "tag "+follow.GetTag(), err)
 	return nil
 }
 
@@ -180,6 +267,7 @@ func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 		return lock.fetchOnce(ctx, func() error {
 			err := f.fetchManifest(ctx, d)
 			if err == nil {
+				f.cacheDescribedTags(ctx, d)
 				j.markReady() // clients need not wait for the lock's release
 			}
 			return err
@@ -193,7 +281,7 @@ func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 
 func (f *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
 	item := "manifest " + d.String()
-	got, err := f.client.GetManifest(ctx, f.from.Upstream, d.String())
+	got, err := f.getManifest(ctx, d)
 	if err := f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, item, err); err != nil {
 		return err
 	}
@@ -203,6 +291,22 @@ func (f *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
 		return unavailable(f.from, fmt.Sprintf("has %s in a form that is not accepted here: %v", item, err))
 	}
 	return retryPush(ctx, func() error { return f.repo.Put(ctx, m, nil, nil) }, func() bool { return true })
+}
+
+// getManifest requests a manifest by digest. Some upstreams serve manifests only by tag. The client handles that if it has
+// resolved the tag itself, but the HEAD request may have reached another node.
+func (f *fetcher) getManifest(ctx context.Context, d meta.Digest) (remote.Manifest, error) {
+	got, err := f.client.GetManifest(ctx, f.from.Upstream, d.String())
+	if status := responseOf(err).Status; status != http.StatusNotFound && status != http.StatusInternalServerError {
+		return got, err
+	}
+	tags, _, _ := f.describedTags(ctx, d) // without tags, the upstream's error stands
+	for tag := range tags {
+		if head, headErr := f.client.HeadManifest(ctx, f.from.Upstream, tag); headErr == nil && head.Digest.String() == d.String() {
+			return f.client.GetManifest(ctx, f.from.Upstream, d.String())
+		}
+	}
+	return got, err
 }
 
 // retryPush retries a push after transient errors, such as a leader change or a brief store outage, while canRetry

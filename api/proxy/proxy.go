@@ -53,6 +53,7 @@ type Proxy struct {
 
 	tags      jobs[meta.Digest]
 	manifests jobs[struct{}]
+	heads     jobs[ocispec.Descriptor]
 	sizes     jobs[int64]
 	layers    jobs[*download]
 	tagLists  jobs[[]string]

@@ -23,6 +23,8 @@ type ProxyConfig struct {
 	allow, namespaces []string
 	ttl, fresh, stale time.Duration
 	size              int64
+	minAge            time.Duration
+	keepRemovedTags   bool
 }
 
 func proxyKeys(c *Config) []key {
@@ -50,6 +52,9 @@ func proxyKeys(c *Config) []key {
 			doc: "How long after its last successful check a cached tag is served while the upstream fails. 0 means as long as it is cached."},
 		{path: "proxy.size", into: byteSize{&p.size, 0, 1 << 60}, def: "0",
 			doc: "Total size of cached layers above which images are evicted. 0 means no limit."},
+		{path: "proxy.minage", into: duration{&p.minAge, 0, longest}, def: "0s",
+			doc: "How long a new upstream image must have been known here before it is served. 0 means no wait."},
+		{path: "proxy.keepremovedtags", into: flag{&p.keepRemovedTags}, def: "false", doc: "Keep serving a cached tag after the upstream has removed it."},
 	}
 }
 
@@ -64,6 +69,7 @@ func (c *Config) ForProxy() *metav1.Proxy {
 	}
 	row := &metav1.Proxy{
 		Repositories: p.repositories, Allow: p.allow, Fresh: int64(p.fresh), Stale: int64(p.stale), Keep: int64(p.ttl), Size: p.size,
+		MinAge: int64(p.minAge), KeepRemovedTags: p.keepRemovedTags,
 	}
 	for _, ns := range p.namespaces {
 		row.Namespaces = append(row.Namespaces, strings.ToLower(ns))

@@ -23,7 +23,7 @@ var proxyService = newService(adminv1connect.NewProxyServiceClient)
 
 func newProxy(a *app) *cobra.Command {
 	return group("proxy", "Manage pull-through caches (proxy caches) of other registries",
-		newProxyCreate(a), newProxyUpdate(a), newProxyList(a), newProxyDelete(a))
+		newProxyCreate(a), newProxyUpdate(a), newProxyList(a), newProxyShow(a), newProxyDelete(a), newProxyWaiting(a), newProxyRelease(a))
 }
 
 // proxyPattern turns the prefixes hub and hub/ into the pattern hub/**, so that users need not type a pattern that their
@@ -61,26 +61,31 @@ func newProxyList(a *app) *cobra.Command {
 	}
 }
 
-func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
-	duration := func(d *durationpb.Duration, zero string) string {
-		if d.AsDuration() == 0 {
-			return zero
-		}
-		return units.Duration(int64(d.AsDuration()))
+func proxyDuration(d *durationpb.Duration, zero string) string {
+	if d.AsDuration() == 0 {
+		return zero
 	}
+	return units.Duration(int64(d.AsDuration()))
+}
+
+func proxySize(proxy *adminv1.Proxy) string {
+	if proxy.GetSize() == 0 {
+		return "no limit"
+	}
+	return units.Bytes(proxy.GetSize())
+}
+
+func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 	var rows [][]string
 	var warnings []string
 	for _, proxy := range all {
-		from, size := cmp.Or(proxy.GetRemote(), "proxy.remoteurl"), "no limit"
+		from := cmp.Or(proxy.GetRemote(), "proxy.remoteurl")
 		if proxy.GetUpstream() != "" {
 			from += " (" + proxy.GetUpstream() + ")"
 		}
-		if proxy.GetSize() > 0 {
-			size = units.Bytes(proxy.GetSize())
-		}
 		rows = append(rows, []string{
 			proxy.GetRepositories(), from, verb.Cell(proxy.GetAllow()...), verb.Cell(proxy.GetNamespaces()...),
-			duration(proxy.GetFresh(), "0s"), duration(proxy.GetStale(), "no limit"), duration(proxy.GetKeep(), "no limit"), size,
+			proxyDuration(proxy.GetFresh(), "0s"), proxyDuration(proxy.GetStale(), "no limit"), proxyDuration(proxy.GetKeep(), "no limit"), proxySize(proxy),
 			fmt.Sprint(proxy.GetFetchedRepositories()), fmt.Sprint(proxy.GetFetchedTags()),
 		})
 		if proxy.GetTrouble() != "" {
@@ -88,6 +93,14 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 		}
 	}
 	a.writeTable(w, "PROXY\tREMOTE\tALLOWS\tNS\tFRESH\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
+	for _, proxy := range all {
+		if age := proxyDuration(proxy.GetMinAge(), ""); age != "" {
+			verb.Say(w, "%s serves new images after a minimum age of %s: see `pontoon proxy waiting`", proxy.GetRepositories(), age)
+		}
+		if proxy.GetKeepRemovedTags() {
+			verb.Say(w, "%s keeps tags that its upstream removes", proxy.GetRepositories())
+		}
+	}
 	verb.Warn(w, warnings)
 }
 
@@ -101,7 +114,10 @@ func newProxyDelete(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			const rest = "its cached images are still served, but are no longer refreshed or evicted"
+			rest := "its cached images are still served, but are no longer refreshed or evicted"
+			if proxy.GetMinAge().AsDuration() > 0 {
+				rest += "; images below the minimum age become pullable by digest"
+			}
 			preview := func(w io.Writer) {
 				a.writeProxies(w, proxy)
 				verb.Say(w, "would remove this proxy; %s", rest)

@@ -16,8 +16,9 @@ import (
 
 // proxyFlags holds the flags of `proxy create` and `proxy update`.
 type proxyFlags struct {
-	remote, upstream, tagTTL, maxStale, keep, size string
-	allow, namespaces                              []string
+	remote, upstream, tagTTL, maxStale, keep, size, minAge string
+	keepRemovedTags                                        bool
+	allow, namespaces                                      []string
 }
 
 // addTo adds the flags to cmd. The current values of the fields become the defaults.
@@ -33,7 +34,9 @@ func (pf *proxyFlags) addTo(cmd *cobra.Command) {
 	flagAlias(cmd, "stale", "max-stale")
 	f.StringVar(&pf.keep, "keep", pf.keep, "keep an image for this `DURATION` after its last pull; 0 keeps it indefinitely")
 	f.StringVar(&pf.size, "size", pf.size, "above this `SIZE`, evict the least recently pulled images; 0 means no limit")
-	cmd.PreRunE = nonEmptyFlags("remote", "allow", "tag-ttl", "max-stale", "keep", "size")
+	f.StringVar(&pf.minAge, "min-age", "", "serve a new upstream image only this `DURATION` after the cache first saw it, such as 3d; 0 means no wait")
+	f.BoolVar(&pf.keepRemovedTags, "keep-removed-tags", false, "keep serving a cached tag after the upstream has removed it")
+	cmd.PreRunE = nonEmptyFlags("remote", "allow", "tag-ttl", "max-stale", "keep", "size", "min-age")
 }
 
 // applyTo copies the flags that have a value to p. An empty --upstream or --ns clears that setting.
@@ -54,10 +57,13 @@ func (pf *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	if f.Changed("ns") {
 		p.Namespaces = cleanList(pf.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
 	}
+	if f.Changed("keep-removed-tags") {
+		p.KeepRemovedTags = pf.keepRemovedTags
+	}
 	for _, entry := range []struct {
 		flag, text string
 		into       **durationpb.Duration
-	}{{"tag-ttl", pf.tagTTL, &p.Fresh}, {"max-stale", pf.maxStale, &p.Stale}, {"keep", pf.keep, &p.Keep}} {
+	}{{"tag-ttl", pf.tagTTL, &p.Fresh}, {"max-stale", pf.maxStale, &p.Stale}, {"keep", pf.keep, &p.Keep}, {"min-age", pf.minAge, &p.MinAge}} {
 		if entry.text == "" {
 			continue
 		}
@@ -69,6 +75,7 @@ func (pf *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	}
 	warnIfMinutes(cmd.ErrOrStderr(), "keep", pf.keep)
 	warnIfMinutes(cmd.ErrOrStderr(), "max-stale", pf.maxStale)
+	warnIfMinutes(cmd.ErrOrStderr(), "min-age", pf.minAge)
 	if pf.size != "" {
 		var ok bool
 		if p.Size, ok = units.ParseBytes(pf.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
@@ -116,6 +123,13 @@ func newProxyCreate(a *app) *cobra.Command {
 func (a *app) saveProxy(cmd *cobra.Command, flags *proxyFlags, entry *adminv1.Proxy) error {
 	if err := flags.applyTo(cmd, entry); err != nil {
 		return usageErrorf(cmd, "%v", err)
+	}
+	if entry.GetMinAge().AsDuration() > 0 || entry.GetKeepRemovedTags() {
+		// An older node would silently drop these options. It does not have this service either.
+		probe := &adminv1.ListWaitingImagesRequest{Repositories: entry.GetRepositories()}
+		if _, err := call(cmd.Context(), a, minAgeService, minAgeClient.ListWaitingImages, probe); err != nil {
+			return err
+		}
 	}
 	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: entry})
 	if err != nil {

@@ -62,7 +62,9 @@ func (a *app) formatEnding(v *adminv1.Value) string {
 }
 
 func (a *app) formatRestorable(v *adminv1.Value) string {
-	reason := map[string]string{"window": "trash retention expired", "quota": "purged by the trash quota", "emptied": "emptied from the trash"}
+	reason := map[string]string{
+		"window": "trash retention expired", "quota": "purged by the trash quota", "emptied": "emptied from the trash", "cache": "a pull-through cache follows its upstream",
+	}
 	switch released := cmp.Or(reason[v.GetReleased()], v.GetReleased()); {
 	case v.GetEnded() == nil:
 		return "-"

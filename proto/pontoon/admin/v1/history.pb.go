@@ -38,10 +38,10 @@ type Value struct {
 	Run    uint64 `protobuf:"varint,8,opt,name=run,proto3" json:"run,omitempty"`
 	Rule   string `protobuf:"bytes,9,opt,name=rule,proto3" json:"rule,omitempty"`
 	// A value that has ended has one of these two fields. held_until is when it leaves the trash. released is why it has
-	// left the trash: window, quota or emptied.
+	// left the trash: window, quota or emptied. In the history of a tag it is cache for a value of a pull-through cache.
 	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	Released  string                 `protobuf:"bytes,11,opt,name=released,proto3" json:"released,omitempty"`
-	// True if the value is in the trash or its image still exists.
+	// True if the value is in the trash or its image still exists, except in a pull-through cache.
 	Restorable bool `protobuf:"varint,12,opt,name=restorable,proto3" json:"restorable,omitempty"`
 	// True if the value belongs to a deleted repository whose name has since been reused.
 	NameReused    bool `protobuf:"varint,13,opt,name=name_reused,json=nameReused,proto3" json:"name_reused,omitempty"`

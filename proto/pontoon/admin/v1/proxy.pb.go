@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -42,6 +43,10 @@ type Proxy struct {
 	Keep *durationpb.Duration `protobuf:"bytes,8,opt,name=keep,proto3" json:"keep,omitempty"`
 	// The total size of layers, in bytes, above which images are evicted. 0 means no limit.
 	Size int64 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
+	// How long a new image must have been known here before it is served. 0 means no wait.
+	MinAge *durationpb.Duration `protobuf:"bytes,15,opt,name=min_age,json=minAge,proto3" json:"min_age,omitempty"`
+	// True if a cached tag is still served after the upstream has removed it.
+	KeepRemovedTags bool `protobuf:"varint,16,opt,name=keep_removed_tags,json=keepRemovedTags,proto3" json:"keep_removed_tags,omitempty"`
 	// 0 creates a cache. Otherwise it must be the revision of the cache to replace.
 	Revision uint64 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`
 	// This and the following fields are output only.
@@ -145,6 +150,20 @@ func (x *Proxy) GetSize() int64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *Proxy) GetMinAge() *durationpb.Duration {
+	if x != nil {
+		return x.MinAge
+	}
+	return nil
+}
+
+func (x *Proxy) GetKeepRemovedTags() bool {
+	if x != nil {
+		return x.KeepRemovedTags
+	}
+	return false
 }
 
 func (x *Proxy) GetRevision() uint64 {
@@ -430,11 +449,291 @@ func (*RemoveProxyResponse) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_proxy_proto_rawDescGZIP(), []int{6}
 }
 
+type WaitingImage struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Digest     string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The upstream's tags that had this digest. Empty if it was requested only by digest.
+	Tags          []string               `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
+	FirstSeen     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
+	Until         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitingImage) Reset() {
+	*x = WaitingImage{}
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitingImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitingImage) ProtoMessage() {}
+
+func (x *WaitingImage) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitingImage.ProtoReflect.Descriptor instead.
+func (*WaitingImage) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_proxy_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *WaitingImage) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *WaitingImage) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *WaitingImage) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *WaitingImage) GetFirstSeen() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstSeen
+	}
+	return nil
+}
+
+func (x *WaitingImage) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+type ListWaitingImagesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A repository or a pattern. Empty means all.
+	Repositories  string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWaitingImagesRequest) Reset() {
+	*x = ListWaitingImagesRequest{}
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWaitingImagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWaitingImagesRequest) ProtoMessage() {}
+
+func (x *ListWaitingImagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWaitingImagesRequest.ProtoReflect.Descriptor instead.
+func (*ListWaitingImagesRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_proxy_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ListWaitingImagesRequest) GetRepositories() string {
+	if x != nil {
+		return x.Repositories
+	}
+	return ""
+}
+
+type ListWaitingImagesResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Images []*WaitingImage        `protobuf:"bytes,1,rep,name=images,proto3" json:"images,omitempty"`
+	// True if more than 5,000 images are waiting, and the list is incomplete.
+	Truncated     bool `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWaitingImagesResponse) Reset() {
+	*x = ListWaitingImagesResponse{}
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWaitingImagesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWaitingImagesResponse) ProtoMessage() {}
+
+func (x *ListWaitingImagesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWaitingImagesResponse.ProtoReflect.Descriptor instead.
+func (*ListWaitingImagesResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_proxy_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListWaitingImagesResponse) GetImages() []*WaitingImage {
+	if x != nil {
+		return x.Images
+	}
+	return nil
+}
+
+func (x *ListWaitingImagesResponse) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+type ReleaseImageRequest struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	// A digest, or a tag for the newest digest that the cache has seen for it.
+	Reference     string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseImageRequest) Reset() {
+	*x = ReleaseImageRequest{}
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseImageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseImageRequest) ProtoMessage() {}
+
+func (x *ReleaseImageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseImageRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseImageRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_proxy_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReleaseImageRequest) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *ReleaseImageRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+type ReleaseImageResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseImageResponse) Reset() {
+	*x = ReleaseImageResponse{}
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseImageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseImageResponse) ProtoMessage() {}
+
+func (x *ReleaseImageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_proxy_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseImageResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseImageResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_proxy_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ReleaseImageResponse) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *ReleaseImageResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 var File_pontoon_admin_v1_proxy_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_proxy_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/admin/v1/proxy.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1epontoon/admin/v1/history.proto\"\xef\x03\n" +
+	"\x1cpontoon/admin/v1/proxy.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\"\xcf\x04\n" +
 	"\x05Proxy\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x16\n" +
 	"\x06remote\x18\x02 \x01(\tR\x06remote\x12\x1a\n" +
@@ -446,7 +745,9 @@ const file_pontoon_admin_v1_proxy_proto_rawDesc = "" +
 	"\x05fresh\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05fresh\x12/\n" +
 	"\x05stale\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05stale\x12-\n" +
 	"\x04keep\x18\b \x01(\v2\x19.google.protobuf.DurationR\x04keep\x12\x12\n" +
-	"\x04size\x18\t \x01(\x03R\x04size\x12\x1a\n" +
+	"\x04size\x18\t \x01(\x03R\x04size\x122\n" +
+	"\amin_age\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x06minAge\x12*\n" +
+	"\x11keep_removed_tags\x18\x10 \x01(\bR\x0fkeepRemovedTags\x12\x1a\n" +
 	"\brevision\x18\n" +
 	" \x01(\x04R\brevision\x12'\n" +
 	"\x03set\x18\v \x01(\v2\x15.pontoon.admin.v1.ActR\x03set\x121\n" +
@@ -462,11 +763,36 @@ const file_pontoon_admin_v1_proxy_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"8\n" +
 	"\x12RemoveProxyRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\"\x15\n" +
-	"\x13RemoveProxyResponse2\x9e\x02\n" +
+	"\x13RemoveProxyResponse\"\xc7\x01\n" +
+	"\fWaitingImage\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x12\n" +
+	"\x04tags\x18\x03 \x03(\tR\x04tags\x129\n" +
+	"\n" +
+	"first_seen\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tfirstSeen\x120\n" +
+	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\">\n" +
+	"\x18ListWaitingImagesRequest\x12\"\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\"q\n" +
+	"\x19ListWaitingImagesResponse\x126\n" +
+	"\x06images\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.WaitingImageR\x06images\x12\x1c\n" +
+	"\ttruncated\x18\x02 \x01(\bR\ttruncated\"S\n" +
+	"\x13ReleaseImageRequest\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x1c\n" +
+	"\treference\x18\x02 \x01(\tR\treference\"D\n" +
+	"\x14ReleaseImageResponse\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index2\x9e\x02\n" +
 	"\fProxyService\x12_\n" +
 	"\vListProxies\x12$.pontoon.admin.v1.ListProxiesRequest\x1a%.pontoon.admin.v1.ListProxiesResponse\"\x03\x90\x02\x01\x12Q\n" +
 	"\bSetProxy\x12!.pontoon.admin.v1.SetProxyRequest\x1a\".pontoon.admin.v1.SetProxyResponse\x12Z\n" +
-	"\vRemoveProxy\x12$.pontoon.admin.v1.RemoveProxyRequest\x1a%.pontoon.admin.v1.RemoveProxyResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\vRemoveProxy\x12$.pontoon.admin.v1.RemoveProxyRequest\x1a%.pontoon.admin.v1.RemoveProxyResponse2\xe1\x01\n" +
+	"\rMinAgeService\x12q\n" +
+	"\x11ListWaitingImages\x12*.pontoon.admin.v1.ListWaitingImagesRequest\x1a+.pontoon.admin.v1.ListWaitingImagesResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\fReleaseImage\x12%.pontoon.admin.v1.ReleaseImageRequest\x1a&.pontoon.admin.v1.ReleaseImageResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_proxy_proto_rawDescOnce sync.Once
@@ -480,36 +806,50 @@ func file_pontoon_admin_v1_proxy_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_proxy_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_proxy_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_pontoon_admin_v1_proxy_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_pontoon_admin_v1_proxy_proto_goTypes = []any{
-	(*Proxy)(nil),               // 0: pontoon.admin.v1.Proxy
-	(*ListProxiesRequest)(nil),  // 1: pontoon.admin.v1.ListProxiesRequest
-	(*ListProxiesResponse)(nil), // 2: pontoon.admin.v1.ListProxiesResponse
-	(*SetProxyRequest)(nil),     // 3: pontoon.admin.v1.SetProxyRequest
-	(*SetProxyResponse)(nil),    // 4: pontoon.admin.v1.SetProxyResponse
-	(*RemoveProxyRequest)(nil),  // 5: pontoon.admin.v1.RemoveProxyRequest
-	(*RemoveProxyResponse)(nil), // 6: pontoon.admin.v1.RemoveProxyResponse
-	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
-	(*Act)(nil),                 // 8: pontoon.admin.v1.Act
+	(*Proxy)(nil),                     // 0: pontoon.admin.v1.Proxy
+	(*ListProxiesRequest)(nil),        // 1: pontoon.admin.v1.ListProxiesRequest
+	(*ListProxiesResponse)(nil),       // 2: pontoon.admin.v1.ListProxiesResponse
+	(*SetProxyRequest)(nil),           // 3: pontoon.admin.v1.SetProxyRequest
+	(*SetProxyResponse)(nil),          // 4: pontoon.admin.v1.SetProxyResponse
+	(*RemoveProxyRequest)(nil),        // 5: pontoon.admin.v1.RemoveProxyRequest
+	(*RemoveProxyResponse)(nil),       // 6: pontoon.admin.v1.RemoveProxyResponse
+	(*WaitingImage)(nil),              // 7: pontoon.admin.v1.WaitingImage
+	(*ListWaitingImagesRequest)(nil),  // 8: pontoon.admin.v1.ListWaitingImagesRequest
+	(*ListWaitingImagesResponse)(nil), // 9: pontoon.admin.v1.ListWaitingImagesResponse
+	(*ReleaseImageRequest)(nil),       // 10: pontoon.admin.v1.ReleaseImageRequest
+	(*ReleaseImageResponse)(nil),      // 11: pontoon.admin.v1.ReleaseImageResponse
+	(*durationpb.Duration)(nil),       // 12: google.protobuf.Duration
+	(*Act)(nil),                       // 13: pontoon.admin.v1.Act
+	(*timestamppb.Timestamp)(nil),     // 14: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_proxy_proto_depIdxs = []int32{
-	7, // 0: pontoon.admin.v1.Proxy.fresh:type_name -> google.protobuf.Duration
-	7, // 1: pontoon.admin.v1.Proxy.stale:type_name -> google.protobuf.Duration
-	7, // 2: pontoon.admin.v1.Proxy.keep:type_name -> google.protobuf.Duration
-	8, // 3: pontoon.admin.v1.Proxy.set:type_name -> pontoon.admin.v1.Act
-	0, // 4: pontoon.admin.v1.ListProxiesResponse.proxies:type_name -> pontoon.admin.v1.Proxy
-	0, // 5: pontoon.admin.v1.SetProxyRequest.proxy:type_name -> pontoon.admin.v1.Proxy
-	1, // 6: pontoon.admin.v1.ProxyService.ListProxies:input_type -> pontoon.admin.v1.ListProxiesRequest
-	3, // 7: pontoon.admin.v1.ProxyService.SetProxy:input_type -> pontoon.admin.v1.SetProxyRequest
-	5, // 8: pontoon.admin.v1.ProxyService.RemoveProxy:input_type -> pontoon.admin.v1.RemoveProxyRequest
-	2, // 9: pontoon.admin.v1.ProxyService.ListProxies:output_type -> pontoon.admin.v1.ListProxiesResponse
-	4, // 10: pontoon.admin.v1.ProxyService.SetProxy:output_type -> pontoon.admin.v1.SetProxyResponse
-	6, // 11: pontoon.admin.v1.ProxyService.RemoveProxy:output_type -> pontoon.admin.v1.RemoveProxyResponse
-	9, // [9:12] is the sub-list for method output_type
-	6, // [6:9] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	12, // 0: pontoon.admin.v1.Proxy.fresh:type_name -> google.protobuf.Duration
+	12, // 1: pontoon.admin.v1.Proxy.stale:type_name -> google.protobuf.Duration
+	12, // 2: pontoon.admin.v1.Proxy.keep:type_name -> google.protobuf.Duration
+	12, // 3: pontoon.admin.v1.Proxy.min_age:type_name -> google.protobuf.Duration
+	13, // 4: pontoon.admin.v1.Proxy.set:type_name -> pontoon.admin.v1.Act
+	0,  // 5: pontoon.admin.v1.ListProxiesResponse.proxies:type_name -> pontoon.admin.v1.Proxy
+	0,  // 6: pontoon.admin.v1.SetProxyRequest.proxy:type_name -> pontoon.admin.v1.Proxy
+	14, // 7: pontoon.admin.v1.WaitingImage.first_seen:type_name -> google.protobuf.Timestamp
+	14, // 8: pontoon.admin.v1.WaitingImage.until:type_name -> google.protobuf.Timestamp
+	7,  // 9: pontoon.admin.v1.ListWaitingImagesResponse.images:type_name -> pontoon.admin.v1.WaitingImage
+	1,  // 10: pontoon.admin.v1.ProxyService.ListProxies:input_type -> pontoon.admin.v1.ListProxiesRequest
+	3,  // 11: pontoon.admin.v1.ProxyService.SetProxy:input_type -> pontoon.admin.v1.SetProxyRequest
+	5,  // 12: pontoon.admin.v1.ProxyService.RemoveProxy:input_type -> pontoon.admin.v1.RemoveProxyRequest
+	8,  // 13: pontoon.admin.v1.MinAgeService.ListWaitingImages:input_type -> pontoon.admin.v1.ListWaitingImagesRequest
+	10, // 14: pontoon.admin.v1.MinAgeService.ReleaseImage:input_type -> pontoon.admin.v1.ReleaseImageRequest
+	2,  // 15: pontoon.admin.v1.ProxyService.ListProxies:output_type -> pontoon.admin.v1.ListProxiesResponse
+	4,  // 16: pontoon.admin.v1.ProxyService.SetProxy:output_type -> pontoon.admin.v1.SetProxyResponse
+	6,  // 17: pontoon.admin.v1.ProxyService.RemoveProxy:output_type -> pontoon.admin.v1.RemoveProxyResponse
+	9,  // 18: pontoon.admin.v1.MinAgeService.ListWaitingImages:output_type -> pontoon.admin.v1.ListWaitingImagesResponse
+	11, // 19: pontoon.admin.v1.MinAgeService.ReleaseImage:output_type -> pontoon.admin.v1.ReleaseImageResponse
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_proxy_proto_init() }
@@ -524,9 +864,9 @@ func file_pontoon_admin_v1_proxy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_proxy_proto_rawDesc), len(file_pontoon_admin_v1_proxy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   12,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_pontoon_admin_v1_proxy_proto_goTypes,
 		DependencyIndexes: file_pontoon_admin_v1_proxy_proto_depIdxs,

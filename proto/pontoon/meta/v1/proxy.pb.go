@@ -43,9 +43,13 @@ type Proxy struct {
 	// The total size of layers, in bytes, above which the least recently pulled images are evicted. 0 means no limit.
 	Size int64 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
 	// Set by Apply.
-	Set           *Stamp `protobuf:"bytes,10,opt,name=set,proto3" json:"set,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Set *Stamp `protobuf:"bytes,10,opt,name=set,proto3" json:"set,omitempty"`
+	// How long a new manifest must have been known here before it is served. 0 means no wait. Since version 10.
+	MinAge int64 `protobuf:"varint,11,opt,name=min_age,json=minAge,proto3" json:"min_age,omitempty"`
+	// True if a cached tag is still served after the upstream has removed it. Since version 10.
+	KeepRemovedTags bool `protobuf:"varint,12,opt,name=keep_removed_tags,json=keepRemovedTags,proto3" json:"keep_removed_tags,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Proxy) Reset() {
@@ -146,6 +150,20 @@ func (x *Proxy) GetSet() *Stamp {
 		return x.Set
 	}
 	return nil
+}
+
+func (x *Proxy) GetMinAge() int64 {
+	if x != nil {
+		return x.MinAge
+	}
+	return 0
+}
+
+func (x *Proxy) GetKeepRemovedTags() bool {
+	if x != nil {
+		return x.KeepRemovedTags
+	}
+	return false
 }
 
 // ProxyNamespace is the row that maps a value of ?ns= to a cache.
@@ -300,7 +318,9 @@ type FollowTag struct {
 	// The digest of a manifest in the repository. Empty if the upstream does not have the tag.
 	Digest []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The tag's digest here before the upstream was queried. The tag is changed only if it still has this digest.
-	Before        []byte `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
+	Before []byte `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
+	// The wall time of the upstream's response, if it is not recent. Since version 10.
+	Confirmed     int64 `protobuf:"varint,5,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,6 +381,13 @@ func (x *FollowTag) GetBefore() []byte {
 		return x.Before
 	}
 	return nil
+}
+
+func (x *FollowTag) GetConfirmed() int64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
 }
 
 // EvictImage deletes a cached image with its tags, platforms and signatures, unless it was used after the log index
@@ -425,11 +452,368 @@ func (x *EvictImage) GetJudged() uint64 {
 	return 0
 }
 
+// ProxySighting is the row that records when a cache with a minimum age first fetched a manifest. Since version 10.
+type ProxySighting struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The start of the wait, in cluster time without the jumps made by restores.
+	Since int64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	// The wall time of the first fetch, for display.
+	WallTime int64 `protobuf:"varint,2,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	// True once the manifest may be served.
+	Admitted bool `protobuf:"varint,3,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	// True if the manifest was evicted and has not been fetched since.
+	Evicted bool `protobuf:"varint,4,opt,name=evicted,proto3" json:"evicted,omitempty"`
+	// The deadline after which the row is deleted, unless the repository has the manifest.
+	Expires       int64 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProxySighting) Reset() {
+	*x = ProxySighting{}
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProxySighting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProxySighting) ProtoMessage() {}
+
+func (x *ProxySighting) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProxySighting.ProtoReflect.Descriptor instead.
+func (*ProxySighting) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_proxy_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ProxySighting) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *ProxySighting) GetWallTime() int64 {
+	if x != nil {
+		return x.WallTime
+	}
+	return 0
+}
+
+func (x *ProxySighting) GetAdmitted() bool {
+	if x != nil {
+		return x.Admitted
+	}
+	return false
+}
+
+func (x *ProxySighting) GetEvicted() bool {
+	if x != nil {
+		return x.Evicted
+	}
+	return false
+}
+
+func (x *ProxySighting) GetExpires() int64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+// UpstreamTag is the row that holds what a cache knows about an upstream's tag beyond the cached tag. Since version 10.
+type UpstreamTag struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The digests that the upstream gave the tag, oldest first. Without a minimum age there is only one.
+	Digests [][]byte `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	// The media type and size from a HEAD response, if the manifest was not fetched.
+	MediaType string `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
+	Size      int64  `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	// The wall time of the last NoteUpstreamTag.
+	Confirmed int64 `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// The deadline after which the row is deleted.
+	Expires       int64 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpstreamTag) Reset() {
+	*x = UpstreamTag{}
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpstreamTag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpstreamTag) ProtoMessage() {}
+
+func (x *UpstreamTag) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpstreamTag.ProtoReflect.Descriptor instead.
+func (*UpstreamTag) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_proxy_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *UpstreamTag) GetDigests() [][]byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+func (x *UpstreamTag) GetMediaType() string {
+	if x != nil {
+		return x.MediaType
+	}
+	return ""
+}
+
+func (x *UpstreamTag) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *UpstreamTag) GetConfirmed() int64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+func (x *UpstreamTag) GetExpires() int64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+// NoteUpstreamTag records the upstream's current digest of a tag, without changing the cached tag. Since version 10.
+type NoteUpstreamTag struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
+	// Empty if the upstream does not have the tag.
+	Digest []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Set if the manifest was not fetched.
+	MediaType string `protobuf:"bytes,4,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
+	Size      int64  `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
+	// An earlier digest of the tag that the upstream no longer serves.
+	Withdrawn     []byte `protobuf:"bytes,6,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteUpstreamTag) Reset() {
+	*x = NoteUpstreamTag{}
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteUpstreamTag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteUpstreamTag) ProtoMessage() {}
+
+func (x *NoteUpstreamTag) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteUpstreamTag.ProtoReflect.Descriptor instead.
+func (*NoteUpstreamTag) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_proxy_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *NoteUpstreamTag) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *NoteUpstreamTag) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+func (x *NoteUpstreamTag) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *NoteUpstreamTag) GetMediaType() string {
+	if x != nil {
+		return x.MediaType
+	}
+	return ""
+}
+
+func (x *NoteUpstreamTag) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *NoteUpstreamTag) GetWithdrawn() []byte {
+	if x != nil {
+		return x.Withdrawn
+	}
+	return nil
+}
+
+// AdmitImage allows a cached manifest to be served, if it has reached the minimum age. Since version 10.
+type AdmitImage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdmitImage) Reset() {
+	*x = AdmitImage{}
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmitImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmitImage) ProtoMessage() {}
+
+func (x *AdmitImage) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmitImage.ProtoReflect.Descriptor instead.
+func (*AdmitImage) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_proxy_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *AdmitImage) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *AdmitImage) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+// ReleaseImage allows a cached manifest to be served before it has reached the minimum age. Since version 10.
+type ReleaseImage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseImage) Reset() {
+	*x = ReleaseImage{}
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseImage) ProtoMessage() {}
+
+func (x *ReleaseImage) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_proxy_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseImage.ProtoReflect.Descriptor instead.
+func (*ReleaseImage) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_proxy_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReleaseImage) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *ReleaseImage) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 var File_pontoon_meta_v1_proxy_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_proxy_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpontoon/meta/v1/proxy.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\x93\x02\n" +
+	"\x1bpontoon/meta/v1/proxy.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xd8\x02\n" +
 	"\x05Proxy\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x16\n" +
 	"\x06remote\x18\x02 \x01(\tR\x06remote\x12\x1a\n" +
@@ -443,28 +827,65 @@ const file_pontoon_meta_v1_proxy_proto_rawDesc = "" +
 	"\x04keep\x18\b \x01(\x03R\x04keep\x12\x12\n" +
 	"\x04size\x18\t \x01(\x03R\x04size\x12(\n" +
 	"\x03set\x18\n" +
-	" \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\"4\n" +
+	" \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x12\x17\n" +
+	"\amin_age\x18\v \x01(\x03R\x06minAge\x12*\n" +
+	"\x11keep_removed_tags\x18\f \x01(\bR\x0fkeepRemovedTags\"4\n" +
 	"\x0eProxyNamespace\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\"T\n" +
 	"\bSetProxy\x12,\n" +
 	"\x05proxy\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ProxyR\x05proxy\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"1\n" +
 	"\vRemoveProxy\x12\"\n" +
-	"\frepositories\x18\x01 \x01(\tR\frepositories\"m\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\"\x8b\x01\n" +
 	"\tFollowTag\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\fR\x06digest\x12\x16\n" +
-	"\x06before\x18\x04 \x01(\fR\x06before\"\\\n" +
+	"\x06before\x18\x04 \x01(\fR\x06before\x12\x1c\n" +
+	"\tconfirmed\x18\x05 \x01(\x03R\tconfirmed\"\\\n" +
 	"\n" +
 	"EvictImage\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x16\n" +
-	"\x06judged\x18\x03 \x01(\x04R\x06judgedBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\x06judged\x18\x03 \x01(\x04R\x06judged\"\x92\x01\n" +
+	"\rProxySighting\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x1b\n" +
+	"\twall_time\x18\x02 \x01(\x03R\bwallTime\x12\x1a\n" +
+	"\badmitted\x18\x03 \x01(\bR\badmitted\x12\x18\n" +
+	"\aevicted\x18\x04 \x01(\bR\aevicted\x12\x18\n" +
+	"\aexpires\x18\x05 \x01(\x03R\aexpires\"\x92\x01\n" +
+	"\vUpstreamTag\x12\x18\n" +
+	"\adigests\x18\x01 \x03(\fR\adigests\x12\x1d\n" +
+	"\n" +
+	"media_type\x18\x02 \x01(\tR\tmediaType\x12\x12\n" +
+	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x1c\n" +
+	"\tconfirmed\x18\x04 \x01(\x03R\tconfirmed\x12\x18\n" +
+	"\aexpires\x18\x05 \x01(\x03R\aexpires\"\xac\x01\n" +
+	"\x0fNoteUpstreamTag\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x10\n" +
+	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\x12\x1d\n" +
+	"\n" +
+	"media_type\x18\x04 \x01(\tR\tmediaType\x12\x12\n" +
+	"\x04size\x18\x05 \x01(\x03R\x04size\x12\x1c\n" +
+	"\twithdrawn\x18\x06 \x01(\fR\twithdrawn\"D\n" +
+	"\n" +
+	"AdmitImage\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"F\n" +
+	"\fReleaseImage\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digestBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_proxy_proto_rawDescOnce sync.Once
@@ -478,24 +899,29 @@ func file_pontoon_meta_v1_proxy_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_proxy_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_proxy_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_pontoon_meta_v1_proxy_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_pontoon_meta_v1_proxy_proto_goTypes = []any{
-	(*Proxy)(nil),          // 0: pontoon.meta.v1.Proxy
-	(*ProxyNamespace)(nil), // 1: pontoon.meta.v1.ProxyNamespace
-	(*SetProxy)(nil),       // 2: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),    // 3: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),      // 4: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),     // 5: pontoon.meta.v1.EvictImage
-	(*Stamp)(nil),          // 6: pontoon.meta.v1.Stamp
+	(*Proxy)(nil),           // 0: pontoon.meta.v1.Proxy
+	(*ProxyNamespace)(nil),  // 1: pontoon.meta.v1.ProxyNamespace
+	(*SetProxy)(nil),        // 2: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),     // 3: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),       // 4: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),      // 5: pontoon.meta.v1.EvictImage
+	(*ProxySighting)(nil),   // 6: pontoon.meta.v1.ProxySighting
+	(*UpstreamTag)(nil),     // 7: pontoon.meta.v1.UpstreamTag
+	(*NoteUpstreamTag)(nil), // 8: pontoon.meta.v1.NoteUpstreamTag
+	(*AdmitImage)(nil),      // 9: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),    // 10: pontoon.meta.v1.ReleaseImage
+	(*Stamp)(nil),           // 11: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_proxy_proto_depIdxs = []int32{
-	6, // 0: pontoon.meta.v1.Proxy.set:type_name -> pontoon.meta.v1.Stamp
-	0, // 1: pontoon.meta.v1.SetProxy.proxy:type_name -> pontoon.meta.v1.Proxy
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	11, // 0: pontoon.meta.v1.Proxy.set:type_name -> pontoon.meta.v1.Stamp
+	0,  // 1: pontoon.meta.v1.SetProxy.proxy:type_name -> pontoon.meta.v1.Proxy
+	2,  // [2:2] is the sub-list for method output_type
+	2,  // [2:2] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_proxy_proto_init() }
@@ -510,7 +936,7 @@ func file_pontoon_meta_v1_proxy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_proxy_proto_rawDesc), len(file_pontoon_meta_v1_proxy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// ProxyServiceName is the fully-qualified name of the ProxyService service.
 	ProxyServiceName = "pontoon.admin.v1.ProxyService"
+	// MinAgeServiceName is the fully-qualified name of the MinAgeService service.
+	MinAgeServiceName = "pontoon.admin.v1.MinAgeService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -41,6 +43,12 @@ const (
 	// ProxyServiceRemoveProxyProcedure is the fully-qualified name of the ProxyService's RemoveProxy
 	// RPC.
 	ProxyServiceRemoveProxyProcedure = "/pontoon.admin.v1.ProxyService/RemoveProxy"
+	// MinAgeServiceListWaitingImagesProcedure is the fully-qualified name of the MinAgeService's
+	// ListWaitingImages RPC.
+	MinAgeServiceListWaitingImagesProcedure = "/pontoon.admin.v1.MinAgeService/ListWaitingImages"
+	// MinAgeServiceReleaseImageProcedure is the fully-qualified name of the MinAgeService's
+	// ReleaseImage RPC.
+	MinAgeServiceReleaseImageProcedure = "/pontoon.admin.v1.MinAgeService/ReleaseImage"
 )
 
 // ProxyServiceClient is a client for the pontoon.admin.v1.ProxyService service.
@@ -183,4 +191,114 @@ func (UnimplementedProxyServiceHandler) SetProxy(context.Context, *v1.SetProxyRe
 
 func (UnimplementedProxyServiceHandler) RemoveProxy(context.Context, *v1.RemoveProxyRequest) (*v1.RemoveProxyResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.ProxyService.RemoveProxy is not implemented"))
+}
+
+// MinAgeServiceClient is a client for the pontoon.admin.v1.MinAgeService service.
+type MinAgeServiceClient interface {
+	// ListWaitingImages lists the waiting images in the repositories that the caller may review.
+	ListWaitingImages(context.Context, *v1.ListWaitingImagesRequest) (*v1.ListWaitingImagesResponse, error)
+	// ReleaseImage ends the wait of an image and its platforms. The caller must be an admin of the whole cache.
+	ReleaseImage(context.Context, *v1.ReleaseImageRequest) (*v1.ReleaseImageResponse, error)
+}
+
+// NewMinAgeServiceClient constructs a client for the pontoon.admin.v1.MinAgeService service. By
+// default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses,
+// and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewMinAgeServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) MinAgeServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	minAgeServiceMethods := v1.File_pontoon_admin_v1_proxy_proto.Services().ByName("MinAgeService").Methods()
+	return &minAgeServiceClient{
+		listWaitingImages: connect.NewClient[v1.ListWaitingImagesRequest, v1.ListWaitingImagesResponse](
+			httpClient,
+			baseURL+MinAgeServiceListWaitingImagesProcedure,
+			connect.WithSchema(minAgeServiceMethods.ByName("ListWaitingImages")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		releaseImage: connect.NewClient[v1.ReleaseImageRequest, v1.ReleaseImageResponse](
+			httpClient,
+			baseURL+MinAgeServiceReleaseImageProcedure,
+			connect.WithSchema(minAgeServiceMethods.ByName("ReleaseImage")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// minAgeServiceClient implements MinAgeServiceClient.
+type minAgeServiceClient struct {
+	listWaitingImages *connect.Client[v1.ListWaitingImagesRequest, v1.ListWaitingImagesResponse]
+	releaseImage      *connect.Client[v1.ReleaseImageRequest, v1.ReleaseImageResponse]
+}
+
+// ListWaitingImages calls pontoon.admin.v1.MinAgeService.ListWaitingImages.
+func (c *minAgeServiceClient) ListWaitingImages(ctx context.Context, req *v1.ListWaitingImagesRequest) (*v1.ListWaitingImagesResponse, error) {
+	response, err := c.listWaitingImages.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReleaseImage calls pontoon.admin.v1.MinAgeService.ReleaseImage.
+func (c *minAgeServiceClient) ReleaseImage(ctx context.Context, req *v1.ReleaseImageRequest) (*v1.ReleaseImageResponse, error) {
+	response, err := c.releaseImage.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// MinAgeServiceHandler is an implementation of the pontoon.admin.v1.MinAgeService service.
+type MinAgeServiceHandler interface {
+	// ListWaitingImages lists the waiting images in the repositories that the caller may review.
+	ListWaitingImages(context.Context, *v1.ListWaitingImagesRequest) (*v1.ListWaitingImagesResponse, error)
+	// ReleaseImage ends the wait of an image and its platforms. The caller must be an admin of the whole cache.
+	ReleaseImage(context.Context, *v1.ReleaseImageRequest) (*v1.ReleaseImageResponse, error)
+}
+
+// NewMinAgeServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewMinAgeServiceHandler(svc MinAgeServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	minAgeServiceMethods := v1.File_pontoon_admin_v1_proxy_proto.Services().ByName("MinAgeService").Methods()
+	minAgeServiceListWaitingImagesHandler := connect.NewUnaryHandlerSimple(
+		MinAgeServiceListWaitingImagesProcedure,
+		svc.ListWaitingImages,
+		connect.WithSchema(minAgeServiceMethods.ByName("ListWaitingImages")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	minAgeServiceReleaseImageHandler := connect.NewUnaryHandlerSimple(
+		MinAgeServiceReleaseImageProcedure,
+		svc.ReleaseImage,
+		connect.WithSchema(minAgeServiceMethods.ByName("ReleaseImage")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/pontoon.admin.v1.MinAgeService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case MinAgeServiceListWaitingImagesProcedure:
+			minAgeServiceListWaitingImagesHandler.ServeHTTP(w, r)
+		case MinAgeServiceReleaseImageProcedure:
+			minAgeServiceReleaseImageHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedMinAgeServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedMinAgeServiceHandler struct{}
+
+func (UnimplementedMinAgeServiceHandler) ListWaitingImages(context.Context, *v1.ListWaitingImagesRequest) (*v1.ListWaitingImagesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.MinAgeService.ListWaitingImages is not implemented"))
+}
+
+func (UnimplementedMinAgeServiceHandler) ReleaseImage(context.Context, *v1.ReleaseImageRequest) (*v1.ReleaseImageResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.MinAgeService.ReleaseImage is not implemented"))
 }

@@ -1,0 +1,93 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// This file implements the minimum age (PROXY-9). The node's clock only selects the moment at which admission is
+// proposed. The state machine decides.
+
+// followsWithDelay reports whether a tag is subject to a minimum age. The tag of a signature follows the upstream at once.
+func (f *fetcher) followsWithDelay(tag string) bool {
+	return f.from.Proxy.GetMinAge() > 0 && meta.SubjectOfTag(tag) == ""
+}
+
+// advance records that the upstream's tag points to latest, and returns the newest digest of the tag that may be served.
+// admitted is false if there is none.
+func (f *fetcher) advance(ctx context.Context, tag string, state tagState, latest meta.Digest) (_ meta.Digest, admitted bool, err error) {
+	if latest != meta.LatestDigest(state.upstream) {
+		if err := f.noteTag(ctx, &metav1.NoteUpstreamTag{Tag: tag, Digest: latest.Bytes()}); err != nil {
+			return "", false, err
+		}
+		// Signatures are verified during the wait. If this job fails or is rejected, the first pull fetches them.
+		_, _ = f.platforms.join(f.Proxy, f.from, "signatures "+string(latest), func(ctx context.Context, f *fetcher, _ *job[struct{}]) error {
+			return f.FetchSignatures(ctx, f.from, latest, true)
+		})
+	}
+	if state, err = f.readTag(ctx, tag); err != nil {
+		return "", false, err
+	}
+	for _, d := range state.due {
+		if d != latest {
+			err = f.checkStillOffered(ctx, d)
+		}
+		if err == nil {
+			err = f.Manifest(ctx, f.from, d) // it may have been evicted
+		}
+		if err == nil {
+			err = f.proposeAdmission(ctx, d)
+		}
+		switch {
+		case err == nil:
+			return d, true, nil
+		case isAbsentUpstream(err), isDeniedUpstream(err):
+			err = f.noteTag(ctx, &metav1.NoteUpstreamTag{Tag: tag, Digest: latest.Bytes(), Withdrawn: d.Bytes()})
+		case errors.As(err, new(tooEarlyError)):
+			err = nil
+		}
+		if err != nil {
+			return "", false, err
+		}
+	}
+	return meta.Digest(state.cached.GetDigest()), state.cached != nil, nil
+}
+
+// checkStillOffered returns an error unless the upstream still serves a manifest. An image that was withdrawn during its
+// wait must not be served from the cache afterward.
+func (f *fetcher) checkStillOffered(ctx context.Context, d meta.Digest) error {
+	_, err := f.headManifest(ctx, d.String())
+	return err
+}
+
+// tooEarlyError is the state machine's denial of an admission that this node's clock took to be due.
+type tooEarlyError struct{ error }
+
+func (e tooEarlyError) Unwrap() error { return e.error }
+
+func (f *fetcher) proposeAdmission(ctx context.Context, d meta.Digest) error {
+	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_AdmitImage{AdmitImage: &metav1.AdmitImage{Repository: f.from.Repository, Digest: d.Bytes()}}})
+	if meta.KindOf(err) == metav1.Kind_KIND_DENIED {
+		return tooEarlyError{err}
+	}
+	return err
+}
+
+// Admit admits a cached manifest whose meta.Wait is due. It returns nil if the manifest may be served.
+func (p *Proxy) Admit(ctx context.Context, from *meta.Proxied, d meta.Digest) error {
+	j, err := p.manifests.join(p, from, "admit "+string(d), func(ctx context.Context, f *fetcher, _ *job[struct{}]) error {
+		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
+		defer cancel()
+		if err := f.checkStillOffered(ctx, d); err != nil {
+			return err
+		}
+		return f.proposeAdmission(ctx, d)
+	})
+	if err == nil {
+		_, err = j.wait(ctx)
+	}
+	return err
+}

@@ -1,0 +1,4 @@
+auditorReads:
+  - {method: ListWaitingImages, request: "{}"}
+deniedCalls:
+  - {method: ReleaseImage, request: "{'repository':'library/base','reference':'v1'}"}

@@ -1,0 +1,206 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A row in rangeUpstreamTag holds what a cache knows about an upstream's tag beyond the cached tag. With a minimum age,
+// that is the sequence of digests through which the tag will advance. Otherwise it is the response to a HEAD request for
+// a tag whose manifest no client has requested yet. The row does not depend on its repository, so it survives eviction.
+
+const (
+	// maxUpstreamDigests limits the digests of one tag. Beyond it the newest is replaced, so that the tag still advances.
+	maxUpstreamDigests = 128
+	// maxDescribedTags limits the tags that are cached together with one manifest.
+	maxDescribedTags = 16
+	// maxUpstreamTagsRead limits the tags of a repository that are read to label its waiting images.
+	maxUpstreamTagsRead = 100_000
+	// descriptionLifetime is how long the response to a HEAD request is kept by a cache that never evicts by age.
+	descriptionLifetime = 30 * units.Day
+)
+
+func upstreamTagKey(repository, tag string) []byte {
+	return addName(nameKey(nil, rangeUpstreamTag, repository), tag)
+}
+
+func describedKey(repository, tag string, row *metav1.UpstreamTag) []byte {
+	return addName(inRepository(nil, rangeDescribed, repository, LatestDigest(row)), tag)
+}
+
+// LatestDigest returns the digest that the upstream last gave for a tag. It is empty if row is nil.
+func LatestDigest(row *metav1.UpstreamTag) Digest {
+	if all := row.GetDigests(); len(all) > 0 {
+		return Digest(all[len(all)-1])
+	}
+	return ""
+}
+
+func indexOfDigest(all [][]byte, d Digest) int {
+	return slices.IndexFunc(all, func(packed []byte) bool { return Digest(packed) == d })
+}
+
+func (r *rows) upstreamTag(repository, tag string) *metav1.UpstreamTag {
+	if row := (&metav1.UpstreamTag{}); r.read(upstreamTagKey(repository, tag), row) {
+		return row
+	}
+	return nil
+}
+
+// replaceUpstreamTag writes a row with its index entry. A row without digests is deleted.
+func (t *change) replaceUpstreamTag(repository, tag string, row *metav1.UpstreamTag) {
+	old := t.upstreamTag(repository, tag)
+	if old.GetMediaType() != "" {
+		t.del(describedKey(repository, tag, old))
+	}
+	if len(row.GetDigests()) == 0 {
+		if old != nil {
+			t.del(upstreamTagKey(repository, tag))
+		}
+		return
+	}
+	if row.GetMediaType() != "" {
+		t.putEmpty(describedKey(repository, tag, row))
+	}
+	if old == nil {
+		t.postpone(cleanupTask{key: upstreamTagKey(repository, tag)}, row.GetExpires())
+	}
+	t.put(upstreamTagKey(repository, tag), row)
+}
+
+// noteUpstreamTag records the upstream's current digest of a tag.
+func (t *txn) noteUpstreamTag(c *metav1.NoteUpstreamTag) (*metav1.Result, error) {
+	repository, tag := c.GetRepository(), c.GetTag()
+	if err := cmp.Or(ParseRepository(repository), ParseTag(tag)); err != nil {
+		return nil, err
+	}
+	if len(c.GetDigest()) == 0 {
+		t.replaceUpstreamTag(repository, tag, nil)
+		return nil, nil
+	}
+	d, err := UnpackDigest(c.GetDigest())
+	if err != nil {
+		return nil, err
+	}
+	if len(c.GetMediaType()) > maxName {
+		return nil, tooLarge(metav1.Noun_NOUN_MANIFEST, "media type: got %d bytes, at most %d are accepted", len(c.GetMediaType()), maxName)
+	}
+	row, proxy := &metav1.UpstreamTag{Confirmed: t.wall}, t.proxyOf(repository)
+	if proxy.GetMinAge() == 0 {
+		row.MediaType, row.Size, row.Expires = c.GetMediaType(), c.GetSize(), t.now()+cmp.Or(proxy.GetKeep(), descriptionLifetime)
+	} else {
+		row.Digests, row.Expires = t.upstreamTag(repository, tag).GetDigests(), t.now()+sightingLifetime
+		if cached := t.tag(repository, tag); len(row.Digests) == 0 && cached != nil {
+			row.Digests = [][]byte{bytes.Clone(cached.GetDigest())}
+		}
+		row.Digests = slices.DeleteFunc(row.Digests, func(packed []byte) bool { return bytes.Equal(packed, c.GetWithdrawn()) })
+	}
+	if i := indexOfDigest(row.Digests, d); i >= 0 { // the tag has moved back, which withdraws the later digests
+		row.Digests = row.Digests[:i]
+	}
+	row.Digests = append(row.Digests[:min(len(row.Digests), maxUpstreamDigests-1)], d.Bytes())
+	t.replaceUpstreamTag(repository, tag, row)
+	return nil, nil
+}
+
+// advanceUpstreamTag drops the digests that a cached tag has passed on its way to d.
+func (t *change) advanceUpstreamTag(repository, tag string, d Digest) {
+	row := t.upstreamTag(repository, tag)
+	switch i := indexOfDigest(row.GetDigests(), d); {
+	case t.ages(repository).minAge == 0:
+		t.replaceUpstreamTag(repository, tag, nil)
+	case i > 0:
+		row.Digests = row.Digests[i:]
+		t.replaceUpstreamTag(repository, tag, row)
+	}
+}
+
+// expireUpstreamTag is the cleanup task of a row in rangeUpstreamTag.
+func (t *change) expireUpstreamTag(key []byte) {
+	repository, rest := cutName(key[1:])
+	tag, _ := cutName(rest)
+	if expires := t.upstreamTag(repository, tag).GetExpires(); expires > t.now() {
+		t.postpone(cleanupTask{key: key}, expires)
+		return
+	}
+	t.replaceUpstreamTag(repository, tag, nil)
+}
+
+// newerDigests returns the digests that the upstream gave a tag after the cached one, newest first. It omits those that
+// a user has deleted.
+func (a ages) newerDigests(tag string) (newer []Digest) {
+	all := a.upstreamTag(a.repository, tag).GetDigests()
+	for _, packed := range slices.Backward(all[1+indexOfDigest(all, Digest(a.tag(a.repository, tag).GetDigest())):]) {
+		if d := Digest(packed); !a.wasDeleted(d) {
+			newer = append(newer, d)
+		}
+	}
+	return newer
+}
+
+func (a ages) dueDigests(tag string, wall int64) []Digest {
+	return slices.DeleteFunc(a.newerDigests(tag), func(d Digest) bool { return !a.isDue(d, wall) })
+}
+
+// standsIn reports whether a tag keeps the manifest d while a newer digest is waiting.
+func (a ages) standsIn(d Digest) bool {
+	return a.minAge > 0 && slices.ContainsFunc(a.tagsOf(a.repository, d, maxWalk), func(tag string) bool {
+		return slices.ContainsFunc(a.newerDigests(tag), func(newer Digest) bool { return a.remaining(newer) > 0 })
+	})
+}
+
+func (a ages) upstreamTagsByDigest() map[Digest][]string {
+	tags, prefix, read := map[Digest][]string{}, nameKey(nil, rangeUpstreamTag, a.repository), 0
+	a.scan(prefix, nil, func(k, value []byte) bool {
+		tag, _ := cutName(k[len(prefix):])
+		row := &metav1.UpstreamTag{}
+		a.decode(k, value, row)
+		for _, packed := range row.GetDigests() {
+			tags[Digest(packed)] = append(tags[Digest(packed)], tag)
+		}
+		read++
+		return read < maxUpstreamTagsRead
+	})
+	return tags
+}
+
+// UpstreamTag returns what a cache knows about an upstream's tag beyond the cached tag, or nil.
+func (p Proxies) UpstreamTag(repository, tag string) (*metav1.UpstreamTag, error) {
+	row := p.v.upstreamTag(repository, tag)
+	return row, p.v.err
+}
+
+// WaitingDigest returns the digest that the upstream last gave for a tag of a cache with a minimum age, or KIND_UNKNOWN.
+func (p Proxies) WaitingDigest(repository, tag string) (Digest, error) {
+	if d := LatestDigest(p.v.upstreamTag(repository, tag)); d != "" || p.v.err != nil {
+		return d, p.v.err
+	}
+	return "", notWaiting(clip(repository) + ":" + clip(tag))
+}
+
+// DueDigests returns the digests to which a tag can probably advance at a wall time, newest first. It is empty without a
+// minimum age.
+func (p Proxies) DueDigests(from *Proxied, tag string, wall int64) (due []Digest, err error) {
+	if a := p.ages(from); a.minAge > 0 {
+		due = a.dueDigests(tag, wall)
+	}
+	return due, p.v.err
+}
+
+// DescribesTags reports whether the cluster version supports NoteUpstreamTag.
+func (p Proxies) DescribesTags() bool { return p.v.system.GetVersion() >= versionOfSafeguards }
+
+// DescribedTags returns the uncached tags for which a HEAD request returned d, and when the upstream confirmed each.
+func (p Proxies) DescribedTags(repository string, d Digest) (confirmed map[string]int64, err error) {
+	prefix, confirmed := inRepository(nil, rangeDescribed, repository, d), map[string]int64{}
+	p.v.scan(prefix, nil, func(k, _ []byte) bool {
+		tag, _ := cutName(k[len(prefix):])
+		confirmed[tag] = p.v.upstreamTag(repository, tag).GetConfirmed()
+		return len(confirmed) < maxDescribedTags
+	})
+	return confirmed, p.v.err
+}
