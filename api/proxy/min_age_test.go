@@ -139,7 +139,7 @@ func TestMinAgeReleasesPlatformsWithTheirIndex(t *testing.T) {
 		w.serves("before the release", old)
 		n.pull(shared.Digest.String(), shared)
 		w.denies(manifestPath(amd.Descriptor))
-		w.equal("waiting", w.waiting(), []string{"hub/app[v1] " + index.Digest.String()})
+		w.equal("waiting", w.waiting(), []string{"hub/app[v1]" + index.Digest.String()})
 		w.release(index)
 		w.serves("after the release", index)
 		n.pull(amd.Digest.String(), amd)
