@@ -171,6 +171,7 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m manifestRefs, old *metav1.M
 	}
 	if old == nil {
 		t.retainBody(m.digest, c)
+		t.recordSighting(repository, m.digest)
 		t.count(repository, counterDelta{manifests: 1})
 		t.event(t.withManifest(row, &metav1.Event{Action: metav1.Action_ACTION_PUSH_MANIFEST, Repository: repository, After: m.digest.Bytes()}))
 	} else {

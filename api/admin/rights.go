@@ -29,6 +29,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewMirrorUpdateServiceHandler)(newMirrorUpdateService(c)),
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
+		serve(adminv1connect.NewMinAgeServiceHandler)(minAgeService{c.Ledger}),
 		serve(adminv1connect.NewProxyServiceHandler)(proxyService{c.Ledger, c.Fetcher}),
 		serve(adminv1connect.NewQuotaServiceHandler)(quotaService{c.Ledger}),
 		serve(adminv1connect.NewRemoteServiceHandler)(newRemoteService(c)),
@@ -149,6 +150,9 @@ var methods = map[string]method{
 	adminv1connect.ProxyServiceListProxiesProcedure: onNamed(policy.Review),
 	adminv1connect.ProxyServiceSetProxyProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_PROXY),
 	adminv1connect.ProxyServiceRemoveProxyProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_PROXY),
+
+	adminv1connect.MinAgeServiceListWaitingImagesProcedure: onNamed(policy.Review),
+	adminv1connect.MinAgeServiceReleaseImageProcedure:      onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_RELEASE_IMAGE),
 
 	adminv1connect.VerdictServiceGetVerdictPolicyProcedure: onCluster(policy.Review),
 	adminv1connect.VerdictServiceSetVerdictPolicyProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),

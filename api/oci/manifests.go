@@ -38,6 +38,8 @@ type manifestInfo struct {
 	writable bool
 	// policy is the result of the repository's signature and vulnerability policies.
 	policy meta.Pull
+	// wait is the result of a pull-through cache's minimum age.
+	wait meta.Wait
 }
 
 // getManifest handles GET and HEAD of a manifest (end-3). It serves the stored media type regardless of Accept, so
@@ -114,6 +116,9 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 			}
 		}
 		if info.policy, err = c.evaluatePolicy(v, info.digest, nil); err != nil {
+			return err
+		}
+		if info.wait, err = c.evaluateMinAge(v, info.digest); err != nil {
 			return err
 		}
 		if tag == "" && (!head || !c.mayPush()) && c.reporting.Load() {

@@ -77,7 +77,13 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 		return nil, lookupErr
 	}
 	d, head := info.digest, c.r.Method == http.MethodHead
-	if tag != "" && !proxy.Fresh(c.proxied, info.tag) {
+	if head && lookupErr != nil && info.row == nil {
+		if described, err := c.describeUpstream(tag, d); described != nil || err != nil {
+			c.countProxied(false, 0)
+			return described, err
+		}
+	}
+	if tag != "" && (!proxy.Fresh(c.proxied, info.tag) || info.wait.TagCanMove) {
 		var doubt proxy.Doubt
 		err := c.timeUpstream(func(ctx context.Context) (err error) {
 			d, doubt, err = c.Proxy.ResolveTag(ctx, c.proxied, tag, info.tag)
@@ -103,8 +109,50 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 	if lookupErr == nil && (info.policy.Warning != "" || info.policy.Refusal != nil) && !c.stale {
 		info, lookupErr = c.proxySignatures(info)
 	}
+	if lookupErr == nil && info.wait.Denial != nil {
+		if err := c.admit(info); err != nil {
+			c.countProxied(false, 0)
+			return nil, err
+		}
+	}
 	c.countProxied(hit, info.row.GetSize())
 	return info, notFoundAsUnavailable(lookupErr)
+}
+
+// describeUpstream serves a HEAD request for an uncached manifest without fetching it. It returns nil if the manifest must
+// be fetched.
+func (c *call) describeUpstream(tag string, d meta.Digest) (info *manifestInfo, err error) {
+	err = c.timeUpstream(func(ctx context.Context) error {
+		described, doubt, err := c.Proxy.Describe(ctx, c.proxied, tag, d)
+		if err != nil || described.Digest == "" {
+			return err
+		}
+		c.setStaleHeaders(doubt)
+		info = &manifestInfo{row: &metav1.Manifest{MediaType: described.MediaType, Size: described.Size}}
+		info.digest, err = meta.ParseDigest(described.Digest.String())
+		return err
+	})
+	return info, err
+}
+
+// evaluateMinAge evaluates the minimum age for the pull of a manifest by the request's tag or digest.
+func (c *call) evaluateMinAge(v *meta.View, d meta.Digest) (meta.Wait, error) {
+	if c.proxied == nil {
+		return meta.Wait{}, nil
+	}
+	tag := c.ref
+	if strings.Contains(tag, ":") {
+		tag = ""
+	}
+	return v.Proxies().Wait(c.proxied, tag, d, time.Now().UnixNano())
+}
+
+// admit returns nil if a manifest that was waiting has now reached the minimum age.
+func (c *call) admit(info *manifestInfo) error {
+	if !info.wait.Due {
+		return info.wait.Denial
+	}
+	return c.timeUpstream(func(ctx context.Context) error { return c.Proxy.Admit(ctx, c.proxied, info.digest) })
 }
 
 // proxySignatures fetches the upstream's signatures and evaluates the policies again. If the fetch fails, a denied pull

@@ -186,6 +186,9 @@ type Command struct {
 	//	*Command_RemoveProxy
 	//	*Command_FollowTag
 	//	*Command_EvictImage
+	//	*Command_AdmitImage
+	//	*Command_ReleaseImage
+	//	*Command_NoteUpstreamTag
 	//	*Command_CreateMirror
 	//	*Command_RemoveMirror
 	//	*Command_SteerMirror
@@ -1024,6 +1027,33 @@ func (x *Command) GetEvictImage() *EvictImage {
 	return nil
 }
 
+func (x *Command) GetAdmitImage() *AdmitImage {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AdmitImage); ok {
+			return x.AdmitImage
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReleaseImage() *ReleaseImage {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ReleaseImage); ok {
+			return x.ReleaseImage
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteUpstreamTag() *NoteUpstreamTag {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_NoteUpstreamTag); ok {
+			return x.NoteUpstreamTag
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetCreateMirror() *CreateMirror {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_CreateMirror); ok {
@@ -1514,6 +1544,18 @@ type Command_EvictImage struct {
 	EvictImage *EvictImage `protobuf:"bytes,173,opt,name=evict_image,json=evictImage,proto3,oneof"`
 }
 
+type Command_AdmitImage struct {
+	AdmitImage *AdmitImage `protobuf:"bytes,255,opt,name=admit_image,json=admitImage,proto3,oneof"` // since version 10
+}
+
+type Command_ReleaseImage struct {
+	ReleaseImage *ReleaseImage `protobuf:"bytes,256,opt,name=release_image,json=releaseImage,proto3,oneof"` // since version 10
+}
+
+type Command_NoteUpstreamTag struct {
+	NoteUpstreamTag *NoteUpstreamTag `protobuf:"bytes,257,opt,name=note_upstream_tag,json=noteUpstreamTag,proto3,oneof"` // since version 10
+}
+
 type Command_CreateMirror struct {
 	CreateMirror *CreateMirror `protobuf:"bytes,180,opt,name=create_mirror,json=createMirror,proto3,oneof"`
 }
@@ -1745,6 +1787,12 @@ func (*Command_RemoveProxy) isCommand_Kind() {}
 func (*Command_FollowTag) isCommand_Kind() {}
 
 func (*Command_EvictImage) isCommand_Kind() {}
+
+func (*Command_AdmitImage) isCommand_Kind() {}
+
+func (*Command_ReleaseImage) isCommand_Kind() {}
+
+func (*Command_NoteUpstreamTag) isCommand_Kind() {}
 
 func (*Command_CreateMirror) isCommand_Kind() {}
 
@@ -5492,7 +5540,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xc56\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x9e8\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5605,7 +5653,11 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"follow_tag\x18\xac\x01 \x01(\v2\x1a.pontoon.meta.v1.FollowTagH\x00R\tfollowTag\x12?\n" +
 	"\vevict_image\x18\xad\x01 \x01(\v2\x1b.pontoon.meta.v1.EvictImageH\x00R\n" +
-	"evictImage\x12E\n" +
+	"evictImage\x12?\n" +
+	"\vadmit_image\x18\xff\x01 \x01(\v2\x1b.pontoon.meta.v1.AdmitImageH\x00R\n" +
+	"admitImage\x12E\n" +
+	"\rrelease_image\x18\x80\x02 \x01(\v2\x1d.pontoon.meta.v1.ReleaseImageH\x00R\freleaseImage\x12O\n" +
+	"\x11note_upstream_tag\x18\x81\x02 \x01(\v2 .pontoon.meta.v1.NoteUpstreamTagH\x00R\x0fnoteUpstreamTag\x12E\n" +
 	"\rcreate_mirror\x18\xb4\x01 \x01(\v2\x1d.pontoon.meta.v1.CreateMirrorH\x00R\fcreateMirror\x12E\n" +
 	"\rremove_mirror\x18\xb5\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveMirrorH\x00R\fremoveMirror\x12B\n" +
 	"\fsteer_mirror\x18\xb6\x01 \x01(\v2\x1c.pontoon.meta.v1.SteerMirrorH\x00R\vsteerMirror\x12H\n" +
@@ -6049,36 +6101,39 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveProxy)(nil),       // 98: pontoon.meta.v1.RemoveProxy
 	(*FollowTag)(nil),         // 99: pontoon.meta.v1.FollowTag
 	(*EvictImage)(nil),        // 100: pontoon.meta.v1.EvictImage
-	(*CreateMirror)(nil),      // 101: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),      // 102: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),       // 103: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),     // 104: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),  // 105: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),      // 106: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),  // 107: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),        // 108: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),  // 109: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),     // 110: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),       // 111: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),         // 112: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 113: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),        // 114: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),    // 115: pontoon.meta.v1.RecordUpstream
-	(*Provenance)(nil),        // 116: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),          // 117: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),           // 118: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 119: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 120: pontoon.meta.v1.Node
-	(*Part)(nil),              // 121: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 122: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 123: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),       // 124: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),        // 125: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 126: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 127: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 128: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 129: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 130: pontoon.meta.v1.CycleOutcome
+	(*AdmitImage)(nil),        // 101: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),      // 102: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),   // 103: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),      // 104: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),      // 105: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),       // 106: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),     // 107: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),  // 108: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),      // 109: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),  // 110: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),        // 111: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),  // 112: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),     // 113: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),       // 114: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),         // 115: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 116: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),        // 117: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),    // 118: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),        // 119: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),          // 120: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),           // 121: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 122: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 123: pontoon.meta.v1.Node
+	(*Part)(nil),              // 124: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 125: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 126: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),       // 127: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),        // 128: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 129: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 130: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 131: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 132: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 133: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6169,54 +6224,57 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	98,  // 85: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
 	99,  // 86: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
 	100, // 87: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	101, // 88: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	102, // 89: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	103, // 90: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	104, // 91: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	105, // 92: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	106, // 93: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	107, // 94: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	108, // 95: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	109, // 96: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	110, // 97: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	111, // 98: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	112, // 99: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	113, // 100: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	114, // 101: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	115, // 102: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	3,   // 103: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 104: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	116, // 105: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	117, // 106: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 107: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	118, // 108: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 109: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 110: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 111: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 112: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 113: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	119, // 114: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	120, // 115: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	121, // 116: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	122, // 117: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 118: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	123, // 119: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 120: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	124, // 121: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 122: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	125, // 123: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 124: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	126, // 125: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	127, // 126: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	128, // 127: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	129, // 128: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	130, // 129: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 130: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	131, // [131:131] is the sub-list for method output_type
-	131, // [131:131] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	101, // 88: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	102, // 89: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	103, // 90: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	104, // 91: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	105, // 92: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	106, // 93: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	107, // 94: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	108, // 95: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	109, // 96: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	110, // 97: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	111, // 98: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	112, // 99: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	113, // 100: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	114, // 101: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	115, // 102: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	116, // 103: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	117, // 104: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	118, // 105: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 106: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 107: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	119, // 108: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	120, // 109: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 110: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	121, // 111: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 112: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 113: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 114: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 115: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 116: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	122, // 117: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	123, // 118: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	124, // 119: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	125, // 120: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 121: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	126, // 122: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 123: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	127, // 124: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 125: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	128, // 126: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 127: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	129, // 128: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	130, // 129: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	131, // 130: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	132, // 131: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	133, // 132: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 133: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	134, // [134:134] is the sub-list for method output_type
+	134, // [134:134] is the sub-list for method input_type
+	134, // [134:134] is the sub-list for extension type_name
+	134, // [134:134] is the sub-list for extension extendee
+	0,   // [0:134] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6330,6 +6388,9 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveProxy)(nil),
 		(*Command_FollowTag)(nil),
 		(*Command_EvictImage)(nil),
+		(*Command_AdmitImage)(nil),
+		(*Command_ReleaseImage)(nil),
+		(*Command_NoteUpstreamTag)(nil),
 		(*Command_CreateMirror)(nil),
 		(*Command_RemoveMirror)(nil),
 		(*Command_SteerMirror)(nil),

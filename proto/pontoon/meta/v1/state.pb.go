@@ -310,6 +310,7 @@ const (
 	Action_ACTION_REMOVE_REMOTE      Action = 107
 	Action_ACTION_SET_PROXY          Action = 110
 	Action_ACTION_REMOVE_PROXY       Action = 111
+	Action_ACTION_RELEASE_IMAGE      Action = 112
 	Action_ACTION_CREATE_MIRROR      Action = 115
 	Action_ACTION_REMOVE_MIRROR      Action = 116
 	Action_ACTION_RUN_MIRROR         Action = 117
@@ -392,6 +393,7 @@ var (
 		107: "ACTION_REMOVE_REMOTE",
 		110: "ACTION_SET_PROXY",
 		111: "ACTION_REMOVE_PROXY",
+		112: "ACTION_RELEASE_IMAGE",
 		115: "ACTION_CREATE_MIRROR",
 		116: "ACTION_REMOVE_MIRROR",
 		117: "ACTION_RUN_MIRROR",
@@ -471,6 +473,7 @@ var (
 		"ACTION_REMOVE_REMOTE":      107,
 		"ACTION_SET_PROXY":          110,
 		"ACTION_REMOVE_PROXY":       111,
+		"ACTION_RELEASE_IMAGE":      112,
 		"ACTION_CREATE_MIRROR":      115,
 		"ACTION_REMOVE_MIRROR":      116,
 		"ACTION_RUN_MIRROR":         117,
@@ -5083,7 +5086,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xa5\x0f\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xbf\x0f\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5151,6 +5154,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x14ACTION_REMOVE_REMOTE\x10k\x12\x14\n" +
 	"\x10ACTION_SET_PROXY\x10n\x12\x17\n" +
 	"\x13ACTION_REMOVE_PROXY\x10o\x12\x18\n" +
+	"\x14ACTION_RELEASE_IMAGE\x10p\x12\x18\n" +
 	"\x14ACTION_CREATE_MIRROR\x10s\x12\x18\n" +
 	"\x14ACTION_REMOVE_MIRROR\x10t\x12\x15\n" +
 	"\x11ACTION_RUN_MIRROR\x10u\x12\x17\n" +
