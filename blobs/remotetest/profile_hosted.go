@@ -18,7 +18,8 @@ import (
 //     405, and a manifest that has a tag gets 403 (content/reference/api/registry/latest.yaml).
 //   - That API has no catalog. Assumed: the token server never grants its scope.
 //   - Manifest GETs count against a limit, and HEADs do not. Images of verified publishers, here the namespace "verified",
-//     are not counted and have no rate limit headers (content/manuals/docker-hub/usage/pulls.md).
+//     are not counted and have no rate limit headers
+//     (https://github.com/docker/docs/blob/main/content/manuals/docker-hub/usage/pulls.md).
 var DockerHub = &Profile{
 	Name:         "dockerhub",
 	auth:         authRules{tokenHost: "auth", tokenPath: "/token", expiresIn: 300, noCatalogScope: true},
@@ -89,8 +90,8 @@ var GHCR = &Profile{
 
 // ECR simulates a private registry of Amazon Elastic Container Registry.
 //
-//   - Every request needs basic authentication (doc_source/registry_auth.md in
-//     https://github.com/awsdocs/amazon-ecr-user-guide).
+//   - Every request needs basic authentication
+//     (https://github.com/awsdocs/amazon-ecr-user-guide/blob/1e8d7c3ff7874609fcc8561366be5851583eb4c7/doc_source/registry_auth.md).
 //   - A push does not create a repository (dotnet/sdk-container-builds#279); see Registry.AddRepository. Assumed: the error
 //     is 404 NAME_UNKNOWN.
 //   - Listings are paged (docker-archive/migrator#96), and n above 1000 is an error (google/go-containerregistry#681; the
@@ -165,7 +166,7 @@ func ecrUpload(c *call, u *upload) http.HandlerFunc {
 
 // ACR simulates Azure Container Registry, used with a token of a scope map.
 //
-//   - The token server responds with "access_token" only (docs/Token-BasicAuth.md in https://github.com/Azure/acr).
+//   - The token server responds with "access_token" only (https://github.com/Azure/acr/blob/main/docs/Token-BasicAuth.md).
 //   - Listing tags needs the action metadata_read (src/pkg/reg/adapter/azurecr/auth.go in
 //     https://github.com/goharbor/harbor, Azure/acr#676). The wording of that challenge is assumed.
 //   - Deleting a tag gets 405, and upload URLs are relative (distribution-spec/v1.1/azurecontainerregistry/report.html in
