@@ -36,7 +36,7 @@ var proxyFeature = feature{
 	ranges: []keyRange{
 		{rangeProxy, "proxy", restoreKeep},
 		{rangeNamespace, "namespace", restoreKeep},
-		{rangeSighting, "sighting", restoreKeep},
+		{rangeSighting, "proxy sighting", restoreKeep},
 		{rangeUpstreamTag, "upstream tag", restoreKeep},
 		{rangeDescribed, "described", restoreKeep},
 	},

@@ -15,8 +15,11 @@ import (
 // another node, and the tag must then be cached for later outages.
 
 // Describe returns the descriptor of a tag or digest that the repository lacks, without fetching the manifest. It returns
-// a zero descriptor if the manifest must be fetched, because a minimum age or a policy applies to it.
+// a zero descriptor if the manifest must be fetched, because a minimum age or a policy applies to it, or it is a signature.
 func (p *Proxy) Describe(ctx context.Context, from *meta.Proxied, tag string, d meta.Digest) (described ocispec.Descriptor, _ Doubt, err error) {
+	if meta.SubjectOfTag(tag) != "" { // ResolveTag records the absence of such a tag
+		return described, Doubt{}, nil
+	}
 	var known *metav1.UpstreamTag
 	var possible bool
 	err = p.viewLocal(ctx, func(v *meta.View) (err error) {

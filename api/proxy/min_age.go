@@ -19,7 +19,7 @@ func (f *fetcher) followsWithDelay(tag string) bool {
 // advance records that the upstream's tag points to latest, and returns the newest digest of the tag that may be served.
 // admitted is false if there is none.
 func (f *fetcher) advance(ctx context.Context, tag string, state tagState, latest meta.Digest) (_ meta.Digest, admitted bool, err error) {
-	if latest != meta.LatestDigest(state.upstream) {
+	if latest != meta.LatestDigest(state.upstream) || state.upstream.GetMediaType() != "" { // Describe wrote that row
 		if err := f.noteTag(ctx, &metav1.NoteUpstreamTag{Tag: tag, Digest: latest.Bytes()}); err != nil {
 			return "", false, err
 		}

@@ -85,7 +85,7 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	const kindsOfJobs = 10
+	const kindsOfJobs = 11
 	p := &Proxy{cfg: c, pusher: pusher, queue: make(chan func(context.Context), kindsOfJobs*maxJobs), failing: map[string]upstreamFailure{}}
 	p.tagLists.weigh = func(tags []string) int { return len(tags) }
 	p.referrers.weigh = weighReferrers
