@@ -94,6 +94,7 @@ var allowedImports = map[string][]string{
 	"chaos/kube":              {},
 	"cmd/internal/cli":        {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
+	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*"},
 }
 
 // sharedLeaves maps a path prefix to a package that every package with that prefix may import, unless it is deterministic.

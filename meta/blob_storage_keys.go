@@ -59,6 +59,7 @@ func (t *contents) putUploading(store, key, id string) {
 
 func (t *contents) putLive(store, key string, d Digest) {
 	t.put(objectKey(nil, store, key), &metav1.Object{State: &metav1.Object_Live{Live: &metav1.Live{Digest: d.Bytes()}}})
+	t.queueReplicaCopy(store, key, d)
 }
 
 // condemn marks a storage key for deletion. It is deleted only after the deletion delay, and when no backup references it

@@ -12,7 +12,7 @@ type feature struct {
 // features lists every feature once. The order has no effect.
 var features = []feature{
 	// The cluster.
-	clusterFeature, nodeFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature,
+	clusterFeature, nodeFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature, replicaFeature,
 	// Content.
 	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature,
 	// Lifecycle of content.

@@ -216,6 +216,7 @@ func (t *contents) adoptBlob(store string, d Digest, key string, size int64) (*m
 func (t *contents) releaseKey(d Digest, old *metav1.Blob, migrated bool) {
 	store, size := old.GetStore(), old.GetSize()
 	t.condemn(store, old.GetKey(), size, "")
+	t.queueReplicaDeletion(ReplicaKey(old.GetKey()), size)
 	row := t.adoptedStore(store)
 	if row == nil {
 		return

@@ -45,6 +45,8 @@ type Config struct {
 	Trust      Trust
 	Collector  Collector
 	Backups    Backups
+	// Storage reports the state of the replica. It may be nil.
+	Storage Storage
 	// Doctor diagnoses the cluster. If nil, DoctorService is unimplemented.
 	Doctor Doctor
 	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.

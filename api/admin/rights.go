@@ -38,6 +38,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}),
+		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
@@ -104,6 +105,9 @@ var methods = map[string]method{
 	adminv1connect.CollectionServiceGiveUpRestoreProcedure: onCluster(policy.Administer).auditCall("gc.giveup"),
 	adminv1connect.CollectionServiceVerifyStoreProcedure:   onCluster(policy.Administer).auditCall("gc.verify"),
 	adminv1connect.CollectionServiceAdoptStoreProcedure:    onCluster(policy.Administer).auditCall("gc.adopt"),
+
+	adminv1connect.StorageServiceGetStorageProcedure:              onCluster(policy.Review),
+	adminv1connect.StorageServiceApproveReplicaDeletionsProcedure: onCluster(policy.Administer).auditCall("replica.approve"),
 
 	adminv1connect.OldStoreServiceListOldStoresProcedure:  onCluster(policy.Review),
 	adminv1connect.OldStoreServiceDecideOldStoreProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SETTLE_STORE),

@@ -46,11 +46,12 @@ type Keeper struct {
 	// missing contains the complete backups that the last sweep did not find in the archive. Only maintain uses it.
 	missing map[string]bool
 
-	// mu guards logFrom, which the shipper sets and maintain reads.
+	// mu guards the fields below, which the shipper sets.
 	mu sync.Mutex
 	// logFrom is the index from which the archived log is gapless up to its head. The log can be replayed only on a full
 	// snapshot at or above that index.
-	logFrom uint64
+	logFrom  uint64
+	archived Archived
 }
 
 // New validates cfg and returns a Keeper. It starts no goroutines.
@@ -71,6 +72,7 @@ func New(cfg Config) (*Keeper, error) {
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.cfg.Metrics.BackupIdle()
 	k.setLogFrom(0)
+	defer k.setArchived(Archived{})
 	k.missing = nil
 	var g errgroup.Group
 	g.Go(func() error { k.maintain(ctx); return nil })

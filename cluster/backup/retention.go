@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -104,22 +105,22 @@ func (k *Keeper) removeFolder(ctx context.Context, folder string) error {
 	if err := k.cfg.Archive.Delete(ctx, folder+manifestName); err != nil {
 		return err
 	}
-	return k.removeAll(ctx, folder, func(string) bool { return true })
+	return removeAll(ctx, k.cfg.Archive, folder, func(string) bool { return true })
 }
 
 // removeAll deletes the objects under prefix for which match returns true.
-func (k *Keeper) removeAll(ctx context.Context, prefix string, match func(name string) bool) error {
+func removeAll(ctx context.Context, archive blobs.Archive, prefix string, match func(name string) bool) error {
 	const batch = 1000
 	var names []string
 	flush := func() error {
 		if len(names) == 0 {
 			return nil
 		}
-		err := k.cfg.Archive.Delete(ctx, names...)
+		err := archive.Delete(ctx, names...)
 		names = names[:0]
 		return err
 	}
-	for o, err := range k.cfg.Archive.List(ctx, prefix, "") {
+	for o, err := range archive.List(ctx, prefix, "") {
 		if err != nil {
 			return err
 		}

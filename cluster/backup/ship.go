@@ -106,7 +106,12 @@ func (s *shipper) step(ctx context.Context) error {
 		s.waitingSince = time.Time{}
 	}
 	for ctx.Err() == nil {
+		now := time.Now()
+		applied, _ := s.k.cfg.Log.State()
 		more, err := s.shipOne(ctx)
+		if err == nil && max(s.head, s.idleThrough) >= applied {
+			s.k.setArchived(Archived{Head: s.head, Through: max(s.head, s.idleThrough), Time: now})
+		}
 		if err != nil || !more {
 			return err
 		}

@@ -127,7 +127,7 @@ func (k *Keeper) sweepLog(ctx context.Context, s *backupState, incarnation uint6
 	if !found && incarnation == s.incarnation {
 		return nil // The first snapshot of this incarnation has not been taken yet.
 	}
-	return k.removeAll(ctx, logFolder(s.clusterID, incarnation), func(name string) bool {
+	return removeAll(ctx, k.cfg.Archive, logFolder(s.clusterID, incarnation), func(name string) bool {
 		p, ok := parseName(name)
 		return ok && p.First > 0 && (!found || p.Last <= oldest)
 	})

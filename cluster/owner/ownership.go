@@ -96,6 +96,12 @@ func (o Ownership) relationTo(self Ownership) relation {
 	return foreign
 }
 
+// Same reports whether o names the same incarnation of the same cluster as self.
+func (o Ownership) Same(self Ownership) bool { return o.relationTo(self) == ours }
+
+// Precedes reports whether o names an earlier incarnation of self, from which self was recovered.
+func (o Ownership) Precedes(self Ownership) bool { return o.relationTo(self) == ancestor }
+
 // descends reports whether life descends from predecessor, that is, whether it contains the last element of predecessor.
 func descends(life, predecessor string) bool {
 	if predecessor == "" {

@@ -29,7 +29,7 @@ func backupKeys(c *Config) []key {
 	inherited := " Default: the value in storage.s3."
 	keys := []key{
 		{path: "backup.enabled", into: flag{&b.Enabled},
-			doc: "Takes automatic backups of the metadata. Default: true if storage.s3, backup.s3 or backup.directory is set."},
+			doc: "Takes automatic backups of the metadata. Default: true if storage.s3, backup.s3, backup.directory or a replica is set."},
 		{path: "backup.schedule", into: text{&b.Schedule, backupSchedule}, def: backup.DefaultSchedule, blank: true,
 			doc: "When full snapshots are taken: a cron expression with five fields, @daily, or @every and a duration."},
 		{path: "backup.log", into: flag{&b.Log}, def: "true",
@@ -89,7 +89,7 @@ func (c *Config) resolveBackup(p *parser) {
 	to.Memory, to.MaxCalls, to.MaxAttempts = 8<<20, from.MaxCalls, from.MaxAttempts // backups need no upload buffers
 	to.CallTimeout, to.ReadTimeout = from.CallTimeout, from.ReadTimeout
 	if !p.named("backup.enabled") {
-		c.Backup.Enabled = c.Storage.Driver == "s3" || c.Backup.Directory != "" || c.Backup.ownBucket
+		c.Backup.Enabled = c.Storage.Driver == "s3" || c.Backup.Directory != "" || c.Backup.ownBucket || c.Replica.Configured()
 	}
 	if c.Storage.Driver != "s3" && !c.Backup.ownBucket {
 		c.Backup.S3 = S3Config{}

@@ -37,7 +37,7 @@ To delete old tags automatically, see pontoon help retention.`},
   pontoon import layout images.tar                    # an archive from docker save, skopeo or oras
 
 Digests are preserved, and signatures are imported too. To copy within this registry, see pontoon help retag.`},
-	{"space garbage-collection garbage disk cleanup prune purge df full storage", "du, gc status, gc run", "admin/garbage-collection.md",
+	{"space garbage-collection garbage disk cleanup prune purge df full", "du, gc status, gc run", "admin/garbage-collection.md",
 		`Garbage collection frees the space of deleted images, on gc.schedule or on request. Pushes and pulls continue while it runs.
 
   pontoon du                  # storage usage by project, repository or tag

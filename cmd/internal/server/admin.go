@@ -13,7 +13,7 @@ import (
 
 // imageConfigOpener returns the function with which the admin API reads image configuration blobs.
 func (r *registry) imageConfigOpener() anatomy.Open {
-	read := r.blobReader(&guardedStore{r.store.blobs, r.storeIdentity.Admit, r.store.explain})
+	read := r.blobReader(r.withFallback(&guardedStore{r.store.blobs, r.storeIdentity.Admit, r.store.explain}))
 	return func(ctx context.Context, blob *metav1.Blob) (io.ReadCloser, error) { return read(ctx, blob, 0) }
 }
 
@@ -29,7 +29,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	c.Signatures = r.adminSignatures()
 	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
-	c.Stores, c.Adopter = r.legacyStores, r.newAdopter()
+	c.Stores, c.Adopter, c.Storage = r.legacyStores, r.newAdopter(), r
 	if r.cfg.Auth.Login() {
 		c.Users, c.Elsewhere = r.auth.Users, r.auth
 	}

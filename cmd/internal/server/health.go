@@ -23,7 +23,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 	// nodes can serve the layers.
 	checks := []api.Check{
 		{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.store.checkHealth},
-		{Name: "same-store", Run: r.storeIdentity.Ready},
+		{Name: "same-store", Run: r.checkSameStore},
 		{Name: "stores", Advisory: true, Run: r.legacyStores.Check},
 		{Name: "address", Advisory: true, Run: r.node.Placed},
 		{Name: "certificate", Advisory: true, Run: r.checkCertificates},
@@ -32,6 +32,9 @@ func (r *registry) openHealth(context.Context) (err error) {
 		api.LogCheck(r.log), r.cfg.Limits.Check(),
 	}
 	checks = append(checks, r.providers.checks...)
+	if r.replica != nil {
+		checks = append(checks, api.Check{Name: "replica", Advisory: true, Run: r.checkReplica})
+	}
 	if r.cfg.NoTokens() != nil {
 		checks = append(checks, api.Check{Name: "tokens", Advisory: true, Run: r.checkTokens})
 	}

@@ -12,11 +12,11 @@ import (
 
 // openOCI creates the handlers of the registry API (/v2/), together with the layer cache and the pull-through proxy.
 func (r *registry) openOCI(context.Context) error {
-	r.clientStore = &guardedStore{r.faults.Store("store", r.store.blobs), r.storeIdentity.Admit, r.store.explain}
+	r.clientStore = r.withFallback(&guardedStore{r.faults.Store("store", r.store.blobs), r.storeIdentity.Admit, r.store.explain})
 	c := r.cfg.ForOCI(r.metrics, r.log)
 	c.Ledger, c.Store, c.StoreName, c.Access = r.ledger, r.clientStore, r.store.name, r.auth
 	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.storeIdentity.Elsewhere
-	c.Limit, c.Adopted = r.auth.Limiter(), r.legacyStores
+	c.Limit, c.Adopted = r.auth.Limiter(), importedStores{r}
 	if err := r.openCache(&c); err != nil {
 		return err
 	}

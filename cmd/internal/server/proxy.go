@@ -23,7 +23,7 @@ func (r *registry) openProxy(ociConfig *oci.Config) (err error) {
 		if name == ociConfig.StoreName {
 			return ociConfig.Store, nil
 		}
-		return r.legacyStores.Source(name)
+		return importedStores{r}.Source(name)
 	}
 	if c.Upstream, err = r.upstreamClients(); err != nil {
 		return err

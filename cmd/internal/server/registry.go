@@ -25,6 +25,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/notify"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/scan"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
@@ -51,9 +52,11 @@ type registry struct {
 
 	// Storage.
 	store         *store
-	clientStore   blobs.Store  // store.blobs behind a guardedStore
+	clientStore   blobs.Store  // store.blobs behind a guardedStore, with the fallback to the replica
 	storeIdentity *owner.Watch // checks that store is the one that holds the cluster's layers
 	legacyStores  *adopted.Stores
+	replicaStore  *store           // nil without a replica
+	replica       *replica.Replica // nil without a replica
 	cache         *cache.Cache
 
 	// Features.

@@ -65,6 +65,9 @@ func (r *registry) run(ctx context.Context) error {
 	background.Go(func() error { return r.doctor.Run(serving) })
 	background.Go(func() error { return r.gc.watch(serving) })
 	background.Go(func() error { return r.announceReady(serving) })
+	if r.replica != nil {
+		background.Go(func() error { return r.replica.Run(serving) })
+	}
 	if d := r.providers.ldap; d != nil {
 		defer d.Close() // after the last login and the leader's recheck
 		background.Go(func() error { return d.Run(serving) })
@@ -126,6 +129,9 @@ func (r *registry) close() error {
 	}
 	if r.backup != nil {
 		errs = append(errs, r.backup.close())
+	}
+	if r.replicaStore != nil {
+		errs = append(errs, r.replicaStore.close())
 	}
 	if r.store != nil {
 		errs = append(errs, r.store.close())

@@ -23,6 +23,9 @@ type store struct {
 	blobs blobs.Store
 	// objects is nil if the store has no conditional writes.
 	objects blobs.Objects
+	// keys and archive are the driver's other interfaces.
+	keys    blobs.KeyWriter
+	archive blobs.Archive
 	// bucket is the driver behind blobs, or nil for a directory.
 	bucket *s3.Store
 	// legacy holds the stores of earlier registries.
@@ -78,16 +81,29 @@ func (r *registry) openStore(ctx context.Context) (err error) {
 // openConfiguredStore opens the layer store and the legacy stores. If existing is true, it does not create a missing
 // directory.
 func openConfiguredStore(ctx context.Context, c *config.Config, m *metrics.Registry, existing bool, log *slog.Logger) (s *store, err error) {
+	label := "fs"
 	if c.Storage.Driver == "s3" {
-		s, err = openS3(ctx, c.Storage.S3, storageMetrics{m, "s3"}, log)
-	} else {
-		s, err = openDirectory(ctx, c.Storage.Filesystem, storageMetrics{m, "fs"}, existing, log)
+		label = "s3"
 	}
+	s, err = openDriver(ctx, c.Storage, "storage", storageMetrics{m, label}, existing, log)
 	if err == nil {
 		err = s.openLegacy(ctx, c, m)
 	}
 	if err != nil {
 		return nil, err
+	}
+	return s, nil
+}
+
+// openDriver opens the bucket or directory that the named section of the configuration describes.
+func openDriver(ctx context.Context, c config.StorageConfig, section string, watch storageMetrics, existing bool, log *slog.Logger) (s *store, err error) {
+	if c.Driver == "s3" {
+		s, err = openS3(ctx, c.S3, watch, log)
+	} else {
+		s, err = openDirectory(ctx, c.Filesystem, watch, existing, log)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open %s.%s: %w", section, c.Driver, err)
 	}
 	return s, nil
 }
@@ -115,14 +131,15 @@ func (s *store) checkHealth(ctx context.Context) error {
 func openDirectory(ctx context.Context, c config.FilesystemConfig, watch storageMetrics, existing bool, log *slog.Logger) (*store, error) {
 	s, err := fs.Open(ctx, fs.Config{Root: c.RootDirectory, Existing: existing})
 	if err != nil {
-		return nil, fmt.Errorf("open storage.filesystem: %w", err)
+		return nil, err
 	}
 	alwaysOK := func(context.Context) error { return nil }
 	health := newStoreHealth(fs.Refusal, log)
 	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), maxDirectoryCalls, storeQueueTimeout, watch)
 	location := "filesystem " + c.RootDirectory
 	return &store{
-		blobs: blobs.Retry(limited, watch), objects: s, name: storeName, description: location, location: location,
+		blobs: blobs.Retry(limited, watch), objects: s, keys: s, archive: s.Archive(),
+		name: storeName, description: location, location: location,
 		question: fmt.Sprintf("is %s mounted, and is it the right directory (storage.filesystem.rootdirectory)?", c.RootDirectory),
 		hint:     "is its directory mounted?",
 		alive:    alwaysOK, check: alwaysOK, close: s.Close, reopenDir: s.Follow, createDir: s.Make,
@@ -170,7 +187,7 @@ func (r *registry) blobReader(mainStore blobs.Source) func(context.Context, *met
 	return func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
 		store := mainStore
 		if blob.GetStore() != r.store.name {
-			if store, err = r.legacyStores.Source(blob.GetStore()); err != nil {
+			if store, err = (importedStores{r}).Source(blob.GetStore()); err != nil {
 				return nil, err
 			}
 		}

@@ -20,12 +20,12 @@ func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *s
 	config.Repeated = func() { watch.Repeated("call") }
 	credentials, err := newCredentialRenewer(ctx, c)
 	if err != nil {
-		return nil, fmt.Errorf("open storage.s3: %w", err)
+		return nil, err
 	}
 	config.Keys = credentials.keys
 	s, err := s3.Open(ctx, config)
 	if err != nil {
-		return nil, fmt.Errorf("open storage.s3: %w", err)
+		return nil, err
 	}
 	health := newStoreHealth(s3.Refusal, log)
 	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), config.MaxCalls, storeQueueTimeout, watch)
@@ -33,7 +33,8 @@ func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *s
 	breaker := blobs.NewBreaker(limited, s.Probe, watch)
 	readAhead := ahead.New(blobs.Retry(breaker, watch), s, config.Memory/4) // the rest of the memory is reserved for uploads
 	return &store{
-		blobs: readAhead, objects: s, name: storeName, description: "s3 " + c.RegionEndpoint + "/" + c.Bucket,
+		blobs: readAhead, objects: s, keys: s, archive: blobs.RetryArchive(s.Archive(), watch),
+		name: storeName, description: "s3 " + c.RegionEndpoint + "/" + c.Bucket,
 		location: c.Place(), hint: "is its bucket the right one?",
 		question: fmt.Sprintf("is the bucket %s right (storage.s3.bucket), and are regionendpoint and rootdirectory?", c.Bucket),
 		alive:    breaker.Check, check: s.Check, close: s.Close, inspect: s.Inspect,

@@ -162,6 +162,9 @@ type Command struct {
 	//	*Command_SwapFailedBinds
 	//	*Command_OpenSession
 	//	*Command_EndSession
+	//	*Command_SetReplica
+	//	*Command_NoteReplica
+	//	*Command_ApproveReplicaDeletions
 	//	*Command_SetFreeze
 	//	*Command_PromoteContent
 	//	*Command_CreateWebhook
@@ -811,6 +814,33 @@ func (x *Command) GetEndSession() *EndSession {
 	return nil
 }
 
+func (x *Command) GetSetReplica() *SetReplica {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetReplica); ok {
+			return x.SetReplica
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteReplica() *NoteReplica {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_NoteReplica); ok {
+			return x.NoteReplica
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetApproveReplicaDeletions() *ApproveReplicaDeletions {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ApproveReplicaDeletions); ok {
+			return x.ApproveReplicaDeletions
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetFreeze() *SetFreeze {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetFreeze); ok {
@@ -1447,6 +1477,19 @@ type Command_EndSession struct {
 	EndSession *EndSession `protobuf:"bytes,231,opt,name=end_session,json=endSession,proto3,oneof"`
 }
 
+type Command_SetReplica struct {
+	// The replica store. Since version 10.
+	SetReplica *SetReplica `protobuf:"bytes,280,opt,name=set_replica,json=setReplica,proto3,oneof"`
+}
+
+type Command_NoteReplica struct {
+	NoteReplica *NoteReplica `protobuf:"bytes,281,opt,name=note_replica,json=noteReplica,proto3,oneof"`
+}
+
+type Command_ApproveReplicaDeletions struct {
+	ApproveReplicaDeletions *ApproveReplicaDeletions `protobuf:"bytes,282,opt,name=approve_replica_deletions,json=approveReplicaDeletions,proto3,oneof"`
+}
+
 type Command_SetFreeze struct {
 	SetFreeze *SetFreeze `protobuf:"bytes,140,opt,name=set_freeze,json=setFreeze,proto3,oneof"`
 }
@@ -1739,6 +1782,12 @@ func (*Command_SwapFailedBinds) isCommand_Kind() {}
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_EndSession) isCommand_Kind() {}
+
+func (*Command_SetReplica) isCommand_Kind() {}
+
+func (*Command_NoteReplica) isCommand_Kind() {}
+
+func (*Command_ApproveReplicaDeletions) isCommand_Kind() {}
 
 func (*Command_SetFreeze) isCommand_Kind() {}
 
@@ -5535,12 +5584,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x9e8\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8c:\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5623,7 +5672,11 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x11swap_failed_binds\x18\x85\x01 \x01(\v2 .pontoon.meta.v1.SwapFailedBindsH\x00R\x0fswapFailedBinds\x12B\n" +
 	"\fopen_session\x18\xe6\x01 \x01(\v2\x1c.pontoon.meta.v1.OpenSessionH\x00R\vopenSession\x12?\n" +
 	"\vend_session\x18\xe7\x01 \x01(\v2\x1b.pontoon.meta.v1.EndSessionH\x00R\n" +
-	"endSession\x12<\n" +
+	"endSession\x12?\n" +
+	"\vset_replica\x18\x98\x02 \x01(\v2\x1b.pontoon.meta.v1.SetReplicaH\x00R\n" +
+	"setReplica\x12B\n" +
+	"\fnote_replica\x18\x99\x02 \x01(\v2\x1c.pontoon.meta.v1.NoteReplicaH\x00R\vnoteReplica\x12g\n" +
+	"\x19approve_replica_deletions\x18\x9a\x02 \x01(\v2(.pontoon.meta.v1.ApproveReplicaDeletionsH\x00R\x17approveReplicaDeletions\x12<\n" +
 	"\n" +
 	"set_freeze\x18\x8c\x01 \x01(\v2\x1a.pontoon.meta.v1.SetFreezeH\x00R\tsetFreeze\x12K\n" +
 	"\x0fpromote_content\x18\x8d\x01 \x01(\v2\x1f.pontoon.meta.v1.PromoteContentH\x00R\x0epromoteContent\x12H\n" +
@@ -6000,140 +6053,143 @@ func file_pontoon_meta_v1_command_proto_rawDescGZIP() []byte {
 
 var file_pontoon_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_pontoon_meta_v1_command_proto_goTypes = []any{
-	(*Entry)(nil),             // 0: pontoon.meta.v1.Entry
-	(*Command)(nil),           // 1: pontoon.meta.v1.Command
-	(*Envelope)(nil),          // 2: pontoon.meta.v1.Envelope
-	(*Actor)(nil),             // 3: pontoon.meta.v1.Actor
-	(*Grant)(nil),             // 4: pontoon.meta.v1.Grant
-	(*Origin)(nil),            // 5: pontoon.meta.v1.Origin
-	(*Result)(nil),            // 6: pontoon.meta.v1.Result
-	(*UploadResult)(nil),      // 7: pontoon.meta.v1.UploadResult
-	(*BlobResult)(nil),        // 8: pontoon.meta.v1.BlobResult
-	(*ManifestResult)(nil),    // 9: pontoon.meta.v1.ManifestResult
-	(*LockResult)(nil),        // 10: pontoon.meta.v1.LockResult
-	(*CountResult)(nil),       // 11: pontoon.meta.v1.CountResult
-	(*InitCluster)(nil),       // 12: pontoon.meta.v1.InitCluster
-	(*OpenTerm)(nil),          // 13: pontoon.meta.v1.OpenTerm
-	(*RegisterOrigin)(nil),    // 14: pontoon.meta.v1.RegisterOrigin
-	(*RaiseVersion)(nil),      // 15: pontoon.meta.v1.RaiseVersion
-	(*RaiseIncarnation)(nil),  // 16: pontoon.meta.v1.RaiseIncarnation
-	(*PutNode)(nil),           // 17: pontoon.meta.v1.PutNode
-	(*RemoveNode)(nil),        // 18: pontoon.meta.v1.RemoveNode
-	(*OpenUpload)(nil),        // 19: pontoon.meta.v1.OpenUpload
-	(*TakeUpload)(nil),        // 20: pontoon.meta.v1.TakeUpload
-	(*SaveUpload)(nil),        // 21: pontoon.meta.v1.SaveUpload
-	(*CommitUpload)(nil),      // 22: pontoon.meta.v1.CommitUpload
-	(*CancelUpload)(nil),      // 23: pontoon.meta.v1.CancelUpload
-	(*ExpireUploads)(nil),     // 24: pontoon.meta.v1.ExpireUploads
-	(*MountBlob)(nil),         // 25: pontoon.meta.v1.MountBlob
-	(*ConfirmContent)(nil),    // 26: pontoon.meta.v1.ConfirmContent
-	(*DeleteBlob)(nil),        // 27: pontoon.meta.v1.DeleteBlob
-	(*MarkLost)(nil),          // 28: pontoon.meta.v1.MarkLost
-	(*PutManifest)(nil),       // 29: pontoon.meta.v1.PutManifest
-	(*TagCondition)(nil),      // 30: pontoon.meta.v1.TagCondition
-	(*DeleteManifest)(nil),    // 31: pontoon.meta.v1.DeleteManifest
-	(*DeleteTag)(nil),         // 32: pontoon.meta.v1.DeleteTag
-	(*DeleteRepository)(nil),  // 33: pontoon.meta.v1.DeleteRepository
-	(*AddPulls)(nil),          // 34: pontoon.meta.v1.AddPulls
-	(*PullCount)(nil),         // 35: pontoon.meta.v1.PullCount
-	(*AcquireLock)(nil),       // 36: pontoon.meta.v1.AcquireLock
-	(*RenewLock)(nil),         // 37: pontoon.meta.v1.RenewLock
-	(*ReleaseLock)(nil),       // 38: pontoon.meta.v1.ReleaseLock
-	(*ExpireLocks)(nil),       // 39: pontoon.meta.v1.ExpireLocks
-	(*TrimEvents)(nil),        // 40: pontoon.meta.v1.TrimEvents
-	(*RequestCycle)(nil),      // 41: pontoon.meta.v1.RequestCycle
-	(*BeginCycle)(nil),        // 42: pontoon.meta.v1.BeginCycle
-	(*AdvanceCycle)(nil),      // 43: pontoon.meta.v1.AdvanceCycle
-	(*CondemnBlobs)(nil),      // 44: pontoon.meta.v1.CondemnBlobs
-	(*DeleteUntagged)(nil),    // 45: pontoon.meta.v1.DeleteUntagged
-	(*ForgetKeys)(nil),        // 46: pontoon.meta.v1.ForgetKeys
-	(*OpenBackup)(nil),        // 47: pontoon.meta.v1.OpenBackup
-	(*CompleteBackup)(nil),    // 48: pontoon.meta.v1.CompleteBackup
-	(*RetireBackup)(nil),      // 49: pontoon.meta.v1.RetireBackup
-	(*ForgetBackup)(nil),      // 50: pontoon.meta.v1.ForgetBackup
-	(*LinkManifests)(nil),     // 51: pontoon.meta.v1.LinkManifests
-	(*OptionalBlobs)(nil),     // 52: pontoon.meta.v1.OptionalBlobs
-	(*MoveCursor)(nil),        // 53: pontoon.meta.v1.MoveCursor
-	(*KeepAudit)(nil),         // 54: pontoon.meta.v1.KeepAudit
-	(*ApplyPolicy)(nil),       // 55: pontoon.meta.v1.ApplyPolicy
-	(*IssueSecret)(nil),       // 56: pontoon.meta.v1.IssueSecret
-	(*RevokeSecret)(nil),      // 57: pontoon.meta.v1.RevokeSecret
-	(*DisableSubject)(nil),    // 58: pontoon.meta.v1.DisableSubject
-	(*NotePassword)(nil),      // 59: pontoon.meta.v1.NotePassword
-	(*NoteUses)(nil),          // 60: pontoon.meta.v1.NoteUses
-	(*RestoreContent)(nil),    // 61: pontoon.meta.v1.RestoreContent
-	(*RestoreRepository)(nil), // 62: pontoon.meta.v1.RestoreRepository
-	(*EmptyTrash)(nil),        // 63: pontoon.meta.v1.EmptyTrash
-	(*Tidy)(nil),              // 64: pontoon.meta.v1.Tidy
-	(*SetRetention)(nil),      // 65: pontoon.meta.v1.SetRetention
-	(*BeginRun)(nil),          // 66: pontoon.meta.v1.BeginRun
-	(*ExpireTags)(nil),        // 67: pontoon.meta.v1.ExpireTags
-	(*EndRun)(nil),            // 68: pontoon.meta.v1.EndRun
-	(*SetQuota)(nil),          // 69: pontoon.meta.v1.SetQuota
-	(*SetPin)(nil),            // 70: pontoon.meta.v1.SetPin
-	(*NoteAccount)(nil),       // 71: pontoon.meta.v1.NoteAccount
-	(*ForgetAccount)(nil),     // 72: pontoon.meta.v1.ForgetAccount
-	(*TradeToken)(nil),        // 73: pontoon.meta.v1.TradeToken
-	(*SwapFailedBinds)(nil),   // 74: pontoon.meta.v1.SwapFailedBinds
-	(*OpenSession)(nil),       // 75: pontoon.meta.v1.OpenSession
-	(*EndSession)(nil),        // 76: pontoon.meta.v1.EndSession
-	(*SetFreeze)(nil),         // 77: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),    // 78: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),     // 79: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),     // 80: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),     // 81: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),    // 82: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),   // 83: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),     // 84: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),           // 85: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),  // 86: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),        // 87: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),      // 88: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),       // 89: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),        // 90: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),      // 91: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),         // 92: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),      // 93: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),      // 94: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),      // 95: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),       // 96: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),          // 97: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),       // 98: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),         // 99: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),        // 100: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),        // 101: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),      // 102: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),   // 103: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),      // 104: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),      // 105: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),       // 106: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),     // 107: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),  // 108: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),      // 109: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),  // 110: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),        // 111: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),  // 112: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),     // 113: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),       // 114: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),         // 115: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 116: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),        // 117: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),    // 118: pontoon.meta.v1.RecordUpstream
-	(*Provenance)(nil),        // 119: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),          // 120: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),           // 121: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 122: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 123: pontoon.meta.v1.Node
-	(*Part)(nil),              // 124: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 125: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 126: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),       // 127: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),        // 128: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 129: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 130: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 131: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 132: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 133: pontoon.meta.v1.CycleOutcome
+	(*Entry)(nil),                   // 0: pontoon.meta.v1.Entry
+	(*Command)(nil),                 // 1: pontoon.meta.v1.Command
+	(*Envelope)(nil),                // 2: pontoon.meta.v1.Envelope
+	(*Actor)(nil),                   // 3: pontoon.meta.v1.Actor
+	(*Grant)(nil),                   // 4: pontoon.meta.v1.Grant
+	(*Origin)(nil),                  // 5: pontoon.meta.v1.Origin
+	(*Result)(nil),                  // 6: pontoon.meta.v1.Result
+	(*UploadResult)(nil),            // 7: pontoon.meta.v1.UploadResult
+	(*BlobResult)(nil),              // 8: pontoon.meta.v1.BlobResult
+	(*ManifestResult)(nil),          // 9: pontoon.meta.v1.ManifestResult
+	(*LockResult)(nil),              // 10: pontoon.meta.v1.LockResult
+	(*CountResult)(nil),             // 11: pontoon.meta.v1.CountResult
+	(*InitCluster)(nil),             // 12: pontoon.meta.v1.InitCluster
+	(*OpenTerm)(nil),                // 13: pontoon.meta.v1.OpenTerm
+	(*RegisterOrigin)(nil),          // 14: pontoon.meta.v1.RegisterOrigin
+	(*RaiseVersion)(nil),            // 15: pontoon.meta.v1.RaiseVersion
+	(*RaiseIncarnation)(nil),        // 16: pontoon.meta.v1.RaiseIncarnation
+	(*PutNode)(nil),                 // 17: pontoon.meta.v1.PutNode
+	(*RemoveNode)(nil),              // 18: pontoon.meta.v1.RemoveNode
+	(*OpenUpload)(nil),              // 19: pontoon.meta.v1.OpenUpload
+	(*TakeUpload)(nil),              // 20: pontoon.meta.v1.TakeUpload
+	(*SaveUpload)(nil),              // 21: pontoon.meta.v1.SaveUpload
+	(*CommitUpload)(nil),            // 22: pontoon.meta.v1.CommitUpload
+	(*CancelUpload)(nil),            // 23: pontoon.meta.v1.CancelUpload
+	(*ExpireUploads)(nil),           // 24: pontoon.meta.v1.ExpireUploads
+	(*MountBlob)(nil),               // 25: pontoon.meta.v1.MountBlob
+	(*ConfirmContent)(nil),          // 26: pontoon.meta.v1.ConfirmContent
+	(*DeleteBlob)(nil),              // 27: pontoon.meta.v1.DeleteBlob
+	(*MarkLost)(nil),                // 28: pontoon.meta.v1.MarkLost
+	(*PutManifest)(nil),             // 29: pontoon.meta.v1.PutManifest
+	(*TagCondition)(nil),            // 30: pontoon.meta.v1.TagCondition
+	(*DeleteManifest)(nil),          // 31: pontoon.meta.v1.DeleteManifest
+	(*DeleteTag)(nil),               // 32: pontoon.meta.v1.DeleteTag
+	(*DeleteRepository)(nil),        // 33: pontoon.meta.v1.DeleteRepository
+	(*AddPulls)(nil),                // 34: pontoon.meta.v1.AddPulls
+	(*PullCount)(nil),               // 35: pontoon.meta.v1.PullCount
+	(*AcquireLock)(nil),             // 36: pontoon.meta.v1.AcquireLock
+	(*RenewLock)(nil),               // 37: pontoon.meta.v1.RenewLock
+	(*ReleaseLock)(nil),             // 38: pontoon.meta.v1.ReleaseLock
+	(*ExpireLocks)(nil),             // 39: pontoon.meta.v1.ExpireLocks
+	(*TrimEvents)(nil),              // 40: pontoon.meta.v1.TrimEvents
+	(*RequestCycle)(nil),            // 41: pontoon.meta.v1.RequestCycle
+	(*BeginCycle)(nil),              // 42: pontoon.meta.v1.BeginCycle
+	(*AdvanceCycle)(nil),            // 43: pontoon.meta.v1.AdvanceCycle
+	(*CondemnBlobs)(nil),            // 44: pontoon.meta.v1.CondemnBlobs
+	(*DeleteUntagged)(nil),          // 45: pontoon.meta.v1.DeleteUntagged
+	(*ForgetKeys)(nil),              // 46: pontoon.meta.v1.ForgetKeys
+	(*OpenBackup)(nil),              // 47: pontoon.meta.v1.OpenBackup
+	(*CompleteBackup)(nil),          // 48: pontoon.meta.v1.CompleteBackup
+	(*RetireBackup)(nil),            // 49: pontoon.meta.v1.RetireBackup
+	(*ForgetBackup)(nil),            // 50: pontoon.meta.v1.ForgetBackup
+	(*LinkManifests)(nil),           // 51: pontoon.meta.v1.LinkManifests
+	(*OptionalBlobs)(nil),           // 52: pontoon.meta.v1.OptionalBlobs
+	(*MoveCursor)(nil),              // 53: pontoon.meta.v1.MoveCursor
+	(*KeepAudit)(nil),               // 54: pontoon.meta.v1.KeepAudit
+	(*ApplyPolicy)(nil),             // 55: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),             // 56: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),            // 57: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),          // 58: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),            // 59: pontoon.meta.v1.NotePassword
+	(*NoteUses)(nil),                // 60: pontoon.meta.v1.NoteUses
+	(*RestoreContent)(nil),          // 61: pontoon.meta.v1.RestoreContent
+	(*RestoreRepository)(nil),       // 62: pontoon.meta.v1.RestoreRepository
+	(*EmptyTrash)(nil),              // 63: pontoon.meta.v1.EmptyTrash
+	(*Tidy)(nil),                    // 64: pontoon.meta.v1.Tidy
+	(*SetRetention)(nil),            // 65: pontoon.meta.v1.SetRetention
+	(*BeginRun)(nil),                // 66: pontoon.meta.v1.BeginRun
+	(*ExpireTags)(nil),              // 67: pontoon.meta.v1.ExpireTags
+	(*EndRun)(nil),                  // 68: pontoon.meta.v1.EndRun
+	(*SetQuota)(nil),                // 69: pontoon.meta.v1.SetQuota
+	(*SetPin)(nil),                  // 70: pontoon.meta.v1.SetPin
+	(*NoteAccount)(nil),             // 71: pontoon.meta.v1.NoteAccount
+	(*ForgetAccount)(nil),           // 72: pontoon.meta.v1.ForgetAccount
+	(*TradeToken)(nil),              // 73: pontoon.meta.v1.TradeToken
+	(*SwapFailedBinds)(nil),         // 74: pontoon.meta.v1.SwapFailedBinds
+	(*OpenSession)(nil),             // 75: pontoon.meta.v1.OpenSession
+	(*EndSession)(nil),              // 76: pontoon.meta.v1.EndSession
+	(*SetReplica)(nil),              // 77: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 78: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 79: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SetFreeze)(nil),               // 80: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 81: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 82: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 83: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 84: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 85: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 86: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 87: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 88: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 89: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 90: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 91: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 92: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 93: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 94: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 95: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 96: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 97: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 98: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 99: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 100: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 101: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 102: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 103: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 104: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 105: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 106: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 107: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 108: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 109: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 110: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 111: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 112: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 113: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 114: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 115: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 116: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 117: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 118: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),            // 119: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),              // 120: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 121: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),              // 122: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 123: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 124: pontoon.meta.v1.Refusal
+	(*Settings)(nil),                // 125: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 126: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 127: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 128: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 129: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 130: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 131: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 132: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 133: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 134: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 135: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 136: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6200,81 +6256,84 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	74,  // 61: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
 	75,  // 62: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
 	76,  // 63: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	77,  // 64: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	78,  // 65: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	79,  // 66: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	80,  // 67: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	81,  // 68: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	82,  // 69: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	83,  // 70: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	84,  // 71: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	85,  // 72: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	86,  // 73: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	87,  // 74: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	88,  // 75: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	89,  // 76: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	90,  // 77: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	91,  // 78: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	92,  // 79: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	93,  // 80: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	94,  // 81: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	95,  // 82: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	96,  // 83: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	97,  // 84: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	98,  // 85: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	99,  // 86: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	100, // 87: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	101, // 88: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	102, // 89: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	103, // 90: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	104, // 91: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	105, // 92: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	106, // 93: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	107, // 94: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	108, // 95: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	109, // 96: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	110, // 97: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	111, // 98: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	112, // 99: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	113, // 100: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	114, // 101: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	115, // 102: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	116, // 103: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	117, // 104: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	118, // 105: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	3,   // 106: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 107: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	119, // 108: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	120, // 109: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 110: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	121, // 111: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 112: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 113: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 114: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 115: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 116: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	122, // 117: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	123, // 118: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	124, // 119: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	125, // 120: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 121: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	126, // 122: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 123: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	127, // 124: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 125: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	128, // 126: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 127: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	129, // 128: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	130, // 129: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	131, // 130: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	132, // 131: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	133, // 132: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 133: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	134, // [134:134] is the sub-list for method output_type
-	134, // [134:134] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	77,  // 64: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	78,  // 65: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	79,  // 66: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	80,  // 67: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	81,  // 68: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	82,  // 69: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	83,  // 70: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	84,  // 71: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	85,  // 72: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	86,  // 73: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	87,  // 74: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	88,  // 75: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	89,  // 76: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	90,  // 77: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	91,  // 78: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	92,  // 79: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	93,  // 80: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	94,  // 81: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	95,  // 82: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	96,  // 83: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	97,  // 84: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	98,  // 85: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	99,  // 86: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	100, // 87: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	101, // 88: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	102, // 89: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	103, // 90: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	104, // 91: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	105, // 92: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	106, // 93: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	107, // 94: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	108, // 95: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	109, // 96: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	110, // 97: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	111, // 98: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	112, // 99: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	113, // 100: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	114, // 101: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	115, // 102: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	116, // 103: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	117, // 104: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	118, // 105: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	119, // 106: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	120, // 107: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	121, // 108: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 109: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 110: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	122, // 111: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	123, // 112: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 113: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	124, // 114: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 115: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 116: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 117: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 118: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 119: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	125, // 120: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	126, // 121: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	127, // 122: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	128, // 123: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 124: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	129, // 125: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 126: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	130, // 127: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 128: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	131, // 129: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 130: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	132, // 131: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	133, // 132: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	134, // 133: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	135, // 134: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	136, // 135: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 136: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	137, // [137:137] is the sub-list for method output_type
+	137, // [137:137] is the sub-list for method input_type
+	137, // [137:137] is the sub-list for extension type_name
+	137, // [137:137] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6295,6 +6354,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_proxy_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_remote_proto_init()
+	file_pontoon_meta_v1_replica_proto_init()
 	file_pontoon_meta_v1_scanner_proto_init()
 	file_pontoon_meta_v1_session_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
@@ -6364,6 +6424,9 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SwapFailedBinds)(nil),
 		(*Command_OpenSession)(nil),
 		(*Command_EndSession)(nil),
+		(*Command_SetReplica)(nil),
+		(*Command_NoteReplica)(nil),
+		(*Command_ApproveReplicaDeletions)(nil),
 		(*Command_SetFreeze)(nil),
 		(*Command_PromoteContent)(nil),
 		(*Command_CreateWebhook)(nil),

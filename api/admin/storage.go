@@ -1,0 +1,47 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Storage reports the state of this node's stores.
+type Storage interface {
+	// StorageStatus returns the state of the replica. It does not set the index.
+	StorageStatus(context.Context) *adminv1.GetStorageResponse
+}
+
+// storageService implements StorageService.
+type storageService struct {
+	ledger  meta.Ledger
+	storage Storage
+}
+
+func (s storageService) GetStorage(ctx context.Context, _ *adminv1.GetStorageRequest) (*adminv1.GetStorageResponse, error) {
+	var index uint64
+	err := viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) error {
+		index = v.Index()
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.GetStorageResponse{}
+	if s.storage != nil {
+		out = s.storage.StorageStatus(ctx)
+	}
+	out.Index = index
+	return out, nil
+}
+
+func (s storageService) ApproveReplicaDeletions(ctx context.Context, req *adminv1.ApproveReplicaDeletionsRequest) (*adminv1.ApproveReplicaDeletionsResponse, error) {
+	_, err := s.ledger.Propose(ctx, &metav1.Command{
+		Envelope: envelope(ctx),
+		Kind:     &metav1.Command_ApproveReplicaDeletions{ApproveReplicaDeletions: &metav1.ApproveReplicaDeletions{Through: req.GetThrough()}},
+	})
+	return &adminv1.ApproveReplicaDeletionsResponse{}, err
+}

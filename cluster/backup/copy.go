@@ -1,0 +1,252 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+const (
+	// copyWorkers is the number of objects that are copied concurrently. Each is held in memory twice.
+	copyWorkers = 4
+	// copyBatch is the number of log segments after which CopyNewest advances its position.
+	copyBatch = 64
+)
+
+// Archived describes how far the log is archived. The zero value means that this is unknown.
+type Archived struct {
+	// Head is the last archived index. The entries after it, up to Through, are only clock ticks.
+	Head, Through uint64
+	// Time is a time at which Through was the applied index.
+	Time time.Time
+}
+
+// Archived returns how far this node has archived the log as the leader.
+func (k *Keeper) Archived() Archived {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.archived
+}
+
+func (k *Keeper) setArchived(a Archived) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.archived = a
+}
+
+// Copier copies the backups of one incarnation of a cluster to a second archive, byte for byte and under the same names. It
+// reads each copy back (BACKUP-1). It does not parse the objects, so they may be encrypted.
+type Copier struct {
+	From, To    blobs.Archive
+	ClusterID   string
+	Incarnation uint64
+}
+
+// CopyPosition is the progress of CopyNewest. The zero value is its start.
+type CopyPosition struct {
+	// Snapshot is the folder of the newest snapshot that was copied, and Segment is the name of the last log segment.
+	Snapshot string `json:"snapshot,omitempty"`
+	Segment  string `json:"segment,omitempty"`
+	// Index is the highest index that can be restored from the copy.
+	Index uint64 `json:"index,omitempty"`
+}
+
+// CopyNewest copies the newest complete snapshot among rows, and the log up to head. It returns the new position, also
+// after an error. It sends no request if the position is current.
+func (c Copier) CopyNewest(ctx context.Context, rows []meta.BackupItem, head uint64, at CopyPosition) (CopyPosition, error) {
+	if !strings.HasPrefix(at.Snapshot, folder(c.ClusterID, c.Incarnation)) {
+		at = CopyPosition{}
+	}
+	own := slices.DeleteFunc(slices.Clone(rows), func(b meta.BackupItem) bool {
+		return !strings.HasPrefix(b.GetName(), folder(c.ClusterID, c.Incarnation))
+	})
+	newest := (&backupState{rows: own}).latest()
+	if newest == nil {
+		return at, nil
+	}
+	if newest.GetName() != at.Snapshot {
+		if err := c.copySnapshot(ctx, newest.GetName()); err != nil {
+			return at, err
+		}
+		at.Snapshot, at.Index = newest.GetName(), max(at.Index, newest.GetIndex())
+	}
+	if at.Index >= head {
+		return at, nil
+	}
+	var batch []string
+	for o, err := range c.From.List(ctx, logFolder(c.ClusterID, c.Incarnation), at.Segment) {
+		if err != nil {
+			return at, fmt.Errorf("list the archived log: %w", err)
+		}
+		if p, ok := parseName(o.Key); !ok || at.Segment == "" && p.Last <= at.Index { // CopyAll copies the older log.
+			continue
+		}
+		if batch = append(batch, o.Key); len(batch) == copyBatch {
+			if at, err = c.copySegments(ctx, batch, at); err != nil {
+				return at, err
+			}
+			batch = batch[:0]
+		}
+	}
+	return c.copySegments(ctx, batch, at)
+}
+
+// copySegments copies log segments, and advances the position up to the first gap. Only a later snapshot closes a gap.
+func (c Copier) copySegments(ctx context.Context, names []string, at CopyPosition) (CopyPosition, error) {
+	next := at
+	for i, name := range names {
+		p, _ := parseName(name)
+		if p.First > next.Index+1 {
+			names = names[:i]
+			break
+		}
+		next.Segment, next.Index = name, max(next.Index, p.Last)
+	}
+	if err := c.copyObjects(ctx, names); err != nil {
+		return at, err
+	}
+	return next, nil
+}
+
+// copySnapshot copies the objects of a snapshot that the second archive lacks. The manifest is copied last, because it marks
+// the snapshot as complete.
+func (c Copier) copySnapshot(ctx context.Context, folder string) error {
+	if err := c.CopyMissing(ctx, folder, func(name string) bool { return name != folder+manifestName }, nil); err != nil {
+		return err
+	}
+	return c.copyObject(ctx, folder+manifestName)
+}
+
+// CopyAll copies the complete snapshots among rows, and all log segments, that the second archive lacks.
+func (c Copier) CopyAll(ctx context.Context, rows []meta.BackupItem) error {
+	stored, err := List(ctx, c.From, c.ClusterID)
+	if err != nil {
+		return err
+	}
+	for _, snapshot := range stored {
+		if snapshot.Complete && (&backupState{rows: rows}).isRestorable(snapshot) {
+			if err := c.copySnapshot(ctx, snapshot.Folder); err != nil {
+				return err
+			}
+		}
+	}
+	return c.CopyMissing(ctx, Prefix+c.ClusterID+"/", func(name string) bool { p, ok := parseName(name); return ok && p.First > 0 }, nil)
+}
+
+// CopyMissing copies the objects under prefix that match and that the second archive lacks or has with another size. If extra
+// is not nil, it is called for each object that only the second archive has.
+func (c Copier) CopyMissing(ctx context.Context, prefix string, match func(name string) bool, extra func(blobs.Object) error) error {
+	next, stop := iter.Pull2(c.To.List(ctx, prefix, ""))
+	defer stop()
+	copied, listErr, more := next()
+	skipUntil := func(name string) error {
+		for ; more && listErr == nil && (name == "" || copied.Key < name); copied, listErr, more = next() {
+			if extra == nil {
+				continue
+			}
+			if err := extra(copied); err != nil {
+				return err
+			}
+		}
+		return listErr
+	}
+	var batch []string
+	for o, err := range c.From.List(ctx, prefix, "") {
+		if err == nil {
+			err = skipUntil(o.Key)
+		}
+		if err != nil {
+			return fmt.Errorf("compare %s: %w", prefix, err)
+		}
+		exists := more && copied.Key == o.Key
+		if match(o.Key) && (!exists || copied.Size != o.Size) {
+			batch = append(batch, o.Key)
+		}
+		if exists {
+			copied, listErr, more = next()
+		}
+		if len(batch) == copyBatch {
+			if err := c.copyObjects(ctx, batch); err != nil {
+				return err
+			}
+			batch = batch[:0]
+		}
+	}
+	return errors.Join(c.copyObjects(ctx, batch), skipUntil(""))
+}
+
+func (c Copier) copyObjects(ctx context.Context, names []string) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(copyWorkers)
+	for _, name := range names {
+		group.Go(func() error { return c.copyObject(ctx, name) })
+	}
+	return group.Wait()
+}
+
+// copyObject copies one object and reads it back. It never replaces an existing copy, which may be the only intact one.
+func (c Copier) copyObject(ctx context.Context, name string) error {
+	body, err := c.From.Get(ctx, name)
+	if err != nil {
+		return fmt.Errorf("copy a backup: %w", err)
+	}
+	putErr := c.To.Put(ctx, name, body)
+	if putErr != nil && !errors.Is(putErr, blobs.ErrExists) {
+		return fmt.Errorf("copy a backup: %w", putErr)
+	}
+	switch stored, err := c.To.Get(ctx, name); {
+	case err != nil:
+		return fmt.Errorf("read the copy of a backup back: %w", err)
+	case bytes.Equal(stored, body):
+		return nil
+	case putErr == nil:
+		return errors.Join(fileError(name, ErrAltered, "its copy differs from what was written"), c.To.Delete(ctx, name))
+	}
+	return fileError(name, ErrAltered, "the replica has other bytes under this name: find the damaged one with `pontoon snapshot verify`, and delete it")
+}
+
+// OldestToKeep returns the index of the oldest snapshot that the second archive must keep, so that it can restore every
+// moment since the given time, and the index limit. It returns 0 if nothing may be deleted yet.
+func (c Copier) OldestToKeep(ctx context.Context, since time.Time, limit uint64) (index uint64, err error) {
+	for o, err := range c.To.List(ctx, fullFolder(c.ClusterID, c.Incarnation), "") {
+		if err != nil {
+			return 0, fmt.Errorf("list the copied snapshots: %w", err)
+		}
+		// The time of the copy is later than that of the snapshot, and can be read without a key.
+		if p, ok := parseName(o.Key); ok && p.File == manifestName && p.Index <= limit && o.Modified.Before(since) {
+			index = max(index, p.Index)
+		}
+	}
+	return index, nil
+}
+
+// Expire deletes from the second archive everything that precedes the snapshot at the index oldest: older snapshots and log
+// segments, earlier incarnations, and the backups of predecessor, the cluster from which this one was restored.
+func (c Copier) Expire(ctx context.Context, oldest uint64, predecessor string) error {
+	expired := func(name string) bool {
+		p, ok := parseName(name)
+		return ok && (p.ClusterID != c.ClusterID || p.Incarnation < c.Incarnation ||
+			p.Incarnation == c.Incarnation && (p.First > 0 && p.Last <= oldest || p.First == 0 && p.Index < oldest))
+	}
+	for _, id := range slices.DeleteFunc([]string{predecessor, c.ClusterID}, func(id string) bool { return id == "" }) {
+		// Manifests are deleted first, so that a partly deleted snapshot is not seen as complete.
+		err := removeAll(ctx, c.To, Prefix+id+"/", func(name string) bool { return strings.HasSuffix(name, manifestName) && expired(name) })
+		if err == nil {
+			err = removeAll(ctx, c.To, Prefix+id+"/", expired)
+		}
+		if err != nil {
+			return fmt.Errorf("delete expired backups: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,295 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// compareInterval is how often the replica is compared with the metadata. A shorter Config.KeepFor shortens it.
+	compareInterval = 24 * time.Hour
+	// auditInterval is how often the archived audit log is copied.
+	auditInterval = 10 * time.Minute
+	// auditPrefix starts the names of the archived audit log.
+	auditPrefix = "pontoon-audit/"
+)
+
+// maintenance holds the periodic steps, which run one after another.
+type maintenance struct {
+	*term
+	// swept and auditCopied are when these steps last succeeded in this term. approved is the approval that the sweep saw.
+	swept, auditCopied time.Time
+	approved           uint64
+}
+
+// run runs the steps that are due.
+func (m *maintenance) run(ctx context.Context) error {
+	var row *metav1.Replica
+	var clock int64
+	err := m.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		clock = v.ClusterTime()
+		row, err = v.Replica()
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	interval := min(compareInterval, m.cfg.KeepFor)
+	if row.GetCompared() == nil || row.GetComparedThrough() != "" || clock-row.GetCompared().GetClusterTime() >= int64(interval) {
+		if err := m.compareLayers(ctx, row.GetComparedThrough()); err != nil {
+			return fmt.Errorf("compare layers: %w", err)
+		}
+	}
+	if time.Since(m.auditCopied) >= auditInterval {
+		if err := m.copyAuditLog(ctx); err != nil {
+			return err
+		}
+		m.auditCopied = time.Now()
+	}
+	if time.Since(m.swept) < interval && m.approved == row.GetApprovedThrough() {
+		return nil
+	}
+	if err := m.sweep(ctx); err != nil {
+		return err
+	}
+	m.swept, m.approved = time.Now(), row.GetApprovedThrough()
+	return nil
+}
+
+// compareLayers queues the live layers that the replica lacks, and the deletion of objects that the metadata does not know.
+// It starts after the given key of the primary store.
+func (m *maintenance) compareLayers(ctx context.Context, after string) error {
+	for more := true; more; {
+		var page []storedLayer
+		var err error
+		if page, more, err = m.readLayers(ctx, m.cfg.PrimaryName, after); err != nil {
+			return err
+		}
+		through := "" // The last page extends to the end of the listing.
+		if more {
+			through = page[len(page)-1].key
+		}
+		missing, err := m.compareListing(ctx, page, after, through)
+		if err == nil {
+			err = m.queueMissing(ctx, m.cfg.PrimaryName, missing, through)
+		}
+		if err != nil {
+			return err
+		}
+		after = through
+	}
+	if err := m.compareImported(ctx); err != nil {
+		return err
+	}
+	return m.note(ctx, &metav1.NoteReplica{Compared: true})
+}
+
+// storedLayer is a storage key in the metadata. size is -1 unless the key is live and its layer is not lost.
+type storedLayer struct {
+	key  string
+	size int64
+}
+
+// readLayers returns a page of the keys of a store.
+func (m *maintenance) readLayers(ctx context.Context, store, after string) (page []storedLayer, more bool, err error) {
+	err = m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		var rows []meta.ObjectItem
+		if rows, more, err = v.Objects(store, "", after, pageSize); err != nil {
+			return err
+		}
+		for _, row := range rows {
+			l := storedLayer{row.Key, -1}
+			if live := row.GetLive(); live != nil {
+				blob, err := v.StoredBlob(meta.Digest(live.GetDigest()))
+				if err != nil {
+					return err
+				}
+				if !blob.GetLost() {
+					l.size = blob.GetSize()
+				}
+			}
+			page = append(page, l)
+		}
+		return nil
+	})
+	return page, more, err
+}
+
+// compareListing lists the replica's keys in the range (after, through], and returns the layers of page that it lacks.
+func (m *maintenance) compareListing(ctx context.Context, page []storedLayer, after, through string) (missing []string, err error) {
+	sizes := make(map[string]int64, len(page))
+	for _, l := range page {
+		sizes[l.key] = l.size
+	}
+	unknown := unknownObjects{term: m.term}
+	for o, err := range m.cfg.Replica.Blobs.List(ctx, "", after) {
+		if err != nil {
+			return nil, err
+		}
+		if through != "" && o.Key > through {
+			break
+		}
+		if size, known := sizes[o.Key]; !known {
+			err = unknown.add(ctx, o)
+		} else if size == o.Size {
+			delete(sizes, o.Key)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	for _, l := range page {
+		if size, absent := sizes[l.key]; absent && size >= 0 {
+			missing = append(missing, l.key)
+		}
+	}
+	return missing, unknown.flush(ctx)
+}
+
+// compareImported queues the layers that were imported in place and that the replica lacks. Their keys in the replica have a
+// different order, so each is looked up separately.
+func (m *maintenance) compareImported(ctx context.Context) error {
+	stores, err := m.importedStores(ctx)
+	if err != nil {
+		return err
+	}
+	for _, store := range stores {
+		for after, more := "", true; more; {
+			var page []storedLayer
+			if page, more, err = m.readLayers(ctx, store, after); err != nil {
+				return err
+			}
+			var missing []string
+			for _, l := range page {
+				if after = l.key; l.size < 0 {
+					continue
+				}
+				switch size, err := m.cfg.Replica.Blobs.Stat(ctx, meta.ReplicaKey(l.key)); {
+				case errors.Is(err, blobs.ErrNotFound), err == nil && size != l.size:
+					missing = append(missing, l.key)
+				case err != nil:
+					return err
+				}
+			}
+			if err := m.queueMissing(ctx, store, missing, ""); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (m *maintenance) importedStores(ctx context.Context) (names []string, err error) {
+	err = m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		stores, err := v.AdoptedStores()
+		for _, s := range stores {
+			names = append(names, s.Name)
+		}
+		return err
+	})
+	return names, err
+}
+
+// queueMissing queues copies, and records that the comparison has finished the keys up to through, unless that is empty. It
+// first waits until the queue is short, so that filling a replica does not put every layer into the queue at once.
+func (m *maintenance) queueMissing(ctx context.Context, store string, keys []string, through string) error {
+	if len(keys) == 0 && through == "" {
+		return nil
+	}
+	for long := len(keys) > 0; long; {
+		err := m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+			queued, more, err := v.ReplicaCopies(nil, pageSize)
+			long = more && queued[len(queued)-1].GetIndex() == 0
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if long && !pace.Wait(ctx, pollInterval) {
+			return context.Cause(ctx)
+		}
+	}
+	note := &metav1.NoteReplica{ComparedThrough: through}
+	for _, key := range keys {
+		note.Missing = append(note.Missing, &metav1.ReplicaCopy{Store: store, Key: key})
+	}
+	return m.note(ctx, note)
+}
+
+// copyAuditLog copies the archived audit log, and queues the deletion of the segments that have expired in the primary store.
+func (m *maintenance) copyAuditLog(ctx context.Context) error {
+	if err := m.cfg.Admit(ctx); err != nil {
+		return err
+	}
+	unknown := unknownObjects{term: m.term}
+	err := m.backups.CopyMissing(ctx, auditPrefix, func(string) bool { return true }, func(o blobs.Object) error { return unknown.add(ctx, o) })
+	if err == nil {
+		err = unknown.flush(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("copy the archived audit log: %w", err)
+	}
+	return nil
+}
+
+// unknownObjects collects objects of the replica that may be unknown to the metadata, and queues their deletion.
+type unknownObjects struct {
+	*term
+	objects []blobs.Object
+}
+
+func (u *unknownObjects) add(ctx context.Context, o blobs.Object) error {
+	if u.objects = append(u.objects, o); len(u.objects) < pageSize {
+		return nil
+	}
+	return u.flush(ctx)
+}
+
+func (u *unknownObjects) flush(ctx context.Context) error {
+	if len(u.objects) == 0 {
+		return nil
+	}
+	note := &metav1.NoteReplica{}
+	err := u.view(ctx, meta.Read{}, func(v *meta.View) error {
+		for _, o := range u.objects {
+			queued, queueErr := v.AwaitsReplicaDeletion(o.Key)
+			known, err := u.isKnown(v, o.Key)
+			if err = errors.Join(queueErr, err); err != nil {
+				return err
+			}
+			if !queued && !known {
+				note.Unknown = append(note.Unknown, &metav1.ReplicaDeletion{Key: o.Key, Size: o.Size})
+			}
+		}
+		return nil
+	})
+	if u.objects = u.objects[:0]; err != nil || len(note.GetUnknown()) == 0 {
+		return err
+	}
+	return u.note(ctx, note)
+}
+
+// isKnown reports whether the metadata still lists the layer that the replica holds under key.
+func (r *Replica) isKnown(v *meta.View, key string) (bool, error) {
+	if name, imported := strings.CutPrefix(key, meta.ImportedKeyPrefix); imported {
+		d, err := meta.ParseDigest(strings.Replace(name, "/", ":", 1))
+		if err != nil {
+			return false, nil //nolint:nilerr // a temporary object, which no layer uses
+		}
+		blob, err := v.StoredBlob(d)
+		return meta.ReplicaKey(blob.GetKey()) == key, err
+	}
+	_, err := v.Object(r.cfg.PrimaryName, key)
+	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+		return false, nil
+	}
+	return err == nil, err
+}

@@ -1,0 +1,230 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// copyWorkers is the number of layers that are copied concurrently. At most largeWorkers of them are larger than
+	// largeLayer, so that small layers do not wait behind large ones.
+	copyWorkers, largeWorkers = 8, 2
+	largeLayer                = 32 << 20
+	// maxUnrecorded limits the finished copies that the metadata still lists as queued.
+	maxUnrecorded = 10 * pageSize
+)
+
+// copyID identifies a queued copy.
+type copyID struct {
+	index uint64
+	key   string
+}
+
+// layerCopier works through the queue of layers.
+type layerCopier struct {
+	*term
+	workers      sync.WaitGroup
+	slots, large chan struct{}
+
+	mu sync.Mutex // guards the fields below
+	// taken holds the copies that are running or are in done. done holds the finished copies that are not recorded yet.
+	taken map[copyID]bool
+	done  []*metav1.ReplicaCopy
+	// lastErr is the error of the last failed copy since the last call of dispatch.
+	lastErr error
+}
+
+func newLayerCopier(t *term) *layerCopier {
+	return &layerCopier{term: t, slots: make(chan struct{}, copyWorkers), large: make(chan struct{}, largeWorkers), taken: map[copyID]bool{}}
+}
+
+// queuedLayer is a queued copy with its size. The size is -1 if the layer is lost or has been deleted.
+type queuedLayer struct {
+	*metav1.ReplicaCopy
+	size int64
+}
+
+// dispatch goes through the queue once and starts its copies. It does not wait for the last of them. It returns the last error
+// of a copy since the previous call.
+func (c *layerCopier) dispatch(ctx context.Context) error {
+	var after *metav1.ReplicaCopy
+	for more := true; more; {
+		var page []queuedLayer
+		err := c.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+			page, more, err = readQueue(v, after)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, l := range page {
+			if after = l.ReplicaCopy; !c.start(ctx, l) {
+				more = false
+				break
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := c.lastErr
+	c.lastErr = nil
+	return err
+}
+
+func readQueue(v *meta.View, after *metav1.ReplicaCopy) (page []queuedLayer, more bool, err error) {
+	copies, more, err := v.ReplicaCopies(after, pageSize)
+	if err != nil {
+		return nil, false, err
+	}
+	for _, queued := range copies {
+		l := queuedLayer{queued, -1}
+		object, err := v.Object(queued.GetStore(), queued.GetKey())
+		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+			return nil, false, err
+		}
+		blob, err := v.StoredBlob(meta.Digest(queued.GetDigest()))
+		switch {
+		case err != nil:
+			return nil, false, err
+		case object.GetCondemned() != nil: // Backups may still need it.
+			l.size = object.GetCondemned().GetSize()
+		case object.GetLive() != nil && !blob.GetLost():
+			l.size = blob.GetSize()
+		}
+		page = append(page, l)
+	}
+	return page, more, nil
+}
+
+// start starts a copy, unless it is running or must wait for other large layers. It reports whether dispatch should continue.
+func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
+	id := copyID{l.GetIndex(), l.GetKey()}
+	c.mu.Lock()
+	taken := c.taken[id]
+	stop := len(c.done) >= maxUnrecorded || errors.Is(c.lastErr, blobs.ErrRefused) || errors.Is(c.lastErr, blobs.ErrNoRoom)
+	c.mu.Unlock()
+	if taken || stop {
+		return !stop
+	}
+	if l.size > largeLayer {
+		select {
+		case c.large <- struct{}{}:
+		default:
+			return true
+		}
+	}
+	select {
+	case c.slots <- struct{}{}:
+	case <-ctx.Done():
+		return false
+	}
+	c.mu.Lock()
+	c.taken[id] = true
+	c.mu.Unlock()
+	c.workers.Go(func() {
+		err := c.copyLayer(ctx, l)
+		c.mu.Lock()
+		if err == nil {
+			c.done = append(c.done, &metav1.ReplicaCopy{Index: id.index, Key: id.key})
+		} else {
+			c.lastErr = fmt.Errorf("layer %s: %w", meta.Digest(l.GetDigest()), err)
+			delete(c.taken, id)
+		}
+		c.mu.Unlock()
+		if <-c.slots; l.size > largeLayer {
+			<-c.large
+		}
+	})
+	return true
+}
+
+// record removes the finished copies from the queue.
+func (c *layerCopier) record(ctx context.Context) error {
+	for {
+		c.mu.Lock()
+		batch := c.done[:min(len(c.done), pageSize)]
+		c.mu.Unlock()
+		if len(batch) == 0 {
+			return nil
+		}
+		if err := c.note(ctx, &metav1.NoteReplica{Copied: batch}); err != nil {
+			return err
+		}
+		c.mu.Lock()
+		c.done = c.done[len(batch):]
+		for _, done := range batch {
+			delete(c.taken, copyID{done.GetIndex(), done.GetKey()})
+		}
+		c.mu.Unlock()
+		if len(batch) < pageSize {
+			return nil
+		}
+	}
+}
+
+// copyLayer copies a layer and reads it back. It returns nil if the replica has the layer, or the layer no longer exists.
+func (c *layerCopier) copyLayer(ctx context.Context, l queuedLayer) error {
+	if l.size < 0 {
+		return nil
+	}
+	original := paced.Layer{Key: l.GetKey(), Digest: meta.Digest(l.GetDigest()).String(), Size: l.size}
+	copied, replica := original, c.cfg.Replica
+	copied.Key = meta.ReplicaKey(l.GetKey())
+	if fault, err := c.reader.Check(ctx, replica.Blobs, copied); err != nil || fault == paced.Intact {
+		return err // An earlier leader has copied it.
+	}
+	source, err := c.source(ctx, l.GetStore())
+	if err != nil {
+		return err
+	}
+	in, err := c.reader.Open(ctx, source, original)
+	if err == nil {
+		err = errors.Join(replica.Keys.PutKey(ctx, copied.Key, l.size, in), in.Close())
+	}
+	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) {
+		if fault, checkErr := c.reader.Check(ctx, source, original); checkErr == nil && fault != paced.Intact {
+			return c.markLost(ctx, l)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if err := c.reader.Copy(ctx, io.Discard, replica.Blobs, copied); err != nil {
+		return fmt.Errorf("read its copy back: %w", err)
+	}
+	c.copiedBytes.Add(l.size)
+	return nil
+}
+
+// source returns the store with the given name in the metadata.
+func (r *Replica) source(ctx context.Context, store string) (blobs.Source, error) {
+	if store != r.cfg.PrimaryName {
+		return r.cfg.Imported(store)
+	}
+	return r.cfg.Primary.Blobs, r.cfg.Admit(ctx)
+}
+
+// markLost records that a layer was damaged before it could be copied, so that the next push repairs it (BLOB-7).
+func (c *layerCopier) markLost(ctx context.Context, l queuedLayer) error {
+	if err := c.cfg.MayBeLost(ctx, l.GetStore(), l.GetKey(), l.size); err != nil {
+		return fmt.Errorf("it is missing or damaged in its store: %w", err)
+	}
+	lost := &metav1.MarkLost{Digest: l.GetDigest(), Store: l.GetStore(), Key: l.GetKey()}
+	err := propose(ctx, c.cfg.Ledger, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: lost}})
+	if kind := meta.KindOf(err); kind == metav1.Kind_KIND_CONFLICT || kind == metav1.Kind_KIND_UNKNOWN {
+		return nil // The key is no longer live.
+	}
+	if err == nil {
+		c.cfg.Log.ErrorContext(ctx, "blob was lost before it was copied to the replica: push it again, to any repository",
+			"digest", meta.Digest(l.GetDigest()).String(), "key", l.GetKey())
+	}
+	return err
+}

@@ -1,0 +1,25 @@
+// Package replica maintains the replica: a second store that holds a copy of every layer, of the backups and of the archived
+// audit log, under the same keys as the primary store.
+//
+// The leader copies the layers that the metadata queues, copies the backups, and publishes its progress in the replica's
+// ownership marker ([Marker]). Once a day it compares the replica with the metadata, and deletes expired objects. Every node
+// reads the marker, and serves a layer from the replica if the primary store cannot.
+//
+// # Guarantees
+//
+//   - REPLICA-1: if the marker reports the replica as complete up to an index, the replica has received a backup that restores
+//     that index, and every layer of that state that was not lost. Each of them was read back and verified.
+//   - REPLICA-2: a layer is deleted from the replica only after the primary store has deleted it, and after all backups that
+//     need it have been deleted from the replica. Backups are kept for at least [Config.KeepFor].
+//   - REPLICA-3: an unusually large share of the layers is deleted only after an operator has approved it.
+//   - REPLICA-4: nothing is copied or deleted unless the marker was recently seen to name this cluster.
+//   - REPLICA-5: no push waits for the replica.
+//
+// # Non-guarantees
+//
+//   - An object that is deleted from the replica externally is noticed only by the next comparison, unless the marker is
+//     deleted too.
+//   - Downloads that are redirected to the primary store do not fall back to the replica.
+//   - A read of a part of a layer is not verified. A read of a large damaged layer fails at its end; the next read is served
+//     from the replica.
+package replica

@@ -1,0 +1,150 @@
+package replica
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// MarkerName is the object name of the replica's ownership marker. It must never change.
+const MarkerName = "pontoon-replica.json"
+
+// Marker is the replica's ownership marker, which also holds the progress of replication. It is changed only by conditional
+// writes. Fields may only be added.
+type Marker struct {
+	// Owner is the cluster that may write to the replica and delete from it.
+	Owner owner.Ownership `json:"owner"`
+	// ID is a random value that is chosen when the marker is created. A new ID makes the cluster fill the replica again.
+	ID string `json:"id"`
+	// Written is when the owner last wrote the marker, which it does at least every heartbeatInterval.
+	Written time.Time `json:"written"`
+	// Backups is the progress of copying the backups. The log may be ahead of the layers.
+	Backups backup.CopyPosition `json:"backups"`
+	// Log is the moment up to which the metadata has been copied. Complete is the moment up to which the layers have been
+	// copied too (REPLICA-1).
+	Log      Moment `json:"log,omitzero"`
+	Complete Moment `json:"complete,omitzero"`
+	// Held is the deletion that waits for approval (REPLICA-3).
+	Held HeldDeletion `json:"held,omitzero"`
+	// Problems holds the current errors of the leader's job.
+	Problems []string `json:"problems,omitempty"`
+}
+
+// Moment is a point in the cluster's history. The zero value means none.
+type Moment struct {
+	Index uint64    `json:"index"`
+	Time  time.Time `json:"time"`
+}
+
+// HeldDeletion describes the layers that became unneeded up to the log index Through.
+type HeldDeletion struct {
+	Layers  int64  `json:"layers"`
+	Bytes   int64  `json:"bytes"`
+	Through uint64 `json:"through"`
+}
+
+// ReadMarker returns a replica's marker and its version. It returns blobs.ErrNotFound if there is none.
+func ReadMarker(ctx context.Context, objects blobs.Objects) (m Marker, version string, err error) {
+	body, version, err := objects.Get(ctx, MarkerName)
+	if err != nil {
+		return m, "", fmt.Errorf("read the replica's ownership marker: %w", err)
+	}
+	if err := json.Unmarshal(body, &m); err != nil || m.Owner.Cluster == "" || m.ID == "" {
+		return Marker{}, "", fmt.Errorf("the replica's ownership marker %s is invalid: %w", MarkerName, blobs.ErrCorrupt)
+	}
+	return m, version, nil
+}
+
+// Write replaces the given version of the marker, or creates the marker if version is empty. It returns the new version.
+func (m Marker) Write(ctx context.Context, objects blobs.Objects, version string) (string, error) {
+	m.Owner.Turn = rand.Text() // no version may recur
+	body, err := json.Marshal(m)
+	switch {
+	case err != nil:
+	case version == "":
+		version, err = objects.PutIfAbsent(ctx, MarkerName, body)
+	default:
+		version, err = objects.PutIfMatch(ctx, MarkerName, body, version)
+	}
+	if err != nil {
+		return "", fmt.Errorf("write the replica's ownership marker: %w", err)
+	}
+	return version, nil
+}
+
+// readMarker reads the marker, and records the result for Status. See Store.Prepare for create.
+func (r *Replica) readMarker(ctx context.Context, create bool) (m Marker, version string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if prepare := r.cfg.Replica.Prepare; prepare != nil {
+		err = prepare(create)
+	}
+	if err == nil {
+		m, version, err = ReadMarker(ctx, r.cfg.Replica.Objects)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.markerErr = err; err == nil || errors.Is(err, blobs.ErrNotFound) {
+		r.marker = m
+	}
+	return m, version, err
+}
+
+// claim returns the marker and its version if this cluster may use the replica. It creates a missing marker, and takes over
+// that of a predecessor. isNew is true if the cluster has had no replica yet.
+func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) (Marker, string, error) {
+	self := owner.OwnershipOf(system)
+	m, version, err := r.readMarker(ctx, isNew)
+	if err != nil && !errors.Is(err, blobs.ErrNotFound) {
+		return m, "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := r.checkNotPrimary(ctx, self); err != nil {
+		return m, "", err
+	}
+	switch {
+	case version == "":
+		m = Marker{ID: job.NewID()}
+	case m.Owner.Same(self):
+		return m, version, nil
+	case m.Owner.Precedes(self), m.Owner.Cluster == system.GetRestored().GetClusterId():
+		m = Marker{ID: m.ID} // The progress refers to another log.
+	default:
+		return m, "", foreignError(m)
+	}
+	// A restored copy of a cluster that is still running does not own the primary store.
+	if err := r.cfg.Owns(ctx); err != nil {
+		return m, "", fmt.Errorf("this cluster does not claim the replica, because it does not own the primary store: %w", err)
+	}
+	m.Owner, m.Written = self, time.Now()
+	version, err = m.Write(ctx, r.cfg.Replica.Objects, version)
+	return m, version, err
+}
+
+func foreignError(m Marker) error {
+	return fmt.Errorf("the replica belongs to cluster %.64q, incarnation %d (according to %s): nothing is copied to it or deleted from it",
+		m.Owner.Cluster, m.Owner.Incarnation, MarkerName)
+}
+
+// checkNotPrimary returns an error if the replica has the marker of a primary store. The configuration cannot detect two
+// names for one location.
+func (r *Replica) checkNotPrimary(ctx context.Context, self owner.Ownership) error {
+	switch cluster, _, err := owner.MarkIn(r.cfg.Replica.Objects, r.cfg.Log).Owner(ctx); {
+	case err != nil || cluster == "":
+		return err
+	case cluster == self.Cluster:
+		return fmt.Errorf("the replica is this cluster's primary store, or a copy of it (according to %s): choose another bucket or directory", owner.MarkName)
+	default:
+		return fmt.Errorf("the replica is the primary store of cluster %.64q (according to %s): nothing is copied to it or deleted from it", cluster, owner.MarkName)
+	}
+}

@@ -1,0 +1,131 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+)
+
+const (
+	// maxDamagedKeys limits the layers that wait for a repair on one node. Further layers still fall back on each read.
+	maxDamagedKeys = 1000
+	// repairRetry is the delay before a failed repair is repeated.
+	repairRetry = 30 * time.Second
+)
+
+// damagedLayer is a layer and the name of the store in which it is damaged.
+type damagedLayer struct {
+	paced.Layer
+	store string
+}
+
+// damagedKeys is a set of layers by key. It is safe for concurrent use.
+type damagedKeys struct {
+	wake   chan struct{}
+	mu     sync.RWMutex
+	layers map[string]damagedLayer
+}
+
+func (d *damagedKeys) has(key string) bool {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	_, found := d.layers[key]
+	return found
+}
+
+func (d *damagedKeys) add(l damagedLayer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.layers == nil {
+		d.layers = map[string]damagedLayer{}
+	}
+	if _, found := d.layers[l.Key]; found || len(d.layers) >= maxDamagedKeys {
+		return
+	}
+	d.layers[l.Key] = l
+	select {
+	case d.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (d *damagedKeys) remove(key string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.layers, key)
+}
+
+func (d *damagedKeys) all() []damagedLayer {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return slices.Collect(maps.Values(d.layers))
+}
+
+// runRepairs repairs the layers that reads have found damaged, until ctx is canceled.
+func (r *Replica) runRepairs(ctx context.Context) {
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.damaged.wake:
+		case <-retry:
+		}
+		retry = nil
+		for _, l := range r.damaged.all() {
+			if _, live := r.liveLayer(ctx, l.store, l.Key); !live || l.store == r.cfg.PrimaryName && r.repairIfDamaged(ctx, l.Layer) {
+				r.damaged.remove(l.Key)
+			} else {
+				retry = time.After(repairRetry)
+			}
+		}
+	}
+}
+
+// repairIfDamaged checks a layer in the primary store and repairs it. It reports false if that must be tried again.
+func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) bool {
+	if r.cfg.Admit(ctx) != nil {
+		return false // The health check reports the wrong store.
+	}
+	fault, err := r.reader.Check(ctx, r.cfg.Primary.Blobs, l)
+	if err == nil && fault != paced.Intact {
+		err = r.Repair(ctx, l)
+	}
+	if err != nil && ctx.Err() == nil {
+		r.cfg.Log.WarnContext(ctx, "failed to repair a blob from the replica", "digest", l.Digest, "key", l.Key, "error", err)
+	}
+	return err == nil || errors.Is(err, ErrNoCopy)
+}
+
+// ErrNoCopy means that a layer is missing or damaged in the replica.
+var ErrNoCopy = errors.New("the replica has no intact copy")
+
+// Repair writes a layer from the replica to its key in the primary store, and reads it back. It writes nothing unless the
+// primary store has this cluster's ownership marker, because an emptied store cannot be told apart from a wrong one.
+func (r *Replica) Repair(ctx context.Context, l paced.Layer) error {
+	if err := r.cfg.Owns(ctx); err != nil {
+		return fmt.Errorf("the primary store is not repaired: %w", err)
+	}
+	err := r.reader.CopyKey(ctx, r.cfg.Primary.Keys, r.cfg.Replica.Blobs, l)
+	if isDamage(err) {
+		if fault, checkErr := r.reader.Check(ctx, r.cfg.Replica.Blobs, l); checkErr == nil && fault != paced.Intact {
+			return ErrNoCopy
+		}
+	}
+	if err == nil {
+		err = r.reader.Copy(ctx, io.Discard, r.cfg.Primary.Blobs, l)
+	}
+	if err != nil {
+		return fmt.Errorf("repair %s: %w", l.Key, err)
+	}
+	r.repairs.Add(1)
+	r.cfg.Log.WarnContext(ctx, "repaired a missing or damaged blob from the replica", "digest", l.Digest, "key", l.Key)
+	return nil
+}

@@ -1,0 +1,142 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Store is the primary store or the replica.
+type Store struct {
+	// Location names the bucket or directory in messages.
+	Location string
+	Blobs    blobs.Store
+	Keys     blobs.KeyWriter
+	Objects  blobs.Objects
+	// Archive holds the backups as they are stored, without decryption.
+	Archive blobs.Archive
+	// Prepare is called before the replica's marker is read. It returns an error if the store is not mounted, unless create
+	// is true. It may be nil.
+	Prepare func(create bool) error
+}
+
+// Config configures a Replica. All fields are required.
+type Config struct {
+	Ledger           meta.Ledger
+	Primary, Replica Store
+	// PrimaryName is the name of the primary store in the metadata. Imported returns a store that was imported in place.
+	PrimaryName string
+	Imported    func(name string) (blobs.Source, error)
+	// Admit returns an error while this node's primary store is not the cluster's. Owns returns nil if the primary store's
+	// ownership marker names this cluster.
+	Admit, Owns func(context.Context) error
+	// MayBeLost returns an error if an object that this node finds missing or damaged must not be marked as lost.
+	MayBeLost func(ctx context.Context, store, key string, size int64) error
+	// Archived returns how far the log has been written to Primary.Archive.
+	Archived func() backup.Archived
+	// BytesPerSecond limits the rate at which layers are read to copy and verify them. 0 means no limit.
+	BytesPerSecond int64
+	// KeepFor is how far back the replica can be restored.
+	KeepFor time.Duration
+	// MaxDeletePercent is the share of the layers, by number or size, above which a deletion needs approval.
+	MaxDeletePercent int64
+	Log              *slog.Logger
+}
+
+// Replica is one node's access to the replica. It is safe for concurrent use.
+type Replica struct {
+	cfg    Config
+	reader *paced.Reader
+	// damaged holds the keys that this node has found damaged in the primary store, and has not repaired yet.
+	damaged damagedKeys
+	// Counters for metrics.
+	copiedBytes, fallbacks, repairs atomic.Int64
+
+	mu sync.Mutex // guards the fields below
+	// marker is the last marker that was read or written, and markerErr is the error of the last attempt.
+	marker    Marker
+	markerErr error
+}
+
+// New returns a Replica. It starts no goroutines.
+func New(c Config) *Replica {
+	return &Replica{cfg: c, reader: paced.NewReader(c.BytesPerSecond), damaged: damagedKeys{wake: make(chan struct{}, 1)}}
+}
+
+const (
+	// callTimeout limits one view, proposal or access to the marker.
+	callTimeout = 10 * time.Second
+	// watchInterval is how often every node reads the marker.
+	watchInterval = 10 * time.Second
+	// pageSize is the number of rows in one view or command.
+	pageSize = 500
+	// actor proposes the job's commands.
+	actor = "system:replica"
+)
+
+// Run reads the marker periodically, and repairs the layers that reads have found damaged. It returns nil when ctx is
+// canceled.
+func (r *Replica) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	wg.Go(func() { r.runRepairs(ctx) })
+	for wait := time.Second; pace.Wait(ctx, wait); wait = watchInterval {
+		_, _, _ = r.readMarker(ctx, false) // readMarker records its result.
+	}
+	wg.Wait()
+	return nil
+}
+
+// view calls fn with a linearizable view, unless read says otherwise.
+func (r *Replica) view(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return r.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
+		if v.Stale() && !read.Local {
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: cannot confirm that the state is current")
+		}
+		return fn(v)
+	})
+}
+
+func propose(ctx context.Context, ledger meta.Ledger, c *metav1.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_, err := job.Propose(ctx, ledger, actor, c)
+	return err
+}
+
+func setReplica(id string) *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_SetReplica{SetReplica: &metav1.SetReplica{Id: id}}}
+}
+
+// Discard is the leader job of a node without a replica. It deletes the state of a replica that was configured earlier, so
+// that its queues do not grow. It returns nil when ctx is canceled.
+func Discard(ctx context.Context, ledger meta.Ledger, log *slog.Logger) error {
+	// The delay lets a rolling restart that adds the replica finish first.
+	for pace.Wait(ctx, 10*time.Minute) {
+		for remains := true; remains; {
+			err := ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+				row, rowErr := v.Replica()
+				copies, _, copiesErr := v.ReplicaCopies(nil, 1)
+				deletions, _, deletionsErr := v.ReplicaDeletions("", 1)
+				if remains = row != nil || len(copies)+len(deletions) > 0; row != nil {
+					log.WarnContext(ctx, "the leader has no replica configured: replication has stopped, and the replica is left as it is")
+				}
+				return errors.Join(rowErr, copiesErr, deletionsErr)
+			})
+			remains = remains && err == nil && propose(ctx, ledger, setReplica("")) == nil // After an error, the next round continues.
+		}
+	}
+	return nil
+}

@@ -1,0 +1,185 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// smallDeletion is the number of layers that may always be deleted without approval, unless they are all the layers.
+	smallDeletion = 10
+	// multipartAge is the age at which an open multipart upload in the replica is assumed to be abandoned.
+	multipartAge = 7 * 24 * time.Hour
+)
+
+// sweep copies the older backups, deletes the expired ones, and then deletes the layers that only they needed (REPLICA-2).
+func (m *maintenance) sweep(ctx context.Context) error {
+	var rows []meta.BackupItem
+	var approved uint64
+	limit := uint64(math.MaxUint64)
+	err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
+		if index, found, _ := v.OldestRestorable(); found { // The next calls return the error.
+			limit = index
+		}
+		row, _ := v.Replica()
+		approved = row.GetApprovedThrough()
+		rows, err = v.Backups()
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := m.backups.CopyAll(ctx, rows); err != nil {
+		return err
+	}
+	oldest, err := m.backups.OldestToKeep(ctx, time.Now().Add(-m.cfg.KeepFor), limit)
+	if err != nil || oldest == 0 {
+		return err
+	}
+	held, err := m.needsApproval(ctx, approved, oldest)
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	m.held = held
+	m.mu.Unlock()
+	if held.Layers > 0 {
+		m.cfg.Log.WarnContext(ctx, "nothing is deleted from the replica, because an unusually large share of its layers has expired: "+
+			"if that is intended, run `pontoon storage approve-deletions`", "layers", held.Layers, "bytes", held.Bytes)
+		return nil
+	}
+	if err := m.checkMayDelete(ctx); err != nil {
+		return err
+	}
+	if err := m.backups.Expire(ctx, oldest, m.system.GetRestored().GetClusterId()); err != nil {
+		return err
+	}
+	return errors.Join(m.eachExpired(ctx, oldest, m.deleteObjects), m.abortMultiparts(ctx))
+}
+
+// checkMayDelete returns nil if this cluster owns both stores (REPLICA-4). It reads the marker again, because a process may
+// have been suspended since it last wrote it.
+func (m *maintenance) checkMayDelete(ctx context.Context) error {
+	marker, _, err := m.readMarker(ctx, false)
+	if err == nil && (marker.ID != m.id || !marker.Owner.Same(owner.OwnershipOf(m.system))) {
+		err = foreignError(marker)
+	}
+	if err == nil {
+		err = m.cfg.Owns(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("nothing is deleted: %w", err)
+	}
+	return nil
+}
+
+// eachExpired calls fn for each page of the objects that neither the primary store nor a state from the index oldest on has.
+func (m *maintenance) eachExpired(ctx context.Context, oldest uint64, fn func(context.Context, []*metav1.ReplicaDeletion) error) error {
+	for after, more := "", true; more; {
+		var expired []*metav1.ReplicaDeletion
+		err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
+			var page []*metav1.ReplicaDeletion
+			if page, more, err = v.ReplicaDeletions(after, pageSize); err != nil {
+				return err
+			}
+			for _, d := range page {
+				known, err := m.isKnown(v, d.GetKey())
+				if err != nil {
+					return err
+				}
+				if after = d.GetKey(); d.GetIndex() <= oldest && !known {
+					expired = append(expired, d)
+				}
+			}
+			return nil
+		})
+		if err == nil && len(expired) > 0 {
+			err = fn(ctx, expired)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// needsApproval returns the expired layers that are not approved, if they are an unusually large share (REPLICA-3).
+func (m *maintenance) needsApproval(ctx context.Context, approved, oldest uint64) (HeldDeletion, error) {
+	due := HeldDeletion{Through: oldest}
+	err := m.eachExpired(ctx, oldest, func(_ context.Context, page []*metav1.ReplicaDeletion) error {
+		for _, d := range page {
+			if d.GetIndex() > approved && !strings.HasPrefix(d.GetKey(), auditPrefix) {
+				due.Layers, due.Bytes = due.Layers+1, due.Bytes+d.GetSize()
+			}
+		}
+		return nil
+	})
+	if err != nil || due.Layers == 0 {
+		return HeldDeletion{}, err
+	}
+	layers, bytes, err := m.countLive(ctx)
+	exceeds := func(part, rest int64) bool {
+		return float64(part)*100 > float64(part+rest)*float64(m.cfg.MaxDeletePercent)
+	}
+	if err != nil || due.Layers <= smallDeletion && layers > 0 || !exceeds(due.Layers, layers) && !exceeds(due.Bytes, bytes) {
+		return HeldDeletion{}, err
+	}
+	return due, nil
+}
+
+// countLive returns the number and size of the live layers in all stores.
+func (m *maintenance) countLive(ctx context.Context) (layers, bytes int64, err error) {
+	stores, err := m.importedStores(ctx)
+	for _, store := range append(stores, m.cfg.PrimaryName) {
+		for after, more := "", true; more && err == nil; {
+			var page []storedLayer
+			page, more, err = m.readLayers(ctx, store, after)
+			for _, l := range page {
+				if after = l.key; l.size >= 0 {
+					layers, bytes = layers+1, bytes+l.size
+				}
+			}
+		}
+	}
+	return layers, bytes, err
+}
+
+// deleteObjects deletes objects from the replica, and then their rows.
+func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaDeletion) error {
+	if err := m.checkMayDelete(ctx); err != nil {
+		return err
+	}
+	var layers, audit []string
+	for _, d := range page {
+		if strings.HasPrefix(d.GetKey(), auditPrefix) {
+			audit = append(audit, d.GetKey())
+		} else {
+			layers = append(layers, d.GetKey())
+		}
+	}
+	if err := errors.Join(m.cfg.Replica.Blobs.Delete(ctx, layers...), m.cfg.Replica.Archive.Delete(ctx, audit...)); err != nil {
+		return fmt.Errorf("delete expired objects: %w", err)
+	}
+	return m.note(ctx, &metav1.NoteReplica{Deleted: append(layers, audit...)})
+}
+
+// abortMultiparts aborts the copies that killed nodes have left unfinished.
+func (m *maintenance) abortMultiparts(ctx context.Context) error {
+	for upload, err := range m.cfg.Replica.Blobs.ListMultiparts(ctx, "") {
+		if err == nil && time.Since(upload.Initiated) > multipartAge {
+			err = m.cfg.Replica.Blobs.AbortMultipart(ctx, upload.Key, upload.ID)
+		}
+		if err != nil {
+			return fmt.Errorf("abort unfinished copies: %w", err)
+		}
+	}
+	return nil
+}

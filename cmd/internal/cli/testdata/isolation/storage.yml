@@ -1,0 +1,1 @@
+deniedCalls: [{method: GetStorage}, {method: ApproveReplicaDeletions}]

@@ -1,0 +1,1 @@
+replica.approve: An unusually large deletion from the replica was approved.
