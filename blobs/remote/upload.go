@@ -151,6 +151,9 @@ type chunkedUpload struct {
 	// offset is the number of bytes that the registry has. advanced is true if it has accepted any in this call.
 	offset   int64
 	advanced bool
+	// surplus is 1 if the registry reports one byte more than it has, as Quay does (fetch_existing_upload in
+	// endpoints/v2/blob.py of https://github.com/quay/quay).
+	surplus int64
 	// chunk is the size of the next chunk, which grows up to ceiling.
 	chunk, ceiling int64
 	// readErr is the error from reading the content.
@@ -189,7 +192,10 @@ func (s *chunkedUpload) run(ctx context.Context) error {
 		}
 		switch status := statusOf(err); {
 		case status == http.StatusRequestedRangeNotSatisfiable && s.offset == failedAt:
-			s.offset = max(s.offset-1, 0) // Quay reports one byte too many (fetch_existing_upload in endpoints/v2/blob.py)
+			if s.offset == 0 || s.surplus > 0 { // the chunk itself was rejected, as GHCR does above 4 MiB
+				return err
+			}
+			s.offset, s.surplus = s.offset-1, 1
 		case s.offset <= failedAt && (status == 0 || status == http.StatusRequestEntityTooLarge || status == http.StatusGatewayTimeout):
 			s.chunk = max(min(s.chunk, s.Size)/4, minChunk) // the whole chunk was lost
 			s.ceiling = s.chunk
@@ -241,7 +247,7 @@ func (s *chunkedUpload) locate(ctx context.Context) (done bool, err error) {
 	}
 	if err == nil {
 		if offset, ok := parseUploadRange(resp.Header.Get("Range")); ok && offset <= s.Size+1 {
-			s.offset = min(offset, s.Size)
+			s.offset = min(max(offset-s.surplus, 0), s.Size)
 			s.moveTo(resp)
 			return false, nil
 		}

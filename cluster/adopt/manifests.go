@@ -2,7 +2,6 @@ package adopt
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 
 	"github.com/opencontainers/go-digest"
@@ -23,7 +22,7 @@ type manifest struct {
 	body   []byte
 	facts  *meta.Facts
 	// sizes maps digests to the sizes in the manifest's descriptors.
-	sizes   map[string]int64
+	sizes   map[meta.Digest]int64
 	objects []*object
 }
 
@@ -114,35 +113,13 @@ func (m *manifest) parse() (err error) {
 	if d := digest.Digest(m.digest.String()); len(m.body) <= meta.MaxManifest && d.Algorithm().FromBytes(m.body) != d {
 		return skipf(noteDamaged, "its object (%d bytes) does not match its digest", len(m.body))
 	}
-	var shape struct {
-		MediaType                string
-		Config                   descriptor
-		Layers, Blobs, Manifests []descriptor
-	}
-	_ = json.Unmarshal(m.body, &shape) // ParseManifest reports any error.
-	switch {
-	case shape.MediaType != "":
-	case shape.Manifests != nil:
-		shape.MediaType = meta.MediaTypeIndex
-	default:
-		shape.MediaType = meta.MediaTypeImage
-	}
-	switch m.facts, err = meta.ParseManifest(shape.MediaType, m.body); {
+	switch m.facts, m.sizes, err = meta.ParseCopiedManifest("", m.body); {
 	case meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED:
 		return skipf(noteSchema1, "Docker schema 1 is not supported: convert the image with skopeo copy --format v2s2")
 	case err != nil:
 		return skipf(noteDamaged, "%v", err)
 	}
-	m.sizes = map[string]int64{}
-	for _, d := range slices.Concat(shape.Layers, shape.Blobs, shape.Manifests, []descriptor{shape.Config}) {
-		m.sizes[d.Digest] = d.Size
-	}
 	return nil
-}
-
-type descriptor struct {
-	Digest string
-	Size   int64
 }
 
 func (r *repository) adoptManifest(ctx context.Context, m *manifest, depth int) error {

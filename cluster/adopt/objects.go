@@ -48,7 +48,7 @@ func (s *objectCache) get(d meta.Digest) *object {
 // findBlobs locates the blobs of a manifest. It returns a skipError if a required blob is unusable.
 func (r *repository) findBlobs(ctx context.Context, m *manifest) error {
 	for i, d := range slices.Concat(m.facts.Blobs, m.facts.Optional) {
-		o, err := r.findBlob(ctx, d, m.sizes[d.String()])
+		o, err := r.findBlob(ctx, d, m.sizes[d])
 		switch skip, err := classifyError(ctx, err); {
 		case err != nil:
 			return err

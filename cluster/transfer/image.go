@@ -103,7 +103,7 @@ func (ic *imageCopy) copyTree(ctx context.Context, d meta.Digest, tag Tag, depth
 		unlock() // An attachment may be an index that references d.
 	}
 	for _, a := range attached {
-		if err := ic.attach(ctx, a, depth+1); err != nil {
+		if err := ic.attach(ctx, a, depth+m.levels()); err != nil {
 			return err
 		}
 	}

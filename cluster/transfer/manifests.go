@@ -27,7 +27,7 @@ type manifest struct {
 // prepare reads a manifest and copies everything that it references. The caller must hold the lock for d.
 func (ic *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
 	if depth > maxDepth {
-		return nil, fmt.Errorf("%w: indexes and referrers are nested more than %d deep", ErrBounds, maxDepth)
+		return nil, fmt.Errorf("%w: indexes and referrers are nested too deeply: the limit is %d levels, or fewer for manifests above %d KiB", ErrBounds, maxDepth, levelSize>>10)
 	}
 	m, err := ic.read(ctx, d)
 	if err != nil {
@@ -40,7 +40,7 @@ func (ic *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*ma
 		return nil, err
 	}
 	for _, child := range m.facts.Children {
-		switch err := ic.copyChild(ctx, child, depth+1); {
+		switch err := ic.copyChild(ctx, child, depth+m.levels()); {
 		case errors.Is(err, ErrGone):
 			m.missing = append(m.missing, child)
 		case err != nil:
@@ -55,6 +55,9 @@ func (ic *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*ma
 	}
 	return m, nil
 }
+
+// levels returns how much the manifest counts towards maxDepth.
+func (m *manifest) levels() int { return 1 + (len(m.Body)-1)/levelSize }
 
 func (m *manifest) describeMissing() string {
 	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s", len(m.missing), len(m.facts.Children), m.Digest, m.missing[0])

@@ -109,8 +109,9 @@ func (r Result) Changed() bool { return r.Manifests+r.Blobs+r.Mounted+r.Tags > 0
 
 // Limits for one image.
 const (
-	// maxDepth limits the nesting of indexes and referrers. Each level keeps one manifest in memory.
-	maxDepth = 16
+	// maxDepth limits the nesting of indexes and referrers. Each level keeps one manifest in memory, so a manifest counts as
+	// one level for each levelSize bytes. That admits 16 levels of the largest manifests.
+	maxDepth, levelSize = 256, meta.MaxManifest / 16
 	// maxManifests limits the total number of children and referrers. It admits the largest index that can be pushed, with
 	// a signature for each child.
 	maxManifests = 2 * meta.MaxReferences

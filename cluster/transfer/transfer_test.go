@@ -411,7 +411,7 @@ func TestSchema1IsRejected(t *testing.T) {
 func TestDepthAndCountAreBounded(t *testing.T) {
 	withDefaultRegistries(t, func(p *pair) {
 		d := p.image("")
-		for range 16 {
+		for range 256 {
 			d = p.from.AddIndex("app", "deep", d, d).Descriptor
 		}
 		if _, err := p.try(transfer.Image{From: "app", To: "app", Tag: "deep"}); err != nil {
@@ -420,12 +420,14 @@ func TestDepthAndCountAreBounded(t *testing.T) {
 		p.from.AddIndex("app", "v1", d)
 		p.expectFailure(transfer.ErrBounds, "nested")
 
-		var many []v1.Descriptor
-		for i := range 10_001 {
-			many = append(many, v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString(fmt.Sprint(i)), Size: 1})
+		many := make([]v1.Descriptor, 2*meta.MaxReferences/3+1)
+		for i := range many {
+			many[i] = v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString(fmt.Sprint(i)), Size: 1}
 		}
-		p.from.AddIndex("app", "v1", many...)
-		p.expectFailure(transfer.ErrBounds, "more than 10000")
+		for range 3 {
+			many[0] = p.from.AddIndex("app", "v1", many...).Descriptor
+		}
+		p.expectFailure(transfer.ErrBounds, "more than 65536")
 	})
 }
 

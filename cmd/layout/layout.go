@@ -15,6 +15,7 @@ package layout
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -216,28 +217,29 @@ func (l *Layout) Referrers(_ context.Context, repository string, subject meta.Di
 // the children of fallback tags, where regctl does. It skips unreadable manifests; copying such a manifest reports the
 // error.
 func (l *Layout) subjects(r *repository) map[meta.Digest][]meta.Digest {
+	type link struct{ Digest string }
 	referrers, seen := map[meta.Digest][]meta.Digest{}, map[meta.Digest]bool{}
-	read := func(d meta.Digest) (children []meta.Digest) {
+	// read does not validate the manifest, so that an invalid referrer fails the import instead of being left out.
+	read := func(d meta.Digest) (children []link) {
+		var fields map[string]json.RawMessage // case-sensitive, as in meta.ParseManifest
 		body, err := l.readManifest(r, d)
-		if err != nil {
+		if err != nil || json.Unmarshal(body, &fields) != nil {
 			return nil
 		}
-		facts, _, err := meta.ParseCopiedManifest("", body)
-		if err != nil {
-			return nil
+		var to link
+		_, _ = json.Unmarshal(fields["subject"], &to), json.Unmarshal(fields["manifests"], &children) // both are optional
+		if subject, err := meta.ParseDigest(to.Digest); err == nil && !seen[d] {
+			referrers[subject], seen[d] = append(referrers[subject], d), true
 		}
-		if facts.Subject != "" && !seen[d] {
-			referrers[facts.Subject], seen[d] = append(referrers[facts.Subject], d), true
-		}
-		return facts.Children
+		return children
 	}
 	for _, d := range r.untagged {
 		read(d)
 	}
 	for tag, all := range r.tags {
 		for _, child := range read(all[0]) {
-			if meta.SubjectOfTag(tag) != "" && !seen[child] {
-				read(child)
+			if d, err := meta.ParseDigest(child.Digest); err == nil && meta.SubjectOfTag(tag) != "" && !seen[d] {
+				read(d)
 			}
 		}
 	}
