@@ -41,8 +41,8 @@ func TestADeniedSignatureTagIsAbsentOnlyIfItIsNotListed(t *testing.T) {
 		image := p.from.AddImage("app", "v1", layer("a"))
 		signature := cosignTag(image.Descriptor, ".sig")
 		p.from.AddImage("app", signature, []byte("signature"))
-		undo := p.from.Fail("HEAD", ".sig", 0, remotetest.Status(http.StatusForbidden))
-		p.from.Fail("HEAD", "/manifests/sha256-", 0, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		undo := p.from.Fail("", ".sig", 0, remotetest.Status(http.StatusForbidden))
+		p.from.Fail("", "/manifests/sha256-", 0, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 			if !strings.HasSuffix(r.URL.Path, signature) {
 				remotetest.Status(http.StatusForbidden)(w, r, next)
 				return
@@ -61,7 +61,7 @@ func TestADeniedSignatureTagIsAbsentOnlyIfItIsNotListed(t *testing.T) {
 		if p.mustCopy(); p.to.Tag("app", signature) == "" || p.from.Count("GET", "/tags/list") != before+1 {
 			p.Errorf("got %q, with %q", p.to.Tags("app"), p.from.Requests())
 		}
-		p.from.Fail("HEAD", "/manifests/v2", 0, remotetest.Status(http.StatusForbidden))
+		p.from.Fail("", "/manifests/v2", 0, remotetest.Status(http.StatusForbidden))
 		if _, err := p.config.Source.Resolve(p.Context(), "app", "v2"); transfer.Absent(err) {
 			p.Errorf("an ordinary tag: %v", err)
 		}

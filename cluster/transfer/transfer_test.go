@@ -310,11 +310,11 @@ func TestCopyRetriesOutagesOnBothSides(t *testing.T) {
 	for name, fault := range map[string]remotetest.Fault{
 		"500": remotetest.Status(500), "HTML": remotetest.HTML(200), "down": remotetest.Down(), "429": remotetest.Limit(20 * time.Second),
 	} {
-		for _, step := range []string{"from HEAD /manifests/v1", "from GET /manifests/", "from GET /referrers/", "from GET /blobs/", "to HEAD /blobs/", "to PUT /uploads/", "to PUT /manifests/"} {
+		for _, step := range []string{"from  /manifests/v1", "from GET /manifests/", "from GET /referrers/", "from GET /blobs/", "to HEAD /blobs/", "to PUT /uploads/", "to PUT /manifests/"} {
 			withDefaultRegistries(t, func(p *pair) {
 				p.Log(name, step)
 				p.from.AddImage("app", "v1", layer("a"))
-				words := strings.Fields(step)
+				words := strings.Split(step, " ") // an empty method matches all
 				undo := map[string]*remotetest.Registry{"from": p.from, "to": p.to}[words[0]].Fail(words[1], words[2], 0, fault)
 				p.config.Patience = 10 * time.Second
 				began := time.Now()
