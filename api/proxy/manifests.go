@@ -286,7 +286,7 @@ func (f *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
 		return err
 	}
 	f.manifestCount.fetched.Add(uint64(len(got.Body)))
-	m, err := push.ParseManifest(d, got.MediaType, got.Body)
+	m, err := push.ParseManifest(d, meta.ManifestType(got.MediaType, got.Body), got.Body)
 	if err != nil {
 		return unavailable(f.from, fmt.Sprintf("has %s in a form that is not accepted here: %v", item, err))
 	}
