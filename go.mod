@@ -10,7 +10,9 @@ require (
 	github.com/aws/aws-sdk-go-v2 v1.47.7 // S3, with the standard AWS credential chain
 	github.com/aws/aws-sdk-go-v2/config v1.33.15 // S3: profiles, roles, web identity
 	github.com/aws/aws-sdk-go-v2/credentials v1.20.15 // S3: keys from the configuration file
+	github.com/aws/aws-sdk-go-v2/service/ecr v1.67.4 // ECR logins: knows the endpoints of every partition, and the SDK's standard overrides
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.114.8 // the S3 client
+	github.com/aws/aws-sdk-go-v2/service/sts v1.51.8 // ECR logins: assumes a role
 	github.com/aws/smithy-go v1.28.8 // S3: error codes
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the metadata store: ordered keys, cheap checkpoints, and recovery to a prefix of the writes without fsync
 	github.com/digitorus/timestamp v0.0.0-20231217203849-220c5c2851b7 // tests: a timestamp authority for Notation signatures
@@ -79,7 +81,6 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/signin v1.12.3 // indirect
 	github.com/aws/aws-sdk-go-v2/service/sso v1.39.3 // indirect
 	github.com/aws/aws-sdk-go-v2/service/ssooidc v1.44.3 // indirect
-	github.com/aws/aws-sdk-go-v2/service/sts v1.51.8 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/blang/semver v3.5.1+incompatible // indirect
 	github.com/boltdb/bolt v1.3.1 // indirect
