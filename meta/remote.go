@@ -142,7 +142,8 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	if err := ParseRemoteName(name); err != nil {
 		return nil, err
 	}
-	switch old, owners := t.remote(name), RemoteOwners(name); {
+	old := t.remote(name)
+	switch owners := RemoteOwners(name); {
 	case proto.Size(row) > maxRemoteBytes:
 		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "remote %s: has more than %d bytes with its password and its certificates", name, maxRemoteBytes)
 	case row.GetShared() && owners != policy.Everything:
@@ -157,9 +158,12 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	default:
 		action = metav1.Action_ACTION_ADD_REMOTE
 	}
+	if err := t.mayUseNodeCredentials(old, row); err != nil {
+		return nil, err
+	}
 	row.Changed = t.stamp()
 	t.change.put(nameKey(nil, rangeRemote, name), row)
-	t.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: name + " " + clip(row.GetUrl())})
+	t.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: t.eventSubject(row)})
 	return nil, nil
 }
 
@@ -184,6 +188,9 @@ func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {
 	if row := t.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
 		row.Sealed = c.GetSealed()
+		if key := c.GetSealedClientKey(); len(key) > 0 && row.GetClientCertificate() != nil && t.system.GetVersion() >= versionOfSafeguards {
+			row.ClientCertificate.SealedKey = key
+		}
 		t.change.put(nameKey(nil, rangeRemote, row.GetName()), row)
 	}
 	return nil, nil

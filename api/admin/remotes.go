@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -12,10 +14,10 @@ import (
 
 // Remotes connects to other registries. Package cluster/remotes implements it. It does not authorize callers.
 type Remotes interface {
-	// Prepare returns a remote with the settings applied and its password encrypted.
+	// Prepare returns a remote with the settings applied and its password and client key encrypted.
 	Prepare(ctx context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error)
 	Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse
-	// Problem returns the reason why this node cannot use a remote, or "".
+	// Problem returns the reason why this node cannot use a remote or soon will not, or "".
 	Problem(*metav1.Remote) string
 	Advice(*meta.View) []string
 }
@@ -51,6 +53,9 @@ func (r remoteService) put(ctx context.Context, previous *metav1.Remote, s *admi
 	if err != nil {
 		return nil, err
 	}
+	if err := r.viewAsOwner(ctx, row.GetName(), func(v callerView) error { return v.CheckRemoteVersion(row) }); err != nil {
+		return nil, err
+	}
 	out := r.describe(row)
 	c := &metav1.PutRemote{Remote: row, Revision: previous.GetChanged().GetIndex()}
 	_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: c}})
@@ -58,10 +63,22 @@ func (r remoteService) put(ctx context.Context, previous *metav1.Remote, s *admi
 }
 
 func (r remoteService) describe(row *metav1.Remote) *adminv1.Remote {
-	return &adminv1.Remote{
+	out := &adminv1.Remote{
 		Name: row.GetName(), Url: row.GetUrl(), Shared: row.GetShared(), User: row.GetUser(), HasCa: row.GetCa() != "",
 		RequestsPerSecond: row.GetRequestsPerSecond(), BytesPerSecond: row.GetBytesPerSecond(), Problem: r.clients.Problem(row),
+		ClientCertificate: describeClientCertificate(row.GetClientCertificate()),
 	}
+	if e := row.GetEcr(); e != nil {
+		out.Ecr = &adminv1.RemoteECR{Region: e.GetRegion(), Role: e.GetRole(), HasExternalId: e.GetExternalId() != ""}
+	}
+	return out
+}
+
+func describeClientCertificate(c *metav1.RemoteCertificate) *adminv1.RemoteCertificate {
+	if c == nil {
+		return nil
+	}
+	return &adminv1.RemoteCertificate{Subject: c.GetSubject(), Expires: &timestamppb.Timestamp{Seconds: c.GetNotAfter()}}
 }
 
 func (r remoteService) AddRemote(ctx context.Context, req *adminv1.AddRemoteRequest) (*adminv1.AddRemoteResponse, error) {
@@ -105,7 +122,9 @@ func (r remoteService) CheckRemote(ctx context.Context, req *adminv1.CheckRemote
 	if err != nil {
 		return nil, err
 	}
-	return r.clients.Check(ctx, row, req.GetImage()), nil
+	out := r.clients.Check(ctx, row, req.GetImage())
+	out.ClientCertificate = describeClientCertificate(row.GetClientCertificate())
+	return out, nil
 }
 
 func (r remoteService) RemoveRemote(ctx context.Context, req *adminv1.RemoveRemoteRequest) (*adminv1.RemoveRemoteResponse, error) {

@@ -2,6 +2,7 @@ package remotes
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -54,6 +55,17 @@ func (a *accounts) get(name string) *remote.Account {
 	return &a.all[name].Account
 }
 
+// reserve charges c against the budget of an account, and then against the configured limits. Each set of limits has its
+// own queue, so that raising a limit takes effect at once, although running jobs keep the old limit.
+func (a *accounts) reserve(ctx context.Context, name string, c remote.Cost) remote.Turn {
+	turn := a.get(name).Reserve(ctx, remote.Cost{Request: c.Request, Pull: c.Pull})
+	if !turn.Refused && c.Limits != (remote.Limits{}) {
+		paced := a.get(fmt.Sprint(name, " ", c.Limits)).Reserve(ctx, c)
+		turn.Wait, turn.Refused = paced.Wait, paced.Refused
+	}
+	return turn
+}
+
 // callLeader calls the leader. It returns nil if this node must decide on its own.
 func callLeader[Req, Res any](ctx context.Context, a *accounts, call func(clusterv1.AccountServiceClient, context.Context, *Req, ...grpc.CallOption) (*Res, error), req *Req) *Res {
 	leader := a.leader()
@@ -80,7 +92,8 @@ func callLeader[Req, Res any](ctx context.Context, a *accounts, call func(cluste
 // sharedAccount implements remote.Shared for an account that all nodes share through the leader (REMOTES-3).
 type sharedAccount struct {
 	*accounts
-	name string
+	// name is the account that holds the tokens, and budget the account that holds the rate limit budget.
+	name, budget string
 }
 
 // Token lets only one caller on this node ask the leader, which in turn lets only one node log in.
@@ -112,14 +125,14 @@ func (s sharedAccount) Offer(ctx context.Context, scope string, t remote.Token) 
 
 func (s sharedAccount) Reserve(ctx context.Context, c remote.Cost) (turn remote.Turn) {
 	res := callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ReserveTurn, &clusterv1.ReserveTurnRequest{
-		Account: s.name, Request: c.Request, Pull: c.Pull, Bytes: c.Bytes,
+		Account: s.budget, Request: c.Request, Pull: c.Pull, Bytes: c.Bytes,
 		RequestsPerSecond: c.Limits.RequestsPerSecond, BytesPerSecond: c.Limits.BytesPerSecond, Patience: int64(c.Patience),
 	})
-	if local := s.get(s.name); res == nil {
-		turn = local.Reserve(ctx, c)
+	if res == nil {
+		turn = s.reserve(ctx, s.budget, c)
 	} else {
 		turn = remote.Turn{Wait: time.Duration(res.GetWait()), Refused: res.GetRefused(), Budget: budgetOf(res.GetBudget())}
-		local.Report(ctx, turn.Budget)
+		s.get(s.budget).Report(ctx, turn.Budget)
 	}
 	if turn.Refused {
 		s.refused.Add(1)
@@ -128,6 +141,6 @@ func (s sharedAccount) Reserve(ctx context.Context, c remote.Cost) (turn remote.
 }
 
 func (s sharedAccount) Report(ctx context.Context, b remote.Budget) {
-	s.get(s.name).Report(ctx, b)
-	callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ReportBudget, &clusterv1.ReportBudgetRequest{Account: s.name, Budget: budgetMessage(b)})
+	s.get(s.budget).Report(ctx, b)
+	callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ReportBudget, &clusterv1.ReportBudgetRequest{Account: s.budget, Budget: budgetMessage(b)})
 }

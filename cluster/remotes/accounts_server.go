@@ -34,7 +34,7 @@ func (s accountServer) OfferToken(ctx context.Context, req *clusterv1.OfferToken
 }
 
 func (s accountServer) ReserveTurn(ctx context.Context, req *clusterv1.ReserveTurnRequest) (*clusterv1.ReserveTurnResponse, error) {
-	turn := s.get(req.GetAccount()).Reserve(ctx, remote.Cost{
+	turn := s.reserve(ctx, req.GetAccount(), remote.Cost{
 		Request: req.GetRequest(), Pull: req.GetPull(), Bytes: req.GetBytes(), Patience: time.Duration(req.GetPatience()),
 		Limits: remote.Limits{RequestsPerSecond: req.GetRequestsPerSecond(), BytesPerSecond: req.GetBytesPerSecond()},
 	})

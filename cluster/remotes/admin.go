@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"strings"
@@ -30,8 +29,8 @@ const (
 	maxUser   = 255
 )
 
-// Prepare returns a copy of current with the settings applied and the password encrypted, or a KIND_INVALID error. The
-// name is validated later, by the state machine.
+// Prepare returns a copy of current with the settings applied and the secrets encrypted, or a KIND_INVALID error. The
+// state machine later validates the name and authorizes the change.
 func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error) {
 	row := proto.CloneOf(current)
 	if s == nil {
@@ -44,9 +43,18 @@ func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv
 	setIfGiven(&row.BytesPerSecond, s.BytesPerSecond)
 	setIfGiven(&row.Shared, s.Shared)
 	err := r.normalize(ctx, row)
+	if err == nil {
+		err = cmp.Or(setECR(row, current, s), r.setPassword(row, current, s), r.setCertificate(row, current, s))
+	}
+	if err != nil {
+		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %v", current.GetName(), err)
+	}
+	return row, nil
+}
+
+func (r *Remotes) setPassword(row, current *metav1.Remote, s *adminv1.RemoteSettings) (err error) {
 	switch {
-	case err != nil:
-	case s.Password == nil && len(current.GetSealed()) > 0 && sealPurpose(row) != sealPurpose(current):
+	case s.Password == nil && len(row.GetSealed()) > 0 && sealPurpose(row) != sealPurpose(current):
 		err = errors.New("the stored password is not reused for a different URL or user: give one with --password-file, or use --anonymous")
 	case s.GetPassword() != "":
 		row.Sealed, err = r.cfg.Keys.Seal(sealPurpose(row), []byte(s.GetPassword()))
@@ -56,10 +64,7 @@ func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv
 	if err == nil && (row.GetUser() == "") != (len(row.GetSealed()) == 0) {
 		err = errors.New("credentials require both --user and --password-file")
 	}
-	if err != nil {
-		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %v", current.GetName(), err)
-	}
-	return row, nil
+	return err
 }
 
 func setIfGiven[T any](into, given *T) {
@@ -68,7 +73,7 @@ func setIfGiven[T any](into, given *T) {
 	}
 }
 
-// normalize validates and normalizes the settings of a remote, except its password.
+// normalize validates and normalizes the settings of a remote, except its credentials.
 func (r *Remotes) normalize(ctx context.Context, row *metav1.Remote) error {
 	u, err := remote.ParseURL(row.GetUrl())
 	if err := cmp.Or(err, limitsOf(row).Validate()); err != nil {
@@ -93,10 +98,7 @@ func extractCertificates(text string) (string, error) {
 	if damaged > 0 {
 		return "", fmt.Errorf("CA file: %d of %d certificates are truncated or damaged: copy the file again", damaged, damaged+len(all))
 	}
-	var kept []byte
-	for _, c := range all {
-		kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
-	}
+	kept := encodeCertificates(all...)
 	if text != "" && kept == nil {
 		return "", errors.New("the CA file has no -----BEGIN CERTIFICATE-----: expected PEM certificates")
 	}
@@ -107,7 +109,7 @@ func extractCertificates(text string) (string, error) {
 func (r *Remotes) Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	c, err := r.newClient(row, uncachedTokens{r.accountOf(row)})
+	c, err := r.newClient(row, uncachedTokens{r.accountOf(row)}, nil)
 	if err != nil {
 		return &adminv1.CheckRemoteResponse{Problem: err.Error()}
 	}
@@ -133,7 +135,7 @@ func (uncachedTokens) Offer(context.Context, string, remote.Token) {}
 
 func probe(ctx context.Context, c *remote.Client, image string) (digest string, err error) {
 	if image == "" {
-		return "", c.Ping(ctx)
+		return "", c.CheckLogin(ctx)
 	}
 	repository, ref, byDigest := strings.Cut(image, "@")
 	if !byDigest {
@@ -155,6 +157,12 @@ func explain(row *metav1.Remote, err error) string {
 		return fmt.Sprintf("no response within %v", checkTimeout)
 	case unknownCA:
 		return fmt.Sprintf("%v; set its CA with `pontoon remote update %s --ca-file FILE`", err, row.GetName())
+	case isCertificateAlert(err) && row.GetClientCertificate() == nil:
+		return fmt.Sprintf("%v; if the registry requires a client certificate, set one with %s", err, uploadCommand(row))
+	case isCertificateAlert(err):
+		return fmt.Sprintf("%v; the registry may not accept the client certificate: replace it with %s", err, uploadCommand(row))
+	case errors.Is(err, remote.ErrDenied) && row.GetEcr() != nil:
+		return fmt.Sprintf("%v; check the AWS credentials of this node, and the IAM policies that apply to them", err)
 	case errors.Is(err, remote.ErrDenied) && row.GetUser() != "":
 		return fmt.Sprintf("%v; the credentials of %s are wrong or lack permission: change the password with `pontoon remote update %s --password-file FILE`", err, row.GetUser(), row.GetName())
 	case errors.Is(err, remote.ErrDenied):
@@ -163,18 +171,25 @@ func explain(row *metav1.Remote, err error) string {
 	return err.Error()
 }
 
-// Problem returns the reason why this node cannot use a remote, or "" if it can.
+// Problem returns the reason why this node cannot use a remote or will soon be unable to, or "" if there is none.
 func (r *Remotes) Problem(row *metav1.Remote) string {
-	if _, err := r.password(row); err != nil {
+	return cmp.Or(r.lockedProblem(row), r.renewalProblem(row), expiryProblem(row))
+}
+
+// lockedProblem describes a password or client key that this node cannot decrypt, or returns "".
+func (r *Remotes) lockedProblem(row *metav1.Remote) string {
+	_, passwordErr := r.password(row)
+	_, keyErr := r.clientKey(row)
+	if err := cmp.Or(passwordErr, keyErr); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-func (r *Remotes) problems(v *meta.View) (out []string) {
+func problems(v *meta.View, describe func(*metav1.Remote) string) (out []string) {
 	rows, _ := v.Remotes() // the node's health checks report an unreadable state
 	for _, row := range rows {
-		if problem := r.Problem(row); problem != "" {
+		if problem := describe(row); problem != "" {
 			out = append(out, problem)
 		}
 	}
@@ -183,16 +198,22 @@ func (r *Remotes) problems(v *meta.View) (out []string) {
 
 // Advice returns a message for each remote that needs the operator's attention. Beyond ten, it summarizes the rest.
 func (r *Remotes) Advice(v *meta.View) []string {
-	out := r.problems(v)
+	out := problems(v, r.Problem)
 	if more := len(out) - maxAdvice; more > 0 {
-		out = append(out[:maxAdvice], fmt.Sprintf("more remotes need their passwords (%d): see `pontoon remote list`", more))
+		out = append(out[:maxAdvice], fmt.Sprintf("more remotes need attention (%d): see `pontoon remote list`", more))
 	}
+	return out
+}
+
+// Warnings returns the Advice for the local state.
+func (r *Remotes) Warnings() (out []string) {
+	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { out = r.Advice(v); return nil }) // health checks report errors
 	return out
 }
 
 // Figures holds the statistics that are exported as metrics.
 type Figures = struct {
-	// Locked counts the remotes whose password this node cannot decrypt.
+	// Locked counts the remotes whose password or client key this node cannot decrypt.
 	Locked int
 	// Logins counts this node's logins that got a response, and Refused its requests that the rate limit budget denied,
 	// since it started.
@@ -202,6 +223,6 @@ type Figures = struct {
 // Figures returns the current statistics, from the local state.
 func (r *Remotes) Figures() Figures {
 	f := Figures{Logins: r.accounts.logins.Load(), Refused: r.accounts.refused.Load()}
-	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { f.Locked = len(r.problems(v)); return nil }) // health checks report errors
+	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { f.Locked = len(problems(v, r.lockedProblem)); return nil }) // health checks report errors
 	return f
 }

@@ -1,6 +1,7 @@
 package remotes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -32,12 +33,13 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 	return string(plain), nil
 }
 
-// Lead is the leader job that re-encrypts passwords after a rotation of the cluster secret. It runs until ctx is done.
+// Lead is the leader job that re-encrypts passwords and client keys after a rotation of the cluster secret. It runs until
+// ctx is done.
 func (r *Remotes) Lead(ctx context.Context) error {
 	for warned := false; pace.Wait(ctx, resealInterval); {
 		err := r.reseal(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
-			r.cfg.Log.Warn("failed to re-encrypt the passwords of remotes; retrying", "error", err)
+			r.cfg.Log.Warn("failed to re-encrypt the passwords and client keys of remotes; retrying", "error", err)
 		}
 		warned = err != nil
 	}
@@ -50,19 +52,29 @@ func (r *Remotes) reseal(ctx context.Context) error {
 		return err
 	}
 	for _, row := range rows {
-		plain, stale, _ := r.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed()) // Advice reports a password that cannot be decrypted
-		if !stale {
-			continue
-		}
-		sealed, err := r.cfg.Keys.Seal(sealPurpose(row), plain)
-		if err == nil {
-			err = r.propose(ctx, &metav1.ResealRemote{Name: row.GetName(), Revision: row.GetChanged().GetIndex(), Sealed: sealed})
+		password, passwordErr := r.resealed(sealPurpose(row), row.GetSealed())
+		key, keyErr := r.resealed(keyPurpose(row), row.GetClientCertificate().GetSealedKey())
+		err := cmp.Or(passwordErr, keyErr)
+		if err == nil && (password != nil || key != nil) {
+			if password == nil {
+				password = row.GetSealed()
+			}
+			err = r.propose(ctx, &metav1.ResealRemote{Name: row.GetName(), Revision: row.GetChanged().GetIndex(), Sealed: password, SealedClientKey: key})
 		}
 		if err != nil {
 			return fmt.Errorf("remote %s: %w", row.GetName(), err)
 		}
 	}
 	return nil
+}
+
+// resealed returns a value encrypted with the current cluster secret, or nil if it needs no change or cannot be decrypted.
+func (r *Remotes) resealed(purpose string, sealed []byte) ([]byte, error) {
+	plain, stale, _ := r.cfg.Keys.Unseal(purpose, sealed) // Advice reports a value that cannot be decrypted
+	if !stale {
+		return nil, nil
+	}
+	return r.cfg.Keys.Seal(purpose, plain)
 }
 
 func (r *Remotes) propose(ctx context.Context, c *metav1.ResealRemote) error {

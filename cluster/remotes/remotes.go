@@ -10,18 +10,23 @@
 //   - REMOTES-2: A password is stored only in encrypted form, and can be decrypted only for the name, URL and user with
 //     which it was set.
 //   - REMOTES-3: All nodes share one login and one rate limit budget per remote. The leader keeps them in memory; they
-//     are never persisted.
+//     are never persisted. Tokens outlast every change of a remote except one of its URL or credentials.
 //   - REMOTES-4: A node that cannot reach the leader continues on its own within a second.
+//   - REMOTES-5: A client key is stored only in encrypted form, and can be decrypted only for the name and URL with which
+//     it was set. The certificate is presented to the registry and its token server, and not to other redirect targets.
 //
 // # Non-guarantees
 //
 //   - While nodes are on their own, each logs in separately and may use the whole rate limit.
+//   - Each node gets its own ECR token, with calls to AWS that bypass the egress filter (see package ecr).
+//   - An HTTP proxy that itself uses TLS and requests a client certificate gets the remote's certificate.
 //   - A new leader knows only the tokens and the budget that it has used itself.
 //   - The package does not authorize callers. Package meta controls access to remotes.
 package remotes
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -35,6 +40,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pontoon-registry/pontoon/blobs/ecr"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
@@ -84,8 +90,10 @@ type Remotes struct {
 
 type cachedClient struct {
 	*remote.Client
-	revision  uint64
-	transport *http.Transport
+	row       *metav1.Remote
+	transport transport
+	// ecr is nil unless the remote uses the node's AWS credentials.
+	ecr *ecr.Source
 }
 
 // New returns a Remotes. It starts no goroutines.
@@ -112,7 +120,7 @@ func (r *Remotes) Close() {
 }
 
 // Client returns the client for a stored remote, according to the local state. It is cheap, so call it for each job to
-// pick up changes. It returns an error of the metadata store, or remote.ErrDenied if the password cannot be decrypted.
+// pick up changes. It returns an error of the metadata store, or remote.ErrDenied if a secret cannot be decrypted.
 func (r *Remotes) Client(ctx context.Context, name string) (*remote.Client, error) {
 	var row *metav1.Remote
 	find := func(v *meta.View) (err error) { row, err = v.Remote(name); return err }
@@ -133,35 +141,69 @@ func (r *Remotes) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 }
 
 func (r *Remotes) clientOf(ctx context.Context, row *metav1.Remote) (*remote.Client, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if c := r.clients[row.GetName()]; c != nil && c.revision == row.GetChanged().GetIndex() {
-		return c.Client, nil
-	}
-	c, err := r.newClient(row, r.accountOf(row))
+	c, created, err := r.cachedOrNew(row)
 	if err != nil {
 		return nil, err
 	}
-	r.evictOutdated(ctx)
-	r.clients[row.GetName()] = c
+	if created {
+		r.evictDeleted(ctx)
+	}
 	return c.Client, nil
 }
 
-// accountOf returns the remote's shared account. Its name includes the revision, so that no token is reused after a
-// change of URL or password.
-func (r *Remotes) accountOf(row *metav1.Remote) sharedAccount {
-	return sharedAccount{r.accounts, fmt.Sprintf("%s@%d", row.GetName(), row.GetChanged().GetIndex())}
+func (r *Remotes) cachedOrNew(row *metav1.Remote) (c *cachedClient, created bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	old := r.clients[row.GetName()]
+	if old != nil && old.row.GetChanged().GetIndex() == row.GetChanged().GetIndex() {
+		return old, false, nil
+	}
+	if c, err = r.newClient(row, r.accountOf(row), old.tokenSource(row)); err != nil {
+		return nil, false, err
+	}
+	if old != nil {
+		old.transport.CloseIdleConnections()
+	}
+	r.clients[row.GetName()] = c
+	return c, true, nil
 }
 
-func (r *Remotes) newClient(row *metav1.Remote, account remote.Shared) (*cachedClient, error) {
+// cached returns the latest client of a stored remote, or nil.
+func (r *Remotes) cached(name string) *cachedClient {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.clients[name]
+}
+
+// accountOf returns the remote's shared account (REMOTES-3). The budget belongs to a user at a registry, so it outlasts a
+// change of password. Tokens are not reused after any change of credentials.
+func (r *Remotes) accountOf(row *metav1.Remote) sharedAccount {
+	budget := fmt.Sprintf("%q %q %q %q", row.GetName(), row.GetUrl(), row.GetUser(), row.GetEcr().GetRole())
+	tokens := fmt.Sprintf("%s %x %q %q", budget, row.GetSealed(), row.GetEcr().GetRegion(), row.GetClientCertificate().GetChain())
+	return sharedAccount{r.accounts, accountName(tokens), accountName(budget)}
+}
+
+func accountName(identity string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(identity))) }
+
+// newClient creates the client of a stored remote. If the remote needs ECR tokens and source is nil, it creates a source.
+func (r *Remotes) newClient(row *metav1.Remote, account remote.Shared, source *ecr.Source) (*cachedClient, error) {
+	c := &cachedClient{row: row, ecr: source}
 	password, err := r.password(row)
+	if err == nil {
+		c.transport, err = r.withCertificate(row, r.newTransport(row))
+	}
+	if err == nil && row.GetEcr() != nil && source == nil {
+		c.ecr, err = ecr.New(ecrConfig(row))
+	}
 	if err != nil {
 		return nil, &remote.Error{Kind: remote.ErrDenied, Message: err.Error()}
 	}
-	c := &cachedClient{revision: row.GetChanged().GetIndex(), transport: r.newTransport(row)}
+	login := remote.Password(row.GetUser(), password)
+	if c.ecr != nil {
+		login = c.ecr.Login
+	}
 	c.Client, err = remote.New(remote.Config{
-		URL: row.GetUrl(), Transport: c.transport, Login: remote.Password(row.GetUser(), password), Limits: limitsOf(row),
-		Shared: account, UserAgent: r.cfg.UserAgent,
+		URL: row.GetUrl(), Transport: c.transport, Login: login, Limits: limitsOf(row), Shared: account, UserAgent: r.cfg.UserAgent,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("remote %s: %w", row.GetName(), err)
@@ -169,11 +211,13 @@ func (r *Remotes) newClient(row *metav1.Remote, account remote.Shared) (*cachedC
 	return c, nil
 }
 
-// evictOutdated drops the cached clients of remotes that were changed or deleted. Running jobs keep using their client.
-func (r *Remotes) evictOutdated(ctx context.Context) {
+// evictDeleted drops the cached clients of remotes that were deleted. Running jobs keep using their client.
+func (r *Remotes) evictDeleted(ctx context.Context) {
 	_ = r.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { // errors are ignored: the next new client retries
+		r.mu.Lock() // inside the view, as in Advice
+		defer r.mu.Unlock()
 		for name, c := range r.clients {
-			if row, _ := v.Remote(name); row.GetChanged().GetIndex() != c.revision {
+			if row, _ := v.Remote(name); row == nil {
 				c.transport.CloseIdleConnections()
 				delete(r.clients, name)
 			}
@@ -208,7 +252,7 @@ func (r *Remotes) checkedProxy(req *http.Request) (*url.URL, error) {
 	if proxy == nil || err != nil {
 		return nil, err
 	}
-	return proxy, r.checkEgress(req.Context(), req.URL.Hostname())
+	return proxy, r.cfg.Dialer.CheckProxied(req.Context(), req.URL.Hostname())
 }
 
 // checkEgress returns egress.ErrForbidden or nil. It ignores DNS errors, because the name may resolve later or on another

@@ -98,16 +98,18 @@ func TestForbiddenAddressesAreNeverDialed(t *testing.T) {
 				t.Errorf("%s: %v, after connections to %v", how, err, w.dialed)
 			}
 		}
-		respond := func(status int, header, value string) {
-			w.upstream.Fail("HEAD", "/manifests/", 1, func(res http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		respond := func(status int, header, value string) (undo func()) {
+			return w.upstream.Fail("HEAD", "/manifests/", 0, func(res http.ResponseWriter, _ *http.Request, _ http.Handler) {
 				res.Header().Set(header, value)
 				res.WriteHeader(status)
 			})
 		}
-		respond(http.StatusTemporaryRedirect, "Location", "http://inner.test/")
+		undo := respond(http.StatusTemporaryRedirect, "Location", "http://inner.test/")
 		wantForbidden("a redirect")
-		respond(http.StatusUnauthorized, "Www-Authenticate", `Bearer realm="http://inner.test/token"`)
+		undo()
+		undo = respond(http.StatusUnauthorized, "Www-Authenticate", `Bearer realm="http://inner.test/token"`)
 		wantForbidden("a token server")
+		undo()
 		w.must(w.set("a/r", "bytes_per_second: 0"))
 		w.names["up.test"] = "127.0.0.1"
 		wantForbidden("a change of DNS")

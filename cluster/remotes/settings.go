@@ -2,7 +2,6 @@ package remotes
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -47,9 +46,9 @@ func (r *Remotes) FromSettings(s Settings) (*remote.Client, error) {
 	r.direct = append(r.direct, t)
 	// The account name depends on the password, so that a node with an outdated password cannot break the logins of other
 	// nodes.
-	name := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", u, s.User, s.Password, s.Command))
+	name := accountName(fmt.Sprintf("%q %q %q %q", u, s.User, s.Password, s.Command))
 	return remote.New(remote.Config{
-		URL: s.URL, Transport: t, Login: login, Shared: sharedAccount{r.accounts, fmt.Sprintf("%x", name)}, UserAgent: r.cfg.UserAgent,
+		URL: s.URL, Transport: t, Login: login, Shared: sharedAccount{r.accounts, name, name}, UserAgent: r.cfg.UserAgent,
 	})
 }
 

@@ -22,7 +22,7 @@ var remoteService = newService(adminv1connect.NewRemoteServiceClient)
 
 func newRemote(a *app) *cobra.Command {
 	return group("remote", "Manage remote registries for replication and pull-through caches",
-		newRemoteCreate(a), newRemoteUpdate(a), newRemoteList(a), newRemoteCheck(a), newRemoteDelete(a))
+		newRemoteCreate(a), newRemoteUpdate(a), newRemoteList(a), newRemoteShow(a), newRemoteCheck(a), newRemoteDelete(a))
 }
 
 // remoteArgs checks the number of arguments, and that the first is a name rather than a URL. Names are recorded in the
@@ -53,24 +53,31 @@ func (a *app) writeRemotes(w io.Writer, all []*adminv1.Remote) {
 	var rows [][]string
 	var warnings []string
 	for _, r := range all {
-		var limits []string
-		if n := r.GetRequestsPerSecond(); n > 0 {
-			limits = append(limits, fmt.Sprintf("%v requests/s", n))
-		}
-		if n := r.GetBytesPerSecond(); n > 0 {
-			limits = append(limits, units.Bytes(n)+"/s")
+		user := r.GetUser()
+		if r.GetEcr() != nil {
+			user = "(ECR)"
 		}
 		shared := "no"
 		if r.GetShared() {
 			shared = "yes"
 		}
-		rows = append(rows, []string{r.GetName(), r.GetUrl(), verb.Cell(r.GetUser()), shared, verb.Cell(limits...), verb.Cell(r.GetUsedBy()...), a.formatTime(r.GetChanged())})
+		rows = append(rows, []string{r.GetName(), r.GetUrl(), verb.Cell(user), shared, verb.Cell(remoteLimits(r)...), verb.Cell(r.GetUsedBy()...), a.formatTime(r.GetChanged())})
 		if r.GetProblem() != "" {
 			warnings = append(warnings, r.GetProblem())
 		}
 	}
 	a.writeTable(w, "NAME\tURL\tUSER\tSHARED\tLIMITS\tUSED BY\tCHANGED", rows)
 	verb.Warn(w, warnings)
+}
+
+func remoteLimits(r *adminv1.Remote) (limits []string) {
+	if n := r.GetRequestsPerSecond(); n > 0 {
+		limits = append(limits, fmt.Sprintf("%v requests/s", n))
+	}
+	if n := r.GetBytesPerSecond(); n > 0 {
+		limits = append(limits, units.Bytes(n)+"/s")
+	}
+	return limits
 }
 
 func newRemoteCheck(a *app) *cobra.Command {
@@ -85,7 +92,7 @@ func newRemoteCheck(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.show(res, func(w io.Writer) { writeRemoteCheck(w, req, res) }); err != nil || res.GetProblem() == "" {
+			if err := a.show(res, func(w io.Writer) { a.writeRemoteCheck(w, req, res) }); err != nil || res.GetProblem() == "" {
 				return err
 			}
 			return errors.New(res.GetProblem())
@@ -93,12 +100,15 @@ func newRemoteCheck(a *app) *cobra.Command {
 	}
 }
 
-func writeRemoteCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckRemoteResponse) {
+func (a *app) writeRemoteCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckRemoteResponse) {
 	switch {
 	case res.GetDigest() != "":
 		verb.Say(w, "%s has %s as %s", req.GetName(), req.GetImage(), res.GetDigest())
 	case res.GetProblem() == "":
 		verb.Say(w, "%s is reachable and accepts this cluster's requests", req.GetName())
+	}
+	if c := res.GetClientCertificate(); c != nil {
+		verb.Say(w, "the client certificate %s is valid until %s", c.GetSubject(), a.formatTime(c.GetExpires()))
 	}
 	if res.GetPullLimit() > 0 {
 		verb.Say(w, "%d of %d pulls in %s are left", res.GetPullsRemaining(), res.GetPullLimit(), units.Duration(int64(res.GetPullWindow().AsDuration())))
@@ -145,9 +155,11 @@ func newRemoteCreate(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME URL", Aliases: []string{"add"}, Short: "Register a remote registry and its credentials",
 		Long: "Register a remote registry and its credentials. Without PROJECT/, the remote belongs to the whole cluster.\n" +
-			"The password is stored encrypted and is never shown again.",
-		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB",
-		Args:    remoteArgs(2, 2), PreRunE: nonEmptyFlags("user", "password-file", "ca-file", "bandwidth"),
+			"The password and the client key are stored encrypted and are never shown again.",
+		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB\n" +
+			"  pontoon remote create aws 111122223333.dkr.ecr.eu-west-1.amazonaws.com --ecr\n" +
+			"  pontoon remote create plant registry.example.com --client-cert-file client.crt --client-key-file client.key",
+		Args: remoteArgs(2, 2), PreRunE: nonEmptyFlags(remoteValueFlags...),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.url = args[1]
 			s, err := f.settings(cmd)
@@ -158,7 +170,7 @@ func newRemoteCreate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showSavedRemote(cmd, res, "added", res.GetRemote())
+			return a.showSavedRemote(cmd, res, "added", s, res.GetRemote())
 		},
 	}
 	f.addTo(cmd)
@@ -169,15 +181,17 @@ func newRemoteUpdate(a *app) *cobra.Command {
 	var f remoteFlags
 	cmd := &cobra.Command{
 		Use: "update NAME", Aliases: []string{"set"}, Short: "Update a remote registry, for example its password",
-		Long:    "Update a remote registry. Settings that you omit do not change, but the stored password is not reused for a new URL or user.",
+		Long: "Update a remote registry. Settings that you omit do not change, but the stored password is not reused for a new URL or user,\n" +
+			"nor the client key for a new URL. --ecr, --password-file and --anonymous each replace the current login.",
 		Example: "  pontoon remote update hub --password-file token.txt\n  pontoon remote update hub --requests 10",
-		Args:    remoteArgs(1, 1), PreRunE: nonEmptyFlags("url", "user", "password-file", "ca-file", "bandwidth"),
+		Args:    remoteArgs(1, 1), PreRunE: nonEmptyFlags(append([]string{"url"}, remoteValueFlags...)...),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := f.settings(cmd)
 			switch {
 			case err != nil:
 				return usageErrorf(cmd, "%v", err)
-			case f.anonymous && f.user+f.passwordFile != "", f.noCA && f.caFile != "":
+			case f.anonymous && f.user+f.passwordFile != "", f.anonymous && f.aws.ecr, f.noCA && f.caFile != "",
+				f.noClientCert && f.clientCertFile+f.clientKeyFile != "", f.noRole && f.aws.role != "":
 				return usageErrorf(cmd, "a flag and its opposite cannot be used together")
 			case proto.Size(s) == 0:
 				return usageErrorf(cmd, "nothing to update: specify at least one flag")
@@ -186,19 +200,29 @@ func newRemoteUpdate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showSavedRemote(cmd, res, "changed", res.GetRemote())
+			return a.showSavedRemote(cmd, res, "changed", s, res.GetRemote())
 		},
 	}
 	f.addTo(cmd)
 	cmd.Flags().StringVar(&f.url, "url", "", "the new `URL` of the remote")
-	cmd.Flags().BoolVar(&f.anonymous, "anonymous", false, "remove the stored user name and password")
+	cmd.Flags().BoolVar(&f.anonymous, "anonymous", false, "remove the stored user name and password, or the ECR login")
 	cmd.Flags().BoolVar(&f.noCA, "no-ca", false, "trust only the system CA certificates")
+	cmd.Flags().BoolVar(&f.noClientCert, "no-client-cert", false, "remove the client certificate and its key")
+	cmd.Flags().BoolVar(&f.noRole, "no-aws-role", false, "use the AWS credentials of the nodes directly, without a role")
 	return cmd
 }
 
-func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, action string, r *adminv1.Remote) error {
-	if strings.HasPrefix(r.GetUrl(), "http://") && r.GetUser() != "" {
+func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, action string, s *adminv1.RemoteSettings, r *adminv1.Remote) error {
+	needsECR := s.GetEcr() || s.GetAwsRegion()+s.GetAwsRole()+s.GetAwsExternalId() != ""
+	if needsECR && r.GetEcr() == nil || s.GetClientCertificate() != "" && r.GetClientCertificate() == nil {
+		return fmt.Errorf("%s remote %s, but without the ECR login or client certificate, which the node's release does not support: "+
+			"upgrade all nodes, then set them with `pontoon remote update %[2]s`", action, r.GetName())
+	}
+	if strings.HasPrefix(r.GetUrl(), "http://") && (r.GetUser() != "" || r.GetEcr() != nil) {
 		verb.Warn(cmd.ErrOrStderr(), []string{"with http://, the password is sent unencrypted"})
+	}
+	if e := r.GetEcr(); e != nil && e.GetRole() == "" && (r.GetShared() || strings.Contains(r.GetName(), "/")) {
+		verb.Warn(cmd.ErrOrStderr(), []string{"project admins can use this remote with all ECR permissions of the nodes: restrict them with --aws-role"})
 	}
 	if r.GetProblem() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{r.GetProblem()})

@@ -29,6 +29,8 @@ type Config struct {
 	// Status returns what `pontoon status` shows. Users returns the sorted user names of the htpasswd file.
 	Status func(context.Context) (*adminv1.GetStatusResponse, error)
 	Users  func() []string
+	// Remotes returns the warnings about remote registries. It is optional.
+	Remotes func() []string
 	// Layers and Backups are the node's buckets, with the credentials in use. They are nil for a directory.
 	Layers, Backups *s3.Store
 	// Now is the node's wall clock. The default is time.Now.
@@ -100,7 +102,13 @@ func (n *Node) checkHealth(ctx context.Context) findings {
 	if err != nil {
 		return problem("node", "cannot report its status (%v): check its log", err)
 	}
-	return append(diagnoseStatus(s), ok("limits", "%v", n.InUse.Limits.Given)...)
+	out := diagnoseStatus(s)
+	if n.Remotes != nil {
+		for _, text := range n.Remotes() {
+			out = append(out, warning("remote", "%s", text)...)
+		}
+	}
+	return append(out, ok("limits", "%v", n.InUse.Limits.Given)...)
 }
 
 const configFiles = "the configuration, or a file that it refers to,"

@@ -9,7 +9,7 @@ import (
 // openDoctor creates the node's side of `pontoon doctor`.
 func (r *registry) openDoctor(context.Context) error {
 	r.doctor = doctor.NewNode(doctor.Config{
-		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users,
+		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users, Remotes: r.remotes.Warnings,
 		Layers: r.store.bucket, Backups: r.backup.bucket, Now: r.faults.Now(),
 	})
 	return nil
