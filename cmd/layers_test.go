@@ -37,7 +37,7 @@ var allowedImports = map[string][]string{
 	"cluster/payload":         {},
 	"cluster/notify":          {"cluster/egress", "cluster/pace", "cluster/payload", "meta", "meta/policy", "proto/*"},
 	"cluster/mirror":          {"cluster/pace", "cluster/schedule", "cluster/transfer", "meta", "meta/policy", "blobs", "blobs/remote", "proto/*", "meta/units"},
-	"cluster/remotes":         {"blobs/remote", "cluster/egress", "cluster/pace", "meta", "proto/*"},
+	"cluster/remotes":         {"blobs/remote", "cluster/egress", "cluster/pace", "meta", "proto/*", "blobs/ecr"},
 	"cluster/scan":            {"cluster/pace", "meta", "meta/policy", "proto/*"},
 	"cluster/journal":         {"cluster/disk"},
 	"cluster/audit":           {"cluster/disk", "cluster/follow", "cluster/journal", "cluster/pace", "meta", "meta/policy", "meta/units", "blobs", "proto/*"},
@@ -68,7 +68,7 @@ var allowedImports = map[string][]string{
 	"cmd/pontoon":             {"cmd/internal/cli", "cmd/internal/server", "cmd/faults"},
 	"cmd/internal/accessfile": {"cmd/config", "cmd/verb", "cmd/yamlfile", "meta", "meta/policy", "proto/*"},
 	"cmd/verb":                {"meta/units"},
-	"cmd/internal/importer":   {"api/redact", "cmd/layout", "cmd/remote", "cmd/verb", "cluster/transfer", "blobs/remote", "meta", "meta/policy", "meta/units", "proto/*"},
+	"cmd/internal/importer":   {"api/redact", "cmd/layout", "cmd/remote", "cmd/verb", "cluster/transfer", "blobs/remote", "meta", "meta/policy", "meta/units", "proto/*", "blobs/ecr"},
 	"cmd/layout":              {"cluster/transfer", "blobs/remote", "meta", "meta/units"},
 	"cmd/verdictfile":         {"cluster/signature", "cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*"},
 	"cmd/yamlfile":            {"cmd/config", "meta/units"},
@@ -95,6 +95,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/cli":        {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*"},
+	"blobs/ecr":               {"blobs/remote"},
 }
 
 // sharedLeaves maps a path prefix to a package that every package with that prefix may import, unless it is deterministic.
@@ -114,7 +115,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/adopt":         {"blobs/*", "meta/kv"},
 	"cluster/scan":          {"cluster/signtest", "meta/kv"},
 	"cluster/notify":        {"cluster/trust", "meta/kv"},
-	"cluster/remotes":       {"blobs/remotetest", "cluster/trust", "meta/kv"},
+	"cluster/remotes":       {"blobs/remotetest", "cluster/trust", "meta/kv", "cluster/trusttest"},
 	"cluster/audit":         {"blobs/mem", "meta/kv"},
 	"cluster/trust":         {"cluster/trusttest"},
 	"cmd/internal/setup":    {"cluster/trusttest"},
@@ -139,6 +140,7 @@ var allowedTestImports = map[string][]string{
 	"api":                   {"blobs/*", "meta/kv"},
 	"cluster/internal/job":  {"meta/kv"},
 	"blobs/paced":           {"blobs/mem"},
+	"blobs/ecr":             {"blobs/remotetest"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

@@ -93,9 +93,7 @@ func (v *View) Sealed() (values [][]byte, err error) {
 	}
 	all, _ := v.Remotes() // the error is kept in rows.err
 	for _, r := range all {
-		if len(r.GetSealed()) > 0 {
-			values = append(values, r.GetSealed())
-		}
+		values = append(values, sealedValues(r)...)
 	}
 	if sealed := v.acme().GetSealed(); len(sealed) > 0 {
 		values = append(values, sealed)

@@ -29,6 +29,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/blobs/ecr"
 	"github.com/pontoon-registry/pontoon/cmd/layout"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -54,13 +55,15 @@ type Options struct {
 	RequestsPerSecond float64
 }
 
-// Importer describes one import into Pontoon. All fields except Registry and ShowJSON are required, and FindSocket is
-// needed only if Registry has no address.
+// Importer describes one import into Pontoon. All fields except Registry, ECR and ShowJSON are required, and FindSocket
+// is needed only if Registry has no address.
 type Importer struct {
 	Options
 	// Registry is the target. If it has no address, the target is the node whose admin socket FindSocket returns.
 	Registry   remote.Config
 	FindSocket func(context.Context) (dial func(context.Context) (net.Conn, error), err error)
+	// ECR, if set, logs in to a source registry with AWS credentials. Its URL is ignored.
+	ECR *ecr.Config
 	// Stdout and Stderr receive the text report.
 	Stdout, Stderr io.Writer
 	// ShowJSON, if set, prints a summary that replaces the text report.

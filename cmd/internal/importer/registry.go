@@ -17,6 +17,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/opencontainers/go-digest"
 
+	"github.com/pontoon-registry/pontoon/blobs/ecr"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 	reach "github.com/pontoon-registry/pontoon/cmd/remote"
@@ -126,8 +127,14 @@ func (imp Importer) openSource(ctx context.Context, address, caFile string) (*re
 	if host == "registry-1.docker.io" {
 		host = "index.docker.io" // docker stores the login under this name
 	}
+	login := storedLogin(host)
+	if imp.ECR != nil {
+		if login, err = ecrLogin(ctx, *imp.ECR, u.String()); err != nil {
+			return nil, err
+		}
+	}
 	r, err := newRegistry(remote.Config{
-		URL: u.String(), Login: storedLogin(host), Limits: imp.sourceLimits(), Shared: &queueingAccount{},
+		URL: u.String(), Login: login, Limits: imp.sourceLimits(), Shared: &queueingAccount{},
 		PageRetryTimeout: max(imp.RetryTimeout, time.Nanosecond), // 0 would select the default
 	}, client.Transport(connections(imp.Parallel)))
 	if err != nil {
@@ -199,6 +206,18 @@ func (r *registry) checkReachable(err error, caFlag, noTLSAdvice string) error {
 		return connect.NewError(connect.CodeUnavailable, err)
 	}
 	return err
+}
+
+// ecrLogin returns a function that provides ECR tokens for url. It gets the first token at once, so that an error of AWS
+// is not reported as a missing `docker login`.
+func ecrLogin(ctx context.Context, c ecr.Config, url string) (func(context.Context) (remote.Login, error), error) {
+	c.URL = url
+	source, err := ecr.New(c)
+	if err != nil {
+		return nil, invalidf("SOURCE: %w", err)
+	}
+	_, err = source.Login(ctx)
+	return source.Login, err
 }
 
 // loginCacheTime is how long credentials are cached. Credential helpers are slow, but their tokens expire within hours.
