@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// concurrency is the number of tags that one mirror processes at a time.
+	// concurrency is the number of competing requests or blobs at a gate, and of tags that a verification compares at a time.
 	concurrency = 4
 	// maxRateLimitWait is the longest time for which a copy or a verification waits for a rate-limiting remote.
 	maxRateLimitWait = 2 * time.Minute
@@ -43,7 +43,7 @@ type pair struct {
 func newPair(local localSide, base *remote.Client) *pair {
 	rule := local.row.GetRule()
 	limited := transfer.ForJob(base, "mirror").Limited(remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()})
-	p := &pair{rule: rule, base: base, local: local, remote: remoteSide{transfer.Remote(limited), limited}}
+	p := &pair{rule: rule, base: base, local: local, remote: remoteSide{transfer.Remote(limited), limited, !rule.GetPull() && local.snapshot == nil}}
 	if p.source, p.target = p.local, p.remote; rule.GetPull() {
 		p.source, p.target = p.target, p.source
 	}
@@ -51,6 +51,7 @@ func newPair(local localSide, base *remote.Client) *pair {
 	if !rule.GetPull() {
 		c.Uploads = transfer.NewUploads(limited, local.m.cfg.Ledger, local.m.cfg.Sealer, local.row.GetName())
 	}
+	c.Admit = blobSlot
 	p.failFastCopier = transfer.New(c)
 	c.Patience = maxRateLimitWait
 	p.waitingCopier = transfer.New(c)
@@ -143,9 +144,18 @@ func (p *pair) sourceTags(ctx context.Context, r route) ([]string, error) {
 	return tags, ignoreNotFound(err)
 }
 
+// applies reports whether the rule covers a task. A setback may be from before an update of the rule.
+func (p *pair) applies(t *metav1.MirrorTask) bool {
+	reference := t.GetReference()
+	return covers(p.local.row, t.GetRepository()) && (reference == "" || isAttachment(reference) || selects(p.rule, reference))
+}
+
 // execute performs one task and returns its counts. The byte count is valid even after an error.
 func (p *pair) execute(ctx context.Context, t *metav1.MirrorTask) (*metav1.MirrorCount, error) {
 	r, count := p.route(t.GetRepository()), &metav1.MirrorCount{}
+	if !p.applies(t) {
+		return count, nil
+	}
 	if t.GetReference() == "" {
 		_, err := p.sourceTags(ctx, r)
 		return count, err
@@ -186,11 +196,13 @@ func (p *pair) subjectOf(ctx context.Context, r route, reference string) (meta.D
 	return subject, err
 }
 
-// copyAttachments copies a manifest's signatures and referrers if the target has the manifest. Otherwise they are copied
-// with the image.
+var errNoSubject = errors.New("the target does not have the image of the attachment")
+
+// copyAttachments copies a manifest's signatures and referrers if the target has the manifest. Otherwise it returns
+// errNoSubject, and they are copied with the image.
 func (p *pair) copyAttachments(ctx context.Context, r route, subject meta.Digest, count *metav1.MirrorCount) error {
 	if has, err := p.target.lookup(ctx, r.to, subject.String()); has.digest == "" {
-		return err
+		return cmp.Or(err, errNoSubject)
 	}
 	changed, err := p.copy(ctx, r, subject, count)
 	if changed && err == nil {
@@ -208,7 +220,13 @@ func (p *pair) transfer(ctx context.Context, r route, d meta.Digest) (transfer.R
 	if p.limited.Load() {
 		copier = p.waitingCopier
 	}
-	return copier.Copy(ctx, transfer.Image{From: r.from, To: r.to, Digest: d, Overwrite: true})
+	ctx, done := interruptible(ctx)
+	defer done()
+	result, err := copier.Copy(ctx, transfer.Image{From: r.from, To: r.to, Digest: d, Overwrite: true})
+	if _, ok := errors.AsType[rejectedAttachment](err); ok {
+		err = fmt.Errorf("the target rejects a signature or referrer, and an image is not tagged without its attachments: %w", err)
+	}
+	return result, err
 }
 
 func (p *pair) copy(ctx context.Context, r route, d meta.Digest, count *metav1.MirrorCount) (changed bool, err error) {
@@ -224,7 +242,7 @@ func (p *pair) copyTag(ctx context.Context, r route, t *metav1.MirrorTask, count
 	tag := t.GetReference()
 	from, err := p.source.lookup(ctx, r.from, tag)
 	switch {
-	case err != nil, from.digest == "" && t.GetDeletion() == nil:
+	case err != nil, from.digest == "" && (t.GetDeletion() == nil || !p.rule.GetDeletes()):
 		return err
 	case from.digest == "":
 		return p.remove(ctx, r, t, count)

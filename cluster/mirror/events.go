@@ -18,22 +18,18 @@ type eventFeed struct {
 	// read counts all events read, relevant or not. more reports that further events follow.
 	read int
 	more bool
-	// trimmed reports that unread events up to trimmedThrough were trimmed. Reading continues after them.
-	trimmed        bool
-	trimmedThrough meta.EventCursor
+	// trimmed reports that unread events were trimmed. Reading continues after them.
+	trimmed bool
 }
 
 // each calls fn with each event that concerns the mirror and its task, until fn returns false.
 func (f *eventFeed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventItem, *metav1.MirrorTask) bool) error {
 	gap, err := job.SkipTrimmed(v, &f.cursor)
-	if err != nil {
+	if f.trimmed = gap != nil; err != nil {
 		return err
 	}
-	if f.trimmed = gap != nil; f.trimmed {
-		f.trimmedThrough = gap.Through
-	}
 	f.more, err = job.ReadEvents(v, &f.cursor, pageSize, feedPages, func(e meta.EventItem) bool {
-		if task := taskOf(v, row, e.Event); task != nil && !fn(e, task) {
+		if task := taskOf(v, row, e); task != nil && !fn(e, task) {
 			return false
 		}
 		f.read++
@@ -43,7 +39,7 @@ func (f *eventFeed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventIte
 }
 
 // taskOf returns the task for an event, or nil if the event does not concern the mirror.
-func taskOf(v *meta.View, row *metav1.Mirror, e *metav1.Event) *metav1.MirrorTask {
+func taskOf(v *meta.View, row *metav1.Mirror, e meta.EventItem) *metav1.MirrorTask {
 	rule, task := row.GetRule(), &metav1.MirrorTask{Repository: e.GetRepository(), Reference: e.GetTag()}
 	switch action := e.GetAction(); {
 	case action != metav1.Action_ACTION_PIN && meta.ContentAction(action) == "" || !v.Mirrors().Takes(row, e.GetRepository()):
@@ -57,7 +53,7 @@ func taskOf(v *meta.View, row *metav1.Mirror, e *metav1.Event) *metav1.MirrorTas
 		if task.Reference = meta.Digest(m.GetSubject()).String(); task.GetReference() != "" {
 			return task
 		}
-	case rule.GetDeletes() && meta.AskedFor(e) && selects(rule, e.GetTag()) && meta.SubjectOfTag(e.GetTag()) == "":
+	case rule.GetDeletes() && e.Index > row.GetDeletesAfter() && meta.AskedFor(e.Event) && selects(rule, e.GetTag()) && meta.SubjectOfTag(e.GetTag()) == "":
 		task.Deletion, task.Deleted = cmp.Or(e.GetProvenance(), &metav1.Provenance{Time: e.GetWallTime()}), e.GetBefore()
 		return task
 	}

@@ -16,9 +16,10 @@ import (
 )
 
 var (
-	// The whole mirror backs off while the remote is down or the target is full.
+	// The whole mirror backs off while the remote is down.
 	outageBackoff = job.Backoff{Initial: time.Second, Max: 30 * time.Second}
-	fullBackoff   = job.Backoff{Initial: time.Minute, Max: 15 * time.Minute}
+	// A task, or the uploads of a project, back off while the target has no space.
+	fullBackoff = job.Backoff{Initial: time.Minute, Max: 15 * time.Minute}
 	// A single task backs off after a transient error, or for longer after an error that needs an operator.
 	transientBackoff = job.Backoff{Initial: 2 * time.Second, Max: 5 * time.Minute}
 	permanentBackoff = job.Backoff{Initial: time.Minute, Max: time.Hour}
@@ -26,6 +27,8 @@ var (
 
 func backoffFor(err error) job.Backoff {
 	switch kind := meta.KindOf(err); {
+	case isTargetFull(err):
+		return fullBackoff
 	case transfer.Passing(err), errors.Is(err, errMoved), errors.Is(err, transfer.ErrGone),
 		kind == metav1.Kind_KIND_OUTCOME_UNKNOWN, kind == metav1.Kind_KIND_FROZEN, kind == metav1.Kind_KIND_PENDING:
 		return transientBackoff
@@ -51,11 +54,15 @@ func isRemoteError(err error) bool {
 // status alone cannot decide that: a registry responds with 500 both when it is down and when it cannot parse a manifest.
 // checkOutage therefore pings the remote.
 func (p *pair) checkOutage(ctx context.Context, err error) error {
+	if errors.Is(err, errNoSubject) {
+		return nil
+	}
 	p.limited.Store(errors.Is(err, remote.ErrLimited))
 	switch {
 	case errors.Is(err, remote.ErrLimited), meta.NounOf(err) == metav1.Noun_NOUN_MIRROR:
 		return err
 	case isRemoteError(err):
+		defer requestSlot(ctx)()
 		return p.remote.client.Ping(ctx)
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 // pollInterval applies on a leader that has mirrors, and idleInterval on one without.
 const pollInterval, idleInterval = time.Second, 5 * time.Second
 
-// workerHandle refers to a running worker.
+// workerHandle refers to the goroutine that works on a queue.
 type workerHandle struct {
 	ruleRevision uint64
 	stop         context.CancelFunc
@@ -50,7 +50,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 				handles[name] = handle
 				workers.Go(func() {
 					defer close(handle.done)
-					(&worker{m: m, row: row, finished: map[taskKey]*attempt{}, reportedAt: time.Now()}).run(workerCtx)
+					newQueue(m, row).work(workerCtx)
 				})
 			}
 		}

@@ -1,33 +1,36 @@
 // Package mirror replicates images between this cluster and other registries, according to rules in the metadata store.
 //
-// The leader runs one worker per rule. A worker proceeds in rounds, and commits each round with one command:
+// The leader runs one queue per rule. Tasks execute independently, and their results are stored about once a second:
 //
 //	events after the cursor ─┐
-//	setbacks that are due ───┼─► tasks ─► copy the content, then set the tag ─► cursor, setbacks, position of the run
-//	a page of the run ───────┘
+//	pages of the run ────────┼─► queue ─► copy the content, then set the tag ─► cursor, setbacks, position of the run
+//	setbacks that are due ───┘
 //
 // A task names a tag rather than a digest, and copies the image that the tag refers to when the task executes. A setback
 // is a failed task that is stored for a retry. A run is a full comparison and copy of all tags.
 //
 // # Guarantees
 //
-//   - MIRROR-1: Every event is either processed, stored as a setback, or covered by a pending run. While the remote is
-//     down, the cursor does not advance.
-//   - MIRROR-2: A task that fails while the remote is up blocks no other task. It is retried with exponential backoff.
-//   - MIRROR-3: A rule has at most one run at a time, in addition to its events. A new leader repeats at most one round,
-//     and does not resend content that the target already has.
+//   - MIRROR-1: Every event is either processed, stored as a setback, or covered by a pending run. The cursor never passes
+//     the event of an unfinished task, so it does not advance while the remote is down.
+//   - MIRROR-2: A task waits neither for much larger blobs nor for a task that fails while the remote is up. A failed task
+//     is retried with exponential backoff, and at once after an event for its tag or an attachment in its repository.
+//   - MIRROR-3: A rule has at most one run at a time, in addition to its events, and one attempt at a time for each tag. A
+//     new leader repeats the comparisons since the oldest unfinished task, and does not resend content that the target has.
 //   - MIRROR-4: If events were trimmed before they were read, a run compares all tags. A run never deletes.
 //   - MIRROR-5: A deletion is replicated only if a user deleted the tag, and only by the tag's name. Deleting by digest
 //     would also delete the image's other tags.
 //   - MIRROR-6: Pontoon clusters that mirror each other converge on the last write of a tag, and then stop copying it.
-//   - MIRROR-7: A rule reads and writes only its own repositories, and only while its creator is their admin. The
-//     creator's exemptions from tag protection do not apply to the rule.
+//   - MIRROR-7: A rule reads and writes only its own repositories, and only while its creator, or the user who last
+//     updated it, is their admin. That user's exemptions from tag protection do not apply to the rule.
 //   - MIRROR-8: A tag has the same push time on both sides, and a mirror's requests do not count as pulls.
 //
 // # Non-guarantees
 //
 //   - An untagged manifest is copied only if it is pinned, or is a part or a referrer of an image.
 //   - Referrers and signatures are never deleted.
+//   - Different tags may arrive in another order than they were pushed.
+//   - A task waits if maxAttempts tasks of the same origin are in progress.
 package mirror
 
 import (

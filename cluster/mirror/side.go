@@ -1,11 +1,13 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"net/http"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
@@ -42,10 +44,51 @@ type tagValue struct {
 
 var errMoved = errors.New("the tag was moved at the target during the copy")
 
-// remoteSide is the other registry.
+// hiddenDigest stands for the digest of a tag that exists, but that the target does not show. No content has this digest.
+var hiddenDigest, _ = meta.ParseDigest("sha256:" + strings.Repeat("0", 64))
+
+// remoteSide is the other registry. The requests of an attempt wait for a slot, except those that transfer blobs.
 type remoteSide struct {
 	transfer.Registry
 	client *remote.Client
+	// isTarget means that lookups precede a write.
+	isTarget bool
+}
+
+// Manifest implements transfer.Reader.
+func (t remoteSide) Manifest(ctx context.Context, repository string, d meta.Digest) (transfer.Manifest, error) {
+	defer requestSlot(ctx)()
+	return t.Registry.Manifest(ctx, repository, d)
+}
+
+// Resolve implements transfer.Reader.
+func (t remoteSide) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
+	defer requestSlot(ctx)()
+	return t.Registry.Resolve(ctx, repository, tag)
+}
+
+// Referrers implements transfer.Source.
+func (t remoteSide) Referrers(ctx context.Context, repository string, subject meta.Digest) ([]meta.Digest, error) {
+	defer requestSlot(ctx)()
+	return t.Registry.Referrers(ctx, repository, subject)
+}
+
+// HasBlob implements transfer.Target.
+func (t remoteSide) HasBlob(ctx context.Context, repository string, d meta.Digest) (bool, error) {
+	defer requestSlot(ctx)()
+	return t.Registry.HasBlob(ctx, repository, d)
+}
+
+// MountBlob implements transfer.Target.
+func (t remoteSide) MountBlob(ctx context.Context, repository string, d meta.Digest, from string) (bool, error) {
+	defer requestSlot(ctx)()
+	return t.Registry.MountBlob(ctx, repository, d, from)
+}
+
+// PutManifest implements transfer.Target.
+func (t remoteSide) PutManifest(ctx context.Context, repository string, m transfer.Manifest, tag transfer.Tag) error {
+	defer requestSlot(ctx)()
+	return t.Registry.PutManifest(ctx, repository, m, tag)
 }
 
 func (t remoteSide) catalog(ctx context.Context) iter.Seq2[string, error] {
@@ -56,9 +99,15 @@ func (t remoteSide) tags(ctx context.Context, repository string) iter.Seq2[strin
 	return t.client.References(ctx, repository)
 }
 
-// lookup uses a HEAD request, which Docker Hub does not count as a pull.
+// lookup uses a HEAD request, which Docker Hub does not count as a pull. Harbor responds with 412 for an image that
+// its policy bars from being pulled, and still accepts pushes. At a target, such a reference counts as present.
 func (t remoteSide) lookup(ctx context.Context, repository, reference string) (tagValue, error) {
+	defer requestSlot(ctx)()
 	s, err := t.Inspect(ctx, repository, reference)
+	if e, ok := errors.AsType[*remote.Error](err); ok && e.Status == http.StatusPreconditionFailed && t.isTarget {
+		d, _ := asDigest(reference)
+		return tagValue{digest: cmp.Or(d, hiddenDigest)}, nil
+	}
 	return tagValue{s.Digest, s.Written, s.Pushed, s.Writable}, ignoreNotFound(err)
 }
 
@@ -76,6 +125,7 @@ func (t remoteSide) conditional(previous tagValue, written *metav1.Provenance) *
 }
 
 func (t remoteSide) setTag(ctx context.Context, repository, tag string, m transfer.Manifest, previous tagValue, written *metav1.Provenance, pushed *metav1.PushTime) error {
+	defer requestSlot(ctx)()
 	client := t.conditional(previous, written)
 	if pushed != nil {
 		client = client.With(http.Header{meta.HeaderPushed: {meta.FormatPushed(pushed)}})
@@ -91,6 +141,7 @@ func (t remoteSide) setTag(ctx context.Context, repository, tag string, m transf
 // remove deletes a tag by name. It never falls back to the digest, which would delete the image's other tags too
 // (MIRROR-5).
 func (t remoteSide) remove(ctx context.Context, repository, tag string, previous tagValue, written *metav1.Provenance) error {
+	defer requestSlot(ctx)()
 	switch err := t.conditional(previous, written).DeleteManifest(ctx, repository, tag); {
 	case errors.Is(err, remote.ErrChanged):
 		return errMoved

@@ -89,6 +89,12 @@ func (t copyTarget) Resolve(ctx context.Context, repository, tag string) (meta.D
 	if err != nil || from.digest == to.digest {
 		return to.digest, err
 	}
+	if to.digest == hiddenDigest { // the lists cannot be compared
+		if !t.p.replaces(r, from, to) {
+			return "", errNotOverwritten
+		}
+		return to.digest, nil
+	}
 	sourceManifest, err := t.p.source.Manifest(ctx, r.from, from.digest)
 	if err != nil {
 		return "", err
@@ -102,11 +108,26 @@ func (t copyTarget) Resolve(ctx context.Context, repository, tag string) (meta.D
 	if adds && !lacks || adds == lacks && t.p.replaces(r, from, to) {
 		return to.digest, nil
 	}
-	return "", fmt.Errorf("%w, and the rule does not overwrite it", transfer.ErrDiffers)
+	return "", errNotOverwritten
 }
+
+var errNotOverwritten = fmt.Errorf("%w, and the rule does not overwrite it", transfer.ErrDiffers)
+
+// rejectedAttachment is the error with which a remote rejects the manifest of a signature or a referrer.
+type rejectedAttachment struct{ error }
+
+func (e rejectedAttachment) Unwrap() error { return e.error }
 
 // PutManifest implements transfer.Target.
 func (t copyTarget) PutManifest(ctx context.Context, repository string, m transfer.Manifest, tag transfer.Tag) error {
+	err := t.putManifest(ctx, repository, m, tag)
+	if (errors.Is(err, remote.ErrRejected) || errors.Is(err, remote.ErrUnsupported)) && !t.p.rule.GetPull() && (tag.Name != "" || outlineOf(m).subject() != "") {
+		return rejectedAttachment{err}
+	}
+	return err
+}
+
+func (t copyTarget) putManifest(ctx context.Context, repository string, m transfer.Manifest, tag transfer.Tag) error {
 	if tag.Name == "" {
 		return t.side.PutManifest(ctx, repository, m, tag)
 	}

@@ -134,7 +134,7 @@ type Figures = struct {
 	// halted mirrors, except those that a user has paused. All three are zero except on the leader.
 	Lag            time.Duration
 	Failed, Halted int
-	// Copied counts the tags that this node has copied or deleted as the leader, Failures its failed tasks and rounds,
+	// Copied counts the tags that this node has copied or deleted as the leader, Failures its failed tasks and outages,
 	// and Bytes the layer bytes.
 	Copied, Failures, Bytes uint64
 }

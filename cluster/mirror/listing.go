@@ -1,49 +1,57 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// runListing caches the repository and tag lists of a run between rounds. The run's position is kept in the metadata
-// store.
+// pageTasks limits the tasks and the repositories of one page of a run.
+const pageTasks = 32
+
+// runListing caches the repository and tag lists of a run between pages.
 type runListing struct {
-	// begun is the start time of the run, which identifies it.
-	begun        int64
+	loaded       bool
 	repositories []string
 	// tags caches the tags of the repository tagsOf.
 	tagsOf string
 	tags   []string
 }
 
-// runPage is the part of a run that one round executes.
+// runPosition is a place in a run: a repository, by its name in this cluster, and the last tag before that place.
+type runPosition struct{ repository, tag string }
+
+func (p runPosition) compare(other runPosition) int {
+	return cmp.Or(cmp.Compare(p.repository, other.repository), cmp.Compare(p.tag, other.tag))
+}
+
+// runPage holds consecutive tasks of a run, and the position after them.
 type runPage struct {
 	tasks []*metav1.MirrorTask
-	// repository and tag are the run's position after the tasks.
-	repository, tag string
-	end             bool
+	runPosition
+	end bool
 }
 
 // afterLastTag sorts after every valid tag.
 const afterLastTag = "~"
 
-// next returns the page that follows the run's position. If a repository's tags cannot be listed, the page gets a task
-// without a reference, whose failure is handled like any other.
-func (l *runListing) next(ctx context.Context, p *pair, run *metav1.MirrorRun) (page runPage, err error) {
-	if l.begun != run.GetBegun() {
+// next returns the page that follows a position. If a repository's tags cannot be listed, the page gets a task without a
+// reference, whose failure is handled like any other. An error affects the whole mirror.
+func (l *runListing) next(ctx context.Context, p *pair, from runPosition) (page runPage, err error) {
+	if !l.loaded {
 		names, err := p.repositories(ctx)
 		if err != nil {
 			return page, err
 		}
-		*l = runListing{begun: run.GetBegun(), repositories: names}
+		*l = runListing{loaded: true, repositories: names}
 	}
-	page.repository, page.tag = run.GetRepository(), run.GetTag()
+	page.runPosition = from
 	i, _ := slices.BinarySearch(l.repositories, page.repository)
 	for listed := 0; i < len(l.repositories); i++ {
 		if name := l.repositories[i]; name != page.repository {
-			if listed++; listed > tasksPerSource || len(page.tasks) >= tasksPerSource {
+			if listed++; listed > pageTasks || len(page.tasks) >= pageTasks {
 				return page, nil
 			}
 			page.repository, page.tag = name, ""
@@ -55,7 +63,7 @@ func (l *runListing) next(ctx context.Context, p *pair, run *metav1.MirrorRun) (
 			tags, err := p.sourceTags(ctx, p.route(page.repository))
 			if err != nil {
 				page.tasks, page.tag = append(page.tasks, &metav1.MirrorTask{Repository: page.repository}), afterLastTag
-				return page, nil
+				return page, p.checkOutage(ctx, err)
 			}
 			l.tagsOf, l.tags = page.repository, tags
 		}
@@ -64,7 +72,7 @@ func (l *runListing) next(ctx context.Context, p *pair, run *metav1.MirrorRun) (
 			first++
 		}
 		for _, tag := range l.tags[first:] {
-			if len(page.tasks) >= tasksPerSource {
+			if len(page.tasks) >= pageTasks {
 				return page, nil
 			}
 			page.tasks, page.tag = append(page.tasks, &metav1.MirrorTask{Repository: page.repository, Reference: tag}), tag
