@@ -69,11 +69,15 @@ func (m Mirrors) OnceNamed(repository, tag string, d Digest) (bool, error) {
 // KIND_DENIED while its creator lacks the permission to create it.
 func (m Mirrors) Halted(row *metav1.Mirror) error { return m.v.Access().checkMirrorRunnable(row) }
 
-// AskedFor reports whether an event is a tag deletion that a user requested, as opposed to one by retention, eviction,
-// garbage collection or a restore.
+// AskedFor reports whether an event is a tag deletion that a user requested, by name, by pattern or with its image or
+// repository, here or in a cluster that replicates to this one. Deletions by retention rules, eviction, garbage collection
+// or a restore are not.
 func AskedFor(e *metav1.Event) bool {
-	permanent := commandState{cause: &metav1.Cause{ForEver: true}}.eventSubject()
-	return e.GetAction() == metav1.Action_ACTION_DELETE_TAG && e.GetMethod() != "system" && (e.GetSubject() == "" || e.GetSubject() == permanent)
+	switch EventCause(e) {
+	case CauseDelete, CauseBulkDelete, CauseReplication: // Tidy finishes the deletion of a repository if its sender has stopped
+		return e.GetAction() == metav1.Action_ACTION_DELETE_TAG && (e.GetMethod() != "system" || e.GetActor() == "system:tidy")
+	}
+	return false
 }
 
 func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
