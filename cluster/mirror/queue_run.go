@@ -48,7 +48,7 @@ func (q *queue) startRunIfDue(now time.Time) {
 	}
 	switch r, stored := q.run, q.state.GetRunning(); {
 	case r != nil:
-		if !r.listed || !requested && !isDue(q.scheduled) || q.outage.down || len(q.ready[laneRun]) > 0 || !q.requests[laneRun].idle() {
+		if !r.listed || !requested && !isDue(q.scheduled) || !q.runOnlyWaits() {
 			return
 		}
 		r.listing, r.position, r.listed = &runListing{}, runPosition{}, false
@@ -65,6 +65,16 @@ func (q *queue) startRunIfDue(now time.Time) {
 	case isDue(q.state.GetOwed()):
 		q.startRun(metav1.RunReason_RUN_REASON_FAILURES, now)
 	}
+}
+
+// runOnlyWaits reports whether all unfinished tasks of the run have begun, and none is sending requests.
+func (q *queue) runOnlyWaits() bool {
+	for _, e := range q.entries {
+		if e.isIn(q.run) && (e.running == nil || !e.running.begun.Load()) {
+			return false
+		}
+	}
+	return !q.outage.down && q.requests[laneRun].idle()
 }
 
 func (q *queue) needsPage() bool {

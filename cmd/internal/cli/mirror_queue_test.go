@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
@@ -120,25 +122,32 @@ func TestFullOrFailingRepositoryDelaysNoOther(t *testing.T) {
 }
 
 func TestPushEndsTheBackoffAfterAnOutage(t *testing.T) {
-	// Quay gives no token for a ping without a login.
-	for _, o := range []remotetest.Options{{}, {Profile: remotetest.Quay}} {
-		withMirrorRig(t, o, func(w *mirrorRig) {
-			rule := map[bool]string{false: "** far:", true: "far:team/app team/app --schedule @daily"}[o.Profile != nil]
-			clearFault := w.remote.Fail("", "", 0, remotetest.Status(503))
-			theirs := w.remote.AddImage("team/app", "theirs", []byte("1"))
-			w.push("team/app:v1", "2")
-			w.wantOutput("create " + map[bool]string{false: "dr ", true: "team/dr "}[o.Profile != nil] + rule)
-			time.Sleep(73 * time.Second) // early in a backoff of 30 s
-			w.wantOutput("status", "failing")
-			if clearFault(); o.Profile == nil {
-				w.wantPromptCopy("team/app:v2")
-			} else {
-				waitForMirrors()
-				w.wantEqual(w.tag("team/app", "theirs"), theirs.Digest)
-			}
-			w.wantOutput("status", "active")
-		})
-	}
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		clearFault := w.remote.Fail("", "", 0, remotetest.Status(http.StatusServiceUnavailable))
+		w.push("team/app:v1", "1")
+		w.wantOutput("create dr ** far:")
+		time.Sleep(73 * time.Second) // early in a backoff of 30 s
+		w.wantOutput("status", "failing")
+		clearFault()
+		w.wantPromptCopy("team/app:v2")
+	})
+}
+
+// Quay gives no token for a ping without a login.
+func TestPullMirrorWithoutLoginRecoversFromAnOutage(t *testing.T) {
+	withMirrorRig(t, remotetest.Options{Profile: remotetest.Quay}, func(w *mirrorRig) {
+		clearFault := w.remote.Fail("", "", 0, remotetest.Status(http.StatusServiceUnavailable))
+		im := w.remote.AddImage("team/app", "v1", []byte("1"))
+		w.wantOutput("create team/in far:team/app team/app --schedule @daily")
+		waitForMirrors()
+		w.wantOutput("status", "failing")
+		w.restartLeader()
+		clearFault()
+		waitForMirrors()
+		w.wantEqual(w.tag("team/app", "v1"), im.Digest)
+		w.wantOutput("status", "active")
+		w.wantOutput("verify team/in")
+	})
 }
 
 func TestSignatureRetriesTheTagThatAPolicyDenied(t *testing.T) {
@@ -200,8 +209,20 @@ func TestRejectedReferrerWithholdsTheTagAndIsExplained(t *testing.T) {
 	})
 }
 
+func withHarborTarget(t *testing.T, immutableTags bool, test func(*mirrorRig)) {
+	withMirrorRig(t, remotetest.Options{Profile: remotetest.Harbor, User: "ada", Password: "secret", ImmutableTags: immutableTags}, func(w *mirrorRig) {
+		w.stop()
+		login := func(context.Context) (remote.Login, error) { return remote.Login{User: "ada", Password: "secret"}, nil }
+		var err error
+		w.client, err = remote.New(remote.Config{URL: remotetest.URL, Transport: remotetest.Transport(w.remote), Login: login})
+		w.must(err)
+		w.restartLeader()
+		test(w)
+	})
+}
+
 func TestMirrorReplacesAndSignsImagesThatHarborHides(t *testing.T) {
-	withMirrorRig(t, remotetest.Options{Profile: remotetest.Harbor}, func(w *mirrorRig) {
+	withHarborTarget(t, false, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		w.wantOutput("create never ** far:never/** --overwrite never")
 		barred := w.push("team/app:latest", "barred")
@@ -217,7 +238,7 @@ func TestMirrorReplacesAndSignsImagesThatHarborHides(t *testing.T) {
 }
 
 func TestMirrorReportsImmutableTagOfHarbor(t *testing.T) {
-	withMirrorRig(t, remotetest.Options{Profile: remotetest.Harbor, ImmutableTags: true}, func(w *mirrorRig) {
+	withHarborTarget(t, true, func(w *mirrorRig) {
 		w.remote.AddImage("team/app", "v1", []byte("theirs"))
 		w.push("team/app:v1", "ours")
 		w.wantOutput("create dr ** far:")

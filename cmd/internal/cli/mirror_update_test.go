@@ -117,8 +117,8 @@ func TestMirrorReplicatesDeletionsByPatternAndOfAbandonedRepositories(t *testing
 		}))
 		w.wantRemoteTags("team/app", "v1")
 
-		w.do(user + `delete_repository {repository: "team/old" limit: 1}`)
-		time.Sleep(time.Hour)
+		w.do(user + `delete_repository {repository: "team/old" limit: 1 patience: 1}`)
+		waitForMirrors()
 		w.do(`envelope {actor {name: "system:tidy" method: "system"}} tidy {}`)
 		w.wantRemoteTags("team/old", "")
 	})
