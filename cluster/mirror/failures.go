@@ -62,10 +62,19 @@ func (p *pair) checkOutage(ctx context.Context, err error) error {
 	case errors.Is(err, remote.ErrLimited), meta.NounOf(err) == metav1.Noun_NOUN_MIRROR:
 		return err
 	case isRemoteError(err):
-		defer requestSlot(ctx)()
-		return p.remote.client.Ping(ctx)
+		return p.ping(ctx)
 	}
 	return nil
+}
+
+// ping checks that the remote is up and accepts the login. A rule that pulls may work without one, even if the remote asks
+// for a password.
+func (p *pair) ping(ctx context.Context) error {
+	defer requestSlot(ctx)()
+	if p.rule.GetPull() {
+		return p.remote.client.Ping(ctx)
+	}
+	return p.remote.client.CheckLogin(ctx)
 }
 
 // errorText returns the text of an error, truncated for storage.

@@ -62,9 +62,9 @@ func (q *queue) probe(ctx context.Context, now time.Time) {
 		return
 	}
 	q.outage.probing = true
-	client := q.pair.remote.client
+	p := q.pair
 	q.inBackground(ctx, func() func() {
-		err := client.Ping(ctx)
+		err := p.ping(ctx)
 		return func() {
 			if q.outage.probing = false; err != nil {
 				q.suspend(err)

@@ -111,7 +111,7 @@ func TestMirrorRunRecoversFromFailureListOverflow(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		waitForMirrors()
-		clearFault := w.remote.Fail("HEAD", "/manifests/bad", 0, remotetest.Status(400))
+		clearFault := w.remote.Fail("", "/manifests/bad", 0, remotetest.Status(400))
 		w.pushMany("team/app", "bad", meta.MaxSetbacks+5)
 		w.push("team/app:good", "1")
 		w.wantRemoteTags("team/app", "good")

@@ -17,6 +17,7 @@ func TestMirrorToTargetThatDeniesHEAD(t *testing.T) {
 	for choice, tags := range map[string]string{"older": "v1", "never": ""} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 			w.remote.Fail(http.MethodHead, "", 0, remotetest.Status(http.StatusForbidden))
+			w.remote.Fail(http.MethodGet, "/manifests/", 0, remotetest.Status(http.StatusForbidden))
 			w.push("team/app:v1", "1")
 			w.wantOutput("create dr ** far: --overwrite " + choice)
 			w.wantRemoteTags("team/app", tags)
