@@ -33,8 +33,14 @@ func (c *Client) Ping(ctx context.Context) (err error) {
 
 // CheckLogin is like Ping, but also returns ErrDenied if the registry asks for a password and the client has none.
 func (c *Client) CheckLogin(ctx context.Context) (err error) {
-	if err := c.Ping(ctx); err != nil || c.challenge.Load().scheme != basic || !c.isAnonymous(ctx) {
-		return err
+	lacksPassword := func() bool {
+		chal := c.challenge.Load()
+		return chal != nil && chal.scheme == basic && c.isAnonymous(ctx)
+	}
+	if !lacksPassword() { // otherwise one request is enough
+		if err := c.Ping(ctx); err != nil || !lacksPassword() {
+			return err
+		}
 	}
 	defer c.wrapError(&err, "log in")
 	resp, err := c.do(ctx, &request{method: http.MethodGet, url: c.root})

@@ -9,44 +9,44 @@ import (
 
 // digestLocks lets only one call at a time copy a digest; the next call finds it at the Target. The holder of a lock
 // acquires only the locks of digests that its manifest references. Digests cannot form cycles, so there is no deadlock.
+// Waiting calls get a lock in the order of their arrival.
 type digestLocks struct {
-	mu   sync.Mutex // guards held
-	held map[meta.Digest]chan struct{}
+	mu    sync.Mutex // guards locks and their users
+	locks map[meta.Digest]*digestLock
+}
+
+// digestLock is held while held is full. users counts the holder and the waiting calls.
+type digestLock struct {
+	held  chan struct{}
+	users int
 }
 
 // lock waits for the lock of d. unlock may be called more than once.
 func (l *digestLocks) lock(ctx context.Context, d meta.Digest) (unlock func(), err error) {
-	for {
-		released, acquired := l.tryLock(d)
-		if acquired {
-			return sync.OnceFunc(func() { l.unlock(d) }), nil
-		}
-		select {
-		case <-released:
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
+	held := l.addUsers(d, 1)
+	select {
+	case held <- struct{}{}:
+		return sync.OnceFunc(func() { <-held; l.addUsers(d, -1) }), nil
+	case <-ctx.Done():
+		l.addUsers(d, -1)
+		return nil, context.Cause(ctx)
 	}
 }
 
-func (l *digestLocks) tryLock(d meta.Digest) (released <-chan struct{}, acquired bool) {
+func (l *digestLocks) addUsers(d meta.Digest, n int) (held chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if released, ok := l.held[d]; ok {
-		return released, false
+	if l.locks == nil {
+		l.locks = map[meta.Digest]*digestLock{}
 	}
-	if l.held == nil {
-		l.held = map[meta.Digest]chan struct{}{}
+	if l.locks[d] == nil {
+		l.locks[d] = &digestLock{held: make(chan struct{}, 1)}
 	}
-	l.held[d] = make(chan struct{})
-	return nil, true
-}
-
-func (l *digestLocks) unlock(d meta.Digest) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	close(l.held[d])
-	delete(l.held, d)
+	lock := l.locks[d]
+	if lock.users += n; lock.users == 0 {
+		delete(l.locks, d)
+	}
+	return lock.held
 }
 
 // maxLocations is the number of recent entries that a locationCache keeps at least. It keeps up to twice as many, which
