@@ -50,6 +50,8 @@ type Error struct {
 	Wait time.Duration
 
 	cause error
+	// quote is the part of Message that comes from the response body.
+	quote string
 	// foreign is true if a redirect target that is not a registry rejected the request. It is false for a 5xx status.
 	foreign bool
 	// fromTokenServer is true if the error comes from a token request, and redirected if it comes from another origin.
@@ -77,6 +79,10 @@ func (e *Error) Error() string {
 func (e *Error) Is(target error) bool {
 	return target == e.Kind || target == ErrChanged && e.Status == http.StatusPreconditionFailed && e.Kind == ErrRejected && !e.unconditional
 }
+
+// Quote returns the text of the response body, shortened and safe to show, or "" if there was none. Unlike Message, it
+// contains nothing from the client's configuration, such as the registry's address.
+func (e *Error) Quote() string { return e.quote }
 
 // Unwrap returns the transport's error, if any.
 func (e *Error) Unwrap() error { return e.cause }

@@ -57,8 +57,8 @@ func (resp *response) htmlError() *Error {
 
 func (resp *response) pageError(body []byte) *Error {
 	e := htmlError(resp.Response)
-	if text := resp.quote(body); text != "" {
-		e.Message += "; the page says: " + text
+	if e.quote = resp.quote(body); e.quote != "" {
+		e.Message += "; the page says: " + e.quote
 	}
 	return e
 }
@@ -69,8 +69,8 @@ func (resp *response) unexpected(expected string, body []byte) *Error {
 		return resp.pageError(body)
 	}
 	e := &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "the response is not " + expected}
-	if text := resp.quote(body); text != "" {
-		e.Message += ": " + text
+	if e.quote = resp.quote(body); e.quote != "" {
+		e.Message += ": " + e.quote
 	} else if resp.ContentLength == 0 {
 		e.Message += ": it is empty"
 	}
@@ -145,8 +145,9 @@ func (resp *response) readError() *Error {
 	code, message, hints := parseErrorBody(body)
 	e := &Error{
 		Kind: kindOf(resp.StatusCode, code, strings.ToLower(hints)), Status: resp.StatusCode, Code: resp.redact(code),
-		Message: cmp.Or(resp.redact(message), http.StatusText(resp.StatusCode)), Wait: retryAfter(resp.Header), unconditional: true,
+		Wait: retryAfter(resp.Header), quote: resp.redact(message), unconditional: true,
 	}
+	e.Message = cmp.Or(e.quote, http.StatusText(e.Status))
 	if !isHTML(resp.Response) || code != "" || errors.Is(e.Kind, ErrLimited) {
 		return e
 	}

@@ -53,7 +53,7 @@ func (c *Client) forEachPage(ctx context.Context, r request, continued bool, rea
 			r.url = &own // the link's path does not work, but its query may
 			resp, body, err = c.getPage(ctx, &r, continued)
 		}
-		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) && len(links) > 0 {
+		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) && continued {
 			return newError(ErrUnavailable, "the next page of the list does not exist: %s", e.Message)
 		}
 		if err == nil {
@@ -82,7 +82,7 @@ func (c *Client) forEachPage(ctx context.Context, r request, continued bool, rea
 		}
 		links[linkSum], bodies[bodySum], continued = true, true, true
 		own.RawQuery, next.User = next.RawQuery, nil
-		if r.url = next; isSameRoute(next, &own) {
+		if r.url = next; next.RawQuery != "" && isSameRoute(next, &own) {
 			r.url = &own
 		}
 	}
