@@ -144,7 +144,7 @@ func (d *Dialer) CheckProxied(ctx context.Context, host string) error {
 	defer cancel()
 	began := time.Now()
 	all, err := d.resolve(lookupCtx, host)
-	slow := time.Since(began) >= tryTimeout
+	slow := time.Since(began) >= time.Second // the caller or the resolver may give up before lookupTimeout
 	d.mu.Lock()
 	switch {
 	case err == nil:
