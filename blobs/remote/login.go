@@ -96,7 +96,7 @@ func (c *Client) probe(ctx context.Context) (*challenge, error) {
 	switch ok, unauthorized := resp.StatusCode/100 == 2, resp.StatusCode == http.StatusUnauthorized; {
 	case fromRegistry && chal.scheme != "" && (ok || unauthorized):
 		return &chal, nil
-	case fromRegistry && unauthorized && resp.isFromRegistry(e): // the registry names no scheme that this client knows
+	case fromRegistry && unauthorized && resp.isFromRegistry(e) && !c.isAnonymous(ctx): // it names no scheme that this client knows
 		return &challenge{scheme: basic}, nil
 	case ok && isHTML(resp.Response) && !resp.hasRegistryHeader():
 		return nil, e

@@ -24,6 +24,8 @@ type negotiation struct {
 	// chal is the challenge for the next attempt, and refused the token that the registry rejected last.
 	chal    challenge
 	refused string
+	// adopted is true if the scheme and the token server come from a response to this request.
+	adopted bool
 	// Each of these steps is taken at most once.
 	rediscovered, replacedToken, renewedLogin bool
 }
@@ -161,7 +163,7 @@ func (n *negotiation) mayRejectToken(e *Error, latest challenge) bool {
 // adopt switches to another scheme or token server. That applies only to this class of requests, because Harbor requires
 // Basic just for its catalog, unless the challenge of /v2/ is outdated.
 func (n *negotiation) adopt(latest challenge, outdated bool) {
-	n.chal = latest
+	n.chal, n.adopted = latest, true
 	if outdated || n.r.url == n.root || n.challenge.Load().scheme == "" {
 		n.challenge.Store(&latest)
 	}
@@ -173,7 +175,7 @@ func (n *negotiation) afterLoginError(ctx context.Context, loginErr error) (_ *r
 	if ctx.Err() != nil || n.chal.scheme != bearer || n.r.stream != nil || errors.Is(loginErr, ErrLimited) {
 		return nil, false, loginErr
 	}
-	if !n.rediscovered {
+	if !n.rediscovered && (!n.adopted || errors.Is(loginErr, ErrDenied)) {
 		n.rediscovered = true
 		resp, err := n.send(ctx, n.r, credentials{})
 		if err != nil {

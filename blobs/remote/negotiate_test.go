@@ -191,7 +191,7 @@ func TestAnonymousPingNeedsOnlyAChallenge(t *testing.T) {
 	checkErrorKind(t, client(t, g, remote.Config{}).Ping(t.Context()), remote.ErrDenied)
 	c := client(t, g, remote.Config{Login: anonymous})
 	checkErrorKind(t, c.CheckLogin(t.Context()), nil)
-	for status, want := range map[int]error{503: remote.ErrUnavailable, 403: remote.ErrDenied} {
+	for status, want := range map[int]error{503: remote.ErrUnavailable, 401: remote.ErrDenied, 403: remote.ErrDenied} {
 		g.intercept = func(w http.ResponseWriter, _ *http.Request, _ string) bool { deny(w, status); return true }
 		checkErrorKind(t, c.Ping(t.Context()), want)
 	}
