@@ -95,12 +95,6 @@ func RetryAfter(err error) time.Duration {
 	return 0
 }
 
-// isForeign reports whether err came from a bucket or web server instead of a registry. A different request may succeed.
-func isForeign(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.foreign
-}
-
 func newError(kind error, format string, args ...any) *Error {
 	return &Error{Kind: kind, Message: sanitize(fmt.Sprintf(format, args...))}
 }

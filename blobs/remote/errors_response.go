@@ -44,19 +44,14 @@ func isMarkup(body []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(trimBOM
 
 func trimBOM(body []byte) []byte { return bytes.TrimPrefix(body, []byte("\ufeff")) }
 
-// htmlError returns the error for a web page in place of a registry's response.
-func htmlError(res *http.Response) *Error {
-	return &Error{Kind: ErrUnavailable, Status: res.StatusCode, Message: "the response is a web page, not a registry response: " + proxyAdvice}
-}
-
-// htmlError is like the function htmlError, but reads and closes the body and quotes its text.
+// htmlError reads and closes a web page that came in place of a registry's response, and returns an error that quotes it.
 func (resp *response) htmlError() *Error {
 	body, _ := resp.read(maxErrorBody) // the status suffices if the body cannot be read
 	return resp.pageError(body)
 }
 
 func (resp *response) pageError(body []byte) *Error {
-	e := htmlError(resp.Response)
+	e := &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "the response is a web page, not a registry response: " + proxyAdvice}
 	if e.quote = resp.quote(body); e.quote != "" {
 		e.Message += "; the page says: " + e.quote
 	}

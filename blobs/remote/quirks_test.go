@@ -52,7 +52,10 @@ func TestUnusableHeadFallsBackToGet(t *testing.T) {
 		}
 	}
 	signed := redirecting(up, "/a/b/", heads(403, "0"))
-	for name, h := range map[string]http.Handler{"denied": heads(401, "0"), "length 0": heads(200, "0"), "no length": heads(200, ""), "signed for GET": signed} {
+	for name, h := range map[string]http.Handler{
+		"denied": heads(401, "0"), "not implemented": heads(501, "0"), "no route": heads(404, "0"),
+		"length 0": heads(200, "0"), "no length": heads(200, ""), "signed for GET": signed,
+	} {
 		if size, err := client(t, h, remote.Config{}).StatBlob(t.Context(), "a/b", image.Layers[0].Digest); err != nil || size != int64(len(layer())) {
 			t.Errorf("%s: %d, %v", name, size, err)
 		}
