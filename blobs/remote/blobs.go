@@ -32,8 +32,7 @@ func (c *Client) requestBlob(ctx context.Context, method, repository string, d d
 	}
 	resp, err := c.do(ctx, r)
 	if err == nil && isHTML(resp.Response) && resp.contentDigest() != d {
-		resp.discard()
-		return nil, htmlError(resp.Response)
+		return nil, resp.htmlError()
 	}
 	return resp, err
 }
@@ -59,7 +58,7 @@ func (c *Client) StatBlob(ctx context.Context, repository string, d digest.Diges
 			if resp.discard(); empty || resp.ContentLength > 0 {
 				return resp.ContentLength, nil
 			}
-		} else if empty || !isForeign(err) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnsupported) {
+		} else if empty || !isInconclusiveHead(err) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnsupported) {
 			return 0, err
 		}
 	}
