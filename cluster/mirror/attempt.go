@@ -42,9 +42,9 @@ func attemptOf(ctx context.Context) *attempt {
 	return a
 }
 
-// execute waits for a slot before it reads the source, so that it copies a recent value of the tag.
-func (a *attempt) execute(ctx context.Context, p *pair) (out outcome) {
-	release, err := a.requests.acquire(a.interrupted, a, 0)
+// execute waits for its first slot before it reads the source, so that it copies a recent value of the tag.
+func (a *attempt) execute(ctx context.Context, p *pair, first *ticket) (out outcome) {
+	release, err := a.requests.wait(a.interrupted, first)
 	if err != nil {
 		return outcome{count: &metav1.MirrorCount{}, err: err}
 	}

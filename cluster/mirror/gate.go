@@ -39,6 +39,11 @@ type ticket struct {
 
 // acquire waits until an operation of the attempt may start. size is 0 for a request.
 func (g *gate) acquire(ctx context.Context, a *attempt, size int64) (release func(), err error) {
+	return g.wait(ctx, g.join(a, size))
+}
+
+// join queues an operation. The caller must call wait.
+func (g *gate) join(a *attempt, size int64) *ticket {
 	t := &ticket{attempt: a, size: max(size, minBlobSize), granted: make(chan struct{})}
 	g.update(func() {
 		i, _ := slices.BinarySearchFunc(g.waiters, a, func(w *ticket, a *attempt) int {
@@ -46,6 +51,11 @@ func (g *gate) acquire(ctx context.Context, a *attempt, size int64) (release fun
 		})
 		g.waiters = slices.Insert(g.waiters, i, t)
 	})
+	return t
+}
+
+// wait waits until a queued operation may start.
+func (g *gate) wait(ctx context.Context, t *ticket) (release func(), err error) {
 	release = func() {
 		g.update(func() {
 			isThis := func(other *ticket) bool { return other == t }

@@ -127,9 +127,9 @@ func (q *queue) start(ctx context.Context, e *entry) {
 	a.interrupted, a.interrupt = context.WithCancel(ctx)
 	e.wanted, e.running, e.recheck = nil, a, false
 	q.attempts[a.lane]++
-	p := q.pair
+	p, first := q.pair, a.requests.join(a, 0) // not in the goroutine, so that attempts begin in order
 	q.inBackground(ctx, func() func() {
-		out := a.execute(ctx, p)
+		out := a.execute(ctx, p, first)
 		return func() { q.finish(e, out) }
 	})
 }

@@ -180,6 +180,7 @@ func TestMirrorRunsDoNotOverlapAndResumeOnNewLeader(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.pushMany("team/app", "v", tags)
 		w.remote.Fail("PUT", "/manifests/v", 0, remotetest.Slow(4*time.Second))
+		w.remote.Fail("HEAD", "/manifests/v", 0, remotetest.Slow(time.Millisecond)) // so that the tags are copied in order
 		w.wantOutput("create dr ** far: --schedule @hourly")
 		time.Sleep(time.Minute)
 		start := w.status("dr").GetRunning().GetBegun().AsTime()
