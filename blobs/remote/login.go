@@ -16,10 +16,11 @@ func (c *Client) Ping(ctx context.Context) (err error) {
 	defer c.wrapError(&err, "log in")
 	resp, err := c.do(ctx, &request{method: http.MethodGet, url: c.root})
 	e, _ := errors.AsType[*Error](err)
+	chal := c.challenge.Load()
 	switch {
 	case errors.Is(err, ErrNotFound):
 		return c.noRegistryError(e)
-	case errors.Is(err, ErrDenied) && (e.redirected || c.isAnonymous(ctx)):
+	case errors.Is(err, ErrDenied) && (e.redirected || chal != nil && chal.scheme != "" && c.isAnonymous(ctx)):
 		_, err = c.probe(ctx)
 		return err
 	case err != nil:
