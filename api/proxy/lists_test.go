@@ -33,7 +33,11 @@ func (n *node) referrers(subject ocispec.Descriptor) string {
 // serveTagsSlowly makes the upstream list one tag per page and second. A page beyond *working fails.
 func (w *testCluster) serveTagsSlowly(pages int, working *int) {
 	w.up.Fail(http.MethodGet, "/tags/list", 0, func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
-		time.Sleep(time.Second)
+		select {
+		case <-time.After(time.Second):
+		case <-r.Context().Done():
+			return
+		}
 		page, _ := strconv.Atoi(r.URL.Query().Get("page"))
 		if page++; page > *working {
 			out.WriteHeader(http.StatusInternalServerError)
