@@ -63,37 +63,31 @@ func (e deniedError) Unwrap() error { return e.err }
 func isDeniedUpstream(err error) bool { return errors.As(err, new(deniedError)) }
 
 // responseOf returns the upstream's response that caused err. Its Status is 0 if there was none.
-func responseOf(err error) remote.Error {
+func responseOf(err error) *remote.Error {
 	if e, ok := errors.AsType[*remote.Error](err); ok {
-		return *e
+		return e
 	}
-	return remote.Error{}
+	return &remote.Error{}
 }
 
-// mayBePolicyDenial reports whether err has the status with which the upstream denies an image by policy: 412 for Harbor,
-// and 403 for Pontoon.
-func (f *fetcher) mayBePolicyDenial(err error) bool {
-	status := responseOf(err).Status
-	return status == http.StatusPreconditionFailed || status == http.StatusForbidden && f.client.IsPontoon()
-}
-
-// isPolicyDenial tells a denial by policy from a denial of access, for which Pontoon also uses 403.
+// isPolicyDenial reports whether the upstream denies an image by policy. Harbor responds with 412. Pontoon responds with
+// 403, as it does when it denies access, so only the message tells the two apart.
 func (f *fetcher) isPolicyDenial(err error) bool {
 	res := responseOf(err)
-	return f.mayBePolicyDenial(err) && (res.Status == http.StatusPreconditionFailed ||
-		strings.HasPrefix(res.Message, "policy violation: ") || strings.HasPrefix(res.Message, "minimum age: "))
+	return res.Status == http.StatusPreconditionFailed || res.Status == http.StatusForbidden && f.client.IsPontoon() &&
+		(strings.HasPrefix(res.Quote(), "policy violation: ") || strings.HasPrefix(res.Quote(), "minimum age: "))
 }
 
-// quoteResponse returns the status and message of the upstream's response, to append to an error. A message without an
-// error code is omitted, because the client composed it and it may name an internal address.
+// quoteResponse returns the status and text of the upstream's response, to append to an error.
 func quoteResponse(err error) string {
 	switch res := responseOf(err); {
-	case res.Code != "":
-		return fmt.Sprintf(" (%d %s: %s)", res.Status, res.Code, res.Message)
-	case res.Status != 0:
+	case res.Status == 0:
+		return ""
+	case res.Quote() == "":
 		return fmt.Sprintf(" (status %d)", res.Status)
+	default:
+		return fmt.Sprintf(" (status %d: %s)", res.Status, res.Quote())
 	}
-	return ""
 }
 
 // upstreamError records the outcome of an upstream request and converts its error to one for clients (PROXY-4).

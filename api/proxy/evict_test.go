@@ -204,3 +204,16 @@ func TestLeaderAppliesConfiguredProxy(t *testing.T) {
 		}
 	})
 }
+
+// Quay gives an anonymous client no token without a scope, which must not look like an outage.
+func TestEvictionFromAnUpstreamThatDeniesAnonymousPings(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Minute) }))
+		image, n := w.up.AddImage("app", "v1"), w.nodes[0]
+		n.lead()
+		n.pull("v1", image)
+		time.Sleep(5 * time.Minute)
+		w.equal("cached", w.has(image.Descriptor), false)
+		w.equal("trouble", n.proxy.Trouble("hub/**"), "")
+	}, func(w *testCluster) { w.up = remotetest.New(remotetest.Options{Profile: remotetest.Quay}) })
+}

@@ -169,11 +169,6 @@ func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) 
 // headManifest sends a HEAD request for a tag or digest.
 func (f *fetcher) headManifest(ctx context.Context, reference string) (ocispec.Descriptor, error) {
 	head, err := f.client.HeadManifest(ctx, f.from.Upstream, reference)
-	if f.mayBePolicyDenial(err) { // only the response to a GET has the reason
-		if _, getErr := f.client.GetManifest(ctx, f.from.Upstream, reference); f.mayBePolicyDenial(getErr) {
-			err = getErr
-		}
-	}
 	if strings.Contains(reference, ":") {
 		return head, f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, "manifest "+reference, err)
 	}

@@ -2,7 +2,6 @@ package proxy_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -73,7 +72,7 @@ func errorResponse(status int, code, message string) remotetest.Fault {
 			out.Header().Set("Pontoon-Revision", "1")
 		}
 		out.WriteHeader(status)
-		_, _ = io.WriteString(out, fmt.Sprintf(`{"errors":[{"code":%q,"message":%q}]}`, code, message))
+		_, _ = fmt.Fprintf(out, `{"errors":[{"code":%q,"message":%q}]}`, code, message)
 	}
 }
 
