@@ -1,4 +1,4 @@
 auditorReads:
   - {method: ListWaitingImages, request: "{}"}
 deniedCalls:
-  - {method: ReleaseImage, request: "{'repository':'library/base','reference':'v1'}"}
+  - {method: ReleaseImage, request: "{'repository':'elsewhere/app','reference':'v1'}"}
