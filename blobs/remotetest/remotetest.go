@@ -263,10 +263,10 @@ func (r *Registry) ExpireTokens() {
 	clear(r.tokens)
 }
 
-// Refill resets the count of pulls against Options.PullLimit.
+// Refill resets the count of pulls against Options.PullLimit, and Quay's limit on tag lists.
 func (r *Registry) Refill() {
 	defer r.lock()()
-	r.pulls = 0
+	r.pulls, r.listings = 0, leakyBucket{}
 }
 
 // Requests returns all requests so far in the form "GET /v2/a/tags/list", except those that received an authentication
