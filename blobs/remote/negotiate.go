@@ -103,7 +103,10 @@ func (n *negotiation) adapt(ctx context.Context, resp *response, e *Error, creds
 	}
 	switch {
 	case denied && latest.scheme == basic && n.chal.scheme == bearer && n.isAnonymous(ctx):
-		return false
+		// Only a new token can help. Artifactory's referrers route accepts tokens, but its challenge is always Basic.
+		again := creds.token != "" && !n.replacedToken && !n.r.expectDenial
+		n.refused, n.replacedToken = creds.token, true
+		return again
 	case denied && latest.scheme != "" && !latest.sameIssuer(n.chal):
 		latest.scope = mergeScopes(latest.scope, n.r.scope)
 		n.adopt(latest, false)
