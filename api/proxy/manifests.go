@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -172,7 +173,17 @@ func (f *fetcher) headManifest(ctx context.Context, reference string) (ocispec.D
 	if strings.Contains(reference, ":") {
 		return head, f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, "manifest "+reference, err)
 	}
+	if f.known && responseOf(err).Status == http.StatusForbidden && !f.isPolicyDenial(err) && f.isUnlisted(ctx, reference) {
+		err = remote.ErrNotFound
+	}
 	return head, f.upstreamError(ctx, metav1.Noun_NOUN_TAG, "tag "+reference, err)
+}
+
+// isUnlisted reports whether the upstream's complete tag list lacks a tag. Artifactory can respond with 403 for a missing
+// tag, which is not a failure of the upstream.
+func (f *fetcher) isUnlisted(ctx context.Context, tag string) bool {
+	tags, err := f.listTags(ctx)
+	return err == nil && !slices.Contains(tags, tag)
 }
 
 func (f *fetcher) digestOf(tag string, head ocispec.Descriptor) (meta.Digest, error) {
