@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -35,6 +36,8 @@ type job[T any] struct {
 	err         error
 	// markReady closes ready.
 	markReady func()
+	// progress is the time, since started, at which the job last received a page of a list.
+	progress atomic.Int64
 
 	// until and weight are guarded by jobs.mu, and are set when the result is cached.
 	until  time.Time
@@ -172,4 +175,18 @@ func (j *job[T]) waitAtMost(ctx context.Context, from *meta.Proxied, timeout tim
 	ctx, cancel := context.WithDeadlineCause(ctx, j.started.Add(timeout), unavailable(from, "does not respond in time"))
 	defer cancel()
 	return j.wait(ctx)
+}
+
+// markProgress extends the waits of waitWhileProgressing.
+func (j *job[T]) markProgress() { j.progress.Store(int64(time.Since(j.started))) }
+
+// waitWhileProgressing is like waitAtMost, but also gives up if the job makes no progress for the idle time.
+func (j *job[T]) waitWhileProgressing(ctx context.Context, from *meta.Proxied, idle, timeout time.Duration) (T, error) {
+	for {
+		progress := j.progress.Load()
+		result, err := j.waitAtMost(ctx, from, min(time.Duration(progress)+idle, timeout))
+		if err == nil || j.progress.Load() == progress {
+			return result, err
+		}
+	}
 }

@@ -19,7 +19,8 @@ import (
 // recorded list is served, or else the request waits or fails (PROXY-4).
 
 const (
-	// listWait is how long a request waits for the upstream if an earlier list is recorded.
+	// listWait is how long a request waits for each page if an earlier list is recorded. It then waits for all pages for at
+	// most upstreamTimeout.
 	listWait = 10 * time.Second
 	// listTimeout limits the reading of all pages of a list. Package blobs/remote limits the wait for each page.
 	listTimeout = 5 * time.Minute
@@ -131,6 +132,7 @@ func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.P
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+		f.client = f.client.OnPage(j.markProgress)
 		list, err := request(ctx, f)
 		if err == nil {
 			j.result = list
@@ -141,7 +143,7 @@ func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.P
 	switch {
 	case err != nil:
 	case len(recorded.GetList()) > 0:
-		list, err = j.waitAtMost(ctx, from, listWait)
+		list, err = j.waitWhileProgressing(ctx, from, listWait, upstreamTimeout)
 	default:
 		list, err = j.wait(ctx)
 	}

@@ -67,6 +67,15 @@ func TestATagListIsCompleteOrAnError(t *testing.T) {
 	})
 }
 
+func TestARequestWaitsForANewerListWhilePagesArrive(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.nodes[0].pull("v1", w.up.AddImage("app", "v1"))
+		working := 20
+		w.serveTagsSlowly(20, &working)
+		w.equal("tags", w.nodes[0].countList(tagList), "20 current")
+	})
+}
+
 func TestTheTagListOfTheFirstPullIsServedOfflineWithNewerTags(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n, image := w.nodes[0], w.up.AddImage("app", "v1")

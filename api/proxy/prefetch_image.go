@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -92,8 +94,10 @@ func (w *imageWalk) visit(ctx context.Context, part imagePart) error {
 	if err := w.fetchAndConfirmLayers(ctx, part.digest); err != nil {
 		return err
 	}
-	referrers, doubt, err := w.Referrers(ctx, w.from, part.digest, false)
-	w.noteDoubt(doubt, err)
+	referrers, err := w.listedReferrers(ctx, part.digest)
+	if err != nil {
+		return err
+	}
 	for _, d := range digestsOf(referrers) {
 		w.add(d, false)
 	}
@@ -114,6 +118,20 @@ func (w *imageWalk) visit(ctx context.Context, part imagePart) error {
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// listedReferrers returns the upstream's referrers of a manifest, or the recorded ones once the upstream has failed.
+func (w *imageWalk) listedReferrers(ctx context.Context, subject meta.Digest) ([]ocispec.Descriptor, error) {
+	if w.doubt == "" {
+		referrers, doubt, err := w.Referrers(ctx, w.from, subject, false)
+		w.noteDoubt(doubt, err)
+		return referrers, nil
+	}
+	recorded, err := w.listing(ctx, w.from, subject)
+	if len(recorded.GetList()) == 0 {
+		return nil, err
+	}
+	return decodeList[ocispec.Descriptor](recorded.GetList())
 }
 
 func (w *imageWalk) noteDoubt(doubt Doubt, err error) {
