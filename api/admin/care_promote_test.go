@@ -33,8 +33,8 @@ func TestPromotionFetchesOnlyForACallerWhoMayPullAndPush(t *testing.T) {
 	}
 	f.want("lead", "Promote", from("hub/app"), "permission_denied")
 	f.want("auditor", "Promote", from("hub/app"), "permission_denied")
-	f.want("root", "Promote", from("hub/other"), "not allowed to fetch")
-	f.want("root", "Promote", from("hub/app"), "the upstream does not have it")
+	f.want("root", "Promote", from("hub/other"), "permission_denied", "not allowed to fetch")
+	f.want("root", "Promote", from("hub/app"), "not_found", "the upstream does not have it")
 	if images.requests != 1 {
 		t.Errorf("got %d fetches, expected 1", images.requests)
 	}

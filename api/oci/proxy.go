@@ -77,7 +77,7 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 		return nil, lookupErr
 	}
 	d, head := info.digest, c.r.Method == http.MethodHead
-	if head && lookupErr != nil && info.row == nil {
+	if head && lookupErr != nil && info.row == nil && meta.SubjectOfTag(tag) == "" { // only ResolveTag remembers absent signature tags
 		if described, err := c.describeUpstream(tag, d); described != nil || err != nil {
 			c.countProxied(false, 0)
 			return described, err
@@ -196,7 +196,7 @@ func (c *call) proxyBlob(d meta.Digest, row *metav1.Blob, lookupErr error) (*met
 		row, c.openInFlight = layer.Row, layer.Open
 		return err
 	})
-	if sibling != nil && err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+	if kind := meta.KindOf(err); sibling != nil && err != nil && kind != metav1.Kind_KIND_UNKNOWN && kind != metav1.Kind_KIND_DENIED {
 		row, err = sibling, nil
 	}
 	c.countProxied(false, row.GetSize())
@@ -217,7 +217,7 @@ func (c *call) readableSibling(d meta.Digest) (row *metav1.Blob, err error) {
 		source, err := v.MountSource(d, func(repository string) bool {
 			pull := policy.Access{Repository: repository, Verb: policy.Pull}
 			other, _ := v.Proxies().Of(repository) // a denial means no
-			return other != nil && other.Proxy.GetRepositories() == c.proxied.Proxy.GetRepositories() &&
+			return other != nil && other.Proxy.GetRepositories() == c.proxied.Proxy.GetRepositories() && v.Proxies().CheckLayerAge(other, d) == nil &&
 				c.identity.InScope(pull) && c.Access.Allows(c.identity, pull) && v.Access().Judge(c.identity, pull) == nil
 		})
 		if err == nil {

@@ -34,7 +34,7 @@ func listTTL(from *meta.Proxied) time.Duration {
 }
 
 // Tags returns all of the upstream's tags in byte order. The caller must not modify them. With a Doubt, they are the last
-// recorded list and the tags that have been cached since. The last parameter is ignored.
+// recorded list. In that case, and if the proxy keeps removed tags, the cached tags are included. The last parameter is ignored.
 func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, _ bool) ([]string, Doubt, error) {
 	tags, doubt, err := fetchList(ctx, p, &p.tagLists, from, "", func(ctx context.Context, f *fetcher) ([]string, error) {
 		tags, err := f.listTags(ctx)
@@ -43,16 +43,25 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, _ bool) ([]string,
 		}
 		return tags, f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
-	if err != nil || doubt.Why == "" {
+	if err != nil && !isAbsentUpstream(err) || doubt.Why == "" && !from.Proxy.GetKeepRemovedTags() {
 		return tags, doubt, err
 	}
-	err = p.viewLocal(ctx, func(v *meta.View) error {
-		cached, _, err := v.TagNames(from.Repository, "", maxTags)
-		tags = append(tags, cached...)
+	cached, readErr := p.cachedTags(ctx, from)
+	if readErr != nil || len(cached) == 0 {
+		return tags, doubt, cmp.Or(readErr, err)
+	}
+	tags = slices.Concat(tags, cached)
+	slices.Sort(tags)
+	return slices.Compact(tags), doubt, nil
+}
+
+func (p *Proxy) cachedTags(ctx context.Context, from *meta.Proxied) (tags []string, err error) {
+	err = p.viewLocal(ctx, func(v *meta.View) (err error) {
+		tags, _, err = v.TagNames(from.Repository, "", maxTags)
+		_, err = exists(err)
 		return err
 	})
-	slices.Sort(tags)
-	return slices.Compact(tags), doubt, err
+	return tags, err
 }
 
 var errTooManyTags = errors.New("too many tags")

@@ -86,6 +86,19 @@ func TestTheTagListOfTheFirstPullIsServedOfflineWithNewerTags(t *testing.T) {
 	})
 }
 
+func TestKeptTagsAreListed(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.KeepRemovedTags = true }))
+		w.up.AddImage("app", "v2", []byte("other"))
+		w.nodes[0].pull("v1", w.up.AddImage("app", "v1"))
+		w.up.Remove("app", "v1")
+		w.equal("after the tag's removal", w.nodes[0].countList(tagList), "2 current")
+		w.up.Fail("", "/tags/list", 0, remotetest.Status(http.StatusNotFound))
+		w.equal("after the repository's removal", w.nodes[1].countList(tagList), "1 current")
+		w.nodes[1].want(404, http.MethodGet, "hub/other/tags/list")
+	})
+}
+
 func TestAnUnchangedListCostsNoWriteAndAFreezeDoesNotHideIt(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n, image := w.nodes[0], w.up.AddImage("app", "v1")

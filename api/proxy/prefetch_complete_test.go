@@ -80,6 +80,7 @@ func TestAnotherClientFindsAttestationsAndSignaturesOffline(t *testing.T) {
 		w.equal("referrers of the index", n.referrers(index.Descriptor), "1 stale")
 		for _, suffix := range []string{"", ".sig"} {
 			w.equal("marked", n.want(404, http.MethodGet, attachedTag(platform.Descriptor, suffix)).isStale(), true)
+			n.want(404, http.MethodHead, attachedTag(platform.Descriptor, suffix))
 		}
 		n.want(503, http.MethodGet, attachedTag(platform.Descriptor, ".att")) // the upstream was never asked
 	})
@@ -100,6 +101,14 @@ func TestOnlyAContainerRuntimePullsWithHead(t *testing.T) {
 			n.pull(image.Digest.String(), image)
 		}
 		w.equal("a rare platform was fetched", w.has(images[2].Descriptor), false)
+	})
+}
+
+func TestARuntimesHeadOfAnUncachedTagCachesTheImage(t *testing.T) {
+	run(t, func(w *testCluster) {
+		image := w.up.AddImage("app", "v1", []byte("layer"))
+		w.nodes[0].want(200, http.MethodHead, v1, "User-Agent", "docker/29.0.0 go/go1.25")
+		w.goOffline().pull("v1", image)
 	})
 }
 
