@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,8 +31,8 @@ func (n *node) referrers(subject ocispec.Descriptor) string {
 	return n.countList("hub/app/referrers/" + subject.Digest.String())
 }
 
-// serveTagsSlowly makes the upstream list one tag per page and second. A page beyond *working fails.
-func (w *testCluster) serveTagsSlowly(pages int, working *int) {
+// serveTagsSlowly makes the upstream list one tag per page and second. A page beyond working fails.
+func (w *testCluster) serveTagsSlowly(pages int, working *atomic.Int64) {
 	w.up.Fail(http.MethodGet, "/tags/list", 0, func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
 		select {
 		case <-time.After(time.Second):
@@ -39,7 +40,7 @@ func (w *testCluster) serveTagsSlowly(pages int, working *int) {
 			return
 		}
 		page, _ := strconv.Atoi(r.URL.Query().Get("page"))
-		if page++; page > *working {
+		if page++; int64(page) > working.Load() {
 			out.WriteHeader(http.StatusInternalServerError)
 			return
 		}
@@ -55,14 +56,15 @@ func TestATagListIsCompleteOrAnError(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.up.AddImage("app", "v1")
 		w.nodes[0].fetchOnly("v1")
-		working := 20
+		var working atomic.Int64
+		working.Store(20)
 		w.serveTagsSlowly(40, &working)
 		w.nodes[0].want(503, http.MethodGet, tagList)
-		working = 40
+		working.Store(40)
 		w.equal("the first slow list", w.nodes[1].countList(tagList), "40 current")
 		w.equal("the next slow list", w.nodes[2].countList(tagList), "40 stale")
 		time.Sleep(5 * time.Minute)
-		working = 2
+		working.Store(2)
 		w.equal("a failing list", w.nodes[0].countList(tagList), "40 stale")
 	})
 }
@@ -70,7 +72,8 @@ func TestATagListIsCompleteOrAnError(t *testing.T) {
 func TestARequestWaitsForANewerListWhilePagesArrive(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.nodes[0].pull("v1", w.up.AddImage("app", "v1"))
-		working := 20
+		var working atomic.Int64
+		working.Store(20)
 		w.serveTagsSlowly(20, &working)
 		w.equal("tags", w.nodes[0].countList(tagList), "20 current")
 	})
