@@ -8,24 +8,26 @@
 //     state machine keeps the state correct.
 //   - PROXY-2: Every node serves a layer while it is still being downloaded. A job continues after its clients have
 //     disconnected.
-//   - PROXY-3: Nothing is stored, and no read completes successfully, before the digest is verified.
+//   - PROXY-3: Nothing is stored, and no read that includes a layer's last byte completes, before the digest is verified.
 //   - PROXY-4: Clients get "not found" only if the upstream said so, or if it accepts the credentials but denies access
 //     to a repository of which nothing is cached. An upstream that is down, slow, rate limited or faulty yields
 //     KIND_UNAVAILABLE or an error with a RetryAfter method. Cached content is then served as stale (see Doubt). A
-//     denial by the upstream's policy is no failure: it yields KIND_DENIED, and the tag is not served as stale.
+//     denial by the upstream's policy is no failure: it yields KIND_DENIED, and the tag is not served as stale. A list of tags or
+//     referrers is complete or an error; a stale one is the last complete list.
 //   - PROXY-5: Knowing a digest gives no access to content elsewhere in the cluster. The content is fetched, or mounted
-//     from another repository of the same proxy after the upstream has confirmed that this repository has it.
+//     from another repository of the same proxy after the upstream has confirmed that this repository has it. During
+//     an outage, package oci also serves such a layer to a request that could pull it from the other repository.
 //   - PROXY-6: A fresh tag costs no upstream request and no write. Neither does a cached digest, unless it lacks a
-//     required signature.
-//   - PROXY-7: Signatures, platforms and layers that verification and scans need are fetched without a client's request.
-//     These fetches use the same jobs as pulls, so the same rate limit, egress rules, allow list and quota apply.
+//     required signature or the image is incomplete (PROXY-7).
+//   - PROXY-7: The rest of a pulled image, and the content that verification, scans and promotions need, is fetched
+//     without a client's request. The same rate limit, egress rules, allow list and quota apply as for pulls.
 //   - PROXY-8: As an exception to PROXY-6, a pull of a cached manifest by digest is reported in the background if the
 //     upstream is a Pontoon.
 //   - PROXY-9: With a minimum age, a tag advances to the newest of its digests that is old enough and that the upstream
 //     still serves. The state machine measures the age (META-21). Fetches do not wait, so scans and verification run
 //     meanwhile. The caller checks meta.Wait before it serves a manifest.
 //   - PROXY-10: A HEAD request for an uncached manifest costs the upstream no GET, unless a minimum age or a policy
-//     applies. Its tag is cached as soon as any node fetches the manifest.
+//     applies. Its tag is cached as soon as any node fetches the manifest. A container runtime's HEAD is a pull (PROXY-7).
 //   - Errors tell clients the kind of upstream failure and quote the upstream's error message, but never its address.
 //
 // # Non-guarantees
