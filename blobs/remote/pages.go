@@ -54,7 +54,7 @@ func (c *Client) forEachPage(ctx context.Context, r request, continued bool, rea
 			resp, body, err = c.getPage(ctx, &r, continued)
 		}
 		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) && continued {
-			return newError(ErrUnavailable, "the next page of the list does not exist: %s", e.Message)
+			e.Kind, e.Message = ErrUnavailable, sanitize("the next page of the list does not exist: "+e.Message)
 		}
 		if err == nil {
 			err = read(resp, body)
