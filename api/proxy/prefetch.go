@@ -12,6 +12,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -33,12 +34,29 @@ const (
 // repositories.
 func (p *Proxy) FetchLayers(ctx context.Context, repository string, manifest meta.Digest) error {
 	from, absent, err := p.absentLayers(ctx, repository, manifest)
-	if err != nil || len(absent) == 0 {
+	if err != nil {
 		return err
 	}
+	return p.downloadLayers(ctx, from, absent)
+}
+
+// prefetchLayers is like FetchLayers, but skips the layers that the project's quota would reject. No client waits for them,
+// and every pull would download them again.
+func (f *fetcher) prefetchLayers(ctx context.Context, manifest meta.Digest) error {
+	from, absent, err := f.absentLayers(ctx, f.from.Repository, manifest)
+	if err != nil {
+		return err
+	}
+	return f.downloadLayers(ctx, from, slices.DeleteFunc(absent, func(d meta.Digest) bool {
+		size := f.knownSize(ctx, d)
+		return push.OverQuota(f.viewLocal(ctx, func(v *meta.View) error { return v.Quotas().AdmitUpload(from.Repository, d, size, size) }))
+	}))
+}
+
+func (p *Proxy) downloadLayers(ctx context.Context, from *meta.Proxied, layers []meta.Digest) error {
 	var group errgroup.Group
 	group.SetLimit(parallelLayers)
-	for _, d := range absent {
+	for _, d := range layers {
 		group.Go(func() error {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)

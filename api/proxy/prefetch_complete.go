@@ -91,7 +91,7 @@ func (f *fetcher) complete(ctx context.Context, d meta.Digest) error {
 		return err
 	}
 	var layers errgroup.Group
-	layers.Go(func() error { return f.FetchLayers(ctx, f.from.Repository, d) })
+	layers.Go(func() error { return f.prefetchLayers(ctx, d) })
 	if !f.isAttachment(ctx, d, row) {
 		err = errors.Join(f.completeSignatures(ctx, d), f.completeAttestations(ctx, d))
 	}
@@ -119,7 +119,7 @@ func (f *fetcher) prefetchAttachment(ctx context.Context, d meta.Digest) error {
 	if row, err := f.prefetchManifest(ctx, d); row == nil {
 		return err
 	}
-	return f.FetchLayers(ctx, f.from.Repository, d)
+	return f.prefetchLayers(ctx, d)
 }
 
 // isAttachment reports whether a manifest is a referrer, or has a fallback or cosign tag.

@@ -61,6 +61,19 @@ func TestCompletionIsRetriedAfterABriefOutage(t *testing.T) {
 	})
 }
 
+func TestCompletionSkipsLayersBeyondTheQuota(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "hub", Quota: &metav1.Quota{Bytes: 100_000}}}}))
+		image := w.up.AddImage("app", "v1", []byte("small"), randomLayer(1))
+		for _, n := range w.nodes {
+			n.get(v1)
+			time.Sleep(2 * time.Minute)
+		}
+		w.equal("downloads of the small layer", w.up.Count(http.MethodGet, image.Layers[0].Digest.String()), 1)
+		w.equal("downloads of the large layer", w.up.Count(http.MethodGet, image.Layers[1].Digest.String()), 0)
+	})
+}
+
 func TestAnotherClientFindsAttestationsAndSignaturesOffline(t *testing.T) {
 	run(t, func(w *testCluster) {
 		platform, provenance := w.up.AddImage("app", "", []byte("layer")), w.up.AddImage("app", "", []byte("provenance"))
