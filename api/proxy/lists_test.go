@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -76,6 +77,23 @@ func TestARequestWaitsForANewerListWhilePagesArrive(t *testing.T) {
 		working.Store(20)
 		w.serveTagsSlowly(20, &working)
 		w.equal("tags", w.nodes[0].countList(tagList), "20 current")
+	})
+}
+
+func TestAMissingPageIsReportedWithTheUpstreamsMessage(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.up.Fail(http.MethodGet, "/tags/list", 0, func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
+			if r.URL.Query().Has("page") {
+				out.WriteHeader(http.StatusNotFound)
+				fmt.Fprint(out, `{"errors":[{"code":"UNKNOWN","message":"the cursor has expired"}]}`)
+				return
+			}
+			out.Header().Set("Link", `<?page=2>; rel="next"`)
+			fmt.Fprint(out, `{"tags":["v1"]}`)
+		})
+		if body := w.nodes[0].want(503, http.MethodGet, tagList).body; !bytes.Contains(body, []byte("the cursor has expired")) {
+			w.Errorf("got %s", body)
+		}
 	})
 }
 
