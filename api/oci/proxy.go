@@ -77,7 +77,7 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 		return nil, lookupErr
 	}
 	d, head := info.digest, c.r.Method == http.MethodHead
-	if head && lookupErr != nil && info.row == nil && meta.SubjectOfTag(tag) == "" { // only ResolveTag remembers absent signature tags
+	if head && lookupErr != nil && info.row == nil {
 		if described, err := c.describeUpstream(tag, d); described != nil || err != nil {
 			c.countProxied(false, 0)
 			return described, err
