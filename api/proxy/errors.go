@@ -192,12 +192,17 @@ func (p *Proxy) Advice(v *meta.View) (out []string, err error) {
 			out = append(out, "proxy "+proxy.GetRepositories()+": "+text)
 		}
 	}
-	if p.cfg.Configured != nil && findConfigured(all) == nil {
-		_, cause := v.Try(reconcileCommand(p.cfg.Configured, nil))
+	current := findConfigured(all)
+	if change := reconcileCommand(p.cfg.Configured, current); p.cfg.Configured != nil && change != nil {
+		_, cause := v.Try(change)
 		if cause == nil {
 			cause = errors.New("the leader's settings do not have it")
 		}
-		out = append(out, fmt.Sprintf("proxy.remoteurl is set, and nothing is fetched from there: %v", cause))
+		problem := "proxy.remoteurl is set, and nothing is fetched from there"
+		if current != nil {
+			problem = "this node's proxy section is not in effect, and the cache runs with other settings"
+		}
+		out = append(out, fmt.Sprintf("%s: %v", problem, cause))
 	}
 	return out, err
 }
