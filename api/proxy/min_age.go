@@ -1,8 +1,11 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -90,4 +93,25 @@ func (p *Proxy) Admit(ctx context.Context, from *meta.Proxied, d meta.Digest) er
 		_, err = j.wait(ctx)
 	}
 	return err
+}
+
+// checkMinAge applies the minimum age as for a pull of the manifest d by a tag or digest. It fetches the manifest if
+// necessary, which starts the wait.
+func (p *Proxy) checkMinAge(ctx context.Context, from *meta.Proxied, reference string, d meta.Digest) error {
+	if _, err := p.requireManifest(ctx, from, d); err != nil {
+		return err
+	}
+	tag := reference
+	if strings.Contains(reference, ":") {
+		tag = ""
+	}
+	var wait meta.Wait
+	err := p.viewLocal(ctx, func(v *meta.View) (err error) {
+		wait, err = v.Proxies().Wait(from, tag, d, time.Now().UnixNano())
+		return err
+	})
+	if err != nil || !wait.Due {
+		return cmp.Or(err, wait.Denial)
+	}
+	return p.Admit(ctx, from, d)
 }

@@ -206,6 +206,70 @@ func TestMinAgeCoversPromotionsAndMounts(t *testing.T) {
 	})
 }
 
+func TestPromotionWaitsLikeAPull(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.setMinAge(minAge)
+		n, image, withdrawn := w.nodes[0], w.up.AddImage("app", "v1", []byte("layer")), w.up.AddImage("app", "", []byte("withdrawn"))
+		module := w.up.AddReferrer("app", image.Descriptor, "application/module", []byte("claims to be an attachment"))
+		w.up.AddManifest("app", "v2", module.MediaType, module.Body)
+		promotes := func(reference string, want metav1.Kind) {
+			w.Helper()
+			_, err := n.promote(reference)
+			w.equal("promotion of "+reference, meta.KindOf(err), want)
+		}
+		for _, reference := range []string{"v2", "v1", withdrawn.Digest.String()} {
+			promotes(reference, metav1.Kind_KIND_DENIED)
+		}
+		w.equal("requests for blobs", w.up.Count("", "/blobs/"), 0)
+
+		w.must(n.proxy.FetchLayers(w.Context(), "hub/app", digestOf(w, withdrawn))) // as a scan does
+		w.up.Remove("app", withdrawn.Digest.String())
+		time.Sleep(minAge)
+		promotes(withdrawn.Digest.String(), metav1.Kind_KIND_UNKNOWN)
+		_, err := n.promote(image.Digest.String())
+		w.must(err)
+	})
+}
+
+func TestTagSkipsADeletedDigestThatIsFetchedAgain(t *testing.T) {
+	run(t, func(w *testCluster) {
+		old := w.up.AddImage("app", "v1", []byte("old"))
+		w.serves("without a minimum age", old)
+		w.setMinAge(minAge)
+		var images []remotetest.Image
+		for _, name := range []string{"bad", "fixed"} {
+			images = append(images, w.up.AddImage("app", "v1", []byte(name)))
+			time.Sleep(minAge / 3)
+			w.serves("during the wait", old)
+		}
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: "hub/app", Digest: digestOf(w, images[0]).Bytes()}}}))
+		time.Sleep(minAge / 3)
+		w.denies(manifestPath(images[0].Descriptor))
+		time.Sleep(minAge / 3)
+		w.serves("when the deleted digest would be due", old)
+		time.Sleep(minAge / 3)
+		w.serves("when its replacement is due", images[1])
+		time.Sleep(minAge)
+		w.serves("after its second wait", images[1])
+	})
+}
+
+func TestAMinAgeThatIsNotInEffectIsReported(t *testing.T) {
+	run(t, func(w *testCluster) {
+		leader := w.start("leader", &metav1.Proxy{Repositories: "a/**", Allow: []string{"**"}})
+		defer leader.stop()
+		follower := w.start("follower", &metav1.Proxy{Repositories: "a/**", Allow: []string{"**"}, MinAge: int64(minAge)})
+		defer follower.stop()
+		leader.lead()
+		time.Sleep(time.Second)
+		w.view(func(v *meta.View) {
+			if advice, err := follower.proxy.Advice(v); !strings.Contains(fmt.Sprint(advice), "is not in effect") {
+				w.Errorf("got %q, %v", advice, err)
+			}
+		})
+	})
+}
+
 func TestMinAgeKeepsPreviousDigestAndSurvivesEviction(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n, old := w.nodes[0], w.up.AddImage("app", "v1", []byte("old"))

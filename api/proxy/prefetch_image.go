@@ -18,10 +18,13 @@ const maxImageManifests = 2000
 // referrers, and fallback and cosign tags of all of them. It returns the image's digest. A cached tag is not revalidated,
 // so the digest is the one that clients last pulled.
 //
-// Content that is known to exist and cannot be fetched is an error. If the upstream cannot say which attachments exist,
-// FetchImage returns a warning.
+// An image that a minimum age keeps from being pulled is an error, as is content that is known to exist and cannot be
+// fetched. If the upstream cannot say which attachments exist, FetchImage returns a warning.
 func (p *Proxy) FetchImage(ctx context.Context, from *meta.Proxied, reference string) (_ meta.Digest, warnings []string, err error) {
 	root, err := p.resolveCached(ctx, from, reference)
+	if err == nil {
+		err = p.checkMinAge(ctx, from, reference, root)
+	}
 	if err != nil {
 		return "", nil, err
 	}
