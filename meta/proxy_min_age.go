@@ -161,12 +161,18 @@ func (a ages) checkLayer(layer Digest) error {
 	return a.denial(waiting)
 }
 
-// recordSighting starts the wait of a manifest that a cache has just fetched, unless the cache has seen it before.
+// recordSighting starts the wait of a manifest that a cache has just fetched, unless the cache has evicted or admitted it
+// before. The wait of a deleted manifest starts again, so that its tag still skips it after a pull by digest.
 func (t *change) recordSighting(repository string, d Digest) {
 	if !t.fetching() || t.ages(repository).minAge == 0 {
 		return
 	}
-	t.updateSighting(repository, d, func(row *metav1.ProxySighting) { row.Evicted = false })
+	t.updateSighting(repository, d, func(row *metav1.ProxySighting) {
+		if !row.GetEvicted() && !row.GetAdmitted() {
+			row.Since, row.WallTime = t.now(), t.wall
+		}
+		row.Evicted = false
+	})
 }
 
 // updateSighting changes or creates a sighting, and extends its lifetime.
