@@ -165,7 +165,11 @@ func (s *chunkedUpload) registry() string { return s.client.root.String() + s.cl
 // run sends chunks until the blob is committed, or until failures persist.
 func (s *chunkedUpload) run(ctx context.Context) error {
 	if s.opened = s.location != nil; s.opened {
-		if done, err := s.locate(ctx); done || err != nil {
+		switch done, err := s.locate(ctx); {
+		case isOutage(err) && !errors.Is(err, ErrLimited) && !sameOrigin(s.location, s.client.root):
+			// The registry may have named a wrong public URL, which would fail every later call even after it is corrected.
+			s.location, s.opened = nil, false
+		case done, err != nil:
 			return err
 		}
 	}
