@@ -158,6 +158,7 @@ func (c *sender) activate(v *meta.View, row *metav1.Webhook, recent eventSummary
 	defer c.mu.Unlock()
 	if c.updated != row.GetUpdated() { // the probe and the failure belong to the previous receiver
 		c.updated, c.progress.Accepted, c.progress.Failure, c.progress.Failing = row.GetUpdated(), nil, "", 0
+		c.unreported = reportAfter // store the cursor, or the next leader would apply the new filters to skipped events
 		select {
 		case c.wake <- struct{}{}:
 		default:

@@ -160,3 +160,17 @@ func TestUpdateChangesTheSubscriptionToPulls(t *testing.T) {
 		w.wantDelivered("one", "v1")
 	})
 }
+
+func TestNewLeaderDoesNotReplayEventsSkippedBeforeAnUpdate(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.create("a/one", "")
+		w.must(w.update("a/one", `fields: "tags" options {tags: "v*"}`))
+		w.wantDelivered("one", "")
+		w.push("a/x", "edge")
+		w.wantDelivered("one", "")
+		w.must(w.update("a/one", `fields: "tags"`))
+		w.wantDelivered("one", "")
+		w.start()
+		w.wantDelivered("one", "")
+	})
+}
