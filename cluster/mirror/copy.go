@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +38,8 @@ type pair struct {
 	// failure delays no other task.
 	failFastCopier, waitingCopier *transfer.Copier
 	limited                       atomic.Bool
+	// signatureWrites maps the taskKey of each signature tag that is being written to a channel that is closed afterwards.
+	signatureWrites sync.Map
 }
 
 // newPair returns the pair for a rule. If the local side has a snapshot, its copies are dry runs.
@@ -248,11 +251,12 @@ func (p *pair) copyTag(ctx context.Context, r route, t *metav1.MirrorTask, count
 		return p.remove(ctx, r, t, count)
 	}
 	to, keep, err := p.checkTarget(ctx, r, tag, from)
-	changed := false
+	changed, checked := false, time.Now()
 	if err == nil && !keep {
 		changed, err = p.copy(ctx, r, from.digest, count) // even if the tag is equal, the image may have a new signature
 	}
-	if before := to; err == nil && changed { // the copy may have taken long, so check the target again
+	// Check the target again after a copy, or after a wait for another attempt that copied the same image.
+	if before := to; err == nil && (changed || !keep && to.digest != from.digest && time.Since(checked) >= slowAfter) {
 		if to, keep, err = p.checkTarget(ctx, r, tag, from); err == nil && to.digest != before.digest && to.digest != from.digest {
 			return errMoved // the target's new value may have reached the source by now, and writing the old value would undo it
 		}

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -20,6 +21,8 @@ type eventFeed struct {
 	more bool
 	// trimmed reports that unread events were trimmed. Reading continues after them.
 	trimmed bool
+	// skippedDeletion reports that a deletion was skipped which an update of the rule could select.
+	skippedDeletion bool
 }
 
 // each calls fn with each event that concerns the mirror and its task, until fn returns false.
@@ -29,13 +32,21 @@ func (f *eventFeed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventIte
 		return err
 	}
 	f.more, err = job.ReadEvents(v, &f.cursor, pageSize, feedPages, func(e meta.EventItem) bool {
-		if task := taskOf(v, row, e); task != nil && !fn(e, task) {
+		task := taskOf(v, row, e)
+		if task != nil && !fn(e, task) {
 			return false
 		}
 		f.read++
+		f.skippedDeletion = f.skippedDeletion || task == nil && row.GetRule().GetDeletes() && inProject(row, e.GetRepository()) && meta.AskedFor(e.Event)
 		return true
 	})
 	return err
+}
+
+// inProject reports whether a repository is one that a mirror's rule may cover, now or after an update.
+func inProject(row *metav1.Mirror, repository string) bool {
+	project, _, limited := strings.Cut(row.GetName(), "/")
+	return !limited || strings.HasPrefix(repository+"/", project+"/")
 }
 
 // taskOf returns the task for an event, or nil if the event does not concern the mirror.

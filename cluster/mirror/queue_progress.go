@@ -14,7 +14,8 @@ import (
 )
 
 // A cursor that has only skipped events is stored after reportAfter events, or after reportInterval if there were fewer.
-// Trimming of the event log waits for the stored cursor, but needs no more frequent updates.
+// Trimming of the event log waits for the stored cursor, but needs no more frequent updates. A skipped deletion is stored
+// at once, because an updated rule starts at the stored cursor and could replicate it.
 const reportAfter, reportInterval = 1000, time.Hour
 
 // progress is the part of a queue that is stored, including the changes since the last commit.
@@ -141,7 +142,7 @@ func (q *queue) commit(ctx context.Context) error {
 	q.updateFailure()
 	q.updateRunPosition()
 	skipped := q.row.GetRule().GetEvents() && (q.feed.read >= reportAfter || q.feed.read > 0 && time.Since(q.committedAt) >= reportInterval)
-	if !q.changed && !skipped && proto.Equal(q.state, cmp.Or(q.row.GetProgress(), &metav1.MirrorProgress{})) {
+	if !q.changed && !skipped && !q.feed.skippedDeletion && proto.Equal(q.state, cmp.Or(q.row.GetProgress(), &metav1.MirrorProgress{})) {
 		return nil
 	}
 	c := &metav1.AdvanceMirror{Name: q.row.GetName(), Revision: q.row.GetRevision(), Progress: proto.CloneOf(q.state)}
@@ -170,6 +171,7 @@ func (q *queue) commit(ctx context.Context) error {
 		return err
 	}
 	clear(q.uncommitted)
-	q.changed, q.owedChanged, q.feed.read, q.committedAt = false, false, 0, time.Now()
+	q.changed, q.owedChanged, q.committedAt = false, false, time.Now()
+	q.feed.read, q.feed.skippedDeletion = 0, false
 	return nil
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -132,6 +133,11 @@ func (t copyTarget) putManifest(ctx context.Context, repository string, m transf
 		return t.side.PutManifest(ctx, repository, m, tag)
 	}
 	r := t.routeTo(repository)
+	unlock, err := t.p.lockSignatureTag(ctx, taskKey{r.local, tag.Name})
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	from, err := t.p.source.lookup(ctx, r.from, tag.Name)
 	if err != nil {
 		return err
@@ -140,10 +146,34 @@ func (t copyTarget) putManifest(ctx context.Context, repository string, m transf
 	switch {
 	case err != nil, to.digest == m.Digest:
 		return err
-	case to.digest != tag.Was:
+	case to.digest == "":
+	case to.digest == from.digest: // another attempt has copied a newer value
+		return nil
+	case m.Digest != from.digest:
 		return errMoved
+	case to.digest != tag.Was: // another attempt may have copied an older value
+		if replaceable, err := t.Resolve(ctx, repository, tag.Name); replaceable != to.digest || err != nil {
+			return cmp.Or(err, errMoved)
+		}
 	}
 	return t.setTag(ctx, r.to, tag.Name, m, to, t.p.targetProvenance(r, from), from.pushed)
+}
+
+// lockSignatureTag waits until no other attempt is writing a signature tag. The queue cannot order these writes, because
+// every task that copies the image also copies its signatures (MIRROR-3).
+func (p *pair) lockSignatureTag(ctx context.Context, key taskKey) (unlock func(), err error) {
+	done := make(chan struct{})
+	for {
+		other, busy := p.signatureWrites.LoadOrStore(key, done)
+		if !busy {
+			return func() { p.signatureWrites.Delete(key); close(done) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
 }
 
 // outline holds the fields of a manifest that this package reads.
