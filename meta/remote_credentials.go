@@ -57,7 +57,7 @@ func (t remotes) eventSubject(row *metav1.Remote) string {
 	return subject
 }
 
-// sealedValues returns the encrypted password and client key of a remote, as far as it has them.
+// sealedValues returns the encrypted password and client key of a remote, if they are set.
 func sealedValues(row *metav1.Remote) (values [][]byte) {
 	for _, sealed := range [][]byte{row.GetSealed(), row.GetClientCertificate().GetSealedKey()} {
 		if len(sealed) > 0 {

@@ -17,7 +17,7 @@ type Remotes interface {
 	// Prepare returns a remote with the settings applied and its password and client key encrypted.
 	Prepare(ctx context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error)
 	Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse
-	// Problem returns the reason why this node cannot use a remote or soon will not, or "".
+	// Problem returns the reason why this node cannot use a remote or will soon be unable to, or "".
 	Problem(*metav1.Remote) string
 	Advice(*meta.View) []string
 }
