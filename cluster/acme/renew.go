@@ -136,7 +136,7 @@ func (a *attempt) finish(ctx context.Context, chain [][]byte) error {
 	if err := a.save(ctx, fmt.Sprintf("serial %x until %s", c.Leaf.SerialNumber, formatTime(c.Leaf.NotAfter))); err != nil {
 		return err
 	}
-	a.cfg.Log.Info("obtained a certificate from the ACME CA", "hosts", order.GetHosts(), "expires", c.Leaf.NotAfter)
+	a.cfg.Log.Info("a certificate came from the ACME CA", "hosts", order.GetHosts(), "expires", c.Leaf.NotAfter)
 	return nil
 }
 
