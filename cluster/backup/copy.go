@@ -19,9 +19,12 @@ import (
 const (
 	// copyWorkers is the number of objects that are copied concurrently. Each is held in memory twice.
 	copyWorkers = 4
-	// copyBatch is the number of log segments after which CopyNewest advances its position.
+	// copyBatch is the number of objects that CopyMissing collects, and of log segments after which CopyNewest returns.
 	copyBatch = 64
 )
+
+// errBadSegment means that a segment is damaged in the first archive, or has just been deleted there.
+var errBadSegment = errors.New("the segment cannot be copied")
 
 // Archived describes how far the log is archived. The zero value means that this is unknown.
 type Archived struct {
@@ -45,102 +48,127 @@ func (k *Keeper) setArchived(a Archived) {
 }
 
 // Copier copies the backups of one incarnation of a cluster to a second archive, byte for byte and under the same names. It
-// reads each copy back (BACKUP-1). It does not parse the objects, so they may be encrypted.
+// verifies each original, and reads each copy back (BACKUP-1).
 type Copier struct {
 	From, To    blobs.Archive
 	ClusterID   string
 	Incarnation uint64
 }
 
-// CopyPosition is the progress of CopyNewest. The zero value is its start.
+// CopyPosition is the progress of CopyNewest: the second archive can restore every index from Base to Index. The zero value is
+// the start.
 type CopyPosition struct {
-	// Snapshot is the folder of the newest snapshot that was copied, and Segment is the name of the last log segment.
+	// Snapshot is the folder of the snapshot at the index Base. Segment is the name of the last log segment that was copied.
 	Snapshot string `json:"snapshot,omitempty"`
 	Segment  string `json:"segment,omitempty"`
-	// Index is the highest index that can be restored from the copy.
-	Index uint64 `json:"index,omitempty"`
+	Base     uint64 `json:"base,omitempty"`
+	Index    uint64 `json:"index,omitempty"`
 }
 
-// CopyNewest copies the newest complete snapshot among rows, and the log up to head. It returns the new position, also
-// after an error. It sends no request if the position is current.
-func (c Copier) CopyNewest(ctx context.Context, rows []meta.BackupItem, head uint64, at CopyPosition) (CopyPosition, error) {
-	if !strings.HasPrefix(at.Snapshot, folder(c.ClusterID, c.Incarnation)) {
+// CopyNewest copies the next segments of the log, which is archived up to head. It copies the newest snapshot among rows only
+// at the start and to pass a gap, so that the log does not wait for snapshots. It returns the new position, also after an
+// error. It sends no request if the position is current.
+func (c Copier) CopyNewest(ctx context.Context, rows []meta.BackupItem, head uint64, at CopyPosition) (_ CopyPosition, err error) {
+	prefix := folder(c.ClusterID, c.Incarnation)
+	if !strings.HasPrefix(at.Snapshot, prefix) {
 		at = CopyPosition{}
-	}
-	own := slices.DeleteFunc(slices.Clone(rows), func(b meta.BackupItem) bool {
-		return !strings.HasPrefix(b.GetName(), folder(c.ClusterID, c.Incarnation))
-	})
-	newest := (&backupState{rows: own}).latest()
-	if newest == nil {
+	} else if at, err = c.copySegments(ctx, head, at); err == nil {
 		return at, nil
 	}
-	if newest.GetName() != at.Snapshot {
-		if err := c.copySnapshot(ctx, newest.GetName()); err != nil {
-			return at, err
-		}
-		at.Snapshot, at.Index = newest.GetName(), max(at.Index, newest.GetIndex())
+	own := slices.DeleteFunc(slices.Clone(rows), func(b meta.BackupItem) bool { return !strings.HasPrefix(b.GetName(), prefix) })
+	newest := (&backupState{rows: own}).latest()
+	if newest == nil || newest.GetIndex() <= at.Index {
+		return at, err
 	}
+	if err := c.copySnapshot(ctx, newest.GetName()); err != nil {
+		return at, err
+	}
+	return c.copySegments(ctx, head, CopyPosition{Snapshot: newest.GetName(), Base: newest.GetIndex(), Index: newest.GetIndex()})
+}
+
+// copySegments copies at most copyBatch segments. It copies them in order, so that the copy never ends in a gap.
+func (c Copier) copySegments(ctx context.Context, head uint64, at CopyPosition) (CopyPosition, error) {
 	if at.Index >= head {
 		return at, nil
 	}
-	var batch []string
+	var skipped error
+	copied := 0
 	for o, err := range c.From.List(ctx, logFolder(c.ClusterID, c.Incarnation), at.Segment) {
 		if err != nil {
 			return at, fmt.Errorf("list the archived log: %w", err)
 		}
-		if p, ok := parseName(o.Key); !ok || at.Segment == "" && p.Last <= at.Index { // CopyAll copies the older log.
+		p, ok := parseName(o.Key)
+		if !ok || p.Last <= at.Index {
 			continue
 		}
-		if batch = append(batch, o.Key); len(batch) == copyBatch {
-			if at, err = c.copySegments(ctx, batch, at); err != nil {
-				return at, err
-			}
-			batch = batch[:0]
-		}
-	}
-	return c.copySegments(ctx, batch, at)
-}
-
-// copySegments copies log segments, and advances the position up to the first gap. Only a later snapshot closes a gap.
-func (c Copier) copySegments(ctx context.Context, names []string, at CopyPosition) (CopyPosition, error) {
-	next := at
-	for i, name := range names {
-		p, _ := parseName(name)
-		if p.First > next.Index+1 {
-			names = names[:i]
+		if p.First > at.Index+1 {
 			break
 		}
-		next.Segment, next.Index = name, max(next.Index, p.Last)
+		if err := c.copyObject(ctx, o.Key); errors.Is(err, errBadSegment) {
+			skipped = err // Its entries may have been archived again.
+			continue
+		} else if err != nil {
+			return at, err
+		}
+		at.Segment, at.Index = o.Key, p.Last
+		if copied++; copied == copyBatch {
+			return at, nil
+		}
 	}
-	if err := c.copyObjects(ctx, names); err != nil {
-		return at, err
+	if at.Index >= head {
+		return at, nil
 	}
-	return next, nil
+	at.Segment = "" // After a change of leader, the missing segment may have an earlier name.
+	return at, errors.Join(fmt.Errorf("the archived log has a gap after index %d: copying continues with the next snapshot", at.Index), skipped)
 }
 
 // copySnapshot copies the objects of a snapshot that the second archive lacks. The manifest is copied last, because it marks
 // the snapshot as complete.
 func (c Copier) copySnapshot(ctx context.Context, folder string) error {
-	if err := c.CopyMissing(ctx, folder, func(name string) bool { return name != folder+manifestName }, nil); err != nil {
-		return err
+	_, err := c.To.Get(ctx, folder+manifestName)
+	if errors.Is(err, blobs.ErrNotFound) {
+		err = c.verifyOriginal(ctx, folder)
+	}
+	if err == nil {
+		err = c.CopyMissing(ctx, folder, func(name string) bool { return name != folder+manifestName }, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("copy the snapshot %s: %w", folder, err)
 	}
 	return c.copyObject(ctx, folder+manifestName)
 }
 
-// CopyAll copies the complete snapshots among rows, and all log segments, that the second archive lacks.
-func (c Copier) CopyAll(ctx context.Context, rows []meta.BackupItem) error {
+func (c Copier) verifyOriginal(ctx context.Context, folder string) error {
+	place, _ := parseName(folder + manifestName)
+	s, err := OpenStored(ctx, c.From, place)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.Verify(ctx, nil), s.Close())
+}
+
+// CopySnapshots copies the complete snapshots among rows that the second archive lacks, the newest first.
+func (c Copier) CopySnapshots(ctx context.Context, rows []meta.BackupItem) error {
 	stored, err := List(ctx, c.From, c.ClusterID)
 	if err != nil {
 		return err
 	}
-	for _, snapshot := range stored {
+	for _, snapshot := range slices.Backward(stored) {
 		if snapshot.Complete && (&backupState{rows: rows}).isRestorable(snapshot) {
 			if err := c.copySnapshot(ctx, snapshot.Folder); err != nil {
 				return err
 			}
 		}
 	}
-	return c.CopyMissing(ctx, Prefix+c.ClusterID+"/", func(name string) bool { p, ok := parseName(name); return ok && p.First > 0 }, nil)
+	return nil
+}
+
+// CopyOlderLog copies the log segments before the position that the second archive lacks. It skips damaged ones.
+func (c Copier) CopyOlderLog(ctx context.Context, at CopyPosition) error {
+	return c.CopyMissing(ctx, Prefix+c.ClusterID+"/", func(name string) bool {
+		p, ok := parseName(name)
+		return ok && p.First > 0 && (p.Incarnation < c.Incarnation || p.Incarnation == c.Incarnation && p.Last <= at.Index)
+	}, nil)
 }
 
 // CopyMissing copies the objects under prefix that match and that the second archive lacks or has with another size. If extra
@@ -189,7 +217,12 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(copyWorkers)
 	for _, name := range names {
-		group.Go(func() error { return c.copyObject(ctx, name) })
+		group.Go(func() error {
+			if err := c.copyObject(ctx, name); !errors.Is(err, errBadSegment) {
+				return err
+			}
+			return nil
+		})
 	}
 	return group.Wait()
 }
@@ -197,6 +230,14 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 // copyObject copies one object and reads it back. It never replaces an existing copy, which may be the only intact one.
 func (c Copier) copyObject(ctx context.Context, name string) error {
 	body, err := c.From.Get(ctx, name)
+	if p, ok := parseName(name); ok && p.First > 0 && (err == nil || errors.Is(err, blobs.ErrNotFound)) {
+		if err == nil {
+			_, err = decodeSegment(name, body)
+		}
+		if err != nil {
+			err = fmt.Errorf("%w: %w", errBadSegment, err)
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("copy a backup: %w", err)
 	}
@@ -231,14 +272,14 @@ func (c Copier) OldestToKeep(ctx context.Context, since time.Time, limit uint64)
 }
 
 // Expire deletes from the second archive everything that precedes the snapshot at the index oldest: older snapshots and log
-// segments, earlier incarnations, and the backups of predecessor, the cluster from which this one was restored.
-func (c Copier) Expire(ctx context.Context, oldest uint64, predecessor string) error {
+// segments, earlier incarnations, and the backups of predecessors, the clusters from which this one was restored.
+func (c Copier) Expire(ctx context.Context, oldest uint64, predecessors []string) error {
 	expired := func(name string) bool {
 		p, ok := parseName(name)
 		return ok && (p.ClusterID != c.ClusterID || p.Incarnation < c.Incarnation ||
 			p.Incarnation == c.Incarnation && (p.First > 0 && p.Last <= oldest || p.First == 0 && p.Index < oldest))
 	}
-	for _, id := range slices.DeleteFunc([]string{predecessor, c.ClusterID}, func(id string) bool { return id == "" }) {
+	for _, id := range append(slices.Clone(predecessors), c.ClusterID) {
 		// Manifests are deleted first, so that a partly deleted snapshot is not seen as complete.
 		err := removeAll(ctx, c.To, Prefix+id+"/", func(name string) bool { return strings.HasSuffix(name, manifestName) && expired(name) })
 		if err == nil {

@@ -1,13 +1,16 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -54,10 +57,11 @@ func (m *maintenance) run(ctx context.Context) error {
 		}
 		m.auditCopied = time.Now()
 	}
-	if time.Since(m.swept) < interval && m.approved == row.GetApprovedThrough() {
+	position, complete := m.progress()
+	if complete.Index == 0 || time.Since(m.swept) < interval && m.approved == row.GetApprovedThrough() {
 		return nil
 	}
-	if err := m.sweep(ctx); err != nil {
+	if err := m.sweep(ctx, position, complete.Index); err != nil {
 		return err
 	}
 	m.swept, m.approved = time.Now(), row.GetApprovedThrough()
@@ -77,7 +81,7 @@ func (m *maintenance) compareLayers(ctx context.Context, after string) error {
 		if more {
 			through = page[len(page)-1].key
 		}
-		missing, err := m.compareListing(ctx, page, after, through)
+		missing, err := m.confirmMissing(ctx, func() ([]string, error) { return m.compareListing(ctx, page, after, through) })
 		if err == nil {
 			err = m.queueMissing(ctx, m.cfg.PrimaryName, missing, through)
 		}
@@ -137,10 +141,10 @@ func (m *maintenance) compareListing(ctx context.Context, page []storedLayer, af
 		if through != "" && o.Key > through {
 			break
 		}
-		if size, known := sizes[o.Key]; !known {
-			err = unknown.add(ctx, o)
-		} else if size == o.Size {
+		if size, known := sizes[o.Key]; known && size == o.Size {
 			delete(sizes, o.Key)
+		} else if !known && m.isOwnKey(o.Key) {
+			err = unknown.add(ctx, o)
 		}
 		if err != nil {
 			return nil, err
@@ -152,6 +156,13 @@ func (m *maintenance) compareListing(ctx context.Context, page []storedLayer, af
 		}
 	}
 	return missing, unknown.flush(ctx)
+}
+
+// isOwnKey reports whether this cluster or a predecessor has written a key. Other objects in the replica are never deleted.
+func (t *term) isOwnKey(key string) bool {
+	epoch, _, _ := strings.Cut(key, "/")
+	return epoch == t.system.GetEpoch() || strings.HasPrefix(key, meta.ImportedKeyPrefix+"sha") ||
+		slices.ContainsFunc(t.predecessors, func(o owner.Ownership) bool { return o.Epoch == epoch })
 }
 
 // compareImported queues the layers that were imported in place and that the replica lacks. Their keys in the replica have a
@@ -167,24 +178,69 @@ func (m *maintenance) compareImported(ctx context.Context) error {
 			if page, more, err = m.readLayers(ctx, store, after); err != nil {
 				return err
 			}
-			var missing []string
-			for _, l := range page {
-				if after = l.key; l.size < 0 {
-					continue
-				}
-				switch size, err := m.cfg.Replica.Blobs.Stat(ctx, meta.ReplicaKey(l.key)); {
-				case errors.Is(err, blobs.ErrNotFound), err == nil && size != l.size:
-					missing = append(missing, l.key)
-				case err != nil:
-					return err
-				}
+			missing, err := m.confirmMissing(ctx, func() ([]string, error) { return m.statImported(ctx, page) })
+			if err == nil {
+				err = m.queueMissing(ctx, store, missing, "")
 			}
-			if err := m.queueMissing(ctx, store, missing, ""); err != nil {
+			if err != nil {
 				return err
+			}
+			if more {
+				after = page[len(page)-1].key
 			}
 		}
 	}
 	return nil
+}
+
+func (m *maintenance) statImported(ctx context.Context, page []storedLayer) (missing []string, err error) {
+	for _, l := range page {
+		if l.size < 0 {
+			continue
+		}
+		switch size, err := m.cfg.Replica.Blobs.Stat(ctx, meta.ReplicaKey(l.key)); {
+		case errors.Is(err, blobs.ErrNotFound), err == nil && size != l.size:
+			missing = append(missing, l.key)
+		case err != nil:
+			return nil, err
+		}
+	}
+	return missing, nil
+}
+
+// confirmMissing returns the result of find. If layers are missing, it waits for the copies that pushes have queued, and calls
+// find again. Otherwise a layer that was just pushed would count as lost from the replica, which withdraws Marker.Complete.
+func (m *maintenance) confirmMissing(ctx context.Context, find func() ([]string, error)) ([]string, error) {
+	if missing, err := find(); err != nil || len(missing) == 0 {
+		return nil, err
+	}
+	var index uint64
+	err := m.waitWhile(ctx, func(v *meta.View) (bool, error) {
+		index = cmp.Or(index, v.Index())
+		pushed, _, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: 1}, 1)
+		return len(pushed) > 0 && pushed[0].GetIndex() <= index, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return find()
+}
+
+// waitWhile polls the local state until condition returns false or an error.
+func (m *maintenance) waitWhile(ctx context.Context, condition func(*meta.View) (bool, error)) error {
+	for {
+		var wait bool
+		err := m.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+			wait, err = condition(v)
+			return err
+		})
+		if err != nil || !wait {
+			return err
+		}
+		if !pace.Wait(ctx, pollInterval) {
+			return context.Cause(ctx)
+		}
+	}
 }
 
 func (m *maintenance) importedStores(ctx context.Context) (names []string, err error) {
@@ -204,18 +260,12 @@ func (m *maintenance) queueMissing(ctx context.Context, store string, keys []str
 	if len(keys) == 0 && through == "" {
 		return nil
 	}
-	for long := len(keys) > 0; long; {
-		err := m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-			queued, more, err := v.ReplicaCopies(nil, pageSize)
-			long = more && queued[len(queued)-1].GetIndex() == 0
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		if long && !pace.Wait(ctx, pollInterval) {
-			return context.Cause(ctx)
-		}
+	err := m.waitWhile(ctx, func(v *meta.View) (bool, error) {
+		queued, more, err := v.ReplicaCopies(nil, pageSize)
+		return len(keys) > 0 && more && queued[len(queued)-1].GetIndex() == 0, err
+	})
+	if err != nil {
+		return err
 	}
 	note := &metav1.NoteReplica{ComparedThrough: through}
 	for _, key := range keys {
@@ -279,17 +329,24 @@ func (u *unknownObjects) flush(ctx context.Context) error {
 
 // isKnown reports whether the metadata still lists the layer that the replica holds under key.
 func (r *Replica) isKnown(v *meta.View, key string) (bool, error) {
-	if name, imported := strings.CutPrefix(key, meta.ImportedKeyPrefix); imported {
-		d, err := meta.ParseDigest(strings.Replace(name, "/", ":", 1))
-		if err != nil {
-			return false, nil //nolint:nilerr // a temporary object, which no layer uses
-		}
-		blob, err := v.StoredBlob(d)
-		return meta.ReplicaKey(blob.GetKey()) == key, err
+	if strings.HasPrefix(key, meta.ImportedKeyPrefix) {
+		blob, err := importedBlob(v, key)
+		return blob != nil, err
 	}
 	_, err := v.Object(r.cfg.PrimaryName, key)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// importedBlob returns the layer that was imported in place and that the replica holds under key, or nil.
+func importedBlob(v *meta.View, key string) (*metav1.Blob, error) {
+	name, imported := strings.CutPrefix(key, meta.ImportedKeyPrefix)
+	if d, err := meta.ParseDigest(strings.Replace(name, "/", ":", 1)); imported && err == nil {
+		if blob, err := v.StoredBlob(d); err != nil || meta.ReplicaKey(blob.GetKey()) == key {
+			return blob, err
+		}
+	}
+	return nil, nil
 }

@@ -50,6 +50,8 @@ func newLayerCopier(t *term) *layerCopier {
 type queuedLayer struct {
 	*metav1.ReplicaCopy
 	size int64
+	// released is true if only backups need the key.
+	released bool
 }
 
 // dispatch goes through the queue once and starts its copies. It does not wait for the last of them. It returns the last error
@@ -85,8 +87,8 @@ func readQueue(v *meta.View, after *metav1.ReplicaCopy) (page []queuedLayer, mor
 		return nil, false, err
 	}
 	for _, queued := range copies {
-		l := queuedLayer{queued, -1}
 		object, err := v.Object(queued.GetStore(), queued.GetKey())
+		l := queuedLayer{queued, -1, object.GetCondemned() != nil}
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			return nil, false, err
 		}
@@ -94,7 +96,7 @@ func readQueue(v *meta.View, after *metav1.ReplicaCopy) (page []queuedLayer, mor
 		switch {
 		case err != nil:
 			return nil, false, err
-		case object.GetCondemned() != nil: // Backups may still need it.
+		case l.released:
 			l.size = object.GetCondemned().GetSize()
 		case object.GetLive() != nil && !blob.GetLost():
 			l.size = blob.GetSize()
@@ -182,6 +184,9 @@ func (c *layerCopier) copyLayer(ctx context.Context, l queuedLayer) error {
 		return err // An earlier leader has copied it.
 	}
 	source, err := c.source(ctx, l.GetStore())
+	if err != nil && l.released && l.GetStore() != c.cfg.PrimaryName {
+		return nil // The imported store has been migrated and removed.
+	}
 	if err != nil {
 		return err
 	}

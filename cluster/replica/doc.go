@@ -10,15 +10,19 @@
 //   - REPLICA-1: if the marker reports the replica as complete up to an index, the replica has received a backup that restores
 //     that index, and every layer of that state that was not lost. Each of them was read back and verified.
 //   - REPLICA-2: a layer is deleted from the replica only after the primary store has deleted it, and after all backups that
-//     need it have been deleted from the replica. Backups are kept for at least [Config.KeepFor].
+//     need it have been deleted from the replica. Backups are kept for at least [Config.KeepFor], and the backup
+//     of the last complete moment is always kept. Objects that another program has written are never deleted.
 //   - REPLICA-3: an unusually large share of the layers is deleted only after an operator has approved it.
-//   - REPLICA-4: nothing is copied or deleted unless the marker was recently seen to name this cluster.
+//   - REPLICA-4: nothing is copied or deleted unless the marker was recently seen to name this cluster, and the replica
+//     was seen not to be a primary store. A restored cluster takes the marker only if it owns the primary store and its
+//     predecessor has stopped.
 //   - REPLICA-5: no push waits for the replica.
 //
 // # Non-guarantees
 //
 //   - An object that is deleted from the replica externally is noticed only by the next comparison, unless the marker is
-//     deleted too.
+//     deleted too. The comparison checks sizes, not contents.
+//   - Backups from before the replica was first complete may need layers that were deleted before they could be copied.
 //   - Downloads that are redirected to the primary store do not fall back to the replica.
 //   - A read of a part of a layer is not verified. A read of a large damaged layer fails at its end; the next read is served
 //     from the replica.

@@ -2,18 +2,25 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// smallLayer is the size up to which a layer is verified before its first byte is returned.
-const smallLayer = 256 << 10
+const (
+	// smallLayer is the size up to which a layer is verified before its first byte is returned.
+	smallLayer = 256 << 10
+	// hedgeDelay is how long a read waits for the primary store before it also tries the replica.
+	hedgeDelay = 3 * time.Second
+)
 
 // unlimited verifies the layers that clients read.
 var unlimited = paced.NewReader(0)
@@ -64,14 +71,18 @@ func (s fallbackSource) Presign(ctx context.Context, key string, lifetime time.D
 // Stat implements blobs.Source.
 func (s fallbackSource) Stat(ctx context.Context, key string) (int64, error) {
 	size, err := s.Source.Stat(ctx, key)
-	if err == nil && !s.r.damaged.has(key) || ctx.Err() != nil {
+	layer, live := s.r.liveLayer(ctx, s.name, key)
+	if !live || ctx.Err() != nil || err == nil && size == layer.Size && !s.r.damaged.has(key) {
 		return size, err
 	}
+	if err == nil || isDamage(err) {
+		s.r.damaged.add(damagedLayer{layer, s.name})
+	}
 	copySize, copyErr := s.r.cfg.Replica.Blobs.Stat(ctx, meta.ReplicaKey(key))
-	if copyErr == nil {
+	if copyErr == nil && copySize == layer.Size {
 		return copySize, nil
 	}
-	return size, undecided(err, copyErr)
+	return size, undecided(err, cmp.Or(copyErr, blobs.ErrNotFound))
 }
 
 // undecided returns the error for a read that has failed in both stores. While the replica is unavailable, the layer must not
@@ -80,7 +91,7 @@ func undecided(err, copyErr error) error {
 	if errors.Is(copyErr, blobs.ErrNotFound) || errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
-	return errors.Join(errors.New("the layer is missing or damaged in the store, and the replica cannot be read"), blobs.ErrUnavailable)
+	return fmt.Errorf("the layer can be read neither from the store nor from the replica: %w", blobs.ErrUnavailable)
 }
 
 // Open implements blobs.Source.
@@ -92,24 +103,70 @@ func (s fallbackSource) Open(ctx context.Context, key string, offset, length int
 	if length < 0 {
 		length = layer.Size - offset
 	}
+	stream := &fallbackStream{ctx: ctx, source: s, layer: layer, offset: offset, end: offset + length}
 	if s.r.damaged.has(key) {
 		if in, err := s.openCopy(ctx, layer, offset, length); err == nil {
-			return in, nil
+			stream.in, stream.switched = in, true
+			return stream, nil
 		}
 	}
-	in, err := openVerified(ctx, s.Source, layer, offset, length)
-	if err == nil {
-		return &fallbackStream{ctx: ctx, source: s, layer: layer, in: in, offset: offset, end: offset + length}, nil
-	}
-	if ctx.Err() != nil {
+	if err := stream.open(); err != nil {
 		return nil, err
 	}
-	s.noteFailure(layer, err)
-	in, copyErr := s.openCopy(ctx, layer, offset, length)
-	if copyErr != nil {
-		return nil, undecided(err, copyErr)
+	return stream, nil
+}
+
+// opened is the result of opening a stream.
+type opened struct {
+	in  io.ReadCloser
+	err error
+}
+
+// startOpen calls open in a goroutine, which ends with that call. It closes the stream if abandoned is closed first.
+func startOpen(abandoned <-chan struct{}, open func() (io.ReadCloser, error)) <-chan opened {
+	result := make(chan opened)
+	go func() {
+		in, err := open()
+		select {
+		case result <- opened{in, err}:
+		case <-abandoned:
+			if err == nil {
+				_ = in.Close() // It was never read.
+			}
+		}
+	}()
+	return result
+}
+
+// open opens the range in the primary store. If that fails or is slow, it also tries the replica, and uses the first stream.
+func (f *fallbackStream) open() error {
+	ctx, s, layer, offset, length := f.ctx, f.source, f.layer, f.offset, f.end-f.offset
+	abandoned := make(chan struct{})
+	defer close(abandoned)
+	primary := startOpen(abandoned, func() (io.ReadCloser, error) { return openVerified(ctx, s.Source, layer, offset, length) })
+	var second <-chan opened
+	hedge := time.NewTimer(hedgeDelay)
+	defer hedge.Stop()
+	var err, copyErr error
+	for err == nil || copyErr == nil {
+		select {
+		case o := <-primary:
+			if f.in, err = o.in, o.err; err == nil || ctx.Err() != nil {
+				return err
+			}
+			s.noteFailure(layer, err)
+		case o := <-second:
+			if copyErr = o.err; copyErr == nil {
+				f.in, f.switched = o.in, true
+				return nil
+			}
+		case <-hedge.C:
+		}
+		if second == nil {
+			second = startOpen(abandoned, func() (io.ReadCloser, error) { return s.openCopy(ctx, layer, offset, length) })
+		}
 	}
-	return in, nil
+	return undecided(err, copyErr)
 }
 
 // openCopy opens a range of the layer in the replica. A damaged copy is reported as missing.
@@ -154,17 +211,24 @@ func (s fallbackSource) noteFailure(layer paced.Layer, err error) {
 
 // liveLayer returns the layer that is stored under a key, according to this node's state.
 func (r *Replica) liveLayer(ctx context.Context, store, key string) (layer paced.Layer, live bool) {
-	_ = r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // An unknown key is read without a fallback.
-		object, err := v.Object(store, key)
-		if err != nil || object.GetLive() == nil {
-			return err
-		}
-		d := meta.Digest(object.GetLive().GetDigest())
-		blob, err := v.StoredBlob(d)
-		layer, live = paced.Layer{Key: key, Digest: d.String(), Size: blob.GetSize()}, blob != nil
+	_ = r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) { // An unknown key is read without a fallback.
+		layer, live, err = findLiveLayer(v, store, key)
 		return err
 	})
 	return layer, live
+}
+
+func findLiveLayer(v *meta.View, store, key string) (layer paced.Layer, live bool, err error) {
+	object, err := v.Object(store, key)
+	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+		return layer, false, nil
+	}
+	if err != nil || object.GetLive() == nil {
+		return layer, false, err
+	}
+	d := meta.Digest(object.GetLive().GetDigest())
+	blob, err := v.StoredBlob(d)
+	return paced.Layer{Key: key, Digest: d.String(), Size: blob.GetSize()}, blob != nil, err
 }
 
 // fallbackStream reads a range from the primary store, and continues from the replica if the stream breaks off. It cannot
@@ -181,8 +245,13 @@ type fallbackStream struct {
 func (f *fallbackStream) Read(p []byte) (int, error) {
 	n, err := f.in.Read(p)
 	f.offset += int64(n)
-	if err == nil || errors.Is(err, io.EOF) || f.switched || f.ctx.Err() != nil {
+	switch {
+	case err == nil || errors.Is(err, io.EOF) || f.ctx.Err() != nil:
 		return n, err
+	case f.switched && f.source.r.damaged.has(f.layer.Key):
+		return n, err
+	case f.switched: // A damaged copy says nothing about the layer in the primary store, which must not be marked as lost.
+		return n, fmt.Errorf("read the replica: %s: %w", err.Error(), blobs.ErrUnavailable)
 	}
 	f.source.noteFailure(f.layer, err)
 	if errors.Is(err, blobs.ErrCorrupt) {

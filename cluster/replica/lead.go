@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -20,22 +19,24 @@ import (
 const (
 	// pollInterval is how often the leader looks for new layers and log segments.
 	pollInterval = 500 * time.Millisecond
-	// heartbeatInterval is how often the marker is written while nothing changes. It tells readers that the replica is still
-	// current, and tells the leader that it still owns the replica (REPLICA-4).
-	heartbeatInterval = 30 * time.Second
 	// maxProblemBytes limits each problem in the marker.
 	maxProblemBytes = 1000
 )
 
-// retryDelay is the delay after a failed step.
-var retryDelay = job.Backoff{Initial: time.Second, Max: 15 * time.Second}
+// retryDelay is the delay after a failed step. slowRetryDelay is for the steps that list or read a lot.
+var (
+	retryDelay     = job.Backoff{Initial: time.Second, Max: 15 * time.Second}
+	slowRetryDelay = job.Backoff{Initial: time.Second, Max: 5 * time.Minute}
+)
 
 // Lead is the leader's job. It returns nil when ctx is canceled.
 func (r *Replica) Lead(ctx context.Context) error {
+	defer r.recordLeadError(nil)
 	var logged string
 	for delay := time.Duration(0); pace.Sleep(ctx, delay); {
 		began := time.Now()
 		err := r.runTerm(ctx)
+		r.recordLeadError(err)
 		if time.Since(began) > heartbeatInterval {
 			delay, logged = 0, ""
 		}
@@ -47,18 +48,23 @@ func (r *Replica) Lead(ctx context.Context) error {
 	return nil
 }
 
-// term is a period in which the leader holds the marker. It ends when a write of the marker fails.
+// term is a period in which the leader holds the marker. It ends when the marker has changed, or cannot be written.
 type term struct {
 	*Replica
-	id      string
-	system  *metav1.System
-	backups backup.Copier
+	id           string
+	predecessors []owner.Ownership
+	system       *metav1.System
+	backups      backup.Copier
+	// filled is the index of the first finished comparison that the term has seen. Only publish uses it.
+	filled uint64
+	// copiedBackup is the ID of the last backup that copySnapshots has copied. Only that step uses it.
+	copiedBackup string
 
 	mu sync.Mutex // guards the fields below
-	// position and log are the progress of copying the backups.
-	position backup.CopyPosition
-	log      Moment
-	held     HeldDeletion
+	// position and log are the progress of copying the backups. complete is the moment that the marker reports.
+	position      backup.CopyPosition
+	log, complete Moment
+	held          HeldDeletion
 	// problems holds the last error of each failing step.
 	problems map[string]string
 }
@@ -99,9 +105,11 @@ func (r *Replica) runTerm(ctx context.Context) error {
 		if err := propose(ctx, r.cfg.Ledger, setReplica(t.id)); err != nil {
 			return fmt.Errorf("start replication: %w", err)
 		}
-		r.cfg.Log.InfoContext(ctx, "filling the replica", "replica", r.cfg.Replica.Location)
+		r.cfg.Log.InfoContext(ctx, "comparing the replica with the metadata, and copying the layers that it lacks", "replica", r.cfg.Replica.Location)
 	}
-	t.position, t.log, t.held = marker.Backups, marker.Log, marker.Held
+	r.recordLeadError(nil)
+	r.recordMarker(marker, nil)
+	t.predecessors, t.position, t.log, t.complete, t.held = marker.Predecessors, marker.Backups, marker.Log, marker.Complete, marker.Held
 	t.backups = backup.Copier{From: r.cfg.Primary.Archive, To: r.cfg.Replica.Archive, ClusterID: t.system.GetClusterId(), Incarnation: t.system.GetIncarnation()}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -110,15 +118,16 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	defer copier.workers.Wait()
 	defer steps.Wait()
 	defer cancel()
-	steps.Go(func() { t.repeat(ctx, "copy layers", copier.dispatch) })
-	steps.Go(func() { t.repeat(ctx, "record copied layers", copier.record) })
-	steps.Go(func() { t.repeat(ctx, "copy backups", t.copyBackups) })
-	steps.Go(func() { t.repeat(ctx, "compare and clean up", (&maintenance{term: t}).run) })
+	steps.Go(func() { t.repeat(ctx, "copy layers", retryDelay, copier.dispatch) })
+	steps.Go(func() { t.repeat(ctx, "record copied layers", retryDelay, copier.record) })
+	steps.Go(func() { t.repeat(ctx, "copy the log", retryDelay, t.copyLog) })
+	steps.Go(func() { t.repeat(ctx, "copy snapshots", slowRetryDelay, t.copySnapshots) })
+	steps.Go(func() { t.repeat(ctx, "compare and clean up", slowRetryDelay, (&maintenance{term: t}).run) })
 	return t.publish(ctx, marker, version)
 }
 
 // repeat calls step until ctx is canceled, and records its errors under the given name.
-func (t *term) repeat(ctx context.Context, name string, step func(context.Context) error) {
+func (t *term) repeat(ctx context.Context, name string, backoff job.Backoff, step func(context.Context) error) {
 	for delay := time.Duration(0); pace.Wait(ctx, max(delay, pollInterval)); {
 		err := step(ctx)
 		if ctx.Err() != nil {
@@ -132,7 +141,7 @@ func (t *term) repeat(ctx context.Context, name string, step func(context.Contex
 		} else {
 			text := name + ": " + err.Error()
 			t.problems[name] = strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
-			delay = retryDelay.Next(delay)
+			delay = backoff.Next(delay)
 		}
 		t.mu.Unlock()
 		if err != nil && !wasFailing {
@@ -147,20 +156,29 @@ func (t *term) note(ctx context.Context, note *metav1.NoteReplica) error {
 	return propose(ctx, t.cfg.Ledger, &metav1.Command{Kind: &metav1.Command_NoteReplica{NoteReplica: note}})
 }
 
-// copyBackups copies the newest snapshot and the log.
-func (t *term) copyBackups(ctx context.Context) error {
-	archived := t.cfg.Archived()
-	var rows []meta.BackupItem
-	err := t.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+// progress returns the position of the copied backups, and the moment that the marker reports as complete.
+func (t *term) progress() (backup.CopyPosition, Moment) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.position, t.complete
+}
+
+func (t *term) readBackups(ctx context.Context) (rows []meta.BackupItem, err error) {
+	err = t.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		rows, err = v.Backups()
 		return err
 	})
+	return rows, err
+}
+
+// copyLog copies the new segments of the log, and the snapshot on which they build.
+func (t *term) copyLog(ctx context.Context) error {
+	archived := t.cfg.Archived()
+	rows, err := t.readBackups(ctx)
 	if err != nil {
 		return err
 	}
-	t.mu.Lock()
-	position := t.position
-	t.mu.Unlock()
+	position, _ := t.progress()
 	position, err = t.backups.CopyNewest(ctx, rows, archived.Head, position)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -170,59 +188,21 @@ func (t *term) copyBackups(ctx context.Context) error {
 	return err
 }
 
-// publish writes the marker whenever the progress has changed, and as a heartbeat. It returns the first error.
-func (t *term) publish(ctx context.Context, last Marker, version string) error {
-	for pace.Wait(ctx, pollInterval) {
-		next := last
-		t.mu.Lock()
-		next.Backups, next.Log, next.Held, next.Problems = t.position, t.log, t.held, slices.Sorted(maps.Values(t.problems))
-		t.mu.Unlock()
-		// The local state will do: it includes next.Log, and a copy leaves the queue only when it is done.
-		err := t.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-			next.Complete, err = t.completeMoment(v, next.Log, last.Complete)
-			return err
-		})
-		if err != nil {
-			return err
+// copySnapshots copies the snapshots whenever a backup has been completed. It leaves the first snapshot to copyLog.
+func (t *term) copySnapshots(ctx context.Context) error {
+	rows, err := t.readBackups(ctx)
+	var last string
+	for _, b := range rows {
+		if b.GetPlace() == backup.PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
+			last = b.ID
 		}
-		if time.Since(last.Written) < heartbeatInterval && !last.Written.After(time.Now()) && next.sameProgress(last) {
-			continue
-		}
-		next.Written = time.Now()
-		writeCtx, cancel := context.WithTimeout(ctx, callTimeout)
-		version, err = next.Write(writeCtx, t.cfg.Replica.Objects, version)
-		cancel()
-		if err != nil {
-			return err
-		}
-		last = next
 	}
+	if position, _ := t.progress(); err != nil || last == t.copiedBackup || position.Index == 0 {
+		return err
+	}
+	if err := t.backups.CopySnapshots(ctx, rows); err != nil {
+		return err
+	}
+	t.copiedBackup = last
 	return nil
-}
-
-// sameProgress reports whether two markers differ only in their times.
-func (m Marker) sameProgress(o Marker) bool {
-	return m.Backups == o.Backups && m.Log.Index == o.Log.Index && m.Complete.Index == o.Complete.Index && m.Held == o.Held &&
-		len(m.Problems) == len(o.Problems)
-}
-
-// completeMoment returns the moment up to which both the log and the layers have been copied (REPLICA-1).
-func (t *term) completeMoment(v *meta.View, log, previous Moment) (Moment, error) {
-	row, err := v.Replica()
-	if err == nil && row.GetId() != t.id {
-		err = errors.New("another leader has replaced the replica")
-	}
-	if err != nil || row.GetCompared() == nil || log.Index < row.GetCompared().GetIndex() && previous.Index == 0 {
-		return Moment{}, err
-	}
-	oldest, _, err := v.ReplicaCopies(nil, 1)
-	switch {
-	case err != nil:
-		return Moment{}, err
-	case len(oldest) == 0 || oldest[0].GetIndex() > log.Index:
-		return log, nil
-	case oldest[0].GetIndex() == 0: // An old layer is missing.
-		return Moment{}, nil
-	}
-	return Moment{oldest[0].GetIndex() - 1, time.Unix(0, oldest[0].GetWallTime())}, nil
 }

@@ -18,12 +18,26 @@ import (
 // MarkerName is the object name of the replica's ownership marker. It must never change.
 const MarkerName = "pontoon-replica.json"
 
+const (
+	// heartbeatInterval is how often the marker is written while nothing changes. It shows readers that the replica is still
+	// current, and shows the leader that it still owns the replica (REPLICA-4).
+	heartbeatInterval = 30 * time.Second
+	// takeoverAfter is the age of the marker at which a restored cluster assumes that its predecessor has stopped.
+	takeoverAfter = heartbeatInterval + callTimeout + 5*time.Second
+	// staleAfter is the age at which the marker is reported as a problem, and the replica is compared again.
+	staleAfter = 4 * heartbeatInterval
+	// maxPredecessors limits Marker.Predecessors.
+	maxPredecessors = 100
+)
+
 // Marker is the replica's ownership marker, which also holds the progress of replication. It is changed only by conditional
 // writes. Fields may only be added.
 type Marker struct {
 	// Owner is the cluster that may write to the replica and delete from it.
 	Owner owner.Ownership `json:"owner"`
-	// ID is a random value that is chosen when the marker is created. A new ID makes the cluster fill the replica again.
+	// Predecessors are the earlier owners from which Owner was restored. Their backups and layers expire like its own.
+	Predecessors []owner.Ownership `json:"predecessors,omitempty"`
+	// ID is a random value. A new ID makes the cluster compare the replica with the metadata before Complete advances.
 	ID string `json:"id"`
 	// Written is when the owner last wrote the marker, which it does at least every heartbeatInterval.
 	Written time.Time `json:"written"`
@@ -81,7 +95,8 @@ func (m Marker) Write(ctx context.Context, objects blobs.Objects, version string
 	return version, nil
 }
 
-// readMarker reads the marker, and records the result for Status. See Store.Prepare for create.
+// readMarker reads the marker, and records the result for Status. See Store.Prepare for create. It returns an error other than
+// blobs.ErrNotFound if the replica is a primary store.
 func (r *Replica) readMarker(ctx context.Context, create bool) (m Marker, version string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -89,12 +104,13 @@ func (r *Replica) readMarker(ctx context.Context, create bool) (m Marker, versio
 		err = prepare(create)
 	}
 	if err == nil {
+		err = r.checkNotPrimary(ctx)
+	}
+	if err == nil {
 		m, version, err = ReadMarker(ctx, r.cfg.Replica.Objects)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.markerErr = err; err == nil || errors.Is(err, blobs.ErrNotFound) {
-		r.marker = m
+	if !errors.Is(ctx.Err(), context.Canceled) {
+		r.recordMarker(m, err)
 	}
 	return m, version, err
 }
@@ -109,42 +125,48 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := r.checkNotPrimary(ctx, self); err != nil {
-		return m, "", err
-	}
+	age, ours := time.Since(m.Written), m.Owner.Same(self)
 	switch {
-	case version == "":
-		m = Marker{ID: job.NewID()}
-	case m.Owner.Same(self):
+	case ours && age < staleAfter:
 		return m, version, nil
-	case m.Owner.Precedes(self), m.Owner.Cluster == system.GetRestored().GetClusterId():
-		m = Marker{ID: m.ID} // The progress refers to another log.
-	default:
+	case ours: // The store may be an older copy of the replica, so the new ID starts a comparison.
+	case version == "", m.Owner.Precedes(self):
+		m = Marker{Predecessors: m.Predecessors} // The progress refers to another log.
+	case m.Owner.Cluster != system.GetRestored().GetClusterId():
 		return m, "", foreignError(m)
+	case age < takeoverAfter:
+		return m, "", fmt.Errorf("cluster %s, from which this one was restored, still uses the replica: replication starts %v after it has stopped",
+			m.Owner.Cluster, takeoverAfter)
+	default:
+		all := append(m.Predecessors, owner.Ownership{Cluster: m.Owner.Cluster, Epoch: m.Owner.Epoch})
+		m = Marker{Predecessors: all[max(0, len(all)-maxPredecessors):]}
 	}
-	// A restored copy of a cluster that is still running does not own the primary store.
-	if err := r.cfg.Owns(ctx); err != nil {
-		return m, "", fmt.Errorf("this cluster does not claim the replica, because it does not own the primary store: %w", err)
+	// A restored or recovered copy of a cluster that is still running does not own the primary store.
+	if !ours && system.GetIncarnation() > 1 {
+		if err := r.cfg.Owns(ctx); err != nil {
+			return m, "", fmt.Errorf("this cluster does not claim the replica, because it does not own the primary store: %w", err)
+		}
 	}
-	m.Owner, m.Written = self, time.Now()
-	version, err = m.Write(ctx, r.cfg.Replica.Objects, version)
+	m.Owner, m.ID, m.Written = self, job.NewID(), time.Now()
+	if version, err = m.Write(ctx, r.cfg.Replica.Objects, version); errors.Is(err, blobs.ErrUnsupported) {
+		err = fmt.Errorf("the replica needs a store with conditional writes: %w", err)
+	}
 	return m, version, err
 }
 
 func foreignError(m Marker) error {
-	return fmt.Errorf("the replica belongs to cluster %.64q, incarnation %d (according to %s): nothing is copied to it or deleted from it",
+	return fmt.Errorf("the replica belongs to cluster %.64q, incarnation %d (according to %s): nothing is copied to it or deleted from it. "+
+		"Choose another bucket or directory, or delete that object if the other cluster no longer exists",
 		m.Owner.Cluster, m.Owner.Incarnation, MarkerName)
 }
 
 // checkNotPrimary returns an error if the replica has the marker of a primary store. The configuration cannot detect two
-// names for one location.
-func (r *Replica) checkNotPrimary(ctx context.Context, self owner.Ownership) error {
-	switch cluster, _, err := owner.MarkIn(r.cfg.Replica.Objects, r.cfg.Log).Owner(ctx); {
-	case err != nil || cluster == "":
+// names for one location, or a restored cluster that has taken the replica as its primary store.
+func (r *Replica) checkNotPrimary(ctx context.Context) error {
+	cluster, _, err := owner.MarkIn(r.cfg.Replica.Objects, r.cfg.Log).Owner(ctx)
+	if err != nil || cluster == "" {
 		return err
-	case cluster == self.Cluster:
-		return fmt.Errorf("the replica is this cluster's primary store, or a copy of it (according to %s): choose another bucket or directory", owner.MarkName)
-	default:
-		return fmt.Errorf("the replica is the primary store of cluster %.64q (according to %s): nothing is copied to it or deleted from it", cluster, owner.MarkName)
 	}
+	return fmt.Errorf("the replica is the primary store of cluster %.64q, or a copy of it (according to %s): nothing is copied to it or deleted from it. "+
+		"Choose another bucket or directory", cluster, owner.MarkName)
 }

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 const (
-	// maxDamagedKeys limits the layers that wait for a repair on one node. Further layers still fall back on each read.
+	// maxDamagedKeys limits the layers that wait for a repair on one node. A further layer replaces another, so that the
+	// layer that a client has just failed to read is never marked as lost.
 	maxDamagedKeys = 1000
 	// repairRetry is the delay before a failed repair is repeated.
 	repairRetry = 30 * time.Second
@@ -46,8 +48,14 @@ func (d *damagedKeys) add(l damagedLayer) {
 	if d.layers == nil {
 		d.layers = map[string]damagedLayer{}
 	}
-	if _, found := d.layers[l.Key]; found || len(d.layers) >= maxDamagedKeys {
+	if _, found := d.layers[l.Key]; found {
 		return
+	}
+	for key := range d.layers {
+		if len(d.layers) < maxDamagedKeys {
+			break
+		}
+		delete(d.layers, key)
 	}
 	d.layers[l.Key] = l
 	select {
@@ -95,7 +103,15 @@ func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) bool {
 		return false // The health check reports the wrong store.
 	}
 	fault, err := r.reader.Check(ctx, r.cfg.Primary.Blobs, l)
-	if err == nil && fault != paced.Intact {
+	live := false
+	if err == nil && fault != paced.Intact { // This node may be behind, and garbage collection may have deleted the layer.
+		err = r.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
+			_, live, err = findLiveLayer(v, r.cfg.PrimaryName, l.Key)
+			return err
+		})
+	}
+	if err == nil && live {
+		r.cfg.Log.WarnContext(ctx, "repairing a blob in the primary store", "digest", l.Digest, "key", l.Key, "missing", fault == paced.Missing)
 		err = r.Repair(ctx, l)
 	}
 	if err != nil && ctx.Err() == nil {

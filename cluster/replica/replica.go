@@ -67,6 +67,9 @@ type Replica struct {
 	// marker is the last marker that was read or written, and markerErr is the error of the last attempt.
 	marker    Marker
 	markerErr error
+	// missingSince is when the marker was first found missing. leadErr is why this node, as the leader, is not replicating.
+	missingSince time.Time
+	leadErr      error
 }
 
 // New returns a Replica. It starts no goroutines.
@@ -77,8 +80,8 @@ func New(c Config) *Replica {
 const (
 	// callTimeout limits one view, proposal or access to the marker.
 	callTimeout = 10 * time.Second
-	// watchInterval is how often every node reads the marker.
-	watchInterval = 10 * time.Second
+	// watchInterval is how often every node reads the marker, and watchRetry is how often it does while there is a problem.
+	watchInterval, watchRetry = 30 * time.Second, 5 * time.Second
 	// pageSize is the number of rows in one view or command.
 	pageSize = 500
 	// actor proposes the job's commands.
@@ -90,8 +93,11 @@ const (
 func (r *Replica) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { r.runRepairs(ctx) })
-	for wait := time.Second; pace.Wait(ctx, wait); wait = watchInterval {
-		_, _, _ = r.readMarker(ctx, false) // readMarker records its result.
+	for wait := time.Second; pace.Wait(ctx, wait); {
+		wait = watchInterval
+		if _, _, err := r.readMarker(ctx, false); err != nil || r.Check(ctx) != nil {
+			wait = watchRetry
+		}
 	}
 	wg.Wait()
 	return nil

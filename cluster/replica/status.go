@@ -1,18 +1,28 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxCountedCopies limits Status.Pending.
-const maxCountedCopies = 10_000
+const (
+	// maxCountedCopies limits Status.Pending.
+	maxCountedCopies = 10_000
+	// statusTimeout is how long Status waits for the replica.
+	statusTimeout = 5 * time.Second
+	// maxLag is how far the replica may be behind before Check fails.
+	maxLag = 15 * time.Minute
+)
 
 // Status is the state of the replica, as one node knows it.
 type Status struct {
@@ -30,72 +40,102 @@ type Status struct {
 
 // Status reads the marker and returns the current status.
 func (r *Replica) Status(ctx context.Context) Status {
-	s := r.status(ctx, func() { _, _, _ = r.readMarker(ctx, false) }) // readMarker records its result.
-	if errors.Is(r.lastMarkerError(), blobs.ErrNotFound) || len(s.Problems) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		defer cancel()
-		_ = r.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { // status has reported an unreadable state.
-			system, err := v.System()
-			if err := r.checkNotPrimary(ctx, owner.OwnershipOf(system)); err != nil && !errors.Is(err, blobs.ErrUnavailable) {
-				s.Problems = append([]string{err.Error()}, s.Problems...)
-			}
-			return err
-		})
-	}
-	return s
+	readCtx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	_, _, _ = r.readMarker(readCtx, false) // readMarker records its result.
+	return r.LastStatus(ctx)
 }
 
 // LastStatus returns the status according to the marker that was last read. It does not contact the replica.
-func (r *Replica) LastStatus(ctx context.Context) Status { return r.status(ctx, func() {}) }
+func (r *Replica) LastStatus(ctx context.Context) Status { return r.status(ctx, maxCountedCopies) }
 
-// Check is a health check. It returns the problems of LastStatus.
+// Check is a health check. It fails if LastStatus has problems, a deletion is held, or the replica is far behind.
 func (r *Replica) Check(ctx context.Context) error {
-	var problems []error
-	for _, p := range r.LastStatus(ctx).Problems {
-		problems = append(problems, errors.New(p))
+	s := r.status(ctx, 1)
+	if s.Held.Layers > 0 {
+		s.Problems = append(s.Problems, fmt.Sprintf("the deletion of %d layers waits for approval: see `pontoon storage status`", s.Held.Layers))
 	}
-	return errors.Join(problems...)
+	if lag := time.Since(s.Complete.Time); s.Complete.Index > 0 && lag > maxLag {
+		s.Problems = append(s.Problems, fmt.Sprintf("the replica is %v behind: see `pontoon storage status`", lag.Round(time.Minute)))
+	}
+	if len(s.Problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(s.Problems, "; "))
 }
 
-func (r *Replica) lastMarkerError() error {
+// recordMarker records the result of reading or writing the marker. After an outage, the last marker remains known.
+func (r *Replica) recordMarker(m Marker, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.markerErr
+	missing := errors.Is(err, blobs.ErrNotFound)
+	if missing && !errors.Is(r.markerErr, blobs.ErrNotFound) {
+		r.missingSince = time.Now()
+	}
+	if r.markerErr = err; err == nil || missing {
+		r.marker = m
+	}
 }
 
-func (r *Replica) status(ctx context.Context, refresh func()) Status {
-	refresh()
+func (r *Replica) recordLeadError(err error) {
 	r.mu.Lock()
-	marker, markerErr := r.marker, r.markerErr
-	r.mu.Unlock()
-	s := Status{CopiedBytes: r.copiedBytes.Load(), Fallbacks: r.fallbacks.Load(), Repairs: r.repairs.Load()}
-	if markerErr != nil && !errors.Is(markerErr, blobs.ErrNotFound) {
-		s.Problems = append(s.Problems, markerErr.Error())
+	defer r.mu.Unlock()
+	r.leadErr = err
+}
+
+// lastMarker returns the last known marker, and the error that prevents this node from reading or writing it.
+func (r *Replica) lastMarker() (Marker, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case !errors.Is(r.markerErr, blobs.ErrNotFound):
+		return r.marker, cmp.Or(r.markerErr, r.leadErr)
+	case r.leadErr == nil && time.Since(r.missingSince) > heartbeatInterval:
+		return r.marker, errors.New("the leader has not started to fill the replica: " + checkLeader)
 	}
+	return r.marker, r.leadErr
+}
+
+const checkLeader = "check that it has the same replica configured, and run `pontoon storage status` there"
+
+// status counts at most maxPending queued layers.
+func (r *Replica) status(ctx context.Context, maxPending int) Status {
+	marker, markerErr := r.lastMarker()
+	s := Status{CopiedBytes: r.copiedBytes.Load(), Fallbacks: r.fallbacks.Load(), Repairs: r.repairs.Load()}
 	err := r.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		if err := checkStartable(v); err != nil {
 			return err
 		}
-		copies, _, err := v.ReplicaCopies(nil, maxCountedCopies)
-		s.Pending = len(copies)
+		var after *metav1.ReplicaCopy
+		for more := true; more && s.Pending < maxPending; {
+			page, hasMore, err := v.ReplicaCopies(after, min(pageSize, maxPending))
+			if err != nil {
+				return err
+			}
+			if s.Pending, more = s.Pending+len(page), hasMore; more {
+				after = page[len(page)-1]
+			}
+		}
 		system, _ := v.System() // checkStartable has read it.
 		switch {
-		case err != nil || marker.ID == "":
-			return err
+		case marker.ID == "":
+			return markerErr
+		case marker.Owner.Precedes(owner.OwnershipOf(system)), marker.Owner.Cluster == system.GetRestored().GetClusterId():
+			return cmp.Or(markerErr, errors.New("the leader has not taken the replica over since the restore or recovery: "+checkLeader))
 		case !marker.Owner.Same(owner.OwnershipOf(system)):
 			return foreignError(marker)
 		}
-		s.Complete, s.Held, s.Problems = marker.Complete, marker.Held, append(s.Problems, marker.Problems...)
-		if age := time.Since(marker.Written); markerErr == nil && age > 4*heartbeatInterval {
-			return fmt.Errorf("the leader has not updated the replica for %v: check that it has the same replica configured, and see its log", age.Round(time.Second))
+		s.Complete, s.Held, s.Problems = marker.Complete, marker.Held, slices.Clone(marker.Problems)
+		if age := time.Since(marker.Written); markerErr == nil && age > staleAfter {
+			return fmt.Errorf("the leader has not updated the replica for %v: %s", age.Round(time.Second), checkLeader)
 		}
-		if markerErr == nil && s.Complete.Index >= v.Index() {
+		if markerErr == nil && s.Complete.Index == v.Index() {
 			s.Complete.Time = time.Now() // Nothing has changed since.
 		}
-		return nil
+		return markerErr
 	})
 	if err != nil {
-		s.Problems = append(s.Problems, err.Error())
+		s.Problems = slices.Insert(s.Problems, 0, err.Error())
 	}
 	return s
 }

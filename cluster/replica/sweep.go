@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -20,24 +21,25 @@ const (
 	multipartAge = 7 * 24 * time.Hour
 )
 
-// sweep copies the older backups, deletes the expired ones, and then deletes the layers that only they needed (REPLICA-2).
-func (m *maintenance) sweep(ctx context.Context) error {
+// sweep copies the missing backups, deletes the expired ones, and then deletes the layers that only they needed (REPLICA-2).
+// It keeps what the primary store can still restore, and the state at the index complete, however old that is.
+func (m *maintenance) sweep(ctx context.Context, position backup.CopyPosition, complete uint64) error {
 	var rows []meta.BackupItem
 	var approved uint64
-	limit := uint64(math.MaxUint64)
+	limit := complete
 	err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		if index, found, _ := v.OldestRestorable(); found { // The next calls return the error.
-			limit = index
+			limit = min(limit, index)
 		}
 		row, _ := v.Replica()
 		approved = row.GetApprovedThrough()
 		rows, err = v.Backups()
 		return err
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		err = errors.Join(m.backups.CopySnapshots(ctx, rows), m.backups.CopyOlderLog(ctx, position))
 	}
-	if err := m.backups.CopyAll(ctx, rows); err != nil {
+	if err != nil {
 		return err
 	}
 	oldest, err := m.backups.OldestToKeep(ctx, time.Now().Add(-m.cfg.KeepFor), limit)
@@ -59,7 +61,11 @@ func (m *maintenance) sweep(ctx context.Context) error {
 	if err := m.checkMayDelete(ctx); err != nil {
 		return err
 	}
-	if err := m.backups.Expire(ctx, oldest, m.system.GetRestored().GetClusterId()); err != nil {
+	var predecessors []string
+	for _, o := range m.predecessors {
+		predecessors = append(predecessors, o.Cluster)
+	}
+	if err := m.backups.Expire(ctx, oldest, predecessors); err != nil {
 		return err
 	}
 	return errors.Join(m.eachExpired(ctx, oldest, m.deleteObjects), m.abortMultiparts(ctx))
@@ -81,26 +87,19 @@ func (m *maintenance) checkMayDelete(ctx context.Context) error {
 	return nil
 }
 
-// eachExpired calls fn for each page of the objects that neither the primary store nor a state from the index oldest on has.
+// eachExpired calls fn for each page of the objects that no state from the index oldest on needs.
 func (m *maintenance) eachExpired(ctx context.Context, oldest uint64, fn func(context.Context, []*metav1.ReplicaDeletion) error) error {
 	for after, more := "", true; more; {
-		var expired []*metav1.ReplicaDeletion
+		var page, expired []*metav1.ReplicaDeletion
 		err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
-			var page []*metav1.ReplicaDeletion
-			if page, more, err = v.ReplicaDeletions(after, pageSize); err != nil {
-				return err
-			}
-			for _, d := range page {
-				known, err := m.isKnown(v, d.GetKey())
-				if err != nil {
-					return err
-				}
-				if after = d.GetKey(); d.GetIndex() <= oldest && !known {
-					expired = append(expired, d)
-				}
-			}
-			return nil
+			page, more, err = v.ReplicaDeletions(after, pageSize)
+			return err
 		})
+		for _, d := range page {
+			if after = d.GetKey(); d.GetIndex() <= oldest {
+				expired = append(expired, d)
+			}
+		}
 		if err == nil && len(expired) > 0 {
 			err = fn(ctx, expired)
 		}
@@ -111,7 +110,8 @@ func (m *maintenance) eachExpired(ctx context.Context, oldest uint64, fn func(co
 	return nil
 }
 
-// needsApproval returns the expired layers that are not approved, if they are an unusually large share (REPLICA-3).
+// needsApproval returns the expired layers that are not approved, if they are an unusually large share (REPLICA-3). It
+// also counts those that the primary store has not deleted yet, so that a large deletion cannot pass in small parts.
 func (m *maintenance) needsApproval(ctx context.Context, approved, oldest uint64) (HeldDeletion, error) {
 	due := HeldDeletion{Through: oldest}
 	err := m.eachExpired(ctx, oldest, func(_ context.Context, page []*metav1.ReplicaDeletion) error {
@@ -152,29 +152,55 @@ func (m *maintenance) countLive(ctx context.Context) (layers, bytes int64, err e
 	return layers, bytes, err
 }
 
-// deleteObjects deletes objects from the replica, and then their rows.
+// deleteObjects deletes from the replica the objects that the primary store has deleted, and then their rows.
 func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaDeletion) error {
-	if err := m.checkMayDelete(ctx); err != nil {
+	var layers, audit []string
+	err := m.view(ctx, meta.Read{}, func(v *meta.View) error {
+		for _, d := range page {
+			switch known, err := m.isKnown(v, d.GetKey()); {
+			case err != nil:
+				return err
+			case strings.HasPrefix(d.GetKey(), auditPrefix):
+				audit = append(audit, d.GetKey())
+			case !known:
+				layers = append(layers, d.GetKey())
+			}
+		}
+		return nil
+	})
+	if err != nil || len(layers)+len(audit) == 0 {
 		return err
 	}
-	var layers, audit []string
-	for _, d := range page {
-		if strings.HasPrefix(d.GetKey(), auditPrefix) {
-			audit = append(audit, d.GetKey())
-		} else {
-			layers = append(layers, d.GetKey())
-		}
+	if err := m.checkMayDelete(ctx); err != nil {
+		return err
 	}
 	if err := errors.Join(m.cfg.Replica.Blobs.Delete(ctx, layers...), m.cfg.Replica.Archive.Delete(ctx, audit...)); err != nil {
 		return fmt.Errorf("delete expired objects: %w", err)
 	}
-	return m.note(ctx, &metav1.NoteReplica{Deleted: append(layers, audit...)})
+	note := &metav1.NoteReplica{Deleted: slices.Concat(layers, audit)}
+	// A layer that was imported again in the meantime has the same key, and its copy may just have been deleted.
+	err = m.view(ctx, meta.Read{}, func(v *meta.View) error {
+		for _, key := range layers {
+			blob, err := importedBlob(v, key)
+			if err != nil {
+				return err
+			}
+			if blob != nil {
+				note.Missing = append(note.Missing, &metav1.ReplicaCopy{Store: blob.GetStore(), Key: blob.GetKey()})
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return m.note(ctx, note)
 }
 
 // abortMultiparts aborts the copies that killed nodes have left unfinished.
 func (m *maintenance) abortMultiparts(ctx context.Context) error {
 	for upload, err := range m.cfg.Replica.Blobs.ListMultiparts(ctx, "") {
-		if err == nil && time.Since(upload.Initiated) > multipartAge {
+		if err == nil && m.isOwnKey(upload.Key) && time.Since(upload.Initiated) > multipartAge {
 			err = m.cfg.Replica.Blobs.AbortMultipart(ctx, upload.Key, upload.ID)
 		}
 		if err != nil {
