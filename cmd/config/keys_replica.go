@@ -39,6 +39,9 @@ func replicaKeys(c *ReplicaConfig) []key {
 		if k.doc = "The same as " + k.path + ", for the replica."; name == "filesystem.rootdirectory" {
 			k.doc = "Directory of the replica. Required for a filesystem replica."
 		}
+		if name == "s3.memory" {
+			k.def, k.doc = "32MiB", "Memory for the buffers of copies to the replica."
+		}
 		k.path = "replica." + name
 		keys = append(keys, k)
 	}
@@ -64,7 +67,19 @@ func (c *Config) checkReplica(p *parser) {
 	}
 	if r.overlaps(c.Storage) {
 		p.problem("replica", "is %s, which overlaps the storage, %s: choose another bucket or directory", r.Place(), c.Storage.Place())
+	} else if b := c.Backup.ownLocation(); b.Driver != "" && r.overlaps(b) {
+		p.problem("replica", "is %s, which overlaps the backup location, where backups are deleted sooner: choose another bucket or directory", r.Place())
 	}
+}
+
+// ownLocation returns the location of the backups. Its Driver is empty if they are in the primary store.
+func (b BackupConfig) ownLocation() (location StorageConfig) {
+	if b.Directory != "" {
+		location.Driver, location.Filesystem.RootDirectory = "filesystem", b.Directory
+	} else if b.ownBucket {
+		location.Driver, location.S3 = "s3", b.S3
+	}
+	return location
 }
 
 // Place returns a string that identifies the bucket or directory.

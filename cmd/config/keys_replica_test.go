@@ -1,6 +1,9 @@
 package config
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestOverlappingLocations(t *testing.T) {
 	bucket := func(name, root string) StorageConfig {
@@ -24,5 +27,23 @@ func TestOverlappingLocations(t *testing.T) {
 		if c.a.overlaps(c.b) != c.want || c.b.overlaps(c.a) != c.want {
 			t.Errorf("%s and %s: want overlap = %v", c.a.Place(), c.b.Place(), c.want)
 		}
+	}
+}
+
+const replicaConfig = "replica: {s3: {region: eu-west-1, bucket: second, accesskey: a, secretkey: b}}\n"
+
+func TestReplicaHasItsShareOfTheBudget(t *testing.T) {
+	without, with := mustParse(t, s3Config).Config, mustParse(t, s3Config+replicaConfig).Config
+	if got := newBudget(Given{}, with).heap - newBudget(Given{}, without).heap; got != 32<<20 {
+		t.Errorf("the replica adds %d bytes to the heap limit, want 32 MiB", got)
+	}
+	if b := newBudget(Given{memory: minMemoryS3, files: minFiles}, with); b.copies != 8<<20 || b.replicaCalls != minFiles/20 {
+		t.Errorf("budget at the minimum limits = %+v", b)
+	}
+}
+
+func TestReplicaMustNotHoldTheBackups(t *testing.T) {
+	if got := problems(t, s3Config+replicaConfig+"backup: {s3: {bucket: second, region: eu-west-1}}\n"); !strings.Contains(got, "overlaps the backup location") {
+		t.Errorf("problems = %q", got)
 	}
 }

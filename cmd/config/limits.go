@@ -45,6 +45,8 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 		{"http.maxconnections", &c.HTTP.MaxConnections, b.clients},
 		{"storage.s3.maxcalls", &c.Storage.S3.MaxCalls, b.calls},
 		{"storage.s3.memory", &c.Storage.S3.Memory, b.uploads},
+		{"replica.s3.maxcalls", &c.Replica.Storage.S3.MaxCalls, cmp.Or(b.replicaCalls, c.Replica.Storage.S3.MaxCalls)},
+		{"replica.s3.memory", &c.Replica.Storage.S3.Memory, cmp.Or(b.copies, c.Replica.Storage.S3.Memory)},
 	} {
 		if setting.limit < *setting.at {
 			log.Warn("setting lowered to fit the resource limits of this process", "key", setting.key, "configured", *setting.at, "now", setting.limit,

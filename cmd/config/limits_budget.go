@@ -11,6 +11,8 @@ type budget struct {
 	node cluster.Share
 	// clients, calls and uploads are the effective http.maxconnections, storage.s3.maxcalls and storage.s3.memory.
 	clients, calls, uploads int64
+	// replicaCalls and copies are the effective replica.s3.maxcalls and replica.s3.memory, or 0 unless the replica is a bucket.
+	replicaCalls, copies int64
 	// windows limits the data that HTTP/2 clients can send before handlers read it, in bytes.
 	windows int64
 	// heap is Go's soft memory limit. ballast is the part of it that is allocated but never touched.
@@ -59,6 +61,9 @@ const (
 // newBudget computes the budget for a configuration under the limits g.
 func newBudget(g Given, c *Config) budget {
 	b := budget{clients: c.HTTP.MaxConnections, calls: c.Storage.S3.MaxCalls, uploads: c.Storage.S3.Memory}
+	if r := c.Replica.Storage; r.Driver == "s3" {
+		b.replicaCalls, b.copies = r.S3.MaxCalls, r.S3.Memory
+	}
 	b.divideFiles(g.files, c)
 	b.divideMemory(g.memory, c)
 	return b
@@ -83,6 +88,8 @@ func (b *budget) divideFiles(files int64, c *Config) {
 		b.calls = min(b.calls, max(files/10, 8))
 		rest -= b.calls
 	}
+	b.replicaCalls = min(b.replicaCalls, max(files/20, 8))
+	rest -= b.replicaCalls
 	clients := max(rest*4/9, (rest-maxDebugConns)/2)
 	b.clients = min(b.clients, max(clients, minClients))
 }
@@ -90,7 +97,7 @@ func (b *budget) divideFiles(files int64, c *Config) {
 // divideMemory limits the heap to 85% of the memory limit. The rest covers kernel memory, such as socket buffers, and
 // heap growth between collections. With enough memory, the configured values apply.
 func (b *budget) divideMemory(memory int64, c *Config) {
-	fullHeap := b.uploads + baseMemory + ballast
+	fullHeap := b.uploads + b.copies + baseMemory + ballast
 	b.heap, b.ballast, b.windows = fullHeap, ballast, maxWindows
 	if c.Storage.Driver == "s3" { // only S3 uploads fill the heap up to its limit
 		b.heap -= programMemory
@@ -100,7 +107,10 @@ func (b *budget) divideMemory(memory int64, c *Config) {
 	}
 	usable := memory / 100 * 85
 	b.windows = min(maxWindows, usable/8)
-	left := usable - baseMemory
+	if usable < fullHeap {
+		b.copies = min(b.copies, max(usable/16, 8<<20))
+	}
+	left := usable - baseMemory - b.copies
 	if c.Storage.Driver == "s3" {
 		if usable < fullHeap {
 			b.uploads = min(b.uploads, max(usable/4, 8<<20))

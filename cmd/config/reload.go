@@ -132,7 +132,7 @@ func overrideMessage(names []string) string {
 // isReloadable reports whether a setting is one of the bucket credentials, which a running node can reload.
 func isReloadable(path string) bool {
 	section, name := parentOf(path), lastOf(path)
-	return (section == "storage.s3" || section == "backup.s3") && slices.Contains([]string{"accesskey", "secretkey", "sessiontoken"}, name)
+	return (section == "storage.s3" || section == "backup.s3" || section == "replica.s3") && slices.Contains([]string{"accesskey", "secretkey", "sessiontoken"}, name)
 }
 
 // Shared returns the settings that should be equal on all nodes, because any node can serve a request or become the
@@ -142,6 +142,9 @@ func (l *Loaded) Shared() map[string]string {
 		"gc", "trash", "pulls", "validation", "access", "audit.pulls", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
 		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
 		"notifications", "egress", "scan.scanners", "scan.inuse", "scan.trustvex", "scan.trustcopiedvex",
+	}
+	if l.Replica.Configured() {
+		shared = append(shared, "replica.keepfor", "replica.maxdelete", "replica.s3.bucket", "replica.s3.rootdirectory")
 	}
 	if l.HTTP.TLS.Mode == "acme" {
 		shared = append(shared, acmePath+".hosts", acmePath+".directoryurl")

@@ -25,6 +25,7 @@ const bucketTimeout = 2 * time.Second
 
 // checkStore reports storage problems that would prevent startup, and images that distribution left in the store.
 func (v *validator) checkStore(ctx context.Context) {
+	v.checkReplicaStore(ctx)
 	if c := v.Backup; c.Enabled && c.Directory == "" && c.S3.Bucket != "" {
 		if c.S3.Bucket != v.Storage.S3.Bucket {
 			v.checkBucketSuitable("backup.s3.bucket", c.S3)

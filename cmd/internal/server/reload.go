@@ -120,8 +120,8 @@ func (r *registry) reloadSecrets() error {
 	return r.node.SetSecrets(secrets)
 }
 
-// reloadStore reads the configuration again and applies its credentials to the layer bucket, the backup bucket and the
-// notification endpoints. It logs other changes, which require a restart.
+// reloadStore reads the configuration again and applies its credentials to the buckets of layers, backups and the
+// replica, and to the notification endpoints. It logs other changes, which require a restart.
 func (r *registry) reloadStore(ctx context.Context) error {
 	s := &r.settings
 	if s.Read == nil {
@@ -147,7 +147,8 @@ func (r *registry) reloadStore(ctx context.Context) error {
 	r.notifier.Renew(c.Notifications.Endpoints)
 	return errors.Join(
 		r.renewCredentials(ctx, "storage.s3", r.store.renewCredentials, c.Storage.S3),
-		r.renewCredentials(ctx, "backup.s3", r.backup.renewCredentials, c.Backup.S3))
+		r.renewCredentials(ctx, "backup.s3", r.backup.renewCredentials, c.Backup.S3),
+		r.renewReplicaCredentials(ctx, c))
 }
 
 func (r *registry) renewCredentials(ctx context.Context, section string, renew func(context.Context, config.S3Config) (bool, error), c config.S3Config) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -42,6 +43,14 @@ func (r *registry) openReplica(ctx context.Context) (err error) {
 	})
 }
 
+// renewReplicaCredentials switches to the credentials in c, if the replica is a bucket.
+func (r *registry) renewReplicaCredentials(ctx context.Context, c *config.Loaded) error {
+	if r.replicaStore == nil || c.Replica.Storage.Driver != "s3" {
+		return nil
+	}
+	return r.renewCredentials(ctx, "replica.s3", r.replicaStore.renewCredentials, c.Replica.Storage.S3)
+}
+
 // forReplica adapts s to package replica.
 func (s *store) forReplica() replica.Store {
 	adapter := replica.Store{Location: s.location, Blobs: s.blobs, Keys: s.keys, Objects: s.objects, Archive: s.archive}
@@ -52,7 +61,7 @@ func (s *store) forReplica() replica.Store {
 				err = s.createDir()
 			}
 			if err != nil { // The cause is not wrapped, because a missing directory is not a missing marker.
-				return fmt.Errorf("%s: is it mounted? %s: %w", s.location, err.Error(), blobs.ErrUnavailable)
+				return fmt.Errorf("%s: mount it, or create it if the replica is new: %w", err.Error(), blobs.ErrUnavailable)
 			}
 			return nil
 		}
