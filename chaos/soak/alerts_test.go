@@ -252,11 +252,12 @@ func (w *monitored) nodesFail() {
 }
 
 // untriggeredAlerts lists the alerts that this test does not trigger, because they need an imported store, another cluster
-// secret, a restore or a scanner.
+// secret, a restore, a scanner or a replica.
 var untriggeredAlerts = map[string]bool{
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,
+	"PontoonReplicaBehind": true, "PontoonReplicaIncomplete": true, "PontoonReplicaFails": true, "PontoonReplicaDeletionHeld": true,
 }
 
 // mirrorsFail makes mirrors fail for later pushes: one target is unavailable, one rejects all images, and the creator of

@@ -216,6 +216,39 @@ groups:
           summary: "The scheduled snapshot is more than two hours late."
           description: "A scheduled snapshot is due and has not completed."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#troubleshoot-backups
+      # The timestamp is 0 while the replica is being filled.
+      - alert: PontoonReplicaBehind
+        expr: time() - (max by (job) (pontoon_replica_complete_timestamp_seconds{job=~"pontoon.*"}) > 0) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica lacks the changes of the last {{ $value | humanizeDuration }}."
+          description: "The replica is more than 15 minutes behind."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/replica.md#troubleshoot-the-replica
+      - alert: PontoonReplicaIncomplete
+        expr: max by (job) (pontoon_replica_complete_timestamp_seconds{job=~"pontoon.*"}) == 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica has not been complete for six hours."
+          description: "The replica is still being filled, or cannot be used."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/replica.md#troubleshoot-the-replica
+      - alert: PontoonReplicaFails
+        expr: max by (job) (pontoon_replica_problems{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Copying to the replica or cleaning it up fails."
+          description: "A node has reported a problem with the replica for 15 minutes."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/replica.md#troubleshoot-the-replica
+      - alert: PontoonReplicaDeletionHeld
+        expr: max by (job) (pontoon_replica_held_deletions{job=~"pontoon.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The deletion of {{ $value }} layers from the replica waits for approval."
+          description: "An unusually large share of the replica's layers has expired."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/replica.md#approve-a-large-deletion
       - alert: PontoonCollectionOverdue
         expr: min by (job) (pontoon_task_due{job=~"pontoon.*", task="gc"}) == 1
         for: 6h

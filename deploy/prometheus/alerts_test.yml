@@ -422,6 +422,41 @@ tests:
           - {labels: '{alertname="PontoonCollectionOverdue", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonRetentionOverdue", severity="warning", job="pontoon-bad"}', value: 1}
 
+  - name: a replica that is behind, fails, holds a deletion, or is not filled
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_replica_complete_timestamp_seconds{job="pontoon-behind"}', values: 60x360}
+      - {series: 'pontoon_replica_complete_timestamp_seconds{job="pontoon-empty"}', values: 0x360}
+      - {series: 'pontoon_replica_complete_timestamp_seconds{job="pontoon-well", instance="a"}', values: 1+60x360}
+      - {series: 'pontoon_replica_complete_timestamp_seconds{job="pontoon-well", instance="b"}', values: 0x360}
+      - {series: 'pontoon_replica_problems{job="pontoon-fails"}', values: 1x30 0x330}
+      - {series: 'pontoon_replica_problems{job="pontoon-well"}', values: 1x14 0x345}
+      - {series: 'pontoon_replica_held_deletions{job="pontoon-held"}', values: 0x15 11x15 0x330}
+      - {series: 'pontoon_replica_held_deletions{job="pontoon-well"}', values: 0x360}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="PontoonReplicaFails", severity="warning", job="pontoon-fails"}', value: 1}
+      - expr: *firing
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{alertname="PontoonReplicaBehind", severity="warning", job="pontoon-behind"}', value: 1}
+          - {labels: '{alertname="PontoonReplicaFails", severity="warning", job="pontoon-fails"}', value: 1}
+          - {labels: '{alertname="PontoonReplicaDeletionHeld", severity="warning", job="pontoon-held"}', value: 1}
+      - expr: *firing
+        eval_time: 359m
+        exp_samples:
+          - {labels: '{alertname="PontoonReplicaBehind", severity="warning", job="pontoon-behind"}', value: 1}
+      - expr: *firing
+        eval_time: 6h
+        exp_samples:
+          - {labels: '{alertname="PontoonReplicaBehind", severity="warning", job="pontoon-behind"}', value: 1}
+          - {labels: '{alertname="PontoonReplicaIncomplete", severity="warning", job="pontoon-empty"}', value: 1}
+
   - name: a job of another name is no silent success
     interval: 1m
     input_series:
