@@ -141,6 +141,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/internal/job":  {"meta/kv"},
 	"blobs/paced":           {"blobs/mem"},
 	"blobs/ecr":             {"blobs/remotetest"},
+	"cluster/replica":       {"blobs/*", "meta/kv"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

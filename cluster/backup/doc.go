@@ -20,8 +20,8 @@
 // # Non-guarantees
 //
 //   - A log whose last segments are lost cannot be distinguished from a log that ended there.
-//   - Layers are not backed up, because they are already in the object store. [Layers] and [DeepLayers] find missing
-//     ones.
+//   - Layers are not backed up, because they are already in the object store; package replica copies them. [Layers]
+//     and [DeepLayers] find missing ones.
 //   - Encryption is left to the store, and turning a loaded state into a running cluster is left to packages cmd and
 //     cluster.
 //
