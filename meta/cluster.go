@@ -88,6 +88,9 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 	row.Version, row.Name = c.GetVersion(), c.GetName()
 	row.FoundedWithTrash = c.GetVersion() >= versionOfHistory
 	t.putSystem(row)
+	if c.GetScrub() && c.GetVersion() >= versionOfSafeguards {
+		t.put(prefixKey(nil, rangeScrub), t.newScrub(true))
+	}
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
 	return nil, nil
 }

@@ -217,6 +217,7 @@ func (t *contents) releaseKey(d Digest, old *metav1.Blob, migrated bool) {
 	store, size := old.GetStore(), old.GetSize()
 	t.condemn(store, old.GetKey(), size, "")
 	t.queueReplicaDeletion(ReplicaKey(old.GetKey()), size)
+	t.dropScrubFinding(d)
 	row := t.adoptedStore(store)
 	if row == nil {
 		return

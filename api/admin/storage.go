@@ -19,13 +19,17 @@ type Storage interface {
 type storageService struct {
 	ledger  meta.Ledger
 	storage Storage
+	scrub   Scrub
 }
 
 func (s storageService) GetStorage(ctx context.Context, _ *adminv1.GetStorageRequest) (*adminv1.GetStorageResponse, error) {
 	var index uint64
-	err := viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) error {
-		index = v.Index()
-		return nil
+	var scrub *adminv1.ScrubStatus
+	err := viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) (err error) {
+		if index = v.Index(); s.scrub != nil {
+			scrub, err = s.scrub.Status(v.View, "")
+		}
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -34,7 +38,7 @@ func (s storageService) GetStorage(ctx context.Context, _ *adminv1.GetStorageReq
 	if s.storage != nil {
 		out = s.storage.StorageStatus(ctx)
 	}
-	out.Index = index
+	out.Index, out.Scrub = index, scrub
 	return out, nil
 }
 

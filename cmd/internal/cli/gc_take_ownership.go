@@ -23,6 +23,8 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 			"lists them and changes nothing. Use --accept-missing to mark them as lost and continue.\n\n" +
 			"A node that uses a different store than the other nodes cannot take ownership. If no node has the original store\n" +
 			"and its layers are permanently lost, use --new-store to continue with the current store.\n\n" +
+			"If the cluster has a replica, --new-store and --accept-missing refill the store from the replica and take a new\n" +
+			"backup. Pulls continue in the meantime. Only layers that the replica lacks are marked as lost.\n\n" +
 			"Objects that the old cluster wrote are kept even after you delete their images here, because that cluster may still\n" +
 			"need them. Once it is gone, use --delete-epoch with its epoch. This deletes the objects of that epoch that were\n" +
 			"deleted here, and those that the old cluster received after the restore point. You cannot undo this.",
@@ -36,8 +38,8 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would change, without changing anything")
 	cmd.Flags().StringVar(&req.From, "from", "", "`ID` of the cluster that currently owns the store")
-	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "continue even if required layers are missing, and mark them as lost")
-	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "replace a permanently lost store with the current one, and mark all layers as lost")
+	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "continue even if required layers are missing; copy them from the replica, or mark them as lost")
+	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "replace a permanently lost store with the current one; refill it from the replica, or mark all layers as lost")
 	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "delete-epoch", nil, "delete the objects of this `EPOCH` that this cluster does not use; can be repeated")
 	flagAlias(cmd, "forget-epoch", "delete-epoch")
 	return cmd
@@ -52,7 +54,7 @@ func (a *app) takeOwnership(cmd *cobra.Command, d deleteFlags, req *adminv1.Adop
 	if d.dryRun {
 		return a.show(preview, func(w io.Writer) { _, _ = io.WriteString(w, ownershipPreview(preview, req.GetForgetEpochs())) })
 	}
-	if !preview.GetNeedless() || len(req.GetForgetEpochs()) > 0 {
+	if !preview.GetNeedless() || preview.GetRefill() || len(req.GetForgetEpochs()) > 0 {
 		if err := a.confirmDelete(cmd, d, ownershipPreview(preview, req.GetForgetEpochs())); err != nil {
 			return err
 		}
@@ -98,6 +100,9 @@ func ownershipPreview(preview *adminv1.Adoption, deleteEpochs []string) string {
 		if preview.GetSearch() {
 			printLine("Layers that this cluster needs may have been deleted, so they will be checked first.")
 		}
+		if preview.GetRefill() {
+			printLine("Missing layers will be copied from the replica. Layers that the replica lacks will be marked as lost.")
+		}
 		for _, e := range deleteEpochs {
 			printLine("The next cycle will PERMANENTLY DELETE all objects of epoch %s that this cluster does not use.", e)
 		}
@@ -109,6 +114,9 @@ func writeOwnershipResult(w io.Writer, result *adminv1.Adoption) {
 		_, _ = fmt.Fprintln(w, "this cluster already owns the store")
 	} else {
 		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n", result.GetAfter().GetSweptThrough())
+	}
+	if result.GetRefill() {
+		_, _ = fmt.Fprintln(w, "refilling the store from the replica, and taking a new backup: see `pontoon storage status`")
 	}
 	if result.GetLost() > 0 {
 		_, _ = fmt.Fprintf(w, "%d layers are missing and were marked lost: push them again\n", result.GetLost())

@@ -18,7 +18,8 @@ func newGCVerify(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify", Short: "Check that the metadata and the object store are consistent",
 		Long: "Recompute all references from the manifests, and compare them with the stored references, the counters and the\n" +
-			"contents of the object store. Differences are listed, and the exit code is then 1.\n\n" +
+			"names and sizes of the objects in the store. Differences are listed, and the exit code is then 1.\n\n" +
+			"The command does not read the contents of layers. To find changed bytes, use `pontoon storage scrub --wait`.\n\n" +
 			"The command changes nothing unless you use --mark-lost. That flag marks layers that are missing from the store as\n" +
 			"lost. The registry then reports them as absent, and the next push of such a layer repairs every image that uses it.",
 		Example: "  pontoon gc verify\n  pontoon gc verify --mark-lost\n  pontoon gc verify -o json | jq .difference",
@@ -80,6 +81,7 @@ func writeVerifySummary(w io.Writer, s *adminv1.VerifySum) {
 	}
 	printLine("checked %d manifests, %d references, %d blobs, %d keys, at index %d", s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
 	printLine("waiting to be deleted: %d keys (%s), and %d orphans (%s)", s.GetUnneededKeys(), units.Bytes(s.GetUnneededBytes()), s.GetOrphanKeys(), units.Bytes(s.GetOrphanBytes()))
+	printLine("the contents of layers were not read: to verify them, run `pontoon storage scrub --wait`")
 	if s.GetDifferences() == 0 {
 		printLine("clean: no differences")
 	}

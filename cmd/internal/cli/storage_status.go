@@ -21,9 +21,10 @@ const replicaPollInterval = 500 * time.Millisecond
 func newStorageStatus(a *app) *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show up to which moment the replica is complete",
+		Use: "status", Short: "Show the state of the replica and the scrub",
 		Long: "Show the primary store and the replica. The replica is complete up to a moment if it has the metadata of that moment and all its\n" +
-			"layers. If the primary store and all nodes were lost now, the later changes would be lost.",
+			"layers. If the primary store and all nodes were lost now, the later changes would be lost.\n\n" +
+			"Also show the progress of the scrub, the age of its oldest check, and the damaged layers with their tags.",
 		Example: "  pontoon storage status\n  pontoon storage status --wait 10m", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := a.storageStatus(cmd.Context())
@@ -33,7 +34,10 @@ func newStorageStatus(a *app) *cobra.Command {
 			if wait > 0 {
 				res, err = a.waitForReplica(cmd.Context(), res, wait)
 			}
-			return errors.Join(a.show(res, func(w io.Writer) { a.writeStorageStatus(w, res) }), err)
+			return errors.Join(a.show(res, func(w io.Writer) {
+				a.writeStorageStatus(w, res)
+				a.writeScrubStatus(w, res.GetScrub())
+			}), err)
 		},
 	}
 	cmd.Flags().Var(newDurationFlag(&wait, 0), "wait", "wait at most this long until the replica has all changes made before this command")

@@ -47,6 +47,13 @@ func diagnoseStatus(s *adminv1.GetStatusResponse) (out findings) {
 	if store := s.GetStore(); store.GetKnown() && !store.GetOwned() {
 		out = append(out, warning("store", "%s: see `pontoon gc status`", store.GetProblem())...)
 	}
+	if s.GetStore().GetScrubOffByDefault() {
+		out = append(out, note("scrub", "the contents of layers are never verified, because the scrub is off in an upgraded cluster: "+
+			"set scrub.enabled to true on all nodes. Once the upgrade is finalized, it then reads every layer in each scrub.interval")...)
+	}
+	if n := s.GetStore().GetDamagedLayers(); n > 0 {
+		out = append(out, warning("scrub", "layers are damaged (%d): see the affected tags with `pontoon storage status`, and push them again", n)...)
+	}
 	for _, text := range s.GetScanAdvice() {
 		out = append(out, warning("scan", "%s", text)...)
 	}

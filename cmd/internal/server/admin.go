@@ -29,7 +29,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	c.Signatures = r.adminSignatures()
 	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
-	c.Stores, c.Adopter, c.Storage = r.legacyStores, r.newAdopter(), r
+	c.Stores, c.Adopter, c.Storage, c.Scrub = r.legacyStores, r.newAdopter(), r, r.scrubSchedule()
 	if r.cfg.Auth.Login() {
 		c.Users, c.Elsewhere = r.auth.Users, r.auth
 	}

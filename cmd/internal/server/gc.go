@@ -36,6 +36,9 @@ type garbageCollection struct {
 	// one.
 	storeIdentity *owner.Watch
 	collector     *gc.Collector
+	// hasReplica is true if this node has a replica configured. backups is nil if it has no backup location.
+	hasReplica bool
+	backups    *backups
 	// scratch is the directory for temporary files, which can grow as large as the replicated state.
 	scratch string
 	log     *slog.Logger

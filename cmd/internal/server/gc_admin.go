@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cluster/gc"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -108,8 +109,14 @@ func (g *garbageCollection) verify(ctx context.Context, markLost bool, yield fun
 
 // Adopt implements admin.Collector. It takes ownership of the store; owner.Adoption describes the steps.
 func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
+	canRefill, err := g.canRefill(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// With a replica, missing layers are not marked as lost, so that pulls continue during the refill.
+	refill := canRefill && (req.GetNewStore() || req.GetAcceptMissing())
 	if dirMissing, err := g.prepareTakeOwnership(ctx, req); err != nil || dirMissing {
-		return &adminv1.Adoption{Search: true}, err
+		return &adminv1.Adoption{Search: !refill, Refill: refill}, err
 	}
 	system, err := g.system(ctx)
 	if err != nil {
@@ -119,33 +126,52 @@ func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRe
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.Adoption{Needless: adoption.Needless, Search: adoption.Search}
+	out := &adminv1.Adoption{Needless: adoption.Needless, Search: adoption.Search && !refill, Refill: refill}
 	if !adoption.Seen.Missing {
 		out.Before = markToProto(adoption.Seen)
 		out.After = out.Before
 	}
-	if adoption.Needless || req.GetDryRun() {
+	if req.GetDryRun() {
 		return out, nil
 	}
-	g.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", adoption.From, "search", adoption.Search)
-	if adoption.Search {
-		sum, err := g.verify(ctx, req.GetAcceptMissing(), yield)
-		if err != nil {
+	if !adoption.Needless {
+		if err := g.takeOwnership(ctx, adoption, req.GetAcceptMissing(), canRefill, by, out, yield); err != nil {
 			return nil, err
 		}
-		if sum.missing > 0 && !req.GetAcceptMissing() {
-			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BLOB, "take ownership: %d layers that this cluster needs are not in the store; "+
-				"if this is the right store, use --accept-missing to mark them as lost", sum.missing)
+	}
+	if refill || req.GetNewStore() && !adoption.Needless {
+		return out, g.restock(ctx, by, refill)
+	}
+	return out, nil
+}
+
+// takeOwnership searches for missing layers if out.Search is set, writes the marker, and completes out.
+func (g *garbageCollection) takeOwnership(ctx context.Context, adoption owner.Adoption, acceptMissing, canRefill bool, by *metav1.Envelope,
+	out *adminv1.Adoption, yield func(*adminv1.VerifyStoreResponse) error,
+) error {
+	g.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", adoption.From, "search", out.GetSearch())
+	if out.GetSearch() {
+		sum, err := g.verify(ctx, acceptMissing, yield)
+		if err != nil {
+			return err
+		}
+		if sum.missing > 0 && !acceptMissing {
+			effect := "mark them as lost"
+			if canRefill {
+				effect = "copy them from the replica"
+			}
+			return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BLOB, "take ownership: %d layers that this cluster needs are not in the store; "+
+				"if this is the right store, use --accept-missing to %s", sum.missing, effect)
 		}
 		out.Lost = sum.MarkedLost
 	}
 	sweptIndex, err := g.maxSweptIndex(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	newMark, err := g.mark.Adopt(ctx, adoption, sweptIndex)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	out.After = markToProto(newMark)
 	if g.storeIdentity != nil {
@@ -153,7 +179,7 @@ func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRe
 			g.log.Info("took ownership of the store, but it is not responding now", "error", err)
 		}
 	}
-	return out, nil
+	return nil
 }
 
 // prepareTakeOwnership rejects taking ownership of a store that does not hold the cluster's layers. The exception is a

@@ -36,6 +36,7 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		r.openACME,
 		r.openBackups,
 		r.openReplica,
+		r.openScrub,
 		r.openAudit,
 		r.openRemotes,
 		// The registry API, and the features that use its authentication, proxy or write path.

@@ -43,6 +43,7 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 		out.Cluster.Elections = append(out.Cluster.Elections, election)
 	}
 	out.Store = r.gc.status()
+	r.addScrubStatus(ctx, out.Store, s.Version)
 	return out, nil
 }
 

@@ -1977,7 +1977,9 @@ type Adoption struct {
 	Search bool  `protobuf:"varint,4,opt,name=search,proto3" json:"search,omitempty"`
 	Lost   int64 `protobuf:"varint,5,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The log index of the request for the cycle that deletes the epochs, or 0 if there is none.
-	Request       uint64 `protobuf:"varint,6,opt,name=request,proto3" json:"request,omitempty"`
+	Request uint64 `protobuf:"varint,6,opt,name=request,proto3" json:"request,omitempty"`
+	// True if missing layers are copied from the replica, by a pass of the scrub, instead of being marked as lost.
+	Refill        bool `protobuf:"varint,7,opt,name=refill,proto3" json:"refill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2052,6 +2054,13 @@ func (x *Adoption) GetRequest() uint64 {
 		return x.Request
 	}
 	return 0
+}
+
+func (x *Adoption) GetRefill() bool {
+	if x != nil {
+		return x.Refill
+	}
+	return false
 }
 
 var File_pontoon_admin_v1_gc_proto protoreflect.FileDescriptor
@@ -2210,14 +2219,15 @@ const file_pontoon_admin_v1_gc_proto_rawDesc = "" +
 	"\x12AdoptStoreResponse\x12?\n" +
 	"\x06search\x18\x01 \x01(\v2%.pontoon.admin.v1.VerifyStoreResponseH\x00R\x06search\x128\n" +
 	"\badoption\x18\x02 \x01(\v2\x1a.pontoon.admin.v1.AdoptionH\x00R\badoptionB\x06\n" +
-	"\x04kind\"\xd4\x01\n" +
+	"\x04kind\"\xec\x01\n" +
 	"\bAdoption\x123\n" +
 	"\x06before\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.OwnerMarkR\x06before\x121\n" +
 	"\x05after\x18\x02 \x01(\v2\x1b.pontoon.admin.v1.OwnerMarkR\x05after\x12\x1a\n" +
 	"\bneedless\x18\x03 \x01(\bR\bneedless\x12\x16\n" +
 	"\x06search\x18\x04 \x01(\bR\x06search\x12\x12\n" +
 	"\x04lost\x18\x05 \x01(\x03R\x04lost\x12\x18\n" +
-	"\arequest\x18\x06 \x01(\x04R\arequest2\xa5\x05\n" +
+	"\arequest\x18\x06 \x01(\x04R\arequest\x12\x16\n" +
+	"\x06refill\x18\a \x01(\bR\x06refill2\xa5\x05\n" +
 	"\x11CollectionService\x12e\n" +
 	"\rGetCollection\x12&.pontoon.admin.v1.GetCollectionRequest\x1a'.pontoon.admin.v1.GetCollectionResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +

@@ -177,7 +177,11 @@ type StoreStatus struct {
 	Collected *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=collected,proto3" json:"collected,omitempty"`
 	Outcome   string                 `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The number of bucket settings that conflict with the registry; see `pontoon gc status`.
-	Findings      int32 `protobuf:"varint,7,opt,name=findings,proto3" json:"findings,omitempty"`
+	Findings int32 `protobuf:"varint,7,opt,name=findings,proto3" json:"findings,omitempty"`
+	// True if the scrub is off because the cluster was upgraded and scrub.enabled is not set.
+	ScrubOffByDefault bool `protobuf:"varint,8,opt,name=scrub_off_by_default,json=scrubOffByDefault,proto3" json:"scrub_off_by_default,omitempty"`
+	// The number of damaged layers that the scrub could not repair, up to 10,000.
+	DamagedLayers int64 `protobuf:"varint,9,opt,name=damaged_layers,json=damagedLayers,proto3" json:"damaged_layers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -257,6 +261,20 @@ func (x *StoreStatus) GetOutcome() string {
 func (x *StoreStatus) GetFindings() int32 {
 	if x != nil {
 		return x.Findings
+	}
+	return 0
+}
+
+func (x *StoreStatus) GetScrubOffByDefault() bool {
+	if x != nil {
+		return x.ScrubOffByDefault
+	}
+	return false
+}
+
+func (x *StoreStatus) GetDamagedLayers() int64 {
+	if x != nil {
+		return x.DamagedLayers
 	}
 	return 0
 }
@@ -941,7 +959,7 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x0eexpiring_count\x18\x06 \x01(\x05R\rexpiringCount\x12\x16\n" +
 	"\x06advice\x18\a \x03(\tR\x06advice\x12\x1f\n" +
 	"\vscan_advice\x18\b \x03(\tR\n" +
-	"scanAdvice\"\xe5\x01\n" +
+	"scanAdvice\"\xbd\x02\n" +
 	"\vStoreStatus\x12\x14\n" +
 	"\x05owned\x18\x01 \x01(\bR\x05owned\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +
@@ -949,7 +967,9 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\vreclaimable\x18\x04 \x01(\x03R\vreclaimable\x128\n" +
 	"\tcollected\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tcollected\x12\x18\n" +
 	"\aoutcome\x18\x06 \x01(\tR\aoutcome\x12\x1a\n" +
-	"\bfindings\x18\a \x01(\x05R\bfindings\"\xd1\x04\n" +
+	"\bfindings\x18\a \x01(\x05R\bfindings\x12/\n" +
+	"\x14scrub_off_by_default\x18\b \x01(\bR\x11scrubOffByDefault\x12%\n" +
+	"\x0edamaged_layers\x18\t \x01(\x03R\rdamagedLayers\"\xd1\x04\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +

@@ -1,0 +1,166 @@
+package scrub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// A batch is recorded by one command, and is the most that a new leader repeats. It has at most batchLayers layers, and
+	// at most batchBytes unless it is a single layer.
+	batchLayers = 128
+	batchBytes  = 1 << 30
+	// readers is the number of layers that are checked concurrently. layersPerSecond limits how many are started.
+	readers         = 4
+	layersPerSecond = 200
+	// layerAttempts is how often a layer is tried before its error is recorded, with layerRetryDelay in between.
+	layerAttempts   = 3
+	layerRetryDelay = time.Second
+)
+
+// batch holds consecutive layers of a pass, and their results.
+type batch struct {
+	*Job
+	layers []meta.ScrubLayer
+	// to is the cursor after the layers, and problem is the error that the metadata has recorded.
+	to      *metav1.ScrubCursor
+	problem string
+	epoch   string
+	// replicaID is empty unless both this node and the cluster have a replica. replicaFull is true if the replica should
+	// have all layers of the batch.
+	replicaID   string
+	replicaFull bool
+	// replicaFailed is set after an error, so that the other layers do not wait for the replica's timeouts.
+	replicaFailed atomic.Bool
+
+	mu        sync.Mutex // guards the fields below
+	note      *metav1.NoteScrub
+	badCopies []*metav1.ReplicaCopy
+}
+
+// readBatch returns the next batch of the running pass, up to the start of the slice end.
+func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32) (*batch, error) {
+	pass := row.GetRunning()
+	b := &batch{Job: j, to: &metav1.ScrubCursor{Slice: end}, problem: row.GetProblem(), note: &metav1.NoteScrub{
+		Pass: pass.GetStarted().GetIndex(), From: pass.GetCursor(), Began: time.Now().UnixNano(), Totals: &metav1.ScrubTotals{},
+	}}
+	layers, more, layersErr := v.ScrubLayers(pass.GetCursor(), end, batchLayers)
+	system, systemErr := v.System()
+	replica, replicaErr := v.Replica()
+	queued, _, queuedErr := v.ReplicaCopies(nil, 1)
+	if err := errors.Join(layersErr, systemErr, replicaErr, queuedErr); err != nil {
+		return nil, err
+	}
+	var bytes int64
+	for i, l := range layers {
+		if bytes += l.GetSize(); i > 0 && bytes > batchBytes {
+			layers, more = layers[:i], true
+			break
+		}
+	}
+	if b.layers, b.epoch = layers, system.GetEpoch(); more {
+		b.to = layers[len(layers)-1].Cursor()
+	}
+	if j.cfg.Replica != nil {
+		b.replicaID, b.replicaFull = replica.GetId(), replica.GetCompared() != nil && len(queued) == 0
+	}
+	return b, nil
+}
+
+// run checks the layers and returns the results. After an error, they are partial and do not move the cursor.
+func (b *batch) run(ctx context.Context) (*metav1.NoteScrub, error) {
+	if err := b.cfg.Admit(ctx); err != nil {
+		return b.note, err
+	}
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(readers)
+	for _, l := range b.layers {
+		group.Go(func() error { return b.checkWithRetries(groupCtx, l) })
+	}
+	err := group.Wait()
+	if err := b.cfg.Admit(ctx); err != nil { // The results may be from the wrong store.
+		b.note.Findings = nil
+		return b.note, err
+	}
+	if err == nil && len(b.badCopies) > 0 {
+		err = b.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteReplica{NoteReplica: &metav1.NoteReplica{Id: b.replicaID, Missing: b.badCopies}}})
+	}
+	if err != nil {
+		return b.note, err
+	}
+	totals := b.note.GetTotals()
+	b.note.To, totals.Layers, totals.Recopied = b.to, int64(len(b.layers)), int64(len(b.badCopies))
+	for _, l := range b.layers {
+		totals.Bytes += l.GetSize()
+	}
+	return b.note, nil
+}
+
+// checkWithRetries checks a layer and records its result. It returns only errors that affect other layers too (SCRUB-3).
+func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
+	for attempt := 1; ; attempt++ {
+		if err := b.starts.Wait(ctx); err != nil {
+			return err
+		}
+		err := b.check(ctx, l)
+		if err == nil {
+			return nil
+		}
+		if err := b.probe(ctx, l, err); err != nil {
+			return err
+		}
+		if attempt == layerAttempts {
+			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(err))
+			return nil
+		}
+		if !pace.Sleep(ctx, layerRetryDelay) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// probe returns an error if a layer's failure was caused by a whole store.
+func (b *batch) probe(ctx context.Context, l meta.ScrubLayer, failure error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := b.cfg.Probe(ctx, l.GetStore(), l.GetKey(), l.GetSize()); err != nil {
+		return fmt.Errorf("the store is unavailable or is the wrong one: %w", err)
+	}
+	if errors.Is(failure, errRepair) {
+		if err := b.cfg.Replica.Probe(ctx); err != nil {
+			return fmt.Errorf("layer %s needs a repair, but the replica is unavailable: %w", l.Digest, err)
+		}
+	}
+	return nil
+}
+
+func (b *batch) addFinding(l meta.ScrubLayer, fault metav1.ScrubFault, text string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.note.Findings = append(b.note.Findings, &metav1.ScrubFinding{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey(), Fault: fault, Error: text})
+}
+
+// addIntact records that a layer is intact. repaired is true if it was damaged or marked as lost.
+func (b *batch) addIntact(l meta.ScrubLayer, repaired bool) {
+	if l.HasFinding || l.GetLost() {
+		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_UNSPECIFIED, "")
+	}
+	if repaired {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.note.Totals.Repaired++
+	}
+}

@@ -1,0 +1,157 @@
+package scrub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// errRepair marks the errors of a repair.
+var errRepair = errors.New("repair from the replica")
+
+func layerAt(key string, l meta.ScrubLayer) paced.Layer {
+	return paced.Layer{Key: key, Digest: l.Digest.String(), Size: l.GetSize()}
+}
+
+// check reads a layer, repairs it if necessary, and records the result. After an error, it has recorded nothing.
+func (b *batch) check(ctx context.Context, l meta.ScrubLayer) error {
+	fault, readErr := b.read(ctx, l)
+	if readErr == nil && fault == paced.Intact {
+		b.addIntact(l, l.GetLost())
+		b.checkCopy(ctx, l)
+		return nil
+	}
+	if errors.Is(readErr, blobs.ErrUnavailable) || ctx.Err() != nil {
+		return errors.Join(readErr, ctx.Err())
+	}
+	if current, err := b.isCurrent(ctx, l); err != nil || !current {
+		return err
+	}
+	// An unreadable object, such as a file with a bad sector, is replaced too.
+	switch err := b.repair(ctx, l); {
+	case err == nil:
+		b.addIntact(l, true)
+		return nil
+	case !errors.Is(err, replica.ErrNoCopy):
+		return fmt.Errorf("%w: %w", errRepair, err)
+	case readErr != nil:
+		return readErr
+	}
+	if !l.GetLost() {
+		if err := b.cfg.MayBeLost(ctx, l.GetStore(), l.GetKey(), l.GetSize()); err != nil {
+			return fmt.Errorf("it is missing or damaged, but is not marked as lost: %w", err)
+		}
+	}
+	if fault == paced.Missing {
+		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_MISSING, "")
+	} else {
+		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_CORRUPT, "")
+	}
+	return nil
+}
+
+// read returns the fault of a layer in its own store.
+func (b *batch) read(ctx context.Context, l meta.ScrubLayer) (fault paced.Fault, err error) {
+	source := b.cfg.Primary
+	if l.GetStore() != b.cfg.PrimaryName {
+		if l.GetLost() { // The whole store may be gone. Only the next import takes a layer from there again.
+			return paced.Missing, nil
+		}
+		if source, err = b.cfg.Imported(l.GetStore()); err != nil {
+			return paced.Intact, errors.Join(err, blobs.ErrUnavailable)
+		}
+	}
+	return b.reader.Check(ctx, source, layerAt(l.GetKey(), l))
+}
+
+// isCurrent reports whether the layer still has its key. It may have been collected, migrated or pushed again.
+func (b *batch) isCurrent(ctx context.Context, l meta.ScrubLayer) (current bool, err error) {
+	err = b.view(ctx, func(v *meta.View) error {
+		blob, err := v.StoredBlob(l.Digest)
+		current = blob.GetStore() == l.GetStore() && blob.GetKey() == l.GetKey()
+		return err
+	})
+	return current, err
+}
+
+// repair restores a layer from the replica. It returns replica.ErrNoCopy if there is no replica, or no intact copy.
+func (b *batch) repair(ctx context.Context, l meta.ScrubLayer) (err error) {
+	switch {
+	case b.replicaID == "":
+		return replica.ErrNoCopy
+	case l.GetStore() == b.cfg.PrimaryName:
+		err = b.cfg.Replica.Repair(ctx, layerAt(l.GetKey(), l))
+	default:
+		err = b.repairImported(ctx, l)
+	}
+	if errors.Is(err, replica.ErrNoCopy) { // A replica that is not mounted has no copies either (SCRUB-2).
+		if err := b.cfg.Replica.Probe(ctx); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// repairImported copies a layer of an imported store from the replica to a new key in the primary store (SCRUB-4). As in a
+// migration, an upload protects the key until the metadata refers to it (GC-1).
+func (b *batch) repairImported(ctx context.Context, l meta.ScrubLayer) error {
+	from, copied := b.cfg.Replica.Blobs, layerAt(meta.ReplicaKey(l.GetKey()), l)
+	if fault, err := b.reader.Check(ctx, from, copied); err != nil {
+		return err
+	} else if fault != paced.Intact {
+		return replica.ErrNoCopy
+	}
+	name := blobs.Name{Epoch: b.epoch, Upload: job.NewID(), Attempt: job.NewID()}
+	open := &metav1.OpenCopies{Id: name.Upload, Store: b.cfg.PrimaryName}
+	if err := b.propose(ctx, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: open}}); err != nil {
+		return fmt.Errorf("open an upload: %w", err)
+	}
+	in, err := b.reader.Open(ctx, from, copied)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(b.cfg.Replica.PrimaryKeys.PutKey(ctx, name.Key(0), l.GetSize(), in), in.Close()); err != nil {
+		return err
+	}
+	if err := errors.Join(b.reader.Copy(ctx, io.Discard, b.cfg.Primary, layerAt(name.Key(0), l)), b.cfg.Admit(ctx)); err != nil {
+		return err
+	}
+	commit := &metav1.CommitCopies{Id: name.Upload, From: l.GetStore(), Blobs: []*metav1.CopiedBlob{{Digest: l.Digest.Bytes(), Size: l.GetSize(), Key: name.Key(0)}}}
+	if err := b.propose(ctx, &metav1.Command{Kind: &metav1.Command_CommitCopies{CommitCopies: commit}}); err != nil {
+		return fmt.Errorf("commit the copy: %w", err)
+	}
+	b.cfg.Log.WarnContext(ctx, "repaired a blob of an imported store from the replica; it is now in the primary store", "digest", l.Digest.String(), "store", l.GetStore())
+	return nil
+}
+
+// checkCopy verifies the replica's copy of an intact layer, and notes a damaged one. A missing copy is noted only if no
+// copies were queued. Otherwise the replica's daily comparison finds it.
+func (b *batch) checkCopy(ctx context.Context, l meta.ScrubLayer) {
+	if b.replicaID == "" || !b.cfg.Replica.Verify || l.GetLost() || b.replicaFailed.Load() {
+		return
+	}
+	fault, err := b.reader.Check(ctx, b.cfg.Replica.Blobs, layerAt(meta.ReplicaKey(l.GetKey()), l))
+	if err == nil && (fault == paced.Intact || fault == paced.Missing && !b.replicaFull) {
+		return
+	}
+	if b.cfg.Replica.Probe(ctx) != nil { // The replica's own status reports the outage.
+		b.replicaFailed.Store(true)
+		return
+	}
+	if err != nil {
+		b.cfg.Log.WarnContext(ctx, "the scrub failed to read a blob in the replica", "digest", l.Digest.String(), "key", l.GetKey(), "error", err)
+		return
+	}
+	b.cfg.Log.WarnContext(ctx, "a blob is missing or damaged in the replica, and is copied again", "digest", l.Digest.String(), "key", l.GetKey())
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.badCopies = append(b.badCopies, &metav1.ReplicaCopy{Store: l.GetStore(), Key: l.GetKey()})
+}

@@ -1,0 +1,1 @@
+deniedCalls: [{method: GetScrub}, {method: StartScrub}, {method: CancelScrub}]
