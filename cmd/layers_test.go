@@ -96,6 +96,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*"},
 	"blobs/ecr":               {"blobs/remote"},
+	"cluster/scrub":           {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
 }
 
 // sharedLeaves maps a path prefix to a package that every package with that prefix may import, unless it is deterministic.
@@ -142,6 +143,7 @@ var allowedTestImports = map[string][]string{
 	"blobs/paced":           {"blobs/mem"},
 	"blobs/ecr":             {"blobs/remotetest"},
 	"cluster/replica":       {"blobs/*", "meta/kv"},
+	"cluster/scrub":         {"blobs/mem", "meta/kv"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

@@ -16,7 +16,7 @@ var features = []feature{
 	// Content.
 	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature,
 	// Lifecycle of content.
-	gcFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature,
+	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature,
 	// Access control.
 	accessFeature, accountFeature, sessionFeature,
 	// Other systems.

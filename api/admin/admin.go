@@ -47,6 +47,8 @@ type Config struct {
 	Backups    Backups
 	// Storage reports the state of the replica. It may be nil.
 	Storage Storage
+	// Scrub reports the state of the scrub. It may be nil.
+	Scrub Scrub
 	// Doctor diagnoses the cluster. If nil, DoctorService is unimplemented.
 	Doctor Doctor
 	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.

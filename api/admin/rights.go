@@ -38,7 +38,8 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}),
-		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage}),
+		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
+		serve(adminv1connect.NewScrubServiceHandler)(scrubService{c.Ledger, c.Scrub}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
@@ -108,6 +109,10 @@ var methods = map[string]method{
 
 	adminv1connect.StorageServiceGetStorageProcedure:              onCluster(policy.Review),
 	adminv1connect.StorageServiceApproveReplicaDeletionsProcedure: onCluster(policy.Administer).auditCall("replica.approve"),
+
+	adminv1connect.ScrubServiceGetScrubProcedure:    onCluster(policy.Review),
+	adminv1connect.ScrubServiceStartScrubProcedure:  onCluster(policy.Administer).auditCall("scrub.start"),
+	adminv1connect.ScrubServiceCancelScrubProcedure: onCluster(policy.Administer).auditCall("scrub.cancel"),
 
 	adminv1connect.OldStoreServiceListOldStoresProcedure:  onCluster(policy.Review),
 	adminv1connect.OldStoreServiceDecideOldStoreProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SETTLE_STORE),

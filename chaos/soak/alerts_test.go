@@ -252,8 +252,9 @@ func (w *monitored) nodesFail() {
 }
 
 // untriggeredAlerts lists the alerts that this test does not trigger, because they need an imported store, another cluster
-// secret, a restore, a scanner or a replica.
+// secret, a restore, a scanner, a replica or a pass of the scrub.
 var untriggeredAlerts = map[string]bool{
+	"PontoonLayersDamaged": true, "PontoonScrubOverdue": true,
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,

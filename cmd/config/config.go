@@ -40,6 +40,7 @@ type Config struct {
 	Log        LogConfig
 	Storage    StorageConfig
 	Replica    ReplicaConfig
+	Scrub      ScrubConfig
 	Stores     []OldStoreConfig
 	Cache      CacheConfig
 	Proxy      ProxyConfig

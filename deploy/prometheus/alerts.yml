@@ -188,6 +188,24 @@ groups:
           summary: "A layer is missing or damaged in the object store. See the log for its digest."
           description: "A layer was found to be missing or damaged in the last hour."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/storage.md#a-layer-is-lost
+      - alert: PontoonLayersDamaged
+        expr: max by (job) (pontoon_scrub_damaged_layers{job=~"pontoon.*"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} layer(s) are damaged. `pontoon storage status` lists the affected tags."
+          description: "The scrub has found damaged layers that it could not repair."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/scrub.md#damaged-layers
+      - alert: PontoonScrubOverdue
+        expr: >-
+          max by (job) (pontoon_scrub_oldest_check_age_seconds{job=~"pontoon.*"}
+          > 1.5 * (pontoon_scrub_interval_seconds{job=~"pontoon.*"} > 0))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some layers have not been verified for {{ $value | humanizeDuration }}."
+          description: "The oldest check of a layer is older than 1.5 times scrub.interval."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/scrub.md#troubleshooting
 
   - name: pontoon-tasks
     rules:

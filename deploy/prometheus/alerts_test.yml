@@ -349,6 +349,24 @@ tests:
           - {labels: '{alertname="PontoonLoginsBraked", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonAuditLost", severity="critical", job="pontoon-bad"}', value: 1}
 
+  - name: damaged layers, and an overdue scrub unless it is off
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_scrub_damaged_layers{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_scrub_damaged_layers{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_scrub_interval_seconds{job="pontoon-bad"}', values: 1000x15}
+      - {series: 'pontoon_scrub_interval_seconds{job="pontoon-well"}', values: 1000x15}
+      - {series: 'pontoon_scrub_interval_seconds{job="pontoon-off"}', values: 0x15}
+      - {series: 'pontoon_scrub_oldest_check_age_seconds{job="pontoon-bad"}', values: 1600x15}
+      - {series: 'pontoon_scrub_oldest_check_age_seconds{job="pontoon-well"}', values: 1400x15}
+      - {series: 'pontoon_scrub_oldest_check_age_seconds{job="pontoon-off"}', values: 9000x15}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PontoonLayersDamaged", severity="critical", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonScrubOverdue", severity="warning", job="pontoon-bad"}', value: 1}
+
   - name: states that last, and not the bucket of backups
     interval: 1m
     input_series:

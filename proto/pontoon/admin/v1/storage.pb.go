@@ -66,6 +66,7 @@ type GetStorageResponse struct {
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// Unset if this node has no replica configured.
 	Replica       *ReplicaStatus `protobuf:"bytes,3,opt,name=replica,proto3" json:"replica,omitempty"`
+	Scrub         *ScrubStatus   `protobuf:"bytes,10,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -117,6 +118,13 @@ func (x *GetStorageResponse) GetIndex() uint64 {
 func (x *GetStorageResponse) GetReplica() *ReplicaStatus {
 	if x != nil {
 		return x.Replica
+	}
+	return nil
+}
+
+func (x *GetStorageResponse) GetScrub() *ScrubStatus {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -357,12 +365,14 @@ var File_pontoon_admin_v1_storage_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_storage_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/admin/v1/storage.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x13\n" +
-	"\x11GetStorageRequest\"\x7f\n" +
+	"\x1epontoon/admin/v1/storage.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/admin/v1/scrub.proto\"\x13\n" +
+	"\x11GetStorageRequest\"\xb4\x01\n" +
 	"\x12GetStorageResponse\x12\x18\n" +
 	"\aprimary\x18\x01 \x01(\tR\aprimary\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x129\n" +
-	"\areplica\x18\x03 \x01(\v2\x1f.pontoon.admin.v1.ReplicaStatusR\areplica\"\x8a\x02\n" +
+	"\areplica\x18\x03 \x01(\v2\x1f.pontoon.admin.v1.ReplicaStatusR\areplica\x123\n" +
+	"\x05scrub\x18\n" +
+	" \x01(\v2\x1d.pontoon.admin.v1.ScrubStatusR\x05scrub\"\x8a\x02\n" +
 	"\rReplicaStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12?\n" +
 	"\rcomplete_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fcompleteTime\x12%\n" +
@@ -402,21 +412,23 @@ var file_pontoon_admin_v1_storage_proto_goTypes = []any{
 	(*HeldDeletion)(nil),                    // 3: pontoon.admin.v1.HeldDeletion
 	(*ApproveReplicaDeletionsRequest)(nil),  // 4: pontoon.admin.v1.ApproveReplicaDeletionsRequest
 	(*ApproveReplicaDeletionsResponse)(nil), // 5: pontoon.admin.v1.ApproveReplicaDeletionsResponse
-	(*timestamppb.Timestamp)(nil),           // 6: google.protobuf.Timestamp
+	(*ScrubStatus)(nil),                     // 6: pontoon.admin.v1.ScrubStatus
+	(*timestamppb.Timestamp)(nil),           // 7: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_storage_proto_depIdxs = []int32{
 	2, // 0: pontoon.admin.v1.GetStorageResponse.replica:type_name -> pontoon.admin.v1.ReplicaStatus
-	6, // 1: pontoon.admin.v1.ReplicaStatus.complete_time:type_name -> google.protobuf.Timestamp
-	3, // 2: pontoon.admin.v1.ReplicaStatus.held:type_name -> pontoon.admin.v1.HeldDeletion
-	0, // 3: pontoon.admin.v1.StorageService.GetStorage:input_type -> pontoon.admin.v1.GetStorageRequest
-	4, // 4: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:input_type -> pontoon.admin.v1.ApproveReplicaDeletionsRequest
-	1, // 5: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
-	5, // 6: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	6, // 1: pontoon.admin.v1.GetStorageResponse.scrub:type_name -> pontoon.admin.v1.ScrubStatus
+	7, // 2: pontoon.admin.v1.ReplicaStatus.complete_time:type_name -> google.protobuf.Timestamp
+	3, // 3: pontoon.admin.v1.ReplicaStatus.held:type_name -> pontoon.admin.v1.HeldDeletion
+	0, // 4: pontoon.admin.v1.StorageService.GetStorage:input_type -> pontoon.admin.v1.GetStorageRequest
+	4, // 5: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:input_type -> pontoon.admin.v1.ApproveReplicaDeletionsRequest
+	1, // 6: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
+	5, // 7: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_storage_proto_init() }
@@ -424,6 +436,7 @@ func file_pontoon_admin_v1_storage_proto_init() {
 	if File_pontoon_admin_v1_storage_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_scrub_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -165,6 +165,8 @@ type Command struct {
 	//	*Command_SetReplica
 	//	*Command_NoteReplica
 	//	*Command_ApproveReplicaDeletions
+	//	*Command_RequestScrub
+	//	*Command_NoteScrub
 	//	*Command_SetFreeze
 	//	*Command_PromoteContent
 	//	*Command_CreateWebhook
@@ -841,6 +843,24 @@ func (x *Command) GetApproveReplicaDeletions() *ApproveReplicaDeletions {
 	return nil
 }
 
+func (x *Command) GetRequestScrub() *RequestScrub {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RequestScrub); ok {
+			return x.RequestScrub
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteScrub() *NoteScrub {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_NoteScrub); ok {
+			return x.NoteScrub
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetFreeze() *SetFreeze {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetFreeze); ok {
@@ -1490,6 +1510,15 @@ type Command_ApproveReplicaDeletions struct {
 	ApproveReplicaDeletions *ApproveReplicaDeletions `protobuf:"bytes,282,opt,name=approve_replica_deletions,json=approveReplicaDeletions,proto3,oneof"`
 }
 
+type Command_RequestScrub struct {
+	// The scrub. Since version 10.
+	RequestScrub *RequestScrub `protobuf:"bytes,290,opt,name=request_scrub,json=requestScrub,proto3,oneof"`
+}
+
+type Command_NoteScrub struct {
+	NoteScrub *NoteScrub `protobuf:"bytes,291,opt,name=note_scrub,json=noteScrub,proto3,oneof"`
+}
+
 type Command_SetFreeze struct {
 	SetFreeze *SetFreeze `protobuf:"bytes,140,opt,name=set_freeze,json=setFreeze,proto3,oneof"`
 }
@@ -1788,6 +1817,10 @@ func (*Command_SetReplica) isCommand_Kind() {}
 func (*Command_NoteReplica) isCommand_Kind() {}
 
 func (*Command_ApproveReplicaDeletions) isCommand_Kind() {}
+
+func (*Command_RequestScrub) isCommand_Kind() {}
+
+func (*Command_NoteScrub) isCommand_Kind() {}
 
 func (*Command_SetFreeze) isCommand_Kind() {}
 
@@ -2696,8 +2729,10 @@ type InitCluster struct {
 	Epoch       string `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The cluster's command version (META-7), which is the highest version that the founder supports.
-	Version       uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
-	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Version uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	Name    string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// Turns the scrub on by default. Since version 10.
+	Scrub         bool `protobuf:"varint,6,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2765,6 +2800,13 @@ func (x *InitCluster) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *InitCluster) GetScrub() bool {
+	if x != nil {
+		return x.Scrub
+	}
+	return false
 }
 
 // OpenTerm is a leader's first command. No linearizable read is served until it is applied.
@@ -5584,12 +5626,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8c:\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x91;\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5676,7 +5718,10 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\vset_replica\x18\x98\x02 \x01(\v2\x1b.pontoon.meta.v1.SetReplicaH\x00R\n" +
 	"setReplica\x12B\n" +
 	"\fnote_replica\x18\x99\x02 \x01(\v2\x1c.pontoon.meta.v1.NoteReplicaH\x00R\vnoteReplica\x12g\n" +
-	"\x19approve_replica_deletions\x18\x9a\x02 \x01(\v2(.pontoon.meta.v1.ApproveReplicaDeletionsH\x00R\x17approveReplicaDeletions\x12<\n" +
+	"\x19approve_replica_deletions\x18\x9a\x02 \x01(\v2(.pontoon.meta.v1.ApproveReplicaDeletionsH\x00R\x17approveReplicaDeletions\x12E\n" +
+	"\rrequest_scrub\x18\xa2\x02 \x01(\v2\x1d.pontoon.meta.v1.RequestScrubH\x00R\frequestScrub\x12<\n" +
+	"\n" +
+	"note_scrub\x18\xa3\x02 \x01(\v2\x1a.pontoon.meta.v1.NoteScrubH\x00R\tnoteScrub\x12<\n" +
 	"\n" +
 	"set_freeze\x18\x8c\x01 \x01(\v2\x1a.pontoon.meta.v1.SetFreezeH\x00R\tsetFreeze\x12K\n" +
 	"\x0fpromote_content\x18\x8d\x01 \x01(\v2\x1f.pontoon.meta.v1.PromoteContentH\x00R\x0epromoteContent\x12H\n" +
@@ -5796,14 +5841,15 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x16\n" +
-	"\x06spared\x18\x04 \x03(\tR\x06spared\"\x92\x01\n" +
+	"\x06spared\x18\x04 \x03(\tR\x06spared\"\xa8\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\tR\x05epoch\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\rR\aversion\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"n\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12\x14\n" +
+	"\x05scrub\x18\x06 \x01(\bR\x05scrub\"n\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x125\n" +
@@ -6133,63 +6179,65 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetReplica)(nil),              // 77: pontoon.meta.v1.SetReplica
 	(*NoteReplica)(nil),             // 78: pontoon.meta.v1.NoteReplica
 	(*ApproveReplicaDeletions)(nil), // 79: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SetFreeze)(nil),               // 80: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 81: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 82: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 83: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 84: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 85: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 86: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 87: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 88: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 89: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 90: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 91: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 92: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 93: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 94: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 95: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 96: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 97: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 98: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 99: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 100: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 101: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 102: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 103: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 104: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 105: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 106: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 107: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 108: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 109: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 110: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 111: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 112: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 113: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 114: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 115: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 116: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 117: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 118: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),            // 119: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),              // 120: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 121: pontoon.meta.v1.RecordUpstream
-	(*Provenance)(nil),              // 122: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 123: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 124: pontoon.meta.v1.Refusal
-	(*Settings)(nil),                // 125: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 126: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 127: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 128: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 129: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 130: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 131: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 132: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 133: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 134: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 135: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 136: pontoon.meta.v1.CycleOutcome
+	(*RequestScrub)(nil),            // 80: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 81: pontoon.meta.v1.NoteScrub
+	(*SetFreeze)(nil),               // 82: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 83: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 84: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 85: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 86: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 87: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 88: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 89: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 90: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 91: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 92: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 93: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 94: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 95: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 96: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 97: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 98: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 99: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 100: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 101: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 102: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 103: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 104: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 105: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 106: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 107: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 108: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 109: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 110: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 111: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 112: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 113: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 114: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 115: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 116: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 117: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 118: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 119: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 120: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),            // 121: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),              // 122: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 123: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),              // 124: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 125: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 126: pontoon.meta.v1.Refusal
+	(*Settings)(nil),                // 127: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 128: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 129: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 130: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 131: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 132: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 133: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 134: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 135: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 136: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 137: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 138: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6259,81 +6307,83 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	77,  // 64: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
 	78,  // 65: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
 	79,  // 66: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	80,  // 67: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	81,  // 68: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	82,  // 69: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	83,  // 70: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	84,  // 71: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	85,  // 72: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	86,  // 73: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	87,  // 74: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	88,  // 75: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	89,  // 76: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	90,  // 77: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	91,  // 78: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	92,  // 79: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	93,  // 80: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	94,  // 81: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	95,  // 82: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	96,  // 83: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	97,  // 84: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	98,  // 85: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	99,  // 86: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	100, // 87: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	101, // 88: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	102, // 89: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	103, // 90: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	104, // 91: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	105, // 92: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	106, // 93: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	107, // 94: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	108, // 95: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	109, // 96: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	110, // 97: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	111, // 98: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	112, // 99: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	113, // 100: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	114, // 101: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	115, // 102: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	116, // 103: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	117, // 104: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	118, // 105: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	119, // 106: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	120, // 107: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	121, // 108: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	3,   // 109: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 110: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	122, // 111: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	123, // 112: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 113: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	124, // 114: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 115: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 116: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 117: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 118: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 119: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	125, // 120: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	126, // 121: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	127, // 122: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	128, // 123: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 124: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	129, // 125: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 126: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	130, // 127: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 128: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	131, // 129: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 130: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	132, // 131: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	133, // 132: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	134, // 133: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	135, // 134: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	136, // 135: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 136: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	137, // [137:137] is the sub-list for method output_type
-	137, // [137:137] is the sub-list for method input_type
-	137, // [137:137] is the sub-list for extension type_name
-	137, // [137:137] is the sub-list for extension extendee
-	0,   // [0:137] is the sub-list for field type_name
+	80,  // 67: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	81,  // 68: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	82,  // 69: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	83,  // 70: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	84,  // 71: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	85,  // 72: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	86,  // 73: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	87,  // 74: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	88,  // 75: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	89,  // 76: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	90,  // 77: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	91,  // 78: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	92,  // 79: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	93,  // 80: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	94,  // 81: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	95,  // 82: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	96,  // 83: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	97,  // 84: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	98,  // 85: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	99,  // 86: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	100, // 87: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	101, // 88: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	102, // 89: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	103, // 90: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	104, // 91: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	105, // 92: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	106, // 93: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	107, // 94: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	108, // 95: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	109, // 96: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	110, // 97: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	111, // 98: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	112, // 99: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	113, // 100: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	114, // 101: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	115, // 102: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	116, // 103: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	117, // 104: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	118, // 105: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	119, // 106: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	120, // 107: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	121, // 108: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	122, // 109: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	123, // 110: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 111: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 112: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	124, // 113: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	125, // 114: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 115: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	126, // 116: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 117: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 118: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 119: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 120: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 121: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	127, // 122: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	128, // 123: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	129, // 124: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	130, // 125: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 126: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	131, // 127: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 128: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	132, // 129: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 130: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	133, // 131: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 132: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	134, // 133: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	135, // 134: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	136, // 135: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	137, // 136: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	138, // 137: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 138: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	139, // [139:139] is the sub-list for method output_type
+	139, // [139:139] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6356,6 +6406,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_remote_proto_init()
 	file_pontoon_meta_v1_replica_proto_init()
 	file_pontoon_meta_v1_scanner_proto_init()
+	file_pontoon_meta_v1_scrub_proto_init()
 	file_pontoon_meta_v1_session_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_upstream_proto_init()
@@ -6427,6 +6478,8 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SetReplica)(nil),
 		(*Command_NoteReplica)(nil),
 		(*Command_ApproveReplicaDeletions)(nil),
+		(*Command_RequestScrub)(nil),
+		(*Command_NoteScrub)(nil),
 		(*Command_SetFreeze)(nil),
 		(*Command_PromoteContent)(nil),
 		(*Command_CreateWebhook)(nil),
