@@ -103,7 +103,8 @@ func extractKey(file string) ([]byte, error) {
 	if strings.Contains(string(text), "PRIVATE KEY-----") {
 		return nil, errors.New("the client key is truncated or damaged: copy the file again")
 	}
-	return nil, errors.New("found no -----BEGIN PRIVATE KEY----- for the client certificate: give the PEM key with --client-key-file")
+	// The message must not quote the PEM header, because the API would redact it as the start of a key.
+	return nil, errors.New("found no private key for the client certificate: give the PEM key with --client-key-file")
 }
 
 func encodeCertificates(all ...*x509.Certificate) (text []byte) {

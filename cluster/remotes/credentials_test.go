@@ -125,7 +125,7 @@ func TestInvalidClientCertificatesAreExplained(t *testing.T) {
 			{certificateSettings(certificate, string(legacy)), "passphrase"},
 			{certificateSettings(certificate, key[:100]), "key is truncated"},
 			{certificateSettings(certificate[:100], key), "certificate is truncated"},
-			{certificateSettings(certificate, ""), "give the PEM key"},
+			{certificateSettings(certificate, ""), "found no private key"},
 			{certificateSettings(certificate, "/etc/pontoon/tls.key"), "give the PEM key"},
 			{certificateSettings(key, certificate), "expected a PEM certificate"},
 			{certificateSettings("", key), "requires --client-cert-file"},
