@@ -130,7 +130,7 @@ func (c *Client) HeadManifest(ctx context.Context, repository, ref string) (v1.D
 
 // InspectManifest is like HeadManifest but also returns the response headers, which are untrusted.
 func (c *Client) InspectManifest(ctx context.Context, repository, ref string) (_ v1.Descriptor, _ http.Header, err error) {
-	defer c.wrapError(&err, "look up %s %s", repository, ref)
+	defer c.wrapError(&err, "look up %s", imageName(repository, ref))
 	resp, err := c.requestManifest(ctx, http.MethodHead, repository, ref)
 	var header http.Header
 	switch {
@@ -175,7 +175,7 @@ func (c *Client) rememberTag(repository string, d digest.Digest, ref string) {
 // or, for a tag, the digest that the registry reports. If a request by digest fails, it retries with the tag that
 // recently resolved to that digest. Ollama's registry requires this, as does registry.k8s.io for signatures.
 func (c *Client) GetManifest(ctx context.Context, repository, ref string) (_ Manifest, err error) {
-	defer c.wrapError(&err, "get %s %s", repository, ref)
+	defer c.wrapError(&err, "get %s", imageName(repository, ref))
 	m, err := c.getManifest(ctx, repository, ref)
 	e, ok := errors.AsType[*Error](err)
 	if tag, _ := c.tagOf.get([2]string{repository, ref}); tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
@@ -219,7 +219,7 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 // acknowledge it, the manifest is added to the subject's fallback tag. PutManifest returns ErrCorrupt if the registry
 // modifies the manifest.
 func (c *Client) PutManifest(ctx context.Context, repository, ref string, m Manifest) (err error) {
-	defer c.wrapError(&err, "put %s %s", repository, ref)
+	defer c.wrapError(&err, "put %s", imageName(repository, ref))
 	resp, err := c.putManifest(ctx, repository, ref, m)
 	if err != nil || resp.Header.Get("Oci-Subject") != "" {
 		return c.checkPrecondition(ctx, repository, ref, err)
@@ -296,7 +296,7 @@ func (c *Client) doWrite(ctx context.Context, r *request) (*response, error) {
 // DeleteManifest deletes only the tag if ref is a tag. If ref is a digest, it deletes the manifest and removes it from
 // its subject's fallback tag.
 func (c *Client) DeleteManifest(ctx context.Context, repository, ref string) (err error) {
-	defer c.wrapError(&err, "delete %s %s", repository, ref)
+	defer c.wrapError(&err, "delete %s", imageName(repository, ref))
 	r, err := c.newRequest(http.MethodDelete, repository, "manifests", ref)
 	if err != nil {
 		return err
@@ -315,4 +315,12 @@ func (c *Client) DeleteManifest(ctx context.Context, repository, ref string) (er
 		e.Kind = ErrUnsupported // Distribution 2 treats the tag as an invalid digest
 	}
 	return c.checkPrecondition(ctx, repository, ref, err)
+}
+
+// imageName returns REPOSITORY:TAG or REPOSITORY@DIGEST for an error message.
+func imageName(repository, ref string) string {
+	if strings.Contains(ref, ":") {
+		return repository + "@" + ref
+	}
+	return repository + ":" + ref
 }

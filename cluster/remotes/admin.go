@@ -116,7 +116,7 @@ func (r *Remotes) Check(ctx context.Context, row *metav1.Remote, image string) *
 	defer c.transport.CloseIdleConnections()
 	out := &adminv1.CheckRemoteResponse{}
 	if out.Digest, err = probe(ctx, c.Client, image); err != nil {
-		out.Problem = explain(row, err)
+		out.Problem = explain(row, err) + suggestOmittingHost(image, err)
 	}
 	if b := c.Budget(); b.Limit > 0 {
 		out.PullLimit, out.PullsRemaining, out.PullWindow = b.Limit, b.Remaining, durationpb.New(b.Window)
@@ -137,12 +137,21 @@ func probe(ctx context.Context, c *remote.Client, image string) (digest string, 
 	if image == "" {
 		return "", c.CheckLogin(ctx)
 	}
-	repository, ref, byDigest := strings.Cut(image, "@")
-	if !byDigest {
-		repository, ref, _ = strings.Cut(image, ":")
-	}
-	d, err := c.HeadManifest(ctx, repository, cmp.Or(ref, "latest"))
+	name, digest, _ := strings.Cut(image, "@")
+	repository, tag, _ := strings.Cut(name, ":")
+	d, err := c.HeadManifest(ctx, repository, cmp.Or(digest, tag, "latest"))
 	return d.Digest.String(), err
+}
+
+// suggestOmittingHost returns a hint if the lookup of an image may have failed because its name starts with a host, as in
+// docker pull. Many registries deny access to unknown names, which looks like a wrong password.
+func suggestOmittingHost(image string, err error) string {
+	host, _, hasPath := strings.Cut(image, "/")
+	badName := errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrDenied) || errors.Is(err, remote.ErrRejected)
+	if !badName || !hasPath || !strings.ContainsAny(host, ".:") {
+		return ""
+	}
+	return fmt.Sprintf("; if %.80q is the registry's host, omit it from the image name", host)
 }
 
 // explain returns the error text with a suggested fix.

@@ -205,6 +205,25 @@ func TestCheckVerifiesPasswordWithoutUsingPullQuota(t *testing.T) {
 	})
 }
 
+func TestCheckHandlesImageNamesFromOtherClients(t *testing.T) {
+	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
+		w.must(w.set("hub", hub))
+		digest := w.upstream.Tag("a/b", "1").String()
+		if got := w.nodes[1].Check(w.t.Context(), w.row("hub"), "a/b:moved@"+digest); got.GetDigest() != digest {
+			t.Errorf("a tag with a digest: got %v", got)
+		}
+		if got := w.nodes[1].Check(w.t.Context(), w.row("hub"), "a/b:2").GetProblem(); !strings.Contains(got, "look up a/b:2 ") {
+			t.Errorf("a missing tag: got %q", got)
+		}
+		for image, hasHost := range map[string]bool{"hub.test/a/b:1": true, "hub.test:5000/a/b:1": true, "a/b:2.0": false, "b:2.0": false} {
+			got := w.nodes[1].Check(w.t.Context(), w.row("hub"), image).GetProblem()
+			if got == "" || strings.Contains(got, "omit it") != hasHost {
+				t.Errorf("%s: got %q", image, got)
+			}
+		}
+	})
+}
+
 func TestConfiguredRemoteSharesLoginAndBypassesEgressFilter(t *testing.T) {
 	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
 		for _, n := range w.nodes {
