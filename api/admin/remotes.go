@@ -40,7 +40,8 @@ func (r remoteService) viewAsOwner(ctx context.Context, name string, fn func(cal
 	if err := meta.ParseRemoteName(name); err != nil {
 		return err
 	}
-	return viewAsCaller(ctx, r.ledger, meta.RemoteOwners(name), fn)
+	err := viewAsCaller(ctx, r.ledger, meta.RemoteOwners(name), fn)
+	return suggestProject(err, name, "a remote without a project belongs to the whole cluster")
 }
 
 func (r remoteService) find(ctx context.Context, name string) (row *metav1.Remote, err error) {

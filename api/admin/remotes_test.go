@@ -29,6 +29,7 @@ func TestAProjectSeesItsOwnRemotesAndTheAddressesOfSharedOnes(t *testing.T) {
 	f.want("root", "AddRemote", "{'name':'hub','settings':{'url':'https://hub.test','user':'hidden','shared':true}}", "'name':'hub'")
 	f.want("root", "AddRemote", "{'name':'hidden'}", "'name':'hidden'")
 	f.want("root", "AddRemote", "{'name':'hidden/r'}", "'name':'hidden/r'")
+	f.want("lead", "AddRemote", "{'name':'r'}", "permission_denied", "PROJECT/r")
 	f.want("lead", "AddRemote", "{'name':'pay/r','settings':{'user':'ann'}}", "'name':'pay/r'")
 	got := f.call("lead", "ListRemotes", "")
 	if strings.Contains(got, "hidden") || !strings.Contains(got, "hub.test") || !strings.Contains(got, "ann") {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -73,6 +74,18 @@ func (v callerView) authorize(verb policy.Verb, repository string) error {
 		return fmt.Errorf("%w; that is a single repository, and your permission is on the repositories below it, '%s/**'", err, repository)
 	}
 	return err
+}
+
+// suggestProject adds a hint to the denial that a project's admin gets if the name of a webhook or remote lacks the
+// project. reason says what such a name means.
+func suggestProject(err error, name, reason string) error {
+	e, ok := errors.AsType[*meta.Error](err)
+	if !ok || e.Kind != metav1.Kind_KIND_DENIED || meta.ParseTag(name) != nil {
+		return err
+	}
+	hinted := *e
+	hinted.Message += fmt.Sprintf("; %s: name it PROJECT/%s, such as team/%[2]s", reason, name)
+	return &hinted
 }
 
 func (v callerView) guard(repository string) meta.Guard {

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -46,24 +44,16 @@ func (s webhookService) CreateWebhook(ctx context.Context, req *adminv1.CreateWe
 		}
 		return v.Webhooks().Possible()
 	}); err != nil {
-		return nil, suggestProject(req, err)
+		if req.GetRepositories() == policy.Everything {
+			err = suggestProject(err, req.GetName(), "a webhook without a project applies to all repositories")
+		}
+		return nil, err
 	}
 	row, err := s.notifier.Prepare(ctx, req)
 	if err == nil {
 		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}}})
 	}
 	return &adminv1.CreateWebhookResponse{Name: req.GetName(), Options: req.GetOptions()}, err
-}
-
-// suggestProject adds a hint to the denial that a project's admin gets if the webhook's name lacks the project.
-func suggestProject(req *adminv1.CreateWebhookRequest, err error) error {
-	var e *meta.Error
-	if !errors.As(err, &e) || e.Kind != metav1.Kind_KIND_DENIED || req.GetRepositories() != policy.Everything || meta.ParseTag(req.GetName()) != nil {
-		return err
-	}
-	hinted := *e
-	hinted.Message += fmt.Sprintf("; a webhook without a project applies to all repositories: name it PROJECT/%s, such as team/%[1]s", req.GetName())
-	return &hinted
 }
 
 func (s webhookService) ListWebhooks(ctx context.Context, req *adminv1.ListWebhooksRequest) (*adminv1.ListWebhooksResponse, error) {
