@@ -30,7 +30,7 @@ func parse(t testing.TB, text string) *Schedule {
 
 func TestParseRejectsInvalidSchedules(t *testing.T) {
 	for text, reason := range map[string]string{
-		"": "got 0 fields", "* * * *": "got 4 fields", "0 0 0 * * *": "got 6 fields", "now and then": "got 3 fields",
+		"": "got 0 fields", "* * * *": "got 4 fields", "0 0 0 * * *": "got 6 fields", "now and then": "got 3 fields", "1h": "@every",
 		"60 * * * *": "expected 0 to 59", "* 24 * * *": `hour "24"`, "* * 0 * *": "expected 1 to 31", "* * * 13 *": "month", "* * * * 8": "expected 0 to 7",
 		"-1 * * * *": "minute", "9-5 * * * *": "begins after its end", "*/0 * * * *": "a step must be 1 or more", "*/-1 * * * *": "step", "1/2/3 * * * *": "2/3",
 		"1-2-3 * * * *": "2-3", ", * * * *": "is empty", "x * * * *": "got x", "0 3 31 2 *": "matches no date", "0 3 31 4,6,9,11 *": "matches no date",
