@@ -11,6 +11,8 @@ const (
 	basic, bearer = "basic", "bearer"
 	// maxChallenge limits the bytes of a challenge's realm, service and scope together.
 	maxChallenge = 4 << 10
+	// insufficientScope and invalidToken are error codes of a challenge (RFC 6750).
+	insufficientScope, invalidToken = "insufficient_scope", "invalid_token"
 )
 
 var (
@@ -27,9 +29,9 @@ type challenge struct {
 	scope string
 }
 
-// parseChallenge parses WWW-Authenticate, and reports whether it has the error insufficient_scope. It prefers Bearer with
-// a realm to Basic, so that the password is sent less often.
-func parseChallenge(h http.Header) (best challenge, insufficient bool) {
+// parseChallenge parses WWW-Authenticate, and also returns its error code, if any. It prefers Bearer with a realm to
+// Basic, so that the password is sent less often.
+func parseChallenge(h http.Header) (best challenge, code string) {
 	var all []challenge
 	for _, line := range h.Values("Www-Authenticate") {
 		for _, part := range challengePart.FindAllStringSubmatch(line, -1) {
@@ -38,7 +40,9 @@ func parseChallenge(h http.Header) (best challenge, insufficient bool) {
 				all = append(all, challenge{scheme: name})
 			} else if len(all) > 0 && all[len(all)-1].scheme == bearer {
 				all[len(all)-1].set(name, value)
-				insufficient = insufficient || name == "error" && strings.EqualFold(value, "insufficient_scope")
+				if name == "error" && code != insufficientScope {
+					code = strings.ToLower(value)
+				}
 			}
 		}
 	}
@@ -47,7 +51,7 @@ func parseChallenge(h http.Header) (best challenge, insufficient bool) {
 			best = c
 		}
 	}
-	return best, insufficient
+	return best, code
 }
 
 func (c *challenge) set(name, value string) {

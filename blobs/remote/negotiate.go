@@ -93,7 +93,7 @@ func (n *negotiation) attempt(ctx context.Context) (_ *response, again bool, err
 
 // adapt changes the negotiation according to an error response, and reports whether another attempt may succeed.
 func (n *negotiation) adapt(ctx context.Context, resp *response, e *Error, creds credentials) bool {
-	latest, insufficient := parseChallenge(resp.Header)
+	latest, code := parseChallenge(resp.Header)
 	denied := e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden
 	if latest.scheme == bearer && latest.realm == "" && n.chal.scheme == bearer {
 		latest.realm, latest.service = n.chal.realm, n.chal.service
@@ -107,8 +107,14 @@ func (n *negotiation) adapt(ctx context.Context, resp *response, e *Error, creds
 		again := creds.token != "" && !n.replacedToken && !n.r.expectDenial
 		n.refused, n.replacedToken = creds.token, true
 		return again
+	case denied && code == invalidToken && creds.token != "" && !n.replacedToken && !latest.sameIssuer(n.chal):
+		// nvcr.io names another token server for an expired token, and that server denies anonymous clients
+		// (NVIDIA/nvidia-container-toolkit#1945).
+		n.refused, n.replacedToken = creds.token, true
+		return true
 	case denied && latest.scheme != "" && !latest.sameIssuer(n.chal):
 		latest.scope = mergeScopes(latest.scope, n.r.scope)
+		n.refused = cmp.Or(creds.token, n.refused) // the negotiation may return to this token's server
 		n.adopt(latest, false)
 		return true
 	case denied && latest.scheme == bearer && !coversScope(n.chal.scope, latest.scope):
@@ -119,7 +125,7 @@ func (n *negotiation) adapt(ctx context.Context, resp *response, e *Error, creds
 	case denied && n.chal.scheme == basic && !n.renewedLogin:
 		n.renewedLogin = true
 		return n.renew(ctx, creds.login)
-	case insufficient: // a new token would have the same permissions and cost a login
+	case code == insufficientScope: // a new token would have the same permissions and cost a login
 		return false
 	case creds.token != "" && !n.replacedToken && n.mayRejectToken(e, latest):
 		n.refused, n.replacedToken = creds.token, true
@@ -213,8 +219,8 @@ func (n *negotiation) afterLoginError(ctx context.Context, loginErr error) (_ *r
 func (c *Client) answerRedirectTarget(ctx context.Context, r *request, resp *response, e *Error) (*response, error) {
 	var creds credentials
 	for range 2 { // the first token may come from the cache and have expired
-		chal, insufficient := parseChallenge(resp.Header)
-		if e.Status != http.StatusUnauthorized || chal.scheme != bearer || !r.isRead() || insufficient && creds.token != "" {
+		chal, code := parseChallenge(resp.Header)
+		if e.Status != http.StatusUnauthorized || chal.scheme != bearer || !r.isRead() || code == insufficientScope && creds.token != "" {
 			break
 		}
 		redirected := *r
