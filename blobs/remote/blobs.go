@@ -88,8 +88,12 @@ func (c *Client) OpenBlob(ctx context.Context, repository string, d digest.Diges
 	}
 	resp, err := c.requestBlob(ctx, http.MethodGet, repository, d, byteRange)
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusRequestedRangeNotSatisfiable {
-		if size, err := c.StatBlob(ctx, repository, d); err == nil && size == offset {
+		switch size, statErr := c.StatBlob(ctx, repository, d); {
+		case statErr != nil:
+		case size == offset:
 			return http.NoBody, size, nil
+		case size > offset: // go-containerregistry's registry accepts only ranges with an end (anchore/stereoscope#695)
+			resp, err = c.requestBlob(ctx, http.MethodGet, repository, d, fmt.Sprint(offset, "-", size-1))
 		}
 	}
 	if err != nil {
@@ -251,8 +255,9 @@ func (c *Client) MountBlob(ctx context.Context, repository, from string, d diges
 	r.url.RawQuery = query.Encode()
 	resp, err := c.doWrite(ctx, r)
 	switch {
-	case errors.Is(err, ErrDenied), errors.Is(err, ErrNotFound), errors.Is(err, ErrUnsupported), errors.Is(err, ErrRejected):
-		return false, nil // may concern only the source repository; the push will show
+	case errors.Is(err, ErrDenied), errors.Is(err, ErrNotFound), errors.Is(err, ErrUnsupported), errors.Is(err, ErrRejected),
+		statusOf(err) == http.StatusInternalServerError:
+		return false, nil // may concern only mounts or the source repository; the push will show
 	case err != nil:
 		return false, err
 	case resp.StatusCode != http.StatusCreated:
