@@ -208,7 +208,18 @@ func (resp *response) location() (*url.URL, error) {
 		return nil, &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "the response has no valid Location header"}
 	}
 	to.User = nil
+	if resp.StatusCode/100 == 2 && isMisaddressedUpload(to, resp.from) {
+		to.Scheme, to.Host = resp.from.Scheme, resp.from.Host
+	}
 	return to, nil
+}
+
+// isMisaddressedUpload reports whether an upload's location has lost the HTTPS scheme or the port of the URL that returned
+// it. That happens behind a proxy that does not forward them (distribution/distribution#996 and #2862).
+func isMisaddressedUpload(location, from *url.URL) bool {
+	lostTLS := location.Scheme == "http" && from.Scheme == "https"
+	lostPort := location.Scheme == from.Scheme && location.Port() == ""
+	return (lostTLS || lostPort) && strings.EqualFold(location.Hostname(), from.Hostname()) && strings.Contains(location.Path, "/blobs/uploads/")
 }
 
 // read returns the body and closes it. If the body has more than limit bytes, it returns the first ones and an error.
