@@ -15,14 +15,14 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
-// A registry behind a TLS proxy returns http:// locations until its public URL is configured.
+// A registry behind a proxy returns locations with its internal address until its public URL is configured.
 func TestUploadRecoversOnceTheRegistryReturnsAUsableLocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := remotetest.New(remotetest.Options{})
 		correct := registry.Fail(http.MethodPost, "/uploads/", 0, func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 			started := httptest.NewRecorder()
 			next.ServeHTTP(started, req)
-			w.Header().Set("Location", "http://upstream.test"+strings.TrimPrefix(started.Header().Get("Location"), remotetest.URL))
+			w.Header().Set("Location", "http://internal.test"+strings.TrimPrefix(started.Header().Get("Location"), remotetest.URL))
 			w.WriteHeader(started.Code)
 		})
 		content := bytes.Repeat(layer(), 32)
