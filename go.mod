@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	connectrpc.com/connect v1.21.1 // the admin API: gRPC and JSON over HTTP from one definition
+	filippo.io/age v1.3.2 // encrypted backups, in a format that the age program also reads
 	github.com/CycloneDX/cyclonedx-go v0.12.0 // make release: the bill of materials
 	github.com/KimMachineGun/automemlimit v1.0.2 // reads the memory limit from cgroups v1 and v2, however they are mounted
 	github.com/anishathalye/porcupine v1.3.1 // tests: checks histories for linearizability
@@ -63,6 +64,7 @@ require github.com/klauspost/compress v1.20.3 // backups and imported archives: 
 
 require (
 	cel.dev/expr v0.25.3 // indirect
+	filippo.io/hpke v0.4.0 // indirect
 	github.com/Azure/go-ntlmssp v0.1.1 // indirect
 	github.com/DataDog/zstd v1.5.7 // indirect
 	github.com/RaduBerinde/axisds v0.1.0 // indirect
