@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -126,6 +127,8 @@ func (v *verification) readAndCompare(ctx context.Context, s *source, p part) (l
 			if !p.copied { // with a copy nothing is lost; the node may just have freed space
 				v.addFinding(journal.Gap, s, p.File(), "%s was removed", label)
 			}
+		case errors.Is(err, crypt.ErrDamaged):
+			v.addFinding(journal.Edit, s, p.File(), "%s is damaged: %v", label, err)
 		case !errors.Is(err, errUnresponsive):
 			v.reportMissing("%s of node %s: %v", p.File(), s.name, err)
 		}

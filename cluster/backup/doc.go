@@ -5,7 +5,8 @@
 //
 //   - BACKUP-1: a backup is marked complete only after it was read back from storage and all checksums matched.
 //   - BACKUP-2: snapshots of the same index are byte-identical on all nodes of one release, so two leaders can safely
-//     write the same snapshot. Objects are only created, never replaced.
+//     write the same snapshot. Objects are only created, never replaced. With encryption, this holds for the decrypted
+//     bytes, which are the ones that are compared.
 //   - BACKUP-3: readers detect every missing or modified byte and name the file ([FileError]). They return only verified
 //     data.
 //   - BACKUP-4: memory use is limited to a few chunks, regardless of the size of the state.
@@ -16,14 +17,15 @@
 //     rejected, never rounded.
 //   - BACKUP-7: [LoadNewest] produces the newest readable state of a cluster, and reports any sign in the archive that a
 //     newer one existed.
+//   - BACKUP-8: a snapshot appears in a [Directory] only after its layers are durable there, and is removed before them.
 //
 // # Non-guarantees
 //
 //   - A log whose last segments are lost cannot be distinguished from a log that ended there.
-//   - Layers are not backed up, because they are already in the object store; package replica copies them. [Layers]
-//     and [DeepLayers] find missing ones.
-//   - Encryption is left to the store, and turning a loaded state into a running cluster is left to packages cmd and
-//     cluster.
+//   - An archive holds no layers, because they are already in the object store. [Layers] and [DeepLayers] find missing
+//     ones. A [Directory] holds layers, and package replica copies them.
+//   - Encryption is left to an archive of package crypt, and turning a loaded state into a running cluster is left to
+//     packages cmd and cluster.
 //
 // # Object names
 //

@@ -3,6 +3,8 @@ package backup
 import (
 	"errors"
 	"fmt"
+
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 )
 
 // Errors from reading a backup. Those that concern one file are wrapped in a FileError.
@@ -35,6 +37,17 @@ type FileError struct {
 func (e *FileError) Error() string { return e.File + " " + e.Err.Error() }
 
 func (e *FileError) Unwrap() error { return e.Err }
+
+// readError describes a failed read of a file. Encrypted data that is damaged becomes a FileError (BACKUP-3).
+func readError(file string, err error) error {
+	switch {
+	case errors.Is(err, crypt.ErrNoKey):
+		return err // It names the file.
+	case errors.Is(err, crypt.ErrDamaged):
+		return fileError(file, ErrAltered, "%v", crypt.ErrDamaged)
+	}
+	return fmt.Errorf("read %s: %w", file, err)
+}
 
 func fileError(file string, kind error, format string, args ...any) error {
 	return &FileError{File: file, Err: fmt.Errorf("%w: "+format, append([]any{kind}, args...)...)}

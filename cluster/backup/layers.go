@@ -96,15 +96,22 @@ func (c *layerChecker) stopListing() {
 	}
 }
 
-func (c *layerChecker) compare(row meta.ObjectItem) error {
+// liveLayer returns the layer that a live storage key holds.
+func liveLayer(v *meta.View, row meta.ObjectItem) (Layer, error) {
 	d := meta.Digest(row.GetLive().GetDigest())
-	blob, err := c.v.StoredBlob(d)
+	blob, err := v.StoredBlob(d)
+	if err == nil && blob == nil {
+		err = fmt.Errorf("the metadata lists key %s as live for %s, but has no such blob", row.Key, d)
+	}
+	return Layer{Digest: d, Blob: blob}, err
+}
+
+func (c *layerChecker) compare(row meta.ObjectItem) error {
+	l, err := liveLayer(c.v, row)
 	if err != nil {
 		return err
 	}
-	if blob == nil {
-		return fmt.Errorf("the metadata lists key %s as live for %s, but has no such blob", row.Key, d)
-	}
+	d, blob := l.Digest, l.Blob
 	listed, found, err := c.seek(row.Key)
 	if err == nil && !found && !blob.GetLost() && (c.unsorted || c.statCalls < maxStatChecks) {
 		listed.Size, found, err = c.stat(row.Key)
@@ -112,7 +119,6 @@ func (c *layerChecker) compare(row meta.ObjectItem) error {
 	if err != nil {
 		return err
 	}
-	l := Layer{Digest: d, Blob: blob}
 	switch {
 	case blob.GetLost():
 		l.Wrong = errLayerLost

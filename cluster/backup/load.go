@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -215,7 +216,7 @@ func (l *loader) handleReadError(err error) error {
 		return applyErr
 	}
 	l.lastGood, _ = l.state.Applied()
-	l.unreadable = true
+	l.unreadable = !errors.Is(err, crypt.ErrNoKey) // With the key, nothing is lost.
 	return fmt.Errorf("replay log: %w", err)
 }
 

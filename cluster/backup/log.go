@@ -142,7 +142,7 @@ func (l *Log) Read(ctx context.Context, s Listed) (*Segment, error) {
 		return nil, &FileError{File: s.Name, Err: ErrMissing}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read log: %w", err)
+		return nil, readError(s.Name, err)
 	}
 	out, err := decodeSegment(s.Name, body)
 	if err != nil {

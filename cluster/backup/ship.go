@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -201,7 +202,7 @@ func (s *shipper) put(ctx context.Context, segment *Segment) error {
 		return fmt.Errorf("archive the log: %w", err)
 	}
 	stored, err := s.k.cfg.Archive.Get(ctx, name)
-	if err != nil {
+	if err != nil && !errors.Is(err, crypt.ErrDamaged) && !errors.Is(err, crypt.ErrNoKey) {
 		return fmt.Errorf("read the archived log back: %w", err)
 	}
 	if !bytes.Equal(stored, body) {

@@ -145,7 +145,7 @@ func (b *bucketSource) get(ctx context.Context, file string, _ int64) ([]byte, e
 		return nil, &FileError{File: b.fullName(file), Err: ErrMissing}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", b.fullName(file), err)
+		return nil, readError(b.fullName(file), err)
 	}
 	return body, nil
 }

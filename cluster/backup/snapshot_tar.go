@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -50,8 +51,13 @@ func tarHeader(file string, size int64) *tar.Header {
 	return &tar.Header{Typeflag: tar.TypeReg, Name: file, Size: size, Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatUSTAR}
 }
 
-// OpenFile opens a snapshot file. The caller must close the snapshot.
+// OpenFile opens a snapshot file that is not encrypted. The caller must close the snapshot.
 func OpenFile(path string) (*Snapshot, error) {
+	return OpenFileWithKeys(path, crypt.Keys{Advice: "open it with its key"})
+}
+
+// OpenFileWithKeys is like OpenFile, but decrypts the file if it is encrypted.
+func OpenFileWithKeys(path string, keys crypt.Keys) (*Snapshot, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open snapshot: %w", err)
@@ -62,12 +68,23 @@ func OpenFile(path string) (*Snapshot, error) {
 	}
 	var s *Snapshot
 	if err == nil {
-		s, err = OpenTar(path, f, info.Size())
+		s, err = openDecrypted(path, f, info.Size(), keys)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return s, nil
+}
+
+func openDecrypted(path string, f *os.File, size int64, keys crypt.Keys) (*Snapshot, error) {
+	plain, size, err := keys.DecryptAt(path, f, size)
+	if err != nil {
+		return nil, fmt.Errorf("open snapshot: %w", readError(path, err))
+	}
+	return OpenTar(path, struct {
+		io.ReaderAt
+		io.Closer
+	}{plain, f}, size)
 }
 
 // OpenTar opens the snapshot file in the first size bytes of r. path is the name used in errors. Closing the snapshot
@@ -136,7 +153,7 @@ func (t *tarSource) checkTrailer(at, size int64) error {
 func (t *tarSource) checkZeros(at, n int64) error {
 	b := make([]byte, n)
 	if _, err := io.ReadFull(io.NewSectionReader(t.r, at, n), b); err != nil {
-		return fmt.Errorf("read %s: %w", t.path, err)
+		return readError(t.path, err)
 	}
 	if len(bytes.TrimLeft(b, "\x00")) > 0 {
 		return fileError(t.path, ErrAltered, "at byte %d, expected %d zero bytes", at, n)
@@ -148,7 +165,7 @@ func (t *tarSource) readError(err error, at, size int64) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fileError(t.path, ErrTruncated, "it has %d bytes, and no %s before byte %d", size, manifestName, at)
 	}
-	return fmt.Errorf("read %s: %w", t.path, err)
+	return readError(t.path, err)
 }
 
 func (t *tarSource) get(_ context.Context, file string, limit int64) ([]byte, error) {
@@ -158,7 +175,7 @@ func (t *tarSource) get(_ context.Context, file string, limit int64) ([]byte, er
 	}
 	body, err := io.ReadAll(io.LimitReader(io.NewSectionReader(section, 0, section.Size()), limit))
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", t.fullName(file), err)
+		return nil, readError(t.fullName(file), err)
 	}
 	return body, nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -146,7 +147,7 @@ func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
 		}
 	}
 	var damaged *FileError
-	if errors.As(err, &damaged) {
+	if errors.As(err, &damaged) || errors.Is(err, crypt.ErrNoKey) { // This node has the key, so the header is damaged.
 		err = errors.Join(err, k.removeFolder(ctx, place.Folder))
 	}
 	if err != nil {

@@ -57,7 +57,9 @@ type Config struct {
 	Trash      TrashConfig
 	Pulls      PullsConfig
 	Backup     BackupConfig
-	Audit      AuditConfig
+	// BackupEncryption holds the section backup.encryption.
+	BackupEncryption BackupEncryptionConfig
+	Audit            AuditConfig
 
 	Notifications NotificationsConfig
 	Egress        EgressConfig

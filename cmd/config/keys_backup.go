@@ -64,7 +64,7 @@ func backupKeys(c *Config) []key {
 	for i, key := range keys { // "" overrides a value inherited from storage.s3
 		keys[i].blank = key.blank || strings.HasPrefix(key.path, "backup.s3.") && key.path != "backup.s3.bucket"
 	}
-	return keys
+	return append(keys, backupEncryptionKeys(&c.BackupEncryption)...)
 }
 
 // backupSchedule validates backup.schedule.
@@ -97,6 +97,7 @@ func (c *Config) resolveBackup(p *parser) {
 }
 
 func (c *Config) checkBackup(p *parser) {
+	c.BackupEncryption.check(p)
 	b := c.Backup
 	if b.Directory != "" && b.ownBucket {
 		p.problem("backup", "both directory and s3 are set, expected one")

@@ -56,6 +56,7 @@ func (l *Loaded) Examine(ctx context.Context, h Host, occasion Occasion) error {
 	v.checkACME()
 	v.checkIssuers()
 	v.checkTokenServer()
+	v.checkBackupKeys()
 	v.checkListener()
 	v.checkNodes(ctx)
 	if occasion != Elsewhere && len(l.keys.problems) == 0 {

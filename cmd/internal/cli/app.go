@@ -28,6 +28,9 @@ type app struct {
 	configuredSocket string
 	registryConn     *connection
 
+	// decryption holds --identity and the keys that decrypt backups.
+	decryption decryption
+
 	// addConnectionFlags adds the connection flags to the commands that a text suggests. It is nil if no such flag was given.
 	addConnectionFlags func(text string) string
 }

@@ -84,6 +84,7 @@ func newAudit(a *app) *cobra.Command {
 	f.Var(timeOrAge{&q.Since}, "since", "show records since this time: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
 	f.Var(timeOrAge{&q.Until}, "until", "show records before this time, in the same formats as --since")
 	f.String("from", "", auditFromUsage)
+	a.addIdentityFlag(cmd)
 	cmd.AddCommand(newAuditVerify(a), newAuditRetention(a))
 	return cmd
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"connectrpc.com/connect"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	trail "github.com/pontoon-registry/pontoon/cluster/audit"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -27,9 +29,29 @@ func (a *app) openAuditSource(cmd *cobra.Command) (auditSource, error) {
 			return nil, err
 		}
 		files.AdminActions = admin.AuditActions()
-		return files, nil
+		return files, a.decryptAuditFiles(cmd.Context(), files)
+	}
+	if len(a.decryption.files) > 0 {
+		return nil, usageErrorf(cmd, "--identity needs --from: a node decrypts with backup.encryption.identityfile")
 	}
 	return nodeAuditSource{a}, nil
+}
+
+// decryptAuditFiles supplies the keys for files that were copied from encrypted backups.
+func (a *app) decryptAuditFiles(ctx context.Context, files *trail.Reading) error {
+	var configured config.BackupEncryptionConfig
+	c, loadErr := config.Load(a.configPath, a.process.Host)
+	if loadErr == nil { // Plain files and --identity need no configuration.
+		configured = c.BackupEncryption
+	}
+	keys, err := a.backupKeys(configured)
+	if err != nil {
+		return err
+	}
+	if err := files.Decrypt(ctx, keys); err != nil {
+		return errors.Join(err, loadErr)
+	}
+	return nil
 }
 
 type nodeAuditSource struct{ app *app }

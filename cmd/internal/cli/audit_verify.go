@@ -57,5 +57,6 @@ func newAuditVerify(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().String("from", "", auditFromUsage)
+	a.addIdentityFlag(cmd)
 	return cmd
 }

@@ -13,5 +13,5 @@ var snapshotService = newService(adminv1connect.NewSnapshotServiceClient)
 func newSnapshot(a *app) *cobra.Command {
 	return group("snapshot", "Back up and restore the cluster's metadata",
 		newSnapshotSave(a), newSnapshotList(a), newSnapshotInspect(a), newSnapshotVerify(a), newSnapshotRestore(a),
-		newSnapshotDelete(a), newSnapshotExpire(a))
+		newSnapshotDelete(a), newSnapshotExpire(a), newSnapshotKeygen(a))
 }

@@ -46,6 +46,7 @@ func newSnapshotInspect(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&selection.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
 	cmd.Flags().StringVar(&selection.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
 	cmd.Flags().BoolVar(&tags, "tags", false, "also list every tag")
+	a.addIdentityFlag(cmd)
 	return cmd
 }
 

@@ -70,6 +70,23 @@ type storedSnapshot struct {
 	Complete    bool   `json:"complete"`
 }
 
+// list returns the snapshots in a self-contained backup or a backup location.
+func (s *snapshotSource) list(ctx context.Context) ([]storedSnapshot, error) {
+	all := []storedSnapshot{}
+	if s.directory != nil {
+		files, err := s.directory.Snapshots()
+		for _, x := range files {
+			all = append(all, storedSnapshot{x.Path, x.ClusterID, x.Incarnation, x.Index, x.Size, true})
+		}
+		return all, err
+	}
+	stored, err := backup.List(ctx, s.archive, s.selector.ClusterID)
+	for _, x := range stored {
+		all = append(all, storedSnapshot{x.Folder, x.ClusterID, x.Incarnation, x.Index, x.Size, x.Complete})
+	}
+	return all, err
+}
+
 // listStoredSnapshots lists the snapshots in a backup location. It uses only object names, and reads no contents.
 func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
 	c, err := config.Load(a.configPath, a.process.Host)
@@ -81,16 +98,12 @@ func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
 		return withSnapshotExitCode(err)
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	if s.archive == nil {
+	if s.file != "" {
 		return &usageError{text: fmt.Sprintf("%s is a file with a single snapshot: use pontoon snapshot inspect to show it", src)}
 	}
-	stored, err := backup.List(ctx, s.archive, s.selector.ClusterID)
+	all, err := s.list(ctx)
 	if err != nil {
 		return err
-	}
-	all := []storedSnapshot{}
-	for _, x := range stored {
-		all = append(all, storedSnapshot{x.Folder, x.ClusterID, x.Incarnation, x.Index, x.Size, x.Complete})
 	}
 	if a.wantsJSON() {
 		return a.showJSON(struct {

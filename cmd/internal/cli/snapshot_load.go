@@ -34,10 +34,15 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if err != nil {
 		return nil, err
 	}
+	keys, err := a.backupKeys(c.BackupEncryption)
+	if err != nil {
+		return nil, err
+	}
 	source, err := openSnapshotSource(ctx, c, selection.src)
 	if err != nil {
 		return nil, withSnapshotExitCode(err)
 	}
+	source.decryptWith(a.warnOfPlain(keys))
 	snap, err := source.open(ctx, selection.cluster, target)
 	if err != nil {
 		return nil, errors.Join(withSnapshotExitCode(err), source.close())
@@ -45,7 +50,11 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if source.selector.Name != "" && selection.to == "" {
 		target.Index = snap.Manifest().Index
 	}
-	return &openedSnapshot{Snapshot: snap, target: target, source: source}, nil
+	opened := &openedSnapshot{Snapshot: snap, target: target, source: source}
+	if err := snap.CheckLogKey(ctx, target); err != nil {
+		return nil, errors.Join(err, opened.Close())
+	}
+	return opened, nil
 }
 
 // Close closes the snapshot and its backup location.

@@ -40,6 +40,8 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			"the old cluster, even if that cluster is still running.\n\n" +
 			"The command fails if layers that the snapshot needs may have been deleted. With --accept-missing, it checks every\n" +
 			"layer, lists the missing ones and marks them as lost. Pushing a lost layer again repairs it.\n\n" +
+			"A directory from `pontoon snapshot save --layers` needs no store of the old cluster. The command copies its layers\n" +
+			"into the configured store, which should be empty and then belongs to the new cluster.\n\n" +
 			"A restore to an earlier time restores images, but not permissions. Access rules, secrets and disabled accounts come\n" +
 			"from the cluster's newest state in the backup location. Revocations after that state are lost. If the newest state\n" +
 			"is unavailable (SRC is a file, or the backup has a gap or is damaged) and secrets exist, the command asks whether\n" +
@@ -64,6 +66,7 @@ func newSnapshotRestore(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false, "check every layer, list the missing ones, mark them as lost, and continue")
 	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false, "revoke all robot secrets and personal access tokens, even if the newest permissions are available")
 	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false, "keep all secrets without asking if the newest permissions are unavailable")
+	a.addIdentityFlag(cmd)
 	return cmd
 }
 
@@ -77,6 +80,11 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	} else if err != nil {
 		return &exitError{exitConflict, err}
 	}
+	from, err := a.openSnapshot(ctx, c.Config, opts.snapshotSelection) // first, so that nothing is written without the key
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, from.Close()) }()
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil { // the layer store may be inside it
 		return fmt.Errorf("create cluster.datadir: %w", err)
 	}
@@ -86,11 +94,6 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	from, err := a.openSnapshot(ctx, c.Config, opts.snapshotSelection)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, from.Close()) }()
 	into, err := cluster.OpenRestoration(c.Cluster.DataDir)
 	if err != nil {
 		return err
@@ -100,7 +103,13 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if result.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
 		return err
 	}
-	if err := result.checkLayersKept(ctx, store.OwnerMark(log), opts.acceptMissing); err != nil {
+	dir := from.source.directory
+	if dir != nil {
+		err = checkStoreMayBeFilled(ctx, store, result.System)
+	} else {
+		err = result.checkLayersKept(ctx, store.OwnerMark(log), opts.acceptMissing)
+	}
+	if err != nil {
 		return err
 	}
 	if result.permissions, err = a.bootstrapWithPermissions(ctx, into, from, result.Loaded); err != nil {
@@ -112,14 +121,18 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err := a.warnOfMissingSecret(c.Config, into.View()); err != nil {
 		return err
 	}
-	if opts.acceptMissing {
-		if err := a.markMissingLayers(ctx, into, store, result); err != nil {
-			return err
-		}
+	if dir != nil {
+		result.filled, err = a.restoreLayers(ctx, dir, into, store, opts.acceptMissing)
+	} else if opts.acceptMissing {
+		err = a.markMissingLayers(ctx, into, store, result)
+	}
+	if err != nil {
+		return err
 	}
 	if result.system, err = into.Finish(); err != nil {
 		return err
 	}
+	result.ownsStore = dir != nil && a.claimFilledStore(ctx, store, result.system)
 	return a.showRestoredSnapshot(c.Config, result)
 }
 
@@ -146,6 +159,10 @@ type restoredSnapshot struct {
 	// not found.
 	checkReason string
 	missing     []backup.Layer
+	// filled describes the layers that were restored from a self-contained backup, and is nil otherwise. ownsStore is true if
+	// the store now belongs to the new cluster.
+	filled    *layerTally
+	ownsStore bool
 }
 
 // checkLayersKept fails if garbage collection may have deleted layers of the state, unless acceptMissing is set. It does
@@ -225,7 +242,11 @@ func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot)
 			Epoch    string               `json:"epoch"`
 			Missing  []missingLayer       `json:"missing"`
 			Rights   *restoredPermissions `json:"rights"`
-		}{true, summarizeState(restored.Loaded), restored.system.GetClusterId(), restored.system.GetEpoch(), []missingLayer{}, restored.permissions}
+			Layers   *layerTally          `json:"layers,omitempty"`
+		}{true, summarizeState(restored.Loaded), restored.system.GetClusterId(), restored.system.GetEpoch(), []missingLayer{}, restored.permissions, restored.filled}
+		if restored.filled != nil {
+			out.Missing = restored.filled.Missing
+		}
 		for _, l := range restored.missing {
 			out.Missing = append(out.Missing, newMissingLayer(l))
 		}
@@ -241,6 +262,10 @@ func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot)
 }
 
 func writeMissingLayers(w io.Writer, restored *restoredSnapshot) {
+	if restored.filled != nil {
+		_, _ = fmt.Fprintln(w)
+		restored.filled.write(w)
+	}
 	if restored.checkReason != "" {
 		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", restored.checkReason, len(restored.missing))
 	}
@@ -252,12 +277,16 @@ func writeMissingLayers(w io.Writer, restored *restoredSnapshot) {
 func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSnapshot) {
 	_, _ = fmt.Fprintf(w, "\nWhat to do next:\n"+
 		"  1. Start this node: pontoon serve. `pontoon status` shows when it is ready, and `pontoon repo list` shows its contents.\n"+
-		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this node. They join as new nodes.\n"+
-		"  3. Nothing is deleted from the store yet. If the old cluster is permanently gone and you restored the right point in time:\n"+
-		"     pontoon gc take-ownership --from %s\n"+
-		"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
-		"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n"+
-		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", restored.from.ClusterID, restored.from.Epoch)
+		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this node. They join as new nodes.\n")
+	if restored.ownsStore {
+		_, _ = fmt.Fprintf(w, "  3. The store belongs to the new cluster. Pull some images to check it.\n")
+	} else {
+		_, _ = fmt.Fprintf(w, "  3. Nothing is deleted from the store yet. If the old cluster is permanently gone and you restored the right point in time:\n"+
+			"     pontoon gc take-ownership --from %s\n"+
+			"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
+			"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n", restored.from.ClusterID, restored.from.Epoch)
+	}
+	_, _ = fmt.Fprintf(w, "  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
 	if c.Cluster.ID != "" && c.Cluster.ID != restored.system.GetClusterId() {
 		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, restored.system.GetClusterId())
 	}

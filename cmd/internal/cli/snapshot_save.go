@@ -2,15 +2,19 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -22,27 +26,44 @@ import (
 type snapshotSaveOptions struct {
 	file         string
 	hold, noWait bool
+	// layers makes file a self-contained backup. The other flags apply only to that.
+	layers, quick, prune, acceptMissing bool
 }
 
 func newSnapshotSave(a *app) *cobra.Command {
 	var opts snapshotSaveOptions
 	cmd := &cobra.Command{
-		Use: "save [FILE]", Short: "Save a snapshot to the backup location or to a file",
-		Long: "Save a snapshot of the cluster's metadata, including every acknowledged write. A snapshot contains no layers. They\n" +
+		Use: "save [FILE | DIR --layers]", Short: "Save a snapshot to the backup location, to a file, or with its layers to a directory",
+		Long: "Save a snapshot of the cluster's metadata, including every acknowledged write. Without --layers, the layers\n" +
 			"remain in the object store, which keeps the layers that a snapshot needs.\n\n" +
 			"Without FILE, the leader writes the snapshot to the backup location (the backup section of the configuration) and\n" +
 			"verifies it, and the command waits for the result. With FILE, the snapshot is written to this machine. The file\n" +
 			"gets its final name only after it is verified.\n\n" +
+			"With DIR and --layers, the command also copies every layer from the configured stores to DIR and verifies its\n" +
+			"digest. A restore from DIR needs no store of this cluster. When repeated, also after an interruption, the command\n" +
+			"copies only the layers that DIR lacks or that are damaged there. The snapshot appears in DIR after its last layer.\n" +
+			"Run it on a host with a node's configuration.\n\n" +
+			"If the node has backup.encryption, the snapshot is encrypted. Layers are not.\n\n" +
 			"A snapshot protects its layers according to backup.keep and backup.keepfor. For a file, only backup.keepfor\n" +
 			"applies. With --hold, it protects them until you run `pontoon snapshot delete`.",
-		Example: "  pontoon snapshot save\n  pontoon snapshot save before-upgrade.tar --hold",
+		Example: "  pontoon snapshot save\n  pontoon snapshot save before-upgrade.tar --hold\n  pontoon snapshot save /mnt/backup --layers --prune",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 || opts.noWait && len(args) == 1 {
 				return usageErrorf(cmd, "expected at most one file, and none with --no-wait")
 			}
+			if opts.layers && (len(args) == 0 || args[0] == "") {
+				return usageErrorf(cmd, "--layers needs a directory")
+			}
+			if !opts.layers && (opts.quick || opts.prune || opts.acceptMissing || len(a.decryption.files) > 0) {
+				return usageErrorf(cmd, "--quick, --prune, --accept-missing and --identity need --layers")
+			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if opts.layers {
+				opts.file = args[0]
+				return a.saveWithLayers(cmd.Context(), opts)
+			}
 			if _, err := a.connect(cmd.Context()); err != nil { // fail before a file is created
 				return err
 			}
@@ -55,6 +76,11 @@ func newSnapshotSave(a *app) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&opts.hold, "hold", false, "keep the snapshot and its layers until you delete the snapshot")
 	cmd.Flags().BoolVar(&opts.noWait, "no-wait", false, "request the snapshot from the leader without waiting for it")
+	cmd.Flags().BoolVar(&opts.layers, "layers", false, "write a self-contained backup to DIR: the snapshot and all its layers")
+	cmd.Flags().BoolVar(&opts.quick, "quick", false, "with --layers, check only the size of layers that DIR already has, not their digest")
+	cmd.Flags().BoolVar(&opts.prune, "prune", false, "with --layers, delete older snapshots in DIR, and the layers that only they need")
+	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false, "with --layers, save the snapshot even if layers are missing or damaged in the store")
+	a.addIdentityFlag(cmd)
 	return cmd
 }
 
@@ -108,7 +134,7 @@ func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err err
 	if err != nil {
 		return fmt.Errorf("save snapshot to %s: %w", path, err)
 	}
-	if err := verifySavedFile(ctx, f.Name(), written); err != nil {
+	if err := verifySavedFile(ctx, f, written); err != nil {
 		return fmt.Errorf("save snapshot to %s: read back: %w", path, err)
 	}
 	// Unlike a rename, a link never replaces a file that was created in the meantime.
@@ -159,15 +185,27 @@ func (a *app) downloadSnapshot(ctx context.Context, hold bool, f *os.File, id *s
 	return written, f.Sync()
 }
 
-// verifySavedFile verifies the file and compares its checksum with the one that the node reported.
-func verifySavedFile(ctx context.Context, path string, w *adminv1.WrittenSnapshot) error {
-	s, err := backup.OpenFile(path)
+// errFileDiffers reports that a saved file does not have the checksum that the node reported.
+var errFileDiffers = errors.New("the file differs from the snapshot that the node sent")
+
+// verifySavedFile verifies the file and compares its checksum with the one that the node reported. For an encrypted file, that is
+// the checksum of the whole file, so no key is needed.
+func verifySavedFile(ctx context.Context, f *os.File, w *adminv1.WrittenSnapshot) error {
+	if crypt.IsEncrypted(f) {
+		sum := sha256.New()
+		err := blobs.CopyExactly(ctx, sum, io.NewSectionReader(f, 0, math.MaxInt64), w.GetSize())
+		if err == nil && string(sum.Sum(nil)) != string(w.GetSha256()) {
+			err = errFileDiffers
+		}
+		return err
+	}
+	s, err := backup.OpenFile(f.Name())
 	if err != nil {
 		return err
 	}
 	err = s.Verify(ctx, nil)
 	if err == nil && string(s.SHA256()) != string(w.GetSha256()) {
-		err = errors.New("the file differs from the snapshot that the node sent")
+		err = errFileDiffers
 	}
 	return errors.Join(err, s.Close())
 }

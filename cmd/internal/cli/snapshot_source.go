@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
@@ -52,8 +53,15 @@ func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 
 // open opens the snapshot from which the target can be reached. The caller must close it.
 func (s *snapshotSource) open(ctx context.Context, clusterID string, to backup.Target) (*backup.Snapshot, error) {
+	if s.directory != nil && s.file == "" {
+		newest, err := s.directory.Newest(clusterID)
+		if err != nil {
+			return nil, err
+		}
+		s.file = newest.Path
+	}
 	if s.file != "" {
-		return backup.OpenFile(s.file)
+		return backup.OpenFileWithKeys(s.file, s.keys)
 	}
 	sel := s.selector
 	if clusterID != "" {
@@ -142,11 +150,19 @@ func openBucketSource(ctx context.Context, c *config.Config, src string) (blobs.
 func (s *snapshotSource) openPath(ctx context.Context, src string) error {
 	root, sel, _ := splitArchivePath(filepath.ToSlash(src))
 	info, err := os.Stat(src)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !info.IsDir():
+	}
+	if !info.IsDir() {
 		s.file = src
+	}
+	if dir, ok := backup.FindDirectory(src); ok {
+		if s.directory, err = backup.OpenDirectory(ctx, dir); err == nil {
+			s.close = s.directory.Close
+		}
+		return err
+	}
+	if s.file != "" {
 		return nil
 	}
 	s.selector = sel
@@ -159,17 +175,27 @@ const snapshotSourceHelp = "SRC is one of:\n" +
 	"  latest                    the newest snapshot in the configured backup location, and the log that follows it\n" +
 	"  NAME                      a snapshot in that location, as shown by `pontoon snapshot list`\n" +
 	"  s3://BUCKET[/PREFIX]      the newest snapshot in another bucket; PREFIX is its rootdirectory, other settings are unchanged\n" +
-	"  DIRECTORY                 the newest snapshot in a backup directory\n" +
+	"  DIRECTORY                 the newest snapshot in a backup directory, or in one from `pontoon snapshot save --layers`\n" +
 	"  FILE.tar                  a snapshot that was saved to a file\n" +
 	"A bucket or directory can be followed by /pontoon-backup/CLUSTER[/INCARNATION[/full/SNAPSHOT]].\n"
 
-// snapshotSource is a snapshot file or a backup location.
+// snapshotSource is a snapshot file, a self-contained backup or a backup location.
 type snapshotSource struct {
-	// file is the path of a snapshot file. If it is empty, the snapshots are in archive.
-	file     string
-	archive  blobs.Archive
-	selector backup.Selector
-	close    func() error
+	// file is the path of a snapshot file. If it is empty, the snapshots are in directory or archive.
+	file string
+	// directory is the self-contained backup that the source is or belongs to, or nil.
+	directory *backup.Directory
+	keys      crypt.Keys
+	archive   blobs.Archive
+	selector  backup.Selector
+	close     func() error
+}
+
+// decryptWith makes s decrypt what it reads.
+func (s *snapshotSource) decryptWith(keys crypt.Keys) {
+	if s.keys = keys; s.archive != nil {
+		s.archive = keys.Archive(s.archive)
+	}
 }
 
 // snapshotName matches a name from `pontoon snapshot list`: a folder in the backup location, or its last element.

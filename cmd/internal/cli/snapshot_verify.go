@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
@@ -28,7 +29,8 @@ func newSnapshotVerify(a *app) *cobra.Command {
 		Use: "verify SRC", Short: "Verify that a snapshot is complete and can be restored",
 		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
 			"hash. --blobs also checks that each required layer is in the store. --deep reads every layer, which takes as long\n" +
-			"as pulling all images once. The command changes nothing and needs no running node.\n\n" +
+			"as pulling all images once. The command changes nothing and needs no running node. For a directory from\n" +
+			"`pontoon snapshot save --layers`, it checks the layers in that directory, also without --blobs.\n\n" +
 			snapshotSourceHelp + "\n" +
 			"A restore to an earlier time takes its permissions from the newest state, so also verify latest. The metadata is\n" +
 			"unpacked temporarily under $TMPDIR. Problems are listed, and the exit code is then 1.",
@@ -43,6 +45,7 @@ func newSnapshotVerify(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
 	cmd.Flags().BoolVar(&opts.blobs, "blobs", false, "check that each layer is in the store and has the right size")
 	cmd.Flags().BoolVar(&opts.deep, "deep", false, "read each layer and verify its digest")
+	a.addIdentityFlag(cmd)
 	return cmd
 }
 
@@ -60,7 +63,12 @@ func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) (e
 	if err != nil {
 		return err
 	}
-	state, err := a.loadTemporary(ctx, c.Config, opts.snapshotSelection)
+	from, err := a.openSnapshot(ctx, c.Config, opts.snapshotSelection)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, from.Close()) }()
+	state, err := a.unpackTemporary(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -69,10 +77,13 @@ func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) (e
 		return err
 	}
 	result := &snapshotVerification{State: summarizeState(state.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
-	if opts.blobs || opts.deep {
-		if err := a.verifyLayers(ctx, c.Config, state, opts.deep, result); err != nil {
-			return err
-		}
+	if dir := from.source.directory; dir != nil {
+		err = a.verifySavedLayers(ctx, dir, state, opts.deep, result)
+	} else if opts.blobs || opts.deep {
+		err = a.verifyLayers(ctx, c.Config, state, opts.deep, result)
+	}
+	if err != nil {
+		return err
 	}
 	if a.wantsJSON() {
 		err = a.showJSON(result)
@@ -114,6 +125,19 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 		}
 		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) { line.count("reading layers", read.Add(n), 0, units.Bytes) })
 	}, func(reason error) error { return reason })
+}
+
+// verifySavedLayers checks the layers in a self-contained backup.
+func (a *app) verifySavedLayers(ctx context.Context, dir *backup.Directory, state *temporaryState, deep bool, result *snapshotVerification) error {
+	v, tally := state.View(), a.newLayerTally("checking layers")
+	defer v.Close()
+	defer tally.line.end()
+	err := dir.CheckLayers(ctx, v, config.OwnStore, deep, tally.add)
+	result.Layers, result.Bytes, result.Wrong = tally.Layers, tally.Bytes, tally.Missing
+	if err == nil && tally.Lost > 0 {
+		verb.Warn(a.err, []string{tally.lostWarning()})
+	}
+	return err
 }
 
 func (v *snapshotVerification) write(w io.Writer, l *backup.Loaded) {

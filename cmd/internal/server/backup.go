@@ -2,8 +2,15 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash"
 	"io"
+	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -13,10 +20,21 @@ import (
 
 // backups implements admin.Backups. It holds the backup job, which runs on the leader, and the backup location.
 type backups struct {
-	job    *backup.Keeper
-	cfg    *config.Config
-	ledger meta.Ledger
+	job       *backup.Keeper
+	cfg       *config.Config
+	ledger    meta.Ledger
+	keys      crypt.Keys
+	clusterID func() string
+	// backupLocation.archive has the objects as they are stored, which may be encrypted.
 	backupLocation
+}
+
+// decrypted returns the view of stored that the writers and readers of backups use, or nil if stored is nil.
+func (b *backups) decrypted(stored blobs.Archive) blobs.Archive {
+	if stored == nil {
+		return nil
+	}
+	return backup.RequireKey(b.keys.Archive(stored))
 }
 
 // openBackups opens the backup location and registers the backup job.
@@ -25,19 +43,23 @@ type backups struct {
 // was restored or recovered elsewhere fails that check, so it cannot delete backups that this cluster needs. A clone of
 // all disks that simply continues to run cannot be told apart from the original.
 func (r *registry) openBackups(ctx context.Context) error {
+	keys, err := r.cfg.BackupEncryption.Keys()
+	if err != nil {
+		return err
+	}
 	location, err := openBackupLocation(ctx, r.cfg, storageMetrics{r.metrics, "backup"}, r.storeIdentity, r.node.ClusterID() != "")
 	if err != nil {
 		return err
 	}
-	r.backup = &backups{cfg: r.cfg, ledger: r.ledger, backupLocation: location}
+	r.backup = &backups{cfg: r.cfg, ledger: r.ledger, keys: keys, clusterID: r.node.ClusterID, backupLocation: location}
 	backupConfig := r.cfg.Backup
 	c := backup.Config{
 		Ledger: r.ledger, Schedule: backupConfig.Schedule, Keep: int(backupConfig.Keep), KeepFor: backupConfig.KeepFor,
 		Release: r.process.Release, Logger: r.log, Metrics: r.metrics, Now: r.faults.Now(),
 	}
 	if location.archive != nil {
-		c.Archive, c.Owns = r.faults.Archive(withWriteProbe(location.archive, r.log)), r.gc.checkOwner
-		r.log.Info("backups are written to "+location.description, "schedule", backupConfig.Schedule, "log", backupConfig.Log)
+		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(withWriteProbe(location.archive, r.log))), r.gc.checkOwner
+		r.log.Info("backups are written to "+location.description, "schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())
 		if backupConfig.Log {
 			c.Log = r.node
 		}
@@ -51,11 +73,64 @@ func (r *registry) openBackups(ctx context.Context) error {
 
 // Request implements admin.Backups.
 func (b *backups) Request(ctx context.Context, by *metav1.Envelope, hold bool) (string, error) {
+	if err := b.checkKey(ctx); errors.Is(err, crypt.ErrNoKey) { // The leader reports and retries other errors.
+		return "", meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_BACKUP, "%s", err)
+	}
 	return b.job.Request(ctx, by, hold)
 }
 
-// Read implements admin.Backups.
+// keyCheckTimeout limits how long a backup location that does not respond delays the request for a snapshot.
+const keyCheckTimeout = 2 * time.Second
+
+// checkKey returns crypt.ErrNoKey if this node cannot decrypt the newest snapshot.
+func (b *backups) checkKey(ctx context.Context) error {
+	if b.archive == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, keyCheckTimeout)
+	defer cancel()
+	return backup.CheckKey(ctx, b.keys.Archive(b.archive), b.clusterID())
+}
+
+// Read implements admin.Backups. The client may lack the key of an encrypted file, so the reported size and checksum are then
+// those of the whole file.
 func (b *backups) Read(ctx context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer) (*adminv1.WrittenSnapshot, error) {
+	if !b.keys.Encrypts() {
+		return b.readPlain(ctx, by, hold, opened, w)
+	}
+	file := &summingWriter{w: w, sum: sha256.New()}
+	var plain struct{ io.WriteCloser }
+	written, err := b.readPlain(ctx, by, hold, func(id string) (err error) {
+		if err = opened(id); err == nil { // The client needs the ID before the first byte, and Encrypt writes a header.
+			plain.WriteCloser, err = b.keys.Encrypt(file)
+		}
+		return err
+	}, &plain)
+	if err != nil {
+		return nil, err
+	}
+	if err := plain.Close(); err != nil {
+		return nil, fmt.Errorf("encrypt snapshot: %w", err)
+	}
+	written.Size, written.Sha256 = file.size, file.sum.Sum(nil)
+	return written, nil
+}
+
+// summingWriter counts and hashes the bytes that it writes to w.
+type summingWriter struct {
+	w    io.Writer
+	sum  hash.Hash
+	size int64
+}
+
+func (s *summingWriter) Write(p []byte) (int, error) {
+	n, err := s.w.Write(p)
+	s.sum.Write(p[:n])
+	s.size += int64(n)
+	return n, err
+}
+
+func (b *backups) readPlain(ctx context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer) (*adminv1.WrittenSnapshot, error) {
 	id, out, err := b.job.SaveFile(ctx, by, hold, opened, w)
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -16,7 +17,16 @@ type OfflineStore struct{ store *store }
 
 // OpenOfflineStore opens the configured store and the legacy stores. It creates the storage directory if it is missing.
 func OpenOfflineStore(ctx context.Context, c *config.Config) (*OfflineStore, error) {
-	s, err := openConfiguredStore(ctx, c, metrics.New(), false, slog.New(slog.DiscardHandler))
+	return openOfflineStore(ctx, c, false)
+}
+
+// OpenExistingOfflineStore is like OpenOfflineStore, but creates nothing.
+func OpenExistingOfflineStore(ctx context.Context, c *config.Config) (*OfflineStore, error) {
+	return openOfflineStore(ctx, c, true)
+}
+
+func openOfflineStore(ctx context.Context, c *config.Config, existing bool) (*OfflineStore, error) {
+	s, err := openConfiguredStore(ctx, c, metrics.New(), existing, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -25,6 +35,17 @@ func OpenOfflineStore(ctx context.Context, c *config.Config) (*OfflineStore, err
 
 // OwnerMark returns the ownership marker in the cluster's own store.
 func (s *OfflineStore) OwnerMark(log *slog.Logger) owner.Mark { return s.store.mark(log) }
+
+// Own returns the cluster's own store.
+func (s *OfflineStore) Own() backup.LayerStore {
+	return struct {
+		blobs.Source
+		blobs.KeyWriter
+	}{s.store.blobs, s.store.keys}
+}
+
+// Location returns the full name of the cluster's own store.
+func (s *OfflineStore) Location() string { return s.store.location }
 
 // Each calls fn for the cluster's own store, and then for the legacy stores as [LegacyStores.Each] does.
 func (s *OfflineStore) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error) error {
