@@ -28,7 +28,7 @@ var allowedImports = map[string][]string{
 	"cluster":                 {"cluster/disk", "cluster/gossip", "cluster/ledger", "cluster/pace", "cluster/pulse", "cluster/raftlog", "cluster/refusal", "cluster/state", "cluster/transport", "cluster/trust", "meta", "meta/kv", "proto/*"},
 	"cluster/schedule":        {"meta/units"},
 	"cluster/gc":              {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*", "meta/units"},
-	"cluster/backup":          {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*"},
+	"cluster/backup":          {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*", "blobs/crypt", "blobs/fs", "blobs/paced", "cluster/disk"},
 	"cluster/lifecycle":       {"cluster/pace", "cluster/schedule", "meta", "meta/policy", "meta/retention", "proto/*"},
 	"cluster/census":          {"cluster/pace", "meta", "proto/*"},
 	"cluster/follow":          {"cluster/pace", "meta", "proto/*"},
@@ -40,7 +40,7 @@ var allowedImports = map[string][]string{
 	"cluster/remotes":         {"blobs/remote", "cluster/egress", "cluster/pace", "meta", "proto/*", "blobs/ecr"},
 	"cluster/scan":            {"cluster/pace", "meta", "meta/policy", "proto/*"},
 	"cluster/journal":         {"cluster/disk"},
-	"cluster/audit":           {"cluster/disk", "cluster/follow", "cluster/journal", "cluster/pace", "meta", "meta/policy", "meta/units", "blobs", "proto/*"},
+	"cluster/audit":           {"cluster/disk", "cluster/follow", "cluster/journal", "cluster/pace", "meta", "meta/policy", "meta/units", "blobs", "proto/*", "blobs/crypt"},
 	"cluster/acme":            {"cluster/pace", "meta", "proto/*"},
 	"cluster/transfer":        {"meta", "blobs", "blobs/remote", "proto/*", "cluster/pace"},
 	"cluster/adopted":         {"cluster/pace", "meta", "blobs", "proto/*", "blobs/paced"},
@@ -94,7 +94,7 @@ var allowedImports = map[string][]string{
 	"chaos/kube":              {},
 	"cmd/internal/cli":        {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
-	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*"},
+	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt"},
 	"blobs/ecr":               {"blobs/remote"},
 	"cluster/scrub":           {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
 }
@@ -144,6 +144,7 @@ var allowedTestImports = map[string][]string{
 	"blobs/ecr":             {"blobs/remotetest"},
 	"cluster/replica":       {"blobs/*", "meta/kv"},
 	"cluster/scrub":         {"blobs/mem", "meta/kv"},
+	"blobs/crypt":           {"blobs/mem"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -53,6 +54,8 @@ type Copier struct {
 	From, To    blobs.Archive
 	ClusterID   string
 	Incarnation uint64
+	// Keys decrypt the originals for verification. The copies stay encrypted.
+	Keys crypt.Keys
 }
 
 // CopyPosition is the progress of CopyNewest: the second archive can restore every index from Base to Index. The zero value is
@@ -140,11 +143,19 @@ func (c Copier) copySnapshot(ctx context.Context, folder string) error {
 
 func (c Copier) verifyOriginal(ctx context.Context, folder string) error {
 	place, _ := parseName(folder + manifestName)
-	s, err := OpenStored(ctx, c.From, place)
+	s, err := OpenStored(ctx, c.Keys.Archive(c.From), place)
 	if err != nil {
 		return err
 	}
 	return errors.Join(s.Verify(ctx, nil), s.Close())
+}
+
+func (c Copier) verifySegment(name string, stored []byte) error {
+	plain, err := c.Keys.Decrypt(name, stored)
+	if err == nil {
+		_, err = decodeSegment(name, plain)
+	}
+	return err
 }
 
 // CopySnapshots copies the complete snapshots among rows that the second archive lacks, the newest first.
@@ -232,7 +243,7 @@ func (c Copier) copyObject(ctx context.Context, name string) error {
 	body, err := c.From.Get(ctx, name)
 	if p, ok := parseName(name); ok && p.First > 0 && (err == nil || errors.Is(err, blobs.ErrNotFound)) {
 		if err == nil {
-			_, err = decodeSegment(name, body)
+			err = c.verifySegment(name, body)
 		}
 		if err != nil {
 			err = fmt.Errorf("%w: %w", errBadSegment, err)

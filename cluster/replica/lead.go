@@ -110,7 +110,8 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	r.recordLeadError(nil)
 	r.recordMarker(marker, nil)
 	t.predecessors, t.position, t.log, t.complete, t.held = marker.Predecessors, marker.Backups, marker.Log, marker.Complete, marker.Held
-	t.backups = backup.Copier{From: r.cfg.Primary.Archive, To: r.cfg.Replica.Archive, ClusterID: t.system.GetClusterId(), Incarnation: t.system.GetIncarnation()}
+	t.backups = backup.Copier{From: r.cfg.Primary.Archive, To: r.cfg.Replica.Archive, ClusterID: t.system.GetClusterId(), Incarnation: t.system.GetIncarnation(),
+		Keys: r.cfg.BackupKeys}
 
 	ctx, cancel := context.WithCancel(ctx)
 	copier := newLayerCopier(t)

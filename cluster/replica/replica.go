@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
@@ -45,6 +46,8 @@ type Config struct {
 	MayBeLost func(ctx context.Context, store, key string, size int64) error
 	// Archived returns how far the log has been written to Primary.Archive.
 	Archived func() backup.Archived
+	// BackupKeys decrypt the backups, which are verified before they are copied. The zero value reads plain backups.
+	BackupKeys crypt.Keys
 	// BytesPerSecond limits the rate at which layers are read to copy and verify them. 0 means no limit.
 	BytesPerSecond int64
 	// KeepFor is how far back the replica can be restored.

@@ -30,7 +30,7 @@ func (r *registry) openReplica(ctx context.Context) (err error) {
 	primary.Archive, second.Blobs = r.backup.archive, r.faults.Store("replica", second.Blobs)
 	r.replica = replica.New(replica.Config{
 		Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.legacyStores.Source,
-		Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived,
+		Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived, BackupKeys: r.backup.keys,
 		BytesPerSecond: c.Bandwidth, KeepFor: c.KeepFor, MaxDeletePercent: c.MaxDeletePercent, Log: r.log,
 	})
 	addLeaderJob(r.node, "replica", r.replica.Lead)
