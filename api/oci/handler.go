@@ -228,12 +228,40 @@ func (c *call) ping() error {
 // there is no quorum (see meta.Read); this is only for reads by digest. A HEAD by a caller with push permission never
 // gets a stale View, because the caller would skip uploading content that may since have been deleted (GC-8).
 func (c *call) view(content bool, fn func(*meta.View) error) error {
-	started := time.Now()
 	if c.r.Method != http.MethodGet && c.mayPush() {
 		content = false
 	}
-	read := meta.Read{Content: content, MinIndex: c.minRevision}
-	return c.Ledger.View(c.r.Context(), read, func(v *meta.View) error {
+	wasStale := c.stale
+	err := c.viewAs(c.r.Context(), meta.Read{Content: content, MinIndex: c.minRevision}, fn)
+	if wasStale || !c.stale || c.proxied == nil || meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+		return err
+	}
+	// A cache miss can be fetched only with a quorum, and the first view may have given up on a leader that is merely slow.
+	ctx, cancel := context.WithTimeout(c.r.Context(), cacheMissQuorumTimeout)
+	defer cancel()
+	c.setStale(false)
+	if currentErr := c.viewAs(ctx, meta.Read{MinIndex: c.minRevision}, fn); currentErr == nil || meta.KindOf(currentErr) == metav1.Kind_KIND_UNKNOWN {
+		return currentErr
+	}
+	c.setStale(true)
+	return err
+}
+
+// cacheMissQuorumTimeout is how long a miss in a pull-through cache waits for a quorum.
+const cacheMissQuorumTimeout = 3 * time.Second
+
+// setStale records whether the response is based on a stale view, and adds or removes its warning.
+func (c *call) setStale(stale bool) {
+	header := c.w.Header()
+	header["Warning"] = slices.DeleteFunc(header["Warning"], func(text string) bool { return text == staleWarning })
+	if c.stale = stale; stale {
+		header.Add("Warning", staleWarning)
+	}
+}
+
+func (c *call) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	started := time.Now()
+	return c.Ledger.View(ctx, read, func(v *meta.View) error {
 		c.Timing(c.r.Context(), "ledger", time.Since(started))
 		c.setRevision(v.Index())
 		if v.Stale() && (c.target == targetUpload || c.r.Method != http.MethodGet && c.mayPush()) {
@@ -241,9 +269,8 @@ func (c *call) view(content bool, fn func(*meta.View) error) error {
 			// wrong digest.
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: pushes need the latest state")
 		}
-		if v.Stale() && !c.stale {
-			c.stale = true
-			c.w.Header().Add("Warning", staleWarning)
+		if v.Stale() {
+			c.setStale(true)
 		}
 		err := c.reauthorize(v)
 		if err == nil && c.mayUseProxy() {
@@ -266,8 +293,7 @@ func (c *call) maskStaleNotFound(err error) error {
 	if !c.stale || meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return err
 	}
-	header := c.w.Header()
-	header["Warning"] = slices.DeleteFunc(header["Warning"], func(text string) bool { return text == staleWarning })
+	c.setStale(false)
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node has no earlier copy of it: %v", err)
 }
 

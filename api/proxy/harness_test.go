@@ -52,6 +52,8 @@ type testCluster struct {
 	// writes counts proposals other than AddPulls. noQuorum simulates the loss of the quorum.
 	writes   atomic.Int64
 	noQuorum atomic.Bool
+	// slowLeader makes the reads that may fall back to stale state do so, although there is a quorum.
+	slowLeader atomic.Bool
 	// rateLimited puts all clients over their rate limit.
 	rateLimited atomic.Bool
 	// reject, if set, can fail a proposal before it reaches the ledger.
@@ -162,7 +164,7 @@ func (n *node) View(ctx context.Context, read meta.Read, fn func(*meta.View) err
 		return errNoQuorum
 	}
 	return n.w.solo.View(ctx, read, func(v *meta.View) error {
-		if alone {
+		if alone || read.Content && n.w.slowLeader.Load() {
 			v.MarkStale()
 		}
 		return fn(v)

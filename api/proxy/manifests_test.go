@@ -256,6 +256,14 @@ func TestWithoutQuorumUncachedContentIs503(t *testing.T) {
 	})
 }
 
+func TestASlowLeaderDoesNotFailACacheMiss(t *testing.T) {
+	run(t, func(w *testCluster) {
+		image := w.up.AddImage("app", "v1", []byte("layer"))
+		w.slowLeader.Store(true)
+		w.nodes[0].pull(image.Digest.String(), image)
+	})
+}
+
 func TestListsComeFromUpstreamOrCacheDuringOutage(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n, image := w.nodes[0], w.up.AddImage("app", "v1")
