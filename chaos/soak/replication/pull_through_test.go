@@ -84,7 +84,7 @@ func TestAProxyFetchesOnce(t *testing.T) {
 		contents, err := image.Contents()
 		harness.Must(t, err)
 		for digest := range contents {
-			if n := c.up.Requests(http.MethodGet, digest); n != 1 {
+			if n := c.up.Requests(http.MethodGet, "/manifests/"+digest) + c.up.Requests(http.MethodGet, "/blobs/"+digest); n != 1 {
 				t.Errorf("six clients on three nodes: %s was fetched %d times", digest, n)
 			}
 		}

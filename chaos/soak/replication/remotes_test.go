@@ -25,6 +25,9 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 		m.Save("token.txt", "CANARY\r\n")
 		m.MustRun(m.Block("remote create"), "has alpine:3 as sha256:", "ada")
 		m.MustRun(m.Block("remote update"), "changed remote")
+		// These blocks need AWS or mutual TLS. The tests of package remotes and of the CLI cover them.
+		m.Block("--ecr")
+		m.Block("--client-cert-file")
 		check := func(n *harness.Node, image string) string {
 			out, err := n.CLI("remote", "check", string(kind), image)
 			return fmt.Sprint(out, err)
