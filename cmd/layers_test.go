@@ -145,6 +145,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/replica":       {"blobs/*", "meta/kv"},
 	"cluster/scrub":         {"blobs/mem", "meta/kv"},
 	"blobs/crypt":           {"blobs/mem"},
+	"chaos/e2e":             {"blobs/remotetest"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in
