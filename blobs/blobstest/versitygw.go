@@ -62,14 +62,20 @@ func StartS3(t testing.TB) S3Server {
 // NewS3 starts versitygw on a free loopback port, with its files in dir and its output sent to log, and waits until it
 // accepts connections. ctx applies only to startup; the caller must call Stop.
 func NewS3(ctx context.Context, dir string, log io.Writer) (*Server, error) {
-	return startS3(ctx, dir, log, "http")
+	return startS3(ctx, dir, log, "http", "posix")
+}
+
+// NewVersionedS3 is like NewS3 but supports versioning and object lock. It stores old versions in the directory versions.
+func NewVersionedS3(ctx context.Context, dir, versions string, log io.Writer) (*Server, error) {
+	return startS3(ctx, dir, log, "http", "posix", "--versioning-dir", versions)
 }
 
 // NewS3TLS is like NewS3 but serves TLS, using PEM files with a certificate for 127.0.0.1 and its key.
 func NewS3TLS(ctx context.Context, dir string, log io.Writer, certFile, keyFile string) (*Server, error) {
-	return startS3(ctx, dir, log, "https", "--cert", certFile, "--key", keyFile)
+	return startS3(ctx, dir, log, "https", "--cert", certFile, "--key", keyFile, "posix")
 }
 
+// startS3 starts versitygw. flags ends with the backend and its flags.
 func startS3(ctx context.Context, dir string, log io.Writer, scheme string, flags ...string) (*Server, error) {
 	binary, err := findVersitygw()
 	if err != nil {
@@ -89,7 +95,7 @@ func startS3(ctx context.Context, dir string, log io.Writer, scheme string, flag
 			exited:   make(chan struct{}),
 		}
 		args := append([]string{"--port", address, "--access", s.AccessKey, "--secret", s.SecretKey, "--quiet", "--keep-alive"}, flags...)
-		s.cmd = exec.Command(binary, append(args, "posix", dir)...) //nolint:noctx // the process outlives ctx; Stop kills it
+		s.cmd = exec.Command(binary, append(args, dir)...) //nolint:noctx // the process outlives ctx; Stop kills it
 		s.cmd.Stdout, s.cmd.Stderr = log, log
 		if err := s.cmd.Start(); err != nil {
 			return nil, fmt.Errorf("start versitygw: %w", err)

@@ -27,9 +27,9 @@ func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 	if err := blobs.ValidateArchived(name, body); err != nil {
 		return fmt.Errorf("put: %w", err)
 	}
-	_, err := a.b.putIf(ctx, &s3.PutObjectInput{
+	_, err := a.b.putIfAbsent(ctx, &s3.PutObjectInput{
 		Key: aws.String(a.b.prefix + name), StorageClass: types.StorageClass(a.b.config.StorageClass),
-	}, body, condition{absent: true, errFailed: blobs.ErrExists})
+	}, body)
 	if err != nil {
 		return fmt.Errorf("put %s: %w", name, err)
 	}

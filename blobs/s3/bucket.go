@@ -23,7 +23,11 @@ type bucket struct {
 	noChecksums *atomic.Bool
 	// needsEvenParts is set once the server has rejected an upload whose parts differ in size.
 	needsEvenParts *atomic.Bool
-	addressing     *addressing
+	// versioned is set once a replica has been seen to have versioning, which a bucket never loses.
+	versioned *atomic.Bool
+	// versionsPerPage replaces versionPage in tests.
+	versionsPerPage int32
+	addressing      *addressing
 	// old is true if keys are those of a blobs.Old.
 	old bool
 }

@@ -56,6 +56,21 @@ func (b *bucket) putIf(ctx context.Context, in *s3.PutObjectInput, body []byte, 
 	return etag, err
 }
 
+// putIfAbsent creates an object, or returns blobs.ErrExists. versitygw evaluates conditions against the version behind a
+// delete marker, so a replica retries the put on the condition that this version is still the newest.
+func (b *bucket) putIfAbsent(ctx context.Context, in *s3.PutObjectInput, body []byte) (string, error) {
+	etag, err := b.putIf(ctx, in, body, condition{absent: true, errFailed: blobs.ErrExists})
+	if !errors.Is(err, blobs.ErrExists) {
+		return etag, err
+	}
+	hidden, err := b.findHidden(ctx, *in.Key, err)
+	if err != nil {
+		return "", err
+	}
+	in.IfNoneMatch = nil
+	return b.putIf(ctx, in, body, condition{etag: hidden.etag, errFailed: blobs.ErrExists})
+}
+
 // isThrottled reports whether the server rejected a write because it followed another too quickly.
 func isThrottled(err error) bool {
 	return hasStatus(err, http.StatusTooManyRequests) || hasCode(err, "SlowDown")

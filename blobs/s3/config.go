@@ -77,6 +77,8 @@ type Config struct {
 	Repeated func()
 	// UserAgent [useragent] is appended to the SDK's User-Agent header. Default: "pontoon".
 	UserAgent string
+	// Replica makes the store use the bucket's versioning, if it has any (S3-4). Default: false, which ignores versions.
+	Replica bool
 }
 
 // withDefaults returns c with defaults in its unset fields.

@@ -18,7 +18,7 @@ import (
 
 // Finding is a bucket setting that conflicts with the way the registry uses the bucket.
 type Finding struct {
-	// Name is a stable identifier: versioning, objectlock, expiration, uploads, transition, backups or unread.
+	// Name is a stable identifier: versioning, objectlock, expiration, uploads, transition, backups, noncurrent or unread.
 	Name string
 	// Grave is true if the setting can cause the loss of layers, uploads or backups.
 	Grave bool
@@ -28,7 +28,8 @@ type Finding struct {
 
 // Inspect reads the bucket's settings and returns the problems that it finds. uploads is how long an upload may be idle
 // before it expires. Settings that the server does not support are ignored. A setting that cannot be read or parsed is
-// reported as a finding. Inspect returns blobs.ErrUnavailable if the server does not respond.
+// reported as a finding. Inspect returns blobs.ErrUnavailable if the server does not respond. With Config.Replica,
+// versioning and object lock are no problems.
 func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, error) {
 	in := &inspector{bucket: &s.bucket, uploadTTL: uploads}
 	var all []Finding
@@ -46,6 +47,8 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 			all = append(all, found...)
 		case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
 			return nil, fmt.Errorf("inspect bucket %s: %s: %w", s.config.Bucket, check.setting, err)
+		case hasStatus(err, http.StatusForbidden) && s.config.Replica:
+			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s", check.setting, check.action)})
 		case hasStatus(err, http.StatusForbidden):
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s, or check manually that "+
 				"the bucket is not versioned and does not expire objects or uploads", check.setting, check.action)})
@@ -53,7 +56,9 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read: %v", check.setting, err)})
 		}
 	}
-	return slices.DeleteFunc(all, func(f Finding) bool { return f.Name == "versioning" && in.versionsExpire }), nil
+	return slices.DeleteFunc(all, func(f Finding) bool {
+		return f.Name == "versioning" && (in.versionsExpire || s.config.Replica) || f.Name == "objectlock" && s.config.Replica
+	}), nil
 }
 
 // isSettingAbsent reports whether err means that the setting is not configured or not supported.
@@ -151,6 +156,10 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 	name := fmt.Sprintf("lifecycle rule %q (prefix %q)", aws.ToString(rule.ID), prefix)
 	addGrave := func(finding, format string, args ...any) {
 		found = append(found, Finding{Name: finding, Grave: true, Text: name + " " + fmt.Sprintf(format, args...)})
+	}
+	if in.config.Replica && !tagged && rule.NoncurrentVersionExpiration != nil && in.mayBeLayers(prefix) {
+		found = append(found, Finding{Name: "noncurrent", Text: name + " deletes noncurrent versions, so a delete marker destroys a layer that is not " +
+			"locked. Remove the rule: the registry deletes old versions from the replica itself"})
 	}
 	expires := !tagged && rule.Expiration != nil && (rule.Expiration.Days != nil || rule.Expiration.Date != nil)
 	if below := strings.TrimPrefix(prefix, in.prefix); !in.mayBeLayers(prefix) {

@@ -50,6 +50,12 @@ func (b *bucket) deleteObjects(ctx context.Context, objects []types.ObjectIdenti
 	if len(objects) == 0 {
 		return nil
 	}
+	switch versioned, err := b.usesVersions(ctx); {
+	case err != nil:
+		return fmt.Errorf("delete: %w", err)
+	case versioned:
+		return b.deleteAllVersions(ctx, objects)
+	}
 	var failed []error
 	err := b.call(ctx, 0, func(ctx context.Context) error {
 		out, err := b.client.DeleteObjects(ctx, &s3.DeleteObjectsInput{

@@ -34,7 +34,7 @@ func (s *Store) PutIfAbsent(ctx context.Context, name string, body []byte) (vers
 	if err := blobs.ValidateObject(name, body); err != nil {
 		return "", fmt.Errorf("put: %w", err)
 	}
-	version, err = s.putIf(ctx, s.objectInput(name), body, condition{absent: true, errFailed: blobs.ErrExists})
+	version, err = s.putIfAbsent(ctx, s.objectInput(name), body)
 	if err != nil {
 		return "", fmt.Errorf("put %s: %w", name, err)
 	}

@@ -13,6 +13,8 @@
 //     upload is spilled to an object, or else the upload that is farthest from a complete part.
 //   - S3-3: Keys are written once. A request that fails or loses its response leaves only garbage under its attempt's
 //     key, or a part that the metadata store does not list.
+//   - S3-4: With Config.Replica, a delete marker does not hide a layer from Open and Stat. Delete creates no delete
+//     markers: it deletes the versions of a key, and skips the locked ones without an error.
 //
 // # Non-guarantees
 //
@@ -79,7 +81,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	s := &Store{
 		bucket: bucket{
 			config: c, prefix: c.prefix(), client: client, calls: make(chan struct{}, c.MaxCalls),
-			noChecksums: new(atomic.Bool), needsEvenParts: new(atomic.Bool), addressing: addressing,
+			noChecksums: new(atomic.Bool), needsEvenParts: new(atomic.Bool), versioned: new(atomic.Bool), addressing: addressing,
 		},
 		presign: presign, httpClient: httpClient,
 		pool:    newPool(int(c.Memory / slabSize)),
@@ -183,6 +185,11 @@ func (s *Store) Stat(ctx context.Context, key string) (int64, error) {
 		size = aws.ToInt64(out.ContentLength) // the object was created between the two requests
 		return nil
 	})
+	if errors.Is(err, blobs.ErrNotFound) {
+		var hidden version
+		hidden, err = s.findHidden(ctx, *full, err)
+		size = hidden.size
+	}
 	if err != nil {
 		return 0, fmt.Errorf("stat %s: %w", key, err)
 	}
@@ -192,7 +199,13 @@ func (s *Store) Stat(ctx context.Context, key string) (int64, error) {
 // Open implements blobs.Store. The stream has no deadline other than that of ctx, but fails if a read waits longer than
 // Config.ReadTimeout.
 func (s *Store) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	r, err := s.open(ctx, key, offset, length)
+	r, err := s.open(ctx, key, nil, offset, length)
+	if errors.Is(err, blobs.ErrNotFound) {
+		var hidden version
+		if hidden, err = s.findHidden(ctx, s.prefix+key, err); err == nil {
+			r, err = s.open(ctx, key, &hidden.id, offset, length)
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", key, err)
 	}
@@ -217,7 +230,8 @@ func (r retryWatcher) Repeated(string) {
 func (retryWatcher) Refused(string) {}
 func (retryWatcher) Opened(bool)    {}
 
-func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+// open opens the given version of key, or the current version if versionID is nil.
+func (s *Store) open(ctx context.Context, key string, versionID *string, offset, length int64) (io.ReadCloser, error) {
 	full, err := s.fullKey(key)
 	if err != nil {
 		return nil, err
@@ -235,7 +249,7 @@ func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.
 		stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) }) // the deadline applies only to the response headers
 		defer stop()
 		out, sdkErr = s.client.GetObject(streamCtx, &s3.GetObjectInput{
-			Bucket: &s.config.Bucket, Key: full, Range: rangeOf(offset, length),
+			Bucket: &s.config.Bucket, Key: full, VersionId: versionID, Range: rangeOf(offset, length),
 		})
 		return sdkErr
 	})
