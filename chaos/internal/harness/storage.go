@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
 // Store is the layer storage of a cluster.
@@ -74,13 +75,35 @@ func NewBucket(t testing.TB, env ...string) *Bucket {
 // NewBucketOn is NewBucket with the given versitygw binary.
 func NewBucketOn(t testing.TB, program string, env ...string) *Bucket {
 	t.Helper()
+	return startBucket(t, program, env)
+}
+
+// NewLockedBucket is like NewBucket, but the bucket has versioning, and locks new objects in compliance mode for a day.
+func NewLockedBucket(t testing.TB) *Bucket {
+	t.Helper()
+	b := startBucket(t, RequireProgram(t, "versitygw"), nil, "--versioning-dir", t.TempDir())
+	b.Name = "locked"
+	_, err := b.Client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &b.Name, ObjectLockEnabledForBucket: aws.Bool(true)})
+	Must(t, err)
+	_, err = b.Client.PutObjectLockConfiguration(t.Context(), &s3.PutObjectLockConfigurationInput{
+		Bucket: &b.Name, ObjectLockConfiguration: &types.ObjectLockConfiguration{
+			ObjectLockEnabled: types.ObjectLockEnabledEnabled,
+			Rule:              &types.ObjectLockRule{DefaultRetention: &types.DefaultRetention{Mode: types.ObjectLockRetentionModeCompliance, Days: aws.Int32(1)}},
+		},
+	})
+	Must(t, err)
+	return b
+}
+
+func startBucket(t testing.TB, program string, env []string, posixFlags ...string) *Bucket {
+	t.Helper()
 	root, logs, addr := t.TempDir(), LogDir(t), FreeAddr(t)
 	b := &Bucket{Endpoint: "http://" + addr, Name: "layers", Root: root}
 	if err := os.Mkdir(filepath.Join(root, b.Name), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	b.Server = StartProcess(t, logs, "versitygw", env, program,
-		"--port", addr, "--access", AccessKey, "--secret", SecretKey, "--quiet", "--keep-alive", "posix", root)
+	args := append([]string{"--port", addr, "--access", AccessKey, "--secret", SecretKey, "--quiet", "--keep-alive", "posix"}, posixFlags...)
+	b.Server = StartProcess(t, logs, "versitygw", env, program, append(args, root)...)
 	b.Client = s3.New(s3.Options{
 		Region:       "us-east-1",
 		BaseEndpoint: aws.String(b.Endpoint),

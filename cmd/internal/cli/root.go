@@ -91,6 +91,7 @@ func newGarbageCollect() *cobra.Command {
 var localCommands = []string{
 	"serve", "demo", "config check", "config print", "cluster secret", "cluster ca", "cluster leave", "cluster prestop", "cluster recover",
 	"snapshot inspect", "snapshot verify", "snapshot restore", "snapshot keygen",
+	"storage undelete",
 }
 
 // checkRegistryFlag rejects --registry if it would not determine where the command acts.

@@ -52,11 +52,14 @@ func (d Diagnosis) diagnoseHost(ctx context.Context, result nodeResult) findings
 
 func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, result nodeResult) []check {
 	c := l.Config
-	open := func(c config.S3Config) bucketOpener { // closed when the process exits
-		return sync.OnceValues(func() (*s3.Store, error) { return s3.Open(ctx, c.ForDriver()) })
+	open := func(c s3.Config) bucketOpener { // closed when the process exits
+		return sync.OnceValues(func() (*s3.Store, error) { return s3.Open(ctx, c) })
 	}
+	replica := c.Replica.Storage.S3.ForDriver()
+	replica.Replica = true
 	host := target{
-		config: c, outsideNode: true, now: time.Now, layers: open(c.Storage.S3), backups: open(c.Backup.S3),
+		config: c, outsideNode: true, now: time.Now,
+		layers: open(c.Storage.S3.ForDriver()), backups: open(c.Backup.S3.ForDriver()), replica: open(replica),
 		space: func() (disk.Figures, error) {
 			return disk.NewSpace(nearestExisting(c.Cluster.DataDir), c.Cluster.MinFree, c.Cluster.Ballast).Look()
 		},

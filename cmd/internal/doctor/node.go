@@ -31,8 +31,8 @@ type Config struct {
 	Users  func() []string
 	// Remotes returns the warnings about remote registries. It is optional.
 	Remotes func() []string
-	// Layers and Backups are the node's buckets, with the credentials in use. They are nil for a directory.
-	Layers, Backups *s3.Store
+	// Layers, Backups and Replica are the node's buckets, with the credentials in use. They are nil for a directory.
+	Layers, Backups, Replica *s3.Store
 	// Now is the node's wall clock. The default is time.Now.
 	Now func() time.Time
 }
@@ -86,6 +86,7 @@ func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
 		config: n.InUse, now: n.Now,
 		layers:  func() (*s3.Store, error) { return n.Layers, nil },
 		backups: func() (*s3.Store, error) { return n.Backups, nil },
+		replica: func() (*s3.Store, error) { return n.Replica, nil },
 		space:   func() (disk.Figures, error) { return n.Cluster.Space(), nil },
 	}
 	out := &checkupv1.CheckupResponse{}

@@ -104,13 +104,23 @@ func (t target) checkBucketSettings(ctx context.Context) findings {
 	if err != nil {
 		return warning("bucket", "the bucket settings could not be read: try again when the object store responds")
 	}
-	out := ok("bucket", "no conflicting versioning, object lock or lifecycle rule")
+	return append(ok("bucket", "no conflicting versioning, object lock or lifecycle rule"), bucketFindings("", settings)...)
+}
+
+// checkReplicaSettings reports lifecycle rules that harm the replica. Versioning and object lock protect it.
+func (t target) checkReplicaSettings(ctx context.Context) findings {
+	settings, _ := t.inspect(ctx, t.replica) // the replica's health check reports a bucket that does not respond
+	// Copies are not resumed, so a rule may abort them early.
+	return bucketFindings("replica: ", slices.DeleteFunc(settings, func(f s3.Finding) bool { return f.Name == "uploads" }))
+}
+
+func bucketFindings(prefix string, settings []s3.Finding) (out findings) {
 	for _, f := range settings {
 		level := LevelWarning
 		if f.Grave {
 			level = LevelProblem
 		}
-		out = append(out, newFinding(level, "bucket", "%s", f.Text)...)
+		out = append(out, newFinding(level, "bucket", "%s%s", prefix, f.Text)...)
 	}
 	return out
 }

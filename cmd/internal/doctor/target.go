@@ -18,10 +18,10 @@ import (
 // target holds the inputs of the checks that can run both inside a node and in the command's process.
 type target struct {
 	config *config.Config
-	// layers and backups are called only if the configuration has a bucket for them.
-	layers, backups bucketOpener
-	now             func() time.Time
-	space           func() (disk.Figures, error)
+	// layers, backups and replica are called only if the configuration has a bucket for them.
+	layers, backups, replica bucketOpener
+	now                      func() time.Time
+	space                    func() (disk.Figures, error)
 	// outsideNode is set if the checks do not run in the node's process.
 	outsideNode bool
 }
@@ -45,6 +45,9 @@ func (t target) checks() []check {
 	}
 	if t.config.Storage.Driver == "s3" {
 		all = append(all, check{"bucket", "the bucket", t.checkBucketSettings}, check{"clock", "the bucket", t.checkStoreClock})
+	}
+	if t.config.Replica.Storage.Driver == "s3" {
+		all = append(all, check{"bucket", "the replica", t.checkReplicaSettings})
 	}
 	if t.config.Auth.Has("ldap") {
 		all = append(all, check{"ldap", "the directory", t.checkLDAP})

@@ -8,9 +8,13 @@ import (
 
 // openDoctor creates the node's side of `pontoon doctor`.
 func (r *registry) openDoctor(context.Context) error {
-	r.doctor = doctor.NewNode(doctor.Config{
+	c := doctor.Config{
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users, Remotes: r.remotes.Warnings,
 		Layers: r.store.bucket, Backups: r.backup.bucket, Now: r.faults.Now(),
-	})
+	}
+	if r.replicaStore != nil {
+		c.Replica = r.replicaStore.bucket
+	}
+	r.doctor = doctor.NewNode(c)
 	return nil
 }

@@ -98,7 +98,7 @@ func openConfiguredStore(ctx context.Context, c *config.Config, m *metrics.Regis
 // openDriver opens the bucket or directory that the named section of the configuration describes.
 func openDriver(ctx context.Context, c config.StorageConfig, section string, watch storageMetrics, existing bool, log *slog.Logger) (s *store, err error) {
 	if c.Driver == "s3" {
-		s, err = openS3(ctx, c.S3, watch, log)
+		s, err = openS3(ctx, c.S3, section == "replica", watch, log)
 	} else {
 		s, err = openDirectory(ctx, c.Filesystem, watch, existing, log)
 	}

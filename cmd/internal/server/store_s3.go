@@ -15,8 +15,9 @@ import (
 
 // openS3 opens a bucket and adds metrics, a concurrency limit, a circuit breaker, retries and read-ahead, in that order
 // from the inside out. A call that is waiting to retry therefore holds no concurrency slot (BLOB-5).
-func openS3(ctx context.Context, c config.S3Config, watch storageMetrics, log *slog.Logger) (*store, error) {
+func openS3(ctx context.Context, c config.S3Config, isReplica bool, watch storageMetrics, log *slog.Logger) (*store, error) {
 	config := c.ForDriver()
+	config.Replica = isReplica
 	config.Repeated = func() { watch.Repeated("call") }
 	credentials, err := newCredentialRenewer(ctx, c)
 	if err != nil {
