@@ -17,6 +17,8 @@
 //     was seen not to be a primary store. A restored cluster takes the marker only if it owns the primary store and its
 //     predecessor has stopped.
 //   - REPLICA-5: no push waits for the replica.
+//   - REPLICA-6: if the replica has a default retention, the leader extends the locks of the live layers and of the newest
+//     backup before they end. A locked object is deleted after its lock has ended ([Versions]).
 //
 // # Non-guarantees
 //

@@ -53,6 +53,8 @@ type testStore struct {
 	markerCalls atomic.Int64
 	// markerDeleted hides the marker until it is created again, because package mem cannot delete it.
 	markerDeleted atomic.Bool
+	// adapt, if set, changes the result of adapter.
+	adapt func(*Store)
 
 	mu sync.Mutex // guards the fields below
 	// markerErr is returned for writes of a marker. beforePut and afterDelete are called for each layer and each deletion.
@@ -74,7 +76,11 @@ func (s *testStore) set(change func()) {
 }
 
 func (s *testStore) adapter() Store {
-	return Store{Location: "memory", Blobs: observedBlobs{s.blobs, s}, Keys: s, Objects: s, Archive: s.archive}
+	adapter := Store{Location: "memory", Blobs: observedBlobs{s.blobs, s}, Keys: s, Objects: s, Archive: s.archive}
+	if s.adapt != nil {
+		s.adapt(&adapter)
+	}
+	return adapter
 }
 
 // observedBlobs calls afterDelete.

@@ -124,6 +124,7 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	steps.Go(func() { t.repeat(ctx, "copy the log", retryDelay, t.copyLog) })
 	steps.Go(func() { t.repeat(ctx, "copy snapshots", slowRetryDelay, t.copySnapshots) })
 	steps.Go(func() { t.repeat(ctx, "compare and clean up", slowRetryDelay, (&maintenance{term: t}).run) })
+	steps.Go(func() { t.repeat(ctx, "maintain versions and locks", slowRetryDelay, (&protector{term: t}).run) })
 	return t.publish(ctx, marker, version)
 }
 

@@ -30,6 +30,8 @@ type Store struct {
 	// Prepare is called before the replica's marker is read. It returns an error if the store is not mounted, unless create
 	// is true. It may be nil.
 	Prepare func(create bool) error
+	// Versions is nil for a directory. Only that of the replica is used.
+	Versions Versions
 }
 
 // Config configures a Replica. All fields are required.

@@ -42,7 +42,11 @@ func (m *maintenance) sweep(ctx context.Context, position backup.CopyPosition, c
 	if err != nil {
 		return err
 	}
-	oldest, err := m.backups.OldestToKeep(ctx, time.Now().Add(-m.cfg.KeepFor), limit)
+	keepFor, err := m.keepFor(ctx)
+	if err != nil {
+		return err
+	}
+	oldest, err := m.backups.OldestToKeep(ctx, time.Now().Add(-keepFor), limit)
 	if err != nil || oldest == 0 {
 		return err
 	}
@@ -176,6 +180,9 @@ func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaD
 	}
 	if err := errors.Join(m.cfg.Replica.Blobs.Delete(ctx, layers...), m.cfg.Replica.Archive.Delete(ctx, audit...)); err != nil {
 		return fmt.Errorf("delete expired objects: %w", err)
+	}
+	if layers, err = m.withoutLocked(ctx, layers); err != nil {
+		return err
 	}
 	note := &metav1.NoteReplica{Deleted: slices.Concat(layers, audit)}
 	// A layer that was imported again in the meantime has the same key, and its copy may just have been deleted.

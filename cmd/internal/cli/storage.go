@@ -15,5 +15,6 @@ func newStorage(a *app) *cobra.Command {
 		newStorageStatus(a),
 		newStorageScrub(a),
 		newStorageApproveDeletions(a),
+		newStorageUndelete(a),
 	)
 }

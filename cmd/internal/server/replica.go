@@ -54,6 +54,9 @@ func (r *registry) renewReplicaCredentials(ctx context.Context, c *config.Loaded
 // forReplica adapts s to package replica.
 func (s *store) forReplica() replica.Store {
 	adapter := replica.Store{Location: s.location, Blobs: s.blobs, Keys: s.keys, Objects: s.objects, Archive: s.archive}
+	if s.bucket != nil {
+		adapter.Versions = s.bucket
+	}
 	if s.reopenDir != nil {
 		adapter.Prepare = func(create bool) error {
 			_, err := s.reopenDir()
