@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -83,4 +85,22 @@ func TestTheReplicaSurvivesTheLossOfTheSite(t *testing.T) {
 	push(n)
 	n.MustCLI("gc", "take-ownership", "--yes")
 	n.MustCLI("gc", "verify")
+}
+
+func TestTheReplicasCredentialsAreCheckedAndReloaded(t *testing.T) {
+	t.Parallel()
+	const wrong = "wrong-secret"
+	replica := strings.Replace(harness.NewBucket(t).YAML(), harness.SecretKey, wrong, 1)
+	n := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: "replica:\n" + replica}).Nodes[0]
+	n.PushSmall("team/app", "v1")
+	n.WaitForOutput("problem   replica: ", "status")
+	if out, _, err := n.MeasureCLI("config", "check"); err != nil || !strings.Contains(out, "nothing is copied to the replica") {
+		t.Errorf("config check does not report the replica: %v\n%s", err, out)
+	}
+	if diagnosis := strings.Join(n.Doctor(), "\n"); !strings.Contains(diagnosis, "SignatureDoesNotMatch") {
+		t.Errorf("doctor does not report the replica:\n%s", diagnosis)
+	}
+	n.EditConfig(wrong, harness.SecretKey)
+	n.Proc.Signal(syscall.SIGHUP)
+	n.MustCLI("storage", "status", "--wait", "50s")
 }

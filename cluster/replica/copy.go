@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -196,7 +197,7 @@ func (c *layerCopier) copyLayer(ctx context.Context, l queuedLayer) error {
 	}
 	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) {
 		if fault, checkErr := c.reader.Check(ctx, source, original); checkErr == nil && fault != paced.Intact {
-			return c.markLost(ctx, l)
+			return c.markLost(ctx, l.GetStore(), source, original)
 		}
 	}
 	if err != nil {
@@ -217,19 +218,26 @@ func (r *Replica) source(ctx context.Context, store string) (blobs.Source, error
 	return r.cfg.Primary.Blobs, r.cfg.Admit(ctx)
 }
 
-// markLost records that a layer was damaged before it could be copied, so that the next push repairs it (BLOB-7).
-func (c *layerCopier) markLost(ctx context.Context, l queuedLayer) error {
-	if err := c.cfg.MayBeLost(ctx, l.GetStore(), l.GetKey(), l.size); err != nil {
+// markLost records that neither store has an intact copy of a layer, so that the next push repairs it (BLOB-7). It checks the
+// layer again, because corruption in transit can hit the same bit of a tiny layer twice.
+func (r *Replica) markLost(ctx context.Context, store string, source blobs.Source, l paced.Layer) error {
+	if fault, err := r.reader.Check(ctx, source, l); err != nil || fault == paced.Intact {
+		return cmp.Or(err, errors.New("its content differs between reads: check the network between this node and the store"))
+	}
+	d, err := meta.ParseDigest(l.Digest)
+	if err == nil {
+		err = r.cfg.MayBeLost(ctx, store, l.Key, l.Size)
+	}
+	if err != nil {
 		return fmt.Errorf("it is missing or damaged in its store: %w", err)
 	}
-	lost := &metav1.MarkLost{Digest: l.GetDigest(), Store: l.GetStore(), Key: l.GetKey()}
-	err := propose(ctx, c.cfg.Ledger, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: lost}})
+	lost := &metav1.MarkLost{Digest: d.Bytes(), Store: store, Key: l.Key}
+	err = propose(ctx, r.cfg.Ledger, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: lost}})
 	if kind := meta.KindOf(err); kind == metav1.Kind_KIND_CONFLICT || kind == metav1.Kind_KIND_UNKNOWN {
 		return nil // The key is no longer live.
 	}
 	if err == nil {
-		c.cfg.Log.ErrorContext(ctx, "blob was lost before it was copied to the replica: push it again, to any repository",
-			"digest", meta.Digest(l.GetDigest()).String(), "key", l.GetKey())
+		r.cfg.Log.ErrorContext(ctx, "blob is lost, and the replica has no intact copy: push it again, to any repository", "digest", l.Digest, "key", l.Key)
 	}
 	return err
 }

@@ -166,18 +166,14 @@ func TestALayerThatIsDamagedBeforeItsCopyIsMarkedLost(t *testing.T) {
 		c.notOwner.Store(true) // The bucket is missing or emptied, so the layer may be intact elsewhere.
 		l := c.push(10)
 		c.damage(c.primary, l)
-		isLost := func() (lost bool) {
-			c.view(func(v *meta.View) { blob, _ := v.StoredBlob(meta.Digest(l.packed())); lost = blob.GetLost() })
-			return lost
-		}
 		time.Sleep(untilCopied)
-		if s := c.checkClaim(); isLost() || s.Complete.Index >= l.index {
-			t.Errorf("lost = %v, status = %+v, want the layer to stay queued", isLost(), s)
+		if s := c.checkClaim(); c.isLost(l) || s.Complete.Index >= l.index {
+			t.Errorf("lost = %v, status = %+v, want the layer to stay queued", c.isLost(l), s)
 		}
 		c.notOwner.Store(false)
 		c.expectComplete(3 * untilCopied)
-		if _, err := c.replica.Stat(t.Context(), l.Key); !isLost() || err == nil {
-			t.Errorf("lost = %v, Stat in the replica = %v, want a lost layer without a copy", isLost(), err)
+		if _, err := c.replica.Stat(t.Context(), l.Key); !c.isLost(l) || err == nil {
+			t.Errorf("lost = %v, Stat in the replica = %v, want a lost layer without a copy", c.isLost(l), err)
 		}
 	})
 }

@@ -128,6 +128,21 @@ func TestALayerIsReportedMissingOnlyIfBothStoresLackIt(t *testing.T) {
 	})
 }
 
+func TestALayerThatIsDamagedInBothStoresIsMarkedLost(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		l := c.push(10)
+		c.lead()
+		c.expectComplete(untilCopied)
+		c.damage(c.primary, l)
+		c.damage(c.replica, l)
+		err := read(t.Context(), c.node.Fallback(c.primary.blobs), l, 0)
+		time.Sleep(time.Second)
+		if !errors.Is(err, blobs.ErrCorrupt) || !c.isLost(l) {
+			t.Errorf("read = %v, lost = %v, want ErrCorrupt and a lost layer", err, c.isLost(l))
+		}
+	})
+}
+
 func TestTheNewestDamagedKeyIsAlwaysRemembered(t *testing.T) {
 	var d damagedKeys
 	for i := range maxDamagedKeys + 10 {

@@ -438,6 +438,11 @@ func (c *testCluster) forget(layers ...testLayer) {
 	}
 }
 
+func (c *testCluster) isLost(l testLayer) (lost bool) {
+	c.view(func(v *meta.View) { blob, _ := v.StoredBlob(meta.Digest(l.packed())); lost = blob.GetLost() })
+	return lost
+}
+
 func (c *testCluster) status() Status { return c.node.Status(context.Background()) }
 
 // load returns the state that the replica restores at an index, starting from the newest possible snapshot.

@@ -164,8 +164,11 @@ func foreignError(m Marker) error {
 // names for one location, or a restored cluster that has taken the replica as its primary store.
 func (r *Replica) checkNotPrimary(ctx context.Context) error {
 	cluster, _, err := owner.MarkIn(r.cfg.Replica.Objects, r.cfg.Log).Owner(ctx)
-	if err != nil || cluster == "" {
-		return err
+	if err != nil {
+		return fmt.Errorf("access the replica: %w", err)
+	}
+	if cluster == "" {
+		return nil
 	}
 	return fmt.Errorf("the replica is the primary store of cluster %.64q, or a copy of it (according to %s): nothing is copied to it or deleted from it. "+
 		"Choose another bucket or directory", cluster, owner.MarkName)

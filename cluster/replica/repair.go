@@ -97,7 +97,8 @@ func (r *Replica) runRepairs(ctx context.Context) {
 	}
 }
 
-// repairIfDamaged checks a layer in the primary store and repairs it. It reports false if that must be tried again.
+// repairIfDamaged checks a layer in the primary store and repairs it or marks it as lost. It reports false if that must be
+// tried again.
 func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) bool {
 	if r.cfg.Admit(ctx) != nil {
 		return false // The health check reports the wrong store.
@@ -114,10 +115,13 @@ func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) bool {
 		r.cfg.Log.WarnContext(ctx, "repairing a blob in the primary store", "digest", l.Digest, "key", l.Key, "missing", fault == paced.Missing)
 		err = r.Repair(ctx, l)
 	}
+	if errors.Is(err, ErrNoCopy) { // The reader cannot confirm the damage itself, because it gets no unverified bytes.
+		err = r.markLost(ctx, r.cfg.PrimaryName, r.cfg.Primary.Blobs, l)
+	}
 	if err != nil && ctx.Err() == nil {
 		r.cfg.Log.WarnContext(ctx, "failed to repair a blob from the replica", "digest", l.Digest, "key", l.Key, "error", err)
 	}
-	return err == nil || errors.Is(err, ErrNoCopy)
+	return err == nil
 }
 
 // ErrNoCopy means that a layer is missing or damaged in the replica.
