@@ -112,7 +112,7 @@ func newChaosRun(t *testing.T) *chaosRun {
 	for i := range kinds {
 		kinds[i].exclusive = kinds[i].exclusive || *chaosBalanced
 	}
-	r.testbed = newTestbed(t, dir, given)
+	r.testbed = newTestbed(t, dir, given, kinds)
 	if r.history, err = os.Create(filepath.Join(dir, "history.jsonl")); err != nil {
 		t.Fatal(err)
 	}
@@ -179,6 +179,9 @@ func (r *chaosRun) start() {
 	come(1, func(v *workloadClient, _ int) { v.runReferrers(r.ctx) })
 	r.group.Go(func() { r.watcher.run(r.ctx) })
 	r.group.Go(func() { r.gc.run(r.ctx) })
+	if r.testbed.replica != nil {
+		r.group.Go(func() { r.watchReplica(r.ctx) })
+	}
 	r.group.Go(func() { r.epochs.rotate(r.ctx) })
 	r.sweeps.Go(r.epochs.checkEpochs)
 	// The cleanup outlasts the run, because it can only finish once all faults are healed.

@@ -35,6 +35,9 @@ func (r *chaosRun) finalChecks() {
 	if !r.poll(harness.SettleTimeout, func(ctx context.Context) bool { return v.put(ctx, "fixed", last) }) {
 		t.Fatal("the last push does not succeed")
 	}
+	if r.testbed.replica != nil {
+		r.checkReplica()
+	}
 	r.checkRestore(images, audit)
 	r.checkBucket(ctx, images)
 	for _, n := range d.Nodes {

@@ -36,6 +36,9 @@
 //     backup.
 //   - The bucket converges to exactly the blobs that those images need.
 //
+// A run that includes a fault of fault_replica_test.go also has a replica on a second S3 server. It keeps verifying that the
+// replica alone can restore the moments that it has reported as complete (I15).
+//
 // The last line of the test binary's output is the result: PASS, FAIL, or VOID if too little was exercised or the harness
 // gave up. It is a violation if a node exits unexpectedly, panics, exits in the wrong way, or fails to exit. A node that is
 // not ready within a minute of its start, or never converges with the others, counts as a failure of the harness, so read

@@ -27,7 +27,7 @@ func TestEachFaultIsSurvived(t *testing.T) {
 	}
 	seed := cmp.Or(*chaosSeed, rand.Uint64N(1<<32))
 	t.Logf("-chaos.seed=%d hits the same nodes again", seed)
-	a := newTestbed(t, createRunDir(t, harness.LogDir(t), seed), seed)
+	a := newTestbed(t, createRunDir(t, harness.LogDir(t), seed), seed, kinds)
 	l := loadgen.StartTagLoad(t, a.cluster)
 	for i, f := range kinds {
 		if err := l.WaitForProgress(30 * time.Second); err != nil { // so that the fault has data to lose

@@ -23,6 +23,8 @@ type fault struct {
 	confined bool
 	// network means that the fault affects the network between nodes, or between a node and the store.
 	network bool
+	// replica means that the cluster needs a replica to survive the fault.
+	replica bool
 	// inject starts the fault and returns promptly, with a function that heals it and a description of the target. It must
 	// draw the same random numbers whatever the state of the cluster, so that a seed is reproducible. It claims a node
 	// before affecting it. It returns errNoTarget if there is no target at the moment.
@@ -38,7 +40,7 @@ func faults() []fault {
 	for i := range all {
 		all[i].network = true
 	}
-	all = slices.Concat(killFaults(), all, processFaults(), memberFaults(), snapshotFaults(), internalFaults(), cacheFaults())
+	all = slices.Concat(killFaults(), all, processFaults(), memberFaults(), snapshotFaults(), internalFaults(), cacheFaults(), replicaFaults())
 	for i := range all {
 		all[i].confined = all[i].confined || slices.Contains(confinedFaults(), all[i].name)
 	}

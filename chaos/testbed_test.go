@@ -23,9 +23,10 @@ type testbed struct {
 	t       testing.TB
 	cluster *harness.Cluster
 	bucket  *harness.Bucket
-	s3      *proxy.S3   // fault proxy in front of the S3 server
-	mesh    *proxy.Mesh // proxies between the nodes, and from each node to the store
-	dir     string      // holds the logs, the history and the report
+	s3      *proxy.S3     // fault proxy in front of the S3 server
+	mesh    *proxy.Mesh   // proxies between the nodes, and from each node to the store
+	dir     string        // holds the logs, the history and the report
+	replica *replicaStore // nil unless a fault needs it
 
 	// Only the test's goroutine uses taken and claimed.
 	taken   []*harness.Node // nodes under a fault
@@ -51,7 +52,7 @@ const (
 )
 
 // newTestbed starts a testbed and waits until the cluster is healthy.
-func newTestbed(t testing.TB, dir string, seed uint64) *testbed {
+func newTestbed(t testing.TB, dir string, seed uint64, kinds []fault) *testbed {
 	t.Helper()
 	a := &testbed{t: t, dir: dir, bucket: harness.NewBucket(t), mesh: proxy.NewMesh(), requests: audittrail.NewRecorder()}
 	a.s3 = proxy.NewS3(proxy.S3Config{Target: strings.TrimPrefix(a.bucket.Endpoint, "http://"), Seed: seed})
@@ -60,6 +61,11 @@ func newTestbed(t testing.TB, dir string, seed uint64) *testbed {
 			t.Error(err)
 		}
 	})
+	var replicaYAML string
+	if slices.ContainsFunc(kinds, func(f fault) bool { return f.replica }) {
+		a.replica = newReplicaStore(t, dir)
+		replicaYAML = a.replica.yaml()
+	}
 	drain := "1s"
 	if *chaosBalanced {
 		drain = "2s" // HAProxy needs up to 1.5 s to stop using a draining node
@@ -71,7 +77,7 @@ func newTestbed(t testing.TB, dir string, seed uint64) *testbed {
 		Env:         []string{"GOMAXPROCS=1"},
 		LogDir:      dir, DataDir: filepath.Join(dir, "data"),
 		Storage: a.storage, BeforeNodeStart: a.connect,
-		ExtraYAML: fmt.Sprintf("gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: %v\n  orphans: 6s\n  schedule: never\n"+
+		ExtraYAML: replicaYAML + fmt.Sprintf("gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: %v\n  orphans: 6s\n  schedule: never\n"+
 			"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\naudit:\n  rotate: 5s\ntrash:\n  keep: %v\n"+
 			"cache:\n  size: 2MiB\n  minfree: 0\n", // below the working set, and too small to free cluster.disk.minfree on a full disk
 			testbedGrace, testbedDelay, testbedUploadTTL, testbedTrashKeep),
