@@ -113,7 +113,7 @@ func (ic *imageCopy) send(ctx context.Context, d meta.Digest, declared int64) (s
 	if err != nil {
 		return 0, err
 	}
-	defer in.close()
+	defer func() { _ = in.close() }() // A read error matters only if the upload fails.
 	if uploads := ic.config.Uploads; uploads != nil {
 		err = uploads.put(ctx, ic.To, in)
 	} else {

@@ -158,7 +158,7 @@ func (r *blobReader) receive(p []byte) (int, error) {
 			r.stream = in
 			r.buffer.Reset(in)
 		}
-		if _, err := r.buffer.Peek(1); err == io.EOF { //nolint:errorlint // a wrapped EOF comes from a broken connection
+		if _, err := r.buffer.Peek(1); err == io.EOF { // A wrapped EOF comes from a broken connection.
 			return 0, fmt.Errorf("%w: got %d bytes, expected %d", remote.ErrCorrupt, r.offset, r.size)
 		} else if err != nil {
 			r.closeStream()
