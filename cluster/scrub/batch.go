@@ -48,13 +48,13 @@ type batch struct {
 	badCopies []*metav1.ReplicaCopy
 }
 
-// readBatch returns the next batch of the running pass, up to the start of the slice end.
-func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32) (*batch, error) {
+// readBatch returns the next batch of the running pass, with at most limit layers and up to the start of the slice end.
+func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) (*batch, error) {
 	pass := row.GetRunning()
 	b := &batch{Job: j, to: &metav1.ScrubCursor{Slice: end}, problem: row.GetProblem(), note: &metav1.NoteScrub{
 		Pass: pass.GetStarted().GetIndex(), From: pass.GetCursor(), Began: time.Now().UnixNano(), Totals: &metav1.ScrubTotals{},
 	}}
-	layers, more, layersErr := v.ScrubLayers(pass.GetCursor(), end, batchLayers)
+	layers, more, layersErr := v.ScrubLayers(pass.GetCursor(), end, limit)
 	system, systemErr := v.System()
 	replica, replicaErr := v.Replica()
 	queued, _, queuedErr := v.ReplicaCopies(nil, 1)

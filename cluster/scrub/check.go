@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,12 @@ func (b *batch) check(ctx context.Context, l meta.ScrubLayer) error {
 	if !l.GetLost() {
 		if err := b.cfg.MayBeLost(ctx, l.GetStore(), l.GetKey(), l.GetSize()); err != nil {
 			return fmt.Errorf("it is missing or damaged, but is not marked as lost: %w", err)
+		}
+		// The store may have been unmounted during the first read, and back for MayBeLost.
+		if fault == paced.Missing {
+			if again, err := b.read(ctx, l); err != nil || again != paced.Missing {
+				return cmp.Or(err, errors.New("it was missing only temporarily"))
+			}
 		}
 	}
 	if fault == paced.Missing {

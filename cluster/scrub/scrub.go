@@ -7,7 +7,7 @@
 //
 //   - SCRUB-1: a pass checks every layer that exists during the whole pass, at a limited rate. A new leader repeats at most
 //     one batch.
-//   - SCRUB-2: a layer is marked as lost only if it is missing or has the same wrong digest in two reads, its store is the
+//   - SCRUB-2: a layer is marked as lost only if two reads find it missing or with the same wrong digest, its store is the
 //     right one, and the replica, if there is one, responds and has no intact copy (BLOB-7).
 //   - SCRUB-3: a pass pauses while a store that it needs is unavailable or is the wrong one. A layer that fails on its own
 //     is reported, and does not stop the pass.
@@ -112,43 +112,56 @@ func New(c Config) *Job {
 
 // Run checks the layers that are due until ctx is canceled, which must happen when this node loses leadership. It returns nil.
 func (j *Job) Run(ctx context.Context) error {
+	// singly is the number of layers that still get a batch of their own after a failure. Otherwise every retry would read the other
+	// layers of the batch again, and record their findings again, for as long as one layer pauses the pass.
+	singly := 0
 	for pace.Wait(ctx, pollInterval) {
 		for progressed, delay := time.Now(), time.Duration(0); pace.Sleep(ctx, delay); {
-			worked, err := j.step(ctx, progressed)
+			limit := batchLayers
+			if singly > 0 {
+				limit = 1
+			}
+			layers, worked, err := j.step(ctx, progressed, limit)
 			if !worked {
 				break
 			}
 			if err == nil {
-				progressed, delay = time.Now(), 0
+				progressed, delay, singly = time.Now(), 0, max(singly-1, 0)
 			} else {
 				j.cfg.Log.DebugContext(ctx, "a batch of the scrub failed; retrying", "error", err)
-				delay = retryDelay.Next(delay)
+				delay, singly = retryDelay.Next(delay), max(singly, layers)
 			}
 		}
 	}
 	return nil
 }
 
-// step checks and records the next batch, if one is due. progressed is when the last batch succeeded, or work became due.
-func (j *Job) step(ctx context.Context, progressed time.Time) (worked bool, err error) {
-	b, create, err := j.nextBatch(ctx)
+// step checks and records the next batch of at most limit layers, if one is due, and returns its number of layers. progressed is
+// when the last batch succeeded, or work became due.
+func (j *Job) step(ctx context.Context, progressed time.Time, limit int) (layers int, worked bool, err error) {
+	b, create, err := j.nextBatch(ctx, limit)
 	switch {
 	case create:
-		return true, j.propose(ctx, &metav1.Command{Kind: &metav1.Command_RequestScrub{RequestScrub: &metav1.RequestScrub{Scheduled: true}}})
+		return 0, true, j.propose(ctx, &metav1.Command{Kind: &metav1.Command_RequestScrub{RequestScrub: &metav1.RequestScrub{Scheduled: true}}})
 	case err != nil || b == nil:
-		return false, err // Other jobs report an unreadable state.
+		return 0, false, err // Other jobs report an unreadable state.
 	}
+	return len(b.layers), true, j.checkAndRecord(ctx, b, progressed)
+}
+
+// checkAndRecord runs a batch and proposes its results.
+func (j *Job) checkAndRecord(ctx context.Context, b *batch, progressed time.Time) error {
 	note, err := b.run(ctx)
 	if err != nil {
 		if note.Problem = b.problem; b.problem == "" && time.Since(progressed) >= reportAfter && ctx.Err() == nil {
 			note.Problem = errorText(err)
 			j.cfg.Log.WarnContext(ctx, "the scrub is paused; retrying", "error", err)
 		} else if len(note.GetFindings()) == 0 && note.GetTotals().GetRepaired() == 0 {
-			return true, err
+			return err
 		}
 	}
 	if noteErr := j.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteScrub{NoteScrub: note}}); noteErr != nil {
-		return true, errors.Join(err, fmt.Errorf("record the progress: %w", noteErr))
+		return errors.Join(err, fmt.Errorf("record the progress: %w", noteErr))
 	}
 	for _, f := range note.GetFindings() {
 		switch digest := meta.Digest(f.GetDigest()).String(); f.GetFault() {
@@ -159,11 +172,11 @@ func (j *Job) step(ctx context.Context, progressed time.Time) (worked bool, err 
 			j.cfg.Log.ErrorContext(ctx, "the scrub failed to read or repair a blob", "digest", digest, "store", f.GetStore(), "key", f.GetKey(), "error", f.GetError())
 		}
 	}
-	return true, err
+	return err
 }
 
 // nextBatch returns the batch that is due, or nil. create is true if the scrub is enabled but has no state yet.
-func (j *Job) nextBatch(ctx context.Context) (b *batch, create bool, err error) {
+func (j *Job) nextBatch(ctx context.Context, limit int) (b *batch, create bool, err error) {
 	err = j.view(ctx, func(v *meta.View) error {
 		row, err := v.Scrub()
 		if err != nil || !row.GetRunning().GetRequested() && !j.cfg.Schedule.Enabled(row) {
@@ -183,7 +196,7 @@ func (j *Job) nextBatch(ctx context.Context) (b *batch, create bool, err error) 
 				return nil
 			}
 		}
-		b, err = j.readBatch(v, row, end)
+		b, err = j.readBatch(v, row, end, limit)
 		return err
 	})
 	return b, create, err

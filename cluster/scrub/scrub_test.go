@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -218,6 +219,49 @@ func TestAStaleNoteChangesNothing(t *testing.T) {
 		}
 		if s := f.status(); s.GetLast() != nil || s.GetDamagedLayers() > 0 || f.blob(l).GetLost() {
 			t.Errorf("got %v, %v", s, f.blob(l))
+		}
+	})
+}
+
+func TestALayerThatIsBrieflyMissingIsNotLost(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		l := f.push("layer")
+		f.remove(f.primary, l)
+		f.cfg.MayBeLost = func(ctx context.Context, _, key string, size int64) error { // The store is back by now.
+			return f.primary.PutKey(ctx, key, size, strings.NewReader(l.content))
+		}
+		f.lead()
+		f.expectDamage(f.scrub(), nil)
+		f.expectIntact(l)
+	})
+}
+
+func TestAPausedPassDoesNotRepeatOtherLayers(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		const layers = 20
+		for i := range layers {
+			f.remove(f.primary, f.push(strings.Repeat("x", i+1)))
+		}
+		f.importLayer("imported")
+		f.old.down.Store(true)
+		f.cfg.Probe = func(ctx context.Context, store, _ string, _ int64) error {
+			if store == "main" {
+				return nil
+			}
+			time.Sleep(time.Second)
+			return f.old.probe(ctx)
+		}
+		f.lead()
+		index := f.request(&metav1.RequestScrub{})
+		time.Sleep(time.Minute)
+		applied, reads := f.index(), f.primary.reads.Load()
+		time.Sleep(5 * time.Minute)
+		if f.index() != applied || f.primary.reads.Load() != reads || f.status().GetProblem() == "" {
+			t.Errorf("%d commands and %d reads during the pause: %v", f.index()-applied, f.primary.reads.Load()-reads, f.status())
+		}
+		f.old.down.Store(false)
+		if s := f.awaitPass(index); s.GetLast().GetLayers() != layers+1 || s.GetDamagedLayers() != layers {
+			t.Errorf("after the pause: %v", s)
 		}
 	})
 }
