@@ -13,21 +13,31 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 )
 
-// keyCheckInterval is how long RequireKey relies on a successful check.
-const keyCheckInterval = time.Minute
+const (
+	// keyCheckInterval is how long RequireKey relies on a successful check.
+	keyCheckInterval = time.Minute
+	// keyCheckSnapshots is the number of snapshots that CheckKey tries to read.
+	keyCheckSnapshots = 3
+)
 
-// CheckKey returns crypt.ErrNoKey if archive cannot decrypt the newest snapshot of the cluster. A snapshot that is damaged or
-// was just deleted is no error.
+// CheckKey returns crypt.ErrNoKey if archive cannot decrypt the newest snapshot of the cluster that the store returns. It also
+// fails if the archive cannot be listed because of an outage. A snapshot that is damaged, deleted or unreadable is no error, because
+// only a new snapshot would end that error.
 func CheckKey(ctx context.Context, archive blobs.Archive, clusterID string) error {
 	all, err := List(ctx, archive, clusterID)
-	if all = slices.DeleteFunc(all, func(s Stored) bool { return !s.Complete }); err != nil || len(all) == 0 {
+	if errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
-	_, err = archive.Get(ctx, all[len(all)-1].Folder+manifestName)
-	if err == nil || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
-		return nil
+	all = slices.DeleteFunc(all, func(s Stored) bool { return !s.Complete })
+	for _, s := range slices.Backward(all[max(0, len(all)-keyCheckSnapshots):]) {
+		switch _, err := archive.Get(ctx, s.Folder+manifestName); {
+		case err == nil || errors.Is(err, crypt.ErrDamaged):
+			return nil
+		case errors.Is(err, crypt.ErrNoKey):
+			return fmt.Errorf("this node writes no backups while it cannot read the newest snapshot: %w", err)
+		}
 	}
-	return fmt.Errorf("this node writes no backups while it cannot read the newest snapshot: %w", err)
+	return context.Cause(ctx)
 }
 
 // RequireKey returns an archive whose Put fails while CheckKey does. A node that lacks the encryption settings of the other

@@ -2,7 +2,9 @@ package backup
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"io/fs"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,8 +12,11 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func newKeys(t *testing.T) (node, offline crypt.Keys) {
@@ -125,5 +130,38 @@ func TestDamagedEncryptedFileIsNamed(t *testing.T) {
 	body[len(body)/2] ^= 1
 	if err := verify(body); !errors.Is(err, ErrAltered) {
 		t.Errorf("modified: %v", err)
+	}
+}
+
+// unreadableObject is an archive in which one object cannot be read.
+type unreadableObject struct {
+	blobs.Archive
+	name string
+	err  error
+}
+
+func (a unreadableObject) Get(ctx context.Context, name string) ([]byte, error) {
+	if name == a.name {
+		return nil, a.err
+	}
+	return a.Archive.Get(ctx, name)
+}
+
+func TestAnUnreadableSnapshotStopsOnlyNodesThatLackTheKey(t *testing.T) {
+	manifest := func(n int) string {
+		return snapshotPlace(&metav1.System{ClusterId: "c0", Incarnation: 1}, uint64(n), id(n)).Folder + manifestName
+	}
+	encrypting, _ := newKeys(t)
+	for _, cause := range []error{fs.ErrPermission, blobs.ErrUnavailable, blobs.ErrNotFound} {
+		for want, writer := range map[error]crypt.Keys{nil: {}, crypt.ErrNoKey: encrypting} {
+			stored := mem.New(0).Archive()
+			for n := 1; n <= 2; n++ {
+				mustSucceed(t, writer.Archive(stored).Put(t.Context(), manifest(n), []byte("{}")))
+			}
+			plain := RequireKey(crypt.Keys{}.Archive(unreadableObject{stored, manifest(2), cause}))
+			if err := plain.Put(t.Context(), manifest(3), []byte("{}")); !errors.Is(err, want) {
+				t.Errorf("after %q: got %v, expected %v", cause, err, want)
+			}
+		}
 	}
 }
