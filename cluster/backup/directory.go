@@ -39,6 +39,8 @@ type Directory struct {
 	layers *fs.Store
 	// lock is held by the only writer. It is nil for a reader.
 	lock *os.File
+	// lacking counts the needed layers that SaveLayers could not save.
+	lacking int
 }
 
 // SavedSnapshot describes a complete snapshot in a Directory from its name alone.
@@ -182,10 +184,13 @@ func (d *Directory) Publish(m *Manifest) (string, error) {
 }
 
 // Prune deletes all snapshots but the newest, whose state v sees, and then the layers that this state lacks. It returns the
-// number of deleted layers.
+// number of deleted layers. It deletes nothing if an older snapshot may be the better backup; see checkPrunable.
 func (d *Directory) Prune(ctx context.Context, v *meta.View) (deleted int64, err error) {
 	all, err := d.Snapshots()
 	if err != nil || len(all) == 0 {
+		return 0, err
+	}
+	if err := d.checkPrunable(v, all[:len(all)-1]); err != nil {
 		return 0, err
 	}
 	for _, s := range all[:len(all)-1] {
@@ -216,4 +221,21 @@ func (d *Directory) Prune(ctx context.Context, v *meta.View) (deleted int64, err
 		}
 	}
 	return deleted, nil
+}
+
+// checkPrunable returns an error if the newest snapshot, whose state v sees, cannot replace the older ones: it lacks layers, or it
+// may be from a drill while the older ones are from the real cluster.
+func (d *Directory) checkPrunable(v *meta.View, older []SavedSnapshot) error {
+	if d.lacking > 0 && len(older) > 0 {
+		return fmt.Errorf("the new snapshot lacks %d layers, and an older one may be complete: push the layers again, or delete their images", d.lacking)
+	}
+	system, systemErr := v.System()
+	paused, err := v.Paused()
+	if err := errors.Join(systemErr, err); err != nil {
+		return err
+	}
+	if paused && slices.ContainsFunc(older, func(s SavedSnapshot) bool { return s.ClusterID != system.GetClusterId() }) {
+		return errors.New("this cluster was restored and is paused, and older snapshots belong to another cluster: unless this is a drill, run `pontoon cluster resume`")
+	}
+	return nil
 }

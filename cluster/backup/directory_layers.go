@@ -21,6 +21,8 @@ const (
 	layerBatch = 256
 	// layerCopiers is the number of layers of a batch that are processed concurrently.
 	layerCopiers = 8
+	// versionOfCopies is the first cluster version with the command CommitCopies, with which a restore repairs a lost layer.
+	versionOfCopies = 8
 )
 
 // errLayerNotSaved is a value of Layer.Wrong.
@@ -32,8 +34,8 @@ type LayerStore interface {
 	blobs.KeyWriter
 }
 
-// LayerResult is a layer that a Directory has processed. Wrong is set if the layer is lost, or if no intact copy was found. If
-// Wrong is set and Repositories is empty, nothing needs the layer.
+// LayerResult is a layer that a Directory has processed. Wrong is set if no intact copy was found. A layer that the cluster has
+// marked as lost may have one from an earlier save. If Wrong is set and Repositories is empty, nothing needs the layer.
 type LayerResult struct {
 	Layer
 	// Copied is true if the layer was written, and false if the target already had it.
@@ -54,13 +56,18 @@ func (l Layer) at(key string) paced.Layer {
 // the copies that d has if they are intact, or with quick, if they have the right size. It calls each for every layer.
 func (d *Directory) SaveLayers(ctx context.Context, v *meta.View, storeName string, from blobs.Source, quick bool, each func(LayerResult)) error {
 	return eachLayerBatch(ctx, v, storeName, func(ctx context.Context, _ int, l *LayerResult) (err error) {
-		if defect, err := checkLayer(ctx, d.layers, l.saved(), !quick); err != nil || defect == nil {
+		if l.Wrong, err = checkLayer(ctx, d.layers, l.saved(), !quick); err != nil || l.Wrong == nil || l.GetLost() {
 			return err
 		}
 		l.Wrong, err = copyLayer(ctx, d.layers, l.saved().Key, from, l.at(l.GetKey()))
 		l.Copied = l.Wrong == nil
 		return err
-	}, forEach(each))
+	}, forEach(func(l LayerResult) {
+		if l.Wrong != nil && len(l.Repositories) > 0 {
+			d.lacking++
+		}
+		each(l)
+	}))
 }
 
 // CheckLayers checks that d has every layer of the state with the right size, or with deep, with the right digest. own is the name
@@ -76,8 +83,8 @@ func (d *Directory) CheckLayers(ctx context.Context, v *meta.View, own string, d
 }
 
 // RestoreLayers copies every layer of a restored state from d to the store to, whose name is own, unless that store has it intact.
-// Layers keep their keys, except those that were imported in place, which get keys in the state's epoch. It passes the commands
-// that move those, and that mark missing layers as lost, to record. It calls each for every layer.
+// Layers keep their keys, except those that were imported in place or marked as lost, which get keys in the state's epoch. It passes
+// the commands that move those, and that mark missing layers as lost, to record. It calls each for every layer.
 func (d *Directory) RestoreLayers(ctx context.Context, v *meta.View, own string, to LayerStore, record func(...*metav1.Command) error, each func(LayerResult)) error {
 	system, err := v.System()
 	if err != nil {
@@ -86,12 +93,16 @@ func (d *Directory) RestoreLayers(ctx context.Context, v *meta.View, own string,
 	return eachStore(v, own, func(storeName string) error {
 		upload := NewID()
 		target := func(i int, l Layer) string {
-			if storeName == own {
+			if storeName == own && !l.GetLost() {
 				return l.GetKey()
 			}
 			return blobs.Name{Epoch: system.GetEpoch(), Upload: upload, Attempt: strconv.Itoa(i)}.Key(0)
 		}
 		return eachLayerBatch(ctx, v, storeName, func(ctx context.Context, i int, l *LayerResult) error {
+			if l.GetLost() && system.GetVersion() < versionOfCopies {
+				l.Wrong = errLayerLost
+				return nil
+			}
 			if defect, err := checkLayer(ctx, to, l.at(target(i, l.Layer)), true); err != nil || defect == nil {
 				return err
 			}
@@ -104,10 +115,10 @@ func (d *Directory) RestoreLayers(ctx context.Context, v *meta.View, own string,
 			for i, l := range batch {
 				each(l)
 				switch {
-				case l.GetLost():
+				case l.Wrong != nil && l.GetLost():
 				case l.Wrong != nil:
 					commands = append(commands, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: storeName, Key: l.GetKey()}}})
-				case storeName != own:
+				case storeName != own || l.GetLost():
 					moved.Blobs = append(moved.Blobs, &metav1.CopiedBlob{Digest: l.Digest.Bytes(), Size: l.GetSize(), Key: target(i, l.Layer)})
 				}
 			}
@@ -153,7 +164,7 @@ func eachStore(v *meta.View, own string, fn func(storeName string) error) error 
 }
 
 // eachLayerBatch reads the layers that the state has in a store in batches, so its memory use is constant. For each batch, it calls
-// process concurrently for the layers that are not lost, with their position in the batch, and then done.
+// process concurrently for the layers, with their position in the batch, and then done.
 func eachLayerBatch(ctx context.Context, v *meta.View, storeName string, process func(context.Context, int, *LayerResult) error, done func([]LayerResult) error) error {
 	for after, more := "", true; more; {
 		var rows []meta.ObjectItem
@@ -185,13 +196,12 @@ func processBatch(ctx context.Context, v *meta.View, batch []LayerResult, proces
 	group.SetLimit(layerCopiers)
 	for i := range batch {
 		l := &batch[i]
-		if l.GetLost() {
-			l.Wrong = errLayerLost
-			continue
-		}
 		group.Go(func() error {
 			if err := process(ctx, i, l); err != nil {
 				return fmt.Errorf("layer %s: %w", l.Digest, err)
+			}
+			if l.Wrong != nil && l.GetLost() {
+				l.Wrong = errLayerLost
 			}
 			return nil
 		})

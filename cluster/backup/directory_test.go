@@ -10,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -136,4 +137,101 @@ func TestOnlyPublishedSnapshotsAreVisibleAndPruneKeepsTheNewest(t *testing.T) {
 		t.Errorf("deleted %d layers and kept %v: %v", deleted, all, err)
 	}
 	got.expect(t, d.CheckLayers(t.Context(), l.view(), "main", true, got.add), tally{1, 0, 0})
+}
+
+// save saves and publishes the current state, and returns the results for its layers.
+func (l *layered) save(t *testing.T, d *Directory) (got tally) {
+	f, err := d.CreateSnapshot()
+	mustSucceed(t, err)
+	w, err := WriteFile(t.Context(), l.view(), "v1", f, nil)
+	mustSucceed(t, errors.Join(err, f.Close(), d.SaveLayers(t.Context(), l.view(), "main", l.store, false, got.add)))
+	_, err = d.Publish(w.Manifest)
+	mustSucceed(t, err)
+	return got
+}
+
+func (l *layered) markLost(t *testing.T, digest meta.Digest) {
+	blob, err := l.view().StoredBlob(digest)
+	mustSucceed(t, errors.Join(err, l.store.Delete(t.Context(), blob.GetKey())))
+	l.apply(&metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: digest.Bytes(), Store: "main", Key: blob.GetKey()}}})
+}
+
+// newCurrentLayered is like newLayered, but the cluster has a version that can be paused and can move layers.
+func newCurrentLayered(t *testing.T) *layered {
+	r := &recorder{t: t, state: openState(t)}
+	r.apply(&metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "c0", Epoch: "e0", Incarnation: 1, Version: 9}}})
+	r.apply(&metav1.Command{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 1, NodeId: "n1", Settings: meta.DefaultSettings()}}})
+	return &layered{r, mem.New(0), "e0"}
+}
+
+func TestARestoreRepairsLostLayersThatWereSavedEarlier(t *testing.T) {
+	l, d := newCurrentLayered(t), lockDirectory(t)
+	saved := l.layer("p/a", id(1), []byte("saved"), []byte("saved"))
+	l.save(t, d)
+	never := l.layer("p/a", id(2), []byte("never"), []byte("never"))
+	l.pushReferencing("p/a", saved, never)
+	l.markLost(t, saved)
+	l.markLost(t, never)
+	got := l.save(t, d)
+	got.expect(t, nil, tally{2, 0, 1})
+
+	empty, record := mem.New(0), func(commands ...*metav1.Command) error { l.apply(commands...); return nil }
+	got.expect(t, d.RestoreLayers(t.Context(), l.view(), "main", empty, record, got.add), tally{2, 1, 1})
+	mustSucceed(t, DeepLayers(t.Context(), l.state, empty, "main", func(x Layer) error {
+		if (x.Wrong == nil) != (x.Digest == saved) {
+			t.Errorf("%s: %v", x.Digest, x.Wrong)
+		}
+		return nil
+	}, func(int64) {}))
+}
+
+func TestLostLayersStayLostInAClusterThatCannotMoveThem(t *testing.T) {
+	l, d, got := newLayered(t), lockDirectory(t), &tally{}
+	saved := l.layer("p/a", id(1), []byte("saved"), []byte("saved"))
+	l.save(t, d)
+	l.markLost(t, saved)
+	reject := func(...*metav1.Command) error { return errors.New("unknown command") }
+	got.expect(t, d.RestoreLayers(t.Context(), l.view(), "main", mem.New(0), reject, got.add), tally{1, 0, 1})
+}
+
+func expectNothingPruned(t *testing.T, d *Directory, v *meta.View) {
+	t.Helper()
+	deleted, err := d.Prune(t.Context(), v)
+	if all, _ := d.Snapshots(); err == nil || deleted > 0 || len(all) != 2 {
+		t.Errorf("deleted %d layers and kept %v: %v", deleted, all, err)
+	}
+}
+
+func TestAnIncompleteSnapshotDoesNotReplaceOlderOnes(t *testing.T) {
+	for _, marked := range []bool{false, true} {
+		l, d := newLayered(t), lockDirectory(t)
+		l.save(t, d)
+		missing := l.layer("p/a", id(1), []byte("missing"), nil)
+		if l.pushReferencing("p/a", missing); marked {
+			l.markLost(t, missing)
+		}
+		l.save(t, d)
+		expectNothingPruned(t, d, l.view())
+	}
+}
+
+func TestADrillDoesNotPruneTheSnapshotsOfTheRealCluster(t *testing.T) {
+	l, d := newCurrentLayered(t), lockDirectory(t)
+	l.save(t, d)
+	original, err := d.Newest("")
+	mustSucceed(t, err)
+	s, err := OpenFile(original.Path)
+	mustSucceed(t, err)
+	store, err := kv.OpenMemory()
+	mustSucceed(t, err)
+	t.Cleanup(func() { mustSucceed(t, store.Close()) })
+	_, err = Load(t.Context(), s, store, Target{}, nil)
+	mustSucceed(t, errors.Join(err, s.Close()))
+	mustSucceed(t, meta.Restore(store, meta.Restoration{ClusterID: "c1", Epoch: "e1", Life: "l1", NodeID: "n2", Configuration: []byte("n2")}))
+	state, err := meta.Open(store)
+	mustSucceed(t, err)
+	t.Cleanup(func() { mustSucceed(t, state.Close()) })
+	drill := &layered{&recorder{t: t, state: state}, l.store, "e1"}
+	drill.save(t, d)
+	expectNothingPruned(t, d, drill.view())
 }

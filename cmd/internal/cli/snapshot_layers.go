@@ -17,8 +17,8 @@ type layerTally struct {
 	Bytes       int64 `json:"bytes"`
 	Copied      int64 `json:"copied"`
 	CopiedBytes int64 `json:"copied_bytes"`
-	// Lost counts the needed layers that the cluster had already marked as lost. MissingCount counts the other needed layers that
-	// have no intact copy, and Missing lists the first of those.
+	// Lost counts the needed layers that the cluster had already marked as lost and that have no intact copy. MissingCount
+	// counts the other needed layers without one, and Missing lists the first of those.
 	Lost         int64          `json:"lost"`
 	MissingCount int64          `json:"missing_count"`
 	Missing      []missingLayer `json:"missing"`
@@ -39,7 +39,7 @@ func (t *layerTally) add(l backup.LayerResult) {
 	t.Bytes += l.GetSize()
 	t.line.count(t.label, t.Bytes, 0, units.Bytes)
 	switch {
-	case l.GetLost():
+	case l.Wrong != nil && l.GetLost():
 		t.Lost++
 	case l.Wrong != nil:
 		if t.MissingCount++; len(t.Missing) < maxListedLayers {

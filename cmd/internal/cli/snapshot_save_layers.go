@@ -90,7 +90,7 @@ func (a *app) fillDirectory(ctx context.Context, c *config.Config, dir *backup.D
 		return err
 	}
 	if saved.Pruned, err = dir.Prune(ctx, v); err != nil {
-		return fmt.Errorf("the backup is complete, but --prune failed: %w", err)
+		return fmt.Errorf("the snapshot was saved, but --prune failed: %w", err)
 	}
 	return nil
 }
