@@ -94,9 +94,10 @@ var allowedImports = map[string][]string{
 	"chaos/kube":              {},
 	"cmd/internal/cli":        {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
-	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt"},
+	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt", "meta/policy"},
 	"blobs/ecr":               {"blobs/remote"},
 	"cluster/scrub":           {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
+	"cluster/standby":         {"blobs", "cluster", "cluster/backup", "cluster/owner", "cluster/pace", "cluster/replica", "meta", "meta/kv", "proto/*"},
 }
 
 // sharedLeaves maps a path prefix to a package that every package with that prefix may import, unless it is deterministic.
@@ -146,6 +147,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/scrub":         {"blobs/mem", "meta/kv"},
 	"blobs/crypt":           {"blobs/mem"},
 	"chaos/e2e":             {"blobs/remotetest"},
+	"cluster/standby":       {"blobs/*", "cluster/state"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

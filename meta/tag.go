@@ -158,7 +158,7 @@ func (v *View) Tag(repository, tag string) (*metav1.Tag, error) {
 	if err := v.checkVisible(repository, metav1.Noun_NOUN_TAG); err != nil {
 		return nil, err
 	}
-	row := v.tag(repository, tag)
+	row := v.arrivedTag(v.arrivals, repository, tag, v.tag(repository, tag))
 	if v.err == nil && row == nil {
 		return nil, noTag(repository, tag)
 	}
@@ -190,9 +190,13 @@ func (v *View) TagNames(repository, after string, n int) (names []string, more b
 		return nil, false, err
 	}
 	prefix := nameKey(nil, rangeTag, repository)
-	return list(&v.rows, prefix, afterName(prefix, after), n, func(rest, _ []byte) (string, bool) {
+	return list(&v.rows, prefix, afterName(prefix, after), n, func(rest, value []byte) (string, bool) {
 		name, _ := cutName(rest)
-		return name, true
+		if v.arrivals == nil {
+			return name, true
+		}
+		row := &metav1.Tag{}
+		return name, v.decode(rest, value, row) && v.arrivedTag(v.arrivals, repository, name, row) != nil
 	})
 }
 

@@ -60,6 +60,8 @@ type View struct {
 	stale bool
 	// ahead is the offset that Foresee set.
 	ahead int64
+	// arrivals is set by AwaitLayers.
+	arrivals *Arrivals
 	// shown and hidden cache the last results of checkVisible, so that a request pays for the check once.
 	shown, hidden string
 	// keys is a buffer that fits the keys of most lookups.

@@ -62,6 +62,9 @@ type Config struct {
 	Delete bool
 	// ReadOnly, if not nil, is the error returned for every write request.
 	ReadOnly error
+	// Standby is true if every View is stale and no node of this site accepts pushes. Stale Views then serve all reads,
+	// and pulls are not recorded.
+	Standby bool
 	// Redirect redirects blob GETs to presigned URLs, if the store supports them.
 	Redirect bool
 	// RedirectLifetime is how long a presigned URL is valid. The default is 20 minutes. The maximum is 24 hours, because

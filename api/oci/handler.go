@@ -264,12 +264,12 @@ func (c *call) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	return c.Ledger.View(ctx, read, func(v *meta.View) error {
 		c.Timing(c.r.Context(), "ledger", time.Since(started))
 		c.setRevision(v.Index())
-		if v.Stale() && (c.target == targetUpload || c.r.Method != http.MethodGet && c.mayPush()) {
+		if v.Stale() && !c.Standby && (c.target == targetUpload || c.r.Method != http.MethodGet && c.mayPush()) {
 			// This applies even if stale reads are allowed: an outdated upload state could get a PUT cancelled for a
 			// wrong digest.
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: pushes need the latest state")
 		}
-		if v.Stale() {
+		if v.Stale() && !c.Standby {
 			c.setStale(true)
 		}
 		err := c.reauthorize(v)

@@ -68,7 +68,7 @@ func (p *pullQueue) take() (taken pullCounts) {
 
 // notePull records a pull of a manifest, unless the caller is one of Pontoon's jobs or is in Config.PullsIgnore.
 func (c *call) notePull(d meta.Digest) {
-	if !c.isScanner() && !c.isJob() && !c.ignored.has(c.identity.Subject, c.r.UserAgent()) {
+	if !c.Standby && !c.isScanner() && !c.isJob() && !c.ignored.has(c.identity.Subject, c.r.UserAgent()) {
 		c.recordPull(d)
 		if c.cachedDigest {
 			c.Proxy.ReportPull(c.proxied, d)

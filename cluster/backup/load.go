@@ -181,6 +181,11 @@ func (l *loader) replay() error {
 	if log == nil || l.to.Index != 0 && l.to.Index <= from {
 		return nil
 	}
+	return l.replayFrom(log, from)
+}
+
+// replayFrom applies the entries after the index from, up to the target.
+func (l *loader) replayFrom(log *Log, from uint64) error {
 	for e, err := range log.Entries(l.ctx, from, 0) {
 		if err != nil {
 			return l.handleReadError(err)

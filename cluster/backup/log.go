@@ -16,6 +16,8 @@ type Log struct {
 	archive     blobs.Archive
 	clusterID   string
 	incarnation uint64
+	// after is the name after which segments are listed. Only Follow sets it.
+	after string
 }
 
 // OpenLog returns the archived log of a cluster's incarnation. It performs no I/O.
@@ -40,7 +42,7 @@ type Entry struct {
 // Segments lists all segments, ordered by first index and then by last index.
 func (l *Log) Segments(ctx context.Context) ([]Listed, error) {
 	var all []Listed
-	for o, err := range l.archive.List(ctx, logFolder(l.clusterID, l.incarnation), "") {
+	for o, err := range l.archive.List(ctx, logFolder(l.clusterID, l.incarnation), l.after) {
 		if err != nil {
 			return nil, fmt.Errorf("list log: %w", err)
 		}

@@ -19,6 +19,8 @@
 //   - REPLICA-5: no push waits for the replica.
 //   - REPLICA-6: if the replica has a default retention, the leader extends the locks of the live layers and of the newest
 //     backup before they end. A locked object is deleted after its lock has ended ([Versions]).
+//   - REPLICA-7: when the leader finds that a standby site has taken the marker, it stops copying and deleting, and freezes
+//     all repositories.
 //
 // # Non-guarantees
 //

@@ -99,7 +99,7 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	}
 	marker, version, err := r.claim(ctx, t.system, row == nil)
 	if err != nil {
-		return err
+		return r.freezeIfFailedOver(ctx, t.system, err)
 	}
 	if t.id = marker.ID; row.GetId() != t.id {
 		if err := propose(ctx, r.cfg.Ledger, setReplica(t.id)); err != nil {

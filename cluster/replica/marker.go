@@ -51,6 +51,8 @@ type Marker struct {
 	Held HeldDeletion `json:"held,omitzero"`
 	// Problems holds the current errors of the leader's job.
 	Problems []string `json:"problems,omitempty"`
+	// Failover is set once a standby site has taken the replica (REPLICA-7).
+	Failover *Failover `json:"failover,omitempty"`
 }
 
 // Moment is a point in the cluster's history. The zero value means none.

@@ -41,6 +41,7 @@ type Config struct {
 	Storage    StorageConfig
 	Replica    ReplicaConfig
 	Scrub      ScrubConfig
+	Standby    StandbyConfig
 	Stores     []OldStoreConfig
 	Cache      CacheConfig
 	Proxy      ProxyConfig

@@ -21,6 +21,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, storageKeys(&c.Storage)...)
 	table = append(table, replicaKeys(&c.Replica)...)
 	table = append(table, scrubKeys(&c.Scrub)...)
+	table = append(table, standbyKeys(&c.Standby)...)
 	table = append(table, storesKeys()...)
 	table = append(table, cacheKeys(c)...)
 	table = append(table, proxyKeys(c)...)

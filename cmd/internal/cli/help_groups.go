@@ -15,7 +15,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Access control", "access user robot token audit credential-provider"},
 	{"Signatures and vulnerabilities", "policy signature vulnerability"},
 	{"Replication and integration", "remote mirror proxy webhook lock"},
-	{"Cluster administration", "status doctor cluster snapshot storage config certificate"},
+	{"Cluster administration", "status doctor cluster snapshot storage standby config certificate"},
 	{"Other", "version completion help"},
 }
 

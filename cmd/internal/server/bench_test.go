@@ -89,7 +89,7 @@ cluster: {datadir: %s}
 	b.Cleanup(release)
 	ctx, stop := context.WithCancel(context.Background())
 	b.Cleanup(stop)
-	r, err := open(ctx, fitted, testProcess(), nil, log)
+	r, err := open(ctx, fitted, testProcess(), nil, log, nil)
 	if err != nil {
 		b.Fatal(err)
 	}

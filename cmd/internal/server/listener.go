@@ -34,6 +34,7 @@ func (r *registry) openListeners(ctx context.Context) error {
 	if err := r.openConsole(adminAPI, c.Mounts); err != nil {
 		return err
 	}
+	r.handover.configure(&c)
 	if r.server, err = api.New(c); err != nil {
 		return err
 	}

@@ -84,6 +84,7 @@ type registry struct {
 	adminServer   *http.Server
 	url           atomic.Pointer[string] // where clients reach the registry; nil until the server listens
 	onReady       func(url string)
+	handover      *handover // nil unless the node replaces a standby
 
 	// Reloading.
 	settings      config.Reread         // reads the configuration again

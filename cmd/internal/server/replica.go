@@ -29,7 +29,7 @@ func (r *registry) openReplica(ctx context.Context) (err error) {
 	primary, second := r.store.forReplica(), r.replicaStore.forReplica()
 	primary.Archive, second.Blobs = r.backup.archive, r.faults.Store("replica", second.Blobs)
 	r.replica = replica.New(replica.Config{
-		Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.legacyStores.Source,
+		Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.importedSource,
 		Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived, BackupKeys: r.backup.keys,
 		BytesPerSecond: c.Bandwidth, KeepFor: c.KeepFor, MaxDeletePercent: c.MaxDeletePercent, Log: r.log,
 	})
@@ -96,7 +96,7 @@ type importedStores struct{ r *registry }
 
 // Source returns the named store, with the fallback to the replica if there is one.
 func (s importedStores) Source(name string) (blobs.Source, error) {
-	source, err := s.r.legacyStores.Source(name)
+	source, err := s.r.importedSource(name)
 	if err != nil || s.r.replica == nil {
 		return source, err
 	}

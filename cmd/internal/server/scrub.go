@@ -21,7 +21,7 @@ import (
 func (r *registry) openScrub(context.Context) error {
 	c := scrub.Config{
 		Ledger: r.ledger, Schedule: r.scrubSchedule(), BytesPerSecond: r.cfg.Scrub.Bandwidth,
-		Primary: r.store.blobs, PrimaryName: r.store.name, Imported: r.legacyStores.Source,
+		Primary: r.store.blobs, PrimaryName: r.store.name, Imported: r.importedSource,
 		Admit: r.admitScrub, Probe: r.probeLayerStore, MayBeLost: r.checkMayBeLost, Log: r.log,
 	}
 	if r.replica != nil {

@@ -21,6 +21,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 
 	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -85,11 +86,20 @@ func Serve(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	r, err := open(ctx, fitted, p, f, log)
-	if err != nil {
-		return errors.Join(err, f.Close())
+	var announce sync.Once // A standby may be ready before the node that replaces it.
+	onReady := func(url string) { announce.Do(func() { o.OnReady(url) }) }
+	runNode := func(h *handover) error {
+		r, err := open(ctx, fitted, p, f, log, h)
+		if err != nil {
+			return err
+		}
+		r.onReady, r.settings = onReady, settings
+		return r.run(ctx)
 	}
-	r.onReady = o.OnReady
-	r.settings = settings
-	return errors.Join(r.run(ctx), f.Close())
+	if !isStandby(fitted) {
+		return errors.Join(runNode(nil), f.Close())
+	}
+	r := newRegistry(fitted, p, f, log)
+	r.onReady = onReady
+	return errors.Join(serveStandby(ctx, r, runNode), f.Close())
 }

@@ -73,6 +73,8 @@ func (r *registry) run(ctx context.Context) error {
 		background.Go(func() error { return d.Run(serving) })
 	}
 
+	r.handover.take(serving, r.node.Ready)
+
 	//  1. Report unready while still accepting connections, so that load balancers stop sending requests. Then close the
 	//     listener, and wait up to http.draintimeout for running requests. They need everything that the later steps
 	//     stop.

@@ -15,14 +15,13 @@ import (
 
 // open creates and connects a node's components, starting with storage. Each step may use the results of the steps before
 // it. f injects faults in test builds and does nothing in a release. On error, open closes everything that it has opened.
-func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, log *slog.Logger) (*registry, error) {
+// h is nil unless the node replaces a standby.
+func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, log *slog.Logger, h *handover) (*registry, error) {
 	if err := createDataDir(c); err != nil {
 		return nil, err
 	}
-	r := &registry{
-		cfg: c, process: p, faults: f, log: log, metrics: metrics.New(), started: time.Now(),
-		onReady: func(string) {}, departure: newDeparture(), draining: make(chan struct{}),
-	}
+	r := newRegistry(c, p, f, log)
+	r.handover = h
 	for _, step := range []func(context.Context) error{
 		// Storage and Raft.
 		r.openTrust,
@@ -58,6 +57,14 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		}
 	}
 	return r, nil
+}
+
+// newRegistry returns a registry without components.
+func newRegistry(c *config.Config, p Process, f *faults.Faults, log *slog.Logger) *registry {
+	return &registry{
+		cfg: c, process: p, faults: f, log: log, metrics: metrics.New(), started: time.Now(),
+		onReady: func(string) {}, departure: newDeparture(), draining: make(chan struct{}),
+	}
 }
 
 // createDataDir creates the data directory if it is missing.

@@ -1,0 +1,94 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// failoverOwner is the owner in the marker after a failover. No cluster has this ID, so none uses the store as its replica.
+	failoverOwner = "failover"
+	// failoverReason is the reason of the freeze after a failover, and failoverFreeze is its duration. The leader renews it.
+	failoverReason = "this cluster is read-only, because its standby site has taken over: push to that site"
+	failoverFreeze = 365 * 24 * time.Hour
+	// maxFailoverWrites limits the attempts to write the marker while the leader is writing it too.
+	maxFailoverWrites = 20
+)
+
+// ErrFailedOver is returned by TakeMarker if a failover has already begun.
+var ErrFailedOver = errors.New("a failover has already begun")
+
+// Failover records that a standby site has taken a replica.
+type Failover struct {
+	// From is the cluster that owned the replica. Node is the name of the standby node.
+	From owner.Ownership `json:"from"`
+	Node string          `json:"node"`
+	Time time.Time       `json:"time"`
+}
+
+// Source returns the cluster to whose backups the marker's progress refers.
+func (m Marker) Source() owner.Ownership {
+	if m.Failover != nil {
+		return m.Failover.From
+	}
+	return m.Owner
+}
+
+// TakeMarker takes a replica from its cluster, for a failover on the named node (REPLICA-7). It returns the marker, whose
+// progress is now final. Unless force is set, only one call succeeds.
+func TakeMarker(ctx context.Context, objects blobs.Objects, node string, force bool) (Marker, error) {
+	own := Failover{Node: node, Time: time.Now().UTC()}
+	for attempt := 1; ; attempt++ {
+		m, version, err := ReadMarker(ctx, objects)
+		switch f := m.Failover; {
+		case err != nil:
+			return m, err
+		case f != nil && f.Node == node && f.Time.Equal(own.Time): // An earlier attempt succeeded, but its response was lost.
+			return m, nil
+		case f != nil && !force:
+			return m, fmt.Errorf("%w, on node %.64q at %s", ErrFailedOver, f.Node, f.Time.Format(time.RFC3339))
+		}
+		own.From = m.Source()
+		m.Owner, m.Failover = owner.Ownership{Cluster: failoverOwner}, &own
+		_, err = m.Write(ctx, objects, version)
+		if attempt == maxFailoverWrites || !errors.Is(err, blobs.ErrChanged) && !errors.Is(err, blobs.ErrUnavailable) {
+			return m, err
+		}
+	}
+}
+
+// freezeIfFailedOver freezes all repositories if a standby site has taken the replica from this cluster (REPLICA-7). It then
+// returns an error that says so. In all other cases it returns claimErr.
+func (r *Replica) freezeIfFailedOver(ctx context.Context, system *metav1.System, claimErr error) error {
+	readCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	m, _, err := ReadMarker(readCtx, r.cfg.Replica.Objects) // not readMarker, which rejects a primary store
+	if err != nil || m.Failover == nil || m.Failover.From.Cluster != system.GetClusterId() {
+		return claimErr
+	}
+	frozen := false
+	err = r.view(ctx, meta.Read{}, func(v *meta.View) error {
+		all, err := v.Freezes()
+		for _, f := range all {
+			frozen = frozen || f.GetReason() == failoverReason && f.GetRepositories() == policy.Everything
+		}
+		return err
+	})
+	if err == nil && !frozen {
+		freeze := &metav1.SetFreeze{Repositories: policy.Everything, Reason: failoverReason, Ttl: int64(failoverFreeze)}
+		err = propose(ctx, r.cfg.Ledger, &metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: freeze}})
+	}
+	if err != nil {
+		return fmt.Errorf("freeze all repositories after the failover to the standby site: %w", err)
+	}
+	return fmt.Errorf("the standby node %.64q took over at %s: all repositories are frozen, and nothing is copied to the replica or deleted from it",
+		m.Failover.Node, m.Failover.Time.Format(time.RFC3339))
+}

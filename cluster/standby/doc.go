@@ -1,0 +1,21 @@
+// Package standby follows a cluster from its replica store, without Raft, and fails over to a new cluster.
+//
+// A [Standby] loads the newest snapshot in the replica, and applies the log as far as the replica's marker reports it. It is a
+// read-only meta.Ledger. [Standby.Failover] turns its state into the first node of a new cluster, whose primary store is the
+// replica.
+//
+// # Guarantees
+//
+//   - STANDBY-1: the log is applied without waiting for layers, so revocations and deletions take effect at once. A tag keeps
+//     its previous digest until the layers of the new one have arrived.
+//   - STANDBY-2: nothing is served from a state that is older than [Config.MaxAge].
+//   - STANDBY-3: nothing is written to the replica before a failover. A preview writes nothing.
+//   - STANDBY-4: of several failovers, one succeeds, unless another is forced. It copies no layer, and checks only the layers
+//     that were waiting to be copied.
+//
+// # Non-guarantees
+//
+//   - The age of the state depends on the clocks of both sites.
+//   - Changes that had not reached the replica are lost in a failover, including revocations.
+//   - The state is loaded again at each start.
+package standby

@@ -1,0 +1,216 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// statWorkers is the number of layers that a failover looks for concurrently.
+const statWorkers = 32
+
+// Options selects the kind of a failover.
+type Options struct {
+	// Preview reports what a failover would do, and changes nothing.
+	Preview bool `json:"preview"`
+	// Force continues although a failover has begun, but has not finished.
+	Force bool `json:"force"`
+}
+
+// Report is the result of a failover or its preview.
+type Report struct {
+	// From is the old cluster. Index and Time are the last moment of its history that is kept.
+	From  string    `json:"from"`
+	Index uint64    `json:"index"`
+	Time  time.Time `json:"time"`
+	// Cluster is the ID of the new cluster. It is empty in a preview.
+	Cluster string `json:"cluster,omitempty"`
+	// MissingLayers counts the layers that had not arrived, and Tags lists the tags that are reverted because of them.
+	MissingLayers int           `json:"missing_layers"`
+	Tags          []RevertedTag `json:"tags"`
+	Warnings      []string      `json:"warnings"`
+}
+
+// RevertedTag is a tag whose layers had not arrived.
+type RevertedTag struct {
+	Repository string `json:"repository"`
+	Tag        string `json:"tag"`
+	// Pushed is the digest that must be pushed again. Kept is the tag's digest now, or empty if the tag is deleted.
+	Pushed string `json:"pushed"`
+	Kept   string `json:"kept,omitempty"`
+}
+
+// Failover takes the replica from its cluster, and writes the first node of a new cluster into the data directory. The caller
+// then starts that node. Views are served throughout.
+func (s *Standby) Failover(ctx context.Context, o Options) (*Report, error) {
+	s.working.Lock()
+	defer s.working.Unlock()
+	m, err := s.beginFailover(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	report, err := s.finishFailover(ctx, m, o.Preview)
+	if err != nil && !o.Preview {
+		return nil, fmt.Errorf("the replica has been taken from the old cluster, but the failover did not finish: %w. Run it again with --force", err)
+	}
+	return report, err
+}
+
+// beginFailover checks that a failover is possible, and takes the marker unless this is a preview.
+func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marker, err error) {
+	switch id, err := s.storeOwner(ctx); {
+	case err != nil:
+		return m, err
+	case id != "":
+		return m, fmt.Errorf("the store is already the primary store of cluster %.64q: join that cluster with cluster.join", id)
+	case s.current == nil:
+		return m, errors.Join(errors.New("this node has not loaded the registry's state"), s.problem)
+	}
+	if err := cluster.HasState(s.cfg.DataDir); err != nil {
+		return m, err
+	}
+	if o.Preview {
+		return s.readMarker(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
+	defer cancel()
+	if m, err = replica.TakeMarker(ctx, s.cfg.Objects, s.cfg.Node, o.Force); errors.Is(err, replica.ErrFailedOver) {
+		err = fmt.Errorf("%w: if it has failed or that node is gone, use --force", err)
+	}
+	return m, err
+}
+
+func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview bool) (*Report, error) {
+	report := &Report{Tags: []RevertedTag{}, Warnings: []string{}}
+	// A damaged log must not prevent a failover, but an outage must not lose the log.
+	if err := s.advance(ctx, m); s.current == nil || errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
+		return nil, err
+	} else if err != nil {
+		report.Warnings = append(report.Warnings, "the last changes in the replica cannot be applied, and are lost: "+err.Error())
+	}
+	v := s.current.View()
+	defer v.Close()
+	missing, err := s.missingLayers(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	arrivals := &meta.Arrivals{Through: v.Index()}
+	for _, c := range missing {
+		arrivals.AddMissing(c)
+	}
+	held, err := v.HeldTags(arrivals)
+	if err != nil {
+		return nil, err
+	}
+	report.From, report.Index, report.Time, report.MissingLayers = s.current.source.Cluster, v.Index(), s.asOf.UTC(), len(missing)
+	for _, h := range held {
+		report.Tags = append(report.Tags, RevertedTag{h.Repository, h.Tag, h.Pushed.String(), h.Kept.String()})
+	}
+	if preview {
+		return report, nil
+	}
+	system, err := s.found(v, held, missing)
+	if err != nil {
+		return nil, err
+	}
+	report.Cluster = system.GetClusterId()
+	if err := s.takeOwnership(ctx, system); err != nil {
+		report.Warnings = append(report.Warnings, "run `pontoon gc take-ownership`, because the other standby nodes join only then: "+err.Error())
+	}
+	s.cfg.Log.WarnContext(ctx, "failed over", "from", report.From, "index", report.Index, "cluster", report.Cluster, "missing_layers", len(missing), "reverted_tags", report.Tags)
+	return report, nil
+}
+
+// missingLayers returns the queued layers that are not in the replica. The others were copied after the last log entry.
+func (s *Standby) missingLayers(ctx context.Context, v *meta.View) (missing []*metav1.ReplicaCopy, err error) {
+	var after *metav1.ReplicaCopy
+	for more := true; more; {
+		var page []*metav1.ReplicaCopy
+		if page, more, err = v.ReplicaCopies(after, pageSize); err != nil {
+			return nil, err
+		}
+		absent := make([]*metav1.ReplicaCopy, len(page))
+		stats, ctx := errgroup.WithContext(ctx)
+		stats.SetLimit(statWorkers)
+		for i, c := range page {
+			after = c
+			blob, err := v.StoredBlob(meta.Digest(c.GetDigest()))
+			if err != nil {
+				return nil, errors.Join(err, stats.Wait())
+			}
+			if blob.GetLost() || blob.GetStore() != c.GetStore() || blob.GetKey() != c.GetKey() {
+				continue
+			}
+			stats.Go(func() error {
+				size, err := Imported{s.cfg.Layers}.Stat(ctx, c.GetKey())
+				if errors.Is(err, blobs.ErrNotFound) || err == nil && size != blob.GetSize() {
+					absent[i], err = c, nil
+				}
+				return err
+			})
+		}
+		if err := stats.Wait(); err != nil {
+			return nil, fmt.Errorf("look for the last layers in the replica: %w", err)
+		}
+		missing = append(missing, slices.DeleteFunc(absent, func(c *metav1.ReplicaCopy) bool { return c == nil })...)
+	}
+	return missing, nil
+}
+
+// found restores the state of v into the data directory, with the held tags reverted and the missing layers marked as lost.
+func (s *Standby) found(v *meta.View, held []meta.HeldTag, missing []*metav1.ReplicaCopy) (_ *metav1.System, err error) {
+	into, err := cluster.OpenRestoration(s.cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, into.Close()) }()
+	reader, writer := io.Pipe()
+	var export errgroup.Group
+	export.Go(func() error { return writer.CloseWithError(v.Export(writer)) })
+	if err := errors.Join(meta.Import(into.Store(), reader), reader.Close(), export.Wait()); err != nil {
+		return nil, err
+	}
+	if err := meta.RevertTags(into.Store(), held); err != nil {
+		return nil, err
+	}
+	if err := into.Found(time.Now()); err != nil {
+		return nil, err
+	}
+	commands := []*metav1.Command{
+		{Kind: &metav1.Command_SetReplica{SetReplica: &metav1.SetReplica{}}},
+		{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}},
+	}
+	for _, c := range missing {
+		commands = append(commands, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: c.GetDigest(), Store: c.GetStore(), Key: c.GetKey()}}})
+	}
+	for batch := range slices.Chunk(commands, pageSize) {
+		if err := into.Record(time.Now(), batch...); err != nil {
+			return nil, err
+		}
+	}
+	return into.Finish()
+}
+
+// takeOwnership makes the replica the primary store of the new cluster.
+func (s *Standby) takeOwnership(ctx context.Context, system *metav1.System) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
+	defer cancel()
+	mark := owner.NewHeldMark(s.cfg.Objects, func(context.Context) (owner.Ownership, error) { return owner.OwnershipOf(system), nil }, s.cfg.Log)
+	plan, err := mark.JudgeAdoption(ctx, "", system.GetRestored())
+	if err == nil {
+		_, err = mark.Adopt(ctx, plan, system.GetRestored().GetIndex())
+	}
+	return err
+}

@@ -1,0 +1,353 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// DirName is the subdirectory of the data directory that holds the state of a standby node.
+	DirName = "standby"
+	// pollInterval is how often the marker is read. After errors, the interval grows to maxRetryDelay.
+	pollInterval, maxRetryDelay = time.Second, 15 * time.Second
+	// callTimeout limits one access to a marker. followTimeout limits one attempt to apply the log, which the next continues.
+	callTimeout, followTimeout = 10 * time.Second, 30 * time.Second
+	// maxAwaited limits the queued layers that are tracked individually. All tags that were set after them are held back.
+	maxAwaited = 10_000
+	// pageSize is the number of rows in one list or log entry.
+	pageSize = 500
+)
+
+// ErrReadOnly is the error for every write to a standby.
+var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE, "this is a read-only standby site: push to the primary site")
+
+// Config configures a Standby. All fields are required.
+type Config struct {
+	// Layers, Objects and Archive are the replica store. Archive must decrypt encrypted backups.
+	Layers  blobs.Source
+	Objects blobs.Objects
+	Archive blobs.Archive
+	// DataDir is the node's data directory, and Node is its name.
+	DataDir, Node string
+	// MaxAge is how old the state may be and still be served.
+	MaxAge time.Duration
+	Log    *slog.Logger
+}
+
+// Standby is a read-only copy of a cluster's state. It is safe for concurrent use.
+type Standby struct {
+	cfg Config
+	// replaced is closed when a failover on any node is complete.
+	replaced     chan struct{}
+	replacedOnce sync.Once
+	// working serializes updates and failovers.
+	working sync.Mutex
+
+	mu sync.Mutex // guards the fields below; writers also hold working
+	// current is nil until a state has been loaded. arrivals and asOf describe it.
+	current  *loadedState
+	arrivals *meta.Arrivals
+	asOf     time.Time
+	// problem is the error of the last update.
+	problem error
+}
+
+var _ meta.Ledger = (*Standby)(nil)
+
+// loadedState is the state of one incarnation of the followed cluster.
+type loadedState struct {
+	*meta.State
+	store  *kv.Store
+	dir    string
+	source owner.Ownership
+	log    *backup.Log
+	// position is how far the log has been applied. Standby.working guards it.
+	position backup.CopyPosition
+}
+
+// close waits for open views, and deletes the state.
+func (l *loadedState) close() error {
+	if l == nil {
+		return nil
+	}
+	var errs []error
+	if l.State != nil {
+		errs = append(errs, l.Close())
+		<-l.Unviewed()
+	}
+	if l.store != nil {
+		errs = append(errs, l.store.Close())
+	}
+	return errors.Join(append(errs, os.RemoveAll(l.dir))...)
+}
+
+// Open returns a Standby without a state. It deletes the state of an earlier process.
+func Open(c Config) (*Standby, error) {
+	dir := filepath.Join(c.DataDir, DirName)
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
+		return nil, fmt.Errorf("empty the directory of the standby state: %w", err)
+	}
+	return &Standby{cfg: c, replaced: make(chan struct{})}, nil
+}
+
+// Close deletes the state. Call it after Run has returned.
+func (s *Standby) Close() error {
+	s.working.Lock()
+	defer s.working.Unlock()
+	return s.publish(nil, nil, time.Time{})
+}
+
+// Run follows the replica until ctx is canceled.
+func (s *Standby) Run(ctx context.Context) {
+	for delay := time.Duration(0); pace.Sleep(ctx, delay); {
+		s.working.Lock()
+		err := s.update(ctx)
+		s.mu.Lock()
+		previous := s.problem
+		s.problem = err
+		s.mu.Unlock()
+		s.working.Unlock()
+		if err == nil {
+			delay = pollInterval
+			continue
+		}
+		if delay = min(delay+pollInterval, maxRetryDelay); ctx.Err() == nil && (previous == nil || previous.Error() != err.Error()) {
+			s.cfg.Log.WarnContext(ctx, "the standby cannot follow the replica; retrying", "error", err)
+		}
+	}
+}
+
+// Replaced returns a channel that is closed when the cluster that a failover has created owns the store.
+func (s *Standby) Replaced() <-chan struct{} { return s.replaced }
+
+// storeOwner returns the cluster that has the store as its primary store, or "" if there is none.
+func (s *Standby) storeOwner(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	id, _, err := owner.MarkIn(s.cfg.Objects, s.cfg.Log).Owner(ctx)
+	return id, err
+}
+
+func (s *Standby) readMarker(ctx context.Context) (replica.Marker, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	m, _, err := replica.ReadMarker(ctx, s.cfg.Objects)
+	if errors.Is(err, blobs.ErrNotFound) {
+		err = fmt.Errorf("the store is not a replica: the section storage of a standby must name the replica of the primary site: %w", err)
+	}
+	return m, err
+}
+
+// update reads the marker, and brings the state to its position.
+func (s *Standby) update(ctx context.Context) error {
+	m, err := s.readMarker(ctx)
+	if err != nil {
+		return err
+	}
+	if m.Failover != nil {
+		id, err := s.storeOwner(ctx)
+		if err != nil {
+			return err
+		}
+		if id != "" {
+			s.replacedOnce.Do(func() { close(s.replaced) })
+			return fmt.Errorf("node %.64q has failed over, and this node no longer receives changes: it must join that node with cluster.join", m.Failover.Node)
+		}
+	}
+	return s.advance(ctx, m)
+}
+
+// advance brings the state to the marker's position. It loads a snapshot at the start, after a gap in the log, and if the
+// cluster has been recovered or restored.
+func (s *Standby) advance(ctx context.Context, m replica.Marker) error {
+	l := s.current
+	if l == nil || !l.source.Same(m.Source()) || l.position.Index < m.Backups.Base {
+		return s.reload(ctx, m)
+	}
+	followCtx, cancel := context.WithTimeout(ctx, followTimeout)
+	defer cancel()
+	err := l.follow(followCtx, m.Backups)
+	switch {
+	case errors.Is(err, backup.ErrAltered):
+		return errors.Join(err, s.publish(nil, nil, time.Time{}))
+	case errors.Is(err, backup.ErrGap), errors.Is(err, backup.ErrMissing): // The segments may have expired.
+		return s.reload(ctx, m)
+	case err != nil:
+		return err
+	}
+	return s.publishAt(l, m)
+}
+
+func (l *loadedState) follow(ctx context.Context, to backup.CopyPosition) error {
+	err := l.log.Follow(ctx, l.State, l.position, to)
+	if err == nil && to.Index >= l.position.Index {
+		l.position = to
+	}
+	return err
+}
+
+// reload replaces the state with the newest snapshot and the log after it. The previous state is served in the meantime.
+func (s *Standby) reload(ctx context.Context, m replica.Marker) error {
+	if m.Complete.Index == 0 {
+		return errors.New("the replica is not complete yet: see `pontoon storage status` at the primary site")
+	}
+	l := &loadedState{source: m.Source()}
+	if err := s.load(ctx, l, m.Backups); err != nil {
+		return errors.Join(fmt.Errorf("load the backups of cluster %.64q: %w", l.source.Cluster, err), l.close())
+	}
+	s.cfg.Log.InfoContext(ctx, "loaded the state from the replica", "cluster", l.source.Cluster, "index", l.position.Index)
+	return s.publishAt(l, m)
+}
+
+func (s *Standby) load(ctx context.Context, l *loadedState, to backup.CopyPosition) (err error) {
+	snapshot, err := backup.OpenBucket(ctx, s.cfg.Archive, backup.Selector{ClusterID: l.source.Cluster, Incarnation: l.source.Incarnation, MaxIndex: to.Index})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	if l.dir, err = os.MkdirTemp(filepath.Join(s.cfg.DataDir, DirName), ""); err != nil {
+		return err
+	}
+	if l.store, err = kv.Open(l.dir, kv.Options{Room: cluster.Room(l.dir)}); err != nil {
+		return err
+	}
+	l.log, l.position.Index = snapshot.Log(), snapshot.Manifest().Index
+	if _, err := backup.Load(ctx, snapshot, l.store, backup.Target{Index: l.position.Index}, nil); err != nil {
+		return err
+	}
+	if l.State, err = meta.Open(l.store); err != nil {
+		return err
+	}
+	return l.follow(ctx, to)
+}
+
+// publishAt serves l, which has reached the marker's position. The cluster removes a layer from its queue only after it has
+// verified the copy, so the queue lists the layers that may not have arrived.
+func (s *Standby) publishAt(l *loadedState, m replica.Marker) error {
+	v := l.View()
+	arrivals := &meta.Arrivals{Through: v.Index()}
+	// The start skips index 0, which marks old layers that are copied again.
+	queue, more, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: 1}, maxAwaited)
+	asOf := time.Unix(0, v.WallTime())
+	v.Close()
+	if err != nil {
+		return errors.Join(err, s.publish(l, &meta.Arrivals{}, time.Time{}))
+	}
+	for _, c := range queue {
+		arrivals.AddMissing(c)
+	}
+	if more {
+		arrivals.Through = queue[len(queue)-1].GetIndex() - 1
+	}
+	if m.Log.Time.After(asOf) { // The heartbeat shows that nothing has changed since.
+		asOf = m.Log.Time
+	}
+	return s.publish(l, arrivals, asOf)
+}
+
+// publish replaces the served state, and deletes the previous one if it is another.
+func (s *Standby) publish(l *loadedState, arrivals *meta.Arrivals, asOf time.Time) error {
+	s.mu.Lock()
+	previous := s.current
+	s.current, s.arrivals, s.asOf = l, arrivals, asOf
+	s.mu.Unlock()
+	if previous == l {
+		return nil
+	}
+	return previous.close()
+}
+
+// View implements meta.Ledger. Its views are always stale, and it fails if the state is too old (STANDBY-2).
+func (s *Standby) View(_ context.Context, read meta.Read, fn func(*meta.View) error) error {
+	v, err := s.openView()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	if read.MinIndex > v.Index() {
+		return unavailable("revision %d has not reached the standby site, which is at %d", read.MinIndex, v.Index())
+	}
+	return fn(v)
+}
+
+func (s *Standby) openView() (*meta.View, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current == nil {
+		return nil, unavailable("the standby site has not loaded the registry's state")
+	}
+	if age := time.Since(s.asOf); age > s.cfg.MaxAge {
+		return nil, unavailable("the standby site is %v behind the primary site, which is more than standby.maxage", age.Round(time.Second))
+	}
+	v := s.current.View()
+	v.MarkStale()
+	v.AwaitLayers(s.arrivals)
+	return v, nil
+}
+
+func unavailable(format string, args ...any) error {
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, format, args...)
+}
+
+// Propose implements meta.Ledger. It rejects every command.
+func (s *Standby) Propose(context.Context, *metav1.Command) (*metav1.Result, error) {
+	return nil, unavailable("a standby site cannot record changes")
+}
+
+// Status describes a standby node.
+type Status struct {
+	// Cluster is the followed cluster. Index and Time are the moment of its history that the node has. They are empty until a
+	// state has been loaded.
+	Cluster string    `json:"cluster"`
+	Index   uint64    `json:"index"`
+	Time    time.Time `json:"time,omitzero"`
+	// Serving is true if the node serves pulls. Problems explains why it does not, or why it cannot follow.
+	Serving  bool     `json:"serving"`
+	Problems []string `json:"problems"`
+}
+
+// Status returns the current status. It does not contact the store.
+func (s *Standby) Status() Status {
+	readyErr := s.Ready(context.Background())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := Status{Serving: readyErr == nil, Problems: []string{}}
+	if s.current != nil {
+		out.Cluster, out.Time = s.current.source.Cluster, s.asOf.UTC()
+		out.Index, _ = s.current.Applied()
+	}
+	for _, err := range []error{readyErr, s.problem} {
+		if err != nil {
+			out.Problems = append(out.Problems, err.Error())
+		}
+	}
+	return out
+}
+
+// Ready returns nil if the node serves pulls.
+func (s *Standby) Ready(ctx context.Context) error {
+	return s.View(ctx, meta.Read{}, func(*meta.View) error { return nil })
+}
+
+// Check returns the error of the last attempt to follow the replica.
+func (s *Standby) Check(context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.problem
+}

@@ -1,0 +1,19 @@
+package config
+
+import "time"
+
+// StandbyConfig holds the standby section.
+type StandbyConfig struct {
+	Enabled bool
+	MaxAge  time.Duration
+}
+
+func standbyKeys(c *StandbyConfig) []key {
+	return []key{
+		{path: "standby.enabled", into: flag{&c.Enabled}, def: "false",
+			doc: "Runs a node with an empty data directory as a read-only standby. The section storage must name the replica of the primary site."},
+		// The minimum is twice the interval of the replica's heartbeat.
+		{path: "standby.maxage", into: duration{&c.MaxAge, time.Minute, 365 * day}, def: "1h",
+			doc: "How far a standby may be behind the primary site and still serve pulls. It limits how long a revoked login can work there."},
+	}
+}
