@@ -16,7 +16,7 @@ func (c *call) getBlob() error {
 	}
 	head := c.r.Method == http.MethodHead
 	row, renew, err := c.lookupBlob(d, head)
-	if c.proxied != nil {
+	if c.mayFetch() {
 		row, err = c.proxyBlob(d, row, err)
 	}
 	if err != nil {
@@ -67,8 +67,11 @@ func (c *call) lookupBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool,
 }
 
 // confirm renews the grace period of content before a pusher is told that it exists. Otherwise garbage collection could
-// delete it before the push completes (GC-8).
+// delete it before the push completes (GC-8). No push follows on a standby.
 func (c *call) confirm(content *metav1.ConfirmContent) error {
+	if c.Standby {
+		return nil
+	}
 	_, err := c.propose(c.r.Context(), &metav1.Command{Kind: &metav1.Command_ConfirmContent{ConfirmContent: content}})
 	return err
 }

@@ -63,7 +63,7 @@ type Config struct {
 	// ReadOnly, if not nil, is the error returned for every write request.
 	ReadOnly error
 	// Standby is true if every View is stale and no node of this site accepts pushes. Stale Views then serve all reads,
-	// and pulls are not recorded.
+	// pulls are not recorded, and the rules of pull-through caches apply without a Proxy.
 	Standby bool
 	// Redirect redirects blob GETs to presigned URLs, if the store supports them.
 	Redirect bool

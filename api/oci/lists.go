@@ -57,7 +57,7 @@ func (c *call) listTags() error {
 	if all {
 		l.n = tagBatchSize
 	}
-	if err = l.readTags(); c.proxied != nil {
+	if err = l.readTags(); c.mayFetch() {
 		err = l.proxyTags(all, err)
 	}
 	if err != nil {

@@ -51,8 +51,10 @@ func (c *call) getManifest() error {
 	}
 	head := c.r.Method == http.MethodHead
 	info, err := c.lookupManifest(tag, d, head)
-	if c.proxied != nil {
+	if c.mayFetch() {
 		info, err = c.proxyManifest(tag, info, err)
+	} else if err == nil {
+		err = info.wait.Denial // A standby cannot admit an image.
 	}
 	if err != nil {
 		return err

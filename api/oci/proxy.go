@@ -23,8 +23,13 @@ import (
 
 // mayUseProxy reports whether the request is of a kind that a pull-through cache can serve.
 func (c *call) mayUseProxy() bool {
-	return c.Proxy != nil && !c.isScanner() && !isWrite(c.r.Method) && (c.target == targetManifest || c.target == targetBlob || c.target == targetTags || c.target == targetReferrers)
+	return (c.Proxy != nil || c.Standby) && !c.isScanner() && !isWrite(c.r.Method) &&
+		(c.target == targetManifest || c.target == targetBlob || c.target == targetTags || c.target == targetReferrers)
 }
+
+// mayFetch reports whether the request is for a pull-through cache that can contact its upstream. A standby cannot, but it
+// enforces the cache's rules on the content that it has.
+func (c *call) mayFetch() bool { return c.proxied != nil && !c.Standby }
 
 // resolveNamespace maps the repository name according to ?ns=. It runs before authorization.
 func (c *call) resolveNamespace() error {
@@ -237,7 +242,7 @@ var containerRuntimes = []string{"containerd/", "docker/", "cri-o/", "containers
 // completeProxied starts to fetch the rest of an image whose manifest is being served. A HEAD is a pull only if it comes
 // from a container runtime, which sends nothing else if it has the image. Other clients use HEAD to check for updates.
 func (c *call) completeProxied(info *manifestInfo) {
-	if c.proxied == nil || c.stale || info.policy.Refusal != nil {
+	if !c.mayFetch() || c.stale || info.policy.Refusal != nil {
 		return
 	}
 	runtime := slices.ContainsFunc(containerRuntimes, func(prefix string) bool { return strings.HasPrefix(c.r.UserAgent(), prefix) })
@@ -249,7 +254,7 @@ func (c *call) completeProxied(info *manifestInfo) {
 // retryableIfProxied turns the 404 for a lost blob into 503 in a pull-through cache, because the next request fetches it
 // again.
 func (c *call) retryableIfProxied(err error) error {
-	if c.proxied == nil || c.openInFlight != nil {
+	if !c.mayFetch() || c.openInFlight != nil {
 		return err
 	}
 	return notFoundAsUnavailable(err)

@@ -63,7 +63,7 @@ func (c *call) listReferrers() error {
 			return err
 		}
 	}
-	if c.proxied != nil {
+	if c.mayFetch() {
 		if err := l.proxyReferrers(at); err != nil {
 			return err
 		}
