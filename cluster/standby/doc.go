@@ -12,6 +12,8 @@
 //   - STANDBY-3: nothing is written to the replica before a failover. A preview writes nothing.
 //   - STANDBY-4: of several failovers, one succeeds, unless another is forced. It copies no layer, and checks only the layers
 //     that were waiting to be copied.
+//   - STANDBY-5: a missing or damaged log segment ends the state before that segment, and prevents neither pulls nor a failover.
+//     No other error makes a failover drop a part of the log.
 //
 // # Non-guarantees
 //

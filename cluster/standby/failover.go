@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -62,7 +63,7 @@ func (s *Standby) Failover(ctx context.Context, o Options) (*Report, error) {
 		return nil, err
 	}
 	report, err := s.finishFailover(ctx, m, o.Preview)
-	if err != nil && !o.Preview {
+	if err != nil && !o.Preview && !errors.Is(err, replica.ErrFailedOver) {
 		return nil, fmt.Errorf("the replica has been taken from the old cluster, but the failover did not finish: %w. Run it again with --force", err)
 	}
 	return report, err
@@ -81,8 +82,12 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	if err := cluster.HasState(s.cfg.DataDir); err != nil {
 		return m, err
 	}
-	if o.Preview {
-		return s.readMarker(ctx)
+	if m, err = s.readMarker(ctx); err != nil || o.Preview {
+		return m, err
+	}
+	// Taking the marker freezes the old cluster, so errors such as a missing key must be found first.
+	if _, err := s.catchUp(ctx, m); err != nil {
+		return m, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
 	defer cancel()
@@ -92,14 +97,28 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	return m, err
 }
 
-func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview bool) (*Report, error) {
-	report := &Report{Tags: []RevertedTag{}, Warnings: []string{}}
-	// A damaged log must not prevent a failover, but an outage must not lose the log.
-	if err := s.advance(ctx, m); s.current == nil || errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
-		return nil, err
-	} else if err != nil {
-		report.Warnings = append(report.Warnings, "the last changes in the replica cannot be applied, and are lost: "+err.Error())
+// catchUp brings the state to the marker's position, and returns warnings for the report. A damaged log must not prevent a
+// failover. All other errors do, because the log would be lost although it is intact.
+func (s *Standby) catchUp(ctx context.Context, m replica.Marker) (warnings []string, err error) {
+	switch err := s.advance(ctx, m); {
+	case err == nil:
+	case s.current == nil, !backup.IsLost(err) && !errors.Is(err, errIncomplete):
+		return nil, fmt.Errorf("read the last changes from the replica: %w", err)
+	default:
+		warnings = append(warnings, "the last changes in the replica cannot be applied, and are lost: "+err.Error())
 	}
+	if m.Complete.Index == 0 {
+		warnings = append(warnings, "the replica is not complete, so images that are not listed may lack layers: run `pontoon gc verify` after the failover")
+	}
+	return warnings, nil
+}
+
+func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview bool) (*Report, error) {
+	warnings, err := s.catchUp(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	report := &Report{Tags: []RevertedTag{}, Warnings: append([]string{}, warnings...)}
 	v := s.current.View()
 	defer v.Close()
 	missing, err := s.missingLayers(ctx, v)
@@ -121,7 +140,7 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	if preview {
 		return report, nil
 	}
-	system, err := s.found(v, held, missing)
+	system, err := s.found(ctx, m.Failover, v, held, missing)
 	if err != nil {
 		return nil, err
 	}
@@ -170,7 +189,7 @@ func (s *Standby) missingLayers(ctx context.Context, v *meta.View) (missing []*m
 }
 
 // found restores the state of v into the data directory, with the held tags reverted and the missing layers marked as lost.
-func (s *Standby) found(v *meta.View, held []meta.HeldTag, missing []*metav1.ReplicaCopy) (_ *metav1.System, err error) {
+func (s *Standby) found(ctx context.Context, own *replica.Failover, v *meta.View, held []meta.HeldTag, missing []*metav1.ReplicaCopy) (_ *metav1.System, err error) {
 	into, err := cluster.OpenRestoration(s.cfg.DataDir)
 	if err != nil {
 		return nil, err
@@ -200,12 +219,30 @@ func (s *Standby) found(v *meta.View, held []meta.HeldTag, missing []*metav1.Rep
 			return nil, err
 		}
 	}
+	if err := s.checkNotSuperseded(ctx, own); err != nil {
+		return nil, err
+	}
 	return into.Finish()
 }
 
-// takeOwnership makes the replica the primary store of the new cluster.
+// checkNotSuperseded returns an error if another failover has been forced since own began. Both would found a cluster otherwise.
+func (s *Standby) checkNotSuperseded(ctx context.Context, own *replica.Failover) error {
+	m, err := s.readMarker(ctx)
+	switch f := m.Failover; {
+	case err != nil:
+		return err
+	case f == nil:
+		return errors.New("the replica's ownership marker has been replaced")
+	case f.Node != own.Node || !f.Time.Equal(own.Time):
+		return fmt.Errorf("%w, on node %.64q, and replaces this one: empty the data directory of this node, and restart it", replica.ErrFailedOver, f.Node)
+	}
+	return nil
+}
+
+// takeOwnership makes the replica the primary store of the new cluster. It continues during a shutdown, because that cluster
+// already exists.
 func (s *Standby) takeOwnership(ctx context.Context, system *metav1.System) error {
-	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*callTimeout)
 	defer cancel()
 	mark := owner.NewHeldMark(s.cfg.Objects, func(context.Context) (owner.Ownership, error) { return owner.OwnershipOf(system), nil }, s.cfg.Log)
 	plan, err := mark.JudgeAdoption(ctx, "", system.GetRestored())

@@ -37,6 +37,8 @@ const (
 // ErrReadOnly is the error for every write to a standby.
 var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE, "this is a read-only standby site: push to the primary site")
 
+var errIncomplete = errors.New("the replica is not complete yet: see `pontoon storage status` at the primary site")
+
 // Config configures a Standby. All fields are required.
 type Config struct {
 	// Layers, Objects and Archive are the replica store. Archive must decrypt encrypted backups.
@@ -186,7 +188,7 @@ func (s *Standby) advance(ctx context.Context, m replica.Marker) error {
 	switch {
 	case errors.Is(err, backup.ErrAltered):
 		return errors.Join(err, s.publish(nil, nil, time.Time{}))
-	case errors.Is(err, backup.ErrGap), errors.Is(err, backup.ErrMissing): // The segments may have expired.
+	case errors.Is(err, backup.ErrGap): // A newer snapshot may be past the gap.
 		return s.reload(ctx, m)
 	case err != nil:
 		return err
@@ -202,14 +204,29 @@ func (l *loadedState) follow(ctx context.Context, to backup.CopyPosition) error 
 	return err
 }
 
+// isNewerThan reports whether l, which was loaded after other, is worth serving in its place. other may be nil.
+func (l *loadedState) isNewerThan(other *loadedState) bool {
+	if other == nil || !l.source.Same(other.source) {
+		return true
+	}
+	index, _ := l.Applied()
+	otherIndex, _ := other.Applied()
+	return index > otherIndex
+}
+
 // reload replaces the state with the newest snapshot and the log after it. The previous state is served in the meantime.
+// If the log has a gap, reload returns an error, and keeps whichever state is newer.
 func (s *Standby) reload(ctx context.Context, m replica.Marker) error {
 	if m.Complete.Index == 0 {
-		return errors.New("the replica is not complete yet: see `pontoon storage status` at the primary site")
+		return errIncomplete
 	}
 	l := &loadedState{source: m.Source()}
 	if err := s.load(ctx, l, m.Backups); err != nil {
-		return errors.Join(fmt.Errorf("load the backups of cluster %.64q: %w", l.source.Cluster, err), l.close())
+		err = fmt.Errorf("load the backups of cluster %.64q: %w", l.source.Cluster, err)
+		if errors.Is(err, backup.ErrGap) && l.isNewerThan(s.current) {
+			return errors.Join(err, s.publishAt(l, replica.Marker{})) // The marker's time does not apply to this state.
+		}
+		return errors.Join(err, l.close())
 	}
 	s.cfg.Log.InfoContext(ctx, "loaded the state from the replica", "cluster", l.source.Cluster, "index", l.position.Index)
 	return s.publishAt(l, m)
