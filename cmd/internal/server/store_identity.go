@@ -9,10 +9,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/meta"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -97,7 +99,15 @@ func (m bootstrapMark) Claim(ctx context.Context, clusterID, epoch string) error
 	if m.store.unsuitable != "" {
 		return errors.New(m.store.unsuitable)
 	}
-	err := m.Mark.Claim(ctx, clusterID, epoch)
+	// A claim would stop the replication of the cluster that owns the replica, and prevent a failover.
+	_, _, err := m.store.objects.Get(ctx, replica.MarkerName)
+	if err == nil {
+		return fmt.Errorf("the store is the replica of another cluster (according to %s): set standby.enabled to run a standby, or use another bucket or directory",
+			replica.MarkerName)
+	}
+	if errors.Is(err, blobs.ErrNotFound) {
+		err = m.Mark.Claim(ctx, clusterID, epoch)
+	}
 	if reason := m.store.explain(err); reason != "" {
 		return fmt.Errorf("%s: %w", reason, err)
 	}
