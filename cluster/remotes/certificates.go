@@ -83,7 +83,7 @@ func parseKeyPair(certificateFile, keyFile string) (chain []*x509.Certificate, k
 		return nil, nil, err
 	}
 	for i, leaf := range chain {
-		if _, err = tls.X509KeyPair(encodeCertificates(leaf), key); err == nil {
+		if _, err = pemfile.KeyPair(encodeCertificates(leaf), key); err == nil {
 			return slices.Concat(chain[i:i+1], chain[:i], chain[i+1:]), key, nil
 		}
 	}
@@ -160,7 +160,7 @@ func (r *Remotes) withCertificate(row *metav1.Remote, anonymous *http.Transport)
 	if err != nil || key == nil {
 		return anonymous, err
 	}
-	pair, err := tls.X509KeyPair([]byte(row.GetClientCertificate().GetChain()), key)
+	pair, err := pemfile.KeyPair([]byte(row.GetClientCertificate().GetChain()), key)
 	registry, urlErr := url.Parse(row.GetUrl())
 	if err := cmp.Or(err, urlErr); err != nil {
 		return nil, fmt.Errorf("load the client certificate of remote %s: %w", row.GetName(), err)
