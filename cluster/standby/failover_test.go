@@ -140,3 +140,20 @@ func TestAFailoverWarnsOfAnIncompleteReplica(t *testing.T) {
 		}
 	})
 }
+
+func TestAStandbyServesAllTagsUpToTheCompleteMoment(t *testing.T) {
+	withSites(t, func(t *testing.T, p *primarySite, s *Standby) {
+		im := p.push(false, "v1")
+		time.Sleep(untilFollowed)
+		p.stop()
+		// The site is lost after it has reported the copy in the marker, but before it has archived that.
+		im.writeTo(t, p.replica)
+		m, version, err := replica.ReadMarker(t.Context(), p.replica)
+		check(t, err)
+		m.Complete = m.Log
+		_, err = m.Write(t.Context(), p.replica, version)
+		check(t, err)
+		time.Sleep(2 * pollInterval)
+		expectTags(t, s, tags{"v1": im.digest})
+	})
+}

@@ -259,8 +259,9 @@ func (s *Standby) load(ctx context.Context, l *loadedState, to backup.CopyPositi
 func (s *Standby) publishAt(l *loadedState, m replica.Marker) error {
 	v := l.View()
 	arrivals := &meta.Arrivals{Through: v.Index()}
-	// The start skips index 0, which marks old layers that are copied again.
-	queue, more, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: 1}, maxAwaited)
+	// Layers up to the complete moment have arrived, even if the copied log does not record that yet. The start also skips
+	// index 0, which marks old layers that are copied again.
+	queue, more, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: m.Complete.Index + 1}, maxAwaited)
 	asOf := time.Unix(0, v.WallTime())
 	v.Close()
 	if err != nil {
