@@ -42,7 +42,7 @@ func decodeEnvoy(text string) (*bootstrapv3.Bootstrap, error) {
 func TestEnvoyConfigConformsToAPI(t *testing.T) {
 	shipped, dir := contentOf(t, "../../../deploy/envoy.yaml"), t.TempDir()
 	p := &Plan{
-		Hosts: []string{"a.example.com", "no", "2001:db8::1"}, Names: []string{"192.0.2.10"}, Mount: "/mnt", User: "ann", Balancer: envoy, Dir: dir,
+		Hosts: []string{"a.example.com", "no", "2001:db8::1"}, Names: []string{"192.0.2.10"}, Store: Store{Mount: "/mnt"}, User: "ann", Balancer: envoy, Dir: dir,
 	}
 	_, err := p.Run(nil, nil, true)
 	must(t, err)

@@ -24,7 +24,6 @@ const (
 	authorityFile   = "ca.crt"
 	certificateFile = "tls.crt"
 	keyFile         = "tls.key"
-	storeCAFile     = "store-ca.crt"
 	mountFile       = "mount.conf"
 
 	// maxInput is the maximum size of a file that a flag names, in bytes.
@@ -40,7 +39,7 @@ type file struct {
 
 // files generates all files in memory.
 func (p *Plan) files() (all []file, err error) {
-	for _, part := range []func() ([]file, error){p.configuration, p.secret, p.login, p.userCertificate, p.store, p.balancerFile} {
+	for _, part := range []func() ([]file, error){p.configuration, p.secret, p.login, p.userCertificate, p.storeFiles, p.balancerFile} {
 		files, err := part()
 		if err != nil {
 			return nil, err
@@ -53,9 +52,12 @@ func (p *Plan) files() (all []file, err error) {
 // configuration generates the configuration file, and validates it as a node would, without this shell's environment
 // variables.
 func (p *Plan) configuration() (_ []file, err error) {
-	if p.SecretKeyFile != "" {
-		if p.SecretKey, err = readLine(p.SecretKeyFile); err != nil {
-			return nil, flagError("--secret-key-file", err)
+	for _, s := range p.Stores() {
+		if s.SecretKeyFile == "" {
+			continue
+		}
+		if s.SecretKey, err = readLine(s.SecretKeyFile); err != nil {
+			return nil, flagError(s.flags("--secret-key-file"), err)
 		}
 	}
 	content, err := p.render(configFile)
@@ -67,12 +69,15 @@ func (p *Plan) configuration() (_ []file, err error) {
 }
 
 func (p *Plan) secret() ([]file, error) {
-	secret := cluster.GenerateSecret()
-	files := []file{{secretFile, []byte(secret + "\n"), true}}
+	secrets, err := p.clusterSecrets()
+	if err != nil {
+		return nil, err
+	}
+	files := []file{{secretFile, []byte(strings.Join(secrets, "\n") + "\n"), true}}
 	if !p.Issued() {
 		return files, nil
 	}
-	trust, err := cluster.NewTrust([]string{secret}, "setup", nil)
+	trust, err := cluster.NewTrust(secrets, "setup", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -80,6 +85,9 @@ func (p *Plan) secret() ([]file, error) {
 }
 
 func (p *Plan) login() (_ []file, err error) {
+	if p.Standby {
+		return p.primaryUsers()
+	}
 	if p.PasswordFile != "" {
 		if p.password, err = readLine(p.PasswordFile); err != nil {
 			return nil, flagError("--password-file", err)
@@ -119,24 +127,6 @@ func (p *Plan) userCertificate() ([]file, error) {
 	}
 	// The load balancer may read these files too, and it accepts only plain PEM.
 	return []file{{certificateFile, pemfile.Normalize(chain), !p.EndsTLS()}, {keyFile, pemfile.Normalize(key), !p.EndsTLS()}}, nil
-}
-
-func (p *Plan) store() ([]file, error) {
-	if p.Mount != "" {
-		content, err := p.render(mountFile)
-		return []file{{mountFile, content, true}}, err
-	}
-	if p.EndpointCA == "" {
-		return nil, nil
-	}
-	content, err := readFile(p.EndpointCA)
-	if err != nil {
-		return nil, flagError("--endpoint-ca", err)
-	}
-	if err := pemfile.AddTo(x509.NewCertPool(), content); err != nil {
-		return nil, flagError("--endpoint-ca", fmt.Errorf("%s %w", p.EndpointCA, err))
-	}
-	return []file{{storeCAFile, pemfile.Normalize(content), true}}, nil
 }
 
 func (p *Plan) balancerFile() ([]file, error) {

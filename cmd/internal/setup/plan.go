@@ -3,6 +3,7 @@ package setup
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -32,11 +33,13 @@ type Plan struct {
 	Balancer string
 	From     []string
 
-	// These fields configure an S3 bucket for the layers.
-	Bucket, Region, Endpoint, EndpointCA string
-	AccessKey, SecretKey, SecretKeyFile  string
-	// Mount is a shared directory that stores the layers instead of a bucket.
-	Mount string
+	// Store is the primary store. Replica is the replica, or the zero value.
+	Store
+	Replica Store
+	// Standby sets up a standby site, whose Store is the replica of the primary site. ClusterSecretFile and HtpasswdFile are
+	// then copies of that site's files.
+	Standby                         bool
+	ClusterSecretFile, HtpasswdFile string
 
 	// CertificateFile and KeyFile are the operator's own certificate. Without them, the cluster issues one.
 	CertificateFile, KeyFile string
@@ -53,18 +56,20 @@ type Plan struct {
 
 // missingFlags returns the required flags that have no value.
 func (p *Plan) missingFlags() (flags []string) {
-	for flag, missing := range map[string]bool{
-		"--hosts":                len(p.Hosts) == 0,
-		"--name":                 len(p.Names) == 0,
-		"--user":                 p.User == "",
-		"--balancer-from":        len(p.Names) > 0 && p.Balancer != none && len(p.From) == 0 && p.namedAddress() == "",
-		"--bucket or --mount":    p.Bucket == "" && p.Mount == "",
-		"--region or --endpoint": p.Bucket != "" && p.Region == "" && p.Endpoint == "",
-		"--access-key":           p.AccessKey == "" && p.SecretKeyFile != "",
-		"--secret-key-file":      p.AccessKey != "" && p.SecretKeyFile == "" && p.SecretKey == "",
-		"--certificate":          p.CertificateFile == "" && (p.KeyFile != "" || p.EndsTLS()),
-		"--key":                  p.KeyFile == "" && (p.CertificateFile != "" || p.EndsTLS()),
-	} {
+	required := map[string]bool{
+		"--hosts":               len(p.Hosts) == 0,
+		"--name":                len(p.Names) == 0,
+		"--user":                !p.Standby && p.User == "",
+		"--cluster-secret-file": p.Standby && p.ClusterSecretFile == "",
+		"--htpasswd-file":       p.Standby && p.HtpasswdFile == "",
+		"--balancer-from":       len(p.Names) > 0 && p.Balancer != none && len(p.From) == 0 && p.namedAddress() == "",
+		"--certificate":         p.CertificateFile == "" && (p.KeyFile != "" || p.EndsTLS()),
+		"--key":                 p.KeyFile == "" && (p.CertificateFile != "" || p.EndsTLS()),
+	}
+	for _, s := range p.Stores() {
+		maps.Copy(required, s.requirements())
+	}
+	for flag, missing := range required {
 		if missing {
 			flags = append(flags, flag)
 		}
@@ -101,7 +106,7 @@ func (p *Plan) validate() (err error) {
 	if err := errors.Join(
 		flagError("--hosts", checkEach(p.Hosts, checkHost)), flagError("--name", checkEach(p.Names, checkName)),
 		flagError("--balancer", checkKind(p.Balancer)), flagError("--balancer-from", checkEach(p.From, checkRange)),
-		flagError("--user", checkUser(p.User)), flagError("--dir", checkPath(p.Dir)), p.checkStore(),
+		p.checkFirstUser(), flagError("--dir", checkPath(p.Dir)), p.checkStores(), p.checkStandby(),
 	); err != nil {
 		return err
 	}
@@ -111,16 +116,11 @@ func (p *Plan) validate() (err error) {
 	return flagError("--name", p.derivePort())
 }
 
-func (p *Plan) checkStore() error {
-	switch {
-	case p.Mount == "":
-		return flagError("--bucket", checkBucket(p.Bucket))
-	case p.Bucket+p.Region+p.Endpoint+p.EndpointCA+p.AccessKey != "":
-		return errors.New("--mount cannot be used with the bucket flags: choose one location for the layers")
-	case strings.HasPrefix(filepath.Clean(p.Mount)+"/", "/var/lib/pontoon/"):
-		return errors.New("--mount is inside the data directory, which is emptied when a node is replaced: choose another location, such as /srv/pontoon")
+func (p *Plan) checkFirstUser() error {
+	if p.Standby {
+		return nil
 	}
-	return flagError("--mount", checkPath(p.Mount))
+	return flagError("--user", checkUser(p.User))
 }
 
 func (p *Plan) derivePort() error {

@@ -53,7 +53,9 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 	if p.Balancer != none {
 		pr.askList(&p.From, "Addresses that the load balancer connects from", p.namedAddress(), checkRange)
 	}
-	pr.askStore(p)
+	for _, s := range p.Stores() {
+		pr.askStore(s)
+	}
 	if p.EndsTLS() || p.KeyFile != "" {
 		pr.askText(&p.CertificateFile, "Certificate file", "", checkExists)
 	} else {
@@ -62,8 +64,13 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 	if p.CertificateFile != "" {
 		pr.askText(&p.KeyFile, "Private key file", "", checkExists)
 	}
-	pr.askText(&p.User, "First user", "", checkUser)
-	for p.PasswordFile == "" && pr.err == nil {
+	if p.Standby {
+		pr.askText(&p.ClusterSecretFile, "Cluster secret file of the primary site", "", checkExists)
+		pr.askText(&p.HtpasswdFile, "htpasswd file of the primary site", "", checkExists)
+	} else {
+		pr.askText(&p.User, "First user", "", checkUser)
+	}
+	for !p.Standby && p.PasswordFile == "" && pr.err == nil {
 		if p.password = pr.askSecret("Password (empty: one is generated)"); p.password == "" || p.password == pr.askSecret("Again") {
 			break
 		}
@@ -77,19 +84,23 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 	return pr.err
 }
 
-func (pr *prompter) askStore(p *Plan) {
-	if p.Mount == "" {
-		pr.askText(&p.Bucket, "S3 bucket for the layers (empty: a shared mount)", "", optional(checkBucket))
+func (pr *prompter) askStore(s StoreSection) {
+	of := ""
+	if s.Name == "replica" {
+		of = "Replica: "
 	}
-	if p.Bucket == "" {
-		pr.askText(&p.Mount, "Directory that every host mounts", "", checkPath)
+	if s.Mount == "" {
+		pr.askText(&s.Bucket, of+"S3 bucket for the layers (empty: a shared mount)", "", optional(checkBucket))
+	}
+	if s.Bucket == "" {
+		pr.askText(&s.Mount, of+"Directory that every host mounts", "", checkPath)
 		return
 	}
-	pr.askText(&p.Endpoint, "URL of the object store (empty: Amazon S3)", "", acceptAny)
-	pr.askText(&p.Region, "Region", "us-east-1", acceptAny)
-	pr.askText(&p.AccessKey, "Access key (empty: an instance role)", "", acceptAny)
-	for p.AccessKey != "" && p.SecretKeyFile == "" && p.SecretKey == "" && pr.err == nil {
-		p.SecretKey = pr.askSecret("Secret key")
+	pr.askText(&s.Endpoint, of+"URL of the object store (empty: Amazon S3)", "", acceptAny)
+	pr.askText(&s.Region, of+"Region", "us-east-1", acceptAny)
+	pr.askText(&s.AccessKey, of+"Access key (empty: an instance role)", "", acceptAny)
+	for s.AccessKey != "" && s.SecretKeyFile == "" && s.SecretKey == "" && pr.err == nil {
+		s.SecretKey = pr.askSecret(of + "Secret key")
 	}
 }
 

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -44,13 +45,13 @@ func (p *Plan) report(files []file, groupReadable bool) Report {
 	r.Steps = []step{
 		{"Install Pontoon on " + strings.Join(p.Hosts, ", ") + ". Copy the node files to every other HOST", []string{p.copyCommand(names)}},
 		p.startStep(names, groupReadable),
-		{"On one of the hosts, wait until the cluster is ready", []string{p.waitCommand()}},
 	}
+	r.Steps = append(r.Steps, p.readySteps()...)
 	if b, ok := balancers()[p.Balancer]; ok {
 		r.Steps = append(r.Steps, p.balancerSteps(b)...)
 	}
 	r.Steps = append(r.Steps, p.clientStep())
-	if p.Console {
+	if p.Console && !p.Standby { // A standby has no console until a failover.
 		r.Steps = append(r.Steps, p.consoleSteps()...)
 	}
 	return r
@@ -78,12 +79,13 @@ func (p *Plan) usesSystemConfig() bool { return p.Path(configFile) == config.Sys
 
 func (p *Plan) startStep(names string, groupReadable bool) step {
 	s := step{Text: "On each host, start the node"}
-	if p.Mount != "" {
-		s.Text = "On each host, mount the same shared file system at " + p.Mount + ", and start the node"
+	mounts := strings.Join(p.Mounts(), " and ")
+	if mounts != "" {
+		s.Text = "On each host, mount the same shared file system at " + mounts + ", and start the node"
 	}
 	if !p.usesSystemConfig() {
-		if p.Mount != "" {
-			s.Text = "The node's user needs the same uid on all hosts, and must own " + p.Mount + ". If you run the node with systemd, copy " +
+		if mounts != "" {
+			s.Text = "The node's user needs the same uid on all hosts, and must own " + mounts + ". If you run the node with systemd, copy " +
 				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d. " + s.Text
 		}
 		s.Commands = []string{"pontoon serve " + shellWord(p.Path(configFile))}
@@ -92,10 +94,12 @@ func (p *Plan) startStep(names string, groupReadable bool) step {
 	if !groupReadable {
 		s.Commands = append(s.Commands, fmt.Sprintf("cd %s && chgrp pontoon %s && chmod 0640 %[2]s", p.Dir, names))
 	}
-	if p.Mount != "" {
+	if mounts != "" {
 		s.Text = "The user pontoon needs the same uid on all hosts. " + s.Text
-		s.Commands = append(s.Commands, "chown pontoon: "+shellWord(p.Mount),
-			"install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
+		for _, mount := range p.Mounts() {
+			s.Commands = append(s.Commands, "chown pontoon: "+shellWord(mount))
+		}
+		s.Commands = append(s.Commands, "install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
 	}
 	s.Commands = append(s.Commands, "systemctl enable --now pontoon")
 	return s
@@ -123,6 +127,24 @@ func (p *Plan) consoleSteps() []step {
 	}
 }
 
+func (p *Plan) readySteps() []step {
+	if p.Standby {
+		return []step{{
+			"If the primary site encrypts its backups, add its section backup.encryption and its key, and restart the nodes. " +
+				"On each host, repeat this command until it succeeds",
+			[]string{"pontoon standby status" + p.configFlag()},
+		}}
+	}
+	steps := []step{{"On one of the hosts, wait until the cluster is ready", []string{p.waitCommand()}}}
+	if p.Replica != (Store{}) {
+		steps = append(steps, step{
+			"Keep a copy of " + p.Path(secretFile) + " at another site. Wait until the replica is complete",
+			[]string{"pontoon storage status --wait 5m" + p.configFlag()},
+		})
+	}
+	return steps
+}
+
 func (p *Plan) waitCommand() string {
 	wait := "pontoon status --wait 5m" + p.configFlag()
 	if len(p.Hosts) < 3 {
@@ -143,7 +165,7 @@ func (p *Plan) balancerSteps(b balancer) []step {
 }
 
 func (p *Plan) clientStep() step {
-	login := "docker login -u " + shellWord(p.User) + " " + shellWord(p.registry())
+	login := "docker login -u " + shellWord(cmp.Or(p.User, "USER")) + " " + shellWord(p.registry())
 	if p.CertificateFile != "" {
 		return step{"On a client, log in", []string{login}}
 	}
@@ -156,7 +178,10 @@ func (p *Plan) clientStep() step {
 // Print writes the report as text.
 func (r Report) Print(w io.Writer) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Wrote into %s: %s\n\nuser: %s\n", r.Dir, strings.Join(r.Files, ", "), r.User)
+	fmt.Fprintf(&text, "Wrote into %s: %s\n", r.Dir, strings.Join(r.Files, ", "))
+	if r.User != "" {
+		fmt.Fprintf(&text, "\nuser: %s\n", r.User)
+	}
 	if r.Password != "" {
 		fmt.Fprintf(&text, "password: %s\nSave this password now: it is not stored in any file.\n", r.Password)
 	}

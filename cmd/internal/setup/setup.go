@@ -1,5 +1,5 @@
-// Package setup generates the files that the hosts of a new cluster share, and the configuration of their load balancer.
-// It implements `pontoon setup`.
+// Package setup generates the files that the hosts of a new cluster or standby site share, and the configuration of their
+// load balancer. It implements `pontoon setup`.
 //
 // The load balancer examples in deploy/ come from the same templates. To regenerate them, run `go test
 // ./cmd/internal/setup -update`.

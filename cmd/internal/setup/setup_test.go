@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
 var update = flag.Bool("update", false, "write the balancers' files of deploy/ from the templates")
@@ -59,6 +61,82 @@ func TestPrompterRepeatsUntilInputIsValid(t *testing.T) {
 		got := fmt.Sprintln(p.Hosts, p.registry(), p.Balancer, p.From, p.Bucket, p.Region, p.AccessKey, p.SecretKey, p.password)
 		if got != "[a b c] 192.0.2.10:8443 haproxy [192.0.2.10] layers us-east-1 id hidden-key hidden-3\n" || strings.Contains(shown.String(), "hidden") {
 			t.Errorf("it took %s after\n%s", got, &shown)
+		}
+	}
+}
+
+// newPlan returns a complete plan, except for the stores and the users.
+func newPlan(t *testing.T) *Plan {
+	return &Plan{Hosts: []string{"192.0.2.11", "192.0.2.12"}, Names: []string{"192.0.2.10"}, Balancer: HAProxy, Dir: t.TempDir()}
+}
+
+// runPlan runs the plan, and returns the parsed configuration and the printed report.
+func runPlan(t *testing.T, p *Plan) (*config.Loaded, string) {
+	t.Helper()
+	report, err := p.Run(nil, nil, true)
+	must(t, err)
+	var text strings.Builder
+	must(t, report.Print(&text))
+	c, err := config.Parse(configFile, []byte(contentOf(t, p.Path(configFile))), config.Host{Name: "localhost"})
+	must(t, err)
+	return c, text.String()
+}
+
+func TestAStandbyFollowsTheReplicaWithTheSecretAndUsersOfThePrimarySite(t *testing.T) {
+	primary, key := newPlan(t), filepath.Join(t.TempDir(), "key")
+	must(t, os.WriteFile(key, []byte("a \"key\"\r\n"), 0o600))
+	primary.User, primary.Mount = "ann", "/srv/layers"
+	primary.Replica = Store{Bucket: "copy", Region: "eu-west-1", AccessKey: "id", SecretKeyFile: key}
+	first, text := runPlan(t, primary)
+	if s3 := first.Replica.Storage.S3; s3.Bucket != "copy" || s3.AccessKey != "id" || s3.SecretKey != `a "key"` || first.Standby.Enabled {
+		t.Errorf("the primary site has:\n%s", contentOf(t, primary.Path(configFile)))
+	}
+	if !strings.Contains(text, "pontoon storage status --wait") {
+		t.Errorf("the steps do not wait for the replica:\n%s", text)
+	}
+
+	standby := newPlan(t)
+	standby.Standby, standby.Store, standby.Replica.Mount = true, primary.Replica, "/srv/next"
+	standby.ClusterSecretFile, standby.HtpasswdFile = primary.Path(secretFile), primary.Path(usersFile)
+	second, text := runPlan(t, standby)
+	if !second.Standby.Enabled || second.Storage.Place() != first.Replica.Storage.Place() || second.Replica.Storage.Place() != "filesystem /srv/next" {
+		t.Errorf("the standby has:\n%s", contentOf(t, standby.Path(configFile)))
+	}
+	for _, name := range []string{secretFile, usersFile} {
+		if contentOf(t, standby.Path(name)) != contentOf(t, primary.Path(name)) {
+			t.Errorf("the sites differ in %s", name)
+		}
+	}
+	if !strings.Contains(contentOf(t, standby.Path(mountFile)), `ReadWritePaths="/srv/next"`) {
+		t.Error("systemd does not let the node write to its replica")
+	}
+	if !strings.Contains(text, "pontoon standby status") || strings.Contains(text, "pontoon status") || strings.Contains(text, "password") {
+		t.Errorf("the steps do not fit a standby:\n%s", text)
+	}
+}
+
+func TestInvalidReplicaAndStandbyFlagsAreNamed(t *testing.T) {
+	secret := filepath.Join(t.TempDir(), "secret")
+	must(t, os.WriteFile(secret, []byte(strings.Repeat("s", 43)), 0o600))
+	asStandby := func(p *Plan) { p.Standby, p.User, p.ClusterSecretFile, p.HtpasswdFile = true, "", secret, secret }
+	for want, change := range map[string]func(*Plan){
+		"missing: --replica-bucket or --replica-mount":    func(p *Plan) { p.Replica.Region = "eu-west-1" },
+		"missing: --replica-region or --replica-endpoint": func(p *Plan) { p.Replica.Bucket = "copy" },
+		"--replica-mount is inside the data directory":    func(p *Plan) { p.Replica.Mount = "/var/lib/pontoon/copy" },
+		"--replica-endpoint-ca":                           func(p *Plan) { p.Replica = Store{Bucket: "copy", Region: "eu-west-1", EndpointCA: secret} },
+		"overlaps the storage":                            func(p *Plan) { p.Replica = p.Store },
+		"missing: --cluster-secret-file, --htpasswd-file": func(p *Plan) { p.Standby = true },
+		"require --standby":                               func(p *Plan) { p.ClusterSecretFile = secret },
+		"cannot be used with --standby":                   func(p *Plan) { asStandby(p); p.User = "ann" },
+		"--cluster-secret-file: ":                         func(p *Plan) { asStandby(p); p.ClusterSecretFile = os.DevNull },
+		"has no bcrypt password":                          asStandby,
+	} {
+		p := newPlan(t)
+		p.User, p.Bucket, p.Region = "ann", "layers", "us-east-1"
+		change(p)
+		_, err := p.Run(nil, nil, true)
+		if left, _ := os.ReadDir(p.Dir); !strings.Contains(fmt.Sprint(err), want) || len(left) > 0 {
+			t.Errorf("got %v and the files %v, want %q", err, left, want)
 		}
 	}
 }

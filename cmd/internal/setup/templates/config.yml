@@ -4,13 +4,20 @@ cluster:
   join: {{list .Hosts}}
   secretfile: {{quote (.Path "secret")}}
   datadir: /var/lib/pontoon
-storage:
+{{- if .Standby}}
+standby:
+  enabled: true
+{{- end}}
+{{- range .Stores}}
+{{.Name}}:
 {{- if .Mount}}
   filesystem:
     rootdirectory: {{quote .Mount}}
     shared: true
+{{- if eq .Name "storage"}}
 backup:
   enabled: true
+{{- end}}
 {{- else}}
   s3:
     bucket: {{quote .Bucket}}
@@ -21,11 +28,12 @@ backup:
     regionendpoint: {{quote .}}
 {{- end}}
 {{- if .EndpointCA}}
-    cafile: {{quote (.Path "store-ca.crt")}}
+    cafile: {{quote ($.Path .CAFile)}}
 {{- end}}
 {{- if .AccessKey}}
     accesskey: {{quote .AccessKey}}
     secretkey: {{quote .SecretKey}}
+{{- end}}
 {{- end}}
 {{- end}}
 http:
