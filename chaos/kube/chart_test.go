@@ -26,6 +26,7 @@ func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
 	t.Parallel()
 	variants := []string{
 		bucket, everything,
+		"--set=storage=filesystem,replica.s3.bucket=copy,replica.s3.region=eu-west-1",
 		"--set=storage=filesystem,persistence.storageClass=nfs,configData.auth=none,configData.http.tls=none,fullnameOverride=" + strings.Repeat("a", 70),
 		"--set=storage=filesystem,persistence.existingClaim=mine,rbac.create=false,serviceAccount.create=false,networkPolicy.enabled=false," +
 			"replicaCount=0,offline.args={snapshot,restore,latest,--to,7}",
@@ -160,6 +161,13 @@ func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
 		"--set=configData.http.addr=:80":        "set service.port",
 		"--set=configData.cluster.datadir=/tmp": "is the chart's",
 
+		"--set=replica.s3.bucket=copy":      "replica.s3.region is missing",
+		"--set=replica.s3.region=eu-west-1": "replica.s3.bucket is missing",
+		"--set=secrets.replica.secretRef=a": "replica.s3.bucket is missing",
+		"--set=secrets.replica.accessKey=a": "secrets.replica.secretKey go together",
+		"--set=standby.enabled=true":        "the cluster secret of the primary site",
+
+		"--set=standby.enabled=true,secrets.haSharedSecretRef=a":        "the users of the primary site",
 		"--set=secrets.htpasswd=a:b,configData.auth=none":               "expected one of them",
 		"--set=storage=filesystem,persistence.accessMode=ReadWriteOnce": "all pods share the volume",
 	} {

@@ -186,3 +186,41 @@ func TestAReleaseIsRecoveredFromOneVolumeAndRestoredFromNone(t *testing.T) {
 		must(t, c.push())
 	}
 }
+
+//test:long
+func TestAStandbyReleaseServesTheReplicaIsRolledAndFailsOver(t *testing.T) {
+	if t.Parallel(); !isolated(t) {
+		return
+	}
+	const quick = ",minReadySeconds=0,configData.http.drain.delay=0s"
+	k := newKubernetes(t)
+	onReplica := strings.Replace(k.onS3(), "bucket=layers", "bucket=replica", 1)
+	c := k.install(onVolume + quick + "," + strings.NewReplacer("secrets.s3.", "secrets.replica.", "s3.", "replica.s3.").Replace(onReplica))
+	for range 2 { // The second wait covers the log entry which records that the layer has been copied.
+		k.pontoon("storage", "status", "--wait", "3m")
+	}
+
+	t.Log("only the replica and the Secrets survive")
+	k.upgrade("replicaCount=0")
+	k.rolledOut()
+	clear(k.claims)
+	k.values = nil
+	k.upgrade(onReplica + quick + ",standby.enabled=true")
+	k.rolledOut()
+	must(t, c.pull())
+	must(t, unless(c.push() != nil, "the standby accepts a push"))
+
+	first := k.pods[0]
+	k.upgrade("configData.standby.maxage=2h")
+	k.rolledOut()
+	must(t, unless(k.pods[0] != first && first.hook.succeeded(), "the pod was not replaced, or its hook failed: %s", first.hook.output()))
+
+	k.pontoon("standby", "failover", "--yes")
+	k.until("a push", c.push)
+	k.until("the nodes to join", func() error {
+		_, err := k.pods[0].exec(entrypoint, "status", "--wait", "1s", "--tolerance", "1")
+		return err
+	})
+	k.settled()
+	must(t, c.pull())
+}

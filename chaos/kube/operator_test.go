@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"testing"
 
@@ -14,12 +15,13 @@ import (
 // onVolume holds the chart values for storing layers on a shared volume.
 const onVolume = "storage=filesystem"
 
-// onS3 starts an S3 server and returns the chart values for it.
+// onS3 starts an S3 server and returns the chart values for its bucket "layers". It also has the bucket "replica".
 func (k *kubernetes) onS3() string {
 	c := k.net.container("s3")
 	c.fromMachine()
 	data := k.t.TempDir()
 	write(k.t, data+"/layers/unrelated", "", 0o644)
+	must(k.t, os.Mkdir(data+"/replica", 0o755))
 	c.mount(data, "/data", false)
 	c.start("versitygw", "--port", ":7070", "--access", "ann", "--secret", "a-secret-key", "--quiet", "--keep-alive", "posix", "/data")
 	eventually(k.t, "the S3 server", func() error {

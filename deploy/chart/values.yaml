@@ -38,6 +38,23 @@ state:
   size: 10Gi
   storageClass: ""
 
+# A second bucket with a copy of the layers and backups. It is not related to replicaCount. See docs/admin/replica.md.
+replica:
+  s3:
+    # Empty: no replica.
+    bucket: ""
+    region: ""
+    regionEndpoint: ""
+    rootdirectory: ""
+    forcepathstyle: false
+    encrypt: false
+    secure: true
+    skipverify: false
+# Runs the release as a read-only standby site. Set s3 to the replica of the primary site, and secrets to that site's cluster
+# secret and users. See docs/admin/standby.md.
+standby:
+  enabled: false
+
 # With Argo CD or `helm template`, set haSharedSecretRef and htpasswdRef. Otherwise every rendering generates new secrets.
 secrets:
   # Cluster secrets, one per line. Default: generated on install and kept on upgrade.
@@ -53,6 +70,11 @@ secrets:
     accessKey: ""
     secretKey: ""
     # Or the name of your own Secret with the keys s3AccessKey and s3SecretKey.
+    secretRef: ""
+  # The same for replica.s3. The keys of the primary bucket are not used for the replica.
+  replica:
+    accessKey: ""
+    secretKey: ""
     secretRef: ""
 
 # A Secret with tls.crt and tls.key. Default: the cluster issues a certificate.

@@ -4,11 +4,14 @@ nameOverride: "on"
 image: {digest: "sha256:0000000000000000000000000000000000000000000000000000000000000000"}
 imagePullSecrets: [{name: pull}]
 s3: {bucket: "123", region: "no", regionEndpoint: "127.0.0.1:9000", rootdirectory: "a: #b", forcepathstyle: true, encrypt: true, secure: false}
+replica: {s3: {bucket: "456", region: "on", regionEndpoint: "127.0.0.1:9001", secure: false}}
+standby: {enabled: true}
 state: {storageClass: "-"}
 secrets:
   haSharedSecret: "{{ a secret }}: \"of\" #some length\n---and a second line\n"
   htpasswd: "ann:$2y$05$x\n"
   s3: {accessKey: "007", secretKey: "$(a)'\"b"}
+  replica: {accessKey: "008", secretKey: "$(c)'\"d"}
 tlsSecretName: "1"
 configData:
   http:

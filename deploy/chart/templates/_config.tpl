@@ -17,6 +17,22 @@
 {{- if or .Values.metrics.enabled (and (kindIs "map" $tls) $tls.clientcas) }}true{{ end }}
 {{- end }}
 
+{{/* Non-empty if the nodes start as a standby. */}}
+{{- define "pontoon.standby" -}}
+{{- if ((include "pontoon.config" . | fromYaml).standby).enabled }}true{{ end }}
+{{- end }}
+
+{{/* Renders the settings of a bucket. Takes a list: the name of its values, and the values. */}}
+{{- define "pontoon.bucket" -}}
+{{- $values := last . }}
+{{- $_ := required (printf "%s.region is missing: name it, or %[1]s.regionEndpoint" (first .)) (or $values.region $values.regionEndpoint) }}
+{{- $s3 := pick $values "secure" }}
+{{- range $key, $value := $values }}
+  {{- if $value }}{{ $_ := set $s3 (lower $key) $value }}{{ end }}
+{{- end }}
+{{- toYaml $s3 }}
+{{- end }}
+
 {{/* Renders config.yml. It must not depend on replicaCount, because a change to it restarts the pods. */}}
 {{- define "pontoon.config" -}}
 {{- $v := .Values }}
@@ -25,13 +41,8 @@
 
 {{- $storage := dict "filesystem" (dict "rootdirectory" "/var/lib/registry" "shared" true) }}
 {{- if eq $v.storage "s3" }}
-  {{- $s3 := dict "secure" $v.s3.secure }}
   {{- $_ := required "s3.bucket is missing: name the bucket for the layers, or set storage=filesystem for a shared volume" $v.s3.bucket }}
-  {{- $_ := required "s3.region is missing: name it, or s3.regionEndpoint" (or $v.s3.region $v.s3.regionEndpoint) }}
-  {{- range $key, $value := $v.s3 }}
-    {{- if $value }}{{ $_ := set $s3 (lower $key) $value }}{{ end }}
-  {{- end }}
-  {{- $storage = dict "s3" $s3 }}
+  {{- $storage = dict "s3" (include "pontoon.bucket" (list "s3" $v.s3) | fromYaml) }}
 {{- end }}
 
 {{- $http := dict "addr" ":5000" }}
@@ -46,6 +57,13 @@
 {{- $config := dict "version" 0.1 "cluster" $cluster "storage" $storage "http" $http }}
 {{- if include "pontoon.login" . }}
   {{- $_ := set $config "auth" (dict "htpasswd" (dict "path" "/etc/pontoon/htpasswd")) }}
+{{- end }}
+{{- /* After `helm upgrade --reuse-values`, the values replica, standby and secrets.replica can be absent. */}}
+{{- if (($v.replica).s3).bucket }}
+  {{- $_ := set $config "replica" (dict "s3" (include "pontoon.bucket" (list "replica.s3" $v.replica.s3) | fromYaml)) }}
+{{- end }}
+{{- if ($v.standby).enabled }}
+  {{- $_ := set $config "standby" (dict "enabled" true) }}
 {{- end }}
 {{- $config = mustMergeOverwrite $config (deepCopy $v.configData) }}
 
@@ -71,8 +89,17 @@
 {{- if and (eq $v.storage "filesystem") (or (not $v.persistence.enabled) (ne $v.persistence.accessMode "ReadWriteMany")) }}
   {{- fail "storage=filesystem needs persistence.enabled and persistence.accessMode=ReadWriteMany: all pods share the volume" }}
 {{- end }}
-{{- if ne (empty $v.secrets.s3.accessKey) (empty $v.secrets.s3.secretKey) }}
-  {{- fail "secrets.s3.accessKey and secrets.s3.secretKey go together" }}
+{{- range $name, $keys := pick $v.secrets "s3" "replica" }}
+  {{- if ne (empty $keys.accessKey) (empty $keys.secretKey) }}
+    {{- fail (printf "secrets.%s.accessKey and secrets.%[1]s.secretKey go together" $name) }}
+  {{- end }}
+  {{- if and $keys.accessKey $keys.secretRef }}
+    {{- fail (printf "got secrets.%s.accessKey and secrets.%[1]s.secretRef, expected one of them" $name) }}
+  {{- end }}
+{{- end }}
+{{- $replica := ($v.replica).s3 | default dict }}
+{{- if and (not $replica.bucket) (or $replica.region $replica.regionEndpoint $replica.rootdirectory (include "pontoon.replicaKeys" .)) }}
+  {{- fail "replica.s3.bucket is missing: name the bucket, or remove the other values of replica.s3 and secrets.replica" }}
 {{- end }}
 {{- range $key := list "haSharedSecret" "htpasswd" }}
   {{- if and (get $v.secrets $key) (get $v.secrets (print $key "Ref")) }}
@@ -83,9 +110,6 @@
   {{- if and (trim .) (lt (len (trim .)) 16) }}
     {{- fail "secrets.haSharedSecret has a line of fewer than 16 characters: make one with `pontoon cluster secret`" }}
   {{- end }}
-{{- end }}
-{{- if and $v.secrets.s3.accessKey $v.secrets.s3.secretRef }}
-  {{- fail "got secrets.s3.accessKey and secrets.s3.secretRef, expected one of them" }}
 {{- end }}
 {{- if and (or $v.secrets.htpasswd $v.secrets.htpasswdRef) (not (include "pontoon.login" .)) }}
   {{- fail "got users in secrets and configData.auth=none, expected one of them" }}

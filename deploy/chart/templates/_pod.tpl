@@ -4,6 +4,10 @@
 {{- if and (eq .Values.storage "s3") (or .Values.secrets.s3.accessKey .Values.secrets.s3.secretRef) }}true{{ end }}
 {{- end }}
 
+{{- define "pontoon.replicaKeys" -}}
+{{- if or (.Values.secrets.replica).accessKey (.Values.secrets.replica).secretRef }}true{{ end }}
+{{- end }}
+
 {{- define "pontoon.container" -}}
 {{- $v := .Values -}}
 name: pontoon
@@ -36,6 +40,12 @@ env:
     value: /etc/pontoon/s3-access-key
   - name: REGISTRY_STORAGE_S3_SECRETKEY_FILE
     value: /etc/pontoon/s3-secret-key
+  {{- end }}
+  {{- if include "pontoon.replicaKeys" . }}
+  - name: REGISTRY_REPLICA_S3_ACCESSKEY_FILE
+    value: /etc/pontoon/replica-access-key
+  - name: REGISTRY_REPLICA_S3_SECRETKEY_FILE
+    value: /etc/pontoon/replica-secret-key
   {{- end }}
   {{- with $v.extraEnvVars }}{{ toYaml . | nindent 2 }}{{ end }}
 volumeMounts:
@@ -81,6 +91,11 @@ volumes:
         - secret:
             name: {{ $v.secrets.s3.secretRef | default (print $name "-s3") | quote }}
             items: [{key: s3AccessKey, path: s3-access-key}, {key: s3SecretKey, path: s3-secret-key}]
+        {{- end }}
+        {{- if include "pontoon.replicaKeys" . }}
+        - secret:
+            name: {{ $v.secrets.replica.secretRef | default (print $name "-replica") | quote }}
+            items: [{key: s3AccessKey, path: replica-access-key}, {key: s3SecretKey, path: replica-secret-key}]
         {{- end }}
         {{- with $v.tlsSecretName }}
         - secret:
