@@ -135,7 +135,7 @@ func writeDistributionImage(t *testing.T, root string) {
 	write("repositories/old/app/_manifests/tags/v1/current/link", []byte(harness.DigestOf(manifest)))
 }
 
-// TestSelfContainedBackupSurvivesTheLossOfAllStores follows "The bucket is lost" in the disaster runbook.
+// TestSelfContainedBackupSurvivesTheLossOfAllStores follows "Restore a self-contained backup" in the disaster runbook.
 func TestSelfContainedBackupSurvivesTheLossOfAllStores(t *testing.T) {
 	t.Parallel()
 	dir, bucket, fresh := t.TempDir(), harness.NewBucket(t), harness.NewBucket(t)
