@@ -171,7 +171,7 @@ chaos-exhibits: install-test ## check that the tests detect each defect in chaos
 churn: install-test build ## run CYCLES (25) of joins, leaves, kills, disk wipes and leadership transfers under load (SEED)
 	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(CYCLES) $(if $(SEED),-seed=$(SEED))
 
-drill: install-test build ## test restores and garbage collection under load, for 10 minutes each
+drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load
 	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill
 
 runbook: install-test install-soak build previous ## as root: run the commands of each runbook and troubleshooting symptom on a cluster
