@@ -19,11 +19,13 @@ var replicaFeature = feature{
 		command(versionOfSafeguards, adminOfAll, withChange(replicas.setReplica)),
 		command(versionOfSafeguards, adminOfAll, withChange(replicas.noteReplica)),
 		command(versionOfSafeguards, adminOfAll, withChange(replicas.approveDeletions), idempotent),
+		command(versionOfSafeguards, adminOfAll, withChange(replicas.swapStores)),
 	},
 	ranges: []keyRange{
 		{rangeReplica, "replica", restoreKeep},
 		{rangeReplicaCopy, "replica copy", restoreKeep},
 		{rangeReplicaDeletion, "replica deletion", restoreKeep},
+		{rangeStoreRoles, "store roles", restoreDrop},
 	},
 }
 
@@ -81,6 +83,10 @@ func (t *change) queueReplicaDeletion(key string, size int64) {
 }
 
 func (t replicas) setReplica(c *metav1.SetReplica) (*metav1.Result, error) {
+	if roles := t.storeRoles(); roles.GetRequested() != nil && t.replica().GetId() != c.GetId() {
+		roles.Requested = nil // The request was for the previous replica.
+		t.put(prefixKey(nil, rangeStoreRoles), roles)
+	}
 	if c.GetId() != "" {
 		if !isUploadID(c.GetId()) {
 			return nil, invalid(metav1.Noun_NOUN_STORE, "replica id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)

@@ -25,6 +25,8 @@ type bucket struct {
 	needsEvenParts *atomic.Bool
 	// versioned is set once a replica has been seen to have versioning, which a bucket never loses.
 	versioned *atomic.Bool
+	// replica is the current value of Config.Replica.
+	replica *atomic.Bool
 	// versionsPerPage replaces versionPage in tests.
 	versionsPerPage int32
 	addressing      *addressing

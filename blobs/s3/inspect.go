@@ -47,7 +47,7 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 			all = append(all, found...)
 		case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
 			return nil, fmt.Errorf("inspect bucket %s: %s: %w", s.config.Bucket, check.setting, err)
-		case hasStatus(err, http.StatusForbidden) && s.config.Replica:
+		case hasStatus(err, http.StatusForbidden) && s.replica.Load():
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s", check.setting, check.action)})
 		case hasStatus(err, http.StatusForbidden):
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s, or check manually that "+
@@ -57,7 +57,7 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 		}
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool {
-		return f.Name == "versioning" && (in.versionsExpire || s.config.Replica) || f.Name == "objectlock" && s.config.Replica
+		return f.Name == "versioning" && (in.versionsExpire || s.replica.Load()) || f.Name == "objectlock" && s.replica.Load()
 	}), nil
 }
 
@@ -157,7 +157,7 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 	addGrave := func(finding, format string, args ...any) {
 		found = append(found, Finding{Name: finding, Grave: true, Text: name + " " + fmt.Sprintf(format, args...)})
 	}
-	if in.config.Replica && !tagged && rule.NoncurrentVersionExpiration != nil && in.mayBeLayers(prefix) {
+	if in.replica.Load() && !tagged && rule.NoncurrentVersionExpiration != nil && in.mayBeLayers(prefix) {
 		found = append(found, Finding{Name: "noncurrent", Text: name + " deletes noncurrent versions, so a delete marker destroys a layer that is not " +
 			"locked. Remove the rule: the registry deletes old versions from the replica itself"})
 	}

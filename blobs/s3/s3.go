@@ -81,7 +81,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	s := &Store{
 		bucket: bucket{
 			config: c, prefix: c.prefix(), client: client, calls: make(chan struct{}, c.MaxCalls),
-			noChecksums: new(atomic.Bool), needsEvenParts: new(atomic.Bool), versioned: new(atomic.Bool), addressing: addressing,
+			noChecksums: new(atomic.Bool), needsEvenParts: new(atomic.Bool), versioned: new(atomic.Bool), replica: new(atomic.Bool), addressing: addressing,
 		},
 		presign: presign, httpClient: httpClient,
 		pool:    newPool(int(c.Memory / slabSize)),
@@ -90,6 +90,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if c.EqualParts || wantsEqualParts(c.endpoint()) {
 		s.layout.equal = equalPart
 	}
+	s.replica.Store(c.Replica)
 	s.noChecksums.Store(c.Checksums == "required" || wantsNoChecksums(c.endpoint()))
 	return s, nil
 }

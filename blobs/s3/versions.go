@@ -38,8 +38,8 @@ type version struct {
 // usesVersions reports whether the bucket is a replica that has, or has had, versioning. A bucket whose setting may not be
 // read counts as unversioned, and Inspect reports it.
 func (b *bucket) usesVersions(ctx context.Context) (bool, error) {
-	if !b.config.Replica || b.versioned.Load() {
-		return b.config.Replica, nil
+	if replica := b.replica.Load(); !replica || b.versioned.Load() {
+		return replica, nil
 	}
 	err := b.call(ctx, 0, func(ctx context.Context) error {
 		out, err := b.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &b.config.Bucket})

@@ -25,9 +25,8 @@ import (
 //
 // If the store does not respond, the previous result remains in effect.
 type Watch struct {
-	store   Store
+	store   atomic.Pointer[Store]
 	cluster Cluster
-	mark    Mark
 	log     *slog.Logger
 	// lastResult is the result of the last check, or nil until the store has responded once.
 	lastResult atomic.Pointer[checkResult]
@@ -73,6 +72,8 @@ type Cluster struct {
 	Others func(ctx context.Context, keys []string) []Sight
 	// Markable returns ErrNotOwner if the store cannot hold a marker.
 	Markable func(context.Context) error
+	// Moved explains that the cluster has replaced this node's store with another one, and is empty otherwise. It may be nil.
+	Moved func() string
 }
 
 // Layer is the key and the expected size of a layer.
@@ -102,8 +103,13 @@ var errStoreUnchecked = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NO
 
 // NewWatch returns a Watch. Checks begin when Run is called.
 func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
-	return &Watch{store: store, cluster: cluster, mark: Mark{store.Objects, log}, log: log, firstDone: make(chan struct{})}
+	w := &Watch{cluster: cluster, log: log, firstDone: make(chan struct{})}
+	w.SetStore(store)
+	return w
 }
+
+// SetStore replaces the store that later checks examine.
+func (w *Watch) SetStore(store Store) { w.store.Store(&store) }
 
 // Run checks the store periodically until ctx is canceled.
 func (w *Watch) Run(ctx context.Context) error {
@@ -135,7 +141,7 @@ func (w *Watch) interval() time.Duration {
 	switch known := w.lastResult.Load(); {
 	case known == nil || known.problem != "":
 		return retryInterval
-	case w.store.Follow != nil:
+	case w.store.Load().Follow != nil:
 		return directoryInterval
 	}
 	return bucketInterval
@@ -193,7 +199,7 @@ func (w *Watch) Admit(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		if known = w.lastResult.Load(); known == nil {
-			if err := w.store.Refused(); err != nil {
+			if err := w.store.Load().Refused(); err != nil {
 				return err
 			}
 			return errStoreUnchecked
@@ -203,7 +209,7 @@ func (w *Watch) Admit(ctx context.Context) error {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", w.store.Hint)
+		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", w.store.Load().Hint)
 }
 
 // Look checks the store once. An error means that the check was inconclusive, and the previous result remains in effect.
@@ -217,7 +223,7 @@ func (w *Watch) Look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.store.Objects == nil {
+	if w.store.Load().Objects == nil {
 		w.setResult(checkResult{}) // The store cannot hold a marker.
 		return nil
 	}
@@ -230,6 +236,12 @@ func (w *Watch) Look(ctx context.Context) error {
 		return fmt.Errorf("read the list of expected layers: %w", err)
 	}
 	marked := slices.Contains(ours, local.owner)
+	if !marked && w.cluster.Moved != nil {
+		if problem := w.cluster.Moved(); problem != "" {
+			w.setResult(checkResult{problem: problem})
+			return nil
+		}
+	}
 	if marked && (len(layers) == 0 || layers[0].key == w.lastFoundKey) {
 		w.setResult(checkResult{})
 		return nil
@@ -271,18 +283,18 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 			return err
 		}
 	}
-	if result.problem == "" && local.missing && w.store.Make == nil {
-		result.problem = "there is no bucket at " + w.store.Place
+	if result.problem == "" && local.missing && w.store.Load().Make == nil {
+		result.problem = "there is no bucket at " + w.store.Load().Place
 	}
 	if result.problem != "" {
-		result.problem += ": " + w.store.Ask
+		result.problem += ": " + w.store.Load().Ask
 	}
 	if result.alone && local.owner == "" { // Never suggest taking over another cluster's store.
 		result.problem += " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
 	}
-	if result.problem == "" && local.missing {
-		w.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", w.store.Place)
-		if err := w.store.Make(); err != nil {
+	if makeDir := w.store.Load().Make; result.problem == "" && local.missing && makeDir != nil {
+		w.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", w.store.Load().Place)
+		if err := makeDir(); err != nil {
 			return err
 		}
 	}
@@ -302,23 +314,24 @@ func (w *Watch) setResult(result checkResult) {
 
 // observe reads the marker and the sizes of keys from this node's store. An error means that the store does not respond.
 func (w *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
-	sight := Sight{store: w.store.Place}
-	if w.store.Follow != nil {
-		switch changed, missing, err := w.store.Follow(); {
+	store := w.store.Load()
+	sight := Sight{store: store.Place}
+	if store.Follow != nil {
+		switch changed, missing, err := store.Follow(); {
 		case missing:
 			sight.missing = true
 			sight.sizes = allMissing(keys)
 			return sight, nil
 		case err != nil:
-			w.store.Heard(err)
+			store.Heard(err)
 			return sight, err
 		case changed:
-			w.log.Warn("the store's path now refers to a different directory", "store", w.store.Place)
+			w.log.Warn("the store's path now refers to a different directory", "store", store.Place)
 		}
 	}
-	owner, _, err := w.mark.Owner(ctx)
-	w.store.Heard(err) // This detects rejected requests even when no client is pulling.
-	if known := w.lastResult.Load(); w.store.NoBucket(err) && (known == nil || known.problem != "") {
+	owner, _, err := MarkIn(store.Objects, w.log).Owner(ctx)
+	store.Heard(err) // This detects rejected requests even when no client is pulling.
+	if known := w.lastResult.Load(); store.NoBucket(err) && (known == nil || known.problem != "") {
 		// A bucket that is known to be right does not count as missing here: it was deleted, which affects all nodes.
 		sight.missing = true
 		sight.sizes = allMissing(keys)
@@ -339,7 +352,7 @@ func allMissing(keys []string) []int64 { return slices.Repeat([]int64{-1}, len(k
 func (w *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 	sizes := make([]int64, 0, len(keys))
 	for _, key := range keys {
-		size, err := w.store.Blobs.Stat(ctx, key)
+		size, err := w.store.Load().Blobs.Stat(ctx, key)
 		if errors.Is(err, blobs.ErrNotFound) {
 			size, err = -1, nil
 		}
@@ -363,7 +376,7 @@ func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	}
 	for _, o := range w.cluster.Others(ctx, []string{key}) {
 		if len(o.sizes) == 1 && o.sizes[0] == size {
-			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s", o.Node, o.store, w.store.Place, w.store.Ask)
+			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s", o.Node, o.store, w.store.Load().Place, w.store.Load().Ask)
 		}
 	}
 	return nil

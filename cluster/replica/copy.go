@@ -181,8 +181,10 @@ func (c *layerCopier) copyLayer(ctx context.Context, l queuedLayer) error {
 	original := paced.Layer{Key: l.GetKey(), Digest: meta.Digest(l.GetDigest()).String(), Size: l.size}
 	copied, replica := original, c.cfg.Replica
 	copied.Key = meta.ReplicaKey(l.GetKey())
-	if fault, err := c.reader.Check(ctx, replica.Blobs, copied); err != nil || fault == paced.Intact {
-		return err // An earlier leader has copied it.
+	if fault, err := c.reader.Check(ctx, replica.Blobs, copied); err != nil {
+		return err
+	} else if fault == paced.Intact { // An earlier leader has copied it, or it was pushed there before a swap.
+		return c.copyToPrimary(ctx, l, original)
 	}
 	source, err := c.source(ctx, l.GetStore())
 	if err != nil && l.released && l.GetStore() != c.cfg.PrimaryName {

@@ -21,6 +21,8 @@
 //     backup before they end. A locked object is deleted after its lock has ended ([Versions]).
 //   - REPLICA-7: when the leader finds that a standby site has taken the marker, it stops copying and deleting, and freezes
 //     all repositories.
+//   - REPLICA-8: a swap of the roles loses no layer. A layer that was pushed to the old primary store stays in the queue until
+//     the new one has it, and reads fall back meanwhile. Every step is in the metadata, so the next leader continues.
 //
 // # Non-guarantees
 //

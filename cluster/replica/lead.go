@@ -55,6 +55,8 @@ type term struct {
 	predecessors []owner.Ownership
 	system       *metav1.System
 	backups      backup.Copier
+	// swapped is true if the stores have ever exchanged their roles.
+	swapped bool
 	// filled is the index of the first finished comparison that the term has seen. Only publish uses it.
 	filled uint64
 	// copiedBackup is the ID of the last backup that copySnapshots has copied. Only that step uses it.
@@ -92,6 +94,8 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	err := r.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		t.system, _ = v.System() // checkStartable returns the error.
 		row, _ = v.Replica()
+		roles, _ := v.StoreRoles()
+		t.swapped = roles.GetPrimary() != ""
 		return checkStartable(v)
 	})
 	if err != nil {

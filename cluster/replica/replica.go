@@ -25,6 +25,8 @@ type Store struct {
 	Blobs    blobs.Store
 	Keys     blobs.KeyWriter
 	Objects  blobs.Objects
+	// DeleteObject deletes an object of Objects. Only a swap uses it.
+	DeleteObject func(ctx context.Context, name string) error
 	// Archive holds the backups as they are stored, without decryption.
 	Archive blobs.Archive
 	// Prepare is called before the replica's marker is read. It returns an error if the store is not mounted, unless create

@@ -115,6 +115,11 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if result.permissions, err = a.bootstrapWithPermissions(ctx, into, from, result.Loaded); err != nil {
 		return err
 	}
+	if roles := store.Roles(); roles != nil {
+		if err := into.Record(time.Now(), &metav1.Command{Kind: &metav1.Command_SwapStores{SwapStores: roles}}); err != nil {
+			return fmt.Errorf("record that the replica section names the primary store: %w. Exchange the sections storage and replica, and restore again", err)
+		}
+	}
 	if err := a.revokeSecretsIfRequested(into, opts, result.permissions); err != nil {
 		return err
 	}

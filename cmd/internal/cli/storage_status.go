@@ -79,6 +79,10 @@ func (a *app) writeStorageStatus(w io.Writer, res *adminv1.GetStorageResponse) {
 		return
 	}
 	verb.Say(w, "replica    %s", r.GetLocation())
+	if res.GetSwapping() {
+		verb.Say(w, "swap       in progress; if it does not finish, see the leader's log")
+		return
+	}
 	if at := r.GetCompleteTime(); at != nil {
 		verb.Say(w, "complete   up to %s (%v ago)", a.formatTime(at), max(0, time.Since(at.AsTime())).Round(time.Second))
 	} else {

@@ -8,12 +8,13 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/anatomy"
+	"github.com/pontoon-registry/pontoon/blobs"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // imageConfigOpener returns the function with which the admin API reads image configuration blobs.
 func (r *registry) imageConfigOpener() anatomy.Open {
-	read := r.blobReader(r.withFallback(&guardedStore{r.store.blobs, r.storeIdentity.Admit, r.store.explain}))
+	read := r.blobReader(r.storeForClients(func(s blobs.Store) blobs.Store { return s }))
 	return func(ctx context.Context, blob *metav1.Blob) (io.ReadCloser, error) { return read(ctx, blob, 0) }
 }
 

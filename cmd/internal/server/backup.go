@@ -51,6 +51,11 @@ func (r *registry) openBackups(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r.hasReplica() && location.archive != nil && backupsFollowLayers(r.cfg) {
+		second := withChecks(r.roles.stores[1].archive, r.storeIdentity.Right)
+		location.archive = switchingArchive{byRole[blobs.Archive]{r.roles, [2]blobs.Archive{location.archive, second}}}
+		location.description = "the primary store"
+	}
 	r.backup = &backups{cfg: r.cfg, ledger: r.ledger, keys: keys, clusterID: r.node.ClusterID, backupLocation: location}
 	backupConfig := r.cfg.Backup
 	c := backup.Config{
@@ -67,7 +72,13 @@ func (r *registry) openBackups(ctx context.Context) error {
 	if r.backup.job, err = backup.New(c); err != nil {
 		return err
 	}
-	addLeaderJob(r.node, "backup", r.backup.job.Run)
+	addLeaderJob(r.node, "backup", r.roles.restarting(func(ctx context.Context, a roleAssignment) error {
+		if a.finishing { // The new primary store has not received the last backups yet.
+			<-ctx.Done()
+			return nil
+		}
+		return r.backup.job.Run(ctx)
+	}))
 	return nil
 }
 

@@ -54,6 +54,16 @@ func openBackupLocation(ctx context.Context, c *config.Config, w blobs.Watcher, 
 	return backupLocation{archive: blobs.RetryArchive(archive, w), description: "directory " + dir, close: s.Close}, nil
 }
 
+// backupsFollowLayers reports whether the backups are configured to be in the store of the section storage. They then move
+// with the layers in a swap.
+func backupsFollowLayers(c *config.Config) bool {
+	b, s := c.Backup, c.Storage
+	if b.Directory == "" && b.S3.Bucket != "" {
+		return s.Driver == "s3" && b.S3.Place() == s.S3.Place()
+	}
+	return s.Driver == "filesystem" && (b.Directory == "" || b.Directory == s.Filesystem.RootDirectory)
+}
+
 func openBackupBucket(ctx context.Context, c config.S3Config, w blobs.Watcher) (backupLocation, error) {
 	credentials, err := newCredentialRenewer(ctx, c)
 	if err != nil {
@@ -72,6 +82,12 @@ func openBackupBucket(ctx context.Context, c config.S3Config, w blobs.Watcher) (
 // OpenBackups opens the configured backup location, even if backups are disabled. It also returns a function that closes
 // it.
 func OpenBackups(ctx context.Context, c *config.Config) (blobs.Archive, func() error, error) {
+	if backupsFollowLayers(c) {
+		var err error
+		if c, _, err = applyStoreRoles(ctx, c); err != nil {
+			return nil, nil, err
+		}
+	}
 	if c.Backup.Directory == "" && c.Backup.S3.Bucket != "" {
 		return OpenBucketArchive(ctx, c.Backup.S3)
 	}

@@ -24,6 +24,7 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 		}
 	}
 	r.ledger = r.faults.Ledger(r.node)
+	r.updateStoreRoles(ctx)
 	return nil
 }
 

@@ -12,8 +12,8 @@ func (r *registry) openDoctor(context.Context) error {
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users, Remotes: r.remotes.Warnings,
 		Layers: r.store.bucket, Backups: r.backup.bucket, Now: r.faults.Now(),
 	}
-	if r.replicaStore != nil {
-		c.Replica = r.replicaStore.bucket
+	if r.hasReplica() {
+		c.Replica = r.roles.stores[1].bucket
 	}
 	r.doctor = doctor.NewNode(c)
 	return nil

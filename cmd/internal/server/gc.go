@@ -72,9 +72,18 @@ func (r *registry) openGC(context.Context) (err error) {
 	if r.gc, err = newGarbageCollection(r.cfg, r.ledger, r.store, r.faults, r.metrics, r.log); err != nil {
 		return err
 	}
-	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, r.log)
+	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, func() string { return r.roles.state.Load().problem }, r.log)
 	r.gc.storeIdentity = r.storeIdentity
-	r.store.health.probe = r.probeStore
+	for _, s := range r.roles.stores {
+		if s != nil {
+			s.health.probe = func(ctx context.Context) error {
+				if s != r.store.current() {
+					return nil // The replica's job reports its own errors.
+				}
+				return r.probeStore(ctx)
+			}
+		}
+	}
 	r.gc.registerJob(r.node)
 	return nil
 }

@@ -191,13 +191,14 @@ func (g *garbageCollection) prepareTakeOwnership(ctx context.Context, req *admin
 		return false, err
 	}
 	req.AcceptMissing = true
-	if g.store.reopenDir == nil {
+	store := g.store.current()
+	if store.reopenDir == nil {
 		return false, nil
 	}
-	if _, err := g.store.reopenDir(); err == nil || req.GetDryRun() {
+	if _, err := store.reopenDir(); err == nil || req.GetDryRun() {
 		return err != nil, nil
 	}
-	if err := g.store.createDir(); err != nil {
+	if err := store.createDir(); err != nil {
 		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 	}
 	return false, nil

@@ -32,7 +32,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 		api.LogCheck(r.log), r.cfg.Limits.Check(),
 	}
 	checks = append(checks, r.providers.checks...)
-	if r.replica != nil {
+	if r.hasReplica() {
 		checks = append(checks, api.Check{Name: "replica", Advisory: true, Run: r.checkReplica})
 	}
 	if r.cfg.NoTokens() != nil {

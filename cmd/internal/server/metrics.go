@@ -29,7 +29,7 @@ func (r *registry) registerMetrics(context.Context) error {
 		m.WatchAccess(r.node, r.auth.FailedInARow),
 		m.WatchLifecycle(r.node),
 		m.WatchStore(func() metrics.StoreStats {
-			return metrics.StoreStats{Refusing: r.store.health.problem() != "", Other: r.storeIdentity.Problem() != ""}
+			return metrics.StoreStats{Refusing: r.store.current().health.problem() != "", Other: r.storeIdentity.Problem() != ""}
 		}),
 	)
 }

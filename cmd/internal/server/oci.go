@@ -7,12 +7,13 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cmd/internal/importer"
 )
 
 // openOCI creates the handlers of the registry API (/v2/), together with the layer cache and the pull-through proxy.
 func (r *registry) openOCI(context.Context) error {
-	r.clientStore = r.withFallback(&guardedStore{r.faults.Store("store", r.store.blobs), r.storeIdentity.Admit, r.store.explain})
+	r.clientStore = r.storeForClients(func(s blobs.Store) blobs.Store { return r.faults.Store("store", s) })
 	c := r.cfg.ForOCI(r.metrics, r.log)
 	c.Ledger, c.Store, c.StoreName, c.Access = r.ledger, r.clientStore, r.store.name, r.auth
 	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.storeIdentity.Elsewhere

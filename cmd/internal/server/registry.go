@@ -55,8 +55,8 @@ type registry struct {
 	clientStore   blobs.Store  // store.blobs behind a guardedStore, with the fallback to the replica
 	storeIdentity *owner.Watch // checks that store is the one that holds the cluster's layers
 	legacyStores  *adopted.Stores
-	replicaStore  *store           // nil without a replica
-	replica       *replica.Replica // nil without a replica
+	roles         *storeRoles
+	replicas      [2]*replica.Replica // by the index of the primary store in roles; nil without a replica
 	cache         *cache.Cache
 
 	// Features.

@@ -15,27 +15,36 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// openReplica opens the replica, if one is configured, and registers its leader job. A replica that does not respond does not
-// prevent the start.
-func (r *registry) openReplica(ctx context.Context) (err error) {
+// hasReplica reports whether a replica is configured.
+func (r *registry) hasReplica() bool { return r.roles != nil && r.roles.stores[1] != nil }
+
+// currentReplica returns the replication from the current primary store, or nil without a replica.
+func (r *registry) currentReplica() *replica.Replica {
+	if !r.hasReplica() {
+		return nil
+	}
+	return r.replicas[r.roles.state.Load().primary]
+}
+
+// openReplica prepares replication in both directions, if a replica is configured, and registers its leader job.
+func (r *registry) openReplica(context.Context) error {
 	c := r.cfg.Replica
-	if !c.Configured() {
+	if !r.hasReplica() {
 		addLeaderJob(r.node, "replica", func(ctx context.Context) error { return replica.Discard(ctx, r.ledger, r.log) })
 		return nil
 	}
-	if r.replicaStore, err = openDriver(ctx, c.Storage, "replica", storageMetrics{r.metrics, "replica"}, true, r.log); err != nil {
-		return err
+	for i, s := range r.roles.stores {
+		primary, second := s.forReplica(), r.roles.stores[1-i].forReplica()
+		primary.Archive, second.Blobs = r.backup.archive, r.faults.Store("replica", second.Blobs)
+		r.replicas[i] = replica.New(replica.Config{
+			Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.importedSource,
+			Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived, BackupKeys: r.backup.keys,
+			BytesPerSecond: c.Bandwidth, KeepFor: c.KeepFor, MaxDeletePercent: c.MaxDeletePercent, Log: r.log,
+		})
 	}
-	primary, second := r.store.forReplica(), r.replicaStore.forReplica()
-	primary.Archive, second.Blobs = r.backup.archive, r.faults.Store("replica", second.Blobs)
-	r.replica = replica.New(replica.Config{
-		Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.importedSource,
-		Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived, BackupKeys: r.backup.keys,
-		BytesPerSecond: c.Bandwidth, KeepFor: c.KeepFor, MaxDeletePercent: c.MaxDeletePercent, Log: r.log,
-	})
-	addLeaderJob(r.node, "replica", r.replica.Lead)
+	addLeaderJob(r.node, "replica", r.roles.restarting(r.leadReplica))
 	return r.metrics.WatchReplica(func() metrics.ReplicaStats {
-		s := r.replica.LastStatus(context.Background())
+		s := r.currentReplica().LastStatus(context.Background())
 		return metrics.ReplicaStats{
 			Complete: s.Complete.Time, Pending: s.Pending, Problems: len(s.Problems), HeldLayers: s.Held.Layers,
 			CopiedBytes: s.CopiedBytes, Fallbacks: s.Fallbacks, Repairs: s.Repairs,
@@ -43,17 +52,31 @@ func (r *registry) openReplica(ctx context.Context) (err error) {
 	})
 }
 
+func (r *registry) leadReplica(ctx context.Context, a roleAssignment) error {
+	switch {
+	case a.requested:
+		return r.replicas[a.primary].BeginSwap(ctx)
+	case a.finishing:
+		return r.replicas[a.primary].FinishSwap(ctx)
+	}
+	return r.replicas[a.primary].Lead(ctx)
+}
+
+func (r *registry) runReplica(ctx context.Context, a roleAssignment) error {
+	return r.replicas[a.primary].Run(ctx)
+}
+
 // renewReplicaCredentials switches to the credentials in c, if the replica is a bucket.
 func (r *registry) renewReplicaCredentials(ctx context.Context, c *config.Loaded) error {
-	if r.replicaStore == nil || c.Replica.Storage.Driver != "s3" {
+	if !r.hasReplica() || c.Replica.Storage.Driver != "s3" {
 		return nil
 	}
-	return r.renewCredentials(ctx, "replica.s3", r.replicaStore.renewCredentials, c.Replica.Storage.S3)
+	return r.renewCredentials(ctx, "replica.s3", r.roles.stores[1].renewCredentials, c.Replica.Storage.S3)
 }
 
 // forReplica adapts s to package replica.
 func (s *store) forReplica() replica.Store {
-	adapter := replica.Store{Location: s.location, Blobs: s.blobs, Keys: s.keys, Objects: s.objects, Archive: s.archive}
+	adapter := replica.Store{Location: s.location, Blobs: s.blobs, Keys: s.keys, Objects: s.objects, DeleteObject: s.deleteObject, Archive: s.archive}
 	if s.bucket != nil {
 		adapter.Versions = s.bucket
 	}
@@ -83,12 +106,17 @@ func (r *registry) checkMayBeLost(ctx context.Context, store, key string, size i
 	return r.storeIdentity.Elsewhere(ctx, key, size)
 }
 
-// withFallback adds the fallback to the replica, if there is one, to the primary store.
-func (r *registry) withFallback(primary blobs.Store) blobs.Store {
-	if r.replica == nil {
-		return primary
+// storeForClients returns the primary store, decorated by wrap, behind a guardedStore and with the fallback to the replica.
+func (r *registry) storeForClients(wrap func(blobs.Store) blobs.Store) blobs.Store {
+	guard := func(s *store) blobs.Store { return &guardedStore{wrap(s.blobs), r.storeIdentity.Admit, s.explain} }
+	if !r.hasReplica() {
+		return guard(r.store)
 	}
-	return r.replica.Fallback(primary)
+	both := byRole[blobs.Store]{roles: r.roles}
+	for i, s := range r.roles.stores {
+		both.values[i] = r.replicas[i].Fallback(guard(s))
+	}
+	return switchingStore{both}
 }
 
 // importedStores gives readers of layers the stores that were imported in place. It implements oci.Adopted.
@@ -97,10 +125,10 @@ type importedStores struct{ r *registry }
 // Source returns the named store, with the fallback to the replica if there is one.
 func (s importedStores) Source(name string) (blobs.Source, error) {
 	source, err := s.r.importedSource(name)
-	if err != nil || s.r.replica == nil {
+	if err != nil || !s.r.hasReplica() {
 		return source, err
 	}
-	return s.r.replica.FallbackSource(name, source), nil
+	return s.r.currentReplica().FallbackSource(name, source), nil
 }
 
 // MayBeLost implements oci.Adopted.
@@ -111,7 +139,7 @@ func (s importedStores) MayBeLost(ctx context.Context, name, key string, size in
 // checkSameStore is the readiness check of the primary store's identity. If no node has the right store, a node with a
 // replica stays ready, because it serves pulls from there.
 func (r *registry) checkSameStore(ctx context.Context) error {
-	if r.replica != nil && r.storeIdentity.Alone() {
+	if r.hasReplica() && r.storeIdentity.Alone() {
 		return nil
 	}
 	return r.storeIdentity.Ready(ctx)
@@ -119,7 +147,7 @@ func (r *registry) checkSameStore(ctx context.Context) error {
 
 // checkReplica is the advisory health check of the replica.
 func (r *registry) checkReplica(ctx context.Context) error {
-	err := r.replica.Check(ctx)
+	err := r.currentReplica().Check(ctx)
 	if r.storeIdentity.Alone() {
 		err = errors.Join(fmt.Errorf("pulls are served from the replica, and pushes fail: %w", r.storeIdentity.Right()), err)
 	}
@@ -128,13 +156,14 @@ func (r *registry) checkReplica(ctx context.Context) error {
 
 // StorageStatus implements admin.Storage.
 func (r *registry) StorageStatus(ctx context.Context) *adminv1.GetStorageResponse {
-	out := &adminv1.GetStorageResponse{Primary: r.store.location}
-	if r.replica == nil {
+	i := r.roles.state.Load().primary
+	out := &adminv1.GetStorageResponse{Primary: r.roles.stores[i].location}
+	if !r.hasReplica() {
 		return out
 	}
-	s := r.replica.Status(ctx)
+	s := r.replicas[i].Status(ctx)
 	out.Replica = &adminv1.ReplicaStatus{
-		Location: r.replicaStore.location, CompleteIndex: s.Complete.Index, PendingLayers: int64(s.Pending), Problems: s.Problems,
+		Location: r.roles.stores[1-i].location, CompleteIndex: s.Complete.Index, PendingLayers: int64(s.Pending), Problems: s.Problems,
 	}
 	if s.Complete.Index > 0 {
 		out.Replica.CompleteTime = timestamppb.New(s.Complete.Time.Truncate(time.Millisecond))

@@ -19,20 +19,10 @@ import (
 
 // openScrub registers the scrub's leader job and metrics. It also lets `gc take-ownership` restock a new store.
 func (r *registry) openScrub(context.Context) error {
-	c := scrub.Config{
-		Ledger: r.ledger, Schedule: r.scrubSchedule(), BytesPerSecond: r.cfg.Scrub.Bandwidth,
-		Primary: r.store.blobs, PrimaryName: r.store.name, Imported: r.importedSource,
-		Admit: r.admitScrub, Probe: r.probeLayerStore, MayBeLost: r.checkMayBeLost, Log: r.log,
-	}
-	if r.replica != nil {
-		c.Replica = &scrub.Replica{
-			Blobs: r.replicaStore.blobs, Verify: r.cfg.Scrub.Replica, Probe: r.probeReplica, Repair: r.replica.Repair, PrimaryKeys: r.store.keys,
-		}
-	}
-	if r.gc.hasReplica = r.replica != nil; r.backup.archive != nil {
+	if r.gc.hasReplica = r.hasReplica(); r.backup.archive != nil {
 		r.gc.backups = r.backup
 	}
-	addLeaderJob(r.node, "scrub", scrub.New(c).Run)
+	addLeaderJob(r.node, "scrub", r.roles.restarting(r.runScrub))
 	return r.metrics.WatchScrub(func() metrics.ScrubStats {
 		s := r.scrubSummary(context.Background())
 		out := metrics.ScrubStats{Damaged: s.Damaged, Paused: s.Problem != ""}
@@ -44,6 +34,21 @@ func (r *registry) openScrub(context.Context) error {
 		}
 		return out
 	})
+}
+
+func (r *registry) runScrub(ctx context.Context, a roleAssignment) error {
+	primary, second := r.roles.stores[a.primary], r.roles.stores[1-a.primary]
+	c := scrub.Config{
+		Ledger: r.ledger, Schedule: r.scrubSchedule(), BytesPerSecond: r.cfg.Scrub.Bandwidth,
+		Primary: primary.blobs, PrimaryName: primary.name, Imported: r.importedSource,
+		Admit: r.admitScrub, Probe: r.probeLayerStore, MayBeLost: r.checkMayBeLost, Log: r.log,
+	}
+	if second != nil {
+		c.Replica = &scrub.Replica{
+			Blobs: second.blobs, Verify: r.cfg.Scrub.Replica, Probe: second.probeAsReplica, Repair: r.replicas[a.primary].Repair, PrimaryKeys: primary.keys,
+		}
+	}
+	return scrub.New(c).Run(ctx)
 }
 
 func (r *registry) scrubSchedule() scrub.Schedule {
@@ -96,16 +101,16 @@ func (r *registry) probeLayerStore(ctx context.Context, store, key string, size 
 	return nil
 }
 
-// probeReplica returns an error if the replica is unavailable or has no ownership marker.
-func (r *registry) probeReplica(ctx context.Context) error {
+// probeAsReplica returns an error if the replica is unavailable or has no ownership marker.
+func (s *store) probeAsReplica(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
-	if prepare := r.replicaStore.forReplica().Prepare; prepare != nil {
+	if prepare := s.forReplica().Prepare; prepare != nil {
 		if err := prepare(false); err != nil {
 			return err
 		}
 	}
-	_, _, err := replica.ReadMarker(ctx, r.replicaStore.objects)
+	_, _, err := replica.ReadMarker(ctx, s.objects)
 	return err
 }
 

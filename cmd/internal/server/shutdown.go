@@ -65,8 +65,10 @@ func (r *registry) run(ctx context.Context) error {
 	background.Go(func() error { return r.doctor.Run(serving) })
 	background.Go(func() error { return r.gc.watch(serving) })
 	background.Go(func() error { return r.announceReady(serving) })
-	if r.replica != nil {
-		background.Go(func() error { return r.replica.Run(serving) })
+	background.Go(func() error { return r.watchStoreRoles(serving) })
+	if r.hasReplica() {
+		background.Go(func() error { return r.roles.stores[1].health.run(serving) })
+		background.Go(func() error { return r.roles.restarting(r.runReplica)(serving) })
 	}
 	if d := r.providers.ldap; d != nil {
 		defer d.Close() // after the last login and the leader's recheck
@@ -132,8 +134,8 @@ func (r *registry) close() error {
 	if r.backup != nil {
 		errs = append(errs, r.backup.close())
 	}
-	if r.replicaStore != nil {
-		errs = append(errs, r.replicaStore.close())
+	if r.hasReplica() {
+		errs = append(errs, r.roles.stores[1].close())
 	}
 	if r.store != nil {
 		errs = append(errs, r.store.close())

@@ -26,6 +26,7 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		// Storage and Raft.
 		r.openTrust,
 		r.openStore,
+		r.openStoreRoles,
 		r.openNode,
 		r.checkStore,
 		r.openLegacyStores,

@@ -28,6 +28,11 @@ type store struct {
 	archive blobs.Archive
 	// bucket is the driver behind blobs, or nil for a directory.
 	bucket *s3.Store
+	// deleteObject deletes an object of objects.
+	deleteObject func(ctx context.Context, name string) error
+	// roles is nil unless blobs, objects, check, explain and inspect follow the roles of two stores. The other fields then
+	// describe the section storage; see current.
+	roles *storeRoles
 	// legacy holds the stores of earlier registries.
 	legacy *LegacyStores
 	// adopted manages the layers in the legacy stores. It is nil outside a node.
@@ -113,6 +118,7 @@ func (s *store) mark(log *slog.Logger) owner.Mark { return owner.MarkIn(s.object
 
 // checkHealth returns nil while the store responds and accepts requests. The check is advisory; see openHealth.
 func (s *store) checkHealth(ctx context.Context) error {
+	s = s.current()
 	problem := s.health.problem()
 	if err := s.alive(ctx); err != nil {
 		if problem != "" {
@@ -138,7 +144,7 @@ func openDirectory(ctx context.Context, c config.FilesystemConfig, watch storage
 	limited := blobs.Limit(blobs.Meter(s, observers{watch, health}), maxDirectoryCalls, storeQueueTimeout, watch)
 	location := "filesystem " + c.RootDirectory
 	return &store{
-		blobs: blobs.Retry(limited, watch), objects: s, keys: s, archive: s.Archive(),
+		blobs: blobs.Retry(limited, watch), objects: s, deleteObject: s.DeleteObject, keys: s, archive: s.Archive(),
 		name: storeName, description: location, location: location,
 		question: fmt.Sprintf("is %s mounted, and is it the right directory (storage.filesystem.rootdirectory)?", c.RootDirectory),
 		hint:     "is its directory mounted?",
@@ -163,7 +169,7 @@ func (r *registry) checkStore(ctx context.Context) error {
 	}
 	if reason != "" {
 		r.log.Warn("the store rejects this node's requests; starting anyway: manifests and tags are served, and layers once the problem is fixed",
-			"store", r.store.location, "why", reason)
+			"store", r.store.current().location, "why", reason)
 		return nil
 	}
 	r.log.Warn("the store is not responding; starting anyway: manifests and tags are served, and layers once it responds", "error", err)
@@ -179,7 +185,7 @@ func (r *registry) probeStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.store.probeWrite(ctx, system.GetEpoch())
+	return r.store.current().probeWrite(ctx, system.GetEpoch())
 }
 
 // blobReader returns a function that opens a blob at an offset, either in mainStore or in the legacy store that holds it.

@@ -25,17 +25,23 @@ const peerStoreTimeout = 3 * time.Second
 
 // newStoreIdentity returns the watch that checks whether s is the store that holds the cluster's layers. It detects, for
 // example, an unmounted directory or a mistyped bucket name. Call it before the node runs.
-func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, log *slog.Logger) *owner.Watch {
+func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, moved func() string, log *slog.Logger) *owner.Watch {
 	c := owner.Cluster{
-		Ours:     func() ([]string, error) { return owner.Ours(n) },
-		Layers:   func(ctx context.Context) ([]owner.Layer, error) { return owner.Layers(ctx, ledger, s.name) },
-		Markable: markable,
+		Ours: func() ([]string, error) { return owner.Ours(n) },
+		Layers: func(ctx context.Context) ([]owner.Layer, error) {
+			layers, err := owner.Layers(ctx, ledger, s.name)
+			if _, incomplete, _ := readStoreRoles(ctx, ledger); incomplete { // After an error, all layers are expected.
+				return nil, err
+			}
+			return layers, err
+		},
+		Markable: markable, Moved: moved,
 	}
 	host := n.Transport()
 	if host != nil {
 		c.Others = func(ctx context.Context, keys []string) []owner.Sight { return queryPeerStores(ctx, n, keys) }
 	}
-	watch := owner.NewWatch(s.ownerStore(), c, log)
+	watch := owner.NewWatch(s.current().ownerStore(), c, log)
 	if host != nil {
 		clusterv1.RegisterStoreServiceServer(host.Registrar(), watch.Service())
 	}

@@ -10,10 +10,15 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // OfflineStore gives commands that run without a node, such as snapshot restore, access to the layer stores.
-type OfflineStore struct{ store *store }
+type OfflineStore struct {
+	store *store
+	// roles is nil unless the section replica names the primary store.
+	roles *metav1.SwapStores
+}
 
 // OpenOfflineStore opens the configured store and the legacy stores. It creates the storage directory if it is missing.
 func OpenOfflineStore(ctx context.Context, c *config.Config) (*OfflineStore, error) {
@@ -26,12 +31,19 @@ func OpenExistingOfflineStore(ctx context.Context, c *config.Config) (*OfflineSt
 }
 
 func openOfflineStore(ctx context.Context, c *config.Config, existing bool) (*OfflineStore, error) {
+	c, roles, err := applyStoreRoles(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	s, err := openConfiguredStore(ctx, c, metrics.New(), existing, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
-	return &OfflineStore{s}, nil
+	return &OfflineStore{s, roles}, nil
 }
+
+// Roles returns the command with which a restore records that the section replica names the primary store, or nil.
+func (s *OfflineStore) Roles() *metav1.SwapStores { return s.roles }
 
 // OwnerMark returns the ownership marker in the cluster's own store.
 func (s *OfflineStore) OwnerMark(log *slog.Logger) owner.Mark { return s.store.mark(log) }

@@ -34,7 +34,7 @@ func openS3(ctx context.Context, c config.S3Config, isReplica bool, watch storag
 	breaker := blobs.NewBreaker(limited, s.Probe, watch)
 	readAhead := ahead.New(blobs.Retry(breaker, watch), s, config.Memory/4) // the rest of the memory is reserved for uploads
 	return &store{
-		blobs: readAhead, objects: s, keys: s, archive: blobs.RetryArchive(s.Archive(), watch),
+		blobs: readAhead, objects: s, deleteObject: s.DeleteObject, keys: s, archive: blobs.RetryArchive(s.Archive(), watch),
 		name: storeName, description: "s3 " + c.RegionEndpoint + "/" + c.Bucket,
 		location: c.Place(), hint: "is its bucket the right one?",
 		question: fmt.Sprintf("is the bucket %s right (storage.s3.bucket), and are regionendpoint and rootdirectory?", c.Bucket),

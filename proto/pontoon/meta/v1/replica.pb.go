@@ -21,6 +21,70 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// SwapStep is a step of the exchange of the primary store and the replica.
+type SwapStep int32
+
+const (
+	SwapStep_SWAP_STEP_UNSPECIFIED SwapStep = 0
+	// An operator requests the swap.
+	SwapStep_SWAP_STEP_REQUEST SwapStep = 1
+	// The leader rejects the request.
+	SwapStep_SWAP_STEP_CANCEL SwapStep = 2
+	// The new primary store has the ownership marker, and all nodes start to use it.
+	SwapStep_SWAP_STEP_SWITCH SwapStep = 3
+	// The markers of the old roles have been deleted.
+	SwapStep_SWAP_STEP_FINISH SwapStep = 4
+	// A restore records the roles that it has found in the ownership markers.
+	SwapStep_SWAP_STEP_RESTORE SwapStep = 5
+)
+
+// Enum value maps for SwapStep.
+var (
+	SwapStep_name = map[int32]string{
+		0: "SWAP_STEP_UNSPECIFIED",
+		1: "SWAP_STEP_REQUEST",
+		2: "SWAP_STEP_CANCEL",
+		3: "SWAP_STEP_SWITCH",
+		4: "SWAP_STEP_FINISH",
+		5: "SWAP_STEP_RESTORE",
+	}
+	SwapStep_value = map[string]int32{
+		"SWAP_STEP_UNSPECIFIED": 0,
+		"SWAP_STEP_REQUEST":     1,
+		"SWAP_STEP_CANCEL":      2,
+		"SWAP_STEP_SWITCH":      3,
+		"SWAP_STEP_FINISH":      4,
+		"SWAP_STEP_RESTORE":     5,
+	}
+)
+
+func (x SwapStep) Enum() *SwapStep {
+	p := new(SwapStep)
+	*p = x
+	return p
+}
+
+func (x SwapStep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SwapStep) Descriptor() protoreflect.EnumDescriptor {
+	return file_pontoon_meta_v1_replica_proto_enumTypes[0].Descriptor()
+}
+
+func (SwapStep) Type() protoreflect.EnumType {
+	return &file_pontoon_meta_v1_replica_proto_enumTypes[0]
+}
+
+func (x SwapStep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SwapStep.Descriptor instead.
+func (SwapStep) EnumDescriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_replica_proto_rawDescGZIP(), []int{0}
+}
+
 // Replica is the state of the replica store. While the row exists, Apply records the layers that the replica needs, and
 // those that it no longer needs.
 type Replica struct {
@@ -435,6 +499,149 @@ func (x *ApproveReplicaDeletions) GetThrough() uint64 {
 	return 0
 }
 
+// StoreRoles records which store is the primary store. It exists once a swap has been requested. A restore deletes it.
+type StoreRoles struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The locations of the stores after the last swap. Both are empty before the first.
+	Primary string `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"`
+	Replica string `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"`
+	// The log index of the last change of primary or finishing.
+	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The nodes use the new roles, but the stores still have the ownership markers of the old roles.
+	Finishing bool `protobuf:"varint,4,opt,name=finishing,proto3" json:"finishing,omitempty"`
+	// The swap that the leader prepares, if any.
+	Requested     *SwapStores `protobuf:"bytes,5,opt,name=requested,proto3" json:"requested,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreRoles) Reset() {
+	*x = StoreRoles{}
+	mi := &file_pontoon_meta_v1_replica_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreRoles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreRoles) ProtoMessage() {}
+
+func (x *StoreRoles) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_replica_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreRoles.ProtoReflect.Descriptor instead.
+func (*StoreRoles) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_replica_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *StoreRoles) GetPrimary() string {
+	if x != nil {
+		return x.Primary
+	}
+	return ""
+}
+
+func (x *StoreRoles) GetReplica() string {
+	if x != nil {
+		return x.Replica
+	}
+	return ""
+}
+
+func (x *StoreRoles) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *StoreRoles) GetFinishing() bool {
+	if x != nil {
+		return x.Finishing
+	}
+	return false
+}
+
+func (x *StoreRoles) GetRequested() *SwapStores {
+	if x != nil {
+		return x.Requested
+	}
+	return nil
+}
+
+// SwapStores is one step of a swap.
+type SwapStores struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Step  SwapStep               `protobuf:"varint,1,opt,name=step,proto3,enum=pontoon.meta.v1.SwapStep" json:"step,omitempty"`
+	// The locations of the new primary store and of the new replica.
+	Primary       string `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`
+	Replica       string `protobuf:"bytes,3,opt,name=replica,proto3" json:"replica,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwapStores) Reset() {
+	*x = SwapStores{}
+	mi := &file_pontoon_meta_v1_replica_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwapStores) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwapStores) ProtoMessage() {}
+
+func (x *SwapStores) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_replica_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwapStores.ProtoReflect.Descriptor instead.
+func (*SwapStores) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_replica_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SwapStores) GetStep() SwapStep {
+	if x != nil {
+		return x.Step
+	}
+	return SwapStep_SWAP_STEP_UNSPECIFIED
+}
+
+func (x *SwapStores) GetPrimary() string {
+	if x != nil {
+		return x.Primary
+	}
+	return ""
+}
+
+func (x *SwapStores) GetReplica() string {
+	if x != nil {
+		return x.Replica
+	}
+	return ""
+}
+
 var File_pontoon_meta_v1_replica_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_replica_proto_rawDesc = "" +
@@ -468,7 +675,26 @@ const file_pontoon_meta_v1_replica_proto_rawDesc = "" +
 	"\x10compared_through\x18\x06 \x01(\tR\x0fcomparedThrough\x12\x1a\n" +
 	"\bcompared\x18\a \x01(\bR\bcompared\"3\n" +
 	"\x17ApproveReplicaDeletions\x12\x18\n" +
-	"\athrough\x18\x01 \x01(\x04R\athroughBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\athrough\x18\x01 \x01(\x04R\athrough\"\xaf\x01\n" +
+	"\n" +
+	"StoreRoles\x12\x18\n" +
+	"\aprimary\x18\x01 \x01(\tR\aprimary\x12\x18\n" +
+	"\areplica\x18\x02 \x01(\tR\areplica\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1c\n" +
+	"\tfinishing\x18\x04 \x01(\bR\tfinishing\x129\n" +
+	"\trequested\x18\x05 \x01(\v2\x1b.pontoon.meta.v1.SwapStoresR\trequested\"o\n" +
+	"\n" +
+	"SwapStores\x12-\n" +
+	"\x04step\x18\x01 \x01(\x0e2\x19.pontoon.meta.v1.SwapStepR\x04step\x12\x18\n" +
+	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x18\n" +
+	"\areplica\x18\x03 \x01(\tR\areplica*\x95\x01\n" +
+	"\bSwapStep\x12\x19\n" +
+	"\x15SWAP_STEP_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11SWAP_STEP_REQUEST\x10\x01\x12\x14\n" +
+	"\x10SWAP_STEP_CANCEL\x10\x02\x12\x14\n" +
+	"\x10SWAP_STEP_SWITCH\x10\x03\x12\x14\n" +
+	"\x10SWAP_STEP_FINISH\x10\x04\x12\x15\n" +
+	"\x11SWAP_STEP_RESTORE\x10\x05BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_replica_proto_rawDescOnce sync.Once
@@ -482,27 +708,33 @@ func file_pontoon_meta_v1_replica_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_replica_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_replica_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_pontoon_meta_v1_replica_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_pontoon_meta_v1_replica_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_pontoon_meta_v1_replica_proto_goTypes = []any{
-	(*Replica)(nil),                 // 0: pontoon.meta.v1.Replica
-	(*ReplicaCopy)(nil),             // 1: pontoon.meta.v1.ReplicaCopy
-	(*ReplicaDeletion)(nil),         // 2: pontoon.meta.v1.ReplicaDeletion
-	(*SetReplica)(nil),              // 3: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 4: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 5: pontoon.meta.v1.ApproveReplicaDeletions
-	(*Stamp)(nil),                   // 6: pontoon.meta.v1.Stamp
+	(SwapStep)(0),                   // 0: pontoon.meta.v1.SwapStep
+	(*Replica)(nil),                 // 1: pontoon.meta.v1.Replica
+	(*ReplicaCopy)(nil),             // 2: pontoon.meta.v1.ReplicaCopy
+	(*ReplicaDeletion)(nil),         // 3: pontoon.meta.v1.ReplicaDeletion
+	(*SetReplica)(nil),              // 4: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 5: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 6: pontoon.meta.v1.ApproveReplicaDeletions
+	(*StoreRoles)(nil),              // 7: pontoon.meta.v1.StoreRoles
+	(*SwapStores)(nil),              // 8: pontoon.meta.v1.SwapStores
+	(*Stamp)(nil),                   // 9: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_replica_proto_depIdxs = []int32{
-	6, // 0: pontoon.meta.v1.Replica.started:type_name -> pontoon.meta.v1.Stamp
-	6, // 1: pontoon.meta.v1.Replica.compared:type_name -> pontoon.meta.v1.Stamp
-	1, // 2: pontoon.meta.v1.NoteReplica.copied:type_name -> pontoon.meta.v1.ReplicaCopy
-	1, // 3: pontoon.meta.v1.NoteReplica.missing:type_name -> pontoon.meta.v1.ReplicaCopy
-	2, // 4: pontoon.meta.v1.NoteReplica.unknown:type_name -> pontoon.meta.v1.ReplicaDeletion
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	9, // 0: pontoon.meta.v1.Replica.started:type_name -> pontoon.meta.v1.Stamp
+	9, // 1: pontoon.meta.v1.Replica.compared:type_name -> pontoon.meta.v1.Stamp
+	2, // 2: pontoon.meta.v1.NoteReplica.copied:type_name -> pontoon.meta.v1.ReplicaCopy
+	2, // 3: pontoon.meta.v1.NoteReplica.missing:type_name -> pontoon.meta.v1.ReplicaCopy
+	3, // 4: pontoon.meta.v1.NoteReplica.unknown:type_name -> pontoon.meta.v1.ReplicaDeletion
+	8, // 5: pontoon.meta.v1.StoreRoles.requested:type_name -> pontoon.meta.v1.SwapStores
+	0, // 6: pontoon.meta.v1.SwapStores.step:type_name -> pontoon.meta.v1.SwapStep
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_replica_proto_init() }
@@ -516,13 +748,14 @@ func file_pontoon_meta_v1_replica_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_replica_proto_rawDesc), len(file_pontoon_meta_v1_replica_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   6,
+			NumEnums:      1,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_pontoon_meta_v1_replica_proto_goTypes,
 		DependencyIndexes: file_pontoon_meta_v1_replica_proto_depIdxs,
+		EnumInfos:         file_pontoon_meta_v1_replica_proto_enumTypes,
 		MessageInfos:      file_pontoon_meta_v1_replica_proto_msgTypes,
 	}.Build()
 	File_pontoon_meta_v1_replica_proto = out.File

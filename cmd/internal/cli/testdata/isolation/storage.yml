@@ -1,1 +1,1 @@
-deniedCalls: [{method: GetStorage}, {method: ApproveReplicaDeletions}]
+deniedCalls: [{method: GetStorage}, {method: ApproveReplicaDeletions}, {method: SwapStores}]

@@ -39,6 +39,9 @@ const (
 	// StorageServiceApproveReplicaDeletionsProcedure is the fully-qualified name of the
 	// StorageService's ApproveReplicaDeletions RPC.
 	StorageServiceApproveReplicaDeletionsProcedure = "/pontoon.admin.v1.StorageService/ApproveReplicaDeletions"
+	// StorageServiceSwapStoresProcedure is the fully-qualified name of the StorageService's SwapStores
+	// RPC.
+	StorageServiceSwapStoresProcedure = "/pontoon.admin.v1.StorageService/SwapStores"
 )
 
 // StorageServiceClient is a client for the pontoon.admin.v1.StorageService service.
@@ -47,6 +50,8 @@ type StorageServiceClient interface {
 	GetStorage(context.Context, *v1.GetStorageRequest) (*v1.GetStorageResponse, error)
 	// ApproveReplicaDeletions allows the deletion that ReplicaStatus.held reports.
 	ApproveReplicaDeletions(context.Context, *v1.ApproveReplicaDeletionsRequest) (*v1.ApproveReplicaDeletionsResponse, error)
+	// SwapStores starts to exchange the roles of the primary store and the replica. GetStorage reports the progress.
+	SwapStores(context.Context, *v1.SwapStoresRequest) (*v1.SwapStoresResponse, error)
 }
 
 // NewStorageServiceClient constructs a client for the pontoon.admin.v1.StorageService service. By
@@ -72,6 +77,12 @@ func NewStorageServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithSchema(storageServiceMethods.ByName("ApproveReplicaDeletions")),
 			connect.WithClientOptions(opts...),
 		),
+		swapStores: connect.NewClient[v1.SwapStoresRequest, v1.SwapStoresResponse](
+			httpClient,
+			baseURL+StorageServiceSwapStoresProcedure,
+			connect.WithSchema(storageServiceMethods.ByName("SwapStores")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -79,6 +90,7 @@ func NewStorageServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 type storageServiceClient struct {
 	getStorage              *connect.Client[v1.GetStorageRequest, v1.GetStorageResponse]
 	approveReplicaDeletions *connect.Client[v1.ApproveReplicaDeletionsRequest, v1.ApproveReplicaDeletionsResponse]
+	swapStores              *connect.Client[v1.SwapStoresRequest, v1.SwapStoresResponse]
 }
 
 // GetStorage calls pontoon.admin.v1.StorageService.GetStorage.
@@ -99,12 +111,23 @@ func (c *storageServiceClient) ApproveReplicaDeletions(ctx context.Context, req 
 	return nil, err
 }
 
+// SwapStores calls pontoon.admin.v1.StorageService.SwapStores.
+func (c *storageServiceClient) SwapStores(ctx context.Context, req *v1.SwapStoresRequest) (*v1.SwapStoresResponse, error) {
+	response, err := c.swapStores.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // StorageServiceHandler is an implementation of the pontoon.admin.v1.StorageService service.
 type StorageServiceHandler interface {
 	// GetStorage returns the state of the replica.
 	GetStorage(context.Context, *v1.GetStorageRequest) (*v1.GetStorageResponse, error)
 	// ApproveReplicaDeletions allows the deletion that ReplicaStatus.held reports.
 	ApproveReplicaDeletions(context.Context, *v1.ApproveReplicaDeletionsRequest) (*v1.ApproveReplicaDeletionsResponse, error)
+	// SwapStores starts to exchange the roles of the primary store and the replica. GetStorage reports the progress.
+	SwapStores(context.Context, *v1.SwapStoresRequest) (*v1.SwapStoresResponse, error)
 }
 
 // NewStorageServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -126,12 +149,20 @@ func NewStorageServiceHandler(svc StorageServiceHandler, opts ...connect.Handler
 		connect.WithSchema(storageServiceMethods.ByName("ApproveReplicaDeletions")),
 		connect.WithHandlerOptions(opts...),
 	)
+	storageServiceSwapStoresHandler := connect.NewUnaryHandlerSimple(
+		StorageServiceSwapStoresProcedure,
+		svc.SwapStores,
+		connect.WithSchema(storageServiceMethods.ByName("SwapStores")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/pontoon.admin.v1.StorageService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case StorageServiceGetStorageProcedure:
 			storageServiceGetStorageHandler.ServeHTTP(w, r)
 		case StorageServiceApproveReplicaDeletionsProcedure:
 			storageServiceApproveReplicaDeletionsHandler.ServeHTTP(w, r)
+		case StorageServiceSwapStoresProcedure:
+			storageServiceSwapStoresHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -147,4 +178,8 @@ func (UnimplementedStorageServiceHandler) GetStorage(context.Context, *v1.GetSto
 
 func (UnimplementedStorageServiceHandler) ApproveReplicaDeletions(context.Context, *v1.ApproveReplicaDeletionsRequest) (*v1.ApproveReplicaDeletionsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.StorageService.ApproveReplicaDeletions is not implemented"))
+}
+
+func (UnimplementedStorageServiceHandler) SwapStores(context.Context, *v1.SwapStoresRequest) (*v1.SwapStoresResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.StorageService.SwapStores is not implemented"))
 }
