@@ -109,6 +109,7 @@ var methods = map[string]method{
 
 	adminv1connect.StorageServiceGetStorageProcedure:              onCluster(policy.Review),
 	adminv1connect.StorageServiceApproveReplicaDeletionsProcedure: onCluster(policy.Administer).auditCall("replica.approve"),
+	adminv1connect.StorageServiceSwapStoresProcedure:              onCluster(policy.Administer).auditCall("replica.swap"),
 
 	adminv1connect.ScrubServiceGetScrubProcedure:    onCluster(policy.Review),
 	adminv1connect.ScrubServiceStartScrubProcedure:  onCluster(policy.Administer).auditCall("scrub.start"),

@@ -14,6 +14,7 @@ func newStorage(a *app) *cobra.Command {
 	return group("storage", "Manage the layer store and its replica (for disk space, see du and gc)",
 		newStorageStatus(a),
 		newStorageScrub(a),
+		newStorageSwap(a),
 		newStorageApproveDeletions(a),
 		newStorageUndelete(a),
 	)

@@ -65,8 +65,10 @@ type GetStorageResponse struct {
 	// The cluster's current log index.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// Unset if this node has no replica configured.
-	Replica       *ReplicaStatus `protobuf:"bytes,3,opt,name=replica,proto3" json:"replica,omitempty"`
-	Scrub         *ScrubStatus   `protobuf:"bytes,10,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Replica *ReplicaStatus `protobuf:"bytes,3,opt,name=replica,proto3" json:"replica,omitempty"`
+	// True while the primary store and the replica exchange their roles.
+	Swapping      bool         `protobuf:"varint,4,opt,name=swapping,proto3" json:"swapping,omitempty"`
+	Scrub         *ScrubStatus `protobuf:"bytes,10,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,6 +122,13 @@ func (x *GetStorageResponse) GetReplica() *ReplicaStatus {
 		return x.Replica
 	}
 	return nil
+}
+
+func (x *GetStorageResponse) GetSwapping() bool {
+	if x != nil {
+		return x.Swapping
+	}
+	return false
 }
 
 func (x *GetStorageResponse) GetScrub() *ScrubStatus {
@@ -361,16 +370,98 @@ func (*ApproveReplicaDeletionsResponse) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_storage_proto_rawDescGZIP(), []int{5}
 }
 
+type SwapStoresRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The location of the replica, which becomes the primary store. A repeated request therefore cannot undo the swap.
+	Primary       string `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwapStoresRequest) Reset() {
+	*x = SwapStoresRequest{}
+	mi := &file_pontoon_admin_v1_storage_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwapStoresRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwapStoresRequest) ProtoMessage() {}
+
+func (x *SwapStoresRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_storage_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwapStoresRequest.ProtoReflect.Descriptor instead.
+func (*SwapStoresRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_storage_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SwapStoresRequest) GetPrimary() string {
+	if x != nil {
+		return x.Primary
+	}
+	return ""
+}
+
+type SwapStoresResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwapStoresResponse) Reset() {
+	*x = SwapStoresResponse{}
+	mi := &file_pontoon_admin_v1_storage_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwapStoresResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwapStoresResponse) ProtoMessage() {}
+
+func (x *SwapStoresResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_storage_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwapStoresResponse.ProtoReflect.Descriptor instead.
+func (*SwapStoresResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_storage_proto_rawDescGZIP(), []int{7}
+}
+
 var File_pontoon_admin_v1_storage_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_storage_proto_rawDesc = "" +
 	"\n" +
 	"\x1epontoon/admin/v1/storage.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/admin/v1/scrub.proto\"\x13\n" +
-	"\x11GetStorageRequest\"\xb4\x01\n" +
+	"\x11GetStorageRequest\"\xd0\x01\n" +
 	"\x12GetStorageResponse\x12\x18\n" +
 	"\aprimary\x18\x01 \x01(\tR\aprimary\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x129\n" +
-	"\areplica\x18\x03 \x01(\v2\x1f.pontoon.admin.v1.ReplicaStatusR\areplica\x123\n" +
+	"\areplica\x18\x03 \x01(\v2\x1f.pontoon.admin.v1.ReplicaStatusR\areplica\x12\x1a\n" +
+	"\bswapping\x18\x04 \x01(\bR\bswapping\x123\n" +
 	"\x05scrub\x18\n" +
 	" \x01(\v2\x1d.pontoon.admin.v1.ScrubStatusR\x05scrub\"\x8a\x02\n" +
 	"\rReplicaStatus\x12\x1a\n" +
@@ -386,11 +477,16 @@ const file_pontoon_admin_v1_storage_proto_rawDesc = "" +
 	"\athrough\x18\x03 \x01(\x04R\athrough\":\n" +
 	"\x1eApproveReplicaDeletionsRequest\x12\x18\n" +
 	"\athrough\x18\x01 \x01(\x04R\athrough\"!\n" +
-	"\x1fApproveReplicaDeletionsResponse2\xe9\x01\n" +
+	"\x1fApproveReplicaDeletionsResponse\"-\n" +
+	"\x11SwapStoresRequest\x12\x18\n" +
+	"\aprimary\x18\x01 \x01(\tR\aprimary\"\x14\n" +
+	"\x12SwapStoresResponse2\xc2\x02\n" +
 	"\x0eStorageService\x12W\n" +
 	"\n" +
 	"GetStorage\x12#.pontoon.admin.v1.GetStorageRequest\x1a$.pontoon.admin.v1.GetStorageResponse\x12~\n" +
-	"\x17ApproveReplicaDeletions\x120.pontoon.admin.v1.ApproveReplicaDeletionsRequest\x1a1.pontoon.admin.v1.ApproveReplicaDeletionsResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\x17ApproveReplicaDeletions\x120.pontoon.admin.v1.ApproveReplicaDeletionsRequest\x1a1.pontoon.admin.v1.ApproveReplicaDeletionsResponse\x12W\n" +
+	"\n" +
+	"SwapStores\x12#.pontoon.admin.v1.SwapStoresRequest\x1a$.pontoon.admin.v1.SwapStoresResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_storage_proto_rawDescOnce sync.Once
@@ -404,7 +500,7 @@ func file_pontoon_admin_v1_storage_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_storage_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_pontoon_admin_v1_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_pontoon_admin_v1_storage_proto_goTypes = []any{
 	(*GetStorageRequest)(nil),               // 0: pontoon.admin.v1.GetStorageRequest
 	(*GetStorageResponse)(nil),              // 1: pontoon.admin.v1.GetStorageResponse
@@ -412,20 +508,24 @@ var file_pontoon_admin_v1_storage_proto_goTypes = []any{
 	(*HeldDeletion)(nil),                    // 3: pontoon.admin.v1.HeldDeletion
 	(*ApproveReplicaDeletionsRequest)(nil),  // 4: pontoon.admin.v1.ApproveReplicaDeletionsRequest
 	(*ApproveReplicaDeletionsResponse)(nil), // 5: pontoon.admin.v1.ApproveReplicaDeletionsResponse
-	(*ScrubStatus)(nil),                     // 6: pontoon.admin.v1.ScrubStatus
-	(*timestamppb.Timestamp)(nil),           // 7: google.protobuf.Timestamp
+	(*SwapStoresRequest)(nil),               // 6: pontoon.admin.v1.SwapStoresRequest
+	(*SwapStoresResponse)(nil),              // 7: pontoon.admin.v1.SwapStoresResponse
+	(*ScrubStatus)(nil),                     // 8: pontoon.admin.v1.ScrubStatus
+	(*timestamppb.Timestamp)(nil),           // 9: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_storage_proto_depIdxs = []int32{
 	2, // 0: pontoon.admin.v1.GetStorageResponse.replica:type_name -> pontoon.admin.v1.ReplicaStatus
-	6, // 1: pontoon.admin.v1.GetStorageResponse.scrub:type_name -> pontoon.admin.v1.ScrubStatus
-	7, // 2: pontoon.admin.v1.ReplicaStatus.complete_time:type_name -> google.protobuf.Timestamp
+	8, // 1: pontoon.admin.v1.GetStorageResponse.scrub:type_name -> pontoon.admin.v1.ScrubStatus
+	9, // 2: pontoon.admin.v1.ReplicaStatus.complete_time:type_name -> google.protobuf.Timestamp
 	3, // 3: pontoon.admin.v1.ReplicaStatus.held:type_name -> pontoon.admin.v1.HeldDeletion
 	0, // 4: pontoon.admin.v1.StorageService.GetStorage:input_type -> pontoon.admin.v1.GetStorageRequest
 	4, // 5: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:input_type -> pontoon.admin.v1.ApproveReplicaDeletionsRequest
-	1, // 6: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
-	5, // 7: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
-	6, // [6:8] is the sub-list for method output_type
-	4, // [4:6] is the sub-list for method input_type
+	6, // 6: pontoon.admin.v1.StorageService.SwapStores:input_type -> pontoon.admin.v1.SwapStoresRequest
+	1, // 7: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
+	5, // 8: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
+	7, // 9: pontoon.admin.v1.StorageService.SwapStores:output_type -> pontoon.admin.v1.SwapStoresResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
 	4, // [4:4] is the sub-list for extension extendee
 	0, // [0:4] is the sub-list for field type_name
@@ -443,7 +543,7 @@ func file_pontoon_admin_v1_storage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_storage_proto_rawDesc), len(file_pontoon_admin_v1_storage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

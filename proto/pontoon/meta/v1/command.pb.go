@@ -165,6 +165,7 @@ type Command struct {
 	//	*Command_SetReplica
 	//	*Command_NoteReplica
 	//	*Command_ApproveReplicaDeletions
+	//	*Command_SwapStores
 	//	*Command_RequestScrub
 	//	*Command_NoteScrub
 	//	*Command_SetFreeze
@@ -843,6 +844,15 @@ func (x *Command) GetApproveReplicaDeletions() *ApproveReplicaDeletions {
 	return nil
 }
 
+func (x *Command) GetSwapStores() *SwapStores {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SwapStores); ok {
+			return x.SwapStores
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRequestScrub() *RequestScrub {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RequestScrub); ok {
@@ -1510,6 +1520,10 @@ type Command_ApproveReplicaDeletions struct {
 	ApproveReplicaDeletions *ApproveReplicaDeletions `protobuf:"bytes,282,opt,name=approve_replica_deletions,json=approveReplicaDeletions,proto3,oneof"`
 }
 
+type Command_SwapStores struct {
+	SwapStores *SwapStores `protobuf:"bytes,305,opt,name=swap_stores,json=swapStores,proto3,oneof"`
+}
+
 type Command_RequestScrub struct {
 	// The scrub. Since version 10.
 	RequestScrub *RequestScrub `protobuf:"bytes,290,opt,name=request_scrub,json=requestScrub,proto3,oneof"`
@@ -1817,6 +1831,8 @@ func (*Command_SetReplica) isCommand_Kind() {}
 func (*Command_NoteReplica) isCommand_Kind() {}
 
 func (*Command_ApproveReplicaDeletions) isCommand_Kind() {}
+
+func (*Command_SwapStores) isCommand_Kind() {}
 
 func (*Command_RequestScrub) isCommand_Kind() {}
 
@@ -5631,7 +5647,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x91;\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xd2;\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5718,7 +5734,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\vset_replica\x18\x98\x02 \x01(\v2\x1b.pontoon.meta.v1.SetReplicaH\x00R\n" +
 	"setReplica\x12B\n" +
 	"\fnote_replica\x18\x99\x02 \x01(\v2\x1c.pontoon.meta.v1.NoteReplicaH\x00R\vnoteReplica\x12g\n" +
-	"\x19approve_replica_deletions\x18\x9a\x02 \x01(\v2(.pontoon.meta.v1.ApproveReplicaDeletionsH\x00R\x17approveReplicaDeletions\x12E\n" +
+	"\x19approve_replica_deletions\x18\x9a\x02 \x01(\v2(.pontoon.meta.v1.ApproveReplicaDeletionsH\x00R\x17approveReplicaDeletions\x12?\n" +
+	"\vswap_stores\x18\xb1\x02 \x01(\v2\x1b.pontoon.meta.v1.SwapStoresH\x00R\n" +
+	"swapStores\x12E\n" +
 	"\rrequest_scrub\x18\xa2\x02 \x01(\v2\x1d.pontoon.meta.v1.RequestScrubH\x00R\frequestScrub\x12<\n" +
 	"\n" +
 	"note_scrub\x18\xa3\x02 \x01(\v2\x1a.pontoon.meta.v1.NoteScrubH\x00R\tnoteScrub\x12<\n" +
@@ -6179,65 +6197,66 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetReplica)(nil),              // 77: pontoon.meta.v1.SetReplica
 	(*NoteReplica)(nil),             // 78: pontoon.meta.v1.NoteReplica
 	(*ApproveReplicaDeletions)(nil), // 79: pontoon.meta.v1.ApproveReplicaDeletions
-	(*RequestScrub)(nil),            // 80: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 81: pontoon.meta.v1.NoteScrub
-	(*SetFreeze)(nil),               // 82: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 83: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 84: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 85: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 86: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 87: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 88: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 89: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 90: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 91: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 92: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 93: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 94: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 95: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 96: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 97: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 98: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 99: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 100: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 101: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 102: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 103: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 104: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 105: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 106: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 107: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 108: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 109: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 110: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 111: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 112: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 113: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 114: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 115: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 116: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 117: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 118: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 119: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 120: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),            // 121: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),              // 122: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 123: pontoon.meta.v1.RecordUpstream
-	(*Provenance)(nil),              // 124: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 125: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 126: pontoon.meta.v1.Refusal
-	(*Settings)(nil),                // 127: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 128: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 129: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 130: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 131: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 132: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 133: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 134: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 135: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 136: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 137: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 138: pontoon.meta.v1.CycleOutcome
+	(*SwapStores)(nil),              // 80: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 81: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 82: pontoon.meta.v1.NoteScrub
+	(*SetFreeze)(nil),               // 83: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 84: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 85: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 86: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 87: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 88: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 89: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 90: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 91: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 92: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 93: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 94: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 95: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 96: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 97: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 98: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 99: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 100: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 101: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 102: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 103: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 104: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 105: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 106: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 107: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 108: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 109: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 110: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 111: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 112: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 113: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 114: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 115: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 116: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 117: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 118: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 119: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 120: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 121: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),            // 122: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),              // 123: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 124: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),              // 125: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 126: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 127: pontoon.meta.v1.Refusal
+	(*Settings)(nil),                // 128: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 129: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 130: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 131: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 132: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 133: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 134: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 135: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 136: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 137: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 138: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 139: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6307,83 +6326,84 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	77,  // 64: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
 	78,  // 65: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
 	79,  // 66: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	80,  // 67: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	81,  // 68: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	82,  // 69: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	83,  // 70: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	84,  // 71: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	85,  // 72: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	86,  // 73: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	87,  // 74: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	88,  // 75: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	89,  // 76: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	90,  // 77: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	91,  // 78: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	92,  // 79: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	93,  // 80: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	94,  // 81: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	95,  // 82: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	96,  // 83: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	97,  // 84: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	98,  // 85: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	99,  // 86: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	100, // 87: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	101, // 88: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	102, // 89: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	103, // 90: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	104, // 91: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	105, // 92: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	106, // 93: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	107, // 94: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	108, // 95: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	109, // 96: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	110, // 97: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	111, // 98: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	112, // 99: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	113, // 100: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	114, // 101: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	115, // 102: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	116, // 103: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	117, // 104: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	118, // 105: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	119, // 106: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	120, // 107: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	121, // 108: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	122, // 109: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	123, // 110: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	3,   // 111: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 112: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	124, // 113: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	125, // 114: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 115: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	126, // 116: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 117: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 118: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 119: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 120: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 121: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	127, // 122: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	128, // 123: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	129, // 124: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	130, // 125: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 126: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	131, // 127: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 128: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	132, // 129: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 130: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	133, // 131: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 132: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	134, // 133: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	135, // 134: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	136, // 135: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	137, // 136: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	138, // 137: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 138: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	139, // [139:139] is the sub-list for method output_type
-	139, // [139:139] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	80,  // 67: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	81,  // 68: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	82,  // 69: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	83,  // 70: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	84,  // 71: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	85,  // 72: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	86,  // 73: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	87,  // 74: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	88,  // 75: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	89,  // 76: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	90,  // 77: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	91,  // 78: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	92,  // 79: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	93,  // 80: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	94,  // 81: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	95,  // 82: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	96,  // 83: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	97,  // 84: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	98,  // 85: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	99,  // 86: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	100, // 87: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	101, // 88: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	102, // 89: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	103, // 90: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	104, // 91: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	105, // 92: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	106, // 93: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	107, // 94: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	108, // 95: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	109, // 96: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	110, // 97: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	111, // 98: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	112, // 99: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	113, // 100: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	114, // 101: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	115, // 102: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	116, // 103: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	117, // 104: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	118, // 105: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	119, // 106: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	120, // 107: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	121, // 108: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	122, // 109: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	123, // 110: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	124, // 111: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 112: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 113: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	125, // 114: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	126, // 115: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 116: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	127, // 117: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 118: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 119: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 120: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 121: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 122: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	128, // 123: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	129, // 124: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	130, // 125: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	131, // 126: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 127: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	132, // 128: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 129: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	133, // 130: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 131: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	134, // 132: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 133: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	135, // 134: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	136, // 135: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	137, // 136: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	138, // 137: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	139, // 138: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 139: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	140, // [140:140] is the sub-list for method output_type
+	140, // [140:140] is the sub-list for method input_type
+	140, // [140:140] is the sub-list for extension type_name
+	140, // [140:140] is the sub-list for extension extendee
+	0,   // [0:140] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6478,6 +6498,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SetReplica)(nil),
 		(*Command_NoteReplica)(nil),
 		(*Command_ApproveReplicaDeletions)(nil),
+		(*Command_SwapStores)(nil),
 		(*Command_RequestScrub)(nil),
 		(*Command_NoteScrub)(nil),
 		(*Command_SetFreeze)(nil),
