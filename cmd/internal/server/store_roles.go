@@ -15,8 +15,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// rolesInterval is how often a node reads the roles of the stores from its own state.
-const rolesInterval = 100 * time.Millisecond
+// rolesInterval is how often a node with a replica reads the roles of the stores from its own state. Other nodes never switch
+// stores, and use rolesIntervalWithoutReplica so that they stay idle.
+const rolesInterval, rolesIntervalWithoutReplica = 100 * time.Millisecond, 2 * time.Second
 
 // storeRoles tracks which of the configured stores is the primary store.
 type storeRoles struct {
@@ -110,7 +111,7 @@ func readStoreRoles(ctx context.Context, ledger meta.Ledger) (row *metav1.StoreR
 
 // updateStoreRoles applies the roles in this node's state. Calls must not overlap.
 func (r *registry) updateStoreRoles(ctx context.Context) {
-	row, incomplete, err := readStoreRoles(ctx, r.ledger)
+	row, incomplete, err := readStoreRoles(ctx, r.node) // not r.ledger: polling must not consume injected faults
 	if err != nil {
 		return // Health checks report an unreadable state.
 	}
@@ -137,7 +138,11 @@ func (r *registry) updateStoreRoles(ctx context.Context) {
 
 // watchStoreRoles follows the roles until ctx is canceled.
 func (r *registry) watchStoreRoles(ctx context.Context) error {
-	for pace.Wait(ctx, rolesInterval) {
+	interval := rolesIntervalWithoutReplica
+	if r.hasReplica() {
+		interval = rolesInterval
+	}
+	for pace.Wait(ctx, interval) {
 		r.updateStoreRoles(ctx)
 	}
 	return nil
