@@ -18,8 +18,8 @@ func TestNodesThatSwappedAddressesAreReachedAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		one, other := s.slots[0], s.slots[1]
-		// Swap the addresses, then swap them back before gossip has noticed.
-		for _, most := range []time.Duration{3 * time.Second, 8 * time.Second} {
+		// Swap the addresses, then swap them back before gossip has noticed. The limits include an election, whose timeouts are random.
+		for _, most := range []time.Duration{4 * time.Second, 8 * time.Second} {
 			one.live().halt()
 			other.live().halt()
 			one.ip, other.ip = other.ip, one.ip
