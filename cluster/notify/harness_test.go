@@ -54,6 +54,8 @@ type harness struct {
 	respond  func(ctx context.Context, host, event string) int
 	accepted map[string][]string
 	last     string
+	// lastAt holds the last accepted request of each receiver. Webhooks deliver concurrently, so last suits only a single one.
+	lastAt map[string]string
 	// seen holds the accepted IDs if receivers drop duplicates. digests holds each tag's digest as the receivers know it.
 	seen    map[string]bool
 	digests map[string]string
@@ -149,6 +151,10 @@ func (w *harness) RoundTrip(r *http.Request) (*http.Response, error) {
 			w.seen[got.ID] = true
 		}
 		w.accepted[r.URL.Host], w.last = append(w.accepted[r.URL.Host], event), fmt.Sprintf("%s %v %s", r.Host, r.Header, body)
+		if w.lastAt == nil {
+			w.lastAt = map[string]string{}
+		}
+		w.lastAt[r.URL.Host] = w.last
 	}
 	return &http.Response{StatusCode: status, Status: "CANARY", Header: http.Header{"Location": {w.location}}, Body: io.NopCloser(strings.NewReader("CANARY"))}, nil
 }

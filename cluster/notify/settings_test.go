@@ -42,6 +42,15 @@ func (w *harness) wantInLastRequest(text string, want bool) {
 	}
 }
 
+// wantInRequestTo is like wantInLastRequest for one of several receivers.
+func (w *harness) wantInRequestTo(host, text string, want bool) {
+	w.t.Helper()
+	w.mu.Lock()
+	w.last = w.lastAt[host]
+	w.mu.Unlock()
+	w.wantInLastRequest(text, want)
+}
+
 // TestOnlyNewImagesAreAnnounced covers NOTIFY-7.
 func TestOnlyNewImagesAreAnnounced(t *testing.T) {
 	withHarness(t, func(w *harness) {
@@ -62,14 +71,14 @@ func TestOnlyNewImagesAreAnnounced(t *testing.T) {
 		w.wantDelivered("deploy", "v1 v2")
 		w.wantDelivered("index", all)
 		w.wantDelivered("all", all)
-		w.wantInLastRequest(`"cause":"restore"`, true)
-		w.wantInLastRequest("pontoon.image.push", false)
+		w.wantInRequestTo("all", `"cause":"restore"`, true)
+		w.wantInRequestTo("all", "pontoon.image.push", false)
 
 		w.do(put, "image", "m", stem)   // an ordinary image
 		w.do(restore, life, "v2", "v1") // a rollback
 		w.wantDelivered("deploy", stem+" v2")
-		w.wantInLastRequest(`"cause":"restore"`, true)
-		w.wantInLastRequest("pontoon.image.push", true)
+		w.wantInRequestTo("deploy", `"cause":"restore"`, true)
+		w.wantInRequestTo("deploy", "pontoon.image.push", true)
 	})
 }
 
