@@ -166,24 +166,6 @@ func (s scope) Pattern() string {
 // Text returns the scope for links and forms.
 func (s scope) Text() string { return string(s) }
 
-// formField is a form control. Key is the translation key of its label, and Key+".hint" that of its hint.
-type formField struct {
-	Name, Key, Value string
-	// Kind is "check", "number", "select", or empty for text.
-	Kind     string
-	Required bool
-	// Choices are the values of a select. The translation key of each is ChoiceKey followed by the value.
-	Choices   []string
-	ChoiceKey string
-}
-
-type formFields []formField
-
-// HasValues reports whether any field has a value, in which case the group must not be collapsed.
-func (fields formFields) HasValues() bool {
-	return slices.ContainsFunc(fields, func(f formField) bool { return f.Value != "" })
-}
-
 // filled completes the fields' translation keys and sets their values from form.
 func filled(form url.Values, fields ...formField) formFields {
 	for i := range fields {

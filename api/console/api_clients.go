@@ -11,6 +11,12 @@ import (
 
 // apiClients holds the admin API clients, the same that the CLI uses (CONSOLE-1).
 type apiClients struct {
+	transport inProcess
+
+	Audit      adminv1connect.AuditServiceClient
+	Proxy      adminv1connect.ProxyServiceClient
+	Remote     adminv1connect.RemoteServiceClient
+	Scrub      adminv1connect.ScrubServiceClient
 	Access     adminv1connect.AccessServiceClient
 	Browse     adminv1connect.BrowseServiceClient
 	Care       adminv1connect.CareServiceClient
@@ -27,23 +33,33 @@ type apiClients struct {
 }
 
 func newAPIClients(operators http.Handler) apiClients {
-	const base = "http://console" // never dialled
-	client, noGzip := inProcess{operators}, connect.WithAcceptCompression("gzip", nil, nil)
+	t := inProcess{operators}
 	return apiClients{
-		Access:     adminv1connect.NewAccessServiceClient(client, base, noGzip),
-		Browse:     adminv1connect.NewBrowseServiceClient(client, base, noGzip),
-		Care:       adminv1connect.NewCareServiceClient(client, base, noGzip),
-		Collection: adminv1connect.NewCollectionServiceClient(client, base, noGzip),
-		History:    adminv1connect.NewHistoryServiceClient(client, base, noGzip),
-		Mirror:     adminv1connect.NewMirrorServiceClient(client, base, noGzip),
-		Repository: adminv1connect.NewRepositoryServiceClient(client, base, noGzip),
-		Retention:  adminv1connect.NewRetentionServiceClient(client, base, noGzip),
-		Snapshot:   adminv1connect.NewSnapshotServiceClient(client, base, noGzip),
-		Status:     adminv1connect.NewStatusServiceClient(client, base, noGzip),
-		Usage:      adminv1connect.NewUsageServiceClient(client, base, noGzip),
-		Verdict:    adminv1connect.NewVerdictServiceClient(client, base, noGzip),
-		Webhook:    adminv1connect.NewWebhookServiceClient(client, base, noGzip),
+		transport:  t,
+		Audit:      newClient(t, adminv1connect.NewAuditServiceClient),
+		Proxy:      newClient(t, adminv1connect.NewProxyServiceClient),
+		Remote:     newClient(t, adminv1connect.NewRemoteServiceClient),
+		Scrub:      newClient(t, adminv1connect.NewScrubServiceClient),
+		Access:     newClient(t, adminv1connect.NewAccessServiceClient),
+		Browse:     newClient(t, adminv1connect.NewBrowseServiceClient),
+		Care:       newClient(t, adminv1connect.NewCareServiceClient),
+		Collection: newClient(t, adminv1connect.NewCollectionServiceClient),
+		History:    newClient(t, adminv1connect.NewHistoryServiceClient),
+		Mirror:     newClient(t, adminv1connect.NewMirrorServiceClient),
+		Repository: newClient(t, adminv1connect.NewRepositoryServiceClient),
+		Retention:  newClient(t, adminv1connect.NewRetentionServiceClient),
+		Snapshot:   newClient(t, adminv1connect.NewSnapshotServiceClient),
+		Status:     newClient(t, adminv1connect.NewStatusServiceClient),
+		Usage:      newClient(t, adminv1connect.NewUsageServiceClient),
+		Verdict:    newClient(t, adminv1connect.NewVerdictServiceClient),
+		Webhook:    newClient(t, adminv1connect.NewWebhookServiceClient),
 	}
+}
+
+// newClient returns a client for one service, given the service's constructor.
+func newClient[Client any](t inProcess, construct func(connect.HTTPClient, string, ...connect.ClientOption) Client) Client {
+	const base = "http://console" // never dialled
+	return construct(t, base, connect.WithAcceptCompression("gzip", nil, nil))
 }
 
 // invoke makes a unary API call as the visitor.

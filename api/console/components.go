@@ -22,6 +22,8 @@ func (l *language) components(files assets) template.FuncMap {
 		"pager": one("pager"), "problem": one("problem"),
 		"badge": two("badge"), "note": two("note"), "empty": two("empty"), "copy": two("copy"), "copyButton": two("copyButton"),
 
+		"draw": l.draw, "optional": l.optional,
+
 		"toneIcon": toneIcon,
 		"english":  func(message any) (template.HTML, error) { return l.part("english", quotes(fmt.Sprint(message))) },
 		"digest":   func(d string) (template.HTML, error) { return l.part("digest", list{d, shortDigest(d)}) },
@@ -97,8 +99,8 @@ type column struct {
 	Key, Href string
 	// Sorted is "ascending" or "descending" if the table is sorted by this column.
 	Sorted string
-	// Number aligns the column to the right, and Wide hides it on narrow screens.
-	Number, Wide bool
+	// Number aligns the column to the right, Text lets long words wrap, and Wide hides the column on narrow screens.
+	Number, Text, Wide bool
 }
 
 // pager holds the URLs of a list's other pages. Empty URLs are not shown.

@@ -100,7 +100,13 @@ func (c *Console) routes() {
 	c.routeBrowse()
 	c.routeActions()
 	c.routeCluster()
+	for _, route := range areas {
+		route(c)
+	}
 }
+
+// areas holds the functions that register the routes of further areas.
+var areas []func(*Console)
 
 func (c *Console) routeFrame() {
 	c.mux.Handle("GET "+Path, http.RedirectHandler(home, http.StatusFound))

@@ -105,15 +105,15 @@ func (p testPage) form(which string, typed ...string) form {
 		if n.DataAtom != atom.Form {
 			continue
 		}
-		f := form{values: url.Values{}}
-		f.method, _ = attribute(n, "method")
-		f.action, _ = attribute(n, "action")
+		f := p.formAt(n)
 		found, fields := f.action == which, map[string]bool{}
 		for control := range n.Descendants() {
 			id, _ := attribute(control, "id")
 			name, _ := attribute(control, "name")
 			found, fields[name] = found || id == which, true
-			f.take(control)
+			if value, _ := attribute(control, "value"); id == which && name != "" && control.DataAtom == atom.Button {
+				f.values.Set(name, value)
+			}
 		}
 		if !found {
 			continue
@@ -130,6 +130,17 @@ func (p testPage) form(which string, typed ...string) form {
 	return form{}
 }
 
+func (p testPage) formAt(n *html.Node) form {
+	f := form{values: url.Values{}}
+	f.method, _ = attribute(n, "method")
+	action, _ := attribute(n, "action")
+	f.action = cmp.Or(action, p.url)
+	for control := range n.Descendants() {
+		f.take(control)
+	}
+	return f
+}
+
 func (f form) take(control *html.Node) {
 	name, _ := attribute(control, "name")
 	value, _ := attribute(control, "value")
@@ -138,8 +149,10 @@ func (f form) take(control *html.Node) {
 	_, selected := attribute(control, "selected")
 	switch {
 	case checked:
-		f.values.Set(name, "on")
-	case selected:
+		f.values.Add(name, cmp.Or(value, "on"))
+	case control.DataAtom == atom.Textarea && control.FirstChild != nil:
+		f.values.Set(name, control.FirstChild.Data)
+	case selected, control.DataAtom == atom.Option && control.PrevSibling == nil:
 		name, _ = attribute(control.Parent, "name")
 		f.values.Set(name, value)
 	case control.DataAtom == atom.Input && kind != "checkbox":

@@ -62,6 +62,9 @@ func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Con
 		Ledger: g.ledger, Members: stubNode{}, Trust: stubNode{},
 		Membership: struct{ admin.Membership }{}, Collector: idleCollector{}, Backups: struct{ admin.Backups }{},
 	}
+	for _, add := range harnessServices {
+		add(g, &services)
+	}
 	for _, change := range changes {
 		change(&services)
 	}

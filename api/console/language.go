@@ -154,6 +154,14 @@ func (l *language) html(key string, args ...any) template.HTML {
 	}))
 }
 
+// optional is like html for a key that need not have a text.
+func (l *language) optional(key string) template.HTML {
+	if l.texts[key] == "" {
+		return ""
+	}
+	return l.html(key)
+}
+
 // counted is like html for a text whose {0} is a count. It uses key.one for 1 if the language has it, and otherwise
 // key.other.
 func (l *language) counted(key string, count any, args ...any) template.HTML {

@@ -9,7 +9,10 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-const clusterPath = home + "cluster"
+const (
+	clusterPath  = home + "cluster"
+	securityPath = home + "security"
+)
 
 // navItem is an entry of the navigation bar.
 type navItem struct {
@@ -28,11 +31,17 @@ func (v *visit) navItems(status int) []navItem {
 		robots = cluster || v.mayReview("")
 	}
 	all := []navItem{{Key: "nav.projects", Icon: "folder", Href: home}}
+	if slices.Contains(v.console.patterns, "GET "+securityPath) && (loggedIn || !v.user.CanLogIn) {
+		all = append(all, navItem{Key: "nav.security", Icon: "shield", Href: securityPath})
+	}
 	if robots {
 		all = append(all, navItem{Key: "nav.robots", Icon: "robot", Href: "/ui/robots"})
 	}
 	if loggedIn {
 		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"})
+	}
+	if cluster && loggedIn && slices.Contains(v.console.patterns, "GET "+adminPath) {
+		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath})
 	}
 	if cluster {
 		all = append(all, navItem{Key: "nav.cluster", Icon: "server", Href: clusterPath})

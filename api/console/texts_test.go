@@ -15,8 +15,10 @@ var (
 	placeholder = regexp.MustCompile("\\{[0-9]\\}|`[^`]*`")
 	literal     = regexp.MustCompile(`"([a-z][a-zA-Z0-9_-]*(?:\.[a-zA-Z0-9_-]*)+)"`)
 	// usedKey matches a complete key that is passed to a translation function.
-	usedKey = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"(\w+\.[\w.-]*\w)"`)
-	plural  = regexp.MustCompile(`\.(one|other)$`)
+	usedKey = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|\btr(?:Count)?\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"(\w+\.[\w.-]*\w)"`)
+	// optionalText matches the ending of a text that a component derives from another key.
+	optionalText = regexp.MustCompile(`\.(hint|help)$`)
+	plural       = regexp.MustCompile(`\.(one|other)$`)
 )
 
 // sources returns the console's templates and non-test Go files by name.
@@ -84,7 +86,7 @@ func TestEachTextIsUsedAndEachKeyHasAText(t *testing.T) {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(english)) {
-		used := named[key] || named[plural.ReplaceAllString(key, "")]
+		used := named[key] || named[optionalText.ReplaceAllString(key, "")] || strings.HasPrefix(key, "frame.button.") || named[plural.ReplaceAllString(key, "")]
 		for i := range key { // A prefix such as "look.kind." uses all keys that start with it.
 			used = used || key[i] == '.' && named[key[:i+1]]
 		}

@@ -67,6 +67,9 @@ func foreignFixture(t *testing.T) *actionFixture {
 	d.submit(d.get("/ui/protect?repository=shop/app&tag=all").form("protect"))
 	d.submit(d.previewRule().form("save"))
 	d.submit(d.get("/ui/freeze?repositories=shop/chart").form("freeze", "reason", markup)).isText()
+	for _, seed := range seeds {
+		seed(d, "shop", markup)
+	}
 	return d
 }
 
@@ -130,7 +133,7 @@ func TestUntrustedTextIsEscapedOnEveryPage(t *testing.T) {
 	pages := d.crawl()
 	for _, route := range d.console.patterns {
 		if strings.HasPrefix(route, "GET ") && !strings.HasPrefix(route, "GET "+loginPath) && pages[route] == nil {
-			t.Errorf("no link leads to %s: give foreignDesk something for that page", route)
+			t.Errorf("no link leads to %s: add a seed for that page", route)
 		}
 	}
 	for _, path := range []string{"/ui/image?repository=shop/app&reference=v1", "/ui/repositories/shop/app", "/ui/history?repository=shop/app&tag=all"} {

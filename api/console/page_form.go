@@ -1,0 +1,172 @@
+package console
+
+import (
+	"html/template"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// Names of the controls that every inputForm may have.
+const (
+	formIDField  = "form"
+	seenField    = "seen"
+	previewField = "preview"
+	confirmField = "confirm"
+)
+
+// Kinds of form controls. The default is a line of text.
+const (
+	numberField = "number"
+	// secretField never shows its value, even after a rejection.
+	secretField = "secret"
+	areaField   = "area"
+	selectField = "select"
+	checkField  = "check"
+	// checksField has a checkbox for each choice. Its Value lists the checked choices, separated by spaces.
+	checksField = "checks"
+	dateField   = "date"
+)
+
+// formField is a form control. Key is the translation key of its label, and Key+".hint" that of an optional hint.
+type formField struct {
+	Name, Key, Value string
+	Kind             string
+	Required         bool
+	// Choices are the values of a select. The translation key of each is ChoiceKey followed by the value, or by "any" for
+	// the empty value. Without a ChoiceKey, the values are shown as they are.
+	Choices   []string
+	ChoiceKey string
+	// Form is the ID of the enclosing form, which sets it. It keeps the IDs of controls unique within a page.
+	Form string
+}
+
+// IsChecked reports whether a choice of a checksField is checked.
+func (f formField) IsChecked(choice string) bool {
+	return slices.Contains(strings.Fields(f.Value), choice)
+}
+
+type formFields []formField
+
+// HasValues reports whether any field has a value, in which case the group must not be collapsed.
+func (fields formFields) HasValues() bool {
+	return slices.ContainsFunc(fields, func(f formField) bool { return f.Value != "" })
+}
+
+// fill replaces the fields' values with those in form.
+func (fields formFields) fill(form url.Values) formFields {
+	for i, f := range fields {
+		fields[i].Value = strings.Join(form[f.Name], " ")
+	}
+	return fields
+}
+
+func (fields formFields) in(form string) formFields {
+	for i := range fields {
+		fields[i].Form = form
+	}
+	return fields
+}
+
+// checked returns the Value of a checkField.
+func checked(on bool) string {
+	if on {
+		return "on"
+	}
+	return ""
+}
+
+// inputForm is a form that is submitted to the page that shows it. The page is built again before Do runs, so Do can use
+// the state that the builder has read.
+type inputForm struct {
+	// ID is the ID of the submit button, and Key the translation key of its label.
+	ID, Key string
+	// Fields hold the initial values. More are collapsed unless one has a value.
+	Fields, More formFields
+	// Seen is an optional fingerprint of the state that the form shows. If it has changed when the form is submitted, Do
+	// does not run.
+	Seen string
+	// Danger marks a destructive form. If Confirm is set, the visitor must type it.
+	Danger  bool
+	Confirm string
+	// Cancel is the URL of an optional Cancel button.
+	Cancel string
+	// Preview adds a button with the ID ID-preview, which shows the returned element above the form.
+	Preview func() (element, error)
+	// Do makes the change and responds, usually with visit.done. If it returns an error, the page is shown again with the
+	// error and the visitor's input.
+	Do func() error
+
+	// Problem and Previewed are the results of a submission.
+	Problem   *problem
+	Previewed element
+}
+
+func (f *inputForm) html(l *language) (template.HTML, error) {
+	f.Fields, f.More = f.Fields.in(f.ID), f.More.in(f.ID)
+	return l.part("form", f)
+}
+
+// run handles a submission of the form.
+func (f *inputForm) run(v *visit) (responded bool, err error) {
+	switch {
+	case v.form(seenField) != f.Seen:
+		return false, newConsoleError(http.StatusConflict, "frame.form.changed")
+	case f.Preview != nil && v.form(previewField) != "":
+		f.Previewed, err = f.Preview()
+		return false, err
+	case v.form(confirmField) != f.Confirm:
+		return false, badRequest("act.type", f.Confirm)
+	}
+	err = f.Do()
+	return err == nil, err
+}
+
+func (f *inputForm) keepInput(v *visit) {
+	f.Fields.fill(v.r.PostForm)
+	f.More.fill(v.r.PostForm)
+}
+
+// formsIn returns the forms among the elements, including those in sections and groups.
+func formsIn(elements []element) (all []*inputForm) {
+	for _, e := range elements {
+		switch e := e.(type) {
+		case *inputForm:
+			all = append(all, e)
+		case section:
+			all = append(all, formsIn(e.Body)...)
+		case group:
+			all = append(all, formsIn(e)...)
+		}
+	}
+	return all
+}
+
+// confirmation returns a page that asks before a destructive action. The consequences are shown above the form.
+func confirmation(title string, f *inputForm, consequences ...element) *page {
+	f.Danger = true
+	return &page{Title: title, Body: append(consequences, f)}
+}
+
+// filters returns a row of fields that are submitted as URL parameters of the current page. The ID of its button is id,
+// and key is the translation key of the button's label.
+func (v *visit) filters(id, key string, fields ...formField) element {
+	return partOf("filters", struct {
+		ID, Key, Action string
+		Fields          formFields
+	}{id, key, v.r.URL.EscapedPath(), formFields(fields).fill(v.r.URL.Query()).in(id)})
+}
+
+// formText returns a submitted areaField with Unix line endings.
+func (v *visit) formText(name string) string {
+	return strings.ReplaceAll(strings.TrimPrefix(v.form(name), "\uFEFF"), "\r\n", "\n")
+}
+
+// formList returns the words of a submitted field, or the checked choices of a checksField.
+func (v *visit) formList(name string) []string {
+	return splitList(cleanInput(strings.Join(v.r.PostForm[name], " ")))
+}
+
+// Rows returns the height of an areaField, which grows with its value.
+func (f formField) Rows() int { return min(max(strings.Count(f.Value, "\n")+2, 6), 28) }
