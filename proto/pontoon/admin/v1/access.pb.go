@@ -1219,10 +1219,12 @@ func (x *Grant) GetNotes() []string {
 }
 
 type CreateRobotRequest struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Description string                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
-	From        []string               `protobuf:"bytes,3,rep,name=from,proto3" json:"from,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// NAME, or PROJECT/NAME for a robot of a project. If NAME is taken by a robot that the caller does not manage, and the
+	// repositories are in one project, the robot is created in that project.
+	Name        string   `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Description string   `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	From        []string `protobuf:"bytes,3,rep,name=from,proto3" json:"from,omitempty"`
 	// role, repositories and tags create the rule robot-NAME. If they are empty, no rule is created.
 	Role         string   `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
 	Repositories []string `protobuf:"bytes,5,rep,name=repositories,proto3" json:"repositories,omitempty"`
@@ -1661,7 +1663,9 @@ type ListRobotsRequest struct {
 	PageSize  int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// If set, only this robot is listed.
-	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// If set, only the robots that belong to this project are listed.
+	Project       string `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1713,6 +1717,13 @@ func (x *ListRobotsRequest) GetPageToken() string {
 func (x *ListRobotsRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *ListRobotsRequest) GetProject() string {
+	if x != nil {
+		return x.Project
 	}
 	return ""
 }
@@ -1781,7 +1792,11 @@ type Robot struct {
 	// Oldest first.
 	Secrets []*Secret `protobuf:"bytes,6,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	// The issuers whose ID tokens the robot can log in with.
-	Issuers       []string `protobuf:"bytes,7,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	Issuers []string `protobuf:"bytes,7,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	// For a robot of a project, the settings that ProjectService.SetProjectRobot accepts.
+	Settings *v1.ProjectRobot `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The rules of projects that apply to the robot, limited to the projects that the caller may review.
+	ProjectRules  []*v1.Rule `protobuf:"bytes,9,rep,name=project_rules,json=projectRules,proto3" json:"project_rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1861,6 +1876,20 @@ func (x *Robot) GetSecrets() []*Secret {
 func (x *Robot) GetIssuers() []string {
 	if x != nil {
 		return x.Issuers
+	}
+	return nil
+}
+
+func (x *Robot) GetSettings() *v1.ProjectRobot {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *Robot) GetProjectRules() []*v1.Rule {
+	if x != nil {
+		return x.ProjectRules
 	}
 	return nil
 }
@@ -2740,7 +2769,7 @@ var File_pontoon_admin_v1_access_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/access.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\"@\n" +
+	"\x1dpontoon/admin/v1/access.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/project.proto\"@\n" +
 	"\x10GetPolicyRequest\x12\x1f\n" +
 	"\brevision\x18\x01 \x01(\x04H\x00R\brevision\x88\x01\x01B\v\n" +
 	"\t_revision\"^\n" +
@@ -2859,15 +2888,16 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRunB\v\n" +
 	"\t_revision\"M\n" +
 	"\x13RemoveRobotResponse\x126\n" +
-	"\x06change\x18\x01 \x01(\v2\x1e.pontoon.admin.v1.PolicyChangeR\x06change\"c\n" +
+	"\x06change\x18\x01 \x01(\v2\x1e.pontoon.admin.v1.PolicyChangeR\x06change\"}\n" +
 	"\x11ListRobotsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\"m\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x18\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\"m\n" +
 	"\x12ListRobotsResponse\x12/\n" +
 	"\x06robots\x18\x01 \x03(\v2\x17.pontoon.admin.v1.RobotR\x06robots\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd5\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xcc\x02\n" +
 	"\x05Robot\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x12\n" +
@@ -2875,7 +2905,9 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\bdisabled\x18\x04 \x01(\bR\bdisabled\x12\x18\n" +
 	"\aretired\x18\x05 \x01(\bR\aretired\x122\n" +
 	"\asecrets\x18\x06 \x03(\v2\x18.pontoon.admin.v1.SecretR\asecrets\x12\x18\n" +
-	"\aissuers\x18\a \x03(\tR\aissuers\"\xff\x02\n" +
+	"\aissuers\x18\a \x03(\tR\aissuers\x129\n" +
+	"\bsettings\x18\b \x01(\v2\x1d.pontoon.meta.v1.ProjectRobotR\bsettings\x12:\n" +
+	"\rproject_rules\x18\t \x03(\v2\x15.pontoon.meta.v1.RuleR\fprojectRules\"\xff\x02\n" +
 	"\x06Secret\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -3022,7 +3054,9 @@ var file_pontoon_admin_v1_access_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),  // 44: google.protobuf.Timestamp
 	(*v1.Protection)(nil),          // 45: pontoon.meta.v1.Protection
 	(*durationpb.Duration)(nil),    // 46: google.protobuf.Duration
-	(*v1.Limit)(nil),               // 47: pontoon.meta.v1.Limit
+	(*v1.ProjectRobot)(nil),        // 47: pontoon.meta.v1.ProjectRobot
+	(*v1.Rule)(nil),                // 48: pontoon.meta.v1.Rule
+	(*v1.Limit)(nil),               // 49: pontoon.meta.v1.Limit
 }
 var file_pontoon_admin_v1_access_proto_depIdxs = []int32{
 	43, // 0: pontoon.admin.v1.GetPolicyResponse.policy:type_name -> pontoon.meta.v1.Policy
@@ -3047,52 +3081,54 @@ var file_pontoon_admin_v1_access_proto_depIdxs = []int32{
 	7,  // 19: pontoon.admin.v1.RemoveRobotResponse.change:type_name -> pontoon.admin.v1.PolicyChange
 	28, // 20: pontoon.admin.v1.ListRobotsResponse.robots:type_name -> pontoon.admin.v1.Robot
 	29, // 21: pontoon.admin.v1.Robot.secrets:type_name -> pontoon.admin.v1.Secret
-	44, // 22: pontoon.admin.v1.Secret.created:type_name -> google.protobuf.Timestamp
-	44, // 23: pontoon.admin.v1.Secret.expires:type_name -> google.protobuf.Timestamp
-	44, // 24: pontoon.admin.v1.Secret.last_used:type_name -> google.protobuf.Timestamp
-	47, // 25: pontoon.admin.v1.Secret.limit:type_name -> pontoon.meta.v1.Limit
-	46, // 26: pontoon.admin.v1.CreateTokenRequest.lifetime:type_name -> google.protobuf.Duration
-	21, // 27: pontoon.admin.v1.CreateTokenResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
-	29, // 28: pontoon.admin.v1.ListTokensResponse.tokens:type_name -> pontoon.admin.v1.Secret
-	38, // 29: pontoon.admin.v1.ListUsersResponse.users:type_name -> pontoon.admin.v1.User
-	44, // 30: pontoon.admin.v1.User.last_used:type_name -> google.protobuf.Timestamp
-	0,  // 31: pontoon.admin.v1.AccessService.GetPolicy:input_type -> pontoon.admin.v1.GetPolicyRequest
-	2,  // 32: pontoon.admin.v1.AccessService.ListRevisions:input_type -> pontoon.admin.v1.ListRevisionsRequest
-	9,  // 33: pontoon.admin.v1.AccessService.ApplyPolicy:input_type -> pontoon.admin.v1.ApplyPolicyRequest
-	11, // 34: pontoon.admin.v1.AccessService.CheckAccess:input_type -> pontoon.admin.v1.CheckAccessRequest
-	14, // 35: pontoon.admin.v1.AccessService.ListVerbs:input_type -> pontoon.admin.v1.ListVerbsRequest
-	16, // 36: pontoon.admin.v1.AccessService.ListGrants:input_type -> pontoon.admin.v1.ListGrantsRequest
-	19, // 37: pontoon.admin.v1.AccessService.CreateRobot:input_type -> pontoon.admin.v1.CreateRobotRequest
-	22, // 38: pontoon.admin.v1.AccessService.RotateRobot:input_type -> pontoon.admin.v1.RotateRobotRequest
-	24, // 39: pontoon.admin.v1.AccessService.RemoveRobot:input_type -> pontoon.admin.v1.RemoveRobotRequest
-	26, // 40: pontoon.admin.v1.AccessService.ListRobots:input_type -> pontoon.admin.v1.ListRobotsRequest
-	30, // 41: pontoon.admin.v1.AccessService.CreateToken:input_type -> pontoon.admin.v1.CreateTokenRequest
-	32, // 42: pontoon.admin.v1.AccessService.ListTokens:input_type -> pontoon.admin.v1.ListTokensRequest
-	34, // 43: pontoon.admin.v1.AccessService.RevokeSecret:input_type -> pontoon.admin.v1.RevokeSecretRequest
-	36, // 44: pontoon.admin.v1.AccessService.ListUsers:input_type -> pontoon.admin.v1.ListUsersRequest
-	41, // 45: pontoon.admin.v1.AccessService.DisableSubject:input_type -> pontoon.admin.v1.DisableSubjectRequest
-	39, // 46: pontoon.admin.v1.AccessService.ForgetUser:input_type -> pontoon.admin.v1.ForgetUserRequest
-	1,  // 47: pontoon.admin.v1.AccessService.GetPolicy:output_type -> pontoon.admin.v1.GetPolicyResponse
-	3,  // 48: pontoon.admin.v1.AccessService.ListRevisions:output_type -> pontoon.admin.v1.ListRevisionsResponse
-	10, // 49: pontoon.admin.v1.AccessService.ApplyPolicy:output_type -> pontoon.admin.v1.ApplyPolicyResponse
-	12, // 50: pontoon.admin.v1.AccessService.CheckAccess:output_type -> pontoon.admin.v1.CheckAccessResponse
-	15, // 51: pontoon.admin.v1.AccessService.ListVerbs:output_type -> pontoon.admin.v1.ListVerbsResponse
-	17, // 52: pontoon.admin.v1.AccessService.ListGrants:output_type -> pontoon.admin.v1.ListGrantsResponse
-	20, // 53: pontoon.admin.v1.AccessService.CreateRobot:output_type -> pontoon.admin.v1.CreateRobotResponse
-	23, // 54: pontoon.admin.v1.AccessService.RotateRobot:output_type -> pontoon.admin.v1.RotateRobotResponse
-	25, // 55: pontoon.admin.v1.AccessService.RemoveRobot:output_type -> pontoon.admin.v1.RemoveRobotResponse
-	27, // 56: pontoon.admin.v1.AccessService.ListRobots:output_type -> pontoon.admin.v1.ListRobotsResponse
-	31, // 57: pontoon.admin.v1.AccessService.CreateToken:output_type -> pontoon.admin.v1.CreateTokenResponse
-	33, // 58: pontoon.admin.v1.AccessService.ListTokens:output_type -> pontoon.admin.v1.ListTokensResponse
-	35, // 59: pontoon.admin.v1.AccessService.RevokeSecret:output_type -> pontoon.admin.v1.RevokeSecretResponse
-	37, // 60: pontoon.admin.v1.AccessService.ListUsers:output_type -> pontoon.admin.v1.ListUsersResponse
-	42, // 61: pontoon.admin.v1.AccessService.DisableSubject:output_type -> pontoon.admin.v1.DisableSubjectResponse
-	40, // 62: pontoon.admin.v1.AccessService.ForgetUser:output_type -> pontoon.admin.v1.ForgetUserResponse
-	47, // [47:63] is the sub-list for method output_type
-	31, // [31:47] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	47, // 22: pontoon.admin.v1.Robot.settings:type_name -> pontoon.meta.v1.ProjectRobot
+	48, // 23: pontoon.admin.v1.Robot.project_rules:type_name -> pontoon.meta.v1.Rule
+	44, // 24: pontoon.admin.v1.Secret.created:type_name -> google.protobuf.Timestamp
+	44, // 25: pontoon.admin.v1.Secret.expires:type_name -> google.protobuf.Timestamp
+	44, // 26: pontoon.admin.v1.Secret.last_used:type_name -> google.protobuf.Timestamp
+	49, // 27: pontoon.admin.v1.Secret.limit:type_name -> pontoon.meta.v1.Limit
+	46, // 28: pontoon.admin.v1.CreateTokenRequest.lifetime:type_name -> google.protobuf.Duration
+	21, // 29: pontoon.admin.v1.CreateTokenResponse.issued:type_name -> pontoon.admin.v1.IssuedSecret
+	29, // 30: pontoon.admin.v1.ListTokensResponse.tokens:type_name -> pontoon.admin.v1.Secret
+	38, // 31: pontoon.admin.v1.ListUsersResponse.users:type_name -> pontoon.admin.v1.User
+	44, // 32: pontoon.admin.v1.User.last_used:type_name -> google.protobuf.Timestamp
+	0,  // 33: pontoon.admin.v1.AccessService.GetPolicy:input_type -> pontoon.admin.v1.GetPolicyRequest
+	2,  // 34: pontoon.admin.v1.AccessService.ListRevisions:input_type -> pontoon.admin.v1.ListRevisionsRequest
+	9,  // 35: pontoon.admin.v1.AccessService.ApplyPolicy:input_type -> pontoon.admin.v1.ApplyPolicyRequest
+	11, // 36: pontoon.admin.v1.AccessService.CheckAccess:input_type -> pontoon.admin.v1.CheckAccessRequest
+	14, // 37: pontoon.admin.v1.AccessService.ListVerbs:input_type -> pontoon.admin.v1.ListVerbsRequest
+	16, // 38: pontoon.admin.v1.AccessService.ListGrants:input_type -> pontoon.admin.v1.ListGrantsRequest
+	19, // 39: pontoon.admin.v1.AccessService.CreateRobot:input_type -> pontoon.admin.v1.CreateRobotRequest
+	22, // 40: pontoon.admin.v1.AccessService.RotateRobot:input_type -> pontoon.admin.v1.RotateRobotRequest
+	24, // 41: pontoon.admin.v1.AccessService.RemoveRobot:input_type -> pontoon.admin.v1.RemoveRobotRequest
+	26, // 42: pontoon.admin.v1.AccessService.ListRobots:input_type -> pontoon.admin.v1.ListRobotsRequest
+	30, // 43: pontoon.admin.v1.AccessService.CreateToken:input_type -> pontoon.admin.v1.CreateTokenRequest
+	32, // 44: pontoon.admin.v1.AccessService.ListTokens:input_type -> pontoon.admin.v1.ListTokensRequest
+	34, // 45: pontoon.admin.v1.AccessService.RevokeSecret:input_type -> pontoon.admin.v1.RevokeSecretRequest
+	36, // 46: pontoon.admin.v1.AccessService.ListUsers:input_type -> pontoon.admin.v1.ListUsersRequest
+	41, // 47: pontoon.admin.v1.AccessService.DisableSubject:input_type -> pontoon.admin.v1.DisableSubjectRequest
+	39, // 48: pontoon.admin.v1.AccessService.ForgetUser:input_type -> pontoon.admin.v1.ForgetUserRequest
+	1,  // 49: pontoon.admin.v1.AccessService.GetPolicy:output_type -> pontoon.admin.v1.GetPolicyResponse
+	3,  // 50: pontoon.admin.v1.AccessService.ListRevisions:output_type -> pontoon.admin.v1.ListRevisionsResponse
+	10, // 51: pontoon.admin.v1.AccessService.ApplyPolicy:output_type -> pontoon.admin.v1.ApplyPolicyResponse
+	12, // 52: pontoon.admin.v1.AccessService.CheckAccess:output_type -> pontoon.admin.v1.CheckAccessResponse
+	15, // 53: pontoon.admin.v1.AccessService.ListVerbs:output_type -> pontoon.admin.v1.ListVerbsResponse
+	17, // 54: pontoon.admin.v1.AccessService.ListGrants:output_type -> pontoon.admin.v1.ListGrantsResponse
+	20, // 55: pontoon.admin.v1.AccessService.CreateRobot:output_type -> pontoon.admin.v1.CreateRobotResponse
+	23, // 56: pontoon.admin.v1.AccessService.RotateRobot:output_type -> pontoon.admin.v1.RotateRobotResponse
+	25, // 57: pontoon.admin.v1.AccessService.RemoveRobot:output_type -> pontoon.admin.v1.RemoveRobotResponse
+	27, // 58: pontoon.admin.v1.AccessService.ListRobots:output_type -> pontoon.admin.v1.ListRobotsResponse
+	31, // 59: pontoon.admin.v1.AccessService.CreateToken:output_type -> pontoon.admin.v1.CreateTokenResponse
+	33, // 60: pontoon.admin.v1.AccessService.ListTokens:output_type -> pontoon.admin.v1.ListTokensResponse
+	35, // 61: pontoon.admin.v1.AccessService.RevokeSecret:output_type -> pontoon.admin.v1.RevokeSecretResponse
+	37, // 62: pontoon.admin.v1.AccessService.ListUsers:output_type -> pontoon.admin.v1.ListUsersResponse
+	42, // 63: pontoon.admin.v1.AccessService.DisableSubject:output_type -> pontoon.admin.v1.DisableSubjectResponse
+	40, // 64: pontoon.admin.v1.AccessService.ForgetUser:output_type -> pontoon.admin.v1.ForgetUserResponse
+	49, // [49:65] is the sub-list for method output_type
+	33, // [33:49] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_access_proto_init() }
