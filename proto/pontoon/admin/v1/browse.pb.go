@@ -174,7 +174,12 @@ type Project struct {
 	// Absent unless the caller may list the whole project.
 	Quota *ProjectQuota `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
 	// The caller's permissions on NAME/**, named as in ListTagsResponse.
-	Verbs         []string `protobuf:"bytes,8,rep,name=verbs,proto3" json:"verbs,omitempty"`
+	Verbs       []string `protobuf:"bytes,8,rep,name=verbs,proto3" json:"verbs,omitempty"`
+	Description string   `protobuf:"bytes,310,opt,name=description,proto3" json:"description,omitempty"`
+	// public if anybody may pull from the whole project without a login, and otherwise private.
+	Visibility string `protobuf:"bytes,311,opt,name=visibility,proto3" json:"visibility,omitempty"`
+	// The user whose personal project this is, as user:NAME.
+	PersonalOf    string `protobuf:"bytes,312,opt,name=personal_of,json=personalOf,proto3" json:"personal_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -263,6 +268,27 @@ func (x *Project) GetVerbs() []string {
 		return x.Verbs
 	}
 	return nil
+}
+
+func (x *Project) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *Project) GetVisibility() string {
+	if x != nil {
+		return x.Visibility
+	}
+	return ""
+}
+
+func (x *Project) GetPersonalOf() string {
+	if x != nil {
+		return x.PersonalOf
+	}
+	return ""
 }
 
 type DescribeImageRequest struct {
@@ -982,7 +1008,7 @@ const file_pontoon_admin_v1_browse_proto_rawDesc = "" +
 	"\x14ListProjectsResponse\x125\n" +
 	"\bprojects\x18\x01 \x03(\v2\x19.pontoon.admin.v1.ProjectR\bprojects\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12.\n" +
-	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\"\x8b\x02\n" +
+	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\"\xf1\x02\n" +
 	"\aProject\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\"\n" +
@@ -991,7 +1017,13 @@ const file_pontoon_admin_v1_browse_proto_rawDesc = "" +
 	"\tmanifests\x18\x05 \x01(\x03R\tmanifests\x12\x12\n" +
 	"\x04tags\x18\x06 \x01(\x03R\x04tags\x124\n" +
 	"\x05quota\x18\a \x01(\v2\x1e.pontoon.admin.v1.ProjectQuotaR\x05quota\x12\x14\n" +
-	"\x05verbs\x18\b \x03(\tR\x05verbs\"T\n" +
+	"\x05verbs\x18\b \x03(\tR\x05verbs\x12!\n" +
+	"\vdescription\x18\xb6\x02 \x01(\tR\vdescription\x12\x1f\n" +
+	"\n" +
+	"visibility\x18\xb7\x02 \x01(\tR\n" +
+	"visibility\x12 \n" +
+	"\vpersonal_of\x18\xb8\x02 \x01(\tR\n" +
+	"personalOf\"T\n" +
 	"\x14DescribeImageRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

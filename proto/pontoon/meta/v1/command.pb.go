@@ -162,6 +162,13 @@ type Command struct {
 	//	*Command_SwapFailedBinds
 	//	*Command_OpenSession
 	//	*Command_EndSession
+	//	*Command_CreateProject
+	//	*Command_CreatePersonalProject
+	//	*Command_UpdateProject
+	//	*Command_DeleteProject
+	//	*Command_SetProjectMember
+	//	*Command_SetProjectRobot
+	//	*Command_SetProjectProtection
 	//	*Command_SetReplica
 	//	*Command_NoteReplica
 	//	*Command_ApproveReplicaDeletions
@@ -812,6 +819,69 @@ func (x *Command) GetEndSession() *EndSession {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_EndSession); ok {
 			return x.EndSession
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCreateProject() *CreateProject {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreateProject); ok {
+			return x.CreateProject
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCreatePersonalProject() *CreatePersonalProject {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreatePersonalProject); ok {
+			return x.CreatePersonalProject
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUpdateProject() *UpdateProject {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UpdateProject); ok {
+			return x.UpdateProject
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteProject() *DeleteProject {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeleteProject); ok {
+			return x.DeleteProject
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetProjectMember() *SetProjectMember {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetProjectMember); ok {
+			return x.SetProjectMember
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetProjectRobot() *SetProjectRobot {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetProjectRobot); ok {
+			return x.SetProjectRobot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetProjectProtection() *SetProjectProtection {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetProjectProtection); ok {
+			return x.SetProjectProtection
 		}
 	}
 	return nil
@@ -1507,6 +1577,35 @@ type Command_EndSession struct {
 	EndSession *EndSession `protobuf:"bytes,231,opt,name=end_session,json=endSession,proto3,oneof"`
 }
 
+type Command_CreateProject struct {
+	// Projects. Since version 10.
+	CreateProject *CreateProject `protobuf:"bytes,310,opt,name=create_project,json=createProject,proto3,oneof"`
+}
+
+type Command_CreatePersonalProject struct {
+	CreatePersonalProject *CreatePersonalProject `protobuf:"bytes,311,opt,name=create_personal_project,json=createPersonalProject,proto3,oneof"`
+}
+
+type Command_UpdateProject struct {
+	UpdateProject *UpdateProject `protobuf:"bytes,312,opt,name=update_project,json=updateProject,proto3,oneof"`
+}
+
+type Command_DeleteProject struct {
+	DeleteProject *DeleteProject `protobuf:"bytes,313,opt,name=delete_project,json=deleteProject,proto3,oneof"`
+}
+
+type Command_SetProjectMember struct {
+	SetProjectMember *SetProjectMember `protobuf:"bytes,314,opt,name=set_project_member,json=setProjectMember,proto3,oneof"`
+}
+
+type Command_SetProjectRobot struct {
+	SetProjectRobot *SetProjectRobot `protobuf:"bytes,315,opt,name=set_project_robot,json=setProjectRobot,proto3,oneof"`
+}
+
+type Command_SetProjectProtection struct {
+	SetProjectProtection *SetProjectProtection `protobuf:"bytes,316,opt,name=set_project_protection,json=setProjectProtection,proto3,oneof"`
+}
+
 type Command_SetReplica struct {
 	// The replica store. Since version 10.
 	SetReplica *SetReplica `protobuf:"bytes,280,opt,name=set_replica,json=setReplica,proto3,oneof"`
@@ -1825,6 +1924,20 @@ func (*Command_SwapFailedBinds) isCommand_Kind() {}
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_EndSession) isCommand_Kind() {}
+
+func (*Command_CreateProject) isCommand_Kind() {}
+
+func (*Command_CreatePersonalProject) isCommand_Kind() {}
+
+func (*Command_UpdateProject) isCommand_Kind() {}
+
+func (*Command_DeleteProject) isCommand_Kind() {}
+
+func (*Command_SetProjectMember) isCommand_Kind() {}
+
+func (*Command_SetProjectRobot) isCommand_Kind() {}
+
+func (*Command_SetProjectProtection) isCommand_Kind() {}
 
 func (*Command_SetReplica) isCommand_Kind() {}
 
@@ -5642,12 +5755,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xd2;\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x98@\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5730,7 +5843,14 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x11swap_failed_binds\x18\x85\x01 \x01(\v2 .pontoon.meta.v1.SwapFailedBindsH\x00R\x0fswapFailedBinds\x12B\n" +
 	"\fopen_session\x18\xe6\x01 \x01(\v2\x1c.pontoon.meta.v1.OpenSessionH\x00R\vopenSession\x12?\n" +
 	"\vend_session\x18\xe7\x01 \x01(\v2\x1b.pontoon.meta.v1.EndSessionH\x00R\n" +
-	"endSession\x12?\n" +
+	"endSession\x12H\n" +
+	"\x0ecreate_project\x18\xb6\x02 \x01(\v2\x1e.pontoon.meta.v1.CreateProjectH\x00R\rcreateProject\x12a\n" +
+	"\x17create_personal_project\x18\xb7\x02 \x01(\v2&.pontoon.meta.v1.CreatePersonalProjectH\x00R\x15createPersonalProject\x12H\n" +
+	"\x0eupdate_project\x18\xb8\x02 \x01(\v2\x1e.pontoon.meta.v1.UpdateProjectH\x00R\rupdateProject\x12H\n" +
+	"\x0edelete_project\x18\xb9\x02 \x01(\v2\x1e.pontoon.meta.v1.DeleteProjectH\x00R\rdeleteProject\x12R\n" +
+	"\x12set_project_member\x18\xba\x02 \x01(\v2!.pontoon.meta.v1.SetProjectMemberH\x00R\x10setProjectMember\x12O\n" +
+	"\x11set_project_robot\x18\xbb\x02 \x01(\v2 .pontoon.meta.v1.SetProjectRobotH\x00R\x0fsetProjectRobot\x12^\n" +
+	"\x16set_project_protection\x18\xbc\x02 \x01(\v2%.pontoon.meta.v1.SetProjectProtectionH\x00R\x14setProjectProtection\x12?\n" +
 	"\vset_replica\x18\x98\x02 \x01(\v2\x1b.pontoon.meta.v1.SetReplicaH\x00R\n" +
 	"setReplica\x12B\n" +
 	"\fnote_replica\x18\x99\x02 \x01(\v2\x1c.pontoon.meta.v1.NoteReplicaH\x00R\vnoteReplica\x12g\n" +
@@ -6194,69 +6314,76 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SwapFailedBinds)(nil),         // 74: pontoon.meta.v1.SwapFailedBinds
 	(*OpenSession)(nil),             // 75: pontoon.meta.v1.OpenSession
 	(*EndSession)(nil),              // 76: pontoon.meta.v1.EndSession
-	(*SetReplica)(nil),              // 77: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 78: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 79: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SwapStores)(nil),              // 80: pontoon.meta.v1.SwapStores
-	(*RequestScrub)(nil),            // 81: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 82: pontoon.meta.v1.NoteScrub
-	(*SetFreeze)(nil),               // 83: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 84: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 85: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 86: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 87: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 88: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 89: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 90: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 91: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 92: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 93: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 94: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 95: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 96: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 97: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 98: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 99: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 100: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 101: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 102: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 103: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 104: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 105: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 106: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 107: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 108: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 109: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 110: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 111: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 112: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 113: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 114: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 115: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 116: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 117: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 118: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 119: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 120: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 121: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),            // 122: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),              // 123: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 124: pontoon.meta.v1.RecordUpstream
-	(*Provenance)(nil),              // 125: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 126: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 127: pontoon.meta.v1.Refusal
-	(*Settings)(nil),                // 128: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 129: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 130: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 131: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 132: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 133: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 134: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 135: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 136: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 137: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 138: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 139: pontoon.meta.v1.CycleOutcome
+	(*CreateProject)(nil),           // 77: pontoon.meta.v1.CreateProject
+	(*CreatePersonalProject)(nil),   // 78: pontoon.meta.v1.CreatePersonalProject
+	(*UpdateProject)(nil),           // 79: pontoon.meta.v1.UpdateProject
+	(*DeleteProject)(nil),           // 80: pontoon.meta.v1.DeleteProject
+	(*SetProjectMember)(nil),        // 81: pontoon.meta.v1.SetProjectMember
+	(*SetProjectRobot)(nil),         // 82: pontoon.meta.v1.SetProjectRobot
+	(*SetProjectProtection)(nil),    // 83: pontoon.meta.v1.SetProjectProtection
+	(*SetReplica)(nil),              // 84: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 85: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 86: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SwapStores)(nil),              // 87: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 88: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 89: pontoon.meta.v1.NoteScrub
+	(*SetFreeze)(nil),               // 90: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 91: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 92: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 93: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 94: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 95: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 96: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 97: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 98: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 99: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 100: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 101: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 102: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 103: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 104: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 105: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 106: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 107: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 108: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 109: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 110: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 111: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 112: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 113: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 114: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 115: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 116: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 117: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 118: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 119: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 120: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 121: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 122: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 123: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 124: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 125: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 126: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 127: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 128: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),            // 129: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),              // 130: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 131: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),              // 132: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 133: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 134: pontoon.meta.v1.Refusal
+	(*Settings)(nil),                // 135: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 136: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 137: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 138: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 139: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 140: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 141: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 142: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 143: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 144: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 145: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 146: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6323,87 +6450,94 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	74,  // 61: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
 	75,  // 62: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
 	76,  // 63: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	77,  // 64: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
-	78,  // 65: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
-	79,  // 66: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	80,  // 67: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
-	81,  // 68: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	82,  // 69: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	83,  // 70: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	84,  // 71: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	85,  // 72: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	86,  // 73: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	87,  // 74: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	88,  // 75: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	89,  // 76: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	90,  // 77: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	91,  // 78: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	92,  // 79: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	93,  // 80: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	94,  // 81: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	95,  // 82: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	96,  // 83: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	97,  // 84: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	98,  // 85: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	99,  // 86: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	100, // 87: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	101, // 88: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	102, // 89: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	103, // 90: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	104, // 91: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	105, // 92: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	106, // 93: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	107, // 94: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	108, // 95: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	109, // 96: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	110, // 97: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	111, // 98: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	112, // 99: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	113, // 100: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	114, // 101: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	115, // 102: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	116, // 103: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	117, // 104: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	118, // 105: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	119, // 106: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	120, // 107: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	121, // 108: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	122, // 109: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	123, // 110: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	124, // 111: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	3,   // 112: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 113: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	125, // 114: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	126, // 115: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 116: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	127, // 117: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 118: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 119: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 120: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 121: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 122: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	128, // 123: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	129, // 124: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	130, // 125: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	131, // 126: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 127: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	132, // 128: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 129: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	133, // 130: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 131: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	134, // 132: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 133: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	135, // 134: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	136, // 135: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	137, // 136: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	138, // 137: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	139, // 138: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 139: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	140, // [140:140] is the sub-list for method output_type
-	140, // [140:140] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	77,  // 64: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
+	78,  // 65: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
+	79,  // 66: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
+	80,  // 67: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
+	81,  // 68: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
+	82,  // 69: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
+	83,  // 70: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
+	84,  // 71: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	85,  // 72: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	86,  // 73: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	87,  // 74: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	88,  // 75: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	89,  // 76: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	90,  // 77: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	91,  // 78: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	92,  // 79: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	93,  // 80: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	94,  // 81: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	95,  // 82: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	96,  // 83: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	97,  // 84: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	98,  // 85: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	99,  // 86: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	100, // 87: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	101, // 88: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	102, // 89: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	103, // 90: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	104, // 91: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	105, // 92: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	106, // 93: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	107, // 94: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	108, // 95: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	109, // 96: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	110, // 97: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	111, // 98: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	112, // 99: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	113, // 100: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	114, // 101: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	115, // 102: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	116, // 103: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	117, // 104: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	118, // 105: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	119, // 106: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	120, // 107: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	121, // 108: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	122, // 109: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	123, // 110: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	124, // 111: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	125, // 112: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	126, // 113: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	127, // 114: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	128, // 115: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	129, // 116: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	130, // 117: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	131, // 118: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 119: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 120: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	132, // 121: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	133, // 122: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 123: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	134, // 124: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 125: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 126: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 127: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 128: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 129: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	135, // 130: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	136, // 131: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	137, // 132: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	138, // 133: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 134: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	139, // 135: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 136: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	140, // 137: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 138: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	141, // 139: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 140: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	142, // 141: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	143, // 142: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	144, // 143: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	145, // 144: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	146, // 145: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 146: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	147, // [147:147] is the sub-list for method output_type
+	147, // [147:147] is the sub-list for method input_type
+	147, // [147:147] is the sub-list for extension type_name
+	147, // [147:147] is the sub-list for extension extendee
+	0,   // [0:147] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6421,6 +6555,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_mirror_proto_init()
 	file_pontoon_meta_v1_mirror_upload_proto_init()
+	file_pontoon_meta_v1_project_proto_init()
 	file_pontoon_meta_v1_proxy_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_remote_proto_init()
@@ -6495,6 +6630,13 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SwapFailedBinds)(nil),
 		(*Command_OpenSession)(nil),
 		(*Command_EndSession)(nil),
+		(*Command_CreateProject)(nil),
+		(*Command_CreatePersonalProject)(nil),
+		(*Command_UpdateProject)(nil),
+		(*Command_DeleteProject)(nil),
+		(*Command_SetProjectMember)(nil),
+		(*Command_SetProjectRobot)(nil),
+		(*Command_SetProjectProtection)(nil),
 		(*Command_SetReplica)(nil),
 		(*Command_NoteReplica)(nil),
 		(*Command_ApproveReplicaDeletions)(nil),
