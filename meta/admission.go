@@ -31,6 +31,7 @@ const (
 
 // Ruling is the result of evaluating one admission rule for an image.
 type Ruling struct {
+	// Rule is the name of a registry-wide rule, or PROJECT/NAME.
 	Rule string
 	// Gate is true for a vulnerability policy and false for a signature policy.
 	Gate        bool
@@ -50,6 +51,8 @@ type Ruling struct {
 	// DenyUnscanned is true for a vulnerability policy that fails closed. Unscanned is true if a platform of the image
 	// lacks a completed scan.
 	DenyUnscanned, Unscanned bool
+	// DenyProjectExemptions is true for a vulnerability policy that accepts only the exemptions of registry-wide admins.
+	DenyProjectExemptions bool
 	// incomplete is true if the rule is not met and the search for revocations reached a limit.
 	incomplete bool
 	// wanted are the verifications and scans that would resolve Pending. If there are none, the image is in no repository
@@ -110,7 +113,7 @@ type rulingKey struct {
 const maxFindingsRead = 20_000
 
 func (v *View) evaluator(repository string, now int64) *evaluator {
-	return &evaluator{rows: &v.rows, policy: v.verdicts, system: v.system, repository: repository, index: v.index + 1, now: now, budget: maxFindingsRead}
+	return &evaluator{rows: &v.rows, policy: v.policyOf(repository), system: v.system, repository: repository, index: v.index + 1, now: now, budget: maxFindingsRead}
 }
 
 // admissionRules returns the admission rules that cover a repository. It checks the cluster version, because a restore
@@ -141,14 +144,14 @@ func hasAdmissionRule(p *metav1.VerdictPolicy, system *metav1.System, repository
 	return slices.ContainsFunc(admissionRules(p, system, repository), func(r admissionRule) bool { return appliesToTag(r, tag) })
 }
 
-// Gated reports whether an admission rule applies to a tag. It reads no row.
+// Gated reports whether an admission rule applies to a tag. It reads one row, and returns true if that fails.
 func (v *View) Gated(repository, tag string) bool {
-	return hasAdmissionRule(v.verdicts, v.system, repository, tag)
+	return hasAdmissionRule(v.policyOf(repository), v.system, repository, tag) || v.err != nil
 }
 
-// HasVerdictRules reports whether an admission rule covers a repository. It reads no row.
+// HasVerdictRules reports whether an admission rule covers a repository. It reads one row, and returns true if that fails.
 func (v *View) HasVerdictRules(repository string) bool {
-	return len(admissionRules(v.verdicts, v.system, repository)) > 0
+	return len(admissionRules(v.policyOf(repository), v.system, repository)) > 0 || v.err != nil
 }
 
 // Rulings evaluates each admission rule that applies to a tag for an image, at the wall time now. If tag is empty, it
@@ -170,10 +173,10 @@ func (v *View) MayMove(repository, tag string, d Digest, now int64) error {
 }
 
 // FailOpenWarning returns a warning if a vulnerability policy on one of the tags lets an image pass without a scan, and
-// otherwise "". now is a wall time. It reads no row unless a policy that fails open applies.
+// otherwise "". now is a wall time. It reads only the project's rules unless a policy that fails open applies.
 func (v *View) FailOpenWarning(repository string, tags []string, d Digest, now int64) (string, error) {
 	ev := v.evaluator(repository, now)
-	for _, rule := range admissionRules(v.verdicts, v.system, repository) {
+	for _, rule := range admissionRules(ev.policy, v.system, repository) {
 		g, ok := rule.(*metav1.Gate)
 		if !ok || g.GetDenyUnscanned() || !appliesToAnyTag(rule, tags) {
 			continue
@@ -282,7 +285,7 @@ type tagMove struct {
 // recordMove records a tag move for checkAdmission. It skips the writes of a pull-through cache, whose tags must follow
 // the upstream and move during a pull, which cannot wait.
 func (t *change) recordMove(repository, tag string, d Digest) {
-	if hasAdmissionRule(t.verdicts, t.system, repository, tag) && !t.fetching() {
+	if hasAdmissionRule(t.policyOf(repository), t.system, repository, tag) && !t.fetching() {
 		t.moves = append(t.moves, tagMove{repository, tag, d})
 	}
 }
@@ -294,7 +297,7 @@ func (t *change) checkAdmission() error {
 		return nil
 	}
 	ev := &evaluator{
-		rows: &t.rows, policy: t.verdicts, system: t.system, repository: t.moves[0].repository, from: t.promotedFrom,
+		rows: &t.rows, policy: t.policyOf(t.moves[0].repository), system: t.system, repository: t.moves[0].repository, from: t.promotedFrom,
 		index: t.index, now: t.wall, budget: maxFindingsRead,
 	}
 	var pending *Error

@@ -51,7 +51,11 @@ func (ev *evaluator) remedies(tag string, d Digest, violated []Ruling) (steps []
 	if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Findings) > 0 }) {
 		step := "rebuild it with the fixed packages"
 		if ids := ev.blocking(tag, d); len(ids) > 0 {
-			step += fmt.Sprintf(", or have an admin run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`", strings.Join(ids, " "), ev.repository)
+			admin := "an admin"
+			if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Findings) > 0 && r.DenyProjectExemptions }) {
+				admin = "a registry-wide admin"
+			}
+			step += fmt.Sprintf(", or have %s run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`", admin, strings.Join(ids, " "), ev.repository)
 		}
 		steps = append(steps, step)
 	}

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"errors"
@@ -14,20 +15,20 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Limits of the admission policy. It is kept in memory, and each tag move and pull goes through its rules.
+// Limits of the registry-wide admission policy, and of each project's. Each tag move and pull goes through the rules of both.
 const (
 	maxSigners, maxAdmissionRules, maxRulePatterns = 64, 200, 50
 	maxVerdictPolicy                               = 1 << 20
 	maxGraceDays                                   = 366
 )
 
-// VerdictPolicy returns the admission policy, or nil if none was set. It reads no row.
+// VerdictPolicy returns the registry-wide admission policy, or nil if none was set. It reads no row.
 func (v *View) VerdictPolicy() *metav1.VerdictPolicy { return v.verdicts }
 
 // SignerID returns the ID of a signer in verification results: a hash of everything that determines whether a signature
-// is theirs.
+// is theirs. For a signer named PROJECT/NAME it includes the project, so no other policy shares its results.
 func SignerID(s *metav1.Signer) []byte {
-	content, _ := encoding.Marshal(&metav1.Signer{Kind: s.GetKind()}) // fails only for invalid UTF-8, which no command can carry
+	content, _ := encoding.Marshal(&metav1.Signer{Name: policyProject(s.GetName()), Kind: s.GetKind()}) // fails only for invalid UTF-8, which no command can carry
 	sum := sha256.Sum256(content)
 	return sum[:]
 }
@@ -133,6 +134,13 @@ func signerNamed(p *metav1.VerdictPolicy, name string) *metav1.Signer {
 	return nil
 }
 
+func signerWithID(p *metav1.VerdictPolicy, id []byte) *metav1.Signer {
+	if i := slices.IndexFunc(p.GetSigners(), func(s *metav1.Signer) bool { return bytes.Equal(s.GetId(), id) }); i >= 0 {
+		return p.GetSigners()[i]
+	}
+	return nil
+}
+
 func checkGate(g *metav1.Gate) error {
 	switch {
 	case g.GetSeverity() <= metav1.Severity_SEVERITY_UNSPECIFIED || g.GetSeverity() > metav1.Severity_SEVERITY_CRITICAL:
@@ -147,24 +155,34 @@ func (t *change) setVerdictPolicy(c *metav1.SetVerdictPolicy) (*metav1.Result, e
 	if err := CheckVerdictPolicy(c.GetPolicy()); err != nil {
 		return nil, err
 	}
-	old, next := t.verdicts, &metav1.VerdictPolicy{}
-	if c.GetRevision() != old.GetRevision() {
-		return nil, conflict(metav1.Noun_NOUN_VERDICT, "policy: has changed from revision %d to %d: preview the changes again", c.GetRevision(), old.GetRevision())
+	next, err := t.nextPolicy(t.verdicts, c.GetPolicy(), c.GetRevision(), "")
+	if next == nil {
+		return countResult(0, false), err
 	}
-	proto.Merge(next, c.GetPolicy())
-	slices.SortFunc(next.GetSigners(), compareNames)
-	slices.SortFunc(next.GetRequirements(), compareNames)
-	slices.SortFunc(next.GetGates(), compareNames)
-	for _, s := range next.GetSigners() {
-		s.Id = SignerID(s)
-	}
-	next.Revision, next.Applied = old.GetRevision(), old.GetApplied()
-	if proto.Equal(next, cmp.Or(old, &metav1.VerdictPolicy{})) {
-		return countResult(0, false), nil
-	}
-	next.Revision, next.Applied = old.GetRevision()+1, t.stamp()
 	t.put(prefixKey(nil, rangeVerdictPolicy), next)
 	t.verdicts = next
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_VERDICT_POLICY, Subject: fmt.Sprint(next.GetRevision())})
 	return countResult(1, false), nil
+}
+
+// nextPolicy returns the row that replaces old, or nil if nothing changes or revision is not that of old. qualifier is
+// "PROJECT/" for the policy of a project.
+func (t *change) nextPolicy(old, given *metav1.VerdictPolicy, revision uint64, qualifier string) (*metav1.VerdictPolicy, error) {
+	if revision != old.GetRevision() {
+		return nil, conflict(metav1.Noun_NOUN_VERDICT, "policy: has changed from revision %d to %d: preview the changes again", revision, old.GetRevision())
+	}
+	next := &metav1.VerdictPolicy{}
+	proto.Merge(next, given)
+	slices.SortFunc(next.GetSigners(), compareNames)
+	slices.SortFunc(next.GetRequirements(), compareNames)
+	slices.SortFunc(next.GetGates(), compareNames)
+	for _, s := range next.GetSigners() {
+		s.Id = SignerID(&metav1.Signer{Name: qualifier + s.GetName(), Kind: s.GetKind()})
+	}
+	next.Revision, next.Applied = old.GetRevision(), old.GetApplied()
+	if proto.Equal(next, cmp.Or(old, &metav1.VerdictPolicy{})) {
+		return nil, nil
+	}
+	next.Revision, next.Applied = old.GetRevision()+1, t.stamp()
+	return next, nil
 }

@@ -39,11 +39,11 @@ func (v *View) JudgePull(repository, tag string, d Digest, now int64) (Pull, err
 
 // JudgePullOf evaluates the policy for a pull at a wall time. If tag is empty, it uses the tags of the manifest and of
 // all indexes that contain it, because runtimes resolve a tag first and then fetch the index and a platform by digest. It
-// reads no row if no rule covers the repository. The error is a failure to read the metadata.
+// reads only the project's rules if no rule covers the repository. The error is a failure to read the metadata.
 func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now int64) (Pull, error) {
-	rules := admissionRules(v.verdicts, v.system, repository)
+	rules := admissionRules(v.policyOf(repository), v.system, repository)
 	if len(rules) == 0 {
-		return Pull{}, nil
+		return Pull{}, v.err
 	}
 	ev := v.evaluator(repository, now)
 	ev.pulling, ev.pulled, ev.pulledBody = true, d, body

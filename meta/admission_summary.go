@@ -81,7 +81,7 @@ func (s *Summary) count(r *metav1.Report) {
 // signatureStatus evaluates signers as a signature policy does, so the signature of an index covers its platforms.
 func (v *View) signatureStatus(repository string, d Digest, now int64) (state string, signers []string, err error) {
 	ev, best := v.evaluator(repository, now), Unmet
-	for _, s := range v.verdicts.GetSigners() {
+	for _, s := range ev.policy.GetSigners() {
 		standing := ev.signedBy(s, d).standing
 		if best = min(best, standing); standing == Met {
 			signers = append(signers, s.GetName())
@@ -96,7 +96,7 @@ func (v *View) signatureStatus(repository string, d Digest, now int64) (state st
 		return Unexamined, nil, v.err
 	case v.unsigned(repository, d):
 		return Unsigned, nil, v.err
-	case !slices.ContainsFunc(v.verdicts.GetSigners(), func(s *metav1.Signer) bool { return trustedIn(s, repository) }):
+	case !slices.ContainsFunc(ev.policy.GetSigners(), func(s *metav1.Signer) bool { return trustedIn(s, repository) }):
 		return Unverified, nil, v.err
 	}
 	judged, err := v.Judged(repository, d, now)
@@ -121,12 +121,13 @@ type Judged struct {
 
 // Judged returns the existing signatures of an image that its last verification covered, once for each matching signer.
 func (v *View) Judged(repository string, d Digest, now int64) (out []Judged, err error) {
+	signers := v.policyOf(repository).GetSigners()
 	for _, row := range v.verdict(repository, d).GetJudgements() {
 		if !v.isAttachedTo(repository, d, Digest(row.GetManifest())) {
 			continue
 		}
 		j := Judged{Row: row, Result: "valid", Reason: row.GetReason()}
-		for _, s := range v.verdicts.GetSigners() {
+		for _, s := range signers {
 			if bytes.Equal(s.GetId(), row.GetSigner()) && trustedIn(s, repository) {
 				j.Signer = s.GetName()
 			}
@@ -186,19 +187,26 @@ func (v *View) WalkTags(at *TagCursor, prefix string, include func(repository st
 
 // Unwatched returns the names of the vulnerability policies in p that have a pattern which no scanner covers.
 func (v *View) Unwatched(p *metav1.VerdictPolicy) (gates []string, err error) {
-	scanners, err := v.Scanners()
-	var scanned []string
-	for _, s := range scanners {
-		if scanned = append(scanned, s.GetRepositories()...); len(s.GetRepositories()) == 0 {
-			return nil, err
+	for _, g := range unwatched(p, v.scannedPatterns()) {
+		gates = append(gates, g.GetName())
+	}
+	return gates, v.err
+}
+
+// scannedPatterns returns the patterns of the repositories that have a scanner.
+func (r *rows) scannedPatterns() (patterns []string) {
+	for _, s := range r.scanners() {
+		if patterns = append(patterns, s.GetRepositories()...); len(s.GetRepositories()) == 0 {
+			return []string{policy.Everything}
 		}
 	}
-	for _, g := range p.GetGates() {
-		if slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool { return !policy.Covers(scanned, pattern) }) {
-			gates = append(gates, g.GetName())
-		}
-	}
-	return gates, err
+	return patterns
+}
+
+func unwatched(p *metav1.VerdictPolicy, scanned []string) []*metav1.Gate {
+	return slices.DeleteFunc(slices.Clone(p.GetGates()), func(g *metav1.Gate) bool {
+		return !slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool { return !policy.Covers(scanned, pattern) })
+	})
 }
 
 // OldDatabase reports whether a scanner's vulnerability database is older than its configuration allows.

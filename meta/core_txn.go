@@ -32,7 +32,7 @@ type change struct {
 	// rules is the access policy as this command sees it, and rights are the actor's permissions under it.
 	rules  *policy.Rules
 	rights policy.Rights
-	// verdicts is the admission policy, or nil if none was set. It is never modified in place.
+	// verdicts is the registry-wide admission policy, or nil if none was set. It is never modified in place.
 	verdicts *metav1.VerdictPolicy
 	// events counts the events that the log entry has written so far.
 	events uint32
@@ -55,6 +55,9 @@ type commandState struct {
 	deletedUntagged Digest
 	// moves are the tag moves to which admission rules apply.
 	moves []tagMove
+	// policy caches the admission policy of policyRepository.
+	policy           *metav1.VerdictPolicy
+	policyRepository string
 	// tasks are the pending cleanup tasks, and work is the cost of those already run.
 	tasks []cleanupTask
 	work  int

@@ -10,7 +10,7 @@ import (
 func (p Proxies) LacksSignature(repository string, d Digest, now int64) (bool, error) {
 	ev := p.v.evaluator(repository, now)
 	ev.pulling = true
-	lacks := slices.ContainsFunc(admissionRules(p.v.verdicts, p.v.system, repository), func(rule admissionRule) bool {
+	lacks := slices.ContainsFunc(admissionRules(ev.policy, p.v.system, repository), func(rule admissionRule) bool {
 		_, signatures := rule.(*metav1.Requirement)
 		return signatures && ev.ruling(rule, d).Standing != Met
 	})
@@ -19,8 +19,9 @@ func (p Proxies) LacksSignature(repository string, d Digest, now int64) (bool, e
 
 // ScansPlatforms reports whether both a vulnerability policy and a scanner cover a repository.
 func (p Proxies) ScansPlatforms(repository string) (bool, error) {
+	rules := admissionRules(p.v.policyOf(repository), p.v.system, repository)
 	scanners, err := p.v.ScannersOf(repository)
-	return len(scanners) > 0 && slices.ContainsFunc(admissionRules(p.v.verdicts, p.v.system, repository), func(rule admissionRule) bool {
+	return len(scanners) > 0 && slices.ContainsFunc(rules, func(rule admissionRule) bool {
 		_, vulnerabilities := rule.(*metav1.Gate)
 		return vulnerabilities
 	}), err

@@ -77,8 +77,69 @@ func (ev *evaluator) contains(index, platform Digest) bool {
 // Exemption returns an exemption that covers the vulnerability f in a platform manifest of an image, or nil. It prefers
 // the project's exemptions to those for **. now is the wall time in Unix nanoseconds.
 func (v *View) Exemption(repository string, image, platform Digest, f *metav1.Finding, now int64) (*metav1.Exemption, error) {
+	return v.ExemptionFor(repository, "", image, platform, f, now)
+}
+
+// ExemptionFor is like Exemption, for the rules of one tag, or of all tags if tag is empty. It skips the exemptions of
+// project admins if a rule that blocks the vulnerability denies them.
+func (v *View) ExemptionFor(repository, tag string, image, platform Digest, f *metav1.Finding, now int64) (*metav1.Exemption, error) {
 	ev := v.evaluator(repository, now)
-	return cmp.Or(ev.exemption(v.exemptions(repository), image, platform, f), ev.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
+	denied := slices.ContainsFunc(v.verdicts.GetGates(), func(g *metav1.Gate) bool {
+		return ev.deniesProjectExemptions(g) && policy.Covers(g.GetRepositories(), repository) && (tag == "" || appliesToTag(g, tag)) &&
+			f.GetSeverity() >= g.GetSeverity() && (f.GetFixed() != "" || !g.GetIgnoreUnfixed())
+	})
+	return cmp.Or(ev.exemption(ev.projectExemptions(denied), image, platform, f), ev.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
+}
+
+func (ev *evaluator) deniesProjectExemptions(g *metav1.Gate) bool {
+	return g.GetDenyProjectExemptions() && ev.strict()
+}
+
+// projectExemptions returns the exemptions in the repository's project, or only those that registry-wide admins created.
+func (ev *evaluator) projectExemptions(onlyByRegistryAdmins bool) []*metav1.Exemption {
+	all := ev.exemptions(ev.repository)
+	if !onlyByRegistryAdmins {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(e *metav1.Exemption) bool { return !e.GetByRegistryAdmin() })
+}
+
+// mayOverlap reports whether a repository might match both a pattern and one of a rule's patterns.
+func mayOverlap(patterns []string, pattern string) bool {
+	return policy.Covers(patterns, pattern) || slices.ContainsFunc(patterns, func(p string) bool {
+		return policy.Covers([]string{pattern}, p) || ProjectOf(p) == ProjectOf(pattern) && strings.Contains(p, "*") && strings.Contains(pattern, "*")
+	})
+}
+
+// IgnoredBy returns the names of the registry-wide rules that ignore an exemption, because no registry-wide admin created
+// it. It reads no row.
+func (v *View) IgnoredBy(e *metav1.Exemption) (gates []string) {
+	if e.GetByRegistryAdmin() || e.GetRepositories() == policy.Everything {
+		return nil
+	}
+	for _, g := range v.verdicts.GetGates() {
+		if g.GetDenyProjectExemptions() && mayOverlap(g.GetRepositories(), e.GetRepositories()) {
+			gates = append(gates, g.GetName())
+		}
+	}
+	return gates
+}
+
+// checkExemptionAllowed denies a project admin's exemption if a registry-wide rule forbids it and no other rule could use it.
+func (t *change) checkExemptionAllowed(pattern string) (err error) {
+	if t.system.GetVersion() < versionOfSafeguards || t.rights.Allows(policy.Administer, policy.Everything) {
+		return nil
+	}
+	for _, g := range t.policyOf(pattern).GetGates() {
+		switch {
+		case !g.GetDenyProjectExemptions() && mayOverlap(g.GetRepositories(), pattern):
+			return nil
+		case g.GetDenyProjectExemptions() && policy.Covers(g.GetRepositories(), pattern):
+			err = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
+				"the registry-wide vulnerability policy %s does not accept exemptions by project admins: ask a registry-wide admin to create the exemption", g.GetName())
+		}
+	}
+	return err
 }
 
 // Exemptions lists the unexpired exemptions, sorted by project and vulnerability. now is the wall time in Unix
@@ -137,7 +198,7 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 		existing = all[i]
 		all = slices.Delete(all, i, i+1)
 	}
-	switch err := checkExemption(e, t.wall); {
+	switch err := cmp.Or(checkExemption(e, t.wall), t.checkExemptionAllowed(pattern)); {
 	case e.GetUntil() == 0 && existing == nil:
 		return nil, unknown(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: not found, or expired", name, pattern)
 	case e.GetUntil() == 0:
@@ -150,7 +211,9 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 	case len(all) >= maxExemptions:
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))
 	default:
-		e.Set = t.stamp()
+		if e.Set = t.stamp(); t.system.GetVersion() >= versionOfSafeguards {
+			e.ByRegistryAdmin = t.rights.Allows(policy.Administer, policy.Everything)
+		}
 		i, _ := slices.BinarySearchFunc(all, e.GetId(), byVulnerability)
 		all = slices.Insert(all, i, e)
 		t.event(&metav1.Event{

@@ -36,6 +36,7 @@ type scanResult struct {
 func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 	sc := &scanCheck{evaluator: ev, rule: rule, image: d, enough: maxFindingsListed}
 	sc.Gate, sc.DenyUnscanned = true, rule.GetDenyUnscanned() && ev.strict()
+	sc.DenyProjectExemptions = ev.deniesProjectExemptions(rule)
 	if ev.pulling {
 		sc.enough = 1
 	}
@@ -136,7 +137,7 @@ func (sc *scanCheck) inGrace(firstSeen int64) bool {
 
 func (sc *scanCheck) count(platform Digest, f *metav1.Finding) {
 	if sc.exemptionRows == nil {
-		sc.exemptionRows = [][]*metav1.Exemption{sc.exemptions(sc.repository), sc.exemptions(policy.Everything)}
+		sc.exemptionRows = [][]*metav1.Exemption{sc.projectExemptions(sc.deniesProjectExemptions(sc.rule)), sc.exemptions(policy.Everything)}
 	}
 	switch {
 	case sc.inGrace(f.GetFirstSeen()):

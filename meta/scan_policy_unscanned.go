@@ -98,7 +98,7 @@ func (sc *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Dig
 // check it before they propose the policy. Apply cannot, because at version 9 it must agree with older releases, which
 // store unknown fields.
 func (v *View) SupportsVerdictPolicy(p *metav1.VerdictPolicy) error {
-	if slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyUnscanned) {
+	if slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyUnscanned) || slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyProjectExemptions) {
 		return needsVersion(versionOfSafeguards, v.system)
 	}
 	return nil

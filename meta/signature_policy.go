@@ -18,7 +18,7 @@ const maxCovering, maxSearched = 256, 16
 // signatureInfo caches what is known about the signatures of one manifest.
 type signatureInfo struct {
 	digest Digest
-	// verdicts are the verification results in the repository and in a promotion's source. Either may be nil.
+	// verdicts are the verification results in the repository and in a promotion's source. Each may be nil.
 	verdicts []*metav1.Verdict
 	revoked  *metav1.Revocation
 	// signatures are the manifest's signatures, valid once listed is set; cut means that there are more. above are the
@@ -46,7 +46,7 @@ func (ev *evaluator) signatureInfo(d Digest) *signatureInfo {
 			digest: d, verdicts: []*metav1.Verdict{ev.verdict(ev.repository, d)}, bySigner: map[string]signerResult{}, revoked: ev.imageRevoked(d),
 		}
 		if ev.from != "" && ev.from != ev.repository {
-			s.verdicts = append(s.verdicts, ev.verdict(ev.from, d))
+			s.verdicts = append(s.verdicts, ev.verdict(ev.from, d), ev.targetVerdict(ev.from, ev.repository, d))
 		}
 		if ev.signatureInfos == nil {
 			ev.signatureInfos = map[Digest]*signatureInfo{}
@@ -280,7 +280,7 @@ func (ev *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale
 		case verified:
 			continue
 		case ev.from != "" && ev.manifest(ev.from, info.digest) != nil && ev.isAttachedTo(ev.from, info.digest, signature):
-			want.Repository = ev.from
+			want.Repository, want.Project = ev.from, ev.targetProject(s)
 		case ev.predatesCommand(info.digest):
 			want.Repository = ev.repository
 		}

@@ -23,6 +23,7 @@ const (
 var verdictFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, adminOfAll, (*txn).setVerdictPolicy),
+		command(versionOfSafeguards, maySetProjectPolicy, (*txn).setProjectPolicy),
 		command(versionOfRemotes, nodesOnly, (*txn).putVerdict, ignoresFreeze),
 		command(versionOfRemotes, nodesOnly, (*txn).wantExaminations),
 		command(versionOfRemotes, maySetRevocation, (*txn).setRevocation),
@@ -32,6 +33,10 @@ var verdictFeature = feature{
 		{rangeVerdict, "verdict", restoreKeep},                // identifies signers by their content, so it stays valid
 		{rangeWanted, "wanted", restoreDrop},
 		{rangeRevocation, "revocation", restoreNewest},
+		{rangeProjectPolicy, "project policy", restoreNewest},
+		{rangeProjectRules, "project policy rules", restoreNewest},
+		{rangeProjectSigners, "project signers", restoreNewest},
+		{rangeTargetVerdict, "target verdict", restoreKeep},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_SET_VERDICT_POLICY: "verdict.apply",
@@ -144,7 +149,7 @@ func (v *View) Verdict(repository string, d Digest) (*metav1.Verdict, error) {
 
 // Examined reports whether a manifest's verification result is up to date, as of the wall time of the last log entry.
 func (v *View) Examined(repository string, d Digest) (bool, error) {
-	signers := v.verdicts.GetSigners()
+	signers := v.policyOf(repository).GetSigners()
 	if len(signers) == 0 {
 		return true, v.err
 	}
@@ -197,16 +202,25 @@ func (t *change) putVerdict(c *metav1.PutVerdict) (*metav1.Result, error) {
 	if t.manifest(repository, d) == nil {
 		return countResult(0, false), nil
 	}
+	key, signers := inRepository(nil, rangeVerdict, repository, d), t.policyOf(repository).GetSigners()
+	if project := c.GetProject(); project != "" {
+		if err := needsVersion(versionOfSafeguards, t.system); err != nil {
+			return nil, err
+		}
+		key, signers = targetVerdictKey(repository, d, project), t.projectRules(project).GetSigners()
+	}
 	for _, j := range row.GetJudgements() {
-		for _, s := range t.verdicts.GetSigners() {
+		for _, s := range signers {
 			if bytes.Equal(s.GetId(), j.GetSigner()) {
 				j.SignerName = s.GetName()
 			}
 		}
 	}
-	row.Examined, row.Former = t.stamp(), formerSignatures(t.verdict(repository, d), row)
-	t.put(inRepository(nil, rangeVerdict, repository, d), row)
-	t.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SIGNATURES, repository, d))
+	row.Examined, row.Former = t.stamp(), formerSignatures(lookup[metav1.Verdict](&t.rows, bytes.Clone(key)), row)
+	t.put(key, row)
+	if request, wanted := wantedKey(metav1.Examination_EXAMINATION_SIGNATURES, repository, d), (&metav1.Wanted{}); t.read(request, wanted) && wanted.GetProject() == c.GetProject() {
+		t.del(request)
+	}
 	return countResult(1, false), nil
 }
 
@@ -224,28 +238,20 @@ func (t *change) deleteVerdict(repository string, d Digest) {
 		t.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SIGNATURES, repository, d))
 		t.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SCAN, repository, d))
 	}
+	if t.system.GetVersion() >= versionOfSafeguards {
+		t.deleteTargetVerdicts(repository, d)
+	}
 }
 
 // restoreVerdict restores the record of former signatures for a manifest that returns from the trash.
 func (t *change) restoreVerdict(repository string, d Digest) {
-	if t.verdicts == nil {
+	if t.policyOf(repository) == nil {
 		return
 	}
 	if former := t.held(t.life(repository), d).GetVouched(); len(former) > 0 {
 		row := cmp.Or(t.verdict(repository, d), &metav1.Verdict{})
 		row.Former = formerSignatures(&metav1.Verdict{Judgements: former, Former: row.GetFormer()}, row)
 		t.put(inRepository(nil, rangeVerdict, repository, d), row)
-	}
-}
-
-// copyVerdict copies the verification result of a promoted image, so that the image need not wait for verification in the
-// target.
-func (t *change) copyVerdict(from, to string, d Digest) {
-	if t.verdicts == nil || t.verdict(to, d) != nil {
-		return
-	}
-	if row := t.verdict(from, d); row != nil {
-		t.put(inRepository(nil, rangeVerdict, to, d), row)
 	}
 }
 
@@ -261,7 +267,7 @@ func (t *change) wantExaminations(c *metav1.WantExaminations) (*metav1.Result, e
 		e, repository, d := w.GetExamination(), w.GetRepository(), Digest(w.GetDigest())
 		needed := e == metav1.Examination_EXAMINATION_SIGNATURES || e == metav1.Examination_EXAMINATION_SCAN && t.awaitsScan(repository, d)
 		if key := wantedKey(e, repository, d); needed && t.manifest(repository, d) != nil && !t.has(key) {
-			t.put(key, &metav1.Wanted{Examination: e, Repository: repository, Digest: d.Bytes(), Asked: t.stamp()})
+			t.put(key, &metav1.Wanted{Examination: e, Repository: repository, Digest: d.Bytes(), Asked: t.stamp(), Project: w.GetProject()})
 		}
 	}
 	return nil, nil

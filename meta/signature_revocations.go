@@ -50,13 +50,17 @@ func (v *View) Revocation(repository string, image Digest, j *metav1.Judgement) 
 
 // Revocations returns the first n revocations: those of signatures, then of images, then of keys.
 func (v *View) Revocations(n int) (all []*metav1.Revocation, err error) {
-	v.scan(prefixKey(nil, rangeRevocation), nil, func(k, value []byte) bool {
+	return v.allRevocations(n), v.err
+}
+
+func (r *rows) allRevocations(n int) (all []*metav1.Revocation) {
+	r.scan(prefixKey(nil, rangeRevocation), nil, func(k, value []byte) bool {
 		row := &metav1.Revocations{}
-		v.decode(k, value, row)
+		r.decode(k, value, row)
 		all = append(all, row.GetRevocations()...)
 		return len(all) < n
 	})
-	return all[:min(n, len(all))], v.err
+	return all[:min(n, len(all))]
 }
 
 // RevokedName describes the revoked object for display, as in "key sha256:…".
@@ -128,10 +132,14 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 		all = append(all, &metav1.Revocation{What: r.GetWhat(), Id: r.GetId(), Repositories: pattern, Reason: r.GetReason(), Set: t.stamp(), Authority: scope})
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SIGNATURES, Repository: pattern, Subject: RevokedName(r) + ": " + r.GetReason()})
 	}
-	if key := revocationKey(nil, r.GetWhat(), r.GetId()); len(all) == 0 {
+	t.putRevocations(r.GetWhat(), r.GetId(), all)
+	return nil, nil
+}
+
+func (t *change) putRevocations(kind metav1.Revoked, id []byte, all []*metav1.Revocation) {
+	if key := revocationKey(nil, kind, id); len(all) == 0 {
 		t.del(key)
 	} else {
 		t.put(key, &metav1.Revocations{Revocations: all})
 	}
-	return nil, nil
 }

@@ -99,6 +99,8 @@ func estimateSize(key []byte, row proto.Message, encoded int) int {
 		items = len(row.GetLimit().GetRepositories())
 	case *metav1.Verdict:
 		items = 4*(len(row.GetJudgements())+len(row.GetFormer())) + len(row.GetSeen()) + len(row.GetSigners())
+	case *metav1.VerdictPolicy:
+		items = 4 * (len(row.GetSigners()) + len(row.GetRequirements()) + len(row.GetGates()))
 	case *metav1.Report:
 		items = len(row.GetCounts()) + len(row.GetCovered()) + 2*len(row.GetDocuments())
 	case *metav1.AttachmentReport:

@@ -149,7 +149,7 @@ func rulingsOf(all []meta.Ruling) (out []*adminv1.Ruling) {
 		ruling := &adminv1.Ruling{
 			Rule: r.Rule, Kind: "require", Standing: [...]string{meta.Met: met, meta.Pending: pending, meta.Unmet: unmet}[r.Standing], Why: r.Why,
 			RefusesPulls: r.RefusePulls, Exempt: int32(r.Exempt), InGrace: int32(r.InGrace), Signers: r.Signers,
-			DeniesUnscanned: r.DenyUnscanned, Unscanned: r.Unscanned,
+			DeniesUnscanned: r.DenyUnscanned, Unscanned: r.Unscanned, DeniesProjectExemptions: r.DenyProjectExemptions,
 		}
 		if r.Gate {
 			ruling.Kind = "gate"

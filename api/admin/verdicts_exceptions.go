@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -26,7 +28,7 @@ func (s verdictService) ListExceptions(ctx context.Context, _ *adminv1.ListExcep
 		exemptions, readErr := v.Exemptions(time.Now().UnixNano())
 		for _, e := range exemptions {
 			if related(e.GetRepositories()) {
-				out.Exemptions = append(out.Exemptions, exemptionOf(e))
+				out.Exemptions = append(out.Exemptions, exemptionOf(v.View, e))
 			}
 		}
 		revocations, err := v.Revocations(math.MaxInt32) // few, because admins create each by hand
@@ -50,8 +52,12 @@ func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExempt
 		row.Until = e.GetUntil().AsTime().UnixNano()
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetExemption{SetExemption: &metav1.SetExemption{Exemption: row}}}
-	err := s.proposeException(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest)
-	return &adminv1.SetExemptionResponse{Exemption: exemptionOf(row)}, err
+	out := &adminv1.SetExemptionResponse{}
+	return out, s.proposeException(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest, func(v callerView) {
+		stored := proto.CloneOf(row)
+		stored.ByRegistryAdmin = v.rights.Allows(policy.Administer, policy.Everything)
+		out.Exemption = exemptionOf(v.View, stored)
+	})
 }
 
 func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevocationRequest) (*adminv1.SetRevocationResponse, error) {
@@ -69,13 +75,13 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 		row.Id = id
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetRevocation{SetRevocation: &metav1.SetRevocation{Revocation: row, Lift: req.GetLift()}}}
-	err = s.proposeException(ctx, c, row.GetRepositories(), image, &row.Id)
-	return &adminv1.SetRevocationResponse{Revocation: revocationOf(row)}, err
+	out := &adminv1.SetRevocationResponse{}
+	return out, s.proposeException(ctx, c, row.GetRepositories(), image, &row.Id, func(callerView) { out.Revocation = revocationOf(row) })
 }
 
 // proposeException proposes an exemption or revocation for a pattern. If image is set, it first resolves the image and
-// stores its digest in the command through digest.
-func (s verdictService) proposeException(ctx context.Context, c *metav1.Command, pattern, image string, digest *[]byte) error {
+// stores its digest in the command through digest. It calls respond once the command is complete.
+func (s verdictService) proposeException(ctx context.Context, c *metav1.Command, pattern, image string, digest *[]byte, respond func(callerView)) error {
 	in, err := parsePattern(pattern)
 	if err != nil {
 		return err
@@ -91,6 +97,7 @@ func (s verdictService) proposeException(ctx context.Context, c *metav1.Command,
 			*digest = d.Bytes()
 		}
 		if err == nil { // keep a rejected command out of the log
+			respond(v)
 			_, err = v.try(ctx, c)
 		}
 		return err
@@ -113,10 +120,10 @@ func (p repoPattern) checkNotProject(v *meta.View) error {
 	return p.notFoundError()
 }
 
-func exemptionOf(e *metav1.Exemption) *adminv1.Exemption {
+func exemptionOf(v *meta.View, e *metav1.Exemption) *adminv1.Exemption {
 	return &adminv1.Exemption{
 		Name: e.GetName(), Repositories: e.GetRepositories(), Id: e.GetId(), Package: e.GetPackage(), Digest: meta.Digest(e.GetDigest()).String(),
-		Reason: e.GetReason(), Until: timestampOf(e.GetUntil()), Set: actOf(e.GetSet()),
+		Reason: e.GetReason(), Until: timestampOf(e.GetUntil()), Set: actOf(e.GetSet()), IgnoredBy: v.IgnoredBy(e),
 	}
 }
 

@@ -22,8 +22,10 @@ const maxFindings = 10_000
 // explanation builds the response of one ExplainVerdict call.
 type explanation struct {
 	*meta.View
-	out         *adminv1.ExplainVerdictResponse
-	repository  string
+	out        *adminv1.ExplainVerdictResponse
+	repository string
+	// tag selects the rules. If it is empty, all rules of the repository apply.
+	tag         string
 	image       meta.Digest
 	now         int64
 	minSeverity metav1.Severity
@@ -41,6 +43,7 @@ func (s verdictService) ExplainVerdict(ctx context.Context, req *adminv1.Explain
 	if tag == "" && !strings.Contains(req.GetReference(), ":") {
 		tag = req.GetReference()
 	}
+	e.tag = tag
 	return e.out, viewAsCaller(ctx, s.ledger, e.repository, func(v callerView) (err error) {
 		if e.image, err = v.resolveExisting(e.repository, req.GetReference()); err != nil {
 			return err
@@ -142,7 +145,7 @@ func (e *explanation) addFindings(platform meta.Digest, r *adminv1.ScanReport) e
 			if after = f; f.GetSeverity() < e.minSeverity || e.listed == maxFindings {
 				return nil
 			}
-			exemption, err := e.Exemption(e.repository, e.image, platform, f, e.now)
+			exemption, err := e.ExemptionFor(e.repository, e.tag, e.image, platform, f, e.now)
 			if err != nil {
 				return err
 			}

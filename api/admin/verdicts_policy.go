@@ -32,13 +32,29 @@ func (s verdictService) GetVerdictPolicy(ctx context.Context, _ *adminv1.GetVerd
 }
 
 func (s verdictService) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictPolicyRequest) (*adminv1.SetVerdictPolicyResponse, error) {
+	set := &metav1.SetVerdictPolicy{Revision: req.GetRevision(), Policy: req.GetPolicy()}
+	return s.setPolicy(ctx, "", req, &metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: set}})
+}
+
+// policyChange is a request to replace the registry-wide policy, or that of a project.
+type policyChange interface {
+	GetPolicy() *metav1.VerdictPolicy
+	GetRevision() uint64
+	GetPreview() bool
+}
+
+// policyScope returns the pattern of the repositories to which a project's policy applies. The project "" stands for the
+// registry-wide policy.
+func policyScope(project string) string { return strings.TrimPrefix(project+"/**", "/") }
+
+// setPolicy validates a policy, and then previews or proposes the command c that sets it.
+func (s verdictService) setPolicy(ctx context.Context, project string, req policyChange, c *metav1.Command) (*adminv1.SetVerdictPolicyResponse, error) {
 	p, out := req.GetPolicy(), &adminv1.SetVerdictPolicyResponse{}
 	if p == nil {
 		return nil, invalid(metav1.Noun_NOUN_VERDICT, "policy: is missing; an empty policy is {}")
 	}
-	c := &metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: req.GetRevision(), Policy: p}}}
 	var result *metav1.Result
-	err := viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) (err error) {
+	err := viewAsCaller(ctx, s.ledger, policyScope(project), func(v callerView) (err error) {
 		if result, err = v.try(ctx, c); err != nil {
 			return err
 		}
@@ -46,7 +62,7 @@ func (s verdictService) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVe
 			return err
 		}
 		for _, signer := range p.GetSigners() {
-			if err := s.signatures.Check(signer); err != nil {
+			if err := s.checkSigner(project, signer); err != nil {
 				return invalid(metav1.Noun_NOUN_VERDICT, "signer %s: %v", signer.GetName(), err)
 			}
 		}
@@ -56,7 +72,7 @@ func (s verdictService) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVe
 	switch {
 	case err != nil:
 	case req.GetPreview():
-		err = (&policyPreview{verdictService: s, setPolicy: c, out: out, now: time.Now().UnixNano()}).run(ctx)
+		err = (&policyPreview{verdictService: s, project: project, rules: verdictRules(p), command: c, out: out, now: time.Now().UnixNano()}).run(ctx)
 	default:
 		result, err = propose(ctx, s.ledger, c)
 	}
@@ -83,9 +99,12 @@ func verdictRules(p *metav1.VerdictPolicy) (all []verdictRule) {
 
 // policyWarnings returns warnings about rules that would let images pass unchecked.
 func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
-	out, err := v.Unwatched(p)
-	for i, gate := range out {
-		out[i] = noScannerWarning(p, gate)
+	var out []string
+	unwatched, err := v.Unwatched(p)
+	for _, g := range p.GetGates() {
+		if slices.Contains(unwatched, g.GetName()) {
+			out = append(out, noScannerWarning(g))
+		}
 	}
 	caches, readErr := v.Proxies().All()
 	if err := cmp.Or(err, readErr); err != nil {
@@ -134,19 +153,19 @@ func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
 }
 
 // noScannerWarning describes a gate that covers repositories without a scanner.
-func noScannerWarning(p *metav1.VerdictPolicy, gate string) string {
+func noScannerWarning(g *metav1.Gate) string {
 	effect := "lets all images there pass"
-	if slices.ContainsFunc(p.GetGates(), func(g *metav1.Gate) bool { return g.GetName() == gate && g.GetDenyUnscanned() }) {
+	if g.GetDenyUnscanned() {
 		effect = "denies all images there"
 	}
-	return fmt.Sprintf("gate %s applies to repositories that have no scanner, and %s: add a scanner to the settings", gate, effect)
+	return fmt.Sprintf("gate %s applies to repositories that have no scanner, and %s: add a scanner to the settings", g.GetName(), effect)
 }
 
 // verdictAdvice returns the status warnings about gates without a scanner, unavailable scanners and outdated databases.
 func verdictAdvice(v *meta.View) (out []string, err error) {
-	gates, readErr := v.Unwatched(v.VerdictPolicy())
+	gates, readErr := v.UnwatchedGates()
 	for _, gate := range gates[:min(len(gates), maxNamesInMessage)] {
-		out = append(out, noScannerWarning(v.VerdictPolicy(), gate))
+		out = append(out, noScannerWarning(gate))
 	}
 	scanners, err := v.Scanners()
 	for _, s := range scanners {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -19,12 +20,18 @@ const (
 	verifyBudget = 30 * time.Second
 )
 
-// policyPreview evaluates the existing tags against a policy that has not been applied.
+// policyPreview evaluates the existing tags against a policy that has not been applied. It ignores the rules of other
+// policies.
 type policyPreview struct {
 	verdictService
-	setPolicy *metav1.Command
-	out       *adminv1.SetVerdictPolicyResponse
-	now       int64
+	// project is empty for the registry-wide policy. command sets the policy, which has the given rules.
+	project string
+	command *metav1.Command
+	rules   []verdictRule
+	// signers are the signers of the policy, as the command stores them.
+	signers []*metav1.Signer
+	out     *adminv1.SetVerdictPolicyResponse
+	now     int64
 	// verifyTime is the time spent on verifying signatures so far.
 	verifyTime time.Duration
 }
@@ -32,7 +39,7 @@ type policyPreview struct {
 // run opens a View for each page, so that none is held for long or while the blob store is read.
 func (p *policyPreview) run(ctx context.Context) (err error) {
 	var patterns []string
-	for _, rule := range verdictRules(p.setPolicy.GetSetVerdictPolicy().GetPolicy()) {
+	for _, rule := range p.rules {
 		patterns = append(patterns, rule.GetRepositories()...)
 	}
 	include, throttle := func(name string) bool { return policy.Covers(patterns, name) }, p.throttle(ctx)
@@ -40,7 +47,12 @@ func (p *policyPreview) run(ctx context.Context) (err error) {
 	for done := len(patterns) == 0; !done && err == nil; {
 		var unverified []*adminv1.TagVerdict
 		err = p.viewWithPolicy(ctx, nil, func(v *meta.View) (err error) {
-			done, err = v.WalkTags(&at, "", include, maxPageSize, func(repository string, tag meta.TagItem) error {
+			if p.signers = v.VerdictPolicy().GetSigners(); p.project != "" {
+				if p.signers, err = v.ProjectSigners(p.project); err != nil {
+					return err
+				}
+			}
+			done, err = v.WalkTags(&at, repoPattern(policyScope(p.project)).prefix(), include, maxPageSize, func(repository string, tag meta.TagItem) error {
 				line := &adminv1.TagVerdict{Repository: repository, Tag: tag.Name, Digest: meta.Digest(tag.GetDigest()).String()}
 				err := p.evaluate(v, line)
 				if slices.ContainsFunc(line.GetRulings(), func(p *adminv1.Ruling) bool { return p.GetKind() != "gate" && p.GetStanding() == pending }) {
@@ -61,8 +73,8 @@ func (p *policyPreview) run(ctx context.Context) (err error) {
 
 // viewWithPolicy calls fn with the state as it would be after the new policy and the given verification results.
 func (p *policyPreview) viewWithPolicy(ctx context.Context, verdicts []*metav1.Command, fn func(*meta.View) error) error {
-	return viewAsCaller(ctx, p.ledger, policy.Everything, func(v callerView) error {
-		after, err := v.Suppose(append([]*metav1.Command{p.setPolicy}, verdicts...)...)
+	return viewAsCaller(ctx, p.ledger, policyScope(p.project), func(v callerView) error {
+		after, err := v.Suppose(append([]*metav1.Command{p.command}, verdicts...)...)
 		if err != nil {
 			return err
 		}
@@ -73,7 +85,7 @@ func (p *policyPreview) viewWithPolicy(ctx context.Context, verdicts []*metav1.C
 func (p *policyPreview) evaluate(v *meta.View, line *adminv1.TagVerdict) error {
 	d, _ := meta.ParseDigest(line.GetDigest()) // formatted from a valid digest
 	rulings, err := v.Rulings(line.GetRepository(), line.GetTag(), d, p.now)
-	line.Rulings = rulingsOf(rulings)
+	line.Rulings = rulingsOf(slices.DeleteFunc(rulings, func(r meta.Ruling) bool { return strings.Contains(r.Rule, "/") != (p.project != "") }))
 	return err
 }
 
@@ -91,7 +103,7 @@ func (p *policyPreview) verifyAndEvaluate(ctx context.Context, lines []*adminv1.
 		}
 		seen[image] = true
 		d, _ := meta.ParseDigest(line.GetDigest())
-		if verdict, err := p.signatures.Examine(limited, line.GetRepository(), d, p.setPolicy.GetSetVerdictPolicy().GetPolicy().GetSigners()); err == nil && verdict != nil {
+		if verdict, err := p.signatures.Examine(limited, line.GetRepository(), d, p.signers); err == nil && verdict != nil {
 			put := &metav1.PutVerdict{Repository: line.GetRepository(), Digest: d.Bytes(), Verdict: verdict}
 			verdicts = append(verdicts, &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: put}})
 		}

@@ -66,9 +66,10 @@ func (c *Census) Lead(ctx context.Context) error {
 	for {
 		began, index, inUse := time.Now(), uint64(0), false
 		err := c.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-			scanners, err := v.Scanners()
-			index, inUse = v.Index(), len(scanners)+len(v.VerdictPolicy().GetSigners())+len(v.VerdictPolicy().GetGates()) > 0
-			return err
+			scanners, scannersErr := v.Scanners()
+			policies, err := v.HasPolicies()
+			index, inUse = v.Index(), len(scanners) > 0 || policies
+			return cmp.Or(scannersErr, err)
 		})
 		switch {
 		case err != nil:
@@ -155,7 +156,7 @@ func (p *pass) countImage(v *meta.View, repository string, d meta.Digest) error 
 }
 
 func (p *pass) countScanners(v *meta.View) error {
-	gates, gatesErr := v.Unwatched(v.VerdictPolicy())
+	gates, gatesErr := v.UnwatchedGates()
 	scanners, err := v.Scanners()
 	p.Unwatched = len(gates)
 	for _, s := range scanners {

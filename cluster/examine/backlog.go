@@ -106,7 +106,7 @@ func (b *backlog) orderUrgent(wanted []*metav1.Wanted) (all []urgentImage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, w := range wanted {
-		i := image{w.GetRepository(), meta.Digest(w.GetDigest())}
+		i := image{w.GetRepository(), meta.Digest(w.GetDigest()), w.GetProject()}
 		if f := b.failing[i]; time.Since(f.at) >= min(f.delay, maxUrgentRetryDelay) {
 			all = append(all, urgentImage{i, f.at})
 		}
@@ -144,7 +144,7 @@ func (b *backlog) promoteDue(now time.Time) {
 	b.queue.PromoteDue(now)
 }
 
-// requestSweep requests a sweep of one repository. For allRepositories, it restarts the full sweep.
+// requestSweep requests a sweep of one repository, or of a project given as PROJECT/**. For allRepositories, it restarts the full sweep.
 func (b *backlog) requestSweep(repository string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -160,7 +160,7 @@ func (b *backlog) requestSweep(repository string) {
 }
 
 func (b *backlog) sweepAll() {
-	b.current, b.repositories, b.sweepAt = &sweep{all: true}, nil, time.Time{}
+	b.current, b.repositories, b.sweepAt = &sweep{several: true}, nil, time.Time{}
 	b.queue.Wake()
 }
 
@@ -169,7 +169,7 @@ func (b *backlog) currentSweep() *sweep {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.current == nil && len(b.repositories) > 0 {
-		b.current, b.repositories = &sweep{repository: b.repositories[0]}, b.repositories[1:]
+		b.current, b.repositories = newSweep(b.repositories[0]), b.repositories[1:]
 	}
 	return b.current
 }

@@ -6,7 +6,7 @@
 //   - EXAMINE-1: An image that a tag update is waiting for is picked up within a second, independently of background work
 //     and of images that have failed before.
 //   - EXAMINE-2: An image is verified again when a signature is added, is deleted or expires, and when the policy's
-//     signers change. A new leader, or one that has missed events, checks every manifest, so no work is lost in an
+//     signers change. A change of one project's policy causes work only in that project. A new leader, or one that has missed events, checks every manifest, so no work is lost in an
 //     election or a restore.
 //   - EXAMINE-3: If the blob store fails, no signature is recorded as missing or invalid, and the image is retried.
 //   - EXAMINE-4: Without signers, no events are consumed and nothing is written. An unsigned image gets a result only if
@@ -26,7 +26,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,10 +58,7 @@ type Examiner struct {
 	// backlog is nil unless this node is the leader and the policy has signers.
 	backlog atomic.Pointer[backlog]
 
-	// mu guards revision and signers, which cache the parsed signers of the latest policy.
-	mu       sync.Mutex
-	revision uint64
-	signers  []*signature.Signer
+	signers signerCache
 }
 
 // New returns an Examiner. It starts no goroutines.
@@ -113,15 +109,6 @@ func parseSigners(signers []*metav1.Signer) (all []*signature.Signer) {
 	return all
 }
 
-func (e *Examiner) signersOf(p *metav1.VerdictPolicy) []*signature.Signer {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.revision != p.GetRevision() {
-		e.revision, e.signers = p.GetRevision(), parseSigners(p.GetSigners())
-	}
-	return e.signers
-}
-
 // view reads the leader's local state. A stale read can make a result outdated but not wrong, because a result records
 // its inputs.
 func (e *Examiner) view(ctx context.Context, fn func(*meta.View) error) error {
@@ -132,11 +119,21 @@ func (e *Examiner) view(ctx context.Context, fn func(*meta.View) error) error {
 type image struct {
 	repository string
 	digest     meta.Digest
+	// target is set if a promotion into that project waits for a verification against the project's signers.
+	target string
+}
+
+// signers returns the signers against which the image is verified.
+func (i image) signers(v *meta.View) ([]*metav1.Signer, error) {
+	if i.target != "" {
+		return v.ProjectSigners(i.target)
+	}
+	return v.SignersOf(i.repository)
 }
 
 // due reports whether the image needs verification now, and when its stored result expires. The zero time means never.
 func (i image) due(v *meta.View) (now bool, until time.Time, err error) {
-	if _, err := v.Manifest(i.repository, i.digest); err != nil {
+	if _, err := v.Manifest(i.repository, i.digest); err != nil || i.target != "" { // a target's result is made only on request
 		return false, until, ignoreNotFound(err)
 	}
 	examined, err := v.Examined(i.repository, i.digest)
@@ -175,7 +172,8 @@ func (e *Examiner) verifyAndStore(ctx context.Context, i image, wanted bool) (un
 	var (
 		found      *signature.Found
 		signatures []meta.Digest
-		policy     *metav1.VerdictPolicy
+		signers    []*metav1.Signer
+		revision   uint64
 		old        *metav1.Verdict
 	)
 	err = e.view(ctx, func(v *meta.View) (err error) {
@@ -183,7 +181,10 @@ func (e *Examiner) verifyAndStore(ctx context.Context, i image, wanted bool) (un
 		if due, until, err = i.due(v); err != nil || !due && !wanted {
 			return err
 		}
-		policy = v.VerdictPolicy()
+		revision = v.VerdictPolicy().GetRevision()
+		if signers, err = i.signers(v); err != nil {
+			return err
+		}
 		if signatures, err = v.Signatures(i.repository, i.digest); err != nil {
 			return err
 		}
@@ -198,14 +199,14 @@ func (e *Examiner) verifyAndStore(ctx context.Context, i image, wanted bool) (un
 	verdict := &metav1.Verdict{} // for a deleted image, an empty result releases the waiting tag update
 	if found != nil {
 		fetchErr := e.fetchSignatures(ctx, i.repository, signatures)
-		if verdict, err = e.reader().Judge(ctx, found, e.signersOf(policy)); err != nil {
+		if verdict, err = e.reader().Judge(ctx, found, e.signers.parse(signers)); err != nil {
 			return until, errors.Join(err, fetchErr)
 		}
 	}
-	verdict.Policy, until = policy.GetRevision(), expiryOf(verdict)
+	verdict.Policy, until = revision, expiryOf(verdict)
 	if wanted || !sameResult(verdict, old) {
 		_, err = job.Propose(ctx, e.cfg.Ledger, "system:examine", &metav1.Command{
-			Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: i.repository, Digest: i.digest.Bytes(), Verdict: verdict}},
+			Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: i.repository, Digest: i.digest.Bytes(), Verdict: verdict, Project: i.target}},
 		})
 		if err != nil {
 			return until, fmt.Errorf("write the verification result: %w", err)

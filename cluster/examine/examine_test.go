@@ -205,7 +205,7 @@ func TestNewSignerReverifiesAllImages(t *testing.T) {
 		for n := range 3 * sweepStep / 2 {
 			repository := []string{"a", "a", "a", "a/b", "z"}[n%5] // the first repository takes more than one sweep step
 			d := w.signed(repository, fmt.Sprint(n))
-			all[image{repository, st.Packed(d.Digest)}] = d
+			all[image{repository: repository, digest: st.Packed(d.Digest)}] = d
 		}
 		w.settle()
 		w.trust(w.key.Signer("k"))
@@ -359,14 +359,14 @@ func TestBacklogOverflowTriggersSweep(t *testing.T) {
 	} {
 		a := newBacklog()
 		for n := range maxTracked + 1 {
-			note(a, image{app, meta.Digest(fmt.Sprint(n))})
+			note(a, image{repository: app, digest: meta.Digest(fmt.Sprint(n))})
 		}
 		a.promoteDue(time.Now().Add(time.Minute))
 		if n := a.queue.Len(); n != maxTracked || a.currentSweep() != nil {
 			t.Errorf("%s: %d images are noted, or a sweep began at once", name, n)
 		}
 		a.promoteDue(time.Now().Add(overflowDelay))
-		if s := a.currentSweep(); s == nil || !s.all {
+		if s := a.currentSweep(); s == nil || !s.several {
 			t.Errorf("%s: got the sweep %v", name, s)
 		}
 	}

@@ -3,6 +3,7 @@ package examine
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"time"
 
@@ -39,7 +40,7 @@ func (e *Examiner) Lead(ctx context.Context) error {
 	}
 }
 
-// term is a period in which this node is the leader and the policy has signers. Its backlog is discarded when it ends,
+// term is a period in which this node is the leader and some policy has signers. Its backlog is discarded when it ends,
 // because the next term starts with a full sweep (EXAMINE-2).
 type term struct {
 	*Examiner
@@ -49,13 +50,16 @@ type term struct {
 	startIndex uint64
 }
 
-// awaitSigners blocks until the policy has signers, and returns false if ctx is done first. Meanwhile it removes the
+// awaitSigners blocks until some policy has signers, and returns false if ctx is done first. Meanwhile it removes the
 // event cursor, which would delay trimming.
 func (t *term) awaitSigners(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		var signers, cursor bool
 		err := t.view(ctx, func(v *meta.View) (err error) {
-			t.startIndex, signers = v.Index(), len(v.VerdictPolicy().GetSigners()) > 0
+			if signers, err = v.HasSigners(); err != nil {
+				return err
+			}
+			t.startIndex = v.Index()
 			_, cursor, err = v.Followers().Cursor("", cursorName)
 			return err
 		})
@@ -91,28 +95,32 @@ func (t *term) run(ctx context.Context) error {
 	return errors.Join(err, g.Wait())
 }
 
-// serveUrgent verifies the images that tag updates are waiting for (EXAMINE-1). It returns when the policy no longer has
-// signers.
+// serveUrgent verifies the images that tag updates are waiting for (EXAMINE-1). It returns when no policy has signers
+// anymore.
 func (t *term) serveUrgent(ctx context.Context) error {
 	var serving, retrying errgroup.Group
 	var inProgress sync.Map // keyed by image
 	serving.SetLimit(urgentWorkers)
 	retrying.SetLimit(retryWorkers)
-	for revision := uint64(0); ctx.Err() == nil; pace.Wait(ctx, pollInterval) {
+	for revision := uint64(math.MaxUint64); ctx.Err() == nil; pace.Wait(ctx, pollInterval) {
 		var policy *metav1.VerdictPolicy
 		var wanted []*metav1.Wanted
+		var signers bool
 		err := t.view(ctx, func(v *meta.View) (err error) {
 			policy = v.VerdictPolicy()
+			if signers, err = v.HasSigners(); err != nil {
+				return err
+			}
 			wanted, err = v.Wanted(metav1.Examination_EXAMINATION_SIGNATURES, maxUrgent)
 			return err
 		})
 		if t.logError(ctx, err); err != nil {
 			continue
 		}
-		if len(policy.GetSigners()) == 0 {
+		if !signers {
 			break
 		}
-		if policy.GetRevision() != revision {
+		if policy.GetRevision() != revision { // also true for the first poll of a term
 			revision = policy.GetRevision()
 			t.todo.requestSweep(allRepositories)
 		}
@@ -201,13 +209,17 @@ func (t *term) handleEvent(v *meta.View, event *metav1.Event) error {
 		if meta.IsSignatureType(row.GetArtifactType()) && len(row.GetSubject()) > 0 {
 			d = meta.Digest(row.GetSubject())
 		}
-		return t.queueIfDue(v, image{repository, d}) // an image may be pushed after its signatures
+		return t.queueIfDue(v, image{repository: repository, digest: d}) // an image may be pushed after its signatures
 	case metav1.Action_ACTION_PUT_TAG, metav1.Action_ACTION_DELETE_TAG:
 		if d := meta.SubjectOfTag(event.GetTag()); d != "" {
-			return t.queueIfDue(v, image{repository, d})
+			return t.queueIfDue(v, image{repository: repository, digest: d})
 		}
 	case metav1.Action_ACTION_DELETE_MANIFEST, metav1.Action_ACTION_RESTORE_REPOSITORY:
 		t.todo.requestSweep(repository) // if the manifest was a signature, its subject is no longer known
+	case metav1.Action_ACTION_SET_VERDICT_POLICY:
+		if repository != "" { // serveUrgent notices a change of the registry-wide policy
+			t.todo.requestSweep(repository)
+		}
 	}
 	return nil
 }

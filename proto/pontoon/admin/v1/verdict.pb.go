@@ -526,7 +526,8 @@ func (x *TagVerdict) GetRulings() []*Ruling {
 // Ruling is the result of evaluating one rule.
 type Ruling struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Rule  string                 `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	// The name of a registry-wide rule, or PROJECT/NAME for a rule of the project.
+	Rule string `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
 	// require (a signature rule) or gate (a vulnerability rule).
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// One of met, pending or unmet.
@@ -543,8 +544,10 @@ type Ruling struct {
 	// For a vulnerability rule, whether it fails closed, and whether the image lacks a completed scan.
 	DeniesUnscanned bool `protobuf:"varint,10,opt,name=denies_unscanned,json=deniesUnscanned,proto3" json:"denies_unscanned,omitempty"`
 	Unscanned       bool `protobuf:"varint,11,opt,name=unscanned,proto3" json:"unscanned,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// For a vulnerability rule, whether it accepts only the exemptions that a registry-wide admin created.
+	DeniesProjectExemptions bool `protobuf:"varint,12,opt,name=denies_project_exemptions,json=deniesProjectExemptions,proto3" json:"denies_project_exemptions,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *Ruling) Reset() {
@@ -650,6 +653,13 @@ func (x *Ruling) GetDeniesUnscanned() bool {
 func (x *Ruling) GetUnscanned() bool {
 	if x != nil {
 		return x.Unscanned
+	}
+	return false
+}
+
+func (x *Ruling) GetDeniesProjectExemptions() bool {
+	if x != nil {
+		return x.DeniesProjectExemptions
 	}
 	return false
 }
@@ -1282,11 +1292,13 @@ type Exemption struct {
 	// For example, CVE-2024-3094.
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// If set, package and digest restrict the exemption to one package and one image.
-	Package       string                 `protobuf:"bytes,4,opt,name=package,proto3" json:"package,omitempty"`
-	Digest        string                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	Until         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
-	Set           *Act                   `protobuf:"bytes,8,opt,name=set,proto3" json:"set,omitempty"`
+	Package string                 `protobuf:"bytes,4,opt,name=package,proto3" json:"package,omitempty"`
+	Digest  string                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	Reason  string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Until   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
+	Set     *Act                   `protobuf:"bytes,8,opt,name=set,proto3" json:"set,omitempty"`
+	// Output only: the registry-wide rules that ignore this exemption, because they deny the exemptions of project admins.
+	IgnoredBy     []string `protobuf:"bytes,9,rep,name=ignored_by,json=ignoredBy,proto3" json:"ignored_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1373,6 +1385,13 @@ func (x *Exemption) GetUntil() *timestamppb.Timestamp {
 func (x *Exemption) GetSet() *Act {
 	if x != nil {
 		return x.Set
+	}
+	return nil
+}
+
+func (x *Exemption) GetIgnoredBy() []string {
+	if x != nil {
+		return x.IgnoredBy
 	}
 	return nil
 }
@@ -1777,7 +1796,7 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\arulings\x18\t \x03(\v2\x18.pontoon.admin.v1.RulingR\arulings\x1a;\n" +
 	"\rFindingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"\xb5\x02\n" +
+	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"\xf1\x02\n" +
 	"\x06Ruling\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1a\n" +
@@ -1790,7 +1809,8 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\asigners\x18\t \x03(\tR\asigners\x12)\n" +
 	"\x10denies_unscanned\x18\n" +
 	" \x01(\bR\x0fdeniesUnscanned\x12\x1c\n" +
-	"\tunscanned\x18\v \x01(\bR\tunscanned\"\x83\x01\n" +
+	"\tunscanned\x18\v \x01(\bR\tunscanned\x12:\n" +
+	"\x19denies_project_exemptions\x18\f \x01(\bR\x17deniesProjectExemptions\"\x83\x01\n" +
 	"\x15ExplainVerdictRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1852,7 +1872,7 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"Attachment\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04type\x18\x03 \x01(\tR\x04type\"\xf8\x01\n" +
+	"\x04type\x18\x03 \x01(\tR\x04type\"\x97\x02\n" +
 	"\tExemption\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x0e\n" +
@@ -1861,7 +1881,9 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\x06digest\x18\x05 \x01(\tR\x06digest\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12'\n" +
-	"\x03set\x18\b \x01(\v2\x15.pontoon.admin.v1.ActR\x03set\"\x95\x01\n" +
+	"\x03set\x18\b \x01(\v2\x15.pontoon.admin.v1.ActR\x03set\x12\x1d\n" +
+	"\n" +
+	"ignored_by\x18\t \x03(\tR\tignoredBy\"\x95\x01\n" +
 	"\n" +
 	"Revocation\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +

@@ -294,7 +294,7 @@ func (ScanOutcome) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{4}
 }
 
-// VerdictPolicy is the single row that defines which images may be tagged. Each list is sorted by name.
+// VerdictPolicy defines which images may be tagged, in the whole registry or in one project. Each list is sorted by name.
 type VerdictPolicy struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Signers      []*Signer              `protobuf:"bytes,1,rep,name=signers,proto3" json:"signers,omitempty"`
@@ -486,8 +486,10 @@ type Gate struct {
 	RefusePulls bool   `protobuf:"varint,7,opt,name=refuse_pulls,json=refusePulls,proto3" json:"refuse_pulls,omitempty"`
 	// Fail closed: an image without a completed scan does not meet the rule. Since version 10.
 	DenyUnscanned bool `protobuf:"varint,8,opt,name=deny_unscanned,json=denyUnscanned,proto3" json:"deny_unscanned,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Ignore all exemptions except those that a registry-wide admin created. Only for registry-wide rules. Since version 10.
+	DenyProjectExemptions bool `protobuf:"varint,9,opt,name=deny_project_exemptions,json=denyProjectExemptions,proto3" json:"deny_project_exemptions,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Gate) Reset() {
@@ -576,6 +578,13 @@ func (x *Gate) GetDenyUnscanned() bool {
 	return false
 }
 
+func (x *Gate) GetDenyProjectExemptions() bool {
+	if x != nil {
+		return x.DenyProjectExemptions
+	}
+	return false
+}
+
 // SetVerdictPolicy replaces the policy. It creates no revision if nothing changes.
 type SetVerdictPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -630,6 +639,67 @@ func (x *SetVerdictPolicy) GetPolicy() *VerdictPolicy {
 	return nil
 }
 
+// SetProjectPolicy is like SetVerdictPolicy, for the policy of one project. Since version 10.
+type SetProjectPolicy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Policy        *VerdictPolicy         `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetProjectPolicy) Reset() {
+	*x = SetProjectPolicy{}
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetProjectPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetProjectPolicy) ProtoMessage() {}
+
+func (x *SetProjectPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetProjectPolicy.ProtoReflect.Descriptor instead.
+func (*SetProjectPolicy) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SetProjectPolicy) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
+func (x *SetProjectPolicy) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SetProjectPolicy) GetPolicy() *VerdictPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
 // Verdict is the result of verifying the signatures of a manifest in a repository. A manifest without signatures needs
 // none.
 type Verdict struct {
@@ -638,7 +708,7 @@ type Verdict struct {
 	Seen       [][]byte     `protobuf:"bytes,1,rep,name=seen,proto3" json:"seen,omitempty"`
 	Signers    [][]byte     `protobuf:"bytes,2,rep,name=signers,proto3" json:"signers,omitempty"`
 	Judgements []*Judgement `protobuf:"bytes,3,rep,name=judgements,proto3" json:"judgements,omitempty"`
-	// The revision of the policy.
+	// The revision of the registry-wide policy.
 	Policy uint64 `protobuf:"varint,4,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Set by Apply: who verified the signatures, and when.
 	Examined *Stamp `protobuf:"bytes,5,opt,name=examined,proto3" json:"examined,omitempty"`
@@ -651,7 +721,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +733,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +746,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Verdict) GetSeen() [][]byte {
@@ -750,7 +820,7 @@ type Judgement struct {
 
 func (x *Judgement) Reset() {
 	*x = Judgement{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +832,7 @@ func (x *Judgement) String() string {
 func (*Judgement) ProtoMessage() {}
 
 func (x *Judgement) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +845,7 @@ func (x *Judgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Judgement.ProtoReflect.Descriptor instead.
 func (*Judgement) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Judgement) GetManifest() []byte {
@@ -851,17 +921,19 @@ func (x *Judgement) GetSignerName() string {
 // PutVerdict replaces a verification result, and fulfills pending requests for it. It does nothing if the manifest was
 // deleted.
 type PutVerdict struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	Verdict       *Verdict               `protobuf:"bytes,3,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Digest     []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	Verdict    *Verdict               `protobuf:"bytes,3,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	// See Wanted. Since version 10.
+	Project       string `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutVerdict) Reset() {
 	*x = PutVerdict{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +945,7 @@ func (x *PutVerdict) String() string {
 func (*PutVerdict) ProtoMessage() {}
 
 func (x *PutVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +958,7 @@ func (x *PutVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutVerdict.ProtoReflect.Descriptor instead.
 func (*PutVerdict) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PutVerdict) GetRepository() string {
@@ -910,6 +982,13 @@ func (x *PutVerdict) GetVerdict() *Verdict {
 	return nil
 }
 
+func (x *PutVerdict) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
 // Wanted is a check that a client is waiting for.
 type Wanted struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -917,14 +996,17 @@ type Wanted struct {
 	Repository  string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest      []byte                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Set by Apply.
-	Asked         *Stamp `protobuf:"bytes,4,opt,name=asked,proto3" json:"asked,omitempty"`
+	Asked *Stamp `protobuf:"bytes,4,opt,name=asked,proto3" json:"asked,omitempty"`
+	// If set, the signatures are verified only against the signers of this other project, for a promotion into it. Since
+	// version 10.
+	Project       string `protobuf:"bytes,5,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Wanted) Reset() {
 	*x = Wanted{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1018,7 @@ func (x *Wanted) String() string {
 func (*Wanted) ProtoMessage() {}
 
 func (x *Wanted) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1031,7 @@ func (x *Wanted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wanted.ProtoReflect.Descriptor instead.
 func (*Wanted) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Wanted) GetExamination() Examination {
@@ -980,6 +1062,13 @@ func (x *Wanted) GetAsked() *Stamp {
 	return nil
 }
 
+func (x *Wanted) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
 // WantExaminations gives up to 1,000 checks priority over all others. It skips deleted manifests and checks that are
 // already requested.
 type WantExaminations struct {
@@ -991,7 +1080,7 @@ type WantExaminations struct {
 
 func (x *WantExaminations) Reset() {
 	*x = WantExaminations{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1092,7 @@ func (x *WantExaminations) String() string {
 func (*WantExaminations) ProtoMessage() {}
 
 func (x *WantExaminations) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1105,7 @@ func (x *WantExaminations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WantExaminations.ProtoReflect.Descriptor instead.
 func (*WantExaminations) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WantExaminations) GetWanted() []*Wanted {
@@ -1045,7 +1134,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1146,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1159,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Revocation) GetWhat() Revoked {
@@ -1125,7 +1214,7 @@ type Revocations struct {
 
 func (x *Revocations) Reset() {
 	*x = Revocations{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1226,7 @@ func (x *Revocations) String() string {
 func (*Revocations) ProtoMessage() {}
 
 func (x *Revocations) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1239,7 @@ func (x *Revocations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
 func (*Revocations) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Revocations) GetRevocations() []*Revocation {
@@ -1171,7 +1260,7 @@ type SetRevocation struct {
 
 func (x *SetRevocation) Reset() {
 	*x = SetRevocation{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1272,7 @@ func (x *SetRevocation) String() string {
 func (*SetRevocation) ProtoMessage() {}
 
 func (x *SetRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1285,7 @@ func (x *SetRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRevocation.ProtoReflect.Descriptor instead.
 func (*SetRevocation) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetRevocation) GetRevocation() *Revocation {
@@ -1237,7 +1326,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1338,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1351,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Finding) GetId() string {
@@ -1345,7 +1434,7 @@ type Sighting struct {
 
 func (x *Sighting) Reset() {
 	*x = Sighting{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1446,7 @@ func (x *Sighting) String() string {
 func (*Sighting) ProtoMessage() {}
 
 func (x *Sighting) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1459,7 @@ func (x *Sighting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sighting.ProtoReflect.Descriptor instead.
 func (*Sighting) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Sighting) GetFirstSeen() int64 {
@@ -1415,7 +1504,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1516,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1529,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Report) GetScanner() string {
@@ -1558,7 +1647,7 @@ type Document struct {
 
 func (x *Document) Reset() {
 	*x = Document{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1659,7 @@ func (x *Document) String() string {
 func (*Document) ProtoMessage() {}
 
 func (x *Document) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1672,7 @@ func (x *Document) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Document.ProtoReflect.Descriptor instead.
 func (*Document) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Document) GetKind() string {
@@ -1635,7 +1724,7 @@ type AttachmentReport struct {
 
 func (x *AttachmentReport) Reset() {
 	*x = AttachmentReport{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1736,7 @@ func (x *AttachmentReport) String() string {
 func (*AttachmentReport) ProtoMessage() {}
 
 func (x *AttachmentReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1749,7 @@ func (x *AttachmentReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachmentReport.ProtoReflect.Descriptor instead.
 func (*AttachmentReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AttachmentReport) GetDocuments() []*Document {
@@ -1698,7 +1787,7 @@ type FindingCount struct {
 
 func (x *FindingCount) Reset() {
 	*x = FindingCount{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +1799,7 @@ func (x *FindingCount) String() string {
 func (*FindingCount) ProtoMessage() {}
 
 func (x *FindingCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +1812,7 @@ func (x *FindingCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingCount.ProtoReflect.Descriptor instead.
 func (*FindingCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FindingCount) GetSeverity() Severity {
@@ -1777,7 +1866,7 @@ type PutReport struct {
 
 func (x *PutReport) Reset() {
 	*x = PutReport{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1878,7 @@ func (x *PutReport) String() string {
 func (*PutReport) ProtoMessage() {}
 
 func (x *PutReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1891,7 @@ func (x *PutReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReport.ProtoReflect.Descriptor instead.
 func (*PutReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PutReport) GetRepository() string {
@@ -1876,14 +1965,16 @@ type Exemption struct {
 	Reason  string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	Until   int64  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"`
 	// Set by Apply.
-	Set           *Stamp `protobuf:"bytes,8,opt,name=set,proto3" json:"set,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Set *Stamp `protobuf:"bytes,8,opt,name=set,proto3" json:"set,omitempty"`
+	// Set by Apply: the author was a registry-wide admin. Since version 10.
+	ByRegistryAdmin bool `protobuf:"varint,9,opt,name=by_registry_admin,json=byRegistryAdmin,proto3" json:"by_registry_admin,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Exemption) Reset() {
 	*x = Exemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +1986,7 @@ func (x *Exemption) String() string {
 func (*Exemption) ProtoMessage() {}
 
 func (x *Exemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +1999,7 @@ func (x *Exemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemption.ProtoReflect.Descriptor instead.
 func (*Exemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Exemption) GetName() string {
@@ -1967,6 +2058,13 @@ func (x *Exemption) GetSet() *Stamp {
 	return nil
 }
 
+func (x *Exemption) GetByRegistryAdmin() bool {
+	if x != nil {
+		return x.ByRegistryAdmin
+	}
+	return false
+}
+
 // Exemptions is the row of one project's exemptions, or of the registry-wide exemptions.
 type Exemptions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1977,7 +2075,7 @@ type Exemptions struct {
 
 func (x *Exemptions) Reset() {
 	*x = Exemptions{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1989,7 +2087,7 @@ func (x *Exemptions) String() string {
 func (*Exemptions) ProtoMessage() {}
 
 func (x *Exemptions) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2002,7 +2100,7 @@ func (x *Exemptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemptions.ProtoReflect.Descriptor instead.
 func (*Exemptions) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Exemptions) GetExemptions() []*Exemption {
@@ -2022,7 +2120,7 @@ type SetExemption struct {
 
 func (x *SetExemption) Reset() {
 	*x = SetExemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2034,7 +2132,7 @@ func (x *SetExemption) String() string {
 func (*SetExemption) ProtoMessage() {}
 
 func (x *SetExemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2047,7 +2145,7 @@ func (x *SetExemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemption.ProtoReflect.Descriptor instead.
 func (*SetExemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetExemption) GetExemption() *Exemption {
@@ -2075,7 +2173,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x04tags\x18\x03 \x03(\tR\x04tags\x12\x18\n" +
 	"\asigners\x18\x04 \x03(\tR\asigners\x12\x10\n" +
 	"\x03all\x18\x05 \x01(\bR\x03all\x12!\n" +
-	"\frefuse_pulls\x18\x06 \x01(\bR\vrefusePulls\"\x99\x02\n" +
+	"\frefuse_pulls\x18\x06 \x01(\bR\vrefusePulls\"\xd1\x02\n" +
 	"\x04Gate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x12\n" +
@@ -2085,10 +2183,15 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\n" +
 	"grace_days\x18\x06 \x01(\rR\tgraceDays\x12!\n" +
 	"\frefuse_pulls\x18\a \x01(\bR\vrefusePulls\x12%\n" +
-	"\x0edeny_unscanned\x18\b \x01(\bR\rdenyUnscanned\"f\n" +
+	"\x0edeny_unscanned\x18\b \x01(\bR\rdenyUnscanned\x126\n" +
+	"\x17deny_project_exemptions\x18\t \x01(\bR\x15denyProjectExemptions\"f\n" +
 	"\x10SetVerdictPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x126\n" +
-	"\x06policy\x18\x02 \x01(\v2\x1e.pontoon.meta.v1.VerdictPolicyR\x06policy\"\xf3\x01\n" +
+	"\x06policy\x18\x02 \x01(\v2\x1e.pontoon.meta.v1.VerdictPolicyR\x06policy\"\x80\x01\n" +
+	"\x10SetProjectPolicy\x12\x18\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x126\n" +
+	"\x06policy\x18\x03 \x01(\v2\x1e.pontoon.meta.v1.VerdictPolicyR\x06policy\"\xf3\x01\n" +
 	"\aVerdict\x12\x12\n" +
 	"\x04seen\x18\x01 \x03(\fR\x04seen\x12\x18\n" +
 	"\asigners\x18\x02 \x03(\fR\asigners\x12:\n" +
@@ -2110,21 +2213,23 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x06reason\x18\t \x01(\tR\x06reason\x12\x1f\n" +
 	"\vsigner_name\x18\n" +
 	" \x01(\tR\n" +
-	"signerName\"x\n" +
+	"signerName\"\x92\x01\n" +
 	"\n" +
 	"PutVerdict\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x122\n" +
-	"\averdict\x18\x03 \x01(\v2\x18.pontoon.meta.v1.VerdictR\averdict\"\xae\x01\n" +
+	"\averdict\x18\x03 \x01(\v2\x18.pontoon.meta.v1.VerdictR\averdict\x12\x18\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\"\xc8\x01\n" +
 	"\x06Wanted\x12>\n" +
 	"\vexamination\x18\x01 \x01(\x0e2\x1c.pontoon.meta.v1.ExaminationR\vexamination\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x02 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\fR\x06digest\x12,\n" +
-	"\x05asked\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x05asked\"C\n" +
+	"\x05asked\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x05asked\x12\x18\n" +
+	"\aproject\x18\x05 \x01(\tR\aproject\"C\n" +
 	"\x10WantExaminations\x12/\n" +
 	"\x06wanted\x18\x01 \x03(\v2\x17.pontoon.meta.v1.WantedR\x06wanted\"\xce\x01\n" +
 	"\n" +
@@ -2203,7 +2308,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x03add\x18\x05 \x03(\v2\x18.pontoon.meta.v1.FindingR\x03add\x12/\n" +
 	"\x06report\x18\x06 \x01(\v2\x17.pontoon.meta.v1.ReportR\x06report\x12C\n" +
 	"\vattachments\x18( \x01(\v2!.pontoon.meta.v1.AttachmentReportR\vattachments\x12%\n" +
-	"\x0edrop_documents\x18) \x01(\bR\rdropDocuments\"\xdd\x01\n" +
+	"\x0edrop_documents\x18) \x01(\bR\rdropDocuments\"\x89\x02\n" +
 	"\tExemption\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x0e\n" +
@@ -2212,7 +2317,8 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x06digest\x18\x05 \x01(\fR\x06digest\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05until\x18\a \x01(\x03R\x05until\x12(\n" +
-	"\x03set\x18\b \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\"H\n" +
+	"\x03set\x18\b \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x12*\n" +
+	"\x11by_registry_admin\x18\t \x01(\bR\x0fbyRegistryAdmin\"H\n" +
 	"\n" +
 	"Exemptions\x12:\n" +
 	"\n" +
@@ -2261,7 +2367,7 @@ func file_pontoon_meta_v1_verdict_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_verdict_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(SignatureResult)(0),     // 0: pontoon.meta.v1.SignatureResult
 	(Examination)(0),         // 1: pontoon.meta.v1.Examination
@@ -2272,67 +2378,69 @@ var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(*Requirement)(nil),      // 6: pontoon.meta.v1.Requirement
 	(*Gate)(nil),             // 7: pontoon.meta.v1.Gate
 	(*SetVerdictPolicy)(nil), // 8: pontoon.meta.v1.SetVerdictPolicy
-	(*Verdict)(nil),          // 9: pontoon.meta.v1.Verdict
-	(*Judgement)(nil),        // 10: pontoon.meta.v1.Judgement
-	(*PutVerdict)(nil),       // 11: pontoon.meta.v1.PutVerdict
-	(*Wanted)(nil),           // 12: pontoon.meta.v1.Wanted
-	(*WantExaminations)(nil), // 13: pontoon.meta.v1.WantExaminations
-	(*Revocation)(nil),       // 14: pontoon.meta.v1.Revocation
-	(*Revocations)(nil),      // 15: pontoon.meta.v1.Revocations
-	(*SetRevocation)(nil),    // 16: pontoon.meta.v1.SetRevocation
-	(*Finding)(nil),          // 17: pontoon.meta.v1.Finding
-	(*Sighting)(nil),         // 18: pontoon.meta.v1.Sighting
-	(*Report)(nil),           // 19: pontoon.meta.v1.Report
-	(*Document)(nil),         // 20: pontoon.meta.v1.Document
-	(*AttachmentReport)(nil), // 21: pontoon.meta.v1.AttachmentReport
-	(*FindingCount)(nil),     // 22: pontoon.meta.v1.FindingCount
-	(*PutReport)(nil),        // 23: pontoon.meta.v1.PutReport
-	(*Exemption)(nil),        // 24: pontoon.meta.v1.Exemption
-	(*Exemptions)(nil),       // 25: pontoon.meta.v1.Exemptions
-	(*SetExemption)(nil),     // 26: pontoon.meta.v1.SetExemption
-	(*Signer)(nil),           // 27: pontoon.meta.v1.Signer
-	(*Stamp)(nil),            // 28: pontoon.meta.v1.Stamp
+	(*SetProjectPolicy)(nil), // 9: pontoon.meta.v1.SetProjectPolicy
+	(*Verdict)(nil),          // 10: pontoon.meta.v1.Verdict
+	(*Judgement)(nil),        // 11: pontoon.meta.v1.Judgement
+	(*PutVerdict)(nil),       // 12: pontoon.meta.v1.PutVerdict
+	(*Wanted)(nil),           // 13: pontoon.meta.v1.Wanted
+	(*WantExaminations)(nil), // 14: pontoon.meta.v1.WantExaminations
+	(*Revocation)(nil),       // 15: pontoon.meta.v1.Revocation
+	(*Revocations)(nil),      // 16: pontoon.meta.v1.Revocations
+	(*SetRevocation)(nil),    // 17: pontoon.meta.v1.SetRevocation
+	(*Finding)(nil),          // 18: pontoon.meta.v1.Finding
+	(*Sighting)(nil),         // 19: pontoon.meta.v1.Sighting
+	(*Report)(nil),           // 20: pontoon.meta.v1.Report
+	(*Document)(nil),         // 21: pontoon.meta.v1.Document
+	(*AttachmentReport)(nil), // 22: pontoon.meta.v1.AttachmentReport
+	(*FindingCount)(nil),     // 23: pontoon.meta.v1.FindingCount
+	(*PutReport)(nil),        // 24: pontoon.meta.v1.PutReport
+	(*Exemption)(nil),        // 25: pontoon.meta.v1.Exemption
+	(*Exemptions)(nil),       // 26: pontoon.meta.v1.Exemptions
+	(*SetExemption)(nil),     // 27: pontoon.meta.v1.SetExemption
+	(*Signer)(nil),           // 28: pontoon.meta.v1.Signer
+	(*Stamp)(nil),            // 29: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_verdict_proto_depIdxs = []int32{
-	27, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
+	28, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
 	6,  // 1: pontoon.meta.v1.VerdictPolicy.requirements:type_name -> pontoon.meta.v1.Requirement
 	7,  // 2: pontoon.meta.v1.VerdictPolicy.gates:type_name -> pontoon.meta.v1.Gate
-	28, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
+	29, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
 	3,  // 4: pontoon.meta.v1.Gate.severity:type_name -> pontoon.meta.v1.Severity
 	5,  // 5: pontoon.meta.v1.SetVerdictPolicy.policy:type_name -> pontoon.meta.v1.VerdictPolicy
-	10, // 6: pontoon.meta.v1.Verdict.judgements:type_name -> pontoon.meta.v1.Judgement
-	28, // 7: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
-	10, // 8: pontoon.meta.v1.Verdict.former:type_name -> pontoon.meta.v1.Judgement
-	0,  // 9: pontoon.meta.v1.Judgement.result:type_name -> pontoon.meta.v1.SignatureResult
-	9,  // 10: pontoon.meta.v1.PutVerdict.verdict:type_name -> pontoon.meta.v1.Verdict
-	1,  // 11: pontoon.meta.v1.Wanted.examination:type_name -> pontoon.meta.v1.Examination
-	28, // 12: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
-	12, // 13: pontoon.meta.v1.WantExaminations.wanted:type_name -> pontoon.meta.v1.Wanted
-	2,  // 14: pontoon.meta.v1.Revocation.what:type_name -> pontoon.meta.v1.Revoked
-	28, // 15: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
-	14, // 16: pontoon.meta.v1.Revocations.revocations:type_name -> pontoon.meta.v1.Revocation
-	14, // 17: pontoon.meta.v1.SetRevocation.revocation:type_name -> pontoon.meta.v1.Revocation
-	3,  // 18: pontoon.meta.v1.Finding.severity:type_name -> pontoon.meta.v1.Severity
-	4,  // 19: pontoon.meta.v1.Report.outcome:type_name -> pontoon.meta.v1.ScanOutcome
-	20, // 20: pontoon.meta.v1.Report.documents:type_name -> pontoon.meta.v1.Document
-	28, // 21: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
-	28, // 22: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
-	22, // 23: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
-	20, // 24: pontoon.meta.v1.AttachmentReport.documents:type_name -> pontoon.meta.v1.Document
-	17, // 25: pontoon.meta.v1.AttachmentReport.statements:type_name -> pontoon.meta.v1.Finding
-	3,  // 26: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
-	17, // 27: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
-	17, // 28: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
-	19, // 29: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
-	21, // 30: pontoon.meta.v1.PutReport.attachments:type_name -> pontoon.meta.v1.AttachmentReport
-	28, // 31: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
-	24, // 32: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
-	24, // 33: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	5,  // 6: pontoon.meta.v1.SetProjectPolicy.policy:type_name -> pontoon.meta.v1.VerdictPolicy
+	11, // 7: pontoon.meta.v1.Verdict.judgements:type_name -> pontoon.meta.v1.Judgement
+	29, // 8: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
+	11, // 9: pontoon.meta.v1.Verdict.former:type_name -> pontoon.meta.v1.Judgement
+	0,  // 10: pontoon.meta.v1.Judgement.result:type_name -> pontoon.meta.v1.SignatureResult
+	10, // 11: pontoon.meta.v1.PutVerdict.verdict:type_name -> pontoon.meta.v1.Verdict
+	1,  // 12: pontoon.meta.v1.Wanted.examination:type_name -> pontoon.meta.v1.Examination
+	29, // 13: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
+	13, // 14: pontoon.meta.v1.WantExaminations.wanted:type_name -> pontoon.meta.v1.Wanted
+	2,  // 15: pontoon.meta.v1.Revocation.what:type_name -> pontoon.meta.v1.Revoked
+	29, // 16: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
+	15, // 17: pontoon.meta.v1.Revocations.revocations:type_name -> pontoon.meta.v1.Revocation
+	15, // 18: pontoon.meta.v1.SetRevocation.revocation:type_name -> pontoon.meta.v1.Revocation
+	3,  // 19: pontoon.meta.v1.Finding.severity:type_name -> pontoon.meta.v1.Severity
+	4,  // 20: pontoon.meta.v1.Report.outcome:type_name -> pontoon.meta.v1.ScanOutcome
+	21, // 21: pontoon.meta.v1.Report.documents:type_name -> pontoon.meta.v1.Document
+	29, // 22: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
+	29, // 23: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
+	23, // 24: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
+	21, // 25: pontoon.meta.v1.AttachmentReport.documents:type_name -> pontoon.meta.v1.Document
+	18, // 26: pontoon.meta.v1.AttachmentReport.statements:type_name -> pontoon.meta.v1.Finding
+	3,  // 27: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
+	18, // 28: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
+	18, // 29: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
+	20, // 30: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
+	22, // 31: pontoon.meta.v1.PutReport.attachments:type_name -> pontoon.meta.v1.AttachmentReport
+	29, // 32: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
+	25, // 33: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
+	25, // 34: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_verdict_proto_init() }
@@ -2348,7 +2456,7 @@ func file_pontoon_meta_v1_verdict_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_verdict_proto_rawDesc), len(file_pontoon_meta_v1_verdict_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
