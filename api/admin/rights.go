@@ -43,6 +43,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
+		serve(adminv1connect.NewProjectPolicyServiceHandler)(newProjectPolicyService(c, history)),
 		serve(adminv1connect.NewWebhookServiceHandler)(newWebhookService(c)),
 		serve(adminv1connect.NewWebhookUpdateServiceHandler)(newWebhookUpdateService(c)),
 	}
@@ -171,6 +172,10 @@ var methods = map[string]method{
 	adminv1connect.VerdictServiceListExceptionsProcedure:   onNamed(policy.Pull),
 	adminv1connect.VerdictServiceSetExemptionProcedure:     onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_EXEMPT),
 	adminv1connect.VerdictServiceSetRevocationProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REVOKE_SIGNATURES),
+
+	adminv1connect.ProjectPolicyServiceGetProjectPolicyProcedure:    onNamed(policy.Review),
+	adminv1connect.ProjectPolicyServiceListProjectPoliciesProcedure: onNamed(policy.Review),
+	adminv1connect.ProjectPolicyServiceSetProjectPolicyProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),
 
 	adminv1connect.FeedServiceWatchEventsProcedure: onNamed(policy.Pull),
 

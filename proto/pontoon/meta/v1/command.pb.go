@@ -215,6 +215,7 @@ type Command struct {
 	//	*Command_SetScanners
 	//	*Command_PutReport
 	//	*Command_SetExemption
+	//	*Command_SetProjectPolicy
 	//	*Command_MeasureDay
 	//	*Command_RecordUpstream
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
@@ -1301,6 +1302,15 @@ func (x *Command) GetSetExemption() *SetExemption {
 	return nil
 }
 
+func (x *Command) GetSetProjectPolicy() *SetProjectPolicy {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetProjectPolicy); ok {
+			return x.SetProjectPolicy
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetMeasureDay() *MeasureDay {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_MeasureDay); ok {
@@ -1793,6 +1803,10 @@ type Command_SetExemption struct {
 	SetExemption *SetExemption `protobuf:"bytes,206,opt,name=set_exemption,json=setExemption,proto3,oneof"`
 }
 
+type Command_SetProjectPolicy struct {
+	SetProjectPolicy *SetProjectPolicy `protobuf:"bytes,320,opt,name=set_project_policy,json=setProjectPolicy,proto3,oneof"` // since version 10
+}
+
 type Command_MeasureDay struct {
 	MeasureDay *MeasureDay `protobuf:"bytes,225,opt,name=measure_day,json=measureDay,proto3,oneof"`
 }
@@ -2030,6 +2044,8 @@ func (*Command_SetScanners) isCommand_Kind() {}
 func (*Command_PutReport) isCommand_Kind() {}
 
 func (*Command_SetExemption) isCommand_Kind() {}
+
+func (*Command_SetProjectPolicy) isCommand_Kind() {}
 
 func (*Command_MeasureDay) isCommand_Kind() {}
 
@@ -5760,7 +5776,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x98@\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xec@\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5908,7 +5924,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\fset_scanners\x18\xcc\x01 \x01(\v2\x1c.pontoon.meta.v1.SetScannersH\x00R\vsetScanners\x12<\n" +
 	"\n" +
 	"put_report\x18\xcd\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
-	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12?\n" +
+	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12R\n" +
+	"\x12set_project_policy\x18\xc0\x02 \x01(\v2!.pontoon.meta.v1.SetProjectPolicyH\x00R\x10setProjectPolicy\x12?\n" +
 	"\vmeasure_day\x18\xe1\x01 \x01(\v2\x1b.pontoon.meta.v1.MeasureDayH\x00R\n" +
 	"measureDay\x12K\n" +
 	"\x0frecord_upstream\x18\xfa\x01 \x01(\v2\x1f.pontoon.meta.v1.RecordUpstreamH\x00R\x0erecordUpstreamB\x06\n" +
@@ -6367,23 +6384,24 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetScanners)(nil),             // 127: pontoon.meta.v1.SetScanners
 	(*PutReport)(nil),               // 128: pontoon.meta.v1.PutReport
 	(*SetExemption)(nil),            // 129: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),              // 130: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 131: pontoon.meta.v1.RecordUpstream
-	(*Provenance)(nil),              // 132: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 133: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 134: pontoon.meta.v1.Refusal
-	(*Settings)(nil),                // 135: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 136: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 137: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 138: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 139: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 140: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 141: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 142: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 143: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 144: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 145: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 146: pontoon.meta.v1.CycleOutcome
+	(*SetProjectPolicy)(nil),        // 130: pontoon.meta.v1.SetProjectPolicy
+	(*MeasureDay)(nil),              // 131: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 132: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),              // 133: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 134: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 135: pontoon.meta.v1.Refusal
+	(*Settings)(nil),                // 136: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 137: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 138: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 139: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 140: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 141: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 142: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 143: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 144: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 145: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 146: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 147: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6503,41 +6521,42 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	127, // 114: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
 	128, // 115: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
 	129, // 116: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	130, // 117: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	131, // 118: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	3,   // 119: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 120: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	132, // 121: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	133, // 122: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 123: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	134, // 124: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 125: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 126: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 127: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 128: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 129: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	135, // 130: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	136, // 131: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	137, // 132: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	138, // 133: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 134: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	139, // 135: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 136: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	140, // 137: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 138: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	141, // 139: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 140: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	142, // 141: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	143, // 142: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	144, // 143: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	145, // 144: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	146, // 145: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 146: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	147, // [147:147] is the sub-list for method output_type
-	147, // [147:147] is the sub-list for method input_type
-	147, // [147:147] is the sub-list for extension type_name
-	147, // [147:147] is the sub-list for extension extendee
-	0,   // [0:147] is the sub-list for field type_name
+	130, // 117: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	131, // 118: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	132, // 119: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 120: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 121: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	133, // 122: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	134, // 123: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 124: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	135, // 125: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 126: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 127: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 128: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 129: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 130: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	136, // 131: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	137, // 132: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	138, // 133: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	139, // 134: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 135: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	140, // 136: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 137: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	141, // 138: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 139: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	142, // 140: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 141: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	143, // 142: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	144, // 143: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	145, // 144: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	146, // 145: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	147, // 146: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 147: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	148, // [148:148] is the sub-list for method output_type
+	148, // [148:148] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6683,6 +6702,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SetScanners)(nil),
 		(*Command_PutReport)(nil),
 		(*Command_SetExemption)(nil),
+		(*Command_SetProjectPolicy)(nil),
 		(*Command_MeasureDay)(nil),
 		(*Command_RecordUpstream)(nil),
 	}
