@@ -253,6 +253,9 @@ func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
 	if t.work == 0 {
 		t.work = t.backfillTimeIndex()
 	}
+	if t.work == 0 {
+		t.work = reports{&t.change}.backfillSearchTerms()
+	}
 	return countResult(int64(t.work), t.work >= cleanupStep), nil
 }
 
@@ -263,7 +266,7 @@ func (r *rows) hasPendingCleanup() bool { return r.hasPrefix(dueKey(0, nil)) }
 // Chores returns the Tidy commands that have work to do now. Each does a limited amount, so call Chores again after
 // proposing them.
 func (v *View) Chores() (out []*metav1.Tidy, err error) {
-	if len(v.system.GetUnmetered()) > 0 || len(v.system.GetUnordered()) > 0 || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
+	if len(v.system.GetUnmetered()) > 0 || len(v.system.GetUnordered()) > 0 || v.needsSearchBackfill(v.system) || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
 		return []*metav1.Tidy{{}}, v.err
 	}
 	if v.hasPrefix(prefixKey(nil, rangeQuota)) {

@@ -214,6 +214,9 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 		row = t.finishScan(row, c.GetReport())
 	}
 	t.put(reportKey(nil, rangeReport, d, scanner), row)
+	if isolated && len(c.GetAdd())+len(c.GetRemove()) > 0 {
+		t.indexReport(d, scanner)
+	}
 	for _, repository := range t.repositoriesWith(c.GetRepository(), d) {
 		t.resolveRequest(repository, d)
 		t.announce(repository, d, scanner, added)
@@ -331,6 +334,7 @@ func (t reports) purge(d Digest) (work int) {
 		t.put(key, &metav1.Report{Scanner: row.GetScanner(), Counts: row.GetCounts(), Suppressed: row.GetSuppressed()})
 	} else {
 		t.del(key)
+		t.delIfExists(reportKey(nil, rangeSearchTerms, d, row.GetScanner()))
 	}
 	t.scheduleCleanupOf(d)
 	return len(batch)

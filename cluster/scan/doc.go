@@ -1,18 +1,19 @@
 // Package scan runs vulnerability scanners on images and stores their reports in the metadata store. It is a leader job.
 //
 // A scanner is a service that implements Harbor's adapter API (adapter.go), Trivy (trivy.go), or any program that prints
-// a report in the adapter API's format (command.go). Each scanner has its own pipeline, with a queue of three priorities:
+// a report in the adapter API's format (command.go). Each scanner has its own pipeline, with a queue of four priorities:
 //
-//	waiting tag updates ──► wanted ─┐
-//	events ───────────────► pushed ─┼─► workers ─► scanner ─► VEX ─► reports
-//	images in use ────────► rescan ─┘
+//	waiting tag updates ──► wanted ────┐
+//	events ───────────────► pushed ────┼─► workers ─► scanner ─► VEX ─► reports
+//	users' requests ──────► requested ─┤
+//	images in use ────────► rescan ────┘
 //
 // # Guarantees
 //
 //   - SCAN-1: The images to scan are derived from the metadata store alone, so a new leader finds the work that its
 //     predecessor left.
-//   - SCAN-2: Images that a tag update is waiting for are scanned first. With more than one worker, rescans never occupy
-//     all workers.
+//   - SCAN-2: Images that a tag update is waiting for are scanned first. With more than one worker, rescans and requests
+//     for whole repositories never occupy all workers.
 //   - SCAN-3: A scanner that is down, slow or faulty delays no other scanner and changes no stored vulnerability. The
 //     problem appears in the scanner's status or as a failed report. Output that is not recognizably a report on the
 //     image is never treated as a clean result.
@@ -26,6 +27,8 @@
 //   - SCAN-8: The missing layers of an image in a pull-through cache are fetched before its scan. If that fails, the scan
 //     fails.
 //   - SCAN-9: An adapter whose database is due for an update gets a scan request, even if nothing is pushed.
+//   - SCAN-10: A user's request stays in the metadata store until each scanner has tried each of its images once. Only
+//     images that lack a layer are skipped.
 //
 // # Non-guarantees
 //

@@ -38,9 +38,10 @@ type workItem struct {
 
 // The priorities of work items, most urgent first.
 const (
-	priorityWanted job.Priority = iota // a tag update is waiting for the report
-	priorityPushed                     // the image or one of its attachments has just changed
-	priorityRescan                     // rescans and retries
+	priorityWanted    job.Priority = iota // a tag update is waiting for the report
+	priorityPushed                        // the image or one of its attachments has just changed, or a user has requested its scan
+	priorityRequested                     // a user has requested the scan of a repository or project
+	priorityRescan                        // rescans and retries
 	numPriorities
 )
 
@@ -61,6 +62,8 @@ type pipeline struct {
 	vexIndex  vexIndex
 	failures  failureTracker
 	refresher refresher
+	requested requestedItems
+	progress  map[requestKey]*requestProgress
 }
 
 // health is the result of a scanner's last health check.
@@ -76,7 +79,10 @@ func newPipeline(c *Config, s Scanner, d driver) *pipeline {
 	queue := job.NewQueue(job.QueueConfig[workItem]{
 		Priorities: numPriorities, Limit: maxQueue, Conflict: func(a, b workItem) bool { return a.digest == b.digest },
 	})
-	return &pipeline{Config: c, Scanner: s, driver: d, queue: queue, checkNow: make(chan struct{}, 1), sweepNow: make(chan struct{}, 1)}
+	return &pipeline{
+		Config: c, Scanner: s, driver: d, queue: queue, checkNow: make(chan struct{}, 1), sweepNow: make(chan struct{}, 1),
+		progress: map[requestKey]*requestProgress{},
+	}
 }
 
 func signal(c chan<- struct{}) {
@@ -178,7 +184,7 @@ func (p *pipeline) updateHealth(info scannerInfo, err error) {
 	p.queue.Wake()
 }
 
-// runWorker processes items until ctx is done. A reserved worker does not take rescans (SCAN-2).
+// runWorker processes items until ctx is done. A reserved worker takes neither rescans nor the images of a large request (SCAN-2).
 func (p *pipeline) runWorker(ctx context.Context, reserved bool) {
 	limit := func() job.Priority {
 		switch h := p.health.Load(); {
@@ -187,7 +193,7 @@ func (p *pipeline) runWorker(ctx context.Context, reserved bool) {
 		case h.downReason != "":
 			return priorityWanted + 1 // waiting tag updates get a failed report; other items stay queued
 		case reserved:
-			return priorityRescan
+			return priorityRequested
 		}
 		return numPriorities
 	}

@@ -43,6 +43,9 @@ func (t *term) poll(ctx context.Context) error {
 			return err
 		})
 	}
+	if err == nil && t.isolated {
+		err = t.serveRequests(ctx)
+	}
 	for _, p := range t.pipelines {
 		p.queue.PromoteDue(time.Now())
 	}

@@ -97,8 +97,13 @@ func findMissingBlob(v *meta.View, item workItem, row *metav1.Manifest) (meta.Di
 
 // process brings an item's report up to date. It returns errors of the metadata and blob stores. Scanner errors go into
 // the report.
-func (p *pipeline) process(ctx context.Context, item workItem, priority job.Priority) error {
-	refresh := p.refresher.takeForced(item)
+func (p *pipeline) process(ctx context.Context, item workItem, priority job.Priority) (err error) {
+	refresh, asked := p.refresher.takeForced(item), p.requested.index(item)
+	defer func() {
+		if err == nil { // after an error, the item is retried
+			p.requested.remove(item, asked)
+		}
+	}()
 	m, err := p.read(ctx, item)
 	if err != nil {
 		return ignoreNotFound(err)
@@ -107,7 +112,7 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 	h := p.health.Load()
 	due := p.dueAt(m.report, h)
 	// A scan that failed before the image was pushed here failed in another repository, which may have lacked a layer.
-	if refresh || m.report.GetOutcome() == outcomeFailed && m.row.GetPushed().GetIndex() > m.report.GetTried().GetIndex() {
+	if refresh || asked > m.report.GetTried().GetIndex() || m.report.GetOutcome() == outcomeFailed && m.row.GetPushed().GetIndex() > m.report.GetTried().GetIndex() {
 		due = time.Time{}
 	}
 	switch {

@@ -1,0 +1,1 @@
+scan.request: A user requested the scan of an image, a repository or a project.

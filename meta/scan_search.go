@@ -1,0 +1,277 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// directLookups is the number of manifests whose search terms are looked up one by one. That is enough for a common
+	// term or a small scope. The search then reads the terms of all reports in sequence, which is far cheaper per report.
+	directLookups = 500
+	// fewCandidates is the number of reports up to which their repositories are looked up, instead of reading all manifests.
+	fewCandidates = 2000
+	// maxMatches and maxPreviewed limit the vulnerabilities of one image, with and without a search text.
+	maxMatches, maxPreviewed = 100, 3
+	// maxImageNames limits the tags of one image, and its indexes.
+	maxImageNames = 1000
+)
+
+// ImageQuery selects a page of images by their scan results.
+type ImageQuery struct {
+	SearchQuery
+	// Text is a vulnerability's ID, or whole words of a package's name. Case and punctuation are ignored. If it is empty,
+	// every vulnerability matches unless a trusted VEX statement suppresses it.
+	Text string
+	// Severity is the lowest severity that matches.
+	Severity metav1.Severity
+	// Unscanned selects the images without a completed scan instead.
+	Unscanned bool
+
+	// lookups and few override directLookups and fewCandidates in tests.
+	lookups, few int
+}
+
+// FoundImage is a single-platform image in a repository.
+type FoundImage struct {
+	Repository string
+	Digest     Digest
+	// Indexes contain the image. Tags are those of the image and of its indexes. Truncated is true if some are omitted.
+	Indexes   []Digest
+	Tags      []string
+	Truncated bool
+	// Platform is the name that an index gives the image, such as linux/arm64.
+	Platform string
+	// Reports has an entry for each scanner that covers the repository, as View.ReportIn returns it.
+	Reports []*metav1.Report
+	// Matches are the most severe matching vulnerabilities. More is true if there are others.
+	Matches []Match
+	More    bool
+}
+
+// Match is a vulnerability with the repository's VEX status, and the name of the exemption that applies to it, if any.
+type Match struct {
+	*metav1.Finding
+	Exemption string
+}
+
+// imageSearch holds the state of one call of Browser.Images.
+type imageSearch struct {
+	Browser
+	query  ImageQuery
+	filter findingFilter
+	now    int64
+	page   searchPage[FoundImage]
+	// indexed is true if a report without search terms has no vulnerabilities.
+	indexed bool
+	// scanners are the names of the scanners that cover repository.
+	repository string
+	scanners   []string
+}
+
+// Images returns a page of the images, tagged or not, in the repositories that the caller may pull from, sorted by
+// repository and digest. Exemptions are evaluated at the wall time now.
+func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
+	s := imageSearch{Browser: b, query: q, filter: newFindingFilter(q.Text, q.Severity), now: now, page: searchPage[FoundImage]{query: q.SearchQuery}}
+	if len(q.Text) > 2*maxName || s.filter.words == "" && strings.TrimSpace(q.Text) != "" {
+		return Page[FoundImage]{}, invalid(metav1.Noun_NOUN_SCANNER, "search: got %.80q, expected the ID of a vulnerability or the name of a package, such as CVE-2024-3094 or openssl", q.Text)
+	}
+	var after []byte
+	if q.Token != "" {
+		repository, digest, _ := strings.Cut(q.Token, "@")
+		d, err := ParseDigest(digest)
+		if err != nil || ParseRepository(repository) != nil {
+			return Page[FoundImage]{}, invalidSearchToken(q.Token)
+		}
+		after = append(addName(nil, repository), d...)
+	}
+	b.v.usePrivateCache()
+	s.indexed = b.v.searchIndexed()
+	if rest := s.searchDirectly(after); rest != nil {
+		s.searchCandidates(rest)
+	}
+	return s.page.Page, b.v.err
+}
+
+func (s *imageSearch) scannersOf(repository string) []string {
+	if repository != s.repository {
+		all, _ := s.v.ScannersOf(repository) // the error is kept in v.err
+		s.repository, s.scanners = repository, nil
+		for _, scanner := range all {
+			s.scanners = append(s.scanners, scanner.GetName())
+		}
+	}
+	return s.scanners
+}
+
+// searchDirectly examines the manifests one by one. If searchCandidates should take over, it returns the last one's key.
+func (s *imageSearch) searchDirectly(after []byte) (last []byte) {
+	left := cmp.Or(s.query.lookups, directLookups)
+	s.scanPullable(rangeManifest, s.query.Scope, after, func(repository string, rest, _ []byte) (skip, more bool) {
+		more = s.examine(repository, Digest(rest))
+		if left--; more && left <= 0 && s.indexed && !s.query.Unscanned {
+			last, more = append(addName(nil, repository), rest...), false
+		}
+		return !s.query.Unscanned && len(s.scannersOf(repository)) == 0, more
+	})
+	return last
+}
+
+// searchCandidates examines only the manifests whose search terms may match.
+func (s *imageSearch) searchCandidates(after []byte) {
+	candidates := map[Digest][]string{}
+	s.v.scan(prefixKey(nil, rangeSearchTerms), nil, func(k, terms []byte) bool {
+		if s.filter.mayMatch(terms) {
+			d, rest := cutDigest(k[1:])
+			scanner, _ := cutName(rest)
+			candidates[d] = append(candidates[d], scanner)
+		}
+		return true
+	})
+	// A report by the scanner of another project must not affect the page token.
+	visit := func(repository string, rest, _ []byte) (skip, more bool) {
+		covers := func(scanner string) bool { return slices.Contains(s.scannersOf(repository), scanner) }
+		return false, !slices.ContainsFunc(candidates[Digest(rest)], covers) || s.examine(repository, Digest(rest))
+	}
+	if len(candidates) > cmp.Or(s.query.few, fewCandidates) {
+		s.scanPullable(rangeManifest, s.query.Scope, after, visit)
+		return
+	}
+	for _, key := range s.manifestKeys(candidates, after) {
+		if repository, rest := cutName(key); s.mayPull(s.query.Scope, repository) {
+			if _, more := visit(repository, rest, nil); !more {
+				return
+			}
+		}
+	}
+}
+
+// manifestKeys returns the sorted keys, without the range's prefix, that the manifests have in any repository after a key.
+func (s *imageSearch) manifestKeys(manifests map[Digest][]string, after []byte) (keys [][]byte) {
+	var digests []string
+	for d := range manifests {
+		digests = append(digests, string(d))
+	}
+	slices.Sort(digests)
+	links := cursorSpanning(s.v, rangeReference, digests)
+	defer links.close()
+	for _, d := range digests {
+		for prefix := digestKey(nil, rangeReference, Digest(d)); links.advanceToPrefix(prefix); links.next() {
+			key := links.it.Key()[len(prefix):]
+			if _, manifest := cutName(key); string(manifest) == d && bytes.Compare(key, after) > 0 {
+				keys = append(keys, bytes.Clone(key))
+			}
+		}
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	return keys
+}
+
+// examine adds a manifest to the page if it matches, and reports whether the search goes on.
+func (s *imageSearch) examine(repository string, d Digest) bool {
+	return s.page.examine(repository+"@"+d.String(), func() (image FoundImage, found bool) {
+		image.Repository, image.Digest = repository, d
+		if s.query.Unscanned {
+			found = s.isUnscanned(repository, d)
+		} else {
+			s.addMatches(&image)
+			found = len(image.Matches) > 0
+		}
+		if found {
+			s.describe(&image)
+		}
+		return image, found
+	})
+}
+
+func (s *imageSearch) isUnscanned(repository string, d Digest) bool {
+	var results []scanResult
+	for _, scanner := range s.scannersOf(repository) {
+		results = append(results, scanResult{report: s.v.report(d, scanner)})
+	}
+	return !isScanned(results) && len(s.v.manifest(repository, d).GetChildren()) == 0 && s.v.natureIn(repository, d).runnable()
+}
+
+func (s *imageSearch) addMatches(image *FoundImage) {
+	limit := maxMatches
+	if s.filter.words == "" {
+		limit = maxPreviewed
+	}
+	var all []*metav1.Finding
+	for _, scanner := range s.scannersOf(image.Repository) {
+		if terms, found := s.v.raw(reportKey(nil, rangeSearchTerms, image.Digest, scanner)); found && s.filter.mayMatch(terms) || !found && !s.indexed {
+			all = append(all, s.matching(image, scanner, limit+1)...)
+		}
+	}
+	slices.SortStableFunc(all, bySeverity)
+	for _, f := range all {
+		switch {
+		case slices.ContainsFunc(image.Matches, func(m Match) bool { return compareFindingNames(m.Finding, f) == 0 }):
+		case len(image.Matches) == limit:
+			image.More = true
+		default:
+			exemption, _ := s.v.Exemption(image.Repository, image.Digest, image.Digest, f, s.now) // the error is kept in v.err
+			image.Matches = append(image.Matches, Match{f, exemption.GetName()})
+		}
+	}
+}
+
+// matching returns the first n matching vulnerabilities of a report.
+func (s *imageSearch) matching(image *FoundImage, scanner string, n int) (all []*metav1.Finding) {
+	prefix, statements := reportKey(nil, rangeFinding, image.Digest, scanner), s.v.attachments(image.Repository, image.Digest, scanner)
+	s.v.scanRange(prefix, prefixEnd(append(bytes.Clone(prefix), ^byte(s.filter.severity))), func(k, value []byte) bool {
+		if _, id, name := cutFindingKey(k[len(prefix):]); !s.filter.matches(id, name) {
+			return true
+		}
+		f := &metav1.Finding{}
+		s.v.decode(k, value, f)
+		statement := WithStatement(statements, f)
+		if f.Vex, f.VexHonoured = statement.GetVex(), statement.GetVexHonoured(); s.filter.words != "" || !f.GetVexHonoured() {
+			all = append(all, f)
+		}
+		return len(all) < n
+	})
+	return all
+}
+
+// describe adds the reports, indexes, tags and platform of an image.
+func (s *imageSearch) describe(image *FoundImage) {
+	v, repository := s.v, image.Repository
+	for _, scanner := range s.scannersOf(repository) {
+		report, _ := v.ReportIn(repository, image.Digest, scanner) // the error is kept in v.err
+		image.Reports = append(image.Reports, report)
+	}
+	lineage := walkRelatives(image.Digest, func(from Digest, n int) []Digest { return v.parents(repository, from, n) })
+	for _, d := range lineage.all {
+		image.Tags = append(image.Tags, v.tagsOf(repository, d, 1+maxImageNames-len(image.Tags))...)
+	}
+	image.Indexes = lineage.all[1:]
+	image.Truncated = lineage.cut || max(len(image.Tags), len(image.Indexes)) > maxImageNames
+	image.Tags, image.Indexes = image.Tags[:min(len(image.Tags), maxImageNames)], image.Indexes[:min(len(image.Indexes), maxImageNames)]
+	slices.Sort(image.Tags)
+	if len(image.Indexes) > 0 {
+		image.Platform = platformName(v.body(image.Indexes[0]), image.Digest)
+	}
+}
+
+// platformName returns the platform that the body of an index gives one of its manifests, or "".
+func platformName(body []byte, d Digest) string {
+	var index struct {
+		Manifests []struct {
+			Digest   string
+			Platform struct{ OS, Architecture, Variant string }
+		}
+	}
+	_ = json.Unmarshal(body, &index) // the name is optional, and a large index has no body here
+	for _, m := range index.Manifests {
+		if m.Digest == d.String() && m.Platform.OS != "" {
+			return Line(strings.TrimRight(m.Platform.OS+"/"+m.Platform.Architecture+"/"+m.Platform.Variant, "/"), 128)
+		}
+	}
+	return ""
+}
