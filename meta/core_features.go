@@ -22,7 +22,7 @@ var features = []feature{
 	// Other systems.
 	webhookFeature, remoteFeature, proxyFeature, upstreamFeature, mirrorFeature, mirrorUploadFeature, adoptionFeature,
 	// Signatures and vulnerabilities.
-	verdictFeature, reportFeature,
+	verdictFeature, reportFeature, searchFeature, scanRequestFeature,
 }
 
 // NewestVersion is the newest cluster version that this code supports (META-7).

@@ -36,6 +36,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewRepositoryServiceHandler)(&repositoryService{history, images, c.ReadOnly}),
 		serve(adminv1connect.NewResumeServiceHandler)(resumeService{c.Ledger, c.Sides}),
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
+		serve(adminv1connect.NewSecurityServiceHandler)(newSecurityService(c)),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}),
 		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
@@ -176,6 +177,11 @@ var methods = map[string]method{
 	adminv1connect.ProjectPolicyServiceGetProjectPolicyProcedure:    onNamed(policy.Review),
 	adminv1connect.ProjectPolicyServiceListProjectPoliciesProcedure: onNamed(policy.Review),
 	adminv1connect.ProjectPolicyServiceSetProjectPolicyProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),
+
+	adminv1connect.SecurityServiceSearchImagesProcedure:   onOwn(),
+	adminv1connect.SecurityServiceListViolationsProcedure: onOwn(),
+	adminv1connect.SecurityServiceGetScanStatusProcedure:  onOwn(),
+	adminv1connect.SecurityServiceRequestScanProcedure:    onNamed(policy.Push).auditEvent(metav1.Action_ACTION_REQUEST_SCAN),
 
 	adminv1connect.FeedServiceWatchEventsProcedure: onNamed(policy.Pull),
 

@@ -117,7 +117,7 @@ func (e *explanation) addReport(platform meta.Digest, scanner string) error {
 		Unlisted: row.GetOmitted() + row.GetSuppressed(),
 	}
 	if outcome := row.GetOutcome(); outcome != metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED {
-		r.Outcome, r.Duration = strings.ToLower(strings.TrimPrefix(outcome.String(), "SCAN_OUTCOME_")), durationpb.New(time.Duration(row.GetDuration()))
+		r.Outcome, r.Duration = outcomeName(outcome), durationpb.New(time.Duration(row.GetDuration()))
 	}
 	for _, c := range row.GetCounts() {
 		r.Unlisted += c.GetCount()
@@ -150,11 +150,7 @@ func (e *explanation) addFindings(platform meta.Digest, r *adminv1.ScanReport) e
 				return err
 			}
 			e.listed++
-			r.Findings = append(r.Findings, &adminv1.Vulnerability{
-				Id: f.GetId(), Severity: meta.SeverityName(f.GetSeverity()), Package: f.GetPackage(), Version: f.GetVersion(), Fixed: f.GetFixed(),
-				Title: f.GetTitle(), Link: f.GetLink(), FirstSeen: timestampOf(f.GetFirstSeen()), Exemption: exemption.GetName(),
-				Vex: meta.WithStatement(attachments, f).GetVex(), VexHonoured: meta.WithStatement(attachments, f).GetVexHonoured(),
-			})
+			r.Findings = append(r.Findings, vulnerabilityOf(f, meta.WithStatement(attachments, f), exemption.GetName()))
 		}
 		more = next
 	}
