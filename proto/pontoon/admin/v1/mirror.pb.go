@@ -150,7 +150,7 @@ func (x *UpdateMirrorResponse) GetRunRequested() bool {
 
 type CreateMirrorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PROJECT/NAME, where PROJECT is the project of the repositories, or NAME for **.
+	// PROJECT/NAME, where PROJECT is the project of the repositories, or NAME. The response has the full name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// If remote_repositories is empty, the repositories have the same names on the remote.
 	Rule          *v1.MirrorRule `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
@@ -266,7 +266,9 @@ func (x *CreateMirrorResponse) GetRoute() string {
 type ListMirrorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If set, only this mirror is listed, including its failures.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// If set without a name, only this project's mirrors are listed.
+	Project       string `protobuf:"bytes,2,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +306,13 @@ func (*ListMirrorsRequest) Descriptor() ([]byte, []int) {
 func (x *ListMirrorsRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *ListMirrorsRequest) GetProject() string {
+	if x != nil {
+		return x.Project
 	}
 	return ""
 }
@@ -1173,9 +1182,10 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\x06paused\x18\x03 \x01(\bR\x06paused\"@\n" +
 	"\x14CreateMirrorResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05route\x18\x02 \x01(\tR\x05route\"(\n" +
+	"\x05route\x18\x02 \x01(\tR\x05route\"B\n" +
 	"\x12ListMirrorsRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"I\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aproject\x18\x02 \x01(\tR\aproject\"I\n" +
 	"\x13ListMirrorsResponse\x122\n" +
 	"\amirrors\x18\x01 \x03(\v2\x18.pontoon.admin.v1.MirrorR\amirrors\"\x9b\x06\n" +
 	"\x06Mirror\x12\x12\n" +

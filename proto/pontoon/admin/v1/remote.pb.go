@@ -369,7 +369,9 @@ func (x *ChangeRemoteResponse) GetRemote() *Remote {
 }
 
 type ListRemotesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, only this project's remotes and the registry-wide remotes are listed.
+	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +404,13 @@ func (x *ListRemotesRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListRemotesRequest.ProtoReflect.Descriptor instead.
 func (*ListRemotesRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ListRemotesRequest) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
 }
 
 type ListRemotesResponse struct {
@@ -963,8 +972,9 @@ const file_pontoon_admin_v1_remote_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\bsettings\x18\x02 \x01(\v2 .pontoon.admin.v1.RemoteSettingsR\bsettings\"H\n" +
 	"\x14ChangeRemoteResponse\x120\n" +
-	"\x06remote\x18\x01 \x01(\v2\x18.pontoon.admin.v1.RemoteR\x06remote\"\x14\n" +
-	"\x12ListRemotesRequest\"I\n" +
+	"\x06remote\x18\x01 \x01(\v2\x18.pontoon.admin.v1.RemoteR\x06remote\".\n" +
+	"\x12ListRemotesRequest\x12\x18\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\"I\n" +
 	"\x13ListRemotesResponse\x122\n" +
 	"\aremotes\x18\x01 \x03(\v2\x18.pontoon.admin.v1.RemoteR\aremotes\"\xb7\x03\n" +
 	"\x06Remote\x12\x12\n" +

@@ -25,7 +25,9 @@ const (
 )
 
 type GetRetentionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, the response has this project's rules, schedule and runs. Needs command version 10.
+	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -60,6 +62,13 @@ func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_retention_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *GetRetentionRequest) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
 type GetRetentionResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Policy   *v1.RetentionPolicy    `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
@@ -68,9 +77,15 @@ type GetRetentionResponse struct {
 	// A human-readable reason why scheduled runs are waiting for a plan to be approved. Empty if they are not waiting.
 	Waiting string `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Newest first.
-	Runs          []*RetentionRun `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Runs []*RetentionRun `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty"`
+	// The project of the request. A node of an earlier release ignores the project and omits this field.
+	Project string `protobuf:"bytes,6,opt,name=project,proto3" json:"project,omitempty"`
+	// For a project, the registry-wide schedule, and the registry-wide rules that apply to it and that the caller may review.
+	RegistryPolicy *v1.RetentionPolicy `protobuf:"bytes,7,opt,name=registry_policy,json=registryPolicy,proto3" json:"registry_policy,omitempty"`
+	// The rules, as PROJECT/NAME, that SetRetention without a project keeps if the caller omits them.
+	SelfServiceRules []string `protobuf:"bytes,8,rep,name=self_service_rules,json=selfServiceRules,proto3" json:"self_service_rules,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetRetentionResponse) Reset() {
@@ -134,6 +149,27 @@ func (x *GetRetentionResponse) GetWaiting() string {
 func (x *GetRetentionResponse) GetRuns() []*RetentionRun {
 	if x != nil {
 		return x.Runs
+	}
+	return nil
+}
+
+func (x *GetRetentionResponse) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
+func (x *GetRetentionResponse) GetRegistryPolicy() *v1.RetentionPolicy {
+	if x != nil {
+		return x.RegistryPolicy
+	}
+	return nil
+}
+
+func (x *GetRetentionResponse) GetSelfServiceRules() []string {
+	if x != nil {
+		return x.SelfServiceRules
 	}
 	return nil
 }
@@ -220,8 +256,11 @@ type SetRetentionRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy *v1.RetentionPolicy    `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The revision that the caller last read.
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Preview       bool   `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Preview  bool   `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
+	// If set, the policy replaces only this project's rules, schedule and approval limit. Changes in other projects do not
+	// conflict with the revision. Needs command version 10: call GetRetention with the project first.
+	Project       string `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -275,6 +314,13 @@ func (x *SetRetentionRequest) GetPreview() bool {
 		return x.Preview
 	}
 	return false
+}
+
+func (x *SetRetentionRequest) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
 }
 
 type SetRetentionResponse struct {
@@ -331,7 +377,9 @@ type PlanRetentionRequest struct {
 	// Omit the tags that are kept.
 	OnlyRemoved bool `protobuf:"varint,3,opt,name=only_removed,json=onlyRemoved,proto3" json:"only_removed,omitempty"`
 	// Evaluate only this rule, and only the tags that it matches.
-	Once          *v1.RetentionRule `protobuf:"bytes,4,opt,name=once,proto3" json:"once,omitempty"`
+	Once *v1.RetentionRule `protobuf:"bytes,4,opt,name=once,proto3" json:"once,omitempty"`
+	// The project that policy belongs to, as in SetRetentionRequest.
+	Project       string `protobuf:"bytes,5,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +440,13 @@ func (x *PlanRetentionRequest) GetOnce() *v1.RetentionRule {
 		return x.Once
 	}
 	return nil
+}
+
+func (x *PlanRetentionRequest) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
 }
 
 type PlanRetentionResponse struct {
@@ -1409,31 +1464,37 @@ var File_pontoon_admin_v1_retention_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_retention_proto_rawDesc = "" +
 	"\n" +
-	" pontoon/admin/v1/retention.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\"\x15\n" +
-	"\x13GetRetentionRequest\"\xe3\x01\n" +
+	" pontoon/admin/v1/retention.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\"/\n" +
+	"\x13GetRetentionRequest\x12\x18\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\"\xf6\x02\n" +
 	"\x14GetRetentionResponse\x128\n" +
 	"\x06policy\x18\x01 \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x06policy\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12'\n" +
 	"\x03set\x18\x03 \x01(\v2\x15.pontoon.admin.v1.ActR\x03set\x12\x18\n" +
 	"\awaiting\x18\x04 \x01(\tR\awaiting\x122\n" +
-	"\x04runs\x18\x05 \x03(\v2\x1e.pontoon.admin.v1.RetentionRunR\x04runs\"\xd5\x01\n" +
+	"\x04runs\x18\x05 \x03(\v2\x1e.pontoon.admin.v1.RetentionRunR\x04runs\x12\x18\n" +
+	"\aproject\x18\x06 \x01(\tR\aproject\x12I\n" +
+	"\x0fregistry_policy\x18\a \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x0eregistryPolicy\x12,\n" +
+	"\x12self_service_rules\x18\b \x03(\tR\x10selfServiceRules\"\xd5\x01\n" +
 	"\fRetentionRun\x12+\n" +
 	"\x05begun\x18\x01 \x01(\v2\x15.pontoon.admin.v1.ActR\x05begun\x12+\n" +
 	"\x05ended\x18\x02 \x01(\v2\x15.pontoon.admin.v1.ActR\x05ended\x12-\n" +
 	"\x06undone\x18\x03 \x01(\v2\x15.pontoon.admin.v1.ActR\x06undone\x12\"\n" +
 	"\frepositories\x18\x04 \x01(\tR\frepositories\x12\x18\n" +
-	"\aremoved\x18\x05 \x01(\x03R\aremoved\"\x85\x01\n" +
+	"\aremoved\x18\x05 \x01(\x03R\aremoved\"\x9f\x01\n" +
 	"\x13SetRetentionRequest\x128\n" +
 	"\x06policy\x18\x01 \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x06policy\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
-	"\apreview\x18\x03 \x01(\bR\apreview\"2\n" +
+	"\apreview\x18\x03 \x01(\bR\apreview\x12\x18\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\"2\n" +
 	"\x14SetRetentionResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xcb\x01\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xe5\x01\n" +
 	"\x14PlanRetentionRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x128\n" +
 	"\x06policy\x18\x02 \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x06policy\x12!\n" +
 	"\fonly_removed\x18\x03 \x01(\bR\vonlyRemoved\x122\n" +
-	"\x04once\x18\x04 \x01(\v2\x1e.pontoon.meta.v1.RetentionRuleR\x04once\"\x87\x01\n" +
+	"\x04once\x18\x04 \x01(\v2\x1e.pontoon.meta.v1.RetentionRuleR\x04once\x12\x18\n" +
+	"\aproject\x18\x05 \x01(\tR\aproject\"\x87\x01\n" +
 	"\x15PlanRetentionResponse\x125\n" +
 	"\bverdicts\x18\x01 \x03(\v2\x19.pontoon.admin.v1.VerdictR\bverdicts\x127\n" +
 	"\asummary\x18\x02 \x01(\v2\x1d.pontoon.admin.v1.PlanSummaryR\asummary\"\xe7\x01\n" +
@@ -1574,50 +1635,51 @@ var file_pontoon_admin_v1_retention_proto_depIdxs = []int32{
 	21, // 0: pontoon.admin.v1.GetRetentionResponse.policy:type_name -> pontoon.meta.v1.RetentionPolicy
 	22, // 1: pontoon.admin.v1.GetRetentionResponse.set:type_name -> pontoon.admin.v1.Act
 	2,  // 2: pontoon.admin.v1.GetRetentionResponse.runs:type_name -> pontoon.admin.v1.RetentionRun
-	22, // 3: pontoon.admin.v1.RetentionRun.begun:type_name -> pontoon.admin.v1.Act
-	22, // 4: pontoon.admin.v1.RetentionRun.ended:type_name -> pontoon.admin.v1.Act
-	22, // 5: pontoon.admin.v1.RetentionRun.undone:type_name -> pontoon.admin.v1.Act
-	21, // 6: pontoon.admin.v1.SetRetentionRequest.policy:type_name -> pontoon.meta.v1.RetentionPolicy
-	21, // 7: pontoon.admin.v1.PlanRetentionRequest.policy:type_name -> pontoon.meta.v1.RetentionPolicy
-	23, // 8: pontoon.admin.v1.PlanRetentionRequest.once:type_name -> pontoon.meta.v1.RetentionRule
-	7,  // 9: pontoon.admin.v1.PlanRetentionResponse.verdicts:type_name -> pontoon.admin.v1.Verdict
-	8,  // 10: pontoon.admin.v1.PlanRetentionResponse.summary:type_name -> pontoon.admin.v1.PlanSummary
-	24, // 11: pontoon.admin.v1.Verdict.pushed:type_name -> google.protobuf.Timestamp
-	25, // 12: pontoon.admin.v1.PlanSummary.era:type_name -> pontoon.meta.v1.Era
-	23, // 13: pontoon.admin.v1.PlanSummary.once:type_name -> pontoon.meta.v1.RetentionRule
-	8,  // 14: pontoon.admin.v1.ApplyRetentionRequest.plan:type_name -> pontoon.admin.v1.PlanSummary
-	7,  // 15: pontoon.admin.v1.ApplyRetentionRequest.verdicts:type_name -> pontoon.admin.v1.Verdict
-	7,  // 16: pontoon.admin.v1.ApplyRetentionResponse.spared:type_name -> pontoon.admin.v1.Verdict
-	13, // 17: pontoon.admin.v1.ListQuotasResponse.projects:type_name -> pontoon.admin.v1.ProjectQuota
-	26, // 18: pontoon.admin.v1.ProjectQuota.quota:type_name -> pontoon.meta.v1.Quota
-	26, // 19: pontoon.admin.v1.SetQuotaRequest.quota:type_name -> pontoon.meta.v1.Quota
-	13, // 20: pontoon.admin.v1.SetQuotaResponse.project:type_name -> pontoon.admin.v1.ProjectQuota
-	18, // 21: pontoon.admin.v1.ListPinsResponse.pins:type_name -> pontoon.admin.v1.Pin
-	22, // 22: pontoon.admin.v1.Pin.set:type_name -> pontoon.admin.v1.Act
-	24, // 23: pontoon.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	27, // 24: pontoon.admin.v1.SetPinRequest.ttl:type_name -> google.protobuf.Duration
-	18, // 25: pontoon.admin.v1.SetPinResponse.pin:type_name -> pontoon.admin.v1.Pin
-	0,  // 26: pontoon.admin.v1.RetentionService.GetRetention:input_type -> pontoon.admin.v1.GetRetentionRequest
-	3,  // 27: pontoon.admin.v1.RetentionService.SetRetention:input_type -> pontoon.admin.v1.SetRetentionRequest
-	5,  // 28: pontoon.admin.v1.RetentionService.PlanRetention:input_type -> pontoon.admin.v1.PlanRetentionRequest
-	9,  // 29: pontoon.admin.v1.RetentionService.ApplyRetention:input_type -> pontoon.admin.v1.ApplyRetentionRequest
-	11, // 30: pontoon.admin.v1.QuotaService.ListQuotas:input_type -> pontoon.admin.v1.ListQuotasRequest
-	14, // 31: pontoon.admin.v1.QuotaService.SetQuota:input_type -> pontoon.admin.v1.SetQuotaRequest
-	16, // 32: pontoon.admin.v1.PinService.ListPins:input_type -> pontoon.admin.v1.ListPinsRequest
-	19, // 33: pontoon.admin.v1.PinService.SetPin:input_type -> pontoon.admin.v1.SetPinRequest
-	1,  // 34: pontoon.admin.v1.RetentionService.GetRetention:output_type -> pontoon.admin.v1.GetRetentionResponse
-	4,  // 35: pontoon.admin.v1.RetentionService.SetRetention:output_type -> pontoon.admin.v1.SetRetentionResponse
-	6,  // 36: pontoon.admin.v1.RetentionService.PlanRetention:output_type -> pontoon.admin.v1.PlanRetentionResponse
-	10, // 37: pontoon.admin.v1.RetentionService.ApplyRetention:output_type -> pontoon.admin.v1.ApplyRetentionResponse
-	12, // 38: pontoon.admin.v1.QuotaService.ListQuotas:output_type -> pontoon.admin.v1.ListQuotasResponse
-	15, // 39: pontoon.admin.v1.QuotaService.SetQuota:output_type -> pontoon.admin.v1.SetQuotaResponse
-	17, // 40: pontoon.admin.v1.PinService.ListPins:output_type -> pontoon.admin.v1.ListPinsResponse
-	20, // 41: pontoon.admin.v1.PinService.SetPin:output_type -> pontoon.admin.v1.SetPinResponse
-	34, // [34:42] is the sub-list for method output_type
-	26, // [26:34] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	21, // 3: pontoon.admin.v1.GetRetentionResponse.registry_policy:type_name -> pontoon.meta.v1.RetentionPolicy
+	22, // 4: pontoon.admin.v1.RetentionRun.begun:type_name -> pontoon.admin.v1.Act
+	22, // 5: pontoon.admin.v1.RetentionRun.ended:type_name -> pontoon.admin.v1.Act
+	22, // 6: pontoon.admin.v1.RetentionRun.undone:type_name -> pontoon.admin.v1.Act
+	21, // 7: pontoon.admin.v1.SetRetentionRequest.policy:type_name -> pontoon.meta.v1.RetentionPolicy
+	21, // 8: pontoon.admin.v1.PlanRetentionRequest.policy:type_name -> pontoon.meta.v1.RetentionPolicy
+	23, // 9: pontoon.admin.v1.PlanRetentionRequest.once:type_name -> pontoon.meta.v1.RetentionRule
+	7,  // 10: pontoon.admin.v1.PlanRetentionResponse.verdicts:type_name -> pontoon.admin.v1.Verdict
+	8,  // 11: pontoon.admin.v1.PlanRetentionResponse.summary:type_name -> pontoon.admin.v1.PlanSummary
+	24, // 12: pontoon.admin.v1.Verdict.pushed:type_name -> google.protobuf.Timestamp
+	25, // 13: pontoon.admin.v1.PlanSummary.era:type_name -> pontoon.meta.v1.Era
+	23, // 14: pontoon.admin.v1.PlanSummary.once:type_name -> pontoon.meta.v1.RetentionRule
+	8,  // 15: pontoon.admin.v1.ApplyRetentionRequest.plan:type_name -> pontoon.admin.v1.PlanSummary
+	7,  // 16: pontoon.admin.v1.ApplyRetentionRequest.verdicts:type_name -> pontoon.admin.v1.Verdict
+	7,  // 17: pontoon.admin.v1.ApplyRetentionResponse.spared:type_name -> pontoon.admin.v1.Verdict
+	13, // 18: pontoon.admin.v1.ListQuotasResponse.projects:type_name -> pontoon.admin.v1.ProjectQuota
+	26, // 19: pontoon.admin.v1.ProjectQuota.quota:type_name -> pontoon.meta.v1.Quota
+	26, // 20: pontoon.admin.v1.SetQuotaRequest.quota:type_name -> pontoon.meta.v1.Quota
+	13, // 21: pontoon.admin.v1.SetQuotaResponse.project:type_name -> pontoon.admin.v1.ProjectQuota
+	18, // 22: pontoon.admin.v1.ListPinsResponse.pins:type_name -> pontoon.admin.v1.Pin
+	22, // 23: pontoon.admin.v1.Pin.set:type_name -> pontoon.admin.v1.Act
+	24, // 24: pontoon.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	27, // 25: pontoon.admin.v1.SetPinRequest.ttl:type_name -> google.protobuf.Duration
+	18, // 26: pontoon.admin.v1.SetPinResponse.pin:type_name -> pontoon.admin.v1.Pin
+	0,  // 27: pontoon.admin.v1.RetentionService.GetRetention:input_type -> pontoon.admin.v1.GetRetentionRequest
+	3,  // 28: pontoon.admin.v1.RetentionService.SetRetention:input_type -> pontoon.admin.v1.SetRetentionRequest
+	5,  // 29: pontoon.admin.v1.RetentionService.PlanRetention:input_type -> pontoon.admin.v1.PlanRetentionRequest
+	9,  // 30: pontoon.admin.v1.RetentionService.ApplyRetention:input_type -> pontoon.admin.v1.ApplyRetentionRequest
+	11, // 31: pontoon.admin.v1.QuotaService.ListQuotas:input_type -> pontoon.admin.v1.ListQuotasRequest
+	14, // 32: pontoon.admin.v1.QuotaService.SetQuota:input_type -> pontoon.admin.v1.SetQuotaRequest
+	16, // 33: pontoon.admin.v1.PinService.ListPins:input_type -> pontoon.admin.v1.ListPinsRequest
+	19, // 34: pontoon.admin.v1.PinService.SetPin:input_type -> pontoon.admin.v1.SetPinRequest
+	1,  // 35: pontoon.admin.v1.RetentionService.GetRetention:output_type -> pontoon.admin.v1.GetRetentionResponse
+	4,  // 36: pontoon.admin.v1.RetentionService.SetRetention:output_type -> pontoon.admin.v1.SetRetentionResponse
+	6,  // 37: pontoon.admin.v1.RetentionService.PlanRetention:output_type -> pontoon.admin.v1.PlanRetentionResponse
+	10, // 38: pontoon.admin.v1.RetentionService.ApplyRetention:output_type -> pontoon.admin.v1.ApplyRetentionResponse
+	12, // 39: pontoon.admin.v1.QuotaService.ListQuotas:output_type -> pontoon.admin.v1.ListQuotasResponse
+	15, // 40: pontoon.admin.v1.QuotaService.SetQuota:output_type -> pontoon.admin.v1.SetQuotaResponse
+	17, // 41: pontoon.admin.v1.PinService.ListPins:output_type -> pontoon.admin.v1.ListPinsResponse
+	20, // 42: pontoon.admin.v1.PinService.SetPin:output_type -> pontoon.admin.v1.SetPinResponse
+	35, // [35:43] is the sub-list for method output_type
+	27, // [27:35] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_retention_proto_init() }

@@ -25,7 +25,7 @@ const (
 
 type CreateWebhookRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PROJECT/NAME, where PROJECT is the project of the repositories, or NAME for **.
+	// PROJECT/NAME, where PROJECT is the project of the repositories, or NAME. The response has the full name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// A repository name or pattern.
 	Repositories string `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
@@ -441,8 +441,10 @@ func (x *CreateWebhookResponse) GetOptions() *WebhookOptions {
 
 type ListWebhooksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If set, only this webhook is listed, including its dead-lettered events.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// If set, only this webhook is listed, including its dead-lettered events and recent deliveries.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// If set without a name, only this project's webhooks are listed.
+	Project       string `protobuf:"bytes,2,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -480,6 +482,13 @@ func (*ListWebhooksRequest) Descriptor() ([]byte, []int) {
 func (x *ListWebhooksRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *ListWebhooksRequest) GetProject() string {
+	if x != nil {
+		return x.Project
 	}
 	return ""
 }
@@ -543,11 +552,13 @@ type Webhook struct {
 	State  string `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
 	Reason string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The age of the oldest pending event.
-	Lag           *durationpb.Duration   `protobuf:"bytes,10,opt,name=lag,proto3" json:"lag,omitempty"`
-	Delivered     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=delivered,proto3" json:"delivered,omitempty"`
-	SetAside      int32                  `protobuf:"varint,12,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	Events        []*SetAsideEvent       `protobuf:"bytes,13,rep,name=events,proto3" json:"events,omitempty"`
-	Options       *WebhookOptions        `protobuf:"bytes,14,opt,name=options,proto3" json:"options,omitempty"`
+	Lag       *durationpb.Duration   `protobuf:"bytes,10,opt,name=lag,proto3" json:"lag,omitempty"`
+	Delivered *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=delivered,proto3" json:"delivered,omitempty"`
+	SetAside  int32                  `protobuf:"varint,12,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
+	Events    []*SetAsideEvent       `protobuf:"bytes,13,rep,name=events,proto3" json:"events,omitempty"`
+	Options   *WebhookOptions        `protobuf:"bytes,14,opt,name=options,proto3" json:"options,omitempty"`
+	// The last 20 change events that were sent, newest first.
+	Deliveries    []*WebhookDelivery `protobuf:"bytes,15,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -680,6 +691,108 @@ func (x *Webhook) GetOptions() *WebhookOptions {
 	return nil
 }
 
+func (x *Webhook) GetDeliveries() []*WebhookDelivery {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+// WebhookDelivery is the latest result of sending one event.
+type WebhookDelivery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// When the event first had this result.
+	Time       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	Action     string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	Repository string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
+	Tag        string                 `protobuf:"bytes,5,opt,name=tag,proto3" json:"tag,omitempty"`
+	Accepted   bool                   `protobuf:"varint,6,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// The HTTP status, or the reason why there was no response.
+	Outcome       string `protobuf:"bytes,7,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WebhookDelivery) Reset() {
+	*x = WebhookDelivery{}
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WebhookDelivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WebhookDelivery) ProtoMessage() {}
+
+func (x *WebhookDelivery) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WebhookDelivery.ProtoReflect.Descriptor instead.
+func (*WebhookDelivery) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *WebhookDelivery) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *WebhookDelivery) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *WebhookDelivery) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *WebhookDelivery) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *WebhookDelivery) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+func (x *WebhookDelivery) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *WebhookDelivery) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
 type SetAsideEvent struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -696,7 +809,7 @@ type SetAsideEvent struct {
 
 func (x *SetAsideEvent) Reset() {
 	*x = SetAsideEvent{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +821,7 @@ func (x *SetAsideEvent) String() string {
 func (*SetAsideEvent) ProtoMessage() {}
 
 func (x *SetAsideEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +834,7 @@ func (x *SetAsideEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAsideEvent.ProtoReflect.Descriptor instead.
 func (*SetAsideEvent) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetAsideEvent) GetId() string {
@@ -782,7 +895,7 @@ type RemoveWebhookRequest struct {
 
 func (x *RemoveWebhookRequest) Reset() {
 	*x = RemoveWebhookRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +907,7 @@ func (x *RemoveWebhookRequest) String() string {
 func (*RemoveWebhookRequest) ProtoMessage() {}
 
 func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +920,7 @@ func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveWebhookRequest) GetName() string {
@@ -825,7 +938,7 @@ type RemoveWebhookResponse struct {
 
 func (x *RemoveWebhookResponse) Reset() {
 	*x = RemoveWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +950,7 @@ func (x *RemoveWebhookResponse) String() string {
 func (*RemoveWebhookResponse) ProtoMessage() {}
 
 func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +963,7 @@ func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{12}
 }
 
 type TestWebhookRequest struct {
@@ -862,7 +975,7 @@ type TestWebhookRequest struct {
 
 func (x *TestWebhookRequest) Reset() {
 	*x = TestWebhookRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +987,7 @@ func (x *TestWebhookRequest) String() string {
 func (*TestWebhookRequest) ProtoMessage() {}
 
 func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +1000,7 @@ func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookRequest.ProtoReflect.Descriptor instead.
 func (*TestWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TestWebhookRequest) GetName() string {
@@ -908,7 +1021,7 @@ type TestWebhookResponse struct {
 
 func (x *TestWebhookResponse) Reset() {
 	*x = TestWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1033,7 @@ func (x *TestWebhookResponse) String() string {
 func (*TestWebhookResponse) ProtoMessage() {}
 
 func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1046,7 @@ func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookResponse.ProtoReflect.Descriptor instead.
 func (*TestWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TestWebhookResponse) GetAccepted() bool {
@@ -963,7 +1076,7 @@ type ResendEventsRequest struct {
 
 func (x *ResendEventsRequest) Reset() {
 	*x = ResendEventsRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1088,7 @@ func (x *ResendEventsRequest) String() string {
 func (*ResendEventsRequest) ProtoMessage() {}
 
 func (x *ResendEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1101,7 @@ func (x *ResendEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResendEventsRequest.ProtoReflect.Descriptor instead.
 func (*ResendEventsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResendEventsRequest) GetName() string {
@@ -1021,7 +1134,7 @@ type ResendEventsResponse struct {
 
 func (x *ResendEventsResponse) Reset() {
 	*x = ResendEventsResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +1146,7 @@ func (x *ResendEventsResponse) String() string {
 func (*ResendEventsResponse) ProtoMessage() {}
 
 func (x *ResendEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +1159,7 @@ func (x *ResendEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResendEventsResponse.ProtoReflect.Descriptor instead.
 func (*ResendEventsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ResendEventsResponse) GetEvents() int32 {
@@ -1091,11 +1204,12 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\aheaders\x18\x03 \x03(\tR\aheaders\"g\n" +
 	"\x15CreateWebhookResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
-	"\aoptions\x18\x02 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\")\n" +
+	"\aoptions\x18\x02 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"C\n" +
 	"\x13ListWebhooksRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aproject\x18\x02 \x01(\tR\aproject\"M\n" +
 	"\x14ListWebhooksResponse\x125\n" +
-	"\bwebhooks\x18\x01 \x03(\v2\x19.pontoon.admin.v1.WebhookR\bwebhooks\"\x82\x04\n" +
+	"\bwebhooks\x18\x01 \x03(\v2\x19.pontoon.admin.v1.WebhookR\bwebhooks\"\xc5\x04\n" +
 	"\aWebhook\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x18\n" +
@@ -1111,7 +1225,20 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\tdelivered\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\tdelivered\x12\x1b\n" +
 	"\tset_aside\x18\f \x01(\x05R\bsetAside\x127\n" +
 	"\x06events\x18\r \x03(\v2\x1f.pontoon.admin.v1.SetAsideEventR\x06events\x12:\n" +
-	"\aoptions\x18\x0e \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"\xc7\x01\n" +
+	"\aoptions\x18\x0e \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\x12A\n" +
+	"\n" +
+	"deliveries\x18\x0f \x03(\v2!.pontoon.admin.v1.WebhookDeliveryR\n" +
+	"deliveries\"\xd1\x01\n" +
+	"\x0fWebhookDelivery\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x04 \x01(\tR\n" +
+	"repository\x12\x10\n" +
+	"\x03tag\x18\x05 \x01(\tR\x03tag\x12\x1a\n" +
+	"\baccepted\x18\x06 \x01(\bR\baccepted\x12\x18\n" +
+	"\aoutcome\x18\a \x01(\tR\aoutcome\"\xc7\x01\n" +
 	"\rSetAsideEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -1157,7 +1284,7 @@ func file_pontoon_admin_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_webhook_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_pontoon_admin_v1_webhook_proto_goTypes = []any{
 	(*CreateWebhookRequest)(nil),  // 0: pontoon.admin.v1.CreateWebhookRequest
 	(*WebhookOptions)(nil),        // 1: pontoon.admin.v1.WebhookOptions
@@ -1168,47 +1295,50 @@ var file_pontoon_admin_v1_webhook_proto_goTypes = []any{
 	(*ListWebhooksRequest)(nil),   // 6: pontoon.admin.v1.ListWebhooksRequest
 	(*ListWebhooksResponse)(nil),  // 7: pontoon.admin.v1.ListWebhooksResponse
 	(*Webhook)(nil),               // 8: pontoon.admin.v1.Webhook
-	(*SetAsideEvent)(nil),         // 9: pontoon.admin.v1.SetAsideEvent
-	(*RemoveWebhookRequest)(nil),  // 10: pontoon.admin.v1.RemoveWebhookRequest
-	(*RemoveWebhookResponse)(nil), // 11: pontoon.admin.v1.RemoveWebhookResponse
-	(*TestWebhookRequest)(nil),    // 12: pontoon.admin.v1.TestWebhookRequest
-	(*TestWebhookResponse)(nil),   // 13: pontoon.admin.v1.TestWebhookResponse
-	(*ResendEventsRequest)(nil),   // 14: pontoon.admin.v1.ResendEventsRequest
-	(*ResendEventsResponse)(nil),  // 15: pontoon.admin.v1.ResendEventsResponse
-	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*WebhookDelivery)(nil),       // 9: pontoon.admin.v1.WebhookDelivery
+	(*SetAsideEvent)(nil),         // 10: pontoon.admin.v1.SetAsideEvent
+	(*RemoveWebhookRequest)(nil),  // 11: pontoon.admin.v1.RemoveWebhookRequest
+	(*RemoveWebhookResponse)(nil), // 12: pontoon.admin.v1.RemoveWebhookResponse
+	(*TestWebhookRequest)(nil),    // 13: pontoon.admin.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),   // 14: pontoon.admin.v1.TestWebhookResponse
+	(*ResendEventsRequest)(nil),   // 15: pontoon.admin.v1.ResendEventsRequest
+	(*ResendEventsResponse)(nil),  // 16: pontoon.admin.v1.ResendEventsResponse
+	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_webhook_proto_depIdxs = []int32{
 	4,  // 0: pontoon.admin.v1.CreateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
 	1,  // 1: pontoon.admin.v1.CreateWebhookRequest.options:type_name -> pontoon.admin.v1.WebhookOptions
-	16, // 2: pontoon.admin.v1.WebhookOptions.timeout:type_name -> google.protobuf.Duration
+	17, // 2: pontoon.admin.v1.WebhookOptions.timeout:type_name -> google.protobuf.Duration
 	4,  // 3: pontoon.admin.v1.UpdateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
 	1,  // 4: pontoon.admin.v1.UpdateWebhookRequest.options:type_name -> pontoon.admin.v1.WebhookOptions
 	1,  // 5: pontoon.admin.v1.CreateWebhookResponse.options:type_name -> pontoon.admin.v1.WebhookOptions
 	8,  // 6: pontoon.admin.v1.ListWebhooksResponse.webhooks:type_name -> pontoon.admin.v1.Webhook
-	17, // 7: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
-	16, // 8: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
-	17, // 9: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
-	9,  // 10: pontoon.admin.v1.Webhook.events:type_name -> pontoon.admin.v1.SetAsideEvent
+	18, // 7: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
+	17, // 8: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
+	18, // 9: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
+	10, // 10: pontoon.admin.v1.Webhook.events:type_name -> pontoon.admin.v1.SetAsideEvent
 	1,  // 11: pontoon.admin.v1.Webhook.options:type_name -> pontoon.admin.v1.WebhookOptions
-	17, // 12: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
-	0,  // 13: pontoon.admin.v1.WebhookService.CreateWebhook:input_type -> pontoon.admin.v1.CreateWebhookRequest
-	6,  // 14: pontoon.admin.v1.WebhookService.ListWebhooks:input_type -> pontoon.admin.v1.ListWebhooksRequest
-	10, // 15: pontoon.admin.v1.WebhookService.RemoveWebhook:input_type -> pontoon.admin.v1.RemoveWebhookRequest
-	12, // 16: pontoon.admin.v1.WebhookService.TestWebhook:input_type -> pontoon.admin.v1.TestWebhookRequest
-	14, // 17: pontoon.admin.v1.WebhookService.ResendEvents:input_type -> pontoon.admin.v1.ResendEventsRequest
-	2,  // 18: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:input_type -> pontoon.admin.v1.UpdateWebhookRequest
-	5,  // 19: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
-	7,  // 20: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
-	11, // 21: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
-	13, // 22: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
-	15, // 23: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
-	3,  // 24: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:output_type -> pontoon.admin.v1.UpdateWebhookResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	9,  // 12: pontoon.admin.v1.Webhook.deliveries:type_name -> pontoon.admin.v1.WebhookDelivery
+	18, // 13: pontoon.admin.v1.WebhookDelivery.time:type_name -> google.protobuf.Timestamp
+	18, // 14: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
+	0,  // 15: pontoon.admin.v1.WebhookService.CreateWebhook:input_type -> pontoon.admin.v1.CreateWebhookRequest
+	6,  // 16: pontoon.admin.v1.WebhookService.ListWebhooks:input_type -> pontoon.admin.v1.ListWebhooksRequest
+	11, // 17: pontoon.admin.v1.WebhookService.RemoveWebhook:input_type -> pontoon.admin.v1.RemoveWebhookRequest
+	13, // 18: pontoon.admin.v1.WebhookService.TestWebhook:input_type -> pontoon.admin.v1.TestWebhookRequest
+	15, // 19: pontoon.admin.v1.WebhookService.ResendEvents:input_type -> pontoon.admin.v1.ResendEventsRequest
+	2,  // 20: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:input_type -> pontoon.admin.v1.UpdateWebhookRequest
+	5,  // 21: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
+	7,  // 22: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
+	12, // 23: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
+	14, // 24: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
+	16, // 25: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
+	3,  // 26: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:output_type -> pontoon.admin.v1.UpdateWebhookResponse
+	21, // [21:27] is the sub-list for method output_type
+	15, // [15:21] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_webhook_proto_init() }
@@ -1222,7 +1352,7 @@ func file_pontoon_admin_v1_webhook_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_webhook_proto_rawDesc), len(file_pontoon_admin_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -827,7 +827,7 @@ func (x *Tidy) GetProject() string {
 	return ""
 }
 
-// RetentionPolicy is the single row that contains all retention rules.
+// RetentionPolicy is a row of retention rules. The registry has one, and since version 10 each project may have one.
 type RetentionPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by name.
@@ -1039,10 +1039,10 @@ func (x *RetentionRule) GetDeleteReplaced() int64 {
 	return 0
 }
 
-// RetentionState is the single row with the runtime state of retention.
+// RetentionState is the row with the runtime state of the registry's or a project's retention.
 type RetentionState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Increases by one with each change of the policy.
+	// The registry's revision increases by one with each change of any policy. A project has the revision of its last change.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Set      *Stamp `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
 	// When, and in which incarnation, the clocks last agreed or a plan was last approved.
@@ -1057,7 +1057,11 @@ type RetentionState struct {
 	// Up to 100 projects that the last scheduled run skipped.
 	Waiting []string `protobuf:"bytes,8,rep,name=waiting,proto3" json:"waiting,omitempty"`
 	// A copy of the policy's schedule, so that frequent checks for a due run need not read the policy.
-	Schedule      string `protobuf:"bytes,9,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Schedule string `protobuf:"bytes,9,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	// How many of the registry's latest revisions changed only projects. Since version 10.
+	ProjectChanges uint64 `protobuf:"varint,10,opt,name=project_changes,json=projectChanges,proto3" json:"project_changes,omitempty"`
+	// The IDs of a project's stored runs, oldest first.
+	RunIds        []uint64 `protobuf:"varint,11,rep,packed,name=run_ids,json=runIds,proto3" json:"run_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1153,6 +1157,20 @@ func (x *RetentionState) GetSchedule() string {
 		return x.Schedule
 	}
 	return ""
+}
+
+func (x *RetentionState) GetProjectChanges() uint64 {
+	if x != nil {
+		return x.ProjectChanges
+	}
+	return 0
+}
+
+func (x *RetentionState) GetRunIds() []uint64 {
+	if x != nil {
+		return x.RunIds
+	}
+	return nil
 }
 
 // Era is a period in which the ages of tags are reliable. A recovery or a clock jump starts a new era.
@@ -1309,8 +1327,10 @@ func (x *Run) GetOnce() bool {
 type SetRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision that the actor read.
-	Revision      uint64           `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Policy        *RetentionPolicy `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
+	Revision uint64           `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Policy   *RetentionPolicy `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
+	// If set, only this project's rules are replaced, and the other fields of the policy are the project's. Since version 10.
+	Project       string `protobuf:"bytes,3,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,6 +1377,13 @@ func (x *SetRetention) GetPolicy() *RetentionPolicy {
 		return x.Policy
 	}
 	return nil
+}
+
+func (x *SetRetention) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
 }
 
 // BeginRun starts a retention run. An unscheduled run counts as an approval.
@@ -2070,7 +2097,7 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\fdelete_after\x18\f \x01(\x03H\x00R\vdeleteAfter\x88\x01\x01\x12,\n" +
 	"\x0fdelete_replaced\x18\r \x01(\x03H\x01R\x0edeleteReplaced\x88\x01\x01B\x0f\n" +
 	"\r_delete_afterB\x12\n" +
-	"\x10_delete_replaced\"\xe1\x02\n" +
+	"\x10_delete_replaced\"\xa3\x03\n" +
 	"\x0eRetentionState\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12(\n" +
 	"\x03set\x18\x02 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x120\n" +
@@ -2081,7 +2108,10 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"pulls_lost\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\tpullsLost\x12\x12\n" +
 	"\x04runs\x18\a \x01(\x05R\x04runs\x12\x18\n" +
 	"\awaiting\x18\b \x03(\tR\awaiting\x12\x1a\n" +
-	"\bschedule\x18\t \x01(\tR\bschedule\"J\n" +
+	"\bschedule\x18\t \x01(\tR\bschedule\x12'\n" +
+	"\x0fproject_changes\x18\n" +
+	" \x01(\x04R\x0eprojectChanges\x12\x17\n" +
+	"\arun_ids\x18\v \x03(\x04R\x06runIds\"J\n" +
 	"\x03Era\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12!\n" +
 	"\fclock_offset\x18\x02 \x01(\x03R\vclockOffset\"\x81\x02\n" +
@@ -2092,10 +2122,11 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\frepositories\x18\x04 \x01(\tR\frepositories\x12\x18\n" +
 	"\aremoved\x18\x05 \x01(\x03R\aremoved\x12.\n" +
 	"\x06undone\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\x06undone\x12\x12\n" +
-	"\x04once\x18\a \x01(\bR\x04once\"d\n" +
+	"\x04once\x18\a \x01(\bR\x04once\"~\n" +
 	"\fSetRetention\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x128\n" +
-	"\x06policy\x18\x02 \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x06policy\"\xa2\x01\n" +
+	"\x06policy\x18\x02 \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x06policy\x12\x18\n" +
+	"\aproject\x18\x03 \x01(\tR\aproject\"\xa2\x01\n" +
 	"\bBeginRun\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x1c\n" +
 	"\tscheduled\x18\x02 \x01(\bR\tscheduled\x12\x18\n" +

@@ -926,7 +926,9 @@ type WebhookStep struct {
 	Updated  uint64    `protobuf:"varint,8,opt,name=updated,proto3" json:"updated,omitempty"`
 	SetAside *SetAside `protobuf:"bytes,6,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	// The ID of a dead-lettered notice that has now been delivered.
-	Resent        string `protobuf:"bytes,7,opt,name=resent,proto3" json:"resent,omitempty"`
+	Resent string `protobuf:"bytes,7,opt,name=resent,proto3" json:"resent,omitempty"`
+	// The results since the previous step, oldest first. Since version 10.
+	Deliveries    []*Delivery `protobuf:"bytes,9,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1017,6 +1019,151 @@ func (x *WebhookStep) GetResent() string {
 	return ""
 }
 
+func (x *WebhookStep) GetDeliveries() []*Delivery {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+// RecentDeliveries is the row with a webhook's latest results, oldest first. Since version 10.
+type RecentDeliveries struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Deliveries    []*Delivery            `protobuf:"bytes,1,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecentDeliveries) Reset() {
+	*x = RecentDeliveries{}
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecentDeliveries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecentDeliveries) ProtoMessage() {}
+
+func (x *RecentDeliveries) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecentDeliveries.ProtoReflect.Descriptor instead.
+func (*RecentDeliveries) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *RecentDeliveries) GetDeliveries() []*Delivery {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+// Delivery is the result of sending one notice.
+type Delivery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Time          int64                  `protobuf:"varint,2,opt,name=time,proto3" json:"time,omitempty"`
+	Action        string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	Repository    string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
+	Tag           string                 `protobuf:"bytes,5,opt,name=tag,proto3" json:"tag,omitempty"`
+	Accepted      bool                   `protobuf:"varint,6,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	Outcome       string                 `protobuf:"bytes,7,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Delivery) Reset() {
+	*x = Delivery{}
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Delivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Delivery) ProtoMessage() {}
+
+func (x *Delivery) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_webhook_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
+func (*Delivery) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Delivery) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Delivery) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Delivery) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *Delivery) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *Delivery) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+func (x *Delivery) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *Delivery) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
 var File_pontoon_meta_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
@@ -1087,7 +1234,7 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\x04drop\x18\x03 \x01(\bR\x04drop\"\x10\n" +
 	"\x0eResumeWebhooks\"E\n" +
 	"\x0fAdvanceWebhooks\x122\n" +
-	"\x05steps\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.WebhookStepR\x05steps\"\xac\x02\n" +
+	"\x05steps\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.WebhookStepR\x05steps\"\xe7\x02\n" +
 	"\vWebhookStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12/\n" +
@@ -1096,7 +1243,24 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\x06sealed\x18\x05 \x01(\fR\x06sealed\x12\x18\n" +
 	"\aupdated\x18\b \x01(\x04R\aupdated\x126\n" +
 	"\tset_aside\x18\x06 \x01(\v2\x19.pontoon.meta.v1.SetAsideR\bsetAside\x12\x16\n" +
-	"\x06resent\x18\a \x01(\tR\x06resentBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\x06resent\x18\a \x01(\tR\x06resent\x129\n" +
+	"\n" +
+	"deliveries\x18\t \x03(\v2\x19.pontoon.meta.v1.DeliveryR\n" +
+	"deliveries\"M\n" +
+	"\x10RecentDeliveries\x129\n" +
+	"\n" +
+	"deliveries\x18\x01 \x03(\v2\x19.pontoon.meta.v1.DeliveryR\n" +
+	"deliveries\"\xae\x01\n" +
+	"\bDelivery\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x04 \x01(\tR\n" +
+	"repository\x12\x10\n" +
+	"\x03tag\x18\x05 \x01(\tR\x03tag\x12\x1a\n" +
+	"\baccepted\x18\x06 \x01(\bR\baccepted\x12\x18\n" +
+	"\aoutcome\x18\a \x01(\tR\aoutcomeBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_webhook_proto_rawDescOnce sync.Once
@@ -1110,49 +1274,53 @@ func file_pontoon_meta_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_webhook_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_pontoon_meta_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_pontoon_meta_v1_webhook_proto_goTypes = []any{
-	(*Webhook)(nil),         // 0: pontoon.meta.v1.Webhook
-	(*WebhookOptions)(nil),  // 1: pontoon.meta.v1.WebhookOptions
-	(*WebhookMaker)(nil),    // 2: pontoon.meta.v1.WebhookMaker
-	(*WebhookProgress)(nil), // 3: pontoon.meta.v1.WebhookProgress
-	(*CatchUp)(nil),         // 4: pontoon.meta.v1.CatchUp
-	(*Notice)(nil),          // 5: pontoon.meta.v1.Notice
-	(*SetAside)(nil),        // 6: pontoon.meta.v1.SetAside
-	(*CreateWebhook)(nil),   // 7: pontoon.meta.v1.CreateWebhook
-	(*UpdateWebhook)(nil),   // 8: pontoon.meta.v1.UpdateWebhook
-	(*RemoveWebhook)(nil),   // 9: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),   // 10: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),  // 11: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil), // 12: pontoon.meta.v1.AdvanceWebhooks
-	(*WebhookStep)(nil),     // 13: pontoon.meta.v1.WebhookStep
-	(*Stamp)(nil),           // 14: pontoon.meta.v1.Stamp
-	(*Limit)(nil),           // 15: pontoon.meta.v1.Limit
-	(*Cursor)(nil),          // 16: pontoon.meta.v1.Cursor
-	(*Event)(nil),           // 17: pontoon.meta.v1.Event
+	(*Webhook)(nil),          // 0: pontoon.meta.v1.Webhook
+	(*WebhookOptions)(nil),   // 1: pontoon.meta.v1.WebhookOptions
+	(*WebhookMaker)(nil),     // 2: pontoon.meta.v1.WebhookMaker
+	(*WebhookProgress)(nil),  // 3: pontoon.meta.v1.WebhookProgress
+	(*CatchUp)(nil),          // 4: pontoon.meta.v1.CatchUp
+	(*Notice)(nil),           // 5: pontoon.meta.v1.Notice
+	(*SetAside)(nil),         // 6: pontoon.meta.v1.SetAside
+	(*CreateWebhook)(nil),    // 7: pontoon.meta.v1.CreateWebhook
+	(*UpdateWebhook)(nil),    // 8: pontoon.meta.v1.UpdateWebhook
+	(*RemoveWebhook)(nil),    // 9: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),    // 10: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),   // 11: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),  // 12: pontoon.meta.v1.AdvanceWebhooks
+	(*WebhookStep)(nil),      // 13: pontoon.meta.v1.WebhookStep
+	(*RecentDeliveries)(nil), // 14: pontoon.meta.v1.RecentDeliveries
+	(*Delivery)(nil),         // 15: pontoon.meta.v1.Delivery
+	(*Stamp)(nil),            // 16: pontoon.meta.v1.Stamp
+	(*Limit)(nil),            // 17: pontoon.meta.v1.Limit
+	(*Cursor)(nil),           // 18: pontoon.meta.v1.Cursor
+	(*Event)(nil),            // 19: pontoon.meta.v1.Event
 }
 var file_pontoon_meta_v1_webhook_proto_depIdxs = []int32{
-	14, // 0: pontoon.meta.v1.Webhook.created:type_name -> pontoon.meta.v1.Stamp
+	16, // 0: pontoon.meta.v1.Webhook.created:type_name -> pontoon.meta.v1.Stamp
 	2,  // 1: pontoon.meta.v1.Webhook.maker:type_name -> pontoon.meta.v1.WebhookMaker
 	3,  // 2: pontoon.meta.v1.Webhook.progress:type_name -> pontoon.meta.v1.WebhookProgress
 	1,  // 3: pontoon.meta.v1.Webhook.options:type_name -> pontoon.meta.v1.WebhookOptions
-	15, // 4: pontoon.meta.v1.WebhookMaker.limit:type_name -> pontoon.meta.v1.Limit
+	17, // 4: pontoon.meta.v1.WebhookMaker.limit:type_name -> pontoon.meta.v1.Limit
 	5,  // 5: pontoon.meta.v1.WebhookProgress.accepted:type_name -> pontoon.meta.v1.Notice
 	4,  // 6: pontoon.meta.v1.WebhookProgress.catch_up:type_name -> pontoon.meta.v1.CatchUp
-	16, // 7: pontoon.meta.v1.CatchUp.through:type_name -> pontoon.meta.v1.Cursor
-	17, // 8: pontoon.meta.v1.Notice.event:type_name -> pontoon.meta.v1.Event
+	18, // 7: pontoon.meta.v1.CatchUp.through:type_name -> pontoon.meta.v1.Cursor
+	19, // 8: pontoon.meta.v1.Notice.event:type_name -> pontoon.meta.v1.Event
 	5,  // 9: pontoon.meta.v1.SetAside.notice:type_name -> pontoon.meta.v1.Notice
 	0,  // 10: pontoon.meta.v1.CreateWebhook.webhook:type_name -> pontoon.meta.v1.Webhook
 	0,  // 11: pontoon.meta.v1.UpdateWebhook.webhook:type_name -> pontoon.meta.v1.Webhook
 	13, // 12: pontoon.meta.v1.AdvanceWebhooks.steps:type_name -> pontoon.meta.v1.WebhookStep
-	16, // 13: pontoon.meta.v1.WebhookStep.cursor:type_name -> pontoon.meta.v1.Cursor
+	18, // 13: pontoon.meta.v1.WebhookStep.cursor:type_name -> pontoon.meta.v1.Cursor
 	3,  // 14: pontoon.meta.v1.WebhookStep.progress:type_name -> pontoon.meta.v1.WebhookProgress
 	6,  // 15: pontoon.meta.v1.WebhookStep.set_aside:type_name -> pontoon.meta.v1.SetAside
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	15, // 16: pontoon.meta.v1.WebhookStep.deliveries:type_name -> pontoon.meta.v1.Delivery
+	15, // 17: pontoon.meta.v1.RecentDeliveries.deliveries:type_name -> pontoon.meta.v1.Delivery
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_webhook_proto_init() }
@@ -1168,7 +1336,7 @@ func file_pontoon_meta_v1_webhook_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_webhook_proto_rawDesc), len(file_pontoon_meta_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -63,7 +63,7 @@ const (
 type RetentionServiceClient interface {
 	// GetRetention returns the rules and runs for the repositories that the caller may review.
 	GetRetention(context.Context, *v1.GetRetentionRequest) (*v1.GetRetentionResponse, error)
-	// SetRetention replaces the rules for the repositories that the caller administers.
+	// SetRetention replaces the rules for the repositories that the caller administers. Rule names are unique per project.
 	SetRetention(context.Context, *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error)
 	// PlanRetention evaluates each tag of the repositories that match a rule, without changing anything.
 	PlanRetention(context.Context, *v1.PlanRetentionRequest) (*connect.ServerStreamForClient[v1.PlanRetentionResponse], error)
@@ -155,7 +155,7 @@ func (c *retentionServiceClient) ApplyRetention(ctx context.Context, req *v1.App
 type RetentionServiceHandler interface {
 	// GetRetention returns the rules and runs for the repositories that the caller may review.
 	GetRetention(context.Context, *v1.GetRetentionRequest) (*v1.GetRetentionResponse, error)
-	// SetRetention replaces the rules for the repositories that the caller administers.
+	// SetRetention replaces the rules for the repositories that the caller administers. Rule names are unique per project.
 	SetRetention(context.Context, *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error)
 	// PlanRetention evaluates each tag of the repositories that match a rule, without changing anything.
 	PlanRetention(context.Context, *v1.PlanRetentionRequest, *connect.ServerStream[v1.PlanRetentionResponse]) error
