@@ -17,8 +17,8 @@ import (
 
 // caller is the identity of a request's sender. After a failed login, it is the identity that the sender claimed.
 type caller struct {
-	name, method, credential, rule string
-	failed, inSession              bool
+	name, subject, method, credential, rule string
+	failed, inSession                       bool
 }
 
 // NoteIdentity records the authenticated identity of a request for the access log and the audit log. It does nothing if
@@ -42,7 +42,7 @@ func NoteError(ctx context.Context, err error) {
 
 func noteCaller(ctx context.Context, id policy.Identity, failed bool) {
 	if state := requestStateOf(ctx); state != nil {
-		state.caller.Store(&caller{id.Name, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, failed, id.Session != ""})
+		state.caller.Store(&caller{id.Name, id.Subject, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, failed, id.Session != ""})
 	}
 }
 
@@ -104,6 +104,9 @@ func (s *Server) audit(r *http.Request, res *response) {
 	}
 	if deniedByRule && record.Tags == nil && failure.Names[1] != "" { // the tag that prevented the deletion of a digest
 		record.Tags = []string{failure.Names[1]}
+	}
+	if s.cfg.OnDenial != nil && failure != nil {
+		s.cfg.OnDenial(sender.subject, record, failure)
 	}
 	s.cfg.Audit(record)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/meta"
 
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
@@ -59,6 +60,9 @@ type Config struct {
 	AccessLogOff bool
 	// Audit, if set, receives the audit records of pulls, logins and rejected requests. It must not block.
 	Audit func(*auditv1.Record)
+	// OnDenial, if set together with Audit, receives the record of each failed request before Audit does. subject is the
+	// sender, or the existing account that a failed login named, and may be empty. It must not block or modify the record.
+	OnDenial func(subject string, record *auditv1.Record, failure *meta.Error)
 	// Pulls, if set, is notified of each successful pull.
 	Pulls Pulls
 	// SlowRequest is the threshold above which a request is logged as slow, with its phases. Time spent waiting for the

@@ -34,6 +34,8 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 	switch q.Order {
 	case LargestFirst:
 		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags cannot be sorted by size, only by name, version or time")
+	case LastPushedFirst, MostPulledFirst:
+		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: this order is for projects and repositories: sort tags by name, version or time")
 	case ByVersion, ByVersionDescending:
 		if n, limit := v.repository(repository).GetTags(), cmp.Or(q.sorted, MaxVersions); n > int64(limit) {
 			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG, "order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, limit)
@@ -87,7 +89,7 @@ func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], er
 	search, row, read := newSearch(q), &metav1.Repository{}, 0
 	b.scanListable(project, nil, false, func(name, value []byte) ([]byte, bool) {
 		if read++; search.matches(name) && b.v.decode(name, value, row) {
-			all = append(all, sortedRow[[]byte]{rankedKey(q.Order, string(name), row.GetCreated(), row.GetBytes()), bytes.Clone(value)})
+			all = append(all, sortedRow[[]byte]{rankedKey(q.Order, string(name), row), bytes.Clone(value)})
 		}
 		return nil, read <= q.sortLimit()
 	})
@@ -110,11 +112,24 @@ func rankBytes(o Order) int {
 	return 8
 }
 
+// ranked is the row of a project or repository.
+type ranked interface {
+	GetCreated() *metav1.Stamp
+	GetBytes() int64
+	GetLastPush() int64
+	GetPulls() int64
+}
+
 // rankedKey returns the sort key of a project or repository.
-func rankedKey(o Order, name string, created *metav1.Stamp, size int64) []byte {
-	rank := created.GetIndex()
-	if o == LargestFirst {
-		rank = uint64(size)
+func rankedKey(o Order, name string, row ranked) []byte {
+	rank := row.GetCreated().GetIndex()
+	switch o {
+	case LargestFirst:
+		rank = uint64(row.GetBytes())
+	case LastPushedFirst:
+		rank = uint64(row.GetLastPush())
+	case MostPulledFirst:
+		rank = uint64(row.GetPulls())
 	}
 	return append(binary.BigEndian.AppendUint64(nil, ^rank)[:rankBytes(o)], name...)
 }
@@ -185,7 +200,7 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 	}
 	all := make([]sortedRow[*metav1.Usage], 0, len(sums))
 	for name, sum := range sums {
-		all = append(all, sortedRow[*metav1.Usage]{rankedKey(q.Order, name, sum.GetCreated(), sum.GetBytes()), sum})
+		all = append(all, sortedRow[*metav1.Usage]{rankedKey(q.Order, name, sum), sum})
 	}
 	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true })
 	return p, cmp.Or(b.v.err, err)
@@ -203,6 +218,8 @@ func addRepository(sum *metav1.Usage, row *metav1.Repository) *metav1.Usage {
 	sum.Bytes += row.GetBytes()
 	sum.Manifests += row.GetManifests()
 	sum.Tags += row.GetTags()
+	sum.Pulls += row.GetPulls()
+	sum.LastPush = max(sum.GetLastPush(), row.GetLastPush())
 	return sum
 }
 

@@ -31,6 +31,9 @@ const (
 	// ByVersion is like ByName, but compares numbers by their value.
 	ByVersion
 	ByVersionDescending
+	// LastPushedFirst and MostPulledFirst are for projects and repositories.
+	LastPushedFirst
+	MostPulledFirst
 )
 
 func (o Order) byName() bool { return o == ByName || o == ByNameDescending }

@@ -49,6 +49,9 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 		row.Unordered = t.firstTag()
 	}
 	t.putSystem(row)
+	if current < versionOfSafeguards && next >= versionOfSafeguards {
+		t.startActivityBackfill()
+	}
 	t.markPullsLost() // earlier versions did not count all pulls
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.system.GetClusterId()})
 	return nil, nil

@@ -90,6 +90,7 @@ func (t *txn) putManifest(c *metav1.PutManifest) (*metav1.Result, error) {
 	}
 	t.ensureRepository(repository)
 	t.writeManifest(c, m, old, absent, t.pushedCopy(c, m, old))
+	t.recordPush(c)
 	for _, tag := range c.GetTags() {
 		if err := t.setTag(repository, tag, m.digest); err != nil {
 			return nil, err

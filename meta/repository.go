@@ -230,7 +230,8 @@ func (t *txn) dropGraces(repository string, limit int) int {
 }
 
 func (t *contents) dropRepositoryRow(name string) {
-	if deadline := t.repository(name).GetAbandoned(); deadline != 0 {
+	row := t.repository(name)
+	if deadline := row.GetAbandoned(); deadline != 0 {
 		t.buf.del(dueKey(deadline, nameKey(nil, rangeRepository, name)))
 	}
 	t.del(nameKey(nil, rangeRepository, name))
@@ -238,6 +239,7 @@ func (t *contents) dropRepositoryRow(name string) {
 	project := ProjectOf(name)
 	use := t.usage(project)
 	use.Repositories--
+	use.Pulls -= row.GetPulls()
 	if use.GetRepositories() == 0 {
 		t.del(nameKey(nil, rangeUsage, project))
 		quotas{t}.markReferenced(name, t.meter(project).GetUnnamed()) // otherwise the meter row would never be deleted

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/hex"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -252,6 +253,7 @@ func (t trash) emptyTrash(c *metav1.EmptyTrash) (*metav1.Result, error) {
 		return nil, err
 	}
 	var n int64
+	var lives []Life
 	for _, key := range c.GetValues() {
 		if len(key) == 0 || key[0] != rangeHistory || valueAt(key).Repository != c.GetRepository() {
 			return nil, invalid(metav1.Noun_NOUN_TAG, "values: one is not of repository %s", clip(c.GetRepository()))
@@ -259,8 +261,11 @@ func (t trash) emptyTrash(c *metav1.EmptyTrash) (*metav1.Result, error) {
 		if v := t.formerValue(key); hasClaim(v.FormerValue) {
 			t.release(v, metav1.Release_RELEASE_EMPTIED)
 			t.event(&metav1.Event{Action: metav1.Action_ACTION_EMPTY_TRASH, Repository: v.Repository, Tag: v.Tag, Before: v.GetDigest()})
-			n++
+			n, lives = n+1, append(lives, v.Life)
 		}
+	}
+	for _, l := range slices.Compact(lives) {
+		t.dropDescriptionIfEmptied(l)
 	}
 	return countResult(n, false), nil
 }
@@ -305,6 +310,7 @@ func (t trash) purgeLife(l Life) (work int) {
 		t.scheduleCleanup(l.key(rangeLife, ""))
 	} else {
 		t.del(l.key(rangeLife, ""))
+		t.dropDescription(l)
 	}
 	return work
 }

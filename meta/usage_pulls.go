@@ -34,6 +34,7 @@ func (t *txn) addPulls(c *metav1.AddPulls) (*metav1.Result, error) {
 			row.LastTime, row.LastIndex = t.clock, t.index
 		}
 		t.put(inRepository(nil, rangePulls, p.GetRepository(), d), row)
+		t.recordPulls(p.GetRepository(), d, p.GetCount())
 		byProject[ProjectOf(p.GetRepository())] += p.GetCount()
 		n++
 	}

@@ -33,6 +33,7 @@ func (b browseService) ListProjects(ctx context.Context, req *adminv1.ListProjec
 			p := &adminv1.Project{
 				Name: it.Name, Created: stampTime(it.GetCreated()), Verbs: b.allowedVerbs(v, it.Name+"/**"),
 				Repositories: it.GetRepositories(), Bytes: it.GetBytes(), Manifests: it.GetManifests(), Tags: it.GetTags(),
+				LastPushed: timestampOf(it.GetLastPush()), Pulls: it.GetPulls(),
 			}
 			if browser.ListsAll(it.Name) {
 				standing, readErr := v.Quotas().Of(it.Name)
@@ -139,6 +140,7 @@ func queryOf(req listRequest) (meta.Query, error) {
 		adminv1.Order_ORDER_UNSPECIFIED: meta.ByName, adminv1.Order_ORDER_NAME_DESCENDING: meta.ByNameDescending,
 		adminv1.Order_ORDER_NEWEST: meta.NewestFirst, adminv1.Order_ORDER_OLDEST: meta.OldestFirst, adminv1.Order_ORDER_LARGEST: meta.LargestFirst,
 		adminv1.Order_ORDER_VERSION: meta.ByVersion, adminv1.Order_ORDER_VERSION_DESCENDING: meta.ByVersionDescending,
+		adminv1.Order_ORDER_LAST_PUSHED: meta.LastPushedFirst, adminv1.Order_ORDER_MOST_PULLED: meta.MostPulledFirst,
 	}[req.GetOrder()]
 	if !known {
 		return meta.Query{}, invalid(metav1.Noun_NOUN_CURSOR, "order: got %d, which this release does not support", req.GetOrder())

@@ -72,6 +72,10 @@ func describeCall(r *auditv1.Record, request any) {
 		r.Repository = q.GetName()
 	case *adminv1.RemoveTagRequest:
 		r.Repository, r.Tags = q.GetRepository(), []string{q.GetTag()}
+	case *adminv1.SetDescriptionRequest: // the texts are too long for a record
+		r.Repository, request = q.GetRepository(), nil
+	case *adminv1.RemoveTagsRequest:
+		r.Repository, r.Tags = q.GetRepository(), q.GetTags()[:min(len(q.GetTags()), maxTagsPerBatch)]
 	case *adminv1.RemoveManifestRequest:
 		r.Repository, r.Digest = q.GetRepository(), q.GetDigest()
 	case *adminv1.PromoteRequest:

@@ -32,9 +32,11 @@ func (r *repositoryService) ListRepositories(ctx context.Context, req *adminv1.L
 	}
 	out := &adminv1.ListRepositoriesResponse{}
 	return out, viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
+		v.SkipHotRows() // the row cache is reserved for pulls
 		page, err := v.Browse(v.rights).Repositories(req.GetProject(), q)
 		for _, it := range page.Items {
-			out.Repositories = append(out.Repositories, repositoryOf(it.Name, it.Repository))
+			described, readErr := v.describeRepository(it)
+			out.Repositories, err = append(out.Repositories, described), cmp.Or(err, readErr)
 		}
 		out.NextPageToken, out.PreviousPageToken, out.Unfinished = page.Next, page.Previous, page.Unfinished
 		return err
@@ -54,8 +56,9 @@ func (r *repositoryService) ListTags(ctx context.Context, req *adminv1.ListTagsR
 		if err != nil {
 			return err
 		}
-		out.Repository, out.Verbs = repositoryOf(name, row), r.allowedVerbs(v, name)
 		var readErr error
+		out.Verbs = r.allowedVerbs(v, name)
+		out.Repository, readErr = v.describeRepository(meta.RepositoryItem{Name: name, Repository: row})
 		images, outlines := r.images.Reader(v.View, name), req.GetOutlines() && v.rights.Allows(policy.Pull, name)
 		if q.WithoutAttached = req.GetWithoutAttached(); outlines {
 			q.Full = images.Spent
@@ -65,7 +68,7 @@ func (r *repositoryService) ListTags(ctx context.Context, req *adminv1.ListTagsR
 			if readErr = cmp.Or(readErr, ctx.Err()); outlines && readErr == nil { // the console cancels a search on each keystroke
 				tag.Undeletable = v.tagDeleteDenial(name, it.Name, out.GetVerbs())
 				if tag.Outline, readErr = images.Outline(ctx, d); readErr == nil {
-					tag.Outline.Verdict, readErr = tagSummary(v.View, name, it.Name, d, now)
+					tag.Outline.Verdict, readErr = tagVerdict(v.View, name, it.Name, d, now)
 				}
 			}
 			return tag
@@ -116,13 +119,23 @@ func (r *repositoryService) ListManifests(ctx context.Context, req *adminv1.List
 
 func repositoryOf(name string, row *metav1.Repository) *adminv1.Repository {
 	return &adminv1.Repository{
-		Name:      name,
-		Created:   stampTime(row.GetCreated()),
-		Bytes:     row.GetBytes(),
-		Manifests: row.GetManifests(),
-		Tags:      row.GetTags(),
-		Proxied:   row.GetKind() == metav1.RepositoryKind_REPOSITORY_KIND_PROXY,
+		Name:       name,
+		Created:    stampTime(row.GetCreated()),
+		Bytes:      row.GetBytes(),
+		Manifests:  row.GetManifests(),
+		Tags:       row.GetTags(),
+		Proxied:    row.GetKind() == metav1.RepositoryKind_REPOSITORY_KIND_PROXY,
+		LastPushed: timestampOf(row.GetLastPush()),
+		Pulls:      row.GetPulls(),
 	}
+}
+
+// describeRepository is like repositoryOf, and adds the description.
+func (v callerView) describeRepository(it meta.RepositoryItem) (*adminv1.Repository, error) {
+	description, err := v.Description(it)
+	out := repositoryOf(it.Name, it.Repository)
+	out.Description = description.GetText()
+	return out, err
 }
 
 func tagOf(name string, row *metav1.Tag) *adminv1.Tag {

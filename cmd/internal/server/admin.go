@@ -27,6 +27,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 		Doctor: r.doctor, Audit: r.audit, Lifecycle: adminLifecycle(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy, Images: r.proxy,
 	}
 	c.Remotes, c.Store = r.remotes, r.imageConfigOpener()
+	c.Denials = r.denials
 	c.Signatures = r.adminSignatures()
 	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait

@@ -30,5 +30,6 @@ func (r *registry) openAudit(context.Context) error {
 	if host != nil {
 		r.audit.Serve(host.Registrar())
 	}
+	r.openDenials(c.Dial)
 	return r.metrics.WatchAudit(r.audit.Figures, r.audit.Lag)
 }

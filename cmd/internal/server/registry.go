@@ -29,6 +29,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/scan"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
+	"github.com/pontoon-registry/pontoon/cmd/internal/denials"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -64,6 +65,7 @@ type registry struct {
 	audit     *audit.Trail
 	auth      *auth.Authenticator
 	backup    *backups
+	denials   *denials.Log
 	doctor    *doctor.Node
 	egress    *egress.Dialer // filters the outbound connections of remotes, webhooks and scanners
 	gc        *garbageCollection

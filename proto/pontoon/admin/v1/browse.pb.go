@@ -179,7 +179,10 @@ type Project struct {
 	// public if anybody may pull from the whole project without a login, and otherwise private.
 	Visibility string `protobuf:"bytes,311,opt,name=visibility,proto3" json:"visibility,omitempty"`
 	// The user whose personal project this is, as user:NAME.
-	PersonalOf    string `protobuf:"bytes,312,opt,name=personal_of,json=personalOf,proto3" json:"personal_of,omitempty"`
+	PersonalOf string `protobuf:"bytes,312,opt,name=personal_of,json=personalOf,proto3" json:"personal_of,omitempty"`
+	// As in Repository, over the repositories that the caller may list.
+	LastPushed    *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=last_pushed,json=lastPushed,proto3" json:"last_pushed,omitempty"`
+	Pulls         int64                  `protobuf:"varint,21,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +292,20 @@ func (x *Project) GetPersonalOf() string {
 		return x.PersonalOf
 	}
 	return ""
+}
+
+func (x *Project) GetLastPushed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastPushed
+	}
+	return nil
+}
+
+func (x *Project) GetPulls() int64 {
+	if x != nil {
+		return x.Pulls
+	}
+	return 0
 }
 
 type DescribeImageRequest struct {
@@ -1008,7 +1025,7 @@ const file_pontoon_admin_v1_browse_proto_rawDesc = "" +
 	"\x14ListProjectsResponse\x125\n" +
 	"\bprojects\x18\x01 \x03(\v2\x19.pontoon.admin.v1.ProjectR\bprojects\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12.\n" +
-	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\"\xf1\x02\n" +
+	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\"\xc4\x03\n" +
 	"\aProject\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\"\n" +
@@ -1023,7 +1040,10 @@ const file_pontoon_admin_v1_browse_proto_rawDesc = "" +
 	"visibility\x18\xb7\x02 \x01(\tR\n" +
 	"visibility\x12 \n" +
 	"\vpersonal_of\x18\xb8\x02 \x01(\tR\n" +
-	"personalOf\"T\n" +
+	"personalOf\x12;\n" +
+	"\vlast_pushed\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastPushed\x12\x14\n" +
+	"\x05pulls\x18\x15 \x01(\x03R\x05pulls\"T\n" +
 	"\x14DescribeImageRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1145,29 +1165,30 @@ var file_pontoon_admin_v1_browse_proto_depIdxs = []int32{
 	2,  // 1: pontoon.admin.v1.ListProjectsResponse.projects:type_name -> pontoon.admin.v1.Project
 	13, // 2: pontoon.admin.v1.Project.created:type_name -> google.protobuf.Timestamp
 	14, // 3: pontoon.admin.v1.Project.quota:type_name -> pontoon.admin.v1.ProjectQuota
-	15, // 4: pontoon.admin.v1.DescribeImageResponse.manifest:type_name -> pontoon.admin.v1.Manifest
-	16, // 5: pontoon.admin.v1.DescribeImageResponse.tag:type_name -> pontoon.admin.v1.Tag
-	17, // 6: pontoon.admin.v1.DescribeImageResponse.outline:type_name -> pontoon.admin.v1.Outline
-	10, // 7: pontoon.admin.v1.DescribeImageResponse.annotations:type_name -> pontoon.admin.v1.DescribeImageResponse.AnnotationsEntry
-	5,  // 8: pontoon.admin.v1.DescribeImageResponse.layers:type_name -> pontoon.admin.v1.Layer
-	7,  // 9: pontoon.admin.v1.DescribeImageResponse.configuration:type_name -> pontoon.admin.v1.Configuration
-	9,  // 10: pontoon.admin.v1.DescribeImageResponse.referrers:type_name -> pontoon.admin.v1.Referrer
-	15, // 11: pontoon.admin.v1.DescribeImageResponse.indexes:type_name -> pontoon.admin.v1.Manifest
-	6,  // 12: pontoon.admin.v1.Layer.shared_with:type_name -> pontoon.admin.v1.Sharer
-	13, // 13: pontoon.admin.v1.Configuration.created:type_name -> google.protobuf.Timestamp
-	11, // 14: pontoon.admin.v1.Configuration.labels:type_name -> pontoon.admin.v1.Configuration.LabelsEntry
-	8,  // 15: pontoon.admin.v1.Configuration.chart:type_name -> pontoon.admin.v1.Chart
-	13, // 16: pontoon.admin.v1.Referrer.pushed:type_name -> google.protobuf.Timestamp
-	9,  // 17: pontoon.admin.v1.Referrer.referrers:type_name -> pontoon.admin.v1.Referrer
-	0,  // 18: pontoon.admin.v1.BrowseService.ListProjects:input_type -> pontoon.admin.v1.ListProjectsRequest
-	3,  // 19: pontoon.admin.v1.BrowseService.DescribeImage:input_type -> pontoon.admin.v1.DescribeImageRequest
-	1,  // 20: pontoon.admin.v1.BrowseService.ListProjects:output_type -> pontoon.admin.v1.ListProjectsResponse
-	4,  // 21: pontoon.admin.v1.BrowseService.DescribeImage:output_type -> pontoon.admin.v1.DescribeImageResponse
-	20, // [20:22] is the sub-list for method output_type
-	18, // [18:20] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	13, // 4: pontoon.admin.v1.Project.last_pushed:type_name -> google.protobuf.Timestamp
+	15, // 5: pontoon.admin.v1.DescribeImageResponse.manifest:type_name -> pontoon.admin.v1.Manifest
+	16, // 6: pontoon.admin.v1.DescribeImageResponse.tag:type_name -> pontoon.admin.v1.Tag
+	17, // 7: pontoon.admin.v1.DescribeImageResponse.outline:type_name -> pontoon.admin.v1.Outline
+	10, // 8: pontoon.admin.v1.DescribeImageResponse.annotations:type_name -> pontoon.admin.v1.DescribeImageResponse.AnnotationsEntry
+	5,  // 9: pontoon.admin.v1.DescribeImageResponse.layers:type_name -> pontoon.admin.v1.Layer
+	7,  // 10: pontoon.admin.v1.DescribeImageResponse.configuration:type_name -> pontoon.admin.v1.Configuration
+	9,  // 11: pontoon.admin.v1.DescribeImageResponse.referrers:type_name -> pontoon.admin.v1.Referrer
+	15, // 12: pontoon.admin.v1.DescribeImageResponse.indexes:type_name -> pontoon.admin.v1.Manifest
+	6,  // 13: pontoon.admin.v1.Layer.shared_with:type_name -> pontoon.admin.v1.Sharer
+	13, // 14: pontoon.admin.v1.Configuration.created:type_name -> google.protobuf.Timestamp
+	11, // 15: pontoon.admin.v1.Configuration.labels:type_name -> pontoon.admin.v1.Configuration.LabelsEntry
+	8,  // 16: pontoon.admin.v1.Configuration.chart:type_name -> pontoon.admin.v1.Chart
+	13, // 17: pontoon.admin.v1.Referrer.pushed:type_name -> google.protobuf.Timestamp
+	9,  // 18: pontoon.admin.v1.Referrer.referrers:type_name -> pontoon.admin.v1.Referrer
+	0,  // 19: pontoon.admin.v1.BrowseService.ListProjects:input_type -> pontoon.admin.v1.ListProjectsRequest
+	3,  // 20: pontoon.admin.v1.BrowseService.DescribeImage:input_type -> pontoon.admin.v1.DescribeImageRequest
+	1,  // 21: pontoon.admin.v1.BrowseService.ListProjects:output_type -> pontoon.admin.v1.ListProjectsResponse
+	4,  // 22: pontoon.admin.v1.BrowseService.DescribeImage:output_type -> pontoon.admin.v1.DescribeImageResponse
+	21, // [21:23] is the sub-list for method output_type
+	19, // [19:21] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_browse_proto_init() }

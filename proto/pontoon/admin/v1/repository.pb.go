@@ -38,6 +38,9 @@ const (
 	// them.
 	Order_ORDER_VERSION            Order = 5
 	Order_ORDER_VERSION_DESCENDING Order = 6
+	// By last push, most recent first, and by pulls, most first. Not available for tags.
+	Order_ORDER_LAST_PUSHED Order = 7
+	Order_ORDER_MOST_PULLED Order = 8
 )
 
 // Enum value maps for Order.
@@ -50,6 +53,8 @@ var (
 		4: "ORDER_LARGEST",
 		5: "ORDER_VERSION",
 		6: "ORDER_VERSION_DESCENDING",
+		7: "ORDER_LAST_PUSHED",
+		8: "ORDER_MOST_PULLED",
 	}
 	Order_value = map[string]int32{
 		"ORDER_UNSPECIFIED":        0,
@@ -59,6 +64,8 @@ var (
 		"ORDER_LARGEST":            4,
 		"ORDER_VERSION":            5,
 		"ORDER_VERSION_DESCENDING": 6,
+		"ORDER_LAST_PUSHED":        7,
+		"ORDER_MOST_PULLED":        8,
 	}
 )
 
@@ -306,7 +313,13 @@ type Repository struct {
 	Manifests int64 `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	Tags      int64 `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
 	// True if all of the repository's content was fetched by a pull-through cache.
-	Proxied       bool `protobuf:"varint,6,opt,name=proxied,proto3" json:"proxied,omitempty"`
+	Proxied bool `protobuf:"varint,6,opt,name=proxied,proto3" json:"proxied,omitempty"`
+	// The last push of an image, and the number of pulls. Signatures, attachments and the untagged platforms of an index are
+	// not counted. Nodes report pulls periodically. Both are absent before command version 10.
+	LastPushed *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_pushed,json=lastPushed,proto3" json:"last_pushed,omitempty"`
+	Pulls      int64                  `protobuf:"varint,8,opt,name=pulls,proto3" json:"pulls,omitempty"`
+	// One line of untrusted text. Set by ListRepositories and ListTags.
+	Description   string `protobuf:"bytes,9,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +394,27 @@ func (x *Repository) GetProxied() bool {
 		return x.Proxied
 	}
 	return false
+}
+
+func (x *Repository) GetLastPushed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastPushed
+	}
+	return nil
+}
+
+func (x *Repository) GetPulls() int64 {
+	if x != nil {
+		return x.Pulls
+	}
+	return 0
+}
+
+func (x *Repository) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
 }
 
 type ListTagsRequest struct {
@@ -1661,7 +1695,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x04 \x01(\bR\n" +
-	"unfinished\"\xb8\x01\n" +
+	"unfinished\"\xad\x02\n" +
 	"\n" +
 	"Repository\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
@@ -1669,7 +1703,11 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1c\n" +
 	"\tmanifests\x18\x04 \x01(\x03R\tmanifests\x12\x12\n" +
 	"\x04tags\x18\x05 \x01(\x03R\x04tags\x12\x18\n" +
-	"\aproxied\x18\x06 \x01(\bR\aproxied\"\xfb\x01\n" +
+	"\aproxied\x18\x06 \x01(\bR\aproxied\x12;\n" +
+	"\vlast_pushed\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastPushed\x12\x14\n" +
+	"\x05pulls\x18\b \x01(\x03R\x05pulls\x12 \n" +
+	"\vdescription\x18\t \x01(\tR\vdescription\"\xfb\x01\n" +
 	"\x0fListTagsRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1794,7 +1832,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05whole\x18\a \x01(\bR\x05whole\x12\x1a\n" +
-	"\battached\x18\b \x01(\bR\battached*\xa1\x01\n" +
+	"\battached\x18\b \x01(\bR\battached*\xcf\x01\n" +
 	"\x05Order\x12\x15\n" +
 	"\x11ORDER_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ORDER_NAME_DESCENDING\x10\x01\x12\x10\n" +
@@ -1802,7 +1840,9 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\fORDER_OLDEST\x10\x03\x12\x11\n" +
 	"\rORDER_LARGEST\x10\x04\x12\x11\n" +
 	"\rORDER_VERSION\x10\x05\x12\x1c\n" +
-	"\x18ORDER_VERSION_DESCENDING\x10\x06*\x7f\n" +
+	"\x18ORDER_VERSION_DESCENDING\x10\x06\x12\x15\n" +
+	"\x11ORDER_LAST_PUSHED\x10\a\x12\x15\n" +
+	"\x11ORDER_MOST_PULLED\x10\b*\x7f\n" +
 	"\tImageKind\x12\x1a\n" +
 	"\x16IMAGE_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10IMAGE_KIND_IMAGE\x10\x01\x12\x14\n" +
@@ -1859,43 +1899,44 @@ var file_pontoon_admin_v1_repository_proto_depIdxs = []int32{
 	0,  // 0: pontoon.admin.v1.ListRepositoriesRequest.order:type_name -> pontoon.admin.v1.Order
 	4,  // 1: pontoon.admin.v1.ListRepositoriesResponse.repositories:type_name -> pontoon.admin.v1.Repository
 	19, // 2: pontoon.admin.v1.Repository.created:type_name -> google.protobuf.Timestamp
-	0,  // 3: pontoon.admin.v1.ListTagsRequest.order:type_name -> pontoon.admin.v1.Order
-	7,  // 4: pontoon.admin.v1.ListTagsResponse.tags:type_name -> pontoon.admin.v1.Tag
-	4,  // 5: pontoon.admin.v1.ListTagsResponse.repository:type_name -> pontoon.admin.v1.Repository
-	19, // 6: pontoon.admin.v1.Tag.pushed:type_name -> google.protobuf.Timestamp
-	8,  // 7: pontoon.admin.v1.Tag.outline:type_name -> pontoon.admin.v1.Outline
-	1,  // 8: pontoon.admin.v1.Outline.kind:type_name -> pontoon.admin.v1.ImageKind
-	9,  // 9: pontoon.admin.v1.Outline.platforms:type_name -> pontoon.admin.v1.Platform
-	19, // 10: pontoon.admin.v1.Outline.last_pulled:type_name -> google.protobuf.Timestamp
-	20, // 11: pontoon.admin.v1.Outline.verdict:type_name -> pontoon.admin.v1.TagVerdict
-	12, // 12: pontoon.admin.v1.ListManifestsResponse.manifests:type_name -> pontoon.admin.v1.Manifest
-	19, // 13: pontoon.admin.v1.Manifest.pushed:type_name -> google.protobuf.Timestamp
-	4,  // 14: pontoon.admin.v1.RemoveRepositoryResponse.repository:type_name -> pontoon.admin.v1.Repository
-	21, // 15: pontoon.admin.v1.RemoveRepositoryResponse.erasure:type_name -> pontoon.admin.v1.Erasure
-	19, // 16: pontoon.admin.v1.RemoveRepositoryResponse.held_until:type_name -> google.protobuf.Timestamp
-	7,  // 17: pontoon.admin.v1.RemoveTagResponse.tag:type_name -> pontoon.admin.v1.Tag
-	21, // 18: pontoon.admin.v1.RemoveTagResponse.erasure:type_name -> pontoon.admin.v1.Erasure
-	19, // 19: pontoon.admin.v1.RemoveTagResponse.held_until:type_name -> google.protobuf.Timestamp
-	12, // 20: pontoon.admin.v1.RemoveManifestResponse.manifest:type_name -> pontoon.admin.v1.Manifest
-	21, // 21: pontoon.admin.v1.RemoveManifestResponse.erasure:type_name -> pontoon.admin.v1.Erasure
-	19, // 22: pontoon.admin.v1.RemoveManifestResponse.held_until:type_name -> google.protobuf.Timestamp
-	2,  // 23: pontoon.admin.v1.RepositoryService.ListRepositories:input_type -> pontoon.admin.v1.ListRepositoriesRequest
-	5,  // 24: pontoon.admin.v1.RepositoryService.ListTags:input_type -> pontoon.admin.v1.ListTagsRequest
-	10, // 25: pontoon.admin.v1.RepositoryService.ListManifests:input_type -> pontoon.admin.v1.ListManifestsRequest
-	13, // 26: pontoon.admin.v1.RepositoryService.RemoveRepository:input_type -> pontoon.admin.v1.RemoveRepositoryRequest
-	15, // 27: pontoon.admin.v1.RepositoryService.RemoveTag:input_type -> pontoon.admin.v1.RemoveTagRequest
-	17, // 28: pontoon.admin.v1.RepositoryService.RemoveManifest:input_type -> pontoon.admin.v1.RemoveManifestRequest
-	3,  // 29: pontoon.admin.v1.RepositoryService.ListRepositories:output_type -> pontoon.admin.v1.ListRepositoriesResponse
-	6,  // 30: pontoon.admin.v1.RepositoryService.ListTags:output_type -> pontoon.admin.v1.ListTagsResponse
-	11, // 31: pontoon.admin.v1.RepositoryService.ListManifests:output_type -> pontoon.admin.v1.ListManifestsResponse
-	14, // 32: pontoon.admin.v1.RepositoryService.RemoveRepository:output_type -> pontoon.admin.v1.RemoveRepositoryResponse
-	16, // 33: pontoon.admin.v1.RepositoryService.RemoveTag:output_type -> pontoon.admin.v1.RemoveTagResponse
-	18, // 34: pontoon.admin.v1.RepositoryService.RemoveManifest:output_type -> pontoon.admin.v1.RemoveManifestResponse
-	29, // [29:35] is the sub-list for method output_type
-	23, // [23:29] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	19, // 3: pontoon.admin.v1.Repository.last_pushed:type_name -> google.protobuf.Timestamp
+	0,  // 4: pontoon.admin.v1.ListTagsRequest.order:type_name -> pontoon.admin.v1.Order
+	7,  // 5: pontoon.admin.v1.ListTagsResponse.tags:type_name -> pontoon.admin.v1.Tag
+	4,  // 6: pontoon.admin.v1.ListTagsResponse.repository:type_name -> pontoon.admin.v1.Repository
+	19, // 7: pontoon.admin.v1.Tag.pushed:type_name -> google.protobuf.Timestamp
+	8,  // 8: pontoon.admin.v1.Tag.outline:type_name -> pontoon.admin.v1.Outline
+	1,  // 9: pontoon.admin.v1.Outline.kind:type_name -> pontoon.admin.v1.ImageKind
+	9,  // 10: pontoon.admin.v1.Outline.platforms:type_name -> pontoon.admin.v1.Platform
+	19, // 11: pontoon.admin.v1.Outline.last_pulled:type_name -> google.protobuf.Timestamp
+	20, // 12: pontoon.admin.v1.Outline.verdict:type_name -> pontoon.admin.v1.TagVerdict
+	12, // 13: pontoon.admin.v1.ListManifestsResponse.manifests:type_name -> pontoon.admin.v1.Manifest
+	19, // 14: pontoon.admin.v1.Manifest.pushed:type_name -> google.protobuf.Timestamp
+	4,  // 15: pontoon.admin.v1.RemoveRepositoryResponse.repository:type_name -> pontoon.admin.v1.Repository
+	21, // 16: pontoon.admin.v1.RemoveRepositoryResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	19, // 17: pontoon.admin.v1.RemoveRepositoryResponse.held_until:type_name -> google.protobuf.Timestamp
+	7,  // 18: pontoon.admin.v1.RemoveTagResponse.tag:type_name -> pontoon.admin.v1.Tag
+	21, // 19: pontoon.admin.v1.RemoveTagResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	19, // 20: pontoon.admin.v1.RemoveTagResponse.held_until:type_name -> google.protobuf.Timestamp
+	12, // 21: pontoon.admin.v1.RemoveManifestResponse.manifest:type_name -> pontoon.admin.v1.Manifest
+	21, // 22: pontoon.admin.v1.RemoveManifestResponse.erasure:type_name -> pontoon.admin.v1.Erasure
+	19, // 23: pontoon.admin.v1.RemoveManifestResponse.held_until:type_name -> google.protobuf.Timestamp
+	2,  // 24: pontoon.admin.v1.RepositoryService.ListRepositories:input_type -> pontoon.admin.v1.ListRepositoriesRequest
+	5,  // 25: pontoon.admin.v1.RepositoryService.ListTags:input_type -> pontoon.admin.v1.ListTagsRequest
+	10, // 26: pontoon.admin.v1.RepositoryService.ListManifests:input_type -> pontoon.admin.v1.ListManifestsRequest
+	13, // 27: pontoon.admin.v1.RepositoryService.RemoveRepository:input_type -> pontoon.admin.v1.RemoveRepositoryRequest
+	15, // 28: pontoon.admin.v1.RepositoryService.RemoveTag:input_type -> pontoon.admin.v1.RemoveTagRequest
+	17, // 29: pontoon.admin.v1.RepositoryService.RemoveManifest:input_type -> pontoon.admin.v1.RemoveManifestRequest
+	3,  // 30: pontoon.admin.v1.RepositoryService.ListRepositories:output_type -> pontoon.admin.v1.ListRepositoriesResponse
+	6,  // 31: pontoon.admin.v1.RepositoryService.ListTags:output_type -> pontoon.admin.v1.ListTagsResponse
+	11, // 32: pontoon.admin.v1.RepositoryService.ListManifests:output_type -> pontoon.admin.v1.ListManifestsResponse
+	14, // 33: pontoon.admin.v1.RepositoryService.RemoveRepository:output_type -> pontoon.admin.v1.RemoveRepositoryResponse
+	16, // 34: pontoon.admin.v1.RepositoryService.RemoveTag:output_type -> pontoon.admin.v1.RemoveTagResponse
+	18, // 35: pontoon.admin.v1.RepositoryService.RemoveManifest:output_type -> pontoon.admin.v1.RemoveManifestResponse
+	30, // [30:36] is the sub-list for method output_type
+	24, // [24:30] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_repository_proto_init() }

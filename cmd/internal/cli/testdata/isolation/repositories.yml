@@ -1,0 +1,6 @@
+auditorReads:
+  - {method: GetDescription, request: "{'repository':'shop/app'}", want: "{"}
+  - {method: ListDenials, request: "{}", want: "{"}
+adminChanges:
+  - {method: SetDescription, request: "{'repository':'shop/app','description':'till'}", want: changed}
+  - {method: RemoveTags, request: "{'repository':'shop/release','tags':['v1'],'preview':true}", want: $image}

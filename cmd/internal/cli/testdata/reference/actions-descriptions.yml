@@ -1,0 +1,1 @@
+repository.describe: The description or the README of a repository was changed.
