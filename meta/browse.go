@@ -32,7 +32,7 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 		v.scanSkipping(head, "", bound, down, func(rest, value []byte) ([]byte, bool) { return nil, each(rest[:len(rest)-1], value) })
 	}
 	switch q.Order {
-	case LargestFirst:
+	case LargestFirst, MostUsedFirst:
 		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags cannot be sorted by size, only by name, version or time")
 	case LastPushedFirst, MostPulledFirst:
 		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: this order is for projects and repositories: sort tags by name, version or time")
@@ -124,7 +124,7 @@ type ranked interface {
 func rankedKey(o Order, name string, row ranked) []byte {
 	rank := row.GetCreated().GetIndex()
 	switch o {
-	case LargestFirst:
+	case LargestFirst, MostUsedFirst:
 		rank = uint64(row.GetBytes())
 	case LastPushedFirst:
 		rank = uint64(row.GetLastPush())
@@ -200,7 +200,11 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 	}
 	all := make([]sortedRow[*metav1.Usage], 0, len(sums))
 	for name, sum := range sums {
-		all = append(all, sortedRow[*metav1.Usage]{rankedKey(q.Order, name, sum), sum})
+		rank := sum
+		if q.Order == MostUsedFirst && b.ListsAll(name) {
+			rank = &metav1.Usage{Bytes: b.v.meter(name).GetUsed()}
+		}
+		all = append(all, sortedRow[*metav1.Usage]{rankedKey(q.Order, name, rank), sum})
 	}
 	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true })
 	return p, cmp.Or(b.v.err, err)

@@ -34,6 +34,8 @@ const (
 	// LastPushedFirst and MostPulledFirst are for projects and repositories.
 	LastPushedFirst
 	MostPulledFirst
+	// MostUsedFirst is like LargestFirst, but sorts a project that the caller may list entirely by its usage meter.
+	MostUsedFirst
 )
 
 func (o Order) byName() bool { return o == ByName || o == ByNameDescending }

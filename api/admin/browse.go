@@ -141,6 +141,7 @@ func queryOf(req listRequest) (meta.Query, error) {
 		adminv1.Order_ORDER_NEWEST: meta.NewestFirst, adminv1.Order_ORDER_OLDEST: meta.OldestFirst, adminv1.Order_ORDER_LARGEST: meta.LargestFirst,
 		adminv1.Order_ORDER_VERSION: meta.ByVersion, adminv1.Order_ORDER_VERSION_DESCENDING: meta.ByVersionDescending,
 		adminv1.Order_ORDER_LAST_PUSHED: meta.LastPushedFirst, adminv1.Order_ORDER_MOST_PULLED: meta.MostPulledFirst,
+		adminv1.Order_ORDER_MOST_USED: meta.MostUsedFirst,
 	}[req.GetOrder()]
 	if !known {
 		return meta.Query{}, invalid(metav1.Noun_NOUN_CURSOR, "order: got %d, which this release does not support", req.GetOrder())

@@ -41,6 +41,8 @@ const (
 	// By last push, most recent first, and by pulls, most first. Not available for tags.
 	Order_ORDER_LAST_PUSHED Order = 7
 	Order_ORDER_MOST_PULLED Order = 8
+	// Like LARGEST, but a project that has a quota field is sorted by quota.used, which counts a shared layer once.
+	Order_ORDER_MOST_USED Order = 9
 )
 
 // Enum value maps for Order.
@@ -55,6 +57,7 @@ var (
 		6: "ORDER_VERSION_DESCENDING",
 		7: "ORDER_LAST_PUSHED",
 		8: "ORDER_MOST_PULLED",
+		9: "ORDER_MOST_USED",
 	}
 	Order_value = map[string]int32{
 		"ORDER_UNSPECIFIED":        0,
@@ -66,6 +69,7 @@ var (
 		"ORDER_VERSION_DESCENDING": 6,
 		"ORDER_LAST_PUSHED":        7,
 		"ORDER_MOST_PULLED":        8,
+		"ORDER_MOST_USED":          9,
 	}
 )
 
@@ -1832,7 +1836,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"held_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\theldUntil\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05whole\x18\a \x01(\bR\x05whole\x12\x1a\n" +
-	"\battached\x18\b \x01(\bR\battached*\xcf\x01\n" +
+	"\battached\x18\b \x01(\bR\battached*\xe4\x01\n" +
 	"\x05Order\x12\x15\n" +
 	"\x11ORDER_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ORDER_NAME_DESCENDING\x10\x01\x12\x10\n" +
@@ -1842,7 +1846,8 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\rORDER_VERSION\x10\x05\x12\x1c\n" +
 	"\x18ORDER_VERSION_DESCENDING\x10\x06\x12\x15\n" +
 	"\x11ORDER_LAST_PUSHED\x10\a\x12\x15\n" +
-	"\x11ORDER_MOST_PULLED\x10\b*\x7f\n" +
+	"\x11ORDER_MOST_PULLED\x10\b\x12\x13\n" +
+	"\x0fORDER_MOST_USED\x10\t*\x7f\n" +
 	"\tImageKind\x12\x1a\n" +
 	"\x16IMAGE_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10IMAGE_KIND_IMAGE\x10\x01\x12\x14\n" +
