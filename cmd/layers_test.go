@@ -93,11 +93,12 @@ var allowedImports = map[string][]string{
 	"chaos/exhibits":          {},
 	"chaos/kube":              {},
 	"cmd/internal/cli":        {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
-	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
+	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials"},
 	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt", "meta/policy"},
 	"blobs/ecr":               {"blobs/remote"},
 	"cluster/scrub":           {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
 	"cluster/standby":         {"blobs", "cluster", "cluster/backup", "cluster/owner", "cluster/pace", "cluster/replica", "meta", "meta/kv", "proto/*"},
+	"cmd/internal/denials":    {"api/redact", "meta", "meta/policy", "proto/*"},
 }
 
 // sharedLeaves maps a path prefix to a package that every package with that prefix may import, unless it is deterministic.

@@ -24,6 +24,7 @@ import (
 //	rangeReport           no repository has the scanned image any more
 //	rangeSighting         the row may have expired
 //	rangeUpstreamTag      the row may have expired
+//	rangeActivityBackfill the backfill has more rows to read
 type cleanupTask struct {
 	key   []byte
 	cause *metav1.Cause
@@ -84,6 +85,8 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		quotas{&t.contents}.putMeter(name, t.meterAt(name, t.system, t.clock))
 	case rangeLife:
 		return t.trash().purgeLife(l)
+	case rangeActivityBackfill:
+		return t.backfillActivity()
 	case rangeRepository:
 		return t.continueDeletion(name)
 	case rangeFreeze:

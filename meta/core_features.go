@@ -14,7 +14,7 @@ var features = []feature{
 	// The cluster.
 	clusterFeature, nodeFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature, replicaFeature,
 	// Content.
-	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature,
+	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature, descriptionFeature, activityFeature,
 	// Lifecycle of content.
 	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature,
 	// Access control.

@@ -53,6 +53,8 @@ type Config struct {
 	Doctor Doctor
 	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.
 	Audit Audit
+	// Denials holds the recent denials of each user. If nil, DenialService lists none.
+	Denials Denials
 	// Notifier delivers webhooks. If nil, WebhookService is unimplemented.
 	Notifier Notifier
 	// Adopter imports another registry's store in place. If nil, AdoptService is unimplemented.

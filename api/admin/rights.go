@@ -20,6 +20,8 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly, c.Images}),
 		serve(adminv1connect.NewCertificateServiceHandler)(certificateService{c.Ledger, c.NoACME}),
 		serve(adminv1connect.NewCollectionServiceHandler)(&gcService{c.Ledger, c.Collector, c.Holds, cyclePollInterval, cycleStartTimeout}),
+		serve(adminv1connect.NewDenialServiceHandler)(denialService{c.Ledger, c.Denials}),
+		serve(adminv1connect.NewDescriptionServiceHandler)(descriptionService{c.Ledger}),
 		serve(adminv1connect.NewDoctorServiceHandler)(cmp.Or[Doctor](c.Doctor, adminv1connect.UnimplementedDoctorServiceHandler{})),
 		serve(adminv1connect.NewFeedServiceHandler)(newFeedService(c, history.throttle)),
 		serve(adminv1connect.NewHistoryServiceHandler)(history),
@@ -41,6 +43,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}),
 		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
 		serve(adminv1connect.NewScrubServiceHandler)(scrubService{c.Ledger, c.Scrub}),
+		serve(adminv1connect.NewTagBatchServiceHandler)(tagBatchService{&repositoryService{history, images, c.ReadOnly}, c.Audit}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
@@ -133,6 +136,13 @@ var methods = map[string]method{
 	adminv1connect.RepositoryServiceRemoveTagProcedure:        onNamed(policy.Delete).auditEvent(metav1.Action_ACTION_DELETE_TAG),
 	adminv1connect.RepositoryServiceRemoveManifestProcedure:   onNamed(policy.Delete).auditEvent(metav1.Action_ACTION_DELETE_MANIFEST),
 	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_DELETE_REPOSITORY),
+
+	adminv1connect.TagBatchServiceRemoveTagsProcedure: onNamed(policy.Delete).auditEvent(metav1.Action_ACTION_DELETE_TAG),
+
+	adminv1connect.DescriptionServiceGetDescriptionProcedure: onNamed(policy.List),
+	adminv1connect.DescriptionServiceSetDescriptionProcedure: onNamed(policy.Push).auditEvent(metav1.Action_ACTION_DESCRIBE_REPOSITORY),
+
+	adminv1connect.DenialServiceListDenialsProcedure: onOwn(),
 
 	adminv1connect.BrowseServiceListProjectsProcedure:  onOwn(),
 	adminv1connect.BrowseServiceDescribeImageProcedure: onNamed(policy.Pull),

@@ -218,6 +218,7 @@ type Command struct {
 	//	*Command_SetProjectPolicy
 	//	*Command_RequestScan
 	//	*Command_FinishScan
+	//	*Command_SetDescription
 	//	*Command_MeasureDay
 	//	*Command_RecordUpstream
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
@@ -1331,6 +1332,15 @@ func (x *Command) GetFinishScan() *FinishScan {
 	return nil
 }
 
+func (x *Command) GetSetDescription() *SetDescription {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetDescription); ok {
+			return x.SetDescription
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetMeasureDay() *MeasureDay {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_MeasureDay); ok {
@@ -1835,6 +1845,10 @@ type Command_FinishScan struct {
 	FinishScan *FinishScan `protobuf:"bytes,341,opt,name=finish_scan,json=finishScan,proto3,oneof"` // since version 10
 }
 
+type Command_SetDescription struct {
+	SetDescription *SetDescription `protobuf:"bytes,350,opt,name=set_description,json=setDescription,proto3,oneof"` // since version 10
+}
+
 type Command_MeasureDay struct {
 	MeasureDay *MeasureDay `protobuf:"bytes,225,opt,name=measure_day,json=measureDay,proto3,oneof"`
 }
@@ -2078,6 +2092,8 @@ func (*Command_SetProjectPolicy) isCommand_Kind() {}
 func (*Command_RequestScan) isCommand_Kind() {}
 
 func (*Command_FinishScan) isCommand_Kind() {}
+
+func (*Command_SetDescription) isCommand_Kind() {}
 
 func (*Command_MeasureDay) isCommand_Kind() {}
 
@@ -5803,12 +5819,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xf1A\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xbeB\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5960,7 +5976,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x12set_project_policy\x18\xc0\x02 \x01(\v2!.pontoon.meta.v1.SetProjectPolicyH\x00R\x10setProjectPolicy\x12B\n" +
 	"\frequest_scan\x18\xd4\x02 \x01(\v2\x1c.pontoon.meta.v1.RequestScanH\x00R\vrequestScan\x12?\n" +
 	"\vfinish_scan\x18\xd5\x02 \x01(\v2\x1b.pontoon.meta.v1.FinishScanH\x00R\n" +
-	"finishScan\x12?\n" +
+	"finishScan\x12K\n" +
+	"\x0fset_description\x18\xde\x02 \x01(\v2\x1f.pontoon.meta.v1.SetDescriptionH\x00R\x0esetDescription\x12?\n" +
 	"\vmeasure_day\x18\xe1\x01 \x01(\v2\x1b.pontoon.meta.v1.MeasureDayH\x00R\n" +
 	"measureDay\x12K\n" +
 	"\x0frecord_upstream\x18\xfa\x01 \x01(\v2\x1f.pontoon.meta.v1.RecordUpstreamH\x00R\x0erecordUpstreamB\x06\n" +
@@ -6422,23 +6439,24 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetProjectPolicy)(nil),        // 130: pontoon.meta.v1.SetProjectPolicy
 	(*RequestScan)(nil),             // 131: pontoon.meta.v1.RequestScan
 	(*FinishScan)(nil),              // 132: pontoon.meta.v1.FinishScan
-	(*MeasureDay)(nil),              // 133: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 134: pontoon.meta.v1.RecordUpstream
-	(*Provenance)(nil),              // 135: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 136: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 137: pontoon.meta.v1.Refusal
-	(*Settings)(nil),                // 138: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 139: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 140: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 141: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 142: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 143: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 144: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 145: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 146: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 147: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 148: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 149: pontoon.meta.v1.CycleOutcome
+	(*SetDescription)(nil),          // 133: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 134: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 135: pontoon.meta.v1.RecordUpstream
+	(*Provenance)(nil),              // 136: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 137: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 138: pontoon.meta.v1.Refusal
+	(*Settings)(nil),                // 139: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 140: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 141: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 142: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 143: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 144: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 145: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 146: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 147: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 148: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 149: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 150: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6561,41 +6579,42 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	130, // 117: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
 	131, // 118: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
 	132, // 119: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	133, // 120: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	134, // 121: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	3,   // 122: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 123: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	135, // 124: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	136, // 125: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 126: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	137, // 127: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 128: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 129: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 130: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 131: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 132: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	138, // 133: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	139, // 134: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	140, // 135: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	141, // 136: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 137: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	142, // 138: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 139: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	143, // 140: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 141: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	144, // 142: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 143: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	145, // 144: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	146, // 145: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	147, // 146: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	148, // 147: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	149, // 148: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 149: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	150, // [150:150] is the sub-list for method output_type
-	150, // [150:150] is the sub-list for method input_type
-	150, // [150:150] is the sub-list for extension type_name
-	150, // [150:150] is the sub-list for extension extendee
-	0,   // [0:150] is the sub-list for field type_name
+	133, // 120: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	134, // 121: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	135, // 122: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	3,   // 123: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 124: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	136, // 125: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	137, // 126: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 127: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	138, // 128: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 129: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 130: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 131: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 132: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 133: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	139, // 134: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	140, // 135: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	141, // 136: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	142, // 137: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 138: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	143, // 139: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 140: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	144, // 141: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 142: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	145, // 143: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 144: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	146, // 145: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	147, // 146: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	148, // 147: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	149, // 148: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	150, // 149: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 150: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	151, // [151:151] is the sub-list for method output_type
+	151, // [151:151] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6610,6 +6629,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_adopted_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_day_proto_init()
+	file_pontoon_meta_v1_description_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_mirror_proto_init()
 	file_pontoon_meta_v1_mirror_upload_proto_init()
@@ -6745,6 +6765,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SetProjectPolicy)(nil),
 		(*Command_RequestScan)(nil),
 		(*Command_FinishScan)(nil),
+		(*Command_SetDescription)(nil),
 		(*Command_MeasureDay)(nil),
 		(*Command_RecordUpstream)(nil),
 	}

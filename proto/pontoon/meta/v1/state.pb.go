@@ -246,93 +246,94 @@ func (UploadOutcome) EnumDescriptor() ([]byte, []int) {
 type Action int32
 
 const (
-	Action_ACTION_UNSPECIFIED        Action = 0
-	Action_ACTION_PUSH_MANIFEST      Action = 1
-	Action_ACTION_DELETE_MANIFEST    Action = 2
-	Action_ACTION_PUT_TAG            Action = 3
-	Action_ACTION_DELETE_TAG         Action = 4
-	Action_ACTION_PUSH_BLOB          Action = 5
-	Action_ACTION_MOUNT_BLOB         Action = 6
-	Action_ACTION_DELETE_BLOB        Action = 7
-	Action_ACTION_LOSE_BLOB          Action = 8
-	Action_ACTION_CREATE_REPOSITORY  Action = 9
-	Action_ACTION_DELETE_REPOSITORY  Action = 10
-	Action_ACTION_ACQUIRE_LOCK       Action = 11
-	Action_ACTION_RELEASE_LOCK       Action = 12
-	Action_ACTION_PUT_NODE           Action = 13
-	Action_ACTION_REMOVE_NODE        Action = 14
-	Action_ACTION_INIT_CLUSTER       Action = 15
-	Action_ACTION_RAISE_VERSION      Action = 16
-	Action_ACTION_RECOVER_CLUSTER    Action = 17
-	Action_ACTION_REQUEST_CYCLE      Action = 18
-	Action_ACTION_END_CYCLE          Action = 19
-	Action_ACTION_OPEN_BACKUP        Action = 20
-	Action_ACTION_COMPLETE_BACKUP    Action = 21
-	Action_ACTION_RETIRE_BACKUP      Action = 22
-	Action_ACTION_RESTORE_CLUSTER    Action = 23
-	Action_ACTION_APPLY_POLICY       Action = 24
-	Action_ACTION_ISSUE_SECRET       Action = 25
-	Action_ACTION_REVOKE_SECRET      Action = 26
-	Action_ACTION_DISABLE_SUBJECT    Action = 27
-	Action_ACTION_ENABLE_SUBJECT     Action = 28
-	Action_ACTION_KEEP_AUDIT         Action = 29
-	Action_ACTION_CREATE_ROBOT       Action = 30
-	Action_ACTION_REMOVE_ROBOT       Action = 31
-	Action_ACTION_RESTORE_REPOSITORY Action = 32
-	Action_ACTION_EMPTY_TRASH        Action = 33
-	Action_ACTION_SET_RETENTION      Action = 34
-	Action_ACTION_RUN_RETENTION      Action = 35
-	Action_ACTION_UNDO_RETENTION     Action = 36
-	Action_ACTION_SET_QUOTA          Action = 37
-	Action_ACTION_PIN                Action = 38
-	Action_ACTION_UNPIN              Action = 39
-	Action_ACTION_CHANGE_ACCOUNT     Action = 40
-	Action_ACTION_SUSPEND_ACCOUNT    Action = 41
-	Action_ACTION_FORGET_ACCOUNT     Action = 42
-	Action_ACTION_FREEZE             Action = 43
-	Action_ACTION_END_FREEZE         Action = 44
-	Action_ACTION_CREATE_WEBHOOK     Action = 47
-	Action_ACTION_REMOVE_WEBHOOK     Action = 48
-	Action_ACTION_SET_ASIDE          Action = 49
-	Action_ACTION_RESEND_NOTICES     Action = 50
-	Action_ACTION_DROP_NOTICES       Action = 51
-	Action_ACTION_RESUME_WEBHOOKS    Action = 52
-	Action_ACTION_UPDATE_WEBHOOK     Action = 53
-	Action_ACTION_ISSUE_CERTIFICATE  Action = 55
-	Action_ACTION_RENEW_CERTIFICATE  Action = 56
-	Action_ACTION_ADOPT_STORE        Action = 100
-	Action_ACTION_SETTLE_STORE       Action = 101
-	Action_ACTION_STOP_SETTLING      Action = 102
-	Action_ACTION_GIVE_UP_STORE      Action = 103
-	Action_ACTION_LOSE_STORE         Action = 104
-	Action_ACTION_ADD_REMOTE         Action = 105
-	Action_ACTION_CHANGE_REMOTE      Action = 106
-	Action_ACTION_REMOVE_REMOTE      Action = 107
-	Action_ACTION_SET_PROXY          Action = 110
-	Action_ACTION_REMOVE_PROXY       Action = 111
-	Action_ACTION_RELEASE_IMAGE      Action = 112
-	Action_ACTION_CREATE_MIRROR      Action = 115
-	Action_ACTION_REMOVE_MIRROR      Action = 116
-	Action_ACTION_RUN_MIRROR         Action = 117
-	Action_ACTION_STEER_MIRROR       Action = 118
-	Action_ACTION_UPDATE_MIRROR      Action = 119
-	Action_ACTION_SET_VERDICT_POLICY Action = 130
-	Action_ACTION_REVOKE_SIGNATURES  Action = 131
-	Action_ACTION_LIFT_REVOCATION    Action = 132
-	Action_ACTION_NEW_FINDINGS       Action = 133
-	Action_ACTION_EXEMPT             Action = 134
-	Action_ACTION_END_EXEMPTION      Action = 135
-	Action_ACTION_REQUEST_SCAN       Action = 340
-	Action_ACTION_CREATE_PROJECT     Action = 310
-	Action_ACTION_UPDATE_PROJECT     Action = 311
-	Action_ACTION_DELETE_PROJECT     Action = 312
-	Action_ACTION_SET_MEMBER         Action = 313
-	Action_ACTION_REMOVE_MEMBER      Action = 314
-	Action_ACTION_SET_PROTECTION     Action = 315
-	Action_ACTION_REMOVE_PROTECTION  Action = 316
-	Action_ACTION_UPDATE_ROBOT       Action = 317
-	Action_ACTION_OPEN_SESSION       Action = 146
-	Action_ACTION_END_SESSION        Action = 147
+	Action_ACTION_UNSPECIFIED         Action = 0
+	Action_ACTION_PUSH_MANIFEST       Action = 1
+	Action_ACTION_DELETE_MANIFEST     Action = 2
+	Action_ACTION_PUT_TAG             Action = 3
+	Action_ACTION_DELETE_TAG          Action = 4
+	Action_ACTION_PUSH_BLOB           Action = 5
+	Action_ACTION_MOUNT_BLOB          Action = 6
+	Action_ACTION_DELETE_BLOB         Action = 7
+	Action_ACTION_LOSE_BLOB           Action = 8
+	Action_ACTION_CREATE_REPOSITORY   Action = 9
+	Action_ACTION_DELETE_REPOSITORY   Action = 10
+	Action_ACTION_ACQUIRE_LOCK        Action = 11
+	Action_ACTION_RELEASE_LOCK        Action = 12
+	Action_ACTION_PUT_NODE            Action = 13
+	Action_ACTION_REMOVE_NODE         Action = 14
+	Action_ACTION_INIT_CLUSTER        Action = 15
+	Action_ACTION_RAISE_VERSION       Action = 16
+	Action_ACTION_RECOVER_CLUSTER     Action = 17
+	Action_ACTION_REQUEST_CYCLE       Action = 18
+	Action_ACTION_END_CYCLE           Action = 19
+	Action_ACTION_OPEN_BACKUP         Action = 20
+	Action_ACTION_COMPLETE_BACKUP     Action = 21
+	Action_ACTION_RETIRE_BACKUP       Action = 22
+	Action_ACTION_RESTORE_CLUSTER     Action = 23
+	Action_ACTION_APPLY_POLICY        Action = 24
+	Action_ACTION_ISSUE_SECRET        Action = 25
+	Action_ACTION_REVOKE_SECRET       Action = 26
+	Action_ACTION_DISABLE_SUBJECT     Action = 27
+	Action_ACTION_ENABLE_SUBJECT      Action = 28
+	Action_ACTION_KEEP_AUDIT          Action = 29
+	Action_ACTION_CREATE_ROBOT        Action = 30
+	Action_ACTION_REMOVE_ROBOT        Action = 31
+	Action_ACTION_RESTORE_REPOSITORY  Action = 32
+	Action_ACTION_EMPTY_TRASH         Action = 33
+	Action_ACTION_SET_RETENTION       Action = 34
+	Action_ACTION_RUN_RETENTION       Action = 35
+	Action_ACTION_UNDO_RETENTION      Action = 36
+	Action_ACTION_SET_QUOTA           Action = 37
+	Action_ACTION_PIN                 Action = 38
+	Action_ACTION_UNPIN               Action = 39
+	Action_ACTION_CHANGE_ACCOUNT      Action = 40
+	Action_ACTION_SUSPEND_ACCOUNT     Action = 41
+	Action_ACTION_FORGET_ACCOUNT      Action = 42
+	Action_ACTION_FREEZE              Action = 43
+	Action_ACTION_END_FREEZE          Action = 44
+	Action_ACTION_CREATE_WEBHOOK      Action = 47
+	Action_ACTION_REMOVE_WEBHOOK      Action = 48
+	Action_ACTION_SET_ASIDE           Action = 49
+	Action_ACTION_RESEND_NOTICES      Action = 50
+	Action_ACTION_DROP_NOTICES        Action = 51
+	Action_ACTION_RESUME_WEBHOOKS     Action = 52
+	Action_ACTION_UPDATE_WEBHOOK      Action = 53
+	Action_ACTION_ISSUE_CERTIFICATE   Action = 55
+	Action_ACTION_RENEW_CERTIFICATE   Action = 56
+	Action_ACTION_ADOPT_STORE         Action = 100
+	Action_ACTION_SETTLE_STORE        Action = 101
+	Action_ACTION_STOP_SETTLING       Action = 102
+	Action_ACTION_GIVE_UP_STORE       Action = 103
+	Action_ACTION_LOSE_STORE          Action = 104
+	Action_ACTION_ADD_REMOTE          Action = 105
+	Action_ACTION_CHANGE_REMOTE       Action = 106
+	Action_ACTION_REMOVE_REMOTE       Action = 107
+	Action_ACTION_DESCRIBE_REPOSITORY Action = 350
+	Action_ACTION_SET_PROXY           Action = 110
+	Action_ACTION_REMOVE_PROXY        Action = 111
+	Action_ACTION_RELEASE_IMAGE       Action = 112
+	Action_ACTION_CREATE_MIRROR       Action = 115
+	Action_ACTION_REMOVE_MIRROR       Action = 116
+	Action_ACTION_RUN_MIRROR          Action = 117
+	Action_ACTION_STEER_MIRROR        Action = 118
+	Action_ACTION_UPDATE_MIRROR       Action = 119
+	Action_ACTION_SET_VERDICT_POLICY  Action = 130
+	Action_ACTION_REVOKE_SIGNATURES   Action = 131
+	Action_ACTION_LIFT_REVOCATION     Action = 132
+	Action_ACTION_NEW_FINDINGS        Action = 133
+	Action_ACTION_EXEMPT              Action = 134
+	Action_ACTION_END_EXEMPTION       Action = 135
+	Action_ACTION_REQUEST_SCAN        Action = 340
+	Action_ACTION_CREATE_PROJECT      Action = 310
+	Action_ACTION_UPDATE_PROJECT      Action = 311
+	Action_ACTION_DELETE_PROJECT      Action = 312
+	Action_ACTION_SET_MEMBER          Action = 313
+	Action_ACTION_REMOVE_MEMBER       Action = 314
+	Action_ACTION_SET_PROTECTION      Action = 315
+	Action_ACTION_REMOVE_PROTECTION   Action = 316
+	Action_ACTION_UPDATE_ROBOT        Action = 317
+	Action_ACTION_OPEN_SESSION        Action = 146
+	Action_ACTION_END_SESSION         Action = 147
 )
 
 // Enum value maps for Action.
@@ -400,6 +401,7 @@ var (
 		105: "ACTION_ADD_REMOTE",
 		106: "ACTION_CHANGE_REMOTE",
 		107: "ACTION_REMOVE_REMOTE",
+		350: "ACTION_DESCRIBE_REPOSITORY",
 		110: "ACTION_SET_PROXY",
 		111: "ACTION_REMOVE_PROXY",
 		112: "ACTION_RELEASE_IMAGE",
@@ -427,93 +429,94 @@ var (
 		147: "ACTION_END_SESSION",
 	}
 	Action_value = map[string]int32{
-		"ACTION_UNSPECIFIED":        0,
-		"ACTION_PUSH_MANIFEST":      1,
-		"ACTION_DELETE_MANIFEST":    2,
-		"ACTION_PUT_TAG":            3,
-		"ACTION_DELETE_TAG":         4,
-		"ACTION_PUSH_BLOB":          5,
-		"ACTION_MOUNT_BLOB":         6,
-		"ACTION_DELETE_BLOB":        7,
-		"ACTION_LOSE_BLOB":          8,
-		"ACTION_CREATE_REPOSITORY":  9,
-		"ACTION_DELETE_REPOSITORY":  10,
-		"ACTION_ACQUIRE_LOCK":       11,
-		"ACTION_RELEASE_LOCK":       12,
-		"ACTION_PUT_NODE":           13,
-		"ACTION_REMOVE_NODE":        14,
-		"ACTION_INIT_CLUSTER":       15,
-		"ACTION_RAISE_VERSION":      16,
-		"ACTION_RECOVER_CLUSTER":    17,
-		"ACTION_REQUEST_CYCLE":      18,
-		"ACTION_END_CYCLE":          19,
-		"ACTION_OPEN_BACKUP":        20,
-		"ACTION_COMPLETE_BACKUP":    21,
-		"ACTION_RETIRE_BACKUP":      22,
-		"ACTION_RESTORE_CLUSTER":    23,
-		"ACTION_APPLY_POLICY":       24,
-		"ACTION_ISSUE_SECRET":       25,
-		"ACTION_REVOKE_SECRET":      26,
-		"ACTION_DISABLE_SUBJECT":    27,
-		"ACTION_ENABLE_SUBJECT":     28,
-		"ACTION_KEEP_AUDIT":         29,
-		"ACTION_CREATE_ROBOT":       30,
-		"ACTION_REMOVE_ROBOT":       31,
-		"ACTION_RESTORE_REPOSITORY": 32,
-		"ACTION_EMPTY_TRASH":        33,
-		"ACTION_SET_RETENTION":      34,
-		"ACTION_RUN_RETENTION":      35,
-		"ACTION_UNDO_RETENTION":     36,
-		"ACTION_SET_QUOTA":          37,
-		"ACTION_PIN":                38,
-		"ACTION_UNPIN":              39,
-		"ACTION_CHANGE_ACCOUNT":     40,
-		"ACTION_SUSPEND_ACCOUNT":    41,
-		"ACTION_FORGET_ACCOUNT":     42,
-		"ACTION_FREEZE":             43,
-		"ACTION_END_FREEZE":         44,
-		"ACTION_CREATE_WEBHOOK":     47,
-		"ACTION_REMOVE_WEBHOOK":     48,
-		"ACTION_SET_ASIDE":          49,
-		"ACTION_RESEND_NOTICES":     50,
-		"ACTION_DROP_NOTICES":       51,
-		"ACTION_RESUME_WEBHOOKS":    52,
-		"ACTION_UPDATE_WEBHOOK":     53,
-		"ACTION_ISSUE_CERTIFICATE":  55,
-		"ACTION_RENEW_CERTIFICATE":  56,
-		"ACTION_ADOPT_STORE":        100,
-		"ACTION_SETTLE_STORE":       101,
-		"ACTION_STOP_SETTLING":      102,
-		"ACTION_GIVE_UP_STORE":      103,
-		"ACTION_LOSE_STORE":         104,
-		"ACTION_ADD_REMOTE":         105,
-		"ACTION_CHANGE_REMOTE":      106,
-		"ACTION_REMOVE_REMOTE":      107,
-		"ACTION_SET_PROXY":          110,
-		"ACTION_REMOVE_PROXY":       111,
-		"ACTION_RELEASE_IMAGE":      112,
-		"ACTION_CREATE_MIRROR":      115,
-		"ACTION_REMOVE_MIRROR":      116,
-		"ACTION_RUN_MIRROR":         117,
-		"ACTION_STEER_MIRROR":       118,
-		"ACTION_UPDATE_MIRROR":      119,
-		"ACTION_SET_VERDICT_POLICY": 130,
-		"ACTION_REVOKE_SIGNATURES":  131,
-		"ACTION_LIFT_REVOCATION":    132,
-		"ACTION_NEW_FINDINGS":       133,
-		"ACTION_EXEMPT":             134,
-		"ACTION_END_EXEMPTION":      135,
-		"ACTION_REQUEST_SCAN":       340,
-		"ACTION_CREATE_PROJECT":     310,
-		"ACTION_UPDATE_PROJECT":     311,
-		"ACTION_DELETE_PROJECT":     312,
-		"ACTION_SET_MEMBER":         313,
-		"ACTION_REMOVE_MEMBER":      314,
-		"ACTION_SET_PROTECTION":     315,
-		"ACTION_REMOVE_PROTECTION":  316,
-		"ACTION_UPDATE_ROBOT":       317,
-		"ACTION_OPEN_SESSION":       146,
-		"ACTION_END_SESSION":        147,
+		"ACTION_UNSPECIFIED":         0,
+		"ACTION_PUSH_MANIFEST":       1,
+		"ACTION_DELETE_MANIFEST":     2,
+		"ACTION_PUT_TAG":             3,
+		"ACTION_DELETE_TAG":          4,
+		"ACTION_PUSH_BLOB":           5,
+		"ACTION_MOUNT_BLOB":          6,
+		"ACTION_DELETE_BLOB":         7,
+		"ACTION_LOSE_BLOB":           8,
+		"ACTION_CREATE_REPOSITORY":   9,
+		"ACTION_DELETE_REPOSITORY":   10,
+		"ACTION_ACQUIRE_LOCK":        11,
+		"ACTION_RELEASE_LOCK":        12,
+		"ACTION_PUT_NODE":            13,
+		"ACTION_REMOVE_NODE":         14,
+		"ACTION_INIT_CLUSTER":        15,
+		"ACTION_RAISE_VERSION":       16,
+		"ACTION_RECOVER_CLUSTER":     17,
+		"ACTION_REQUEST_CYCLE":       18,
+		"ACTION_END_CYCLE":           19,
+		"ACTION_OPEN_BACKUP":         20,
+		"ACTION_COMPLETE_BACKUP":     21,
+		"ACTION_RETIRE_BACKUP":       22,
+		"ACTION_RESTORE_CLUSTER":     23,
+		"ACTION_APPLY_POLICY":        24,
+		"ACTION_ISSUE_SECRET":        25,
+		"ACTION_REVOKE_SECRET":       26,
+		"ACTION_DISABLE_SUBJECT":     27,
+		"ACTION_ENABLE_SUBJECT":      28,
+		"ACTION_KEEP_AUDIT":          29,
+		"ACTION_CREATE_ROBOT":        30,
+		"ACTION_REMOVE_ROBOT":        31,
+		"ACTION_RESTORE_REPOSITORY":  32,
+		"ACTION_EMPTY_TRASH":         33,
+		"ACTION_SET_RETENTION":       34,
+		"ACTION_RUN_RETENTION":       35,
+		"ACTION_UNDO_RETENTION":      36,
+		"ACTION_SET_QUOTA":           37,
+		"ACTION_PIN":                 38,
+		"ACTION_UNPIN":               39,
+		"ACTION_CHANGE_ACCOUNT":      40,
+		"ACTION_SUSPEND_ACCOUNT":     41,
+		"ACTION_FORGET_ACCOUNT":      42,
+		"ACTION_FREEZE":              43,
+		"ACTION_END_FREEZE":          44,
+		"ACTION_CREATE_WEBHOOK":      47,
+		"ACTION_REMOVE_WEBHOOK":      48,
+		"ACTION_SET_ASIDE":           49,
+		"ACTION_RESEND_NOTICES":      50,
+		"ACTION_DROP_NOTICES":        51,
+		"ACTION_RESUME_WEBHOOKS":     52,
+		"ACTION_UPDATE_WEBHOOK":      53,
+		"ACTION_ISSUE_CERTIFICATE":   55,
+		"ACTION_RENEW_CERTIFICATE":   56,
+		"ACTION_ADOPT_STORE":         100,
+		"ACTION_SETTLE_STORE":        101,
+		"ACTION_STOP_SETTLING":       102,
+		"ACTION_GIVE_UP_STORE":       103,
+		"ACTION_LOSE_STORE":          104,
+		"ACTION_ADD_REMOTE":          105,
+		"ACTION_CHANGE_REMOTE":       106,
+		"ACTION_REMOVE_REMOTE":       107,
+		"ACTION_DESCRIBE_REPOSITORY": 350,
+		"ACTION_SET_PROXY":           110,
+		"ACTION_REMOVE_PROXY":        111,
+		"ACTION_RELEASE_IMAGE":       112,
+		"ACTION_CREATE_MIRROR":       115,
+		"ACTION_REMOVE_MIRROR":       116,
+		"ACTION_RUN_MIRROR":          117,
+		"ACTION_STEER_MIRROR":        118,
+		"ACTION_UPDATE_MIRROR":       119,
+		"ACTION_SET_VERDICT_POLICY":  130,
+		"ACTION_REVOKE_SIGNATURES":   131,
+		"ACTION_LIFT_REVOCATION":     132,
+		"ACTION_NEW_FINDINGS":        133,
+		"ACTION_EXEMPT":              134,
+		"ACTION_END_EXEMPTION":       135,
+		"ACTION_REQUEST_SCAN":        340,
+		"ACTION_CREATE_PROJECT":      310,
+		"ACTION_UPDATE_PROJECT":      311,
+		"ACTION_DELETE_PROJECT":      312,
+		"ACTION_SET_MEMBER":          313,
+		"ACTION_REMOVE_MEMBER":       314,
+		"ACTION_SET_PROTECTION":      315,
+		"ACTION_REMOVE_PROTECTION":   316,
+		"ACTION_UPDATE_ROBOT":        317,
+		"ACTION_OPEN_SESSION":        146,
+		"ACTION_END_SESSION":         147,
 	}
 )
 
@@ -1389,7 +1392,10 @@ type Repository struct {
 	// True if the repository is being restored. deleting is then also set, to hide it.
 	Restoring bool `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`
 	// While deleting, the deadline after which Tidy continues the deletion. 0 if there is none.
-	Abandoned     int64 `protobuf:"varint,9,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	Abandoned int64 `protobuf:"varint,9,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	// The wall time of the last push of an image, and the total of pulls. Since version 10.
+	LastPush      int64 `protobuf:"varint,10,opt,name=last_push,json=lastPush,proto3" json:"last_push,omitempty"`
+	Pulls         int64 `protobuf:"varint,11,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1487,14 +1493,31 @@ func (x *Repository) GetAbandoned() int64 {
 	return 0
 }
 
+func (x *Repository) GetLastPush() int64 {
+	if x != nil {
+		return x.LastPush
+	}
+	return 0
+}
+
+func (x *Repository) GetPulls() int64 {
+	if x != nil {
+		return x.Pulls
+	}
+	return 0
+}
+
 // Usage contains the totals of a project.
 type Usage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Created       *Stamp                 `protobuf:"bytes,1,opt,name=created,proto3" json:"created,omitempty"`
-	Repositories  int64                  `protobuf:"varint,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Manifests     int64                  `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
-	Tags          int64                  `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Created      *Stamp                 `protobuf:"bytes,1,opt,name=created,proto3" json:"created,omitempty"`
+	Repositories int64                  `protobuf:"varint,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	Bytes        int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Manifests    int64                  `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
+	Tags         int64                  `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
+	// As in Repository. Since version 10.
+	LastPush      int64 `protobuf:"varint,6,opt,name=last_push,json=lastPush,proto3" json:"last_push,omitempty"`
+	Pulls         int64 `protobuf:"varint,7,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1560,6 +1583,20 @@ func (x *Usage) GetManifests() int64 {
 func (x *Usage) GetTags() int64 {
 	if x != nil {
 		return x.Tags
+	}
+	return 0
+}
+
+func (x *Usage) GetLastPush() int64 {
+	if x != nil {
+		return x.LastPush
+	}
+	return 0
+}
+
+func (x *Usage) GetPulls() int64 {
+	if x != nil {
+		return x.Pulls
 	}
 	return 0
 }
@@ -4790,7 +4827,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x04keep\x18\x03 \x01(\x03R\x04keep\"G\n" +
 	"\x05Clock\x12!\n" +
 	"\fcluster_time\x18\x01 \x01(\x03R\vclusterTime\x12\x1b\n" +
-	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xab\x02\n" +
+	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xde\x02\n" +
 	"\n" +
 	"Repository\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x123\n" +
@@ -4801,13 +4838,18 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\bdeleting\x18\x06 \x01(\bR\bdeleting\x12\x16\n" +
 	"\x06tagged\x18\a \x01(\x04R\x06tagged\x12\x1c\n" +
 	"\trestoring\x18\b \x01(\bR\trestoring\x12\x1c\n" +
-	"\tabandoned\x18\t \x01(\x03R\tabandoned\"\xa5\x01\n" +
+	"\tabandoned\x18\t \x01(\x03R\tabandoned\x12\x1b\n" +
+	"\tlast_push\x18\n" +
+	" \x01(\x03R\blastPush\x12\x14\n" +
+	"\x05pulls\x18\v \x01(\x03R\x05pulls\"\xd8\x01\n" +
 	"\x05Usage\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\x03R\frepositories\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1c\n" +
 	"\tmanifests\x18\x04 \x01(\x03R\tmanifests\x12\x12\n" +
-	"\x04tags\x18\x05 \x01(\x03R\x04tags\"4\n" +
+	"\x04tags\x18\x05 \x01(\x03R\x04tags\x12\x1b\n" +
+	"\tlast_push\x18\x06 \x01(\x03R\blastPush\x12\x14\n" +
+	"\x05pulls\x18\a \x01(\x03R\x05pulls\"4\n" +
 	"\n" +
 	"Annotation\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -5113,7 +5155,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xb5\x11\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xd6\x11\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5178,7 +5220,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x11ACTION_LOSE_STORE\x10h\x12\x15\n" +
 	"\x11ACTION_ADD_REMOTE\x10i\x12\x18\n" +
 	"\x14ACTION_CHANGE_REMOTE\x10j\x12\x18\n" +
-	"\x14ACTION_REMOVE_REMOTE\x10k\x12\x14\n" +
+	"\x14ACTION_REMOVE_REMOTE\x10k\x12\x1f\n" +
+	"\x1aACTION_DESCRIBE_REPOSITORY\x10\xde\x02\x12\x14\n" +
 	"\x10ACTION_SET_PROXY\x10n\x12\x17\n" +
 	"\x13ACTION_REMOVE_PROXY\x10o\x12\x18\n" +
 	"\x14ACTION_RELEASE_IMAGE\x10p\x12\x18\n" +
