@@ -16,7 +16,9 @@ type apiClients struct {
 	Audit      adminv1connect.AuditServiceClient
 	Proxy      adminv1connect.ProxyServiceClient
 	Remote     adminv1connect.RemoteServiceClient
-	Scrub      adminv1connect.ScrubServiceClient
+	MinAge     adminv1connect.MinAgeServiceClient
+	Quota      adminv1connect.QuotaServiceClient
+	Storage    adminv1connect.StorageServiceClient
 	Access     adminv1connect.AccessServiceClient
 	Browse     adminv1connect.BrowseServiceClient
 	Care       adminv1connect.CareServiceClient
@@ -39,7 +41,9 @@ func newAPIClients(operators http.Handler) apiClients {
 		Audit:      newClient(t, adminv1connect.NewAuditServiceClient),
 		Proxy:      newClient(t, adminv1connect.NewProxyServiceClient),
 		Remote:     newClient(t, adminv1connect.NewRemoteServiceClient),
-		Scrub:      newClient(t, adminv1connect.NewScrubServiceClient),
+		MinAge:     newClient(t, adminv1connect.NewMinAgeServiceClient),
+		Quota:      newClient(t, adminv1connect.NewQuotaServiceClient),
+		Storage:    newClient(t, adminv1connect.NewStorageServiceClient),
 		Access:     newClient(t, adminv1connect.NewAccessServiceClient),
 		Browse:     newClient(t, adminv1connect.NewBrowseServiceClient),
 		Care:       newClient(t, adminv1connect.NewCareServiceClient),

@@ -17,12 +17,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const (
-	// partTimeout limits the calls for the sections of the cluster page, which people open when something hangs.
-	partTimeout = 5 * time.Second
-	// backupRows is the number of backups listed.
-	backupRows = 5
-)
+// partTimeout limits the calls for the sections of the cluster page, which people open when something hangs.
+const partTimeout = 5 * time.Second
 
 func (c *Console) routeCluster() { c.get(clusterPath, c.cluster) }
 
@@ -35,8 +31,8 @@ type clusterPage struct {
 	HealthKey string
 
 	Elections words.ElectionSummary
-	// Collection is nil if the state of garbage collection could not be read.
-	Collection *collectionState
+	// CollectionError is the last error of the last garbage collection cycle.
+	CollectionError string
 	// Backups is sorted newest first.
 	Backups  []*adminv1.Snapshot
 	Mirrors  []*adminv1.Mirror
@@ -74,14 +70,11 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 	v.goPart(&parts, func() { page.Charts = c.charts(v, "") })
 	v.goPart(&parts, func() {
 		res, err := invoke(v, c.api.Collection.GetCollection, &adminv1.GetCollectionRequest{})
-		if page.CollectionProblem = v.problem(err); err == nil {
-			page.Collection = &collectionState{res}
-		}
+		page.CollectionError, page.CollectionProblem = res.GetLast().GetTrouble(), v.problem(err)
 	})
 	v.goPart(&parts, func() {
-		res, err := invoke(v, c.api.Snapshot.ListSnapshots, &adminv1.ListSnapshotsRequest{})
-		page.Backups, page.BackupProblem = res.GetSnapshots(), v.problem(err)
-		slices.SortStableFunc(page.Backups, func(a, b *adminv1.Snapshot) int { return b.GetOpened().AsTime().Compare(a.GetOpened().AsTime()) })
+		all, err := c.listBackups(v)
+		page.Backups, page.BackupProblem = all, v.problem(err)
 	})
 	// Check the permission first, because a denied call is recorded in the audit log.
 	allowed, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{})
@@ -133,7 +126,7 @@ func (p *clusterPage) summarize(lines words.Lines) {
 func (p *clusterPage) hasUnhealthyPart() bool {
 	return cmp.Or(p.CollectionProblem, p.BackupProblem, p.MirrorProblem, p.WebhookProblem) != nil ||
 		slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() }) ||
-		p.Collection != nil && p.Collection.GetLast().GetTrouble() != "" ||
+		p.CollectionError != "" ||
 		slices.ContainsFunc(p.Mirrors, func(m *adminv1.Mirror) bool { return p.StateTone(m.GetState()) == bad }) ||
 		slices.ContainsFunc(p.Webhooks, func(w *adminv1.Webhook) bool { return p.StateTone(w.GetState()) == bad })
 }
@@ -182,14 +175,6 @@ func (p *clusterPage) BackupSchedule() string {
 	return ""
 }
 
-// NewestBackups returns the backups to list.
-func (p *clusterPage) NewestBackups() []*adminv1.Snapshot {
-	return p.Backups[:min(len(p.Backups), backupRows)]
-}
-
-// BackupState returns the state of a backup, as the last element of a translation key.
-func (*clusterPage) BackupState(s *adminv1.Snapshot) string { return words.BackupState(s.GetState()) }
-
 // StateTone returns the tone for the state of a mirror or webhook.
 func (*clusterPage) StateTone(state string) tone {
 	switch state {
@@ -200,18 +185,6 @@ func (*clusterPage) StateTone(state string) tone {
 	}
 	return warn
 }
-
-// collectionState is the state of garbage collection.
-type collectionState struct{ *adminv1.GetCollectionResponse }
-
-// Phase returns the phase of the running cycle, as the last element of a translation key.
-func (s *collectionState) Phase() string { return words.Phase(s.GetRunning().GetPhase()) }
-
-// Outcome returns the outcome of the last cycle, as the last element of a translation key.
-func (s *collectionState) Outcome() string { return words.Outcome(s.GetLast().GetOutcome()) }
-
-// Duration returns the duration of the last cycle.
-func (s *collectionState) Duration() string { return words.Took(s.GetLast()) }
 
 // nodeRow is a row of the member table. Only Role uses the wording of `pontoon status`; the other labels are translated.
 type nodeRow struct {

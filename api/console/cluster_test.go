@@ -64,14 +64,14 @@ func TestClusterPageLabelsTheStatus(t *testing.T) {
 		"Cluster name main Cluster ID c Leader b Raft term 7 Voters 3 Failure tolerance 0 more nodes can fail",
 		"Leader elections in the last 24 hours 3 Leader stopped responding: 3 The leader changes often", "Last election 5 minutes ago",
 		"This node a Ready n1 Version v1 Applied index on this node 1,495 TLS certificate expires 2026-01-02 03:04 UTC Storage s3 layers",
-		"Schedule @daily Last cycle None Storage ownership Owned by this cluster Oldest restorable backup None.", "There are no backups",
 		"Missing c (n3): no response from 10.0.0.3:7947", "Problem 2 bucket settings conflict")
 	p.lacks("incarnation", "swept through")
 	if !strings.Contains(p.body, `failed at <time datetime="2026-01-02T03:04:00Z">`) {
 		t.Errorf("times cannot be converted to the reader's time zone:\n%s", p.body)
 	}
 	g.header.Set("Accept-Language", "zh-CN")
-	g.get(clusterPath).has("集群 ID c 主节点 b Raft 任期 7 投票节点数 3", "存储所有权 属于本集群")
+	g.get(clusterPath).has("集群 ID c 主节点 b Raft 任期 7 投票节点数 3")
+	g.get(adminPath + "/gc").has("存储所有权 属于本集群")
 }
 
 // fixedCollector reports a fixed state of garbage collection.
@@ -84,7 +84,7 @@ func (c fixedCollector) Settings(_ context.Context, into *adminv1.GetCollectionR
 	proto.Merge(into, c.state)
 }
 
-func TestClusterPageLabelsGarbageCollection(t *testing.T) {
+func TestGarbageCollectionPageLabelsTheState(t *testing.T) {
 	at := func(second int) *timestamppb.Timestamp {
 		return timestamppb.New(time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC))
 	}
@@ -104,7 +104,8 @@ func TestClusterPageLabelsGarbageCollection(t *testing.T) {
 		Findings: []*adminv1.Finding{{Grave: true, Text: "a lifecycle rule expires objects"}},
 	}
 	g := newHarness(t, threeNodes().serve, func(c *admin.Config) { c.Collector = fixedCollector{state: state} })
-	g.get(clusterPath).has("something needs attention", "Schedule @hourly Unsafe", "40% (12 read)", "Cycle requested 2026-01-02 03:04 UTC",
+	g.get(clusterPath).has("something needs attention", "had an error: access denied")
+	g.get(adminPath+"/gc").has("Schedule @hourly Unsafe", "40% (12 read)", "Cycle requested 2026-01-02 03:04 UTC",
 		"Current cycle Deleting marked blobs Started 2026-01-02 03:04 UTC",
 		"Last cycle 2026-01-02 03:04 UTC Completed with errors Duration: 2s Blobs checked: 1,200 Untagged manifests deleted: 1",
 		"Blobs marked for deletion: 2 (2.0 KiB) Objects deleted: 3 (3.0 KiB) Orphaned objects deleted: 4 (4.0 KiB)",
@@ -113,7 +114,7 @@ func TestClusterPageLabelsGarbageCollection(t *testing.T) {
 		"Storage ownership Not owned: nothing is deleted the marker names another cluster",
 		"Oldest restorable backup 2026-01-02 03:04 UTC Incomplete b1", "Bucket configuration Risk of data loss a lifecycle rule expires objects")
 	state.Enabled = false
-	g.get(clusterPath).has("Schedule Disabled on this node")
+	g.get(adminPath + "/gc").has("Schedule Disabled on this node")
 }
 
 func TestEveryPageLinksToTheManual(t *testing.T) {
@@ -148,7 +149,7 @@ func TestClusterPageShowsWorstProblemFirst(t *testing.T) {
 	}
 	p := g.get(clusterPath)
 	p.has("Voters 3 Failure tolerance No quorum", "10.0.0.3:7947")
-	p.lacks("Backups", "Storage by day")
+	p.lacks("Last backup", "Storage by day")
 }
 
 // laggingWebhooks reports every webhook as failing and delayed.
@@ -181,7 +182,7 @@ func TestClusterPageSectionsAuthorizeAndFailIndependently(t *testing.T) {
 	p := g.logIn("ann").get(clusterPath)
 	p.has("Voters 3 Failure tolerance 1 more node can fail", "are shown only to their admins")
 	p.lacks("Permission denied")
-	g.logIn("root").get(clusterPath).has("something needs attention", "ListMirrors is not implemented", "Schedule @daily", "Storage by day") // This node has no mirror service.
+	g.logIn("root").get(clusterPath).has("something needs attention", "ListMirrors is not implemented", "Storage by day") // This node has no mirror service.
 }
 
 func TestClusterPageShowsBackupsWebhooksAndMirrors(t *testing.T) {
@@ -189,18 +190,13 @@ func TestClusterPageShowsBackupsWebhooksAndMirrors(t *testing.T) {
 	g.command(`create_webhook {webhook {name: "ci" repositories: "**" format: "cloudevents" sealed: "s"}}`)
 	g.command(`put_remote {remote {name: "far" url: "https://far.example"}}`)
 	g.command(`create_mirror {name: "shop/dr" rule {repositories: "shop/**" remote: "far" remote_repositories: "copy/**" events: true overwrite: 1}}`)
-	for i := range backupRows + 1 {
+	for i := range 2 {
 		g.clock.Add(int64(time.Second))
 		index := g.command(`open_backup {id: "%032x" place: "backup"}`, i)
 		g.command(`complete_backup {id: "%032x" index: %d term: 1 wall_time: %d name: "n" size: 2048 sha256: "%032d"}`, i, index, time.Now().Add(-3*time.Hour).UnixNano(), 0)
 	}
 	p := g.logIn("root").get(clusterPath)
-	p.has("ci Failing it answers 500 7 minutes 3", "dr shop/** → far:copy/** Active 3 hours 1,000+", "Last backup 3 hours ago", "the newest 5 of 6", "Complete 2.0 KiB")
-	p.has("something needs attention") // because of the failing webhook
-	if strings.Contains(p.body, fmt.Sprintf(`<td class="wide"><code>%032x`, 0)) {
-		t.Error("the oldest backup is listed")
-	}
-	if !strings.Contains(p.body, fmt.Sprintf(`<td class="wide"><code>%032x`, 1)) {
-		t.Error("the second oldest backup is not listed")
-	}
+	p.has("ci Failing it answers 500 7 minutes 3", "dr shop/** → far:copy/** Active 3 hours 1,000+", "Last backup 3 hours ago")
+	p.has("something needs attention")                                                   // because of the failing webhook
+	g.get(adminPath + "/backups").has(fmt.Sprintf("Complete 2.0 KiB backup %032x 2", 1)) // newest first, so another row follows
 }

@@ -100,6 +100,8 @@ func (c *Console) routes() {
 	c.routeBrowse()
 	c.routeActions()
 	c.routeCluster()
+	c.routeAdmin()
+	c.routeAudit()
 	for _, route := range areas {
 		route(c)
 	}

@@ -179,9 +179,9 @@ func TestNavigationFollowsPermissions(t *testing.T) {
 	g.logIn("ben").get("/ui/").has("Pontoon Projects Tokens Help ben Log out")
 	g.logIn("ann").get("/ui/").has("Pontoon Projects Robot accounts Tokens Help ann Log out")
 	p := g.logIn("root").get("/ui/robots/new")
-	p.has("Pontoon Projects Robot accounts Tokens Cluster Help root Log out")
+	p.has("Pontoon Projects Robot accounts Tokens Administration Cluster Help root Log out")
 	if !strings.Contains(p.body, `href="/ui/robots" aria-current`) || strings.Contains(p.body, `href="/ui/" aria-current`) {
 		t.Error("another entry than Robots is marked")
 	}
-	newHarness(t).get("/ui/").has("Pontoon Projects Cluster")
+	newHarness(t).get("/ui/").has("Pontoon Projects Administration Cluster")
 }

@@ -27,6 +27,7 @@ type harness struct {
 	t       testing.TB
 	ledger  *meta.Solo
 	clock   atomic.Int64
+	audit   memoryAudit
 	console *Console
 	logins  *auth.Authenticator
 	server  *httptest.Server
@@ -59,7 +60,7 @@ func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Con
 		g.must(store.Close())
 	})
 	services := admin.Config{
-		Ledger: g.ledger, Members: stubNode{}, Trust: stubNode{},
+		Ledger: g.ledger, Members: stubNode{}, Trust: stubNode{}, Audit: &g.audit,
 		Membership: struct{ admin.Membership }{}, Collector: idleCollector{}, Backups: struct{ admin.Backups }{},
 	}
 	for _, add := range harnessServices {

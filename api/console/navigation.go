@@ -40,7 +40,7 @@ func (v *visit) navItems(status int) []navItem {
 	if loggedIn {
 		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"})
 	}
-	if cluster && loggedIn && slices.Contains(v.console.patterns, "GET "+adminPath) {
+	if cluster {
 		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath})
 	}
 	if cluster {

@@ -32,6 +32,8 @@ type notice struct {
 	Tone tone
 	Key  string
 	Args []string
+	// Warning is an optional message from the server.
+	Warning string
 	// Link is an optional console URL to continue at, and LinkKey is the translation key of its text.
 	Link, LinkKey string
 }
@@ -42,7 +44,7 @@ func (v *visit) redirectWith(to string, n notice) error {
 	for i, arg := range n.Args {
 		args[i] = shorten(arg, maxNoticeArg)
 	}
-	n.Args = args
+	n.Args, n.Warning = args, shorten(n.Warning, maxNoticeArg)
 	encoded, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -63,7 +65,7 @@ func (v *visit) setCookie(name, value string, seconds int) {
 type shownNotice struct {
 	Tone           tone
 	Text, LinkText template.HTML
-	Link           string
+	Link, Warning  string
 }
 
 // takeNotice returns and clears the pending notice. It returns nil if there is none.
@@ -82,7 +84,7 @@ func (v *visit) takeNotice() *shownNotice {
 	for i, arg := range n.Args {
 		args[i] = arg
 	}
-	shown := &shownNotice{Tone: n.Tone, Text: v.language.html(n.Key, args...)}
+	shown := &shownNotice{Tone: n.Tone, Warning: n.Warning, Text: v.language.html(n.Key, args...)}
 	if v.language.texts[n.LinkKey] != "" && n.Link != "" {
 		shown.Link, shown.LinkText = localPath(n.Link), v.language.html(n.LinkKey)
 	}

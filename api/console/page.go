@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 )
 
 // page is a page that consists of elements and needs no template of its own.
@@ -98,6 +99,15 @@ func (p *page) endsWithForm() bool {
 // done redirects to a page, which reports that a form succeeded.
 func (v *visit) done(to, key string, args ...string) error {
 	return v.redirectWith(to, notice{Tone: good, Key: key, Args: args})
+}
+
+// doneWith is like done, and also shows the server's warnings. Empty warnings are ignored.
+func (v *visit) doneWith(to string, warnings []string, key string, args ...string) error {
+	n := notice{Tone: good, Key: key, Args: args, Warning: strings.TrimSpace(strings.Join(warnings, "\n"))}
+	if n.Warning != "" {
+		n.Tone = warn
+	}
+	return v.redirectWith(to, n)
 }
 
 // gone redirects to a list, which reports that the named entry does not exist. It returns what a pageBuilder returns.

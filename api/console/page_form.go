@@ -26,6 +26,7 @@ const (
 	checkField  = "check"
 	// checksField has a checkbox for each choice. Its Value lists the checked choices, separated by spaces.
 	checksField = "checks"
+	hiddenField = "hidden"
 	dateField   = "date"
 )
 

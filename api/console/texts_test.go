@@ -17,7 +17,7 @@ var (
 	// usedKey matches a complete key that is passed to a translation function.
 	usedKey = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|\btr(?:Count)?\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"(\w+\.[\w.-]*\w)"`)
 	// optionalText matches the ending of a text that a component derives from another key.
-	optionalText = regexp.MustCompile(`\.(hint|help)$`)
+	optionalText = regexp.MustCompile(`\.(hint|help|title)$`)
 	plural       = regexp.MustCompile(`\.(one|other)$`)
 )
 

@@ -1,0 +1,160 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
+)
+
+// maxAuditGaps limits the reports of unreadable or lost records on a page.
+const maxAuditGaps = 10
+
+// auditPeriods are the choices for the searched period. The first is the default.
+var auditPeriods = []string{"24h", "1h", "168h", "720h", "2160h", "8760h"}
+
+func (c *Console) routeAudit() {
+	c.adminTab("audit", c.auditLog)
+	c.projectTab("audit", c.auditLog)
+}
+
+// auditPosition identifies a record in the result of a search: the nth of the records with its timestamp.
+type auditPosition struct {
+	unixNano int64
+	nth      int
+}
+
+func (p auditPosition) before(other auditPosition) bool {
+	return cmp.Or(cmp.Compare(p.unixNano, other.unixNano), cmp.Compare(p.nth, other.nth)) < 0
+}
+
+type auditRow struct {
+	*auditv1.Record
+	position auditPosition
+}
+
+// auditResult is one page of a search, newest first.
+type auditResult struct {
+	rows []auditRow
+	// older is the position at which the next page ends, or "" if there is no such page.
+	older string
+	gaps  []string
+}
+
+func (c *Console) auditLog(v *visit, at place) (*page, error) {
+	p := &page{Help: tr("audit.intro"), Body: []element{v.filters("filter", "audit.filter",
+		formField{Name: "user", Key: "audit.user"}, formField{Name: "repository", Key: "look.repository"}, formField{Name: "tag", Key: "act.tag"},
+		formField{Name: "action", Key: "audit.action"},
+		formField{Name: "outcome", Key: "audit.outcome", Kind: selectField, Choices: []string{"", "accepted", "refused", "failed"}, ChoiceKey: "audit.outcome."},
+		formField{Name: "period", Key: "audit.period", Kind: selectField, Choices: auditPeriods, ChoiceKey: "act.span."},
+		formField{Name: "until", Key: "audit.until", Kind: dateField},
+	)}}
+	query, end, err := auditQuery(v, at)
+	if err != nil {
+		p.Body = append(p.Body, v.problem(err))
+		return p, nil
+	}
+	found, err := c.searchAudit(v, query, end)
+	if hasCode(err, connect.CodeInvalidArgument, connect.CodeDeadlineExceeded, connect.CodeUnimplemented) { // keep the filters, so that the visitor can change them
+		p.Body = append(p.Body, v.problem(err), when(hasCode(err, connect.CodeDeadlineExceeded), note(info, tr("audit.slow"))))
+		return p, nil
+	}
+	list := &table{Key: "tab.audit", Empty: "audit.none", Pager: pagerOf(v, "", found.older), Columns: []column{
+		{Key: "admin.time"}, {Key: "audit.user", Text: true}, {Key: "audit.action"}, {Key: "audit.target", Text: true}, {Key: "audit.outcome", Text: true},
+	}}
+	for _, r := range found.rows {
+		list.add("", auditCells(r.Record))
+	}
+	p.Body = append(p.Body, group(each(found.gaps, func(gap string) element { return note(warn, tr("audit.gap", english(gap))) })), list)
+	return p, err
+}
+
+func auditCells(r *auditv1.Record) []element {
+	outcome := bad
+	if r.GetOutcome() == "accepted" {
+		outcome = good
+	}
+	target := r.GetRepository()
+	if len(r.GetTags()) > 0 {
+		target += ":" + strings.Join(r.GetTags(), ",")
+	}
+	return []element{
+		dated(r.GetTimestamp()),
+		stacked{plain(r.GetUser()), muted(plain(r.GetIp()))},
+		group{english(r.GetAction()), when(r.GetCount() > 1, muted(plain("×"+formatNumber(r.GetCount()))))},
+		stacked{plain(target), muted(group{shortened(cmp.Or(r.GetDigest(), r.GetBefore())), plain(r.GetSubject())})},
+		stacked{badge(outcome, tr("audit.outcome."+r.GetOutcome())), muted(english(r.GetReason()))},
+	}
+}
+
+// auditQuery converts the filters to a request. The page ends before the returned position.
+func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPosition, _ error) {
+	q := &adminv1.SearchAuditRequest{User: v.query("user"), Repository: v.query("repository"), Tag: v.query("tag"), Action: v.query("action"), Outcome: v.query("outcome")}
+	if at.Project != nil { // a name may be given with or without the project
+		q.Repository = at.Name() + "/" + cmp.Or(strings.TrimPrefix(q.Repository, at.Name()+"/"), "**")
+	}
+	period := cmp.Or(v.query("period"), auditPeriods[0])
+	length, _ := units.ParseDuration(period)
+	if !slices.Contains(auditPeriods, period) {
+		return nil, end, badRequest("act.bad.span")
+	}
+	until := time.Now()
+	if text := v.query("until"); text != "" {
+		day, err := time.Parse(time.DateOnly, text)
+		if err != nil {
+			return nil, end, badRequest("audit.bad.date")
+		}
+		if day = day.AddDate(0, 0, 1); day.Before(until) {
+			until, q.Until = day, timestamppb.New(day)
+		}
+	}
+	q.Since = timestamppb.New(until.Add(-time.Duration(length)))
+	if v.query("page") != "" {
+		if _, err := fmt.Sscanf(v.query("page"), "%d-%d", &end.unixNano, &end.nth); err != nil {
+			return nil, end, badRequest("act.bad.index")
+		}
+		q.Until = timestamppb.New(time.Unix(0, end.unixNano+1))
+	}
+	return q, end, nil
+}
+
+// searchAudit returns the newest records before end, or the newest of all if end is zero. The API sends the oldest record
+// first, so the function reads all matches and keeps the last ones.
+func (c *Console) searchAudit(v *visit, q *adminv1.SearchAuditRequest, end auditPosition) (found auditResult, err error) {
+	var position auditPosition
+	var more bool
+	err = invokeStream(v, c.api.Audit.SearchAudit, q, func(res *adminv1.SearchAuditResponse) bool {
+		for _, r := range res.GetRecords() {
+			if at := r.GetTimestamp().AsTime().UnixNano(); at == position.unixNano {
+				position.nth++
+			} else {
+				position = auditPosition{unixNano: at}
+			}
+			if end == (auditPosition{}) || position.before(end) {
+				found.rows = append(found.rows, auditRow{r, position})
+			}
+		}
+		if extra := len(found.rows) - listRows; extra > 0 {
+			found.rows, more = slices.Delete(found.rows, 0, extra), true
+		}
+		for _, gap := range slices.Concat(res.GetMissing(), res.GetLosses()) {
+			if len(found.gaps) < maxAuditGaps && !slices.Contains(found.gaps, gap) {
+				found.gaps = append(found.gaps, gap)
+			}
+		}
+		return true
+	})
+	if more {
+		found.older = fmt.Sprintf("%d-%d", found.rows[0].position.unixNano, found.rows[0].position.nth)
+	}
+	slices.Reverse(found.rows)
+	return found, err
+}
