@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
@@ -55,6 +56,7 @@ func (c *Console) pushCommand(v *visit, repository string) string {
 
 type projectPage struct {
 	*adminv1.Project
+	At place
 	// Pattern matches the project's repositories, for use in links.
 	Pattern       string
 	Permissions   verbs
@@ -68,19 +70,16 @@ type projectPage struct {
 
 func (c *Console) project(v *visit) error {
 	name := v.r.PathValue("project")
-	if strings.Contains(name, "/") || meta.ParseRepository(name) != nil {
+	at, err := c.projectPlace(v, name, "")
+	if _, missing := errors.AsType[missingProjectError](err); missing {
 		return renderMissing(v, "look.missing.project", name)
 	}
-	res, err := invoke(v, c.api.Browse.ListProjects, &adminv1.ListProjectsRequest{Name: name})
 	if err != nil {
 		return err
 	}
-	if len(res.GetProjects()) == 0 {
-		return renderMissing(v, "look.missing.project", name)
-	}
-	project := res.GetProjects()[0]
+	project := at.Project
 	page := projectPage{
-		Project: project, Pattern: name + "/**", Permissions: project.GetVerbs(), Search: v.search("look.search.repositories", "order"),
+		Project: project, At: at, Pattern: name + "/**", Permissions: project.GetVerbs(), Search: v.search("look.search.repositories", "order"),
 		List: c.repositories(v, name), PushCommand: c.pushCommand(v, name+"/NAME"),
 	}
 	page.Freezes, page.FreezeProblem = c.coveringFreezes(v, page.Pattern)
