@@ -45,9 +45,11 @@ func mayCreateMirror(t accounts, c *metav1.CreateMirror) error {
 const (
 	// MaxSetbacks limits the failed tasks that are recorded individually for one mirror.
 	MaxSetbacks = 1000
-	// Limits of the mirrors in the cluster and in one project, and of the size of a rule in bytes.
+	// Limits of the mirrors that are registry-wide and in one project, and of the size of a rule in bytes.
 	maxMirrors, maxProjectMirrors, maxMirrorBytes = 200, 20, 8 << 10
 )
+
+var mirrorKind = namedKind{rangeMirror, metav1.Noun_NOUN_MIRROR, "mirrors", maxProjectMirrors, maxMirrors}
 
 // mirrors implements the commands for mirrors.
 type mirrors struct{ *change }
@@ -104,9 +106,12 @@ func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", r.GetRepositories(), name, prefix)
 	case isNew && t.mirror(name) != nil:
 		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
-	case isNew && len(t.mirrorsUnder("")) >= maxMirrors, isNew && prefix != "" && len(t.mirrorsUnder(prefix)) >= maxProjectMirrors:
-		return tooLarge(metav1.Noun_NOUN_MIRROR, "a project may have %d mirrors, and the cluster %d: delete one", maxProjectMirrors, maxMirrors)
-	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
+	case isNew:
+		if err := t.checkRoom(mirrorKind, name); err != nil {
+			return err
+		}
+	}
+	if strings.HasPrefix(t.rights.Subject(), policy.KindForeign) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
 	}
 	if p := t.proxyOf(r.GetRepositories()); p != nil {
@@ -160,13 +165,17 @@ func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.drop(m)
+	return nil, nil
+}
+
+func (t mirrors) drop(m *metav1.Mirror) {
 	t.clearFailures(m)
 	mirrorUploads(t).trim(m.GetName(), 0)
 	t.del(mirrorCursor(m.GetName()))
 	t.del(nameKey(nil, rangeMirror, m.GetName()))
 	t.releaseRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
 	t.emitEvent(metav1.Action_ACTION_REMOVE_MIRROR, m, "")
-	return nil, nil
 }
 
 func (t mirrors) clearFailures(m *metav1.Mirror) {

@@ -18,6 +18,24 @@ func (v *View) Mirrors() Mirrors { return Mirrors{v} }
 // All returns all mirrors, sorted by name.
 func (m Mirrors) All() ([]*metav1.Mirror, error) { return m.v.mirrorsUnder(""), m.v.err }
 
+// In returns the mirrors of a project, or all mirrors if project is empty, sorted by name.
+func (m Mirrors) In(project string) ([]*metav1.Mirror, error) {
+	return m.v.mirrorsUnder(namePrefix(project)), m.v.err
+}
+
+// Using returns the mirrors that use a remote, sorted by name.
+func (m Mirrors) Using(remote string) (all []*metav1.Mirror, err error) {
+	for _, name := range m.v.remoteUsersWith(remote, "mirror ") {
+		all = append(all, m.v.mirror(name))
+	}
+	return all, m.v.err
+}
+
+// Resolve returns the full name of the caller's mirror that a name selects, which may lack its project.
+func (m Mirrors) Resolve(rights policy.Rights, name string) (string, error) {
+	return m.v.resolveName(mirrorKind, rights, name, func(full string) bool { _, err := m.Own(rights, full); return err == nil })
+}
+
 // Named returns a mirror, or nil if it does not exist.
 func (m Mirrors) Named(name string) (*metav1.Mirror, error) { return m.v.mirror(name), m.v.err }
 

@@ -41,11 +41,13 @@ func mayRemoveRemote(t accounts, c *metav1.RemoveRemote) error {
 }
 
 const (
-	// Limits of the remotes in the cluster and in one project, and of the size of a remote in bytes.
+	// Limits of the remotes that are registry-wide and in one project, and of the size of a remote in bytes.
 	maxRemotes, maxProjectRemotes, maxRemoteBytes = 1000, 20, 32 << 10
 	// maxUsersListed limits the users of a remote that are listed.
 	maxUsersListed = 10
 )
+
+var remoteKind = namedKind{rangeRemote, metav1.Noun_NOUN_REMOTE, "remotes", maxProjectRemotes, maxRemotes}
 
 // RemoteOwners returns the repository pattern whose admins own the named remote.
 func RemoteOwners(name string) string {
@@ -82,6 +84,26 @@ func (v *View) Remotes() (all []*metav1.Remote, err error) {
 	return all, v.err
 }
 
+// RemotesFor returns the registry-wide remotes and then those of a project. If project is empty, it returns all remotes.
+func (v *View) RemotesFor(project string) (all []*metav1.Remote, err error) {
+	if project == "" {
+		return v.Remotes()
+	}
+	for _, name := range append(v.namesIn(rangeRemote, ""), v.namesIn(rangeRemote, project)...) {
+		all = append(all, v.remote(name))
+	}
+	return all, v.err
+}
+
+// ResolveRemote returns the full name of the caller's remote that a name selects, which may lack its project. The name of a shared
+// remote always selects that remote.
+func (v *View) ResolveRemote(rights policy.Rights, name string) (string, error) {
+	return v.resolveName(remoteKind, rights, name, func(full string) bool {
+		row := v.remote(full)
+		return row != nil && (row.GetShared() || rights.Allows(policy.Administer, RemoteOwners(full)))
+	})
+}
+
 // RemoteUsers returns the first ten mirrors and proxies that use a remote, such as "mirror team/dr".
 func (v *View) RemoteUsers(name string) ([]string, error) { return v.remoteUsers(name), v.err }
 
@@ -102,6 +124,17 @@ func (r *rows) remoteUsers(name string) (users []string) {
 		user, _ := cutName(k[len(prefix):])
 		users = append(users, user)
 		return len(users) < maxUsersListed
+	})
+	return users
+}
+
+// remoteUsersWith returns the names of all users of a remote that have a prefix, such as "mirror ", without the prefix.
+func (r *rows) remoteUsersWith(name, kind string) (users []string) {
+	prefix := append(nameKey(nil, rangeRemoteUser, name), kind...)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		user, _ := cutName(k[len(prefix):])
+		users = append(users, user)
+		return true
 	})
 	return users
 }
@@ -152,10 +185,10 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: already exists: change it with `pontoon remote update %[1]s` and the flags to change, or choose another name", name)
 	case old.GetChanged().GetIndex() != c.GetRevision(), old.GetChanged().GetIndex() == t.index:
 		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or deleted concurrently: try again", name)
-	case old != nil:
-	case t.count("") >= maxRemotes, owners != policy.Everything && t.count(strings.TrimSuffix(owners, policy.Everything)) >= maxProjectRemotes:
-		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "a project may have %d remotes, and the cluster %d: delete one", maxProjectRemotes, maxRemotes)
-	default:
+	case old == nil:
+		if err := t.checkRoom(remoteKind, name); err != nil {
+			return nil, err
+		}
 		action = metav1.Action_ACTION_ADD_REMOTE
 	}
 	if err := t.mayUseNodeCredentials(old, row); err != nil {
@@ -167,11 +200,6 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	return nil, nil
 }
 
-func (t remotes) count(prefix string) (n int) {
-	t.scan(append(prefixKey(nil, rangeRemote), prefix...), nil, func(_, _ []byte) bool { n++; return true })
-	return n
-}
-
 func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 	name := c.GetName()
 	if t.remote(name) == nil {
@@ -180,9 +208,13 @@ func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 	if users := t.remoteUsers(name); len(users) > 0 {
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE, "remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
 	}
+	t.drop(name)
+	return nil, nil
+}
+
+func (t remotes) drop(name string) {
 	t.del(nameKey(nil, rangeRemote, name))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REMOTE, Repository: RemoteOwners(name), Subject: name})
-	return nil, nil
 }
 
 func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {

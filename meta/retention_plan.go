@@ -2,7 +2,6 @@ package meta
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -19,92 +18,6 @@ const (
 	// pauseEvery is the number of rows or tags after which a throttledScan lets its caller pause.
 	pauseEvery = 64
 )
-
-// Schedule is the state of retention without its rules, and is cheap to read. It is valid until its View is closed.
-type Schedule struct {
-	v     *View
-	State *metav1.RetentionState
-}
-
-// Schedule returns the retention schedule of the view.
-func (v *View) Schedule() (Schedule, error) {
-	s := Schedule{v, v.retentionState()}
-	return s, v.err
-}
-
-// Retention evaluates retention rules at one index. It is valid until its View is closed.
-type Retention struct {
-	Schedule
-	Policy *metav1.RetentionPolicy
-	// once means that Policy is a single rule that a user supplied for one run.
-	once bool
-}
-
-// Retention reads the retention rules of the view. They may be large, so call it once for many repositories.
-func (v *View) Retention() (Retention, error) {
-	r := Retention{Schedule: Schedule{v, v.retentionState()}, Policy: v.retentionPolicy()}
-	return r, v.err
-}
-
-// With returns a Retention that evaluates as if the caller had set the given rules, or the error that would reject them.
-func (r Retention) With(given *metav1.RetentionPolicy, rights policy.Rights) (_ Retention, err error) {
-	r.Policy, err = retention.Replace(r.Policy, given, rights)
-	return r, fromPolicyError(rights, err)
-}
-
-// Once returns a Retention that evaluates only the given rule, and only for the tags that it matches. A nil rule changes
-// nothing. A malformed rule is KIND_INVALID.
-func (r Retention) Once(rule *metav1.RetentionRule) (Retention, error) {
-	if rule == nil {
-		return r, nil
-	}
-	if err := retention.Check(rule); err != nil {
-		return r, invalid(metav1.Noun_NOUN_RETENTION, "%v", err)
-	}
-	r.Policy, r.once = &metav1.RetentionPolicy{Rules: []*metav1.RetentionRule{rule}}, true
-	return r, nil
-}
-
-// Doubt returns the error that would reject a scheduled run after a restore, a recovery or a clock jump, or nil.
-func (s Schedule) Doubt() error { return checkSchedulable(s.v.system, s.State, s.Era()) }
-
-// Era returns the value for BeginRun.era of a plan made now. BeginRun uses it to detect a recovery or clock jump since
-// the plan.
-func (s Schedule) Era() *metav1.Era {
-	return eraOf(s.v.system.GetIncarnation(), s.v.ClusterTime(), s.v.WallTime())
-}
-
-// Waiting returns a message about scheduled retention that waits for approval, or "" if there is none. It names only
-// projects for which visible returns true.
-func (r Retention) Waiting(visible func(project string) bool) string {
-	if err := r.Doubt(); err != nil && r.Policy.GetSchedule() != "" {
-		return err.Error()
-	}
-	projects := slices.DeleteFunc(slices.Clone(r.State.GetWaiting()), func(project string) bool { return !visible(project) })
-	if len(projects) == 0 {
-		return ""
-	}
-	pattern := projects[0] + "/**"
-	if projects[0] == ProjectOf("") { // no narrower pattern matches names without a slash
-		pattern = policy.Everything
-	}
-	text := fmt.Sprintf("retention would delete more than %d %% of the tags of %s, and is paused there until you run `pontoon retention run '%s'`",
-		retention.ApproveAbove(r.Policy), strings.Join(projects, ", "), pattern)
-	if len(projects) > 1 {
-		text += ", and likewise for the others"
-	}
-	return text
-}
-
-// Runs lists the stored retention runs, newest first.
-func (r Retention) Runs() ([]*metav1.Run, error) {
-	out, _, err := list(&r.v.rows, prefixKey(nil, rangeRun), nil, runsKept, func(rest, value []byte) (*metav1.Run, bool) {
-		row := &metav1.Run{}
-		return row, r.v.decode(rest, value, row)
-	})
-	slices.Reverse(out)
-	return out, err
-}
 
 // Verdict is a tag with the decision of retention about it. Image holds the tag's Digest.
 type Verdict struct {
@@ -126,6 +39,16 @@ type Judgement struct {
 	// Tags counts the tags, including those that Once omits.
 	Tags            int
 	index, revision uint64
+	// selfScheduled are the rules that run on their project's own schedule.
+	selfScheduled []*metav1.RetentionRule
+}
+
+// KeepSelfScheduled keeps the tags that only rules with their project's own schedule would delete. A run on the registry's
+// schedule calls it.
+func (j Judgement) KeepSelfScheduled() {
+	for _, v := range j.Verdicts {
+		v.Remove = v.Remove && !slices.ContainsFunc(j.selfScheduled, func(r *metav1.RetentionRule) bool { return r.GetName() == v.Rule })
+	}
 }
 
 // JudgeSome evaluates the next repositories that match a pattern and sort after the given name: a few thousand tags, or
@@ -151,9 +74,13 @@ func (r Retention) JudgeSome(pattern, after string, pause func() error) (out []J
 // Judge evaluates all tags of a repository. It calls pause periodically and stops if pause returns an error. A row that
 // cannot be read is an error, never a reason to delete.
 func (r Retention) Judge(repository string, pause func() error) (Judgement, error) {
-	j := Judgement{Repository: repository, Rules: retention.For(r.Policy, repository), index: r.v.Index(), revision: r.State.GetRevision()}
+	rules, shared := r.rulesFor(repository)
+	j := Judgement{Repository: repository, Rules: rules, index: r.v.Index(), revision: r.State.GetRevision()}
 	if len(j.Rules) == 0 || r.v.repository(repository).GetDeleting() {
 		return j, r.v.err
+	}
+	if r.Schedule = r.ScheduleFor(policy.CommonProject(repository)); r.project != "" && strings.Contains(repository, "/") {
+		j.selfScheduled = rules[shared:]
 	}
 	s := &throttledScan{r: &r.v.rows, repository: repository, pause: pause}
 	j.Verdicts = s.readTags(r.v.skippedSince)
@@ -278,7 +205,7 @@ func (r Retention) applyOverrides(repository string, t *retention.Tag, pinned bo
 	if !t.Remove {
 		return
 	}
-	unscheduled := r.Policy.GetSchedule() != "" && r.State.GetScheduled().GetIndex() < t.Revision
+	unscheduled := r.State.GetSchedule() != "" && r.State.GetScheduled().GetIndex() < t.Revision
 	switch protection := deletionProtection(r.v.rules, repository, t.Name); {
 	case protection != "":
 		t.Verdict = retention.Verdict{Rule: protection, Reason: "protected from deletion"}

@@ -18,6 +18,10 @@ const (
 	rangeRetention      byte = 0x4c // (single row) -> RetentionPolicy
 	rangeRetentionState byte = 0x4d // (single row) -> RetentionState
 	rangeRun            byte = 0x4e // u64 index -> Run
+
+	rangeProjectRetention      byte = 0xe0 // name project -> RetentionPolicy
+	rangeProjectRetentionState byte = 0xe1 // name project -> RetentionState
+	rangeProjectRun            byte = 0xe2 // u64 inverted index -> Run: a run within one project
 )
 
 // retentionFeature declares the commands, key ranges and events of tag retention.
@@ -32,6 +36,9 @@ var retentionFeature = feature{
 		{rangeRetention, "retention", restoreKeep},
 		{rangeRetentionState, "retention state", restoreRewrite}, // records that pull counts were lost
 		{rangeRun, "run", restoreKeep},
+		{rangeProjectRetention, "project retention", restoreKeep},
+		{rangeProjectRetentionState, "project retention state", restoreKeep},
+		{rangeProjectRun, "project run", restoreKeep},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_SET_RETENTION:  "retention.set",
@@ -41,7 +48,7 @@ var retentionFeature = feature{
 }
 
 const (
-	// runsKept limits the rows of retention runs. An older run can still be undone, because tag history records its ID.
+	// runsKept limits the rows of runs that no project stores. An older run can still be undone, because tag history records its ID.
 	runsKept = 1000
 	// MaxWaiting limits the projects that EndRun lists as waiting for approval.
 	MaxWaiting = 100
@@ -53,20 +60,17 @@ const (
 // that nothing has changed since (META-14).
 type runs struct{ *txn }
 
-func (r *rows) retentionState() *metav1.RetentionState {
-	row := &metav1.RetentionState{}
-	r.read(prefixKey(nil, rangeRetentionState), row)
-	return row
-}
+func (r *rows) retentionState() *metav1.RetentionState { return r.retentionStateOf("") }
 
-func (r *rows) retentionPolicy() *metav1.RetentionPolicy {
-	row := &metav1.RetentionPolicy{}
-	r.read(prefixKey(nil, rangeRetention), row)
-	return row
-}
+func (r *rows) retentionPolicy() *metav1.RetentionPolicy { return r.retentionPolicyOf("") }
 
 func eraOf(incarnation uint64, clock, wall int64) *metav1.Era {
 	return &metav1.Era{Incarnation: incarnation, ClockOffset: wall - clock}
+}
+
+// trustedEra returns the era in which a schedule last ran or was approved.
+func trustedEra(s *metav1.RetentionState) *metav1.Era {
+	return eraOf(s.GetIncarnation(), s.GetTrusted().GetClusterTime(), s.GetTrusted().GetWallTime())
 }
 
 func (t runs) era() *metav1.Era { return eraOf(t.system.GetIncarnation(), t.clock, t.wall) }
@@ -88,7 +92,7 @@ func checkSchedulable(system *metav1.System, s *metav1.RetentionState, now *meta
 	if paused(system) {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the cluster was restored: scheduled retention is paused until you run `pontoon cluster resume`")
 	}
-	reason := describeDisruption(eraOf(s.GetIncarnation(), s.GetTrusted().GetClusterTime(), s.GetTrusted().GetWallTime()), now)
+	reason := describeDisruption(trustedEra(s), now)
 	if s.GetTrusted() == nil || reason == "" {
 		return nil
 	}
@@ -104,6 +108,9 @@ func checkRulesRevision(current, seen uint64) error {
 
 // setRetention stores a new revision of the retention policy. The result's count is 1, or 0 if nothing changed.
 func (t runs) setRetention(c *metav1.SetRetention) (*metav1.Result, error) {
+	if t.system.GetVersion() >= versionOfSafeguards {
+		return t.setPolicies(c)
+	}
 	s, current := t.retentionState(), t.retentionPolicy()
 	next, err := retention.Replace(current, c.GetPolicy(), t.rights)
 	if err := cmp.Or(checkRulesRevision(s.GetRevision(), c.GetRevision()), fromPolicyError(t.rights, err)); err != nil {
@@ -112,21 +119,10 @@ func (t runs) setRetention(c *metav1.SetRetention) (*metav1.Result, error) {
 	if proto.Equal(current, next) {
 		return countResult(0, false), nil
 	}
-	if s.Revision, s.Set = s.GetRevision()+1, t.stamp(); s.GetTrusted() == nil {
-		s.Trusted, s.Incarnation = t.stamp(), t.system.GetIncarnation()
-	}
-	if next.GetSchedule() != current.GetSchedule() {
-		s.Schedule, s.Scheduled, s.Waiting = next.GetSchedule(), t.stamp(), nil
-	}
+	t.reviseState(s, s.GetRevision()+1, next.GetSchedule())
 	t.put(prefixKey(nil, rangeRetention), next)
 	t.put(prefixKey(nil, rangeRetentionState), s)
-	patterns := []string{""}
-	if t.system.GetVersion() >= versionOfSafeguards {
-		patterns = changedPatterns(current, next)
-	}
-	for _, pattern := range patterns {
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Repository: pattern, Subject: fmt.Sprint(s.GetRevision())})
-	}
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Subject: fmt.Sprint(s.GetRevision())})
 	return countResult(1, false), nil
 }
 
@@ -141,10 +137,11 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 	if reason := describeDisruption(c.GetEra(), t.era()); reason != "" && c.GetEra() != nil {
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan was made before %s: create a new plan", reason)
 	}
-	if err := checkSchedulable(t.system, s, t.era()); err != nil && c.GetScheduled() {
+	project := t.projectOfRun(scope)
+	if err := t.checkProjectSchedulable(t.system, project, t.era()); err != nil && c.GetScheduled() {
 		return nil, err
 	}
-	if t.has(indexKey(nil, rangeRun, t.index)) {
+	if other, _ := t.retentionRun(t.index); other != nil {
 		return nil, conflict(metav1.Noun_NOUN_RETENTION, "another run began at the same instant: try again")
 	}
 	if scope == policy.Everything && !c.GetOnce() {
@@ -152,55 +149,63 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 	}
 	if !c.GetScheduled() && !c.GetOnce() {
 		s.Waiting = slices.DeleteFunc(s.Waiting, func(project string) bool { return policy.Covers([]string{scope}, project+"/**") })
+		if scope == policy.Everything {
+			t.approveProjects()
+		}
 	}
-	if s.Runs++; s.GetRuns() > runsKept {
-		t.del(t.first(prefixKey(nil, rangeRun), prefixKey(nil, rangeRun+1)))
-		s.Runs--
+	once := c.GetOnce() && t.system.GetVersion() >= versionOfSafeguards
+	run := &metav1.Run{Begun: t.stamp(), Scheduled: c.GetScheduled(), Repositories: scope, Once: once}
+	if project != "" {
+		t.beginProjectRun(project, run)
+	} else {
+		if s.Runs++; s.GetRuns() > runsKept {
+			t.del(t.first(prefixKey(nil, rangeRun), prefixKey(nil, rangeRun+1)))
+			s.Runs--
+		}
+		t.put(indexKey(nil, rangeRun, t.index), run)
 	}
 	t.put(prefixKey(nil, rangeRetentionState), s)
-	once := c.GetOnce() && t.system.GetVersion() >= versionOfSafeguards
-	t.put(indexKey(nil, rangeRun, t.index), &metav1.Run{Begun: t.stamp(), Scheduled: c.GetScheduled(), Repositories: scope, Once: once})
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RUN_RETENTION, Subject: scope})
 	return nil, nil
 }
 
-// run returns a run if the actor administers its repositories, and otherwise KIND_UNKNOWN.
-func (t runs) run(id uint64) (*metav1.Run, error) {
-	row := &metav1.Run{}
-	if !t.read(indexKey(nil, rangeRun, id), row) || !t.rights.Allows(policy.Administer, row.GetRepositories()) {
-		return nil, unknown(metav1.Noun_NOUN_RETENTION, "run %d: not found in your projects", id)
+// run returns a run and its key if the actor administers its repositories, and otherwise KIND_UNKNOWN.
+func (t runs) run(id uint64) (row *metav1.Run, key []byte, err error) {
+	if row, key = t.retentionRun(id); row == nil || !t.rights.Allows(policy.Administer, row.GetRepositories()) {
+		return nil, nil, unknown(metav1.Noun_NOUN_RETENTION, "run %d: not found in your projects", id)
 	}
-	return row, nil
+	return row, key, nil
 }
 
 func (t runs) endRun(c *metav1.EndRun) (*metav1.Result, error) {
-	row, err := t.run(c.GetRun())
+	row, key, err := t.run(c.GetRun())
 	if err != nil {
 		return nil, err
 	}
-	if s := t.retentionState(); row.GetScheduled() && row.GetEnded() == nil {
+	if project := t.projectOfRun(row.GetRepositories()); row.GetScheduled() && row.GetEnded() == nil {
+		s := t.retentionStateOf(project)
 		s.Scheduled, s.Waiting = t.stamp(), c.GetWaiting()[:min(len(c.GetWaiting()), MaxWaiting)]
-		t.put(prefixKey(nil, rangeRetentionState), s)
+		t.put(retentionStateKey(project), s)
 	}
 	if row.Ended = cmp.Or(row.GetEnded(), t.stamp()); c.GetUndone() {
 		row.Undone = t.stamp()
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_UNDO_RETENTION, Subject: fmt.Sprint(c.GetRun())})
 	}
-	t.put(indexKey(nil, rangeRun, c.GetRun()), row)
+	t.put(key, row)
 	return nil, nil
 }
 
 // expireTags deletes the tags that a run selected. The result counts them and lists those that it skipped.
 func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 	repository, s := c.GetRepository(), t.retentionState()
-	row, err := t.run(c.GetRun())
-	if err := cmp.Or(err, checkLength("tags", len(c.GetTags())), checkRulesRevision(s.GetRevision(), c.GetRevision())); err != nil {
+	row, key, err := t.run(c.GetRun())
+	if err := cmp.Or(err, checkLength("tags", len(c.GetTags())), t.checkProjectRevisions(s, c.GetRevision(), policy.CommonProject(repository))); err != nil {
 		return nil, err
 	}
 	if row.GetEnded() != nil || !policy.Covers([]string{row.GetRepositories()}, repository) {
 		return nil, conflict(metav1.Noun_NOUN_RETENTION, "run %d: has ended, or does not apply to %s", c.GetRun(), clip(repository))
 	}
-	if err := checkSchedulable(t.system, s, t.era()); err != nil && row.GetScheduled() {
+	if err := t.checkProjectSchedulable(t.system, t.projectOfRun(row.GetRepositories()), t.era()); err != nil && row.GetScheduled() {
 		return nil, err
 	}
 	result := countResult(0, false)
@@ -220,7 +225,7 @@ func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 		}
 	}
 	row.Removed += count.GetRows()
-	t.put(indexKey(nil, rangeRun, c.GetRun()), row)
+	t.put(key, row)
 	return result, nil
 }
 

@@ -14,6 +14,7 @@ import (
 const (
 	rangeWebhook    byte = 0x54 // name webhook -> Webhook
 	rangeDeadLetter byte = 0x55 // name webhook, name id -> SetAside
+	rangeDeliveries byte = 0xe3 // name webhook -> RecentDeliveries
 )
 
 // webhookFeature declares the commands, key ranges and events of webhooks.
@@ -29,6 +30,7 @@ var webhookFeature = feature{
 	ranges: []keyRange{
 		{rangeWebhook, "webhook", restoreKeep},
 		{rangeDeadLetter, "set aside", restoreKeep},
+		{rangeDeliveries, "webhook deliveries", restoreKeep},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_CREATE_WEBHOOK:  "webhook.create",
@@ -50,9 +52,11 @@ const (
 	ConfiguredWebhook = "config:"
 	// MaxSetAside limits the dead-lettered notifications of one webhook.
 	MaxSetAside = 100
-	// Limits of the webhooks that admins create in the cluster and in one project, and of the size of a webhook in bytes.
+	// Limits of the webhooks that are registry-wide and in one project, and of the size of a webhook in bytes.
 	maxWebhooks, maxProjectWebhooks, maxWebhookBytes = 1000, 20, 16 << 10
 )
+
+var webhookKind = namedKind{rangeWebhook, metav1.Noun_NOUN_WEBHOOK, "webhooks", maxProjectWebhooks, maxWebhooks}
 
 // webhooks implements the commands for webhooks.
 type webhooks struct{ *change }
@@ -76,9 +80,13 @@ func (t webhooks) check(w *metav1.Webhook, isNew bool) error {
 		return invalid(metav1.Noun_NOUN_WEBHOOK, "name of a webhook for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", w.GetRepositories(), w.GetName(), prefix)
 	case proto.Size(w) > maxWebhookBytes:
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook: has more than %d bytes with its URL, secret and headers", maxWebhookBytes)
-	case isNew && len(t.webhooksUnder("")) >= maxWebhooks, isNew && prefix != "" && len(t.webhooksUnder(prefix)) >= maxProjectWebhooks:
-		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "a project may have %d webhooks, and the cluster %d: delete one", maxProjectWebhooks, maxWebhooks)
-	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
+	}
+	if isNew {
+		if err := t.checkRoom(webhookKind, w.GetName()); err != nil {
+			return err
+		}
+	}
+	if strings.HasPrefix(t.rights.Subject(), policy.KindForeign) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK, "the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")
 	}
 	return nil
@@ -155,13 +163,20 @@ func (t webhooks) remove(c *metav1.RemoveWebhook) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.drop(w)
+	return nil, nil
+}
+
+func (t webhooks) drop(w *metav1.Webhook) {
+	if key := nameKey(nil, rangeDeliveries, w.GetName()); t.has(key) {
+		t.del(key)
+	}
 	for _, s := range t.deadLetters(w.GetName()) {
 		t.del(deadLetterKey(w.GetName(), s.GetNotice().GetId()))
 	}
 	t.del(webhookCursor(w.GetName()))
 	t.del(nameKey(nil, rangeWebhook, w.GetName()))
 	t.emitEvent(metav1.Action_ACTION_REMOVE_WEBHOOK, w)
-	return nil, nil
 }
 
 // disableCreatedBy permanently stops the webhooks that a deleted subject created.
@@ -226,6 +241,7 @@ func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
 		if err := t.updateDeadLetters(w, s); err != nil {
 			return nil, err
 		}
+		t.recordDeliveries(w.GetName(), s.GetDeliveries())
 		t.read(webhookCursor(w.GetName()), old)
 		if to := s.GetCursor(); to != nil && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(old)) >= 0 {
 			t.put(webhookCursor(w.GetName()), to)

@@ -24,6 +24,16 @@ func (h Webhooks) SupportsOptions() error { return needsVersion(versionOfSafegua
 // All returns all webhooks, sorted by name.
 func (h Webhooks) All() ([]*metav1.Webhook, error) { return h.v.webhooksUnder(""), h.v.err }
 
+// In returns the webhooks of a project, or all webhooks if project is empty, sorted by name.
+func (h Webhooks) In(project string) ([]*metav1.Webhook, error) {
+	return h.v.webhooksUnder(namePrefix(project)), h.v.err
+}
+
+// Resolve returns the full name of the caller's webhook that a name selects, which may lack its project.
+func (h Webhooks) Resolve(rights policy.Rights, name string) (string, error) {
+	return h.v.resolveName(webhookKind, rights, name, func(full string) bool { _, err := h.Own(rights, full); return err == nil })
+}
+
 // Named returns a webhook, or nil if it does not exist.
 func (h Webhooks) Named(name string) (*metav1.Webhook, error) { return h.v.webhook(name), h.v.err }
 

@@ -82,13 +82,6 @@ func (s reviewScope) restorePolicy(given, stored *metav1.Policy) *metav1.Policy 
 	return given
 }
 
-// restoreRetention modifies given in place. given may be nil.
-func (s reviewScope) restoreRetention(given, stored *metav1.RetentionPolicy) {
-	if given != nil && !s.all {
-		given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), s.showRetentionRule)
-	}
-}
-
 // restoreEntries replaces each given entry that equals the visible form of a stored entry with that stored entry.
 func restoreEntries[T namedEntry](given, stored []T, show func(T) T) []T {
 	return mapped(given, func(e T) T {

@@ -62,17 +62,13 @@ func (s *auditScope) includes(r *auditv1.Record) (bool, error) {
 
 // includesRun reports whether a retention run applied to the caller's repositories.
 func (s *auditScope) includesRun(id string) (bool, error) {
-	retention, err := s.Retention()
+	index, _ := strconv.ParseUint(id, 10, 64) // no run has the ID 0
+	schedule, err := s.Schedule()
 	if err != nil {
 		return false, err
 	}
-	runs, err := retention.Runs()
-	for _, run := range runs {
-		if strconv.FormatUint(run.GetBegun().GetIndex(), 10) == id {
-			return s.reviewed.overlaps([]string{run.GetRepositories()}), err
-		}
-	}
-	return false, err
+	run, err := schedule.Run(index)
+	return run != nil && s.reviewed.overlaps([]string{run.GetRepositories()}), err
 }
 
 // includesRevision reports whether the access policy that was applied at a log index changed anything that the caller may see.

@@ -49,8 +49,32 @@ func (m mirrorService) completeRule(ctx context.Context, rule *metav1.MirrorRule
 	}
 	rule.RemoteRepositories = cmp.Or(rule.GetRemoteRepositories(), rule.GetRepositories())
 	return rule, viewAsCaller(ctx, m.ledger, rule.GetRepositories(), func(v callerView) error {
+		rule.Remote = v.remoteOfMirror(rule)
 		return cmp.Or(m.mirrors.Check(rule), v.CheckScheduleVersion(rule.GetSchedule()))
 	})
+}
+
+// remoteOfMirror returns the full name of a rule's remote. A name without a project selects the registry-wide remote if the
+// caller may see one, and otherwise the remote of the mirror's project.
+func (v callerView) remoteOfMirror(rule *metav1.MirrorRule) string {
+	name := rule.GetRemote()
+	if row, _ := v.Remote(name); row.GetShared() || v.rights.Allows(policy.Administer, policy.Everything) { // Apply reports a missing remote
+		return name
+	}
+	full := fullName(name, rule.GetRepositories())
+	if row, _ := v.Remote(full); row != nil && v.rights.Allows(policy.Administer, meta.RemoteOwners(full)) {
+		return full
+	}
+	return name
+}
+
+// ownMirror returns the caller's mirror with a name, which may lack its project.
+func (v callerView) ownMirror(name string) (*metav1.Mirror, error) {
+	name, err := v.Mirrors().Resolve(v.rights, name)
+	if err != nil {
+		return nil, err
+	}
+	return v.Mirrors().Own(v.rights, name)
 }
 
 func (m mirrorService) UpdateMirror(ctx context.Context, req *adminv1.UpdateMirrorRequest) (*adminv1.UpdateMirrorResponse, error) {
@@ -60,14 +84,19 @@ func (m mirrorService) UpdateMirror(ctx context.Context, req *adminv1.UpdateMirr
 	}
 	update := &metav1.UpdateMirror{Name: req.GetName(), Rule: rule, RuleRevision: req.GetRuleRevision()}
 	c := &metav1.Command{Kind: &metav1.Command_UpdateMirror{UpdateMirror: update}}
-	if err := viewAsCaller(ctx, m.ledger, rule.GetRepositories(), func(v callerView) error { _, err := v.try(ctx, c); return err }); err != nil {
+	if err := viewAsCaller(ctx, m.ledger, rule.GetRepositories(), func(v callerView) (err error) {
+		if update.Name, err = v.Mirrors().Resolve(v.rights, req.GetName()); err == nil {
+			_, err = v.try(ctx, c)
+		}
+		return err
+	}); err != nil {
 		return nil, err
 	}
 	result, err := propose(ctx, m.ledger, c)
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.UpdateMirrorResponse{Name: req.GetName(), Route: meta.MirrorRoute(rule), RunRequested: result.GetCount().GetRows() > 0}, nil
+	return &adminv1.UpdateMirrorResponse{Name: update.GetName(), Route: meta.MirrorRoute(rule), RunRequested: result.GetCount().GetRows() > 0}, nil
 }
 
 func (m mirrorService) CreateMirror(ctx context.Context, req *adminv1.CreateMirrorRequest) (*adminv1.CreateMirrorResponse, error) {
@@ -75,6 +104,7 @@ func (m mirrorService) CreateMirror(ctx context.Context, req *adminv1.CreateMirr
 	if err != nil {
 		return nil, err
 	}
+	req.Name = fullName(req.GetName(), rule.GetRepositories())
 	c := &metav1.CreateMirror{Name: req.GetName(), Rule: rule, Paused: req.GetPaused()}
 	if _, err := propose(ctx, m.ledger, &metav1.Command{Kind: &metav1.Command_CreateMirror{CreateMirror: c}}); err != nil {
 		return nil, err
@@ -90,7 +120,7 @@ func (m mirrorService) ListMirrors(ctx context.Context, req *adminv1.ListMirrors
 			out.Mirrors = append(out.Mirrors, item)
 			return err
 		}
-		rows, err := v.Mirrors().All()
+		rows, err := v.Mirrors().In(req.GetProject())
 		for _, row := range rows {
 			if err == nil && v.rights.Allows(policy.Administer, row.GetRule().GetRepositories()) {
 				var item *adminv1.Mirror
@@ -103,7 +133,7 @@ func (m mirrorService) ListMirrors(ctx context.Context, req *adminv1.ListMirrors
 }
 
 func (m mirrorService) describeWithFailures(v callerView, name string) (*adminv1.Mirror, error) {
-	row, err := v.Mirrors().Own(v.rights, name)
+	row, err := v.ownMirror(name)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +141,7 @@ func (m mirrorService) describeWithFailures(v callerView, name string) (*adminv1
 	if err != nil {
 		return nil, err
 	}
-	all, err := v.Mirrors().Setbacks(name)
+	all, err := v.Mirrors().Setbacks(row.GetName())
 	for _, s := range all {
 		out.Failures = append(out.Failures, &adminv1.MirrorFailure{
 			Repository: s.GetTask().GetRepository(), Reference: s.GetTask().GetReference(), Deletion: s.GetTask().GetDeletion() != nil,
@@ -121,29 +151,37 @@ func (m mirrorService) describeWithFailures(v callerView, name string) (*adminv1
 	return out, err
 }
 
-// proposeChange reads before it proposes, so that a node without a quorum fails at once. Apply checks the mirror's owner
-// again.
-func (m mirrorService) proposeChange(ctx context.Context, name string, c *metav1.Command) (*metav1.Result, error) {
-	if err := viewAsCaller(ctx, m.ledger, "", func(v callerView) error { _, err := v.Mirrors().Own(v.rights, name); return err }); err != nil {
-		return nil, err
-	}
-	return propose(ctx, m.ledger, c)
+// resolve returns the full name of the caller's mirror. Apply checks the mirror's owner again.
+func (m mirrorService) resolve(ctx context.Context, name string) (full string, err error) {
+	err = viewAsCaller(ctx, m.ledger, "", func(v callerView) error {
+		row, err := v.ownMirror(name)
+		full = row.GetName()
+		return err
+	})
+	return full, err
 }
 
 func (m mirrorService) RemoveMirror(ctx context.Context, req *adminv1.RemoveMirrorRequest) (*adminv1.RemoveMirrorResponse, error) {
-	_, err := m.proposeChange(ctx, req.GetName(), &metav1.Command{Kind: &metav1.Command_RemoveMirror{RemoveMirror: &metav1.RemoveMirror{Name: req.GetName()}}})
+	name, err := m.resolve(ctx, req.GetName())
+	if err == nil {
+		_, err = propose(ctx, m.ledger, &metav1.Command{Kind: &metav1.Command_RemoveMirror{RemoveMirror: &metav1.RemoveMirror{Name: name}}})
+	}
 	return &adminv1.RemoveMirrorResponse{}, err
 }
 
 func (m mirrorService) SteerMirror(ctx context.Context, req *adminv1.SteerMirrorRequest) (*adminv1.SteerMirrorResponse, error) {
-	c := &metav1.SteerMirror{Name: req.GetName(), Steering: req.GetSteering()}
-	result, err := m.proposeChange(ctx, req.GetName(), &metav1.Command{Kind: &metav1.Command_SteerMirror{SteerMirror: c}})
+	name, err := m.resolve(ctx, req.GetName())
+	if err != nil {
+		return nil, err
+	}
+	c := &metav1.SteerMirror{Name: name, Steering: req.GetSteering()}
+	result, err := propose(ctx, m.ledger, &metav1.Command{Kind: &metav1.Command_SteerMirror{SteerMirror: c}})
 	return &adminv1.SteerMirrorResponse{Index: result.GetIndex(), Forgotten: int32(result.GetCount().GetRows())}, err
 }
 
 func (m mirrorService) VerifyMirror(ctx context.Context, req *adminv1.VerifyMirrorRequest, stream *connect.ServerStream[adminv1.VerifyMirrorResponse]) error {
 	return viewAsCaller(ctx, m.ledger, "", func(v callerView) error {
-		row, err := v.Mirrors().Own(v.rights, req.GetName())
+		row, err := v.ownMirror(req.GetName())
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -44,8 +45,14 @@ func (r remoteService) viewAsOwner(ctx context.Context, name string, fn func(cal
 	return suggestProject(err, name, "a remote without a project belongs to the whole cluster")
 }
 
+// find returns the caller's remote with a name, which may lack its project.
 func (r remoteService) find(ctx context.Context, name string) (row *metav1.Remote, err error) {
-	err = r.viewAsOwner(ctx, name, func(v callerView) error { row, err = v.Remote(name); return err })
+	if !strings.Contains(name, "/") {
+		err = viewAsCaller(ctx, r.ledger, "", func(v callerView) error { name, err = v.ResolveRemote(v.rights, name); return err })
+	}
+	if err == nil {
+		err = r.viewAsOwner(ctx, name, func(v callerView) error { row, err = v.Remote(name); return err })
+	}
 	return row, err
 }
 
@@ -99,10 +106,10 @@ func (r remoteService) ChangeRemote(ctx context.Context, req *adminv1.ChangeRemo
 	return &adminv1.ChangeRemoteResponse{Remote: out}, err
 }
 
-func (r remoteService) ListRemotes(ctx context.Context, _ *adminv1.ListRemotesRequest) (*adminv1.ListRemotesResponse, error) {
+func (r remoteService) ListRemotes(ctx context.Context, req *adminv1.ListRemotesRequest) (*adminv1.ListRemotesResponse, error) {
 	out := &adminv1.ListRemotesResponse{}
 	return out, viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
-		rows, err := v.Remotes()
+		rows, err := v.RemotesFor(req.GetProject())
 		for _, row := range rows {
 			switch {
 			case v.rights.Allows(policy.Administer, meta.RemoteOwners(row.GetName())):
@@ -129,9 +136,9 @@ func (r remoteService) CheckRemote(ctx context.Context, req *adminv1.CheckRemote
 }
 
 func (r remoteService) RemoveRemote(ctx context.Context, req *adminv1.RemoveRemoteRequest) (*adminv1.RemoveRemoteResponse, error) {
-	_, err := r.find(ctx, req.GetName())
+	row, err := r.find(ctx, req.GetName())
 	if err == nil {
-		_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: req.GetName()}}})
+		_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: row.GetName()}}})
 	}
 	return &adminv1.RemoveRemoteResponse{}, err
 }

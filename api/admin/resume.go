@@ -62,9 +62,15 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 	if len(names) > 0 {
 		out = append(out, "webhooks "+strings.Join(names, ", ")+": they send the events that were pending at the restored time, and all later events")
 	}
-	s, readErr := v.Schedule()
-	if schedule := s.State.GetSchedule(); schedule != "" {
-		out = append(out, "retention, on the schedule "+schedule+": pins and pulls after the restored time are lost, so check `pontoon retention plan` first")
+	schedules, readErr := v.Schedules()
+	if len(schedules) > 0 {
+		when := "the schedules of projects"
+		if first := schedules[0]; first.Project() == "" && len(schedules) == 1 {
+			when = "the schedule " + first.State.GetSchedule()
+		} else if first.Project() == "" {
+			when = "the schedule " + first.State.GetSchedule() + " and " + when
+		}
+		out = append(out, "retention, on "+when+": pins and pulls after the restored time are lost, so check `pontoon retention plan` first")
 	}
 	scanners, listErr := v.Scanners()
 	for _, s := range scanners {

@@ -7,8 +7,11 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -19,25 +22,36 @@ const maxPlanBytes = 4 << 20
 // retentionService implements RetentionService.
 type retentionService struct{ historyService }
 
-func (r retentionService) GetRetention(ctx context.Context, _ *adminv1.GetRetentionRequest) (*adminv1.GetRetentionResponse, error) {
-	out := &adminv1.GetRetentionResponse{}
+func (r retentionService) GetRetention(ctx context.Context, req *adminv1.GetRetentionRequest) (*adminv1.GetRetentionResponse, error) {
+	out := &adminv1.GetRetentionResponse{Project: req.GetProject()}
 	return out, viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
 		current, err := v.Retention()
-		if err != nil {
+		if err := cmp.Or(err, current.CheckProject(req.GetProject(), v.rights)); err != nil {
 			return err
 		}
 		reviewed := v.reviewScope()
-		if out.Policy, out.Revision = current.Policy, current.State.GetRevision(); reviewed.all { // the last change may belong to another project
-			out.Set = actOf(current.State.GetSet())
+		listed := reviewed
+		if req.GetProject() != "" {
+			listed = newReviewScope([]string{req.GetProject(), retention.Scope(req.GetProject())})
 		}
-		out.Policy.Rules = slices.DeleteFunc(out.Policy.Rules, func(rule *metav1.RetentionRule) bool {
-			return !v.rights.Allows(policy.Review, rule.GetRepositories()...)
+		rules, err := current.Rules(listed.patterns...)
+		if err != nil {
+			return err
+		}
+		rules = filter(rules, func(rule *metav1.RetentionRule) bool {
+			return v.rights.Allows(policy.Review, rule.GetRepositories()...) && listed.overlaps(rule.GetRepositories())
 		})
-		out.Policy.Rules = mapped(out.Policy.GetRules(), reviewed.showRetentionRule)
-		out.Waiting = current.Waiting(func(project string) bool { return v.rights.Allows(policy.Review, projectPattern(project)) })
-		runs, err := current.Runs()
+		out.Policy = &metav1.RetentionPolicy{
+			Schedule: current.Policy.GetSchedule(), ApproveAbove: current.Policy.GetApproveAbove(), Rules: mapped(rules, reviewed.showRetentionRule),
+		}
+		if req.GetProject() == "" {
+			describeRegistryRetention(v, current, out)
+		} else {
+			describeProjectRetention(v, current, out)
+		}
+		runs, err := current.RunsIn(listed.patterns...)
 		for _, run := range runs {
-			if v.rights.Allows(policy.Review, run.GetRepositories()) {
+			if v.rights.Allows(policy.Review, run.GetRepositories()) && listed.overlaps([]string{run.GetRepositories()}) {
 				out.Runs = append(out.Runs, &adminv1.RetentionRun{
 					Begun: actOf(run.GetBegun()), Ended: actOf(run.GetEnded()), Undone: actOf(run.GetUndone()),
 					Repositories: run.GetRepositories(), Removed: run.GetRemoved(),
@@ -48,20 +62,72 @@ func (r retentionService) GetRetention(ctx context.Context, _ *adminv1.GetRetent
 	})
 }
 
+// describeRegistryRetention completes a response whose policy has all rules that the caller may review.
+func describeRegistryRetention(v callerView, current meta.Retention, out *adminv1.GetRetentionResponse) {
+	if out.Revision = current.State.GetRevision(); v.rights.Allows(policy.Review, policy.Everything) { // the last change may belong to another project
+		out.Set = actOf(current.State.GetSet())
+	}
+	out.Waiting = current.Waiting(func(project string) bool { return v.rights.Allows(policy.Review, projectPattern(project)) })
+	if !v.rights.Allows(policy.Administer, policy.Everything) {
+		return
+	}
+	for _, rule := range out.GetPolicy().GetRules() {
+		if _, own := findByName(current.ProjectPolicy(retention.Project(rule)).GetRules(), rule.GetName()); own {
+			out.SelfServiceRules = append(out.SelfServiceRules, retention.FullName(rule))
+		}
+	}
+}
+
+// describeProjectRetention completes a response whose policy has the rules that apply to a project. It moves the registry's part
+// out of that policy.
+func describeProjectRetention(v callerView, current meta.Retention, out *adminv1.GetRetentionResponse) {
+	project, rules := out.GetProject(), out.GetPolicy().GetRules()
+	own := current.ProjectPolicy(project)
+	out.RegistryPolicy, out.Revision = out.GetPolicy(), current.Revision(project)
+	out.RegistryPolicy.Rules = filter(rules, func(rule *metav1.RetentionRule) bool { return retention.Project(rule) != project })
+	out.Policy = &metav1.RetentionPolicy{
+		Schedule: own.GetSchedule(), ApproveAbove: own.GetApproveAbove(),
+		Rules: filter(rules, func(rule *metav1.RetentionRule) bool { return retention.Project(rule) == project }),
+	}
+	if v.rights.Allows(policy.Review, retention.Scope(project)) {
+		out.Waiting = current.WaitingIn(project)
+	}
+}
+
+// restoreHiddenExceptions replaces each given rule that equals the visible form of a stored rule with the stored rule. given
+// may be nil.
+func (v callerView) restoreHiddenExceptions(given *metav1.RetentionPolicy, current meta.Retention) {
+	reviewed := v.reviewScope()
+	for i := 0; !reviewed.all && i < len(given.GetRules()); i++ {
+		rule := given.GetRules()[i]
+		if !v.rights.Allows(policy.Review, rule.GetRepositories()...) {
+			continue
+		}
+		for _, p := range []*metav1.RetentionPolicy{current.Policy, current.ProjectPolicy(retention.Project(rule))} {
+			for _, stored := range p.GetRules() {
+				if stored.GetName() == rule.GetName() && proto.Equal(reviewed.showRetentionRule(stored), rule) {
+					given.Rules[i] = stored
+				}
+			}
+		}
+	}
+}
+
 func (r retentionService) SetRetention(ctx context.Context, req *adminv1.SetRetentionRequest) (*adminv1.SetRetentionResponse, error) {
 	if text := req.GetPolicy().GetSchedule(); text != "" && r.CheckSchedule != nil {
 		if err := r.CheckSchedule(text); err != nil {
 			return nil, invalid(metav1.Noun_NOUN_RETENTION, "schedule: %v", err)
 		}
 	}
-	c := &metav1.Command{Kind: &metav1.Command_SetRetention{SetRetention: &metav1.SetRetention{Revision: req.GetRevision(), Policy: req.GetPolicy()}}}
+	set := &metav1.SetRetention{Revision: req.GetRevision(), Policy: req.GetPolicy(), Project: req.GetProject()}
+	c := &metav1.Command{Kind: &metav1.Command_SetRetention{SetRetention: set}}
 	var result *metav1.Result
 	err := viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
 		now, err := v.Retention()
-		if err != nil {
+		if err := cmp.Or(err, now.CheckProject(req.GetProject(), v.rights)); err != nil {
 			return err
 		}
-		v.reviewScope().restoreRetention(req.GetPolicy(), now.Policy)
+		v.restoreHiddenExceptions(req.GetPolicy(), now)
 		result, err = v.try(ctx, c)
 		return cmp.Or(checkDeleteEnabled(r.noDelete, v.rights), v.CheckRuleVersion(req.GetPolicy().GetRules()...), err,
 			v.CheckScheduleVersion(req.GetPolicy().GetSchedule()))

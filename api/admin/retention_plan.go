@@ -27,8 +27,10 @@ type planCall struct {
 	throttle func() error
 	summary  *adminv1.PlanSummary
 	system   *metav1.System
-	// rules has the counts of each rule whose repositories are all within the plan.
-	rules map[string]*ruleCount
+	// rules has the counts of each rule whose repositories are all within the plan, and labels the names for warnings. The keys
+	// are full names.
+	rules  map[string]*ruleCount
+	labels map[string]string
 	// unmatched holds the repository exceptions that have matched no repository so far.
 	unmatched []repositoryException
 	// emptied lists the repositories that lose all tags. permanent counts the deletions that bypass the trash.
@@ -58,7 +60,7 @@ type repositoryException struct {
 }
 
 func (r retentionService) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionRequest, to *connect.ServerStream[adminv1.PlanRetentionResponse]) error {
-	in, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
+	in, err := parsePattern(cmp.Or(req.GetRepositories(), retention.Scope(req.GetProject())))
 	p := &planCall{PlanRetentionRequest: req, pattern: in, throttle: r.throttle(ctx), rules: map[string]*ruleCount{}}
 	for after, more := "", true; more && err == nil; more = after != "" {
 		var page []meta.Judgement
@@ -89,11 +91,11 @@ func (r retentionService) PlanRetention(ctx context.Context, req *adminv1.PlanRe
 // rulesFor returns the rules to evaluate in a view. The first call also initializes the plan's summary from that view.
 func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 	current, err := v.Retention()
-	stored := current.Policy
+	stored := current
 	err = cmp.Or(err, v.CheckRuleVersion(p.GetPolicy().GetRules()...), v.CheckRuleVersion(p.GetOnce()))
 	if err == nil && p.GetPolicy() != nil {
-		v.reviewScope().restoreRetention(p.GetPolicy(), stored)
-		current, err = current.With(p.GetPolicy(), v.rights)
+		v.restoreHiddenExceptions(p.GetPolicy(), stored)
+		current, err = current.WithProject(p.GetProject(), p.GetPolicy(), v.rights)
 	}
 	if err == nil {
 		current, err = current.Once(p.GetOnce())
@@ -101,13 +103,9 @@ func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 	if err != nil || p.summary != nil {
 		return current, err
 	}
-	reviewed, planned, deletes := v.reviewScope(), newReviewScope([]string{string(p.pattern)}), false
-	for _, rule := range current.Policy.GetRules() {
-		if was, _ := findByName(stored.GetRules(), rule.GetName()); proto.Equal(was, rule) { // a new rule is checked as submitted
-			rule = reviewed.showRetentionRule(rule)
-		}
-		p.trackRule(rule)
-		deletes = deletes || (rule.DeleteAfter != nil || rule.DeleteReplaced != nil) && planned.overlaps(rule.GetRepositories())
+	deletes, err := p.trackRules(v.reviewScope(), stored, current)
+	if err != nil {
+		return current, err
 	}
 	p.system, err = v.System()
 	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.pattern), Era: current.Era(), Once: p.GetOnce()}
@@ -120,10 +118,30 @@ func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 	if !deletes {
 		p.warnf("no rule deletes tags, so all tags are kept")
 	}
-	if doubt := current.Doubt(); doubt != nil && p.GetOnce() == nil {
+	if doubt := current.ScheduleFor(policy.CommonProject(string(p.pattern))).Doubt(); doubt != nil && p.GetOnce() == nil {
 		p.warnf("%v", doubt)
 	}
 	return current, err
+}
+
+// trackRules starts counting for the rules that apply to the plan, and reports whether one of them deletes anything.
+func (p *planCall) trackRules(reviewed reviewScope, stored, current meta.Retention) (deletes bool, err error) {
+	before, readErr := stored.Rules(string(p.pattern))
+	rules, err := current.Rules(string(p.pattern))
+	planned, previous := newReviewScope([]string{string(p.pattern)}), map[string]*metav1.RetentionRule{}
+	for _, rule := range before {
+		previous[retention.FullName(rule)] = rule
+	}
+	rules = filter(rules, func(rule *metav1.RetentionRule) bool { return planned.overlaps(rule.GetRepositories()) })
+	p.labels = retention.Labels(rules)
+	for _, rule := range rules {
+		if proto.Equal(previous[retention.FullName(rule)], rule) { // a new rule is checked as submitted
+			rule = reviewed.showRetentionRule(rule)
+		}
+		p.trackRule(rule)
+		deletes = deletes || rule.DeleteAfter != nil || rule.DeleteReplaced != nil
+	}
+	return deletes, cmp.Or(readErr, err)
 }
 
 // trackRule starts counting for the parts of a rule that lie entirely within the plan. Only those can be reported as
@@ -131,11 +149,11 @@ func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 func (p *planCall) trackRule(rule *metav1.RetentionRule) {
 	within := !slices.ContainsFunc(rule.GetRepositories(), func(pattern string) bool { return !p.pattern.covers(pattern) })
 	if within {
-		p.rules[rule.GetName()] = &ruleCount{unmatched: slices.Clone(rule.GetExceptTags())}
+		p.rules[retention.FullName(rule)] = &ruleCount{unmatched: slices.Clone(rule.GetExceptTags())}
 	}
 	for _, pattern := range rule.GetExceptRepositories() {
 		if within || p.pattern.covers(pattern) {
-			p.unmatched = append(p.unmatched, repositoryException{rule.GetName(), repoPattern(pattern)})
+			p.unmatched = append(p.unmatched, repositoryException{p.labels[retention.FullName(rule)], repoPattern(pattern)})
 		}
 	}
 }
@@ -189,7 +207,7 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 		}
 	}
 	for _, rule := range j.Rules {
-		c := p.rules[rule.GetName()]
+		c := p.rules[retention.FullName(rule)]
 		if c == nil {
 			continue
 		}
@@ -207,8 +225,8 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 
 // addWarnings adds warnings about likely mistakes to the summary.
 func (p *planCall) addWarnings() {
-	for _, name := range slices.Sorted(maps.Keys(p.rules)) {
-		if c := p.rules[name]; c.matched == 0 {
+	for _, full := range slices.SortedFunc(maps.Keys(p.rules), func(a, b string) int { return cmp.Compare(p.labels[a], p.labels[b]) }) {
+		if name, c := p.labels[full], p.rules[full]; c.matched == 0 {
 			p.warnf("rule %s matches no tag", name)
 		} else if c.removed == 0 && c.overruled != "" {
 			p.warnf("rule %s deletes nothing: rule %s keeps the tags that it matches, and keep rules override delete rules", name, c.overruled)

@@ -11,7 +11,7 @@ import (
 func (p *planCall) countReplaced(j meta.Judgement, v *meta.Verdict) {
 	tag, _, _ := strings.Cut(v.Name, "@")
 	for _, rule := range j.Rules {
-		if c := p.rules[rule.GetName()]; c != nil && rule.DeleteReplaced != nil && retention.Names(rule, tag) {
+		if c := p.rules[retention.FullName(rule)]; c != nil && rule.DeleteReplaced != nil && retention.Names(rule, tag) {
 			c.matched++
 		}
 	}

@@ -370,12 +370,11 @@ func TestAnAdminOfAProjectSetsOnlyItsRules(t *testing.T) {
 	}
 	f.want("root", "SetRetention", "{'policy':{'schedule':'@daily','rules':["+rule("theirs", "hidden/**")+"]}}")
 	for given, code := range map[string]string{
-		"'rules':[" + rule("all", "**") + "]":        "permission_denied",
-		"'schedule':'@hourly'":                       "permission_denied",
-		"'approveAbove':100":                         "permission_denied",
-		"'rules':[" + rule("theirs", "pay/**") + "]": "invalid_argument",
-		"'rules':[" + rule("ours", "pay/A") + "]":    "invalid_argument",
-		"'rules':[{'name':'bare','deleteAfter':0}]":  "invalid_argument",
+		"'rules':[" + rule("all", "**") + "]":       "permission_denied",
+		"'schedule':'@hourly'":                      "permission_denied",
+		"'approveAbove':100":                        "permission_denied",
+		"'rules':[" + rule("ours", "pay/A") + "]":   "invalid_argument",
+		"'rules':[{'name':'bare','deleteAfter':0}]": "invalid_argument",
 	} {
 		f.want("lead", "SetRetention", "{'revision':1,'policy':{"+given+"}}", code)
 	}

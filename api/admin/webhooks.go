@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -49,6 +50,7 @@ func (s webhookService) CreateWebhook(ctx context.Context, req *adminv1.CreateWe
 		}
 		return nil, err
 	}
+	req.Name = fullName(req.GetName(), req.GetRepositories())
 	row, err := s.notifier.Prepare(ctx, req)
 	if err == nil {
 		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}}})
@@ -64,7 +66,7 @@ func (s webhookService) ListWebhooks(ctx context.Context, req *adminv1.ListWebho
 			out.Webhooks = append(out.Webhooks, w)
 			return err
 		}
-		rows, err := v.Webhooks().All()
+		rows, err := v.Webhooks().In(req.GetProject())
 		for _, row := range rows {
 			if v.rights.Allows(policy.Administer, row.GetRepositories()) {
 				out.Webhooks = append(out.Webhooks, s.notifier.Describe(v.View, row))
@@ -75,12 +77,15 @@ func (s webhookService) ListWebhooks(ctx context.Context, req *adminv1.ListWebho
 }
 
 func (s webhookService) describeWithFailures(v callerView, name string) (*adminv1.Webhook, error) {
-	row, err := v.Webhooks().Own(v.rights, name)
+	row, err := v.ownWebhook(name)
 	if err != nil {
 		return nil, err
 	}
 	w := s.notifier.Describe(v.View, row)
-	all, err := v.Webhooks().SetAside(name)
+	if w.Deliveries, err = describeDeliveries(v, row.GetName()); err != nil {
+		return nil, err
+	}
+	all, err := v.Webhooks().SetAside(row.GetName())
 	for _, failure := range all {
 		e := failure.GetNotice().GetEvent()
 		if e.GetRepository() != "" && !v.rights.Allows(policy.Pull, e.GetRepository()) { // from before an update of the pattern
@@ -94,30 +99,65 @@ func (s webhookService) describeWithFailures(v callerView, name string) (*adminv
 	return w, err
 }
 
-// proposeChange reads before it proposes, so that a node without a quorum fails at once. Apply checks the webhook's
-// owner.
-func (s webhookService) proposeChange(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if err := viewAsCaller(ctx, s.ledger, "", func(callerView) error { return nil }); err != nil {
+// describeDeliveries returns the recent deliveries for the repositories that the caller may pull, newest first.
+func describeDeliveries(v callerView, name string) (out []*adminv1.WebhookDelivery, err error) {
+	all, err := v.Webhooks().Deliveries(name)
+	for _, d := range slices.Backward(all) {
+		if v.rights.Allows(policy.Pull, d.GetRepository()) {
+			out = append(out, &adminv1.WebhookDelivery{
+				Id: d.GetId(), Time: timestampOf(d.GetTime()), Action: d.GetAction(), Repository: d.GetRepository(), Tag: d.GetTag(),
+				Accepted: d.GetAccepted(), Outcome: d.GetOutcome(),
+			})
+		}
+	}
+	return out, err
+}
+
+// fullName adds the project of the repositories to the name of a new webhook or mirror that lacks it.
+func fullName(name, repositories string) string {
+	if project := policy.CommonProject(repositories); project != "" && meta.ParseTag(name) == nil {
+		return project + "/" + name
+	}
+	return name
+}
+
+// ownWebhook returns the caller's webhook with a name, which may lack its project.
+func (v callerView) ownWebhook(name string) (*metav1.Webhook, error) {
+	name, err := v.Webhooks().Resolve(v.rights, name)
+	if err != nil {
 		return nil, err
 	}
-	return propose(ctx, s.ledger, c)
+	return v.Webhooks().Own(v.rights, name)
+}
+
+// resolve returns the full name of a webhook. Apply checks the webhook's owner.
+func (s webhookService) resolve(ctx context.Context, name string) (full string, err error) {
+	err = viewAsCaller(ctx, s.ledger, "", func(v callerView) error { full, err = v.Webhooks().Resolve(v.rights, name); return err })
+	return full, err
 }
 
 func (s webhookService) RemoveWebhook(ctx context.Context, req *adminv1.RemoveWebhookRequest) (*adminv1.RemoveWebhookResponse, error) {
-	_, err := s.proposeChange(ctx, &metav1.Command{Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: req.GetName()}}})
+	name, err := s.resolve(ctx, req.GetName())
+	if err == nil {
+		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: name}}})
+	}
 	return &adminv1.RemoveWebhookResponse{}, err
 }
 
 func (s webhookService) TestWebhook(ctx context.Context, req *adminv1.TestWebhookRequest) (*adminv1.TestWebhookResponse, error) {
 	var row *metav1.Webhook
-	if err := viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) { row, err = v.Webhooks().Own(v.rights, req.GetName()); return err }); err != nil {
+	if err := viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) { row, err = v.ownWebhook(req.GetName()); return err }); err != nil {
 		return nil, err
 	}
 	return s.notifier.Test(ctx, row)
 }
 
 func (s webhookService) ResendEvents(ctx context.Context, req *adminv1.ResendEventsRequest) (*adminv1.ResendEventsResponse, error) {
-	c := &metav1.ResendNotices{Name: req.GetName(), Ids: req.GetIds(), Drop: req.GetDrop()}
-	result, err := s.proposeChange(ctx, &metav1.Command{Kind: &metav1.Command_ResendNotices{ResendNotices: c}})
+	name, err := s.resolve(ctx, req.GetName())
+	if err != nil {
+		return nil, err
+	}
+	c := &metav1.ResendNotices{Name: name, Ids: req.GetIds(), Drop: req.GetDrop()}
+	result, err := propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_ResendNotices{ResendNotices: c}})
 	return &adminv1.ResendEventsResponse{Events: int32(result.GetCount().GetRows())}, err
 }

@@ -33,6 +33,9 @@ func (s webhookUpdateService) UpdateWebhook(ctx context.Context, req *adminv1.Up
 	var row *metav1.Webhook
 	err := viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) {
 		if err = v.Webhooks().SupportsOptions(); err == nil {
+			req.Name, err = v.Webhooks().Resolve(v.rights, req.GetName())
+		}
+		if err == nil {
 			row, err = v.Webhooks().Updatable(v.rights, req.GetName())
 		}
 		return err

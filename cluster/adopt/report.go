@@ -1,6 +1,7 @@
 package adopt
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -113,8 +114,10 @@ func (p *pass) warn(ctx context.Context) error {
 	err := p.view(ctx, func(v *meta.View) error {
 		warnings = p.harborWarnings()
 		retention, err := v.Retention()
+		rules, readErr := retention.Rules("**")
+		err = cmp.Or(err, readErr)
 		if period := units.Duration(meta.AdoptedStay); wrote {
-			if len(retention.Policy.GetRules()) > 0 {
+			if len(rules) > 0 {
 				warnings = append(warnings, "retention keeps imported tags for "+period+", and then applies its rules to them: check `pontoon retention plan` before that")
 			}
 			if p.Untagged {

@@ -10,22 +10,22 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/retention"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// retentionRun is one scheduled retention run.
+// retentionRun is one run of the registry's or a project's schedule.
 type retentionRun struct {
 	Keeper
+	// project is empty for the registry's schedule.
+	project string
 	// id is 0 until the run has begun. index is the log index at which the run was found to be due.
 	id, index uint64
-	// maxPercent is the percentage of a project's tags that the run may delete without approval.
-	maxPercent int64
-	// projects holds the tag counts of the repositories that rules apply to, by project. removals holds only the
-	// decisions to delete.
-	projects map[string]*tagCounts
-	removals []meta.Judgement
+	// projects holds the tag counts of the repositories that rules apply to, by project. maxPercent holds the percentage of
+	// them that the run may delete without approval. removals holds only the decisions to delete.
+	projects   map[string]*tagCounts
+	maxPercent map[string]int64
+	removals   []meta.Judgement
 }
 
 type tagCounts struct{ tags, removed int64 }
@@ -53,57 +53,69 @@ func (s *tagCounts) needsApproval(percent int64) bool {
 	return 100*s.removed > percent*s.tags && s.removed > min(approvalFloor, s.tags/2)
 }
 
-// retain performs a retention run if one is due. It resumes a previous leader's run under the same ID, so that one
-// command can undo it.
+// retain performs the retention runs that are due, one at a time. A run that fails does not stop the others.
 func (k Keeper) retain(ctx context.Context) error {
-	var r *retentionRun
-	for _, read := range []meta.Read{{Local: true}, {}} {
-		err := k.Ledger.View(ctx, read, func(v *meta.View) (err error) {
-			r, err = k.dueRun(v)
-			return err
-		})
-		if err != nil || r == nil {
-			return err
+	var due []string
+	err := k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		all, err := v.Schedules()
+		for _, s := range all {
+			if isDue, parseErr := k.isDue(s); isDue {
+				due = append(due, s.Project())
+			} else {
+				err = cmp.Or(err, parseErr)
+			}
 		}
-	}
+		return err
+	})
 	throttle := pace.Rest(ctx)
+	for i := 0; i < len(due) && ctx.Err() == nil; i++ {
+		err = cmp.Or(err, k.runSchedule(ctx, due[i], throttle), throttle())
+	}
+	return err
+}
+
+// runSchedule performs the run of one schedule if it is still due. It resumes a previous leader's run under the same ID, so
+// that one command can undo it.
+func (k Keeper) runSchedule(ctx context.Context, project string, throttle func() error) error {
+	r := &retentionRun{Keeper: k, project: project, projects: map[string]*tagCounts{}, maxPercent: map[string]int64{}}
+	var due bool
+	err := k.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+		s, err := v.ProjectSchedule(project)
+		if r.index = v.Index(); err == nil {
+			due, err = k.isDue(s)
+		}
+		if due {
+			r.id, err = s.Unfinished()
+		}
+		return err
+	})
+	if err != nil || !due {
+		return err
+	}
 	if err := r.plan(ctx, throttle); err != nil {
-		return fmt.Errorf("plan retention: %w", err)
+		return fmt.Errorf("plan retention in %s: %w", retention.Scope(project), err)
 	}
 	if err := r.apply(ctx, throttle); err != nil {
-		return fmt.Errorf("run retention: %w", err)
+		return fmt.Errorf("run retention in %s: %w", retention.Scope(project), err)
 	}
 	return nil
 }
 
-// dueRun returns the run that is due. It returns nil if there is none, or if the state has a reason to suspend scheduled
-// runs.
-func (k Keeper) dueRun(v *meta.View) (*retentionRun, error) {
-	current, err := v.Schedule()
-	if err != nil || current.State.GetSchedule() == "" || current.Doubt() != nil {
-		return nil, err
+// isDue reports whether a schedule calls for a run, and the state has no reason to suspend it.
+func (k Keeper) isDue(s meta.Schedule) (bool, error) {
+	if s.State.GetSchedule() == "" {
+		return false, nil
 	}
-	times, err := schedule.Parse(current.State.GetSchedule())
+	times, err := schedule.Parse(s.State.GetSchedule())
 	if err != nil {
-		return nil, fmt.Errorf("read the retention schedule: %w", err)
+		return false, fmt.Errorf("read the retention schedule of %s: %w", retention.Scope(s.Project()), err)
 	}
-	last := time.Unix(0, current.State.GetScheduled().GetWallTime())
+	last := time.Unix(0, s.State.GetScheduled().GetWallTime())
 	if last.After(k.Now().Add(time.Hour)) { // the clock has been set back since the last run
-		last = time.Unix(0, current.State.GetTrusted().GetWallTime())
+		last = time.Unix(0, s.State.GetTrusted().GetWallTime())
 	}
-	if next := times.Next(last); next.IsZero() || next.After(k.Now()) {
-		return nil, nil
-	}
-	rules, err := v.Retention()
-	if err != nil {
-		return nil, err
-	}
-	r := &retentionRun{Keeper: k, index: v.Index(), maxPercent: retention.ApproveAbove(rules.Policy), projects: map[string]*tagCounts{}}
-	runs, err := rules.Runs()
-	if i := slices.IndexFunc(runs, (*metav1.Run).GetScheduled); i >= 0 && runs[i].GetEnded() == nil {
-		r.id = runs[i].GetBegun().GetIndex()
-	}
-	return r, err
+	next := times.Next(last)
+	return !next.IsZero() && !next.After(k.Now()) && s.Doubt() == nil, nil
 }
 
 func (r *retentionRun) plan(ctx context.Context, throttle func() error) (err error) {
@@ -112,7 +124,10 @@ func (r *retentionRun) plan(ctx context.Context, throttle func() error) (err err
 		err = r.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 			rules, err := v.Retention()
 			if err == nil {
-				page, after, err = rules.JudgeSome(policy.Everything, after, throttle)
+				page, after, err = rules.JudgeSome(retention.Scope(r.project), after, throttle)
+			}
+			for _, j := range page {
+				r.maxPercent[meta.ProjectOf(j.Repository)] = rules.ApproveAbove(meta.ProjectOf(j.Repository))
 			}
 			return err
 		})
@@ -120,6 +135,9 @@ func (r *retentionRun) plan(ctx context.Context, throttle func() error) (err err
 			project := meta.ProjectOf(j.Repository)
 			counts := cmp.Or(r.projects[project], &tagCounts{})
 			r.projects[project] = counts
+			if r.project == "" {
+				j.KeepSelfScheduled()
+			}
 			counts.add(j.Verdicts)
 			j.Rules, j.Verdicts = nil, slices.DeleteFunc(j.Verdicts, func(v *meta.Verdict) bool { return !v.Remove })
 			if len(j.Verdicts) > 0 {
@@ -132,7 +150,7 @@ func (r *retentionRun) plan(ctx context.Context, throttle func() error) (err err
 
 func (r *retentionRun) apply(ctx context.Context, throttle func() error) error {
 	if r.id == 0 {
-		begin := &metav1.BeginRun{Repositories: policy.Everything, Scheduled: true, Planned: r.index}
+		begin := &metav1.BeginRun{Repositories: retention.Scope(r.project), Scheduled: true, Planned: r.index}
 		result, err := r.propose(ctx, "retention", &metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: begin}})
 		if err != nil {
 			return err
@@ -143,7 +161,7 @@ func (r *retentionRun) apply(ctx context.Context, throttle func() error) error {
 	end := &metav1.EndRun{Run: r.id}
 	for _, j := range r.removals {
 		project := meta.ProjectOf(j.Repository)
-		if r.projects[project].needsApproval(r.maxPercent) {
+		if r.projects[project].needsApproval(r.maxPercent[project]) {
 			if len(end.Waiting) < meta.MaxWaiting && !slices.Contains(end.Waiting, project) {
 				end.Waiting = append(end.Waiting, project)
 			}
@@ -158,9 +176,9 @@ func (r *retentionRun) apply(ctx context.Context, throttle func() error) error {
 		}
 	}
 	if len(end.Waiting) > 0 {
-		r.Log.Warn("retention skipped these projects because it would delete too much; to confirm, use pontoon retention run", "projects", end.Waiting, "percent", r.maxPercent)
+		r.Log.Warn("retention skipped these projects because it would delete too much; to confirm, use pontoon retention run", "projects", end.Waiting)
 	}
-	r.Log.Info("retention run finished", "run", r.id, "removed", removed)
+	r.Log.Info("retention run finished", "run", r.id, "repositories", retention.Scope(r.project), "removed", removed)
 	_, err := r.propose(ctx, "retention", &metav1.Command{Kind: &metav1.Command_EndRun{EndRun: end}})
 	return err
 }

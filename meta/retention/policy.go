@@ -16,7 +16,7 @@ import (
 const (
 	// MaxPolicy is the maximum size of an encoded policy, in bytes.
 	MaxPolicy = 512 << 10
-	// maxDelegated limits the size of the rules submitted by a project admin, because all projects share the policy.
+	// maxDelegated limits the size of the rules that an admin of less than ** submits for one project.
 	maxDelegated = 32 << 10
 	maxPatterns  = 100
 	maxName      = 100
@@ -26,7 +26,9 @@ const (
 // is 10.
 func ApproveAbove(p *metav1.RetentionPolicy) int64 { return int64(cmp.Or(p.GetApproveAbove(), 10)) }
 
-// Replace returns the policy that results from replacing the rules that the caller administers with the given rules. Only
+// Replace is Policies.Replace for clusters before version 10, which have a single policy with unique rule names.
+//
+// It returns the policy that results from replacing the rules that the caller administers with the given rules. Only
 // an admin of all repositories may change the schedule and the approval limit. The error is a *policy.DeniedError or a
 // validation error. The schedule is not parsed.
 //

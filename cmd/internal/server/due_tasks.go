@@ -32,8 +32,11 @@ func DueTasks(c *config.Config, ledger meta.Ledger, now time.Time) map[string]bo
 		if cycles, err := v.Cycles(1); err == nil && c.GC.Enabled {
 			evaluate("gc", c.GC.Schedule, append(cycles, nil)[0].GetEnded())
 		}
-		if r, err := v.Retention(); err == nil && r.Doubt() == nil { // otherwise retention is waiting for an approval
-			evaluate("retention", r.Policy.GetSchedule(), r.State.GetScheduled())
+		schedules, _ := v.Schedules() // an unreadable state has none
+		for _, s := range schedules {
+			if !due["retention"] && s.Doubt() == nil { // otherwise the schedule is waiting for an approval
+				evaluate("retention", s.State.GetSchedule(), s.State.GetScheduled())
+			}
 		}
 		return nil
 	})

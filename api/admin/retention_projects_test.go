@@ -1,0 +1,68 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func deleteAllRule(name, pattern string) string {
+	return "{'name':'" + name + "','repositories':['" + pattern + "'],'tags':['*'],'deleteAfter':0}"
+}
+
+func setProjectRules(project string, revision int, rules ...string) string {
+	return fmt.Sprintf("{'project':'%s','revision':%d,'policy':{'rules':[%s]}}", project, revision, strings.Join(rules, ","))
+}
+
+func TestOnlyRelevantChangesConflictWithAProjectsRevision(t *testing.T) {
+	f := newTrashFixture(t)
+	f.want("root", "SetRetention", setProjectRules("", 0, deleteAllRule("dev", "hidden/**"), deleteAllRule("dev", "pay/a")))
+	f.want("lead", "GetRetention", "{'project':'pay'}", "'revision':'1'", "pay/a", "!hidden")
+	f.want("root", "SetRetention", setProjectRules("hidden", 1, deleteAllRule("dev", "hidden/x")), "'revision':'2'")
+	f.want("lead", "GetRetention", "{'project':'pay'}", "'revision':'1'")
+	f.want("lead", "SetRetention", setProjectRules("pay", 1, deleteAllRule("dev", "pay/b"), deleteAllRule("own", "pay/**")), "'revision':'3'")
+	f.want("lead", "SetRetention", setProjectRules("pay", 1), "aborted")
+	f.want("lead", "SetRetention", setProjectRules("", 1), "aborted")
+	f.want("lead", "SetRetention", setProjectRules("pay", 4), "aborted")
+	f.want("root", "SetRetention", setProjectRules("", 2), "aborted")
+
+	// The registry-wide file owns the rules that it created, even after a project has edited them.
+	f.want("root", "GetRetention", "", "'selfServiceRules':['pay/own']")
+	f.want("root", "SetRetention", setProjectRules("", 3))
+	f.want("root", "GetRetention", "", "'own'", "!'dev'")
+	f.want("lead", "SetRetention", setProjectRules("pay", 3), "aborted")
+}
+
+func TestRetentionOfAnotherProjectIsDenied(t *testing.T) {
+	f := newTrashFixture(t)
+	f.want("root", "SetRetention", "{'project':'hidden','policy':{'schedule':'@weekly'}}")
+	f.want("lead", "GetRetention", "{'project':'hidden'}", "permission_denied")
+	f.want("lead", "GetRetention", "", "!@weekly")
+	f.want("lead", "SetRetention", setProjectRules("hidden", 0), "permission_denied")
+	f.want("lead", "PlanRetention", "{'repositories':'pay/**','project':'hidden','policy':{}}", "permission_denied")
+	f.want("lead", "SetRetention", setProjectRules("pay", 0, deleteAllRule("r", "hidden/**")), "invalid_argument")
+	f.want("root", "SetRetention", setProjectRules("pay/**", 0), "invalid_argument")
+	var many []string
+	for i := range 2000 {
+		many = append(many, deleteAllRule(fmt.Sprint("rule-", i), "pay/**"))
+	}
+	f.want("lead", "SetRetention", setProjectRules("pay", 0, many...), "invalid_argument", "at most 32768")
+}
+
+func TestARunStopsOnlyForChangesInItsProject(t *testing.T) {
+	f := newTrashFixture(t)
+	run := f.mustPropose(&metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: &metav1.BeginRun{Repositories: "pay/**"}}})
+	for _, c := range []struct {
+		project string
+		want    metav1.Kind
+	}{{"hidden", metav1.Kind_KIND_UNSPECIFIED}, {"pay", metav1.Kind_KIND_CONFLICT}} {
+		f.want("root", "SetRetention", setProjectRules(c.project, 0, deleteAllRule("r", c.project+"/**")))
+		_, err := f.ledger.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_ExpireTags{ExpireTags: &metav1.ExpireTags{Run: run, Repository: "pay/app"}}})
+		if meta.KindOf(err) != c.want {
+			t.Errorf("after a change in %s: got %v, expected %v", c.project, err, c.want)
+		}
+	}
+}
