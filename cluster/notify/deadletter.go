@@ -114,6 +114,9 @@ func (c *sender) resend(ctx context.Context, e delivery) error {
 			c.round.acceptedAction = "" // the receiver now has an outdated digest, so one failure must not end the retries
 		}
 	}
+	if ctx.Err() == nil {
+		c.recordResult(e.notice, o)
+	}
 	s := &metav1.WebhookStep{Name: c.name, Created: c.created}
 	if accepted != nil {
 		c.locked(func() {

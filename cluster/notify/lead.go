@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -22,7 +23,7 @@ const (
 	reportAfter, reportInterval = 5000, time.Hour
 	// maxSteps limits the progress updates in one proposal. One poll reads at most tailPages pages of tailPageSize events
 	// for all webhooks.
-	maxSteps, tailPages, tailPageSize = 200, 20, 1000
+	maxSteps, tailPages, tailPageSize = 100, 20, 1000
 )
 
 // term is the leader job's state during one term. It reads new events once, and starts only the senders that they
@@ -48,15 +49,25 @@ func identityOf(row *metav1.Webhook) identity {
 
 // eventSummary summarizes the events between two polls.
 type eventSummary struct {
-	from, to     meta.EventCursor
-	events       int
-	repositories map[string]bool
+	from, to meta.EventCursor
+	events   int
+	// repositories holds the repositories with content events, by project. The key "" has all of them.
+	repositories map[string]map[string]bool
 	// complete is false if some of the events were not read.
 	complete bool
 }
 
+func (s eventSummary) add(repository string) {
+	for _, project := range []string{"", policy.CommonProject(repository)} {
+		if s.repositories[project] == nil {
+			s.repositories[project] = map[string]bool{}
+		}
+		s.repositories[project][repository] = true
+	}
+}
+
 func (s eventSummary) touches(row *metav1.Webhook) bool {
-	for name := range s.repositories {
+	for name := range s.repositories[policy.CommonProject(row.GetRepositories())] {
 		if covers(row, name) {
 			return true
 		}
@@ -76,7 +87,7 @@ func (n *Notifier) Lead(ctx context.Context) error {
 			n.cfg.Log.Warn("webhooks cannot access the cluster's state; retrying", "error", err)
 		}
 		warned = err != nil
-		pause := pollInterval
+		pause := scaled(pollInterval, len(t.senders))
 		if len(t.senders)+len(n.cfg.Endpoints) == 0 {
 			pause = idleInterval
 		}
@@ -115,14 +126,14 @@ func (t *term) poll(ctx context.Context, v *meta.View) error {
 }
 
 func (t *term) summarizeEvents(v *meta.View) (eventSummary, error) {
-	recent := eventSummary{from: meta.EndOf(t.polledIndex), to: meta.EndOf(v.Index()), repositories: map[string]bool{}}
+	recent := eventSummary{from: meta.EndOf(t.polledIndex), to: meta.EndOf(v.Index()), repositories: map[string]map[string]bool{}}
 	cursor := recent.from
 	if gap, err := job.SkipTrimmed(v, &cursor); err != nil || len(t.senders) == 0 || gap != nil {
 		return recent, err
 	}
 	more, err := job.ReadEvents(v, &cursor, tailPageSize, tailPages, func(e meta.EventItem) bool {
 		if recent.events++; meta.ContentAction(e.GetAction()) != "" {
-			recent.repositories[e.GetRepository()] = true
+			recent.add(e.GetRepository())
 		}
 		return true
 	})
@@ -194,15 +205,21 @@ func (c *sender) reseal(row *metav1.Webhook) (err error) {
 func (c *sender) pendingStep() *metav1.WebhookStep {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sealed == nil && proto.Equal(c.progress, c.stored) && c.unreported < reportAfter && (c.unreported == 0 || time.Since(c.storedAt) < reportInterval) {
+	if c.sealed == nil && len(c.unstored) == 0 && proto.Equal(c.progress, c.stored) && c.unreported < reportAfter && (c.unreported == 0 || time.Since(c.storedAt) < reportInterval) {
 		return nil
 	}
-	return &metav1.WebhookStep{Name: c.name, Created: c.created, Cursor: cursorOf(c.cursor), Progress: proto.CloneOf(c.progress), Sealed: c.sealed, Updated: c.updated}
+	return &metav1.WebhookStep{
+		Name: c.name, Created: c.created, Cursor: cursorOf(c.cursor), Progress: proto.CloneOf(c.progress), Sealed: c.sealed, Updated: c.updated,
+		Deliveries: slices.Clone(c.unstored),
+	}
 }
 
 func (c *sender) markStored(s *metav1.WebhookStep) {
 	c.stored, c.storedAt, c.sealed = s.GetProgress(), time.Now(), nil
-	c.locked(func() { c.unreported = 0 })
+	c.locked(func() {
+		c.unreported = 0
+		c.unstored = slices.DeleteFunc(c.unstored, func(d *metav1.Delivery) bool { return slices.Contains(s.GetDeliveries(), d) })
+	})
 }
 
 func cursorOf(at meta.EventCursor) *metav1.Cursor { return &metav1.Cursor{Index: at.Index, N: at.N} }

@@ -14,8 +14,8 @@
 //   - NOTIFY-3: If events were trimmed before delivery, the receiver gets the current digest of each tag that they
 //     changed.
 //   - NOTIFY-4: The permissions of the webhook's creator are checked for every event.
-//   - NOTIFY-5: No receiver delays another. All cursors are stored together once a second, and rarely if nothing was
-//     sent.
+//   - NOTIFY-5: No receiver delays another, unless maxRequests requests are in progress. All cursors and recent
+//     deliveries are stored together once a second, and rarely if nothing was sent.
 //   - NOTIFY-6: URLs, secrets, headers and the receiver's response text never reach a log, an error, an unencrypted row
 //     or another origin. An update that changes the origin must replace them.
 //   - NOTIFY-7: A webhook that subscribes to tag pushes, but not to deletions or manifests, receives only new images
@@ -53,7 +53,15 @@ const (
 	pollInterval, idleInterval = time.Second, 5 * time.Second
 	// ledgerTimeout limits a proposal or a linearizable read.
 	ledgerTimeout = 5 * time.Second
+	// webhooksPerPoll is the number of webhooks for which a node waits one more interval between polls. maxRequests limits the
+	// requests in progress on a node.
+	webhooksPerPoll, maxRequests = 2000, 2000
 )
+
+// scaled lengthens an interval with the number of webhooks, so that polling takes a bounded share of a node's time.
+func scaled(interval time.Duration, webhooks int) time.Duration {
+	return interval * time.Duration(1+webhooks/webhooksPerPoll)
+}
 
 // Endpoint is a webhook from the configuration file: an entry of distribution's notifications.endpoints.
 type Endpoint struct {
@@ -100,7 +108,9 @@ type Notifier struct {
 	started          time.Time
 	filtered, direct *http.Client
 	leading          atomic.Bool
-	subscribers      atomic.Pointer[[]*pullSubscriber]
+	subscribers      atomic.Pointer[pullSubscribers]
+	// requests has an element for each request in progress.
+	requests chan struct{}
 	// renewed maps a webhook's name to the Endpoint last passed to Renew.
 	renewed sync.Map
 	// testing holds the names of the webhooks with a test in progress.
@@ -114,11 +124,11 @@ func New(c Config) *Notifier {
 	direct := c.Dialer.Transport()
 	direct.DialContext, direct.Proxy = (&net.Dialer{Timeout: 30 * time.Second}).DialContext, http.ProxyFromEnvironment
 	n := &Notifier{
-		cfg: c, started: time.Now(),
+		cfg: c, started: time.Now(), requests: make(chan struct{}, maxRequests),
 		filtered: &http.Client{Transport: c.Dialer.Transport(), CheckRedirect: checkRedirect},
 		direct:   &http.Client{Transport: direct, CheckRedirect: checkRedirect},
 	}
-	n.subscribers.Store(new([]*pullSubscriber))
+	n.subscribers.Store(&pullSubscribers{})
 	return n
 }
 
@@ -150,7 +160,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 		} else if len(missing) > 0 { // no quorum, or the cluster's command version is too old for webhooks; Advice reports the latter
 			pause = pollInterval
 		}
-		if !pace.Wait(ctx, pause) {
+		if !pace.Wait(ctx, scaled(pause, len(rows))) {
 			return nil
 		}
 	}

@@ -3,17 +3,19 @@ package notify
 import (
 	"context"
 	"crypto/rand"
+	"slices"
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // maxPulls limits the pull events that a node queues for one webhook. maxAllPulls is the approximate limit for all
-// webhooks.
-const maxPulls, maxAllPulls = 1000, 20_000
+// webhooks, of which each keeps room for minPulls.
+const maxPulls, maxAllPulls, minPulls = 1000, 20_000, 20
 
 // pullSubscriber is a webhook that subscribes to pull events. It is immutable.
 type pullSubscriber struct {
@@ -22,11 +24,17 @@ type pullSubscriber struct {
 	stop  context.CancelFunc
 }
 
+// pullSubscribers holds the subscribers of a node, and indexes them by project. The key "" has the registry-wide ones.
+type pullSubscribers struct {
+	all       []*pullSubscriber
+	byProject map[string][]*pullSubscriber
+}
+
 // updateSubscribers starts a pullSubscriber for each webhook that subscribes to pulls, and stops all others.
 func (n *Notifier) updateSubscribers(ctx context.Context, senders *sync.WaitGroup, rows []*metav1.Webhook) {
 	var next []*pullSubscriber
 	old := map[string]*pullSubscriber{}
-	for _, l := range *n.subscribers.Load() {
+	for _, l := range n.subscribers.Load().all {
 		old[l.row.GetName()] = l
 	}
 	for _, row := range rows {
@@ -40,22 +48,27 @@ func (n *Notifier) updateSubscribers(ctx context.Context, senders *sync.WaitGrou
 			senders.Go(func() { n.deliverPulls(subscriberCtx, l) })
 		}
 	}
-	n.subscribers.Store(&next)
+	byProject := map[string][]*pullSubscriber{}
+	for _, l := range next {
+		project := policy.CommonProject(l.row.GetRepositories())
+		byProject[project] = append(byProject[project], l)
+	}
+	n.subscribers.Store(&pullSubscribers{next, byProject})
 	for _, l := range old {
 		l.stop()
 	}
 }
 
 // WantsPulls reports whether any webhook subscribes to pull events.
-func (n *Notifier) WantsPulls() bool { return len(*n.subscribers.Load()) > 0 }
+func (n *Notifier) WantsPulls() bool { return len(n.subscribers.Load().all) > 0 }
 
 // Pulled queues an event for a request that this node has served. action is manifest.pull, manifest.head, blob.pull or
 // blob.head. Pulled takes ownership of e and never blocks.
 func (n *Notifier) Pulled(action string, e *metav1.Event) {
 	e.NodeId = n.cfg.NodeID
-	notice, all := &metav1.Notice{Id: "pull-" + rand.Text(), Action: action, Event: e}, *n.subscribers.Load()
-	for _, l := range all {
-		if l.subscribes(action, e.GetMediaType()) && covers(l.row, e.GetRepository()) && !l.enqueue(notice, maxAllPulls/len(all)) {
+	notice, s := &metav1.Notice{Id: "pull-" + rand.Text(), Action: action, Event: e}, n.subscribers.Load()
+	for _, l := range slices.Concat(s.byProject[""], s.byProject[policy.CommonProject(e.GetRepository())]) {
+		if l.subscribes(action, e.GetMediaType()) && covers(l.row, e.GetRepository()) && !l.enqueue(notice, max(maxAllPulls/len(s.all), minPulls)) {
 			n.dropped.Add(1)
 		}
 	}

@@ -82,6 +82,12 @@ func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome
 }
 
 func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status int, err error) {
+	select {
+	case n.requests <- struct{}{}:
+		defer func() { <-n.requests }()
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 	header, body, err := payload.Write(h.row.GetFormat(), h.secret, m)

@@ -52,6 +52,8 @@ type sender struct {
 	progress *metav1.WebhookProgress
 	// unreported counts the events that the cursor has passed since progress was last stored.
 	unreported int
+	// results are the recent deliveries of this term, and unstored are those that have yet to be stored.
+	results, unstored []*metav1.Delivery
 }
 
 // delivery is the next work of a sender, planned from one view.
@@ -166,7 +168,9 @@ func (c *sender) deliver(ctx context.Context, e delivery) bool {
 			o, undeliverable = c.probe(ctx, e, o)
 		}
 	}
-	c.round.recordDelivery(e.notice, o)
+	if c.round.recordDelivery(e.notice, o); ctx.Err() == nil {
+		c.recordResult(e.notice, o)
+	}
 	switch {
 	case o.accepted:
 		c.advanceCursor(e.search, e.notice)
