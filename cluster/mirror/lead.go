@@ -1,8 +1,8 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
@@ -13,48 +13,24 @@ import (
 // pollInterval applies on a leader that has mirrors, and idleInterval on one without.
 const pollInterval, idleInterval = time.Second, 5 * time.Second
 
-// workerHandle refers to the goroutine that works on a queue.
-type workerHandle struct {
-	ruleRevision uint64
-	stop         context.CancelFunc
-	done         chan struct{}
-}
+// mirrorsPerPoll is the number of mirrors for which the leader waits one more pollInterval, so that polling takes a bounded
+// share of its time.
+const mirrorsPerPoll = 2000
 
-// Lead is the leader job that runs a worker for each active mirror, until ctx is done. Calls must not overlap.
+// Lead is the leader job that runs the queues of the active mirrors, until ctx is done. Calls must not overlap.
 func (m *Mirrors) Lead(ctx context.Context) error {
 	m.leading.Store(true)
 	defer m.leading.Store(false)
-	var workers sync.WaitGroup
-	defer workers.Wait()
-	handles := map[string]workerHandle{}
+	p := &pool{m: m, workers: map[string]*worker{}}
+	defer p.running.Wait()
 	for warned := false; ; {
-		active, all, err := m.active(ctx)
+		active, all, err := p.poll(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
 			m.cfg.Log.Warn("replication cannot read the cluster's state; retrying", "error", err)
 		}
 		warned = err != nil
-		for name, handle := range handles {
-			if meta.MirrorRuleRevision(active[name]) != handle.ruleRevision {
-				handle.stop() // also interrupts a layer transfer or a hanging request
-			}
-			select {
-			case <-handle.done:
-				delete(handles, name)
-			default:
-			}
-		}
-		for name, row := range active {
-			if _, busy := handles[name]; !busy { // at most one worker per mirror (MIRROR-3)
-				workerCtx, stop := context.WithCancel(ctx)
-				handle := workerHandle{meta.MirrorRuleRevision(row), stop, make(chan struct{})}
-				handles[name] = handle
-				workers.Go(func() {
-					defer close(handle.done)
-					newQueue(m, row).work(workerCtx)
-				})
-			}
-		}
-		pause := pollInterval
+		p.update(ctx, active)
+		pause := pollInterval * time.Duration(1+all/mirrorsPerPoll)
 		if all == 0 {
 			pause = idleInterval
 		}
@@ -64,17 +40,17 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 	}
 }
 
-// active returns the mirrors that may copy, by name, and the total number of mirrors.
-func (m *Mirrors) active(ctx context.Context) (active map[string]*metav1.Mirror, all int, err error) {
+// poll returns the mirrors that may copy, by name, and the total number of mirrors.
+func (p *pool) poll(ctx context.Context) (active map[string]*metav1.Mirror, all int, err error) {
 	active = map[string]*metav1.Mirror{}
-	err = m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+	err = p.m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		rows, err := v.Mirrors().All()
 		for _, row := range rows {
-			if all++; m.halted(v, row) == nil {
+			if all++; p.m.halted(v, row) == nil {
 				active[row.GetName()] = row
 			}
 		}
-		return err
+		return cmp.Or(err, p.wakeParked(v))
 	})
 	return active, all, err
 }

@@ -24,6 +24,8 @@
 //   - MIRROR-7: A rule reads and writes only its own repositories, and only while its creator, or the user who last
 //     updated it, is their admin. That user's exemptions from tag protection do not apply to the rule.
 //   - MIRROR-8: A tag has the same push time on both sides, and a mirror's requests do not count as pulls.
+//   - MIRROR-9: The number of rules that work at the same time is limited. Idle and suspended rules do not count against the
+//     limit, and half of it is reserved for projects that have no working rule.
 //
 // # Non-guarantees
 //

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -82,8 +83,9 @@ func newQueue(m *Mirrors, row *metav1.Mirror) *queue {
 	return q
 }
 
-// work executes tasks until ctx is done, or the mirror is halted, updated or removed.
-func (q *queue) work(ctx context.Context) {
+// work executes tasks until ctx is done, or the mirror is halted, updated or removed. While crowded is set, it also returns
+// once the queue can be parked. It then reports true, and may be called again.
+func (q *queue) work(ctx context.Context, crowded *atomic.Bool) (parked bool) {
 	defer q.background.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -92,12 +94,14 @@ func (q *queue) work(ctx context.Context) {
 	for ticked, warned := true, false; ctx.Err() == nil; {
 		err := q.m.view(ctx, meta.Read{Local: true}, q.read)
 		if meta.NounOf(err) == metav1.Noun_NOUN_MIRROR {
-			return
+			return false
 		}
 		if err == nil {
 			q.schedule(ctx)
 			if ticked || !warned && (len(q.entries) == 0 && q.run == nil || len(q.uncommitted) >= maxUncommitted) {
-				err = q.commit(ctx)
+				if err = q.commit(ctx); err == nil && crowded.Load() && q.canPark() {
+					return true
+				}
 			}
 		}
 		if err != nil && !warned && ctx.Err() == nil {
@@ -120,6 +124,7 @@ func (q *queue) work(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+	return false
 }
 
 // read updates the queue from the metadata store.

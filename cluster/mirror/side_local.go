@@ -279,11 +279,11 @@ func (s localSide) checkWritable(ctx context.Context, repository, tag string, pr
 // mirror pulls from.
 func (s localSide) hasUnpushedWrite(ctx context.Context, repository, remoteName, tag string) (pending bool, err error) {
 	err = s.read(ctx, repository, func(v *meta.View) error {
-		rows, err := v.Mirrors().All()
+		rows, err := v.Mirrors().Using(s.row.GetRule().GetRemote())
 		written, _ := v.Tag(repository, tag) // a deleted tag has no write to lose
 		pending = written != nil && slices.ContainsFunc(rows, func(row *metav1.Mirror) bool {
 			r := row.GetRule()
-			if name, _ := renameOf(r).Apply(repository); !r.GetEvents() || r.GetRemote() != s.row.GetRule().GetRemote() || name != remoteName || !selects(r, tag) {
+			if name, _ := renameOf(r).Apply(repository); !r.GetEvents() || name != remoteName || !selects(r, tag) {
 				return false
 			}
 			at, _ := v.Mirrors().Cursor(row.GetName())
