@@ -32,7 +32,7 @@ const kind yamlfile.Kind = "retention rules"
 // File is a parsed retention file.
 type File struct {
 	Policy *metav1.RetentionPolicy
-	// Project is the project of a Harbor policy. It is empty for a file in Pontoon's format, which holds all rules.
+	// Project is the project of a Harbor policy. It is empty for a file in Pontoon's format.
 	Project string
 	// Ragged is the number of the last line if it lacks a newline, which suggests truncation. Otherwise it is 0.
 	Ragged   int
@@ -47,6 +47,15 @@ type reader struct {
 // Parse parses body, using path in messages. If project is set, body must be that project's Harbor policy. The error is a
 // *config.Error with the line of each problem.
 func Parse(path string, body []byte, project string) (*File, error) {
+	return parse(path, body, project, false)
+}
+
+// ParseAny is like Parse, but also accepts Pontoon's format if project is set.
+func ParseAny(path string, body []byte, project string) (*File, error) {
+	return parse(path, body, project, true)
+}
+
+func parse(path string, body []byte, project string, anyFormat bool) (*File, error) {
 	r := &reader{File{Policy: &metav1.RetentionPolicy{}, Project: project}, kind.Parse(path, body, "the key rules")}
 	switch {
 	case r.Root == nil:
@@ -54,9 +63,10 @@ func Parse(path string, body []byte, project string) (*File, error) {
 		r.Fail(0, "", "is a Harbor policy, which does not include its project name: add --project NAME")
 	case isHarbor(r.Root):
 		r.harbor()
-	case project != "":
+	case project != "" && !anyFormat:
 		r.Fail(0, "", "is not a Harbor policy (it has no algorithm key), so --project does not apply")
 	default:
+		r.Project = ""
 		r.policy()
 	}
 	if err := r.Err(); err != nil {
@@ -88,10 +98,10 @@ func (r *reader) policy() {
 	first := map[string]int{}
 	for _, n := range r.Items(top, "rules") {
 		rule := r.rule(n)
-		if line := first[rule.GetName()]; line > 0 && rule.GetName() != "" {
+		if line := first[retention.FullName(rule)]; line > 0 && rule.GetName() != "" {
 			r.Fail(n.Line, "name", "%.80q is a duplicate, first used in line %d", rule.GetName(), line)
 		}
-		first[rule.GetName()] = n.Line
+		first[retention.FullName(rule)] = n.Line
 		r.add(n, rule)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/retention"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -86,12 +87,12 @@ func Difference(from, to *metav1.RetentionPolicy) (text string, lacks bool) {
 		}
 	}
 	compare("~ all projects", settingsOf(from), settingsOf(to))
-	both := map[string][2]*metav1.RetentionRule{}
+	both, labels := map[string][2]*metav1.RetentionRule{}, retention.Labels(slices.Concat(from.GetRules(), to.GetRules()))
 	for i, p := range []*metav1.RetentionPolicy{from, to} {
 		for _, r := range p.GetRules() {
-			pair := both[r.GetName()]
+			pair := both[labels[retention.FullName(r)]]
 			pair[i] = r
-			both[r.GetName()] = pair
+			both[labels[retention.FullName(r)]] = pair
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(both)) {

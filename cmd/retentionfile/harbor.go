@@ -53,7 +53,7 @@ func (f *File) Onto(current *metav1.RetentionPolicy, maySchedule bool) (*metav1.
 	}
 	warnings := slices.Clone(f.Warnings)
 	if next.GetSchedule() != f.Policy.GetSchedule() {
-		warnings = append(warnings, fmt.Sprintf("all projects share one schedule, which is unchanged (%s); Harbor's schedule is ignored (%s)",
+		warnings = append(warnings, fmt.Sprintf("all rules share one schedule, which is unchanged (%s); Harbor's schedule is ignored (%s)",
 			cmp.Or(next.GetSchedule(), "none"), cmp.Or(f.Policy.GetSchedule(), "none")))
 	}
 	for _, r := range others {

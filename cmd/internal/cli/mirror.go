@@ -17,10 +17,10 @@ type mirrorClient = adminv1connect.MirrorServiceClient
 var mirrorService = newService(adminv1connect.NewMirrorServiceClient)
 
 func newMirror(a *app) *cobra.Command {
-	return group("mirror", "Replicate images to and from other registries",
+	return withProjectNames(group("mirror", "Replicate images to and from other registries",
 		newMirrorCreate(a), newMirrorUpdate(a), newMirrorList(a), newMirrorShow(a), newMirrorRun(a), newMirrorVerify(a), newMirrorClearFailures(a), newMirrorDelete(a),
 		newMirrorPauseOrResume(a, "pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
-		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME))
+		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME)))
 }
 
 func (a *app) controlMirror(cmd *cobra.Command, name string, control metav1.Steering) (*adminv1.SteerMirrorResponse, error) {

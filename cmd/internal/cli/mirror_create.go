@@ -97,7 +97,7 @@ func newMirrorCreate(a *app) *cobra.Command {
 		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
 			"Either SOURCE or TARGET is a local repository or pattern. The other is REMOTE:PATTERN, or REMOTE: to keep the same names.\n" +
 			"A push mirror replicates after every push. A pull mirror runs on its --schedule, or when you run `pontoon mirror run`.\n" +
-			"NAME starts with the project of the local repositories. Only a mirror of ** has no project.\n" +
+			"The mirror belongs to the project of the local repositories. Only a mirror of ** has no project.\n" +
 			"The mirror stops if you are no longer an admin of its repositories.",
 		Example: "  pontoon mirror create team/dr 'team/**' team/standby:\n" +
 			"  pontoon mirror create team/releases 'team/**' 'team/quay:acme/**' --tag 'v*' --overwrite never\n" +

@@ -29,10 +29,12 @@ func newMirrorList(a *app) *cobra.Command {
 		Example: "  pontoon mirror list",
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: cmp.Or(args...)})
+			req := &adminv1.ListMirrorsRequest{Name: cmp.Or(args...), Project: projectFlag(cmd)}
+			res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, req)
 			if err != nil {
 				return err
 			}
+			res.Mirrors = inProject(req.GetProject(), res.GetMirrors())
 			return a.show(res, func(w io.Writer) {
 				if a.writeMirrors(w, res); cmp.Or(args...) != "" {
 					a.writeMirrorDetails(w, res.GetMirrors()[0])

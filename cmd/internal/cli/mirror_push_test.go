@@ -430,7 +430,7 @@ func TestMirrorCreateRejectsInvalidRules(t *testing.T) {
 		w.wantOutput("create team/taken team/** far:")
 		for line, words := range map[string]string{
 			"team/taken team/** far:":                        "already exists",
-			"x team/** far:":                                 "expected team/NAME",
+			"other/x team/** far:":                           "expected team/NAME",
 			"team/x team/** nowhere:":                        "nowhere",
 			"team/x team/** team/**":                         "exactly one",
 			"team/x team/app:v1 far:":                        "use --tag",

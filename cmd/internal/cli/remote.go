@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,8 +20,8 @@ type remoteClient = adminv1connect.RemoteServiceClient
 var remoteService = newService(adminv1connect.NewRemoteServiceClient)
 
 func newRemote(a *app) *cobra.Command {
-	return group("remote", "Manage remote registries for replication and pull-through caches",
-		newRemoteCreate(a), newRemoteUpdate(a), newRemoteList(a), newRemoteShow(a), newRemoteCheck(a), newRemoteDelete(a))
+	return withProjectNames(group("remote", "Manage remote registries for replication and pull-through caches",
+		newRemoteCreate(a), newRemoteUpdate(a), newRemoteList(a), newRemoteShow(a), newRemoteCheck(a), newRemoteDelete(a)))
 }
 
 // remoteArgs checks the number of arguments, and that the first is a name rather than a URL. Names are recorded in the
@@ -40,10 +39,11 @@ func newRemoteList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your remote registries and the shared ones", Example: "  pontoon remote list", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := call(cmd.Context(), a, remoteService, remoteClient.ListRemotes, &adminv1.ListRemotesRequest{})
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.ListRemotes, &adminv1.ListRemotesRequest{Project: projectFlag(cmd)})
 			if err != nil {
 				return err
 			}
+			res.Remotes = inProject(projectFlag(cmd), res.GetRemotes())
 			return a.show(res, func(w io.Writer) { a.writeRemotes(w, res.GetRemotes()) })
 		},
 	}
@@ -115,6 +115,23 @@ func (a *app) writeRemoteCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res
 	}
 }
 
+// remotesNamed returns the remote with a full name or, if there is none, the only remote of a project that has the name.
+func remotesNamed(cmd *cobra.Command, all []*adminv1.Remote, name string) (found []*adminv1.Remote, err error) {
+	var names []string
+	for _, r := range all {
+		if r.GetName() == name {
+			return []*adminv1.Remote{r}, nil
+		}
+		if strings.HasSuffix(r.GetName(), "/"+name) {
+			found, names = append(found, r), append(names, r.GetName())
+		}
+	}
+	if len(found) > 1 {
+		return nil, usageErrorf(cmd, "several projects have a remote %s: use the full name: %s", name, strings.Join(names, ", "))
+	}
+	return found, nil
+}
+
 func newRemoteDelete(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
@@ -126,7 +143,9 @@ func newRemoteDelete(a *app) *cobra.Command {
 				return err
 			}
 			// If the remote does not exist, there is no prompt: the node rejects the deletion.
-			all.Remotes = slices.DeleteFunc(all.Remotes, func(r *adminv1.Remote) bool { return r.GetName() != args[0] })
+			if all.Remotes, err = remotesNamed(cmd, all.GetRemotes(), args[0]); err != nil {
+				return err
+			}
 			var preview strings.Builder
 			a.writeRemotes(&preview, all.GetRemotes())
 			switch removable := len(all.GetRemotes()) == 1 && len(all.GetRemotes()[0].GetUsedBy()) == 0; {

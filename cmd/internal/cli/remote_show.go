@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"slices"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -22,11 +21,14 @@ func newRemoteShow(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			i := slices.IndexFunc(res.GetRemotes(), func(r *adminv1.Remote) bool { return r.GetName() == args[0] })
-			if i < 0 {
+			found, err := remotesNamed(cmd, res.GetRemotes(), args[0])
+			if err != nil {
+				return err
+			}
+			if len(found) == 0 {
 				return connect.NewError(connect.CodeNotFound, fmt.Errorf("remote %.80q: not found: see `pontoon remote list`", args[0]))
 			}
-			r := res.GetRemotes()[i]
+			r := found[0]
 			return a.show(r, func(w io.Writer) { a.writeRemote(w, r) })
 		},
 	}

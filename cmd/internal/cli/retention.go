@@ -1,14 +1,18 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cmd/retentionfile"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -19,16 +23,32 @@ var retentionService = newService(adminv1connect.NewRetentionServiceClient, with
 
 func newRetention(a *app) *cobra.Command {
 	return group("retention", "Manage tag retention rules and runs",
-		newRetentionUpdate(a), newRetentionShow(a), newRetentionPlan(a), newRetentionRun(a), newRetentionHistory(a), newRetentionUndo(a))
+		withProjectFlag(newRetentionUpdate(a), "replace only this `PROJECT`'s rules and schedule; the file may also be its Harbor policy (JSON)", nil),
+		withProjectFlag(newRetentionShow(a), "print only this `PROJECT`'s rules and schedule", nil),
+		withProjectFlag(newRetentionHistory(a), "list only the runs in this `PROJECT`", nil),
+		withProjectPattern(newRetentionPlan(a), 0), withProjectPattern(newRetentionRun(a), 0), withProjectPattern(newRetentionUndo(a), 1))
+}
+
+// withProjectPattern adds --project to a command whose last argument, at the given position, is an optional pattern.
+func withProjectPattern(cmd *cobra.Command, position int) *cobra.Command {
+	return withProjectFlag(cmd, "work only in this `PROJECT`; the default pattern is PROJECT/**", func(project string, args []string) ([]string, error) {
+		if len(args) == position {
+			return append(args, retention.Scope(project)), nil
+		}
+		if policy.CommonProject(args[position]) != project {
+			return nil, usageErrorf(cmd, "%.80q is not in the project %s", args[position], project)
+		}
+		return args, nil
+	})
 }
 
 func newRetentionShow(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Print the retention rules in the format that `pontoon retention update` reads",
-		Example: "  pontoon retention show > retention.yml",
+		Example: "  pontoon retention show > retention.yml\n  pontoon retention show --project team",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			current, err := a.getRetention(cmd)
+			current, err := a.getRetention(cmd, projectFlag(cmd))
 			if err != nil {
 				return err
 			}
@@ -41,9 +61,12 @@ func newRetentionShow(a *app) *cobra.Command {
 	}
 }
 
-// getRetention returns the retention rules and runs. It prints a warning if scheduled runs are waiting for approval.
-func (a *app) getRetention(cmd *cobra.Command) (*adminv1.GetRetentionResponse, error) {
-	current, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{})
+// getRetention returns the retention rules and runs of a project, or all if project is empty. It prints a warning if scheduled runs are waiting for approval.
+func (a *app) getRetention(cmd *cobra.Command, project string) (*adminv1.GetRetentionResponse, error) {
+	current, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{Project: project})
+	if err == nil && current.GetProject() != project {
+		return nil, connect.NewError(connect.CodeFailedPrecondition, errors.New("the node's release does not support --project: upgrade the cluster first"))
+	}
 	if current.GetWaiting() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{current.GetWaiting()})
 	}
@@ -56,7 +79,7 @@ func newRetentionHistory(a *app) *cobra.Command {
 		Example: "  pontoon retention history",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			current, err := a.getRetention(cmd)
+			current, err := a.getRetention(cmd, projectFlag(cmd))
 			if err != nil {
 				return err
 			}

@@ -32,26 +32,21 @@ const maxPlanFileSize = 1 << 30
 type retentionPlan = adminv1.PlanRetentionResponse
 
 func newRetentionPlan(a *app) *cobra.Command {
-	var rules, project, out string
+	var rules, out string
 	cmd := &cobra.Command{
 		Use: "plan [PATTERN]", Short: "Preview which tags the retention rules keep or delete (dry run)",
 		Example: "  pontoon retention plan 'team/**' --out plan.json\n  pontoon retention plan --rules harbor.json --project team",
-		Args:    rangeArgs(0, 1), PreRunE: nonEmptyFlags("rules", "project", "out"),
+		Args:    rangeArgs(0, 1), PreRunE: nonEmptyFlags("rules", "out"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.PlanRetentionRequest{Repositories: optionalArg(args)}
-			if project != "" {
-				if rules == "" {
-					return usageErrorf(cmd, "--project requires --rules; to plan for a project, use the pattern '%s/**'", project)
-				}
-				req.Repositories = cmp.Or(req.GetRepositories(), project+"/**")
-			}
 			var warnings []string
 			if rules != "" {
-				d, err := a.readRetentionDraft(cmd, rules, project)
+				d, err := a.readRetentionDraft(cmd, rules)
 				if err != nil {
 					return err
 				}
-				req.Policy, warnings = d.file.Onto(d.current.GetPolicy(), false)
+				req.Project = d.current.GetProject()
+				req.Policy, warnings = d.policy(false)
 			}
 			res, err := a.requestPlan(cmd.Context(), req)
 			if err != nil {
@@ -66,7 +61,6 @@ func newRetentionPlan(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&rules, "rules", "", "evaluate the rules as if this `FILE` had been applied")
-	cmd.Flags().StringVar(&project, "project", "", harborProjectUsage)
 	cmd.Flags().StringVar(&out, "out", "", "write the plan to this `FILE`, for pontoon retention run --plan")
 	return cmd
 }

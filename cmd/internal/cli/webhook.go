@@ -24,13 +24,13 @@ var webhookService = newService(adminv1connect.NewWebhookServiceClient)
 const webhookTestTimeout = 6 * time.Minute
 
 func newWebhook(a *app) *cobra.Command {
-	return group("webhook", "Manage webhooks for push, pull and delete events",
-		newWebhookCreate(a), newWebhookList(a), newWebhookShow(a), newWebhookUpdate(a), newWebhookDelete(a), newWebhookTest(a), newWebhookResend(a))
+	return withProjectNames(group("webhook", "Manage webhooks for push, pull and delete events",
+		newWebhookCreate(a), newWebhookList(a), newWebhookShow(a), newWebhookUpdate(a), newWebhookDelete(a), newWebhookTest(a), newWebhookResend(a)))
 }
 
 func newWebhookShow(a *app) *cobra.Command {
 	return replaces("webhook list NAME", &cobra.Command{
-		Use: "show NAME", Short: "Show a webhook with its dead-lettered events", Example: "  pontoon webhook show team/flux",
+		Use: "show NAME", Short: "Show a webhook with its recent deliveries and dead-lettered events", Example: "  pontoon webhook show team/flux",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if slices.Contains(args, "") {
 				return usageErrorf(cmd, "NAME is empty")
@@ -49,11 +49,16 @@ func newWebhookList(a *app) *cobra.Command {
 		Example: "  pontoon webhook list",
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, webhookService, webhookClient.ListWebhooks, &adminv1.ListWebhooksRequest{Name: cmp.Or(args...)})
+			req := &adminv1.ListWebhooksRequest{Name: cmp.Or(args...), Project: projectFlag(cmd)}
+			res, err := call(cmd.Context(), a, webhookService, webhookClient.ListWebhooks, req)
 			if err != nil {
 				return err
 			}
-			return a.show(res, func(w io.Writer) { a.writeWebhooks(w, res) })
+			res.Webhooks = inProject(req.GetProject(), res.GetWebhooks())
+			return a.show(res, func(w io.Writer) {
+				a.writeWebhooks(w, res)
+				a.writeDeliveries(w, res)
+			})
 		},
 	}
 }
@@ -82,6 +87,19 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 	if verb.Warn(w, warnings); len(events) > 0 {
 		verb.Say(w, "")
 		a.writeTable(w, "DEAD-LETTERED\tTIME\tACTION\tREPOSITORY\tTAG\tWHY", events)
+	}
+}
+
+func (a *app) writeDeliveries(w io.Writer, list *adminv1.ListWebhooksResponse) {
+	var rows [][]string
+	for _, h := range list.GetWebhooks() {
+		for _, d := range h.GetDeliveries() {
+			rows = append(rows, []string{d.GetId(), a.formatTime(d.GetTime()), d.GetAction(), d.GetRepository(), verb.Cell(d.GetTag()), d.GetOutcome()})
+		}
+	}
+	if len(rows) > 0 {
+		verb.Say(w, "")
+		a.writeTable(w, "SENT\tTIME\tACTION\tREPOSITORY\tTAG\tRESULT", rows)
 	}
 }
 

@@ -24,7 +24,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}, Options: &adminv1.WebhookOptions{}}, ""
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME URL", Short: "Create a webhook that sends a project's events to a URL",
-		Long: "Create a webhook that sends a project's future events to a URL. Without PROJECT/, it applies to all repositories.\n" +
+		Long: "Create a webhook that sends a project's future events to a URL. Without a project or --repositories, it applies to all repositories.\n" +
 			"The webhook has your permissions, and stops if you are no longer an admin of its repositories.\n" +
 			"If the URL or a header contains a secret, pass the whole value as @FILE, or as @- to read standard input.",
 		Example: "  pontoon webhook create team/flux https://flux.example.com/hook/bed6d00b --secret-file token\n" +
@@ -47,7 +47,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if req.GetOptions() != nil && res.GetOptions() == nil {
+			if req.Name = cmp.Or(res.GetName(), req.GetName()); req.GetOptions() != nil && res.GetOptions() == nil {
 				return a.undoWebhookWithoutOptions(cmd.Context(), req.GetName())
 			}
 			warnOfSingleRepository(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories())
