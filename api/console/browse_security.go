@@ -84,6 +84,8 @@ type verdictPage struct {
 	*adminv1.ExplainVerdictResponse
 	Security *verdictBadges
 	outline  *adminv1.Outline
+	// ScanPending is true while a requested scan of the image has not ended.
+	ScanPending bool
 
 	Search     searchBox
 	Severities []choice
@@ -115,7 +117,7 @@ func (c *Console) verdict(v *visit) error {
 	if err != nil {
 		return err
 	}
-	page.Security = badgesOf(page.GetImage())
+	page.Security, page.ScanPending = badgesOf(page.GetImage()), c.scanPending(v, page.Head.Repository, page.Head.Digest)
 	for _, name := range []string{"", "medium", "high", "critical"} {
 		page.Severities = append(page.Severities, choice{Name: cmp.Or(name, "all"), URL: v.with("severity", name, "page", "") + "#findings", Selected: name == v.query("severity")})
 	}
