@@ -120,25 +120,25 @@ func TestSearchFindsEveryVisibleImage(t *testing.T) {
 	}
 }
 
-// startAgainAt replaces the fixture's cluster with an empty one that has an older version.
-func (c *admissionFixture) startAgainAt(version uint32) {
-	c.must(errors.Join(c.Close(), c.store.Close()))
+func newAdmissionFixtureOfVersion(t *testing.T, version uint32) *admissionFixture {
+	c := &admissionFixture{T: t, wall: 20_000 * units.Day, pushed: map[Digest]*metav1.PutManifest{}}
 	var err error
 	c.store, err = kv.OpenMemory()
 	c.must(err)
 	state, err := Open(c.store)
 	c.must(err)
 	c.Solo = &Solo{state: state, now: func() int64 { return c.wall }, began: c.wall}
+	t.Cleanup(func() { closed(t, errors.Join(c.Close(), c.store.Close())) })
 	c.must(c.text(`init_cluster {cluster_id: "old" epoch: "old" incarnation: 1 version: %d}`, version))
 	settings := DefaultSettings()
 	settings.SparseImages = true
 	c.must(c.openTerm(c.Context(), 1, settings))
 	c.must(c.text(`set_scanners {scanners {name: "s"}}`))
+	return c
 }
 
 func TestSearchFindsReportsFromBeforeTheUpgrade(t *testing.T) {
-	c := newAdmissionFixture(t, "")
-	c.startAgainAt(versionOfConsole)
+	c := newAdmissionFixtureOfVersion(t, versionOfConsole)
 	var want []string
 	for i := range 5 {
 		d := c.scan(c.image(fmt.Sprint(i)), append(vulnerabilities(cleanupStep*findingsPerWork/8), inPackage("CVE-old", "curl", "low"))...)

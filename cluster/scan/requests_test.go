@@ -28,7 +28,7 @@ func TestARequestScansCurrentImagesOnce(t *testing.T) {
 		w.image("a/y", "2")
 		w.image("b/x", "3")
 		index := w.put("a/x", "all", object{"manifests": []object{describe(meta.MediaTypeImage, one)}})
-		w.attach("a/x", one, "text/plain", "note")
+		w.attach("a/x", one, "application/vnd.in-toto+json", "note")
 		w.wantScans(time.Minute, "1 2 3")
 		w.do(`request_scan {request {repositories: "a/x" digest: %s}}`, digestText(index))
 		w.wantScans(time.Minute, "1")

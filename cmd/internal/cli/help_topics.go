@@ -133,7 +133,8 @@ To limit storage, see pontoon help quota.`},
 		`To scan images for vulnerabilities, add Trivy or a Harbor scanner adapter to scan.scanners in the configuration.
 
   pontoon vulnerability list --severity high       # tags with high or critical vulnerabilities
-  pontoon vulnerability list --id CVE-2024-3094    # tags with one CVE
+  pontoon vulnerability search CVE-2024-3094       # every image with a CVE or a package
+  pontoon vulnerability scan team/app:v1           # scan an image, a repository or a project now
   pontoon policy explain team/app:v1               # all vulnerabilities of an image
   pontoon policy apply policy.yml --dry-run        # block vulnerable images; see --help for the file format
   pontoon vulnerability exemption create CVE-2024-3094 'team/**' --for 30d --reason TEXT`},
