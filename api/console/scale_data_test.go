@@ -142,7 +142,7 @@ func (s *scaleData) addProject(i, projects int) {
 	}
 	der, err := x509.MarshalPKIXPublicKey(ed25519.NewKeyFromSeed(seed[:]).Public())
 	s.must(err)
-	signer := &metav1.Signer{Name: "release", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))}}}
+	signer := &metav1.Signer{Name: name + "/release", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))}}}
 	for r := range scaleRepositories {
 		s.addRepository(i, r, projects, signer)
 	}

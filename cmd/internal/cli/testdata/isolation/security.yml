@@ -10,4 +10,4 @@ adminChanges:
   - {method: RequestScan, request: "{'repositories':'shop/app','reference':'v1'}", want: $image}
   - {method: RequestScan, request: "{'project':'shop'}", want: shop/**}
 deniedCalls:
-  - {method: RequestScan, request: "{'project':'library'}"}
+  - {method: RequestScan, request: "{'repositories':'**'}"}
