@@ -91,7 +91,7 @@ func hasFinding(v *meta.View, repository string, d meta.Digest, id string, throt
 				return err
 			}
 			for _, after = range page {
-				found = found || strings.EqualFold(after.GetId(), id)
+				found = found || strings.EqualFold(after.GetId(), strings.TrimSpace(id))
 			}
 			more = next
 		}
