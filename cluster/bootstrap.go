@@ -304,7 +304,9 @@ func (b *bootstrapper) confirmPledges(ctx context.Context, p *pledge) error {
 
 // bootstrap claims the store and bootstraps Raft with this node as the only voter. Every step is idempotent.
 func (b *bootstrapper) bootstrap(ctx context.Context, newCluster founding) error {
-	if err := b.claimStore(ctx, newCluster); err != nil {
+	if err := b.claimStore(ctx, newCluster); errors.Is(err, errRefused) {
+		return errors.Join(err, b.abandonBootstrap())
+	} else if err != nil {
 		return err
 	}
 	err := b.raft.current().BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
@@ -320,6 +322,19 @@ func (b *bootstrapper) bootstrap(ctx context.Context, newCluster founding) error
 	if err == nil {
 		b.log.Info("bootstrapped a new cluster", "cluster", newCluster.ClusterID, "epoch", newCluster.Epoch)
 	}
+	return err
+}
+
+// abandonBootstrap forgets a new cluster whose store has another owner, so that the next start looks for a cluster to join.
+// This is safe while the Raft log is empty, because no other node knows the new cluster's ID.
+func (b *bootstrapper) abandonBootstrap() error {
+	if b.raft.current().LastIndex() > 0 {
+		return nil
+	}
+	_, err := b.dir.updateIdentity(func(i *identity) bool {
+		i.Founding = nil
+		return true
+	})
 	return err
 }
 
