@@ -10,6 +10,9 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
+// defaultMaxConnections is the default of http.maxconnections.
+const defaultMaxConnections = 8192
+
 // Limits records how the configuration was adjusted to the resource limits of the process.
 type Limits struct {
 	// Given holds the resource limits at startup.
@@ -49,7 +52,12 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 		{"replica.s3.memory", &c.Replica.Storage.S3.Memory, cmp.Or(b.copies, c.Replica.Storage.S3.Memory)},
 	} {
 		if setting.limit < *setting.at {
-			log.Warn("setting lowered to fit the resource limits of this process", "key", setting.key, "configured", *setting.at, "now", setting.limit,
+			level := slog.LevelWarn
+			// The default is an upper limit for large machines, so fitting it to the memory needs no action.
+			if setting.at == &c.HTTP.MaxConnections && *setting.at == defaultMaxConnections && c.Limits.fewFiles == nil {
+				level = slog.LevelInfo
+			}
+			log.Log(context.Background(), level, "setting lowered to fit the resource limits of this process", "key", setting.key, "configured", *setting.at, "now", setting.limit,
 				"files", g.files, "memory", mebibytes(g.memory))
 			*setting.at = setting.limit
 		}

@@ -80,6 +80,21 @@ func TestExplicitMemorySettingsTakePrecedence(t *testing.T) {
 	}
 }
 
+func TestOnlyAConfiguredConnectionLimitWarnsAboutMemory(t *testing.T) {
+	for level, env := range map[string][]string{"INFO": nil, "WARN": {"REGISTRY_HTTP_MAXCONNECTIONS=8000"}} {
+		var log bytes.Buffer
+		read := mustParse(t, s3Config, append(env, "REGISTRY_CLUSTER_DATADIR="+t.TempDir())...)
+		_, release, err := read.Fit(Given{files: 1 << 20, memory: 1 << 30}, func(string) string { return "off" }, slog.New(slog.NewTextHandler(&log, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		release()
+		if strings.Count(log.String(), "level=") != 1 || !strings.Contains(log.String(), "level="+level) {
+			t.Errorf("expected one line at level %s, got\n%s", level, &log)
+		}
+	}
+}
+
 // A lowered setting is logged with its old and new value, and takes effect.
 func TestLoweredSettingsAreLogged(t *testing.T) {
 	var log bytes.Buffer
