@@ -15,6 +15,6 @@ func newCluster(a *app) *cobra.Command {
 	return group("cluster", "Manage cluster members, the cluster secret and upgrades",
 		newClusterSecret(a), newClusterCA(a), newClusterTrust(a),
 		newClusterMembers(a), newClusterLeave(a), newClusterRemove(a), newClusterTransfer(a), newClusterFinalize(a), newClusterRecover(a),
-		newClusterResume(a), newClusterPrestop(a),
+		newClusterResume(a), newClusterPrestop(a), newClusterInitSecrets(a),
 	)
 }

@@ -17,8 +17,10 @@ func newClusterPrestop(a *app) *cobra.Command {
 		Long: "Run as the preStop hook of a Kubernetes pod. The command waits until the other nodes have a quorum without this node.\n\n" +
 			"If a scale-down removes this pod, the node leaves the cluster, highest ordinal first. Unresponsive members beyond the\n" +
 			"replica count are removed. The first three pods never leave, and no pod leaves when you scale to 0 replicas.\n" +
-			"The pod's service account needs permission to get statefulsets/scale, and each node must have the name of its pod.\n\n" +
-			"Exit code 1 means that the wait timed out, or the replica count could not be read. Kubernetes still stops the pod.",
+			"The pod's service account needs permission to get statefulsets/scale, and each node must have the name of its pod.\n" +
+			"Kubernetes discards the output of hooks, so the command also writes its steps and errors to the container's log.\n\n" +
+			"Exit code 1 means that the wait timed out, or that a pod beyond the first three could not read the replica count.\n" +
+			"Kubernetes still stops the pod.",
 		Example: "  pontoon cluster prestop pontoon --wait 10m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || args[0] == "" {

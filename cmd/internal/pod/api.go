@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -21,7 +22,7 @@ import (
 // Pod").
 const accountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-// apiServer is a client of the Kubernetes API server. Only two kinds of GET request are needed, which do not justify the
+// apiServer is a client of the Kubernetes API server. Only a few kinds of request are needed, which do not justify the
 // size of client-go.
 type apiServer struct {
 	base, namespace, token string
@@ -55,26 +56,49 @@ func openAPI(account string, getenv func(string) string) (*apiServer, error) {
 	}, nil
 }
 
-// get sends a GET request and passes the body of a 200 response to read.
+// get sends a GET request and passes the body of a successful response to read.
 func (a *apiServer) get(ctx context.Context, path string, read func(io.Reader) error) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.base+path, nil)
+	return a.send(ctx, http.MethodGet, path, nil, read)
+}
+
+// send sends a request with a JSON body, and passes the body of a successful response to read.
+func (a *apiServer) send(ctx context.Context, method, path string, body []byte, read func(io.Reader) error) error {
+	req, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Authorization", "Bearer "+a.token)
 	req.Header.Set("Accept", "application/json")
+	req.Header.Set("Content-Type", "application/json")
 	res, err := a.transport.RoundTrip(req)
+	if err == nil {
+		defer res.Body.Close()
+		err = readResponse(res, read)
+	}
 	if err != nil {
-		return fmt.Errorf("get %s: %w", req.URL, err)
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		var status struct{ Message string }
-		_ = json.NewDecoder(io.LimitReader(res.Body, maxResponseSize)).Decode(&status) // the message is optional
-		return fmt.Errorf("get %s: got %s", req.URL, strings.TrimSpace(res.Status+" "+status.Message))
-	}
-	if err := read(res.Body); err != nil {
-		return fmt.Errorf("get %s: %w", req.URL, err)
+		return fmt.Errorf("%s %s: %w", strings.ToLower(method), req.URL, err)
 	}
 	return nil
+}
+
+func readResponse(res *http.Response, read func(io.Reader) error) error {
+	if res.StatusCode == http.StatusOK || res.StatusCode == http.StatusCreated {
+		return read(res.Body)
+	}
+	var status struct{ Message string }
+	_ = json.NewDecoder(io.LimitReader(res.Body, maxResponseSize)).Decode(&status) // the message is optional
+	return &statusError{res.StatusCode, strings.TrimSpace(res.Status + " " + status.Message)}
+}
+
+// statusError is an unsuccessful response of the API server.
+type statusError struct {
+	code    int
+	message string
+}
+
+func (e *statusError) Error() string { return "got " + e.message }
+
+func hasStatus(err error, code int) bool {
+	status, ok := errors.AsType[*statusError](err)
+	return ok && status.code == code
 }

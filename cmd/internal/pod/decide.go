@@ -57,6 +57,11 @@ func (s scale) surplusOrdinal(name string) int {
 	return ordinal
 }
 
+// mayHaveToLeave reports whether a scale-down could make the node leave, because it is not one of the first minMembers.
+func mayHaveToLeave(set string, status *adminv1.GetStatusResponse) bool {
+	return scale{set, minMembers}.surplusOrdinal(status.GetNode().GetName()) > 0
+}
+
 // decide returns the next step of the hook. status is nil if the node does not respond.
 //
 // Members that are being scaled down leave before other nodes stop, and one at a time, so that no node relies on a vote
@@ -93,7 +98,7 @@ func decide(s scale, status *adminv1.GetStatusResponse) step {
 	case self.GetVoter() && tolerance == 0:
 		return step{reason: "the other nodes have no quorum without this node"}
 	}
-	// A pod beyond the first minMembers may have to leave, so keep trying to read the replica count for a while.
-	uncertain := s.replicas == unknownReplicas && scale{s.set, minMembers}.surplusOrdinal(status.GetNode().GetName()) > 0
+	// If the node may have to leave, keep trying to read the replica count for a while.
+	uncertain := s.replicas == unknownReplicas && mayHaveToLeave(s.set, status)
 	return step{action: stop, reason: "the other nodes have a quorum without this node", uncertain: uncertain}
 }

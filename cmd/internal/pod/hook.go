@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"net/http"
 	"time"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -26,6 +28,7 @@ type hook struct {
 	replicas func(context.Context) (int, error)
 	node     Node
 	out      io.Writer
+	log      *slog.Logger
 }
 
 // run returns when the node can be stopped or has left, or when wait has passed.
@@ -37,7 +40,7 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 		var replicasErr error
 		if replicas, err := h.replicas(ctx); err == nil {
 			s.replicas = replicas
-		} else if s.replicas == unknownReplicas { // otherwise keep the last known count
+		} else if s.replicas == unknownReplicas && !isUninstalled(err) { // otherwise keep the last known count
 			replicasErr = fmt.Errorf("the node stays a member, because the replica count of %s is unknown: %w", h.set, err)
 		}
 		node, status := h.node, h.nodeStatus(ctx)
@@ -45,12 +48,18 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 		if next != last {
 			last, since = next, time.Now()
 			fmt.Fprintln(h.out, next.reason)
+			h.log.Info("preStop hook", "step", next.reason)
 		}
 		var rejected error
 		switch {
 		case next.uncertain && time.Since(since) < confirmDelay:
 		case next.action == stop:
-			return replicasErr
+			if replicasErr == nil || mayHaveToLeave(h.set, status) {
+				return replicasErr
+			}
+			fmt.Fprintln(h.out, replicasErr)
+			h.log.Warn("preStop hook", "error", replicasErr)
+			return nil
 		case next.action == remove:
 			_, rejected = withTimeout(ctx, requestTimeout, node.RemoveMember, &adminv1.RemoveMemberRequest{Node: next.member})
 		case next.action == leave:
@@ -73,6 +82,11 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// isUninstalled reports whether the StatefulSet or the pod's service account was deleted. No node has to leave then.
+func isUninstalled(err error) bool {
+	return hasStatus(err, http.StatusNotFound) || hasStatus(err, http.StatusUnauthorized)
 }
 
 // nodeStatus returns the status of the node, or nil if it does not respond.

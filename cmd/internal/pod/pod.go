@@ -1,5 +1,5 @@
-// Package pod integrates Pontoon with Kubernetes. Census lists the images that pods use, and PreStop is the preStop hook
-// of a node's own pod (`pontoon cluster prestop`).
+// Package pod integrates Pontoon with Kubernetes. Census lists the images that pods use, InitSecrets creates the Secrets
+// of a new installation, and PreStop is the preStop hook of a node's own pod (`pontoon cluster prestop`).
 //
 // The hook waits for quorum, rather than a probe doing so. A probe that required failure tolerance would take healthy
 // pods out of service when a peer dies, and two pods could never start without the third.
@@ -8,6 +8,7 @@
 //
 //   - The hook ends in bounded time. Until then, it keeps a node running whose vote the quorum needs.
 //   - Only a node beyond the replica count of its StatefulSet leaves or is removed, and never one of the first three.
+//   - InitSecrets never reads or changes an existing Secret.
 //
 // # Non-guarantees
 //
@@ -30,9 +31,15 @@ type Node interface {
 	RemoveMember(context.Context, *adminv1.RemoveMemberRequest) (*adminv1.RemoveMemberResponse, error)
 }
 
-// PreStop runs the preStop hook of a pod in the named StatefulSet, and writes each step to out. It returns when the node can be
-// stopped or has left the cluster, or when wait has passed.
+// PreStop runs the preStop hook of a pod in the named StatefulSet, and writes each step to out and to the container's log. It
+// returns when the node can be stopped or has left the cluster, or when wait has passed.
 func PreStop(ctx context.Context, node Node, statefulSetName string, wait time.Duration, getenv func(string) string, out io.Writer) error {
 	set := statefulSet{name: statefulSetName, account: accountDir, getenv: getenv}
-	return hook{set: set.name, replicas: set.replicas, node: node, out: out}.run(ctx, wait)
+	log, closeLog := openContainerLog()
+	defer closeLog()
+	err := hook{set: set.name, replicas: set.replicas, node: node, out: out, log: log}.run(ctx, wait)
+	if err != nil {
+		log.Error("the preStop hook failed", "error", err) // the caller's report does not reach the container's log
+	}
+	return err
 }

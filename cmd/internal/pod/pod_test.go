@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -78,12 +79,24 @@ func TestMembersOutsideStatefulSetAreNotSurplus(t *testing.T) {
 
 func TestHookWithoutNodeEndsAfterConfirmationOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := hook{set: "p", out: io.Discard, replicas: func(context.Context) (int, error) { return 3, nil },
+		h := hook{set: "p", out: io.Discard, log: slog.New(slog.DiscardHandler), replicas: func(context.Context) (int, error) { return 3, nil },
 			node: stoppedNode{}}
 		for _, wait := range []time.Duration{0, 3 * time.Second, time.Hour} {
 			begun := time.Now()
 			if err := h.run(t.Context(), wait); time.Since(begun) != min(wait, confirmDelay) || (err != nil) != (wait < confirmDelay) {
 				t.Errorf("--wait %v: after %v: %v", wait, time.Since(begun), err)
+			}
+		}
+	})
+}
+
+func TestUnknownReplicaCountFailsOnlyAPodThatMayHaveToLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for c, fails := range map[struct{ code, ordinal int }]bool{{401, 4}: false, {404, 4}: false, {403, 4}: true, {500, 3}: true, {403, 2}: false} {
+			h := hook{set: "p", out: io.Discard, log: slog.New(slog.DiscardHandler), node: runningNode{status: statusOf("vvvvv", c.ordinal, 2)},
+				replicas: func(context.Context) (int, error) { return 0, &statusError{code: c.code} }}
+			if err := h.run(t.Context(), time.Hour); (err != nil) != fails {
+				t.Errorf("%+v: got %v", c, err)
 			}
 		}
 	})
@@ -122,6 +135,16 @@ func accountAt(t *testing.T, api *httptest.Server) (string, func(string) string)
 	host, port, _ := net.SplitHostPort(api.Listener.Addr().String())
 	env := map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
 	return dir, func(name string) string { return env[name] }
+}
+
+// runningNode is a node whose status does not change.
+type runningNode struct {
+	Node
+	status *adminv1.GetStatusResponse
+}
+
+func (n runningNode) GetStatus(context.Context, *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
+	return n.status, nil
 }
 
 // stoppedNode is a node without an admin socket.
