@@ -8,8 +8,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 spec:
   podSelector:
     matchLabels:
@@ -37,8 +37,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 spec:
   maxUnavailable: 1
   selector:
@@ -53,8 +53,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 ---
 # Source: pontoon/templates/configmap.yaml
 apiVersion: v1
@@ -63,8 +63,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 data:
   config.yml: |
     auth:
@@ -102,8 +102,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 rules:
   - apiGroups: [apps]
     resources: [statefulsets/scale]
@@ -117,8 +117,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -135,8 +135,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 spec:
   type: ClusterIP
   selector:
@@ -155,9 +155,9 @@ metadata:
   name: "pontoon-nodes"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
     app.kubernetes.io/component: nodes
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 spec:
   clusterIP: None
   # Nodes must find each other before any of them is ready.
@@ -177,8 +177,8 @@ metadata:
   name: "pontoon"
   namespace: "pontoon"
   labels:
-    app.kubernetes.io/name: "pontoon"
-    app.kubernetes.io/instance: "pontoon"
+    app.kubernetes.io/instance: pontoon
+    app.kubernetes.io/name: pontoon
 spec:
   replicas: 3
   serviceName: "pontoon-nodes"
@@ -199,8 +199,6 @@ spec:
       annotations:
         checksum/config: 2d5d546c1bc39358810c4f7c43ab1f1a5c3bdcaa339e2ebbb3c68d83a58e2820
     spec:
-      # The preStop hook reads the desired replica count.
-      automountServiceAccountToken: true
       terminationGracePeriodSeconds: 760
       containers:
         - name: pontoon
@@ -293,6 +291,8 @@ spec:
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
       serviceAccountName: "pontoon"
+      # For the Kubernetes API: the replica count, the keys of service account tokens, or the creation of Secrets.
+      automountServiceAccountToken: true
       enableServiceLinks: false
       securityContext:
         fsGroup: 65532
@@ -311,13 +311,13 @@ spec:
                   name: "pontoon"
               - secret:
                   name: "pontoon"
-                  items: [{key: haSharedSecret, path: secret}]
+                  items: [{key: "haSharedSecret", path: secret}]
               - secret:
                   name: "pontoon"
-                  items: [{key: htpasswd, path: htpasswd}]
+                  items: [{key: "htpasswd", path: htpasswd}]
               - secret:
                   name: "pontoon"
-                  items: [{key: s3AccessKey, path: s3-access-key}, {key: s3SecretKey, path: s3-secret-key}]
+                  items: [{key: "s3AccessKey", path: s3-access-key}, {key: "s3SecretKey", path: s3-secret-key}]
         - name: tmp
           emptyDir: {}
   volumeClaimTemplates:

@@ -11,9 +11,11 @@ import (
 	"testing"
 
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
 const everything = "--values=testdata/everything.yaml"
@@ -41,11 +43,12 @@ func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
 		variants = append(variants, "--values="+file)
 	}
 	for _, values := range variants {
-		_, err := helm(t, "lint", "--strict", chart, values)
+		_, err := helm(t, "lint", "--strict", chart, bucket, values)
 		must(t, err)
-		r := render(t, values)
+		r := render(t, bucket, values)
 		for _, o := range r {
-			must(t, unless(o.GetNamespace() == namespace && len(o.GetName()) <= 63, "%s: %T %s/%s", values, o, o.GetNamespace(), o.GetName()))
+			clusterWide := strings.Contains(fmt.Sprintf("%T", o), "ClusterRole")
+			must(t, unless((o.GetNamespace() == namespace) != clusterWide && len(o.GetName()) <= 63, "%s: %T %s/%s", values, o, o.GetNamespace(), o.GetName()))
 		}
 		set, budget := r.set().Spec, all[*policy.PodDisruptionBudget](r)[0].Spec
 		must(t, unless(selects(set.Selector, set.Template.Labels) && selects(budget.Selector, set.Template.Labels), "%s: pods are not selected", values))
@@ -66,8 +69,6 @@ func TestDecodingIsStrict(t *testing.T) {
 	}
 }
 
-// TestTheDefaultsKeepPodsApartAndRestricted checks the fields that only a scheduler, admission control or another
-// controller would act on, because the simulated cluster has none of these.
 func TestTheDefaultsKeepPodsApartAndRestricted(t *testing.T) {
 	t.Parallel()
 	r := render(t, bucket)
@@ -79,7 +80,7 @@ func TestTheDefaultsKeepPodsApartAndRestricted(t *testing.T) {
 		"a headless service":     named[*core.Service](t, r, set.ServiceName).Spec.ClusterIP == core.ClusterIPNone,
 		"one eviction at a time": all[*policy.PodDisruptionBudget](r)[0].Spec.MaxUnavailable.String() == "1",
 		"one pod a machine":      apart.TopologyKey == core.LabelHostname && selects(apart.LabelSelector, set.Template.Labels),
-		"not root":               *pod.SecurityContext.RunAsNonRoot && *pod.SecurityContext.RunAsUser == imageUser,
+		"not root":               *pod.SecurityContext.RunAsNonRoot && *pod.SecurityContext.RunAsUser == 65532,
 		"seccomp":                pod.SecurityContext.SeccompProfile.Type == core.SeccompProfileTypeRuntimeDefault,
 		"no privileges":          !*own.AllowPrivilegeEscalation && slices.Contains(own.Capabilities.Drop, "ALL"),
 		"a read-only root":       *own.ReadOnlyRootFilesystem,
@@ -112,12 +113,15 @@ func TestTheMonitorAndTheIngressFindTheirPorts(t *testing.T) {
 	t.Parallel()
 	r := render(t, everything)
 	monitor := all[*monitoring.ServiceMonitor](r)[0].Spec
-	p := pod{container: &container{t: t}, spec: r.set().Spec.Template.Spec.Containers[0]}
+	ports := map[string]int32{}
+	for _, port := range r.set().Spec.Template.Spec.Containers[0].Ports {
+		ports[port.Name] = port.ContainerPort
+	}
 	var scraped []int32
 	for _, s := range all[*core.Service](r) {
 		for _, port := range s.Spec.Ports {
 			if selects(&monitor.Selector, s.Labels) && port.Name == monitor.Endpoints[0].Port {
-				scraped = append(scraped, p.port(port.TargetPort))
+				scraped = append(scraped, ports[port.TargetPort.StrVal])
 			}
 		}
 	}
@@ -128,20 +132,73 @@ func TestTheMonitorAndTheIngressFindTheirPorts(t *testing.T) {
 	must(t, unless(notes["nginx.ingress.kubernetes.io/proxy-body-size"] == "0", "layers do not pass nginx with %v", notes))
 }
 
-func TestSecretsAreMadeOnceAndKeptOverUpgrades(t *testing.T) {
+func TestRenderingIsRepeatableAndAJobCreatesTheSecrets(t *testing.T) {
 	t.Parallel()
-	api := newAPIServer(t, "127.0.0.1")
-	first, second, elsewhere := api.apply(bucket), api.apply(bucket), render(t, bucket)
-	for key, name := range map[string]string{"haSharedSecret": "cluster", "htpasswd": "users", "password": "users"} {
-		if made := secretOf(t, first, name, key); made != secretOf(t, second, name, key) || made == secretOf(t, elsewhere, name, key) {
-			t.Errorf("%s changes with an upgrade, or is the same everywhere", key)
+	for values, flags := range map[string][]string{
+		"rbac.create=true":            {"--cluster-secret=pontoon-cluster", "--users=pontoon-users"},
+		"secrets.haSharedSecretRef=a": {"--users=pontoon-users"},
+		"configData.auth=none":        {"--cluster-secret=pontoon-cluster"},
+	} {
+		r := render(t, bucket, "--set="+values)
+		must(t, unless(reflect.DeepEqual(r, render(t, bucket, "--set="+values)), "%s: two renderings differ", values))
+		must(t, unless(len(all[*core.Secret](r)) == 0, "%s: a Secret is rendered", values))
+		job := all[*batch.Job](r)[0]
+		must(t, unless(slices.Equal(job.Spec.Template.Spec.Containers[0].Args[3:], flags), "%s: got %v", values, job.Spec.Template.Spec))
+		named[*core.ServiceAccount](t, r, job.Spec.Template.Spec.ServiceAccountName)
+		other := all[*batch.Job](render(t, bucket, "--set=image.tag=next,"+values))[0]
+		must(t, unless(other.Name != job.Name, "%s: a new image changes an immutable Job", values))
+	}
+}
+
+func TestValuesReachTheirObjects(t *testing.T) {
+	t.Parallel()
+	r := render(t, everything)
+	set, pod := r.set().Spec, r.set().Spec.Template.Spec
+	for _, o := range r {
+		extra := o.GetName() == "pontoon-object" || o.GetName() == "pontoon-text"
+		must(t, unless(extra || o.GetLabels()["team"] == "7" && o.GetAnnotations()["owner"] == "yes", "%T %s lacks the common metadata", o, o.GetName()))
+	}
+	named[*core.ConfigMap](t, r, "pontoon-object")
+	named[*core.ConfigMap](t, r, "pontoon-text")
+	stopped, only := render(t, everything, "--set=replicaCount=0,offline.args={status}"), render(t, everything, "--set=startOnly=0").set().Spec
+	ownKeys := render(t, bucket, "--set=secrets.htpasswdRef=a,secrets.keys.htpasswd=auth,secrets.keys.haSharedSecret=unused,"+
+		"secrets.s3.secretRef=b,secrets.s3.keys.s3SecretKey=KEY").set().Spec.Template.Spec.Volumes[0].Projected.Sources
+	for claim, holds := range map[string]bool{
+		"the registry is replaced":    strings.HasPrefix(pod.Containers[0].Image, "mirror.example.com:5000/ghcr/pontoon-registry/pontoon@"),
+		"both pull secrets":           slices.Equal(pod.ImagePullSecrets, []core.LocalObjectReference{{Name: "global"}, {Name: "pull"}}),
+		"sidecars":                    len(pod.Containers) == 3 && len(all[*core.Pod](stopped)[0].Spec.Containers) == 1,
+		"no labels on claims":         len(set.VolumeClaimTemplates[0].Labels) == 0,
+		"no Service selects the task": !selects(set.Selector, all[*core.Pod](stopped)[0].Labels),
+		"scaling deletes claims":      set.PersistentVolumeClaimRetentionPolicy.WhenScaled == "Delete",
+		"stopping keeps claims":       stopped.set().Spec.PersistentVolumeClaimRetentionPolicy.WhenScaled == "Retain",
+		"startOnly keeps claims":      only.PersistentVolumeClaimRetentionPolicy.WhenScaled == "Retain",
+		"startOnly runs one pod":      *only.Replicas == 1 && reflect.DeepEqual(only.Template, set.Template),
+		"relabelings":                 len(all[*monitoring.ServiceMonitor](r)[0].Spec.Endpoints[0].RelabelConfigs) == 1,
+		"a route":                     len(all[*unstructured.Unstructured](r)) == 1,
+		"keys of own Secrets only": ownKeys[1].Secret.Items[0].Key == "haSharedSecret" && ownKeys[2].Secret.Items[0].Key == "auth" &&
+			ownKeys[3].Secret.Items[0].Key == "s3AccessKey" && ownKeys[3].Secret.Items[1].Key == "KEY",
+	} {
+		if !holds {
+			t.Errorf("it does not hold: %s", claim)
 		}
 	}
-	const own = "a: \"secret\" of my own #1\n"
-	api.apply(bucket, "--set-literal=secrets.haSharedSecret="+own)
-	last := api.apply(bucket)
-	must(t, unless(secretOf(t, last, "cluster", "haSharedSecret") == own, "a secret that was given is not kept"))
-	must(t, unless(reflect.DeepEqual(first.set(), last.set()), "a new secret rolls the pods"))
+}
+
+func TestOnlyTheGeneratedUserBecomesAnAdministrator(t *testing.T) {
+	t.Parallel()
+	for values, want := range map[string]bool{
+		"replicaCount=3": true,
+		"configData.http.tls=none,configData.http.host=https://a.example.com": true,
+		"configData.http.tls=none":          false,
+		"configData.auth=none":              false,
+		"configData.bootstrap.admins={ann}": false,
+		"secrets.htpasswdRef=a":             false,
+	} {
+		env := render(t, bucket, "--set="+values).set().Spec.Template.Spec.Containers[0].Env
+		if slices.Contains(env, core.EnvVar{Name: "REGISTRY_BOOTSTRAP_ADMINS", Value: "admin"}) != want {
+			t.Errorf("%s: got %v", values, env)
+		}
+	}
 }
 
 func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
@@ -160,6 +217,11 @@ func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
 		"--set=offline.args={status}":           "needs replicaCount=0",
 		"--set=configData.http.addr=:80":        "set service.port",
 		"--set=configData.cluster.datadir=/tmp": "is the chart's",
+
+		"--set=startOnly=3":            "lower than replicaCount",
+		"--set=httpRoute.enabled=true": "name the Gateway",
+
+		"--set=credentialProvider.audience=a,configData.auth=none": "expected one of them",
 
 		"--set=replica.s3.bucket=copy":      "replica.s3.region is missing",
 		"--set=replica.s3.region=eu-west-1": "replica.s3.bucket is missing",

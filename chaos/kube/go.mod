@@ -5,11 +5,12 @@ go 1.26.0
 require (
 	github.com/compose-spec/compose-go/v2 v2.14.0 // the loader of docker compose
 	github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring v0.93.1 // the type of a ServiceMonitor
-	golang.org/x/net v0.57.0 // the messages of DNS. Hold at helm's version: apimachinery imports it
-	golang.org/x/sys v0.47.0 // mounts and namespaces
+	golang.org/x/net v0.57.0 // indirect; hold at helm's version: apimachinery imports it
+	golang.org/x/sys v0.47.0 // indirect
 	k8s.io/api v0.37.0 // the types of objects. Hold at helm's version (HELM in the Makefile), so that they are compiled once
 	k8s.io/apimachinery v0.37.0 // strict decoding, selectors. Hold at helm's version
 	k8s.io/kubelet v0.37.0 // the types of a credential provider. Hold at the version of k8s.io/api
+	sigs.k8s.io/yaml v1.6.0 // chart values in the end-to-end tests
 )
 
 require (
@@ -39,5 +40,4 @@ require (
 	sigs.k8s.io/json v0.0.0-20250730193827-2d320260d730 // indirect
 	sigs.k8s.io/randfill v1.0.0 // indirect
 	sigs.k8s.io/structured-merge-diff/v6 v6.4.2 // indirect
-	sigs.k8s.io/yaml v1.6.0 // indirect
 )

@@ -16,8 +16,10 @@ import (
 	policy "k8s.io/api/policy/v1"
 	rbac "k8s.io/api/rbac/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 )
 
@@ -60,13 +62,14 @@ func render(t *testing.T, args ...string) release {
 }
 
 // decode decodes strictly. It rejects unknown kinds, and fields that are unknown, miscapitalized, of the wrong type or
-// duplicated.
+// duplicated. An HTTPRoute is not checked, because its types would add a large dependency.
 func decode(text string) (r release, err error) {
 	scheme := runtime.NewScheme()
 	groups := runtime.NewSchemeBuilder(core.AddToScheme, apps.AddToScheme, batch.AddToScheme, networking.AddToScheme, policy.AddToScheme, rbac.AddToScheme, monitoring.AddToScheme)
 	if err := groups.AddToScheme(scheme); err != nil {
 		return nil, err
 	}
+	scheme.AddKnownTypeWithName(schema.GroupVersionKind{Group: "gateway.networking.k8s.io", Version: "v1", Kind: "HTTPRoute"}, &unstructured.Unstructured{})
 	decoder := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()
 	for _, document := range separator.Split(text, -1)[1:] {
 		object, _, err := decoder.Decode([]byte(document), nil, nil)

@@ -3,7 +3,13 @@
 # At least 3. 0 stops all nodes and keeps their data. Changing it does not restart existing pods.
 replicaCount: 3
 
+global:
+  # Override image.registry, and add to imagePullSecrets.
+  imageRegistry: ""
+  imagePullSecrets: []
 image:
+  # Replaces the host in repository, for example with a mirror.
+  registry: ""
   repository: ghcr.io/pontoon-registry/pontoon
   # Default: the chart's appVersion. A digest (sha256:...) overrides the tag.
   tag: ""
@@ -13,6 +19,9 @@ imagePullSecrets: []
 nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
+# Added to all objects and pods, but not to the pods' volume claims.
+commonLabels: {}
+commonAnnotations: {}
 
 # Layer storage: s3, or filesystem for a volume that all pods share.
 storage: s3
@@ -33,10 +42,15 @@ persistence:
   # Empty: the default storage class. "-": no storage class.
   storageClass: ""
   existingClaim: ""
+  annotations: {}
 # Each pod's volume for metadata and the Raft log. Kubernetes does not allow changing these values later.
 state:
   size: 10Gi
   storageClass: ""
+  annotations: {}
+# whenScaled and whenDeleted: Retain (the default) or Delete, for the state volumes. replicaCount 0 and startOnly keep the volumes.
+# Warning: with whenScaled: Delete, `kubectl scale --replicas 0` deletes all of them.
+persistentVolumeClaimRetentionPolicy: {}
 
 # A second bucket with a copy of the layers and backups. It is not related to replicaCount. See docs/admin/replica.md.
 replica:
@@ -55,7 +69,7 @@ replica:
 standby:
   enabled: false
 
-# With Argo CD or `helm template`, set haSharedSecretRef and htpasswdRef. Otherwise every rendering generates new secrets.
+# Generated secrets are created once and never changed. With Argo CD or `helm template`, a Job creates them.
 secrets:
   # Cluster secrets, one per line. Default: generated on install and kept on upgrade.
   haSharedSecret: ""
@@ -65,17 +79,29 @@ secrets:
   htpasswd: ""
   # Or the name of your own Secret with the key htpasswd.
   htpasswdRef: ""
+  # Other key names in those two Secrets, for example {haSharedSecret: secret, htpasswd: auth}.
+  keys: {}
   # Without keys, nodes use the pod's AWS identity: see serviceAccount.annotations.
   s3:
     accessKey: ""
     secretKey: ""
     # Or the name of your own Secret with the keys s3AccessKey and s3SecretKey.
     secretRef: ""
+    # Other key names in that Secret, for example {s3AccessKey: AWS_ACCESS_KEY_ID, s3SecretKey: AWS_SECRET_ACCESS_KEY}.
+    keys: {}
   # The same for replica.s3. The keys of the primary bucket are not used for the replica.
   replica:
     accessKey: ""
     secretKey: ""
     secretRef: ""
+    keys: {}
+
+# Lets pods pull with their service account tokens. Each kubelet also needs the provider: see docs/admin/auth/kubelet.md.
+credentialProvider:
+  # The registry's host as written in image names, with the port if they have one. Empty: disabled.
+  audience: ""
+  # The issuer in `kubectl get --raw /.well-known/openid-configuration`. Default: https://kubernetes.default.svc.CLUSTERDOMAIN.
+  issuer: ""
 
 # A Secret with tls.crt and tls.key. Default: the cluster issues a certificate.
 tlsSecretName: ""
@@ -92,6 +118,7 @@ service:
   nodePort: 0
   clusterIP: ""
   loadBalancerIP: ""
+  loadBalancerClass: ""
   loadBalancerSourceRanges: []
   externalTrafficPolicy: ""
   annotations: {}
@@ -106,6 +133,17 @@ ingress:
   annotations: {}
   labels: {}
 
+# A Gateway API route, as an alternative to an ingress.
+httpRoute:
+  enabled: false
+  parentRefs: []
+  hostnames: []
+  # 0s disables the gateway's request timeout, which would abort large layers. Set null if the gateway does not support timeouts.
+  timeouts:
+    request: 0s
+  annotations: {}
+  labels: {}
+
 metrics:
   # Opens a port with metrics, health details and profiles. It has no login: see networkPolicy.metricsFrom.
   enabled: false
@@ -114,6 +152,8 @@ metrics:
     enabled: false
     interval: 30s
     labels: {}
+    relabelings: []
+    metricRelabelings: []
   # Contents of alerts.yml and dashboard.json from deploy/prometheus. Use --set-file.
   rules: ""
   dashboard: ""
@@ -152,6 +192,8 @@ tolerations: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+dnsConfig: {}
+hostAliases: []
 resources:
   requests:
     cpu: 100m
@@ -165,6 +207,7 @@ serviceAccount:
   annotations: {}
 rbac:
   # Lets pods read the StatefulSet's replica count, their only permission. Without it, nodes do not leave the cluster on scale-down.
+  # Also creates the roles for credentialProvider and for the Job that creates Secrets. Without it, that Job uses the pods' account.
   create: true
 
 securityContext:
@@ -186,9 +229,18 @@ containerSecurityContext:
 extraEnvVars: []
 extraVolumes: []
 extraVolumeMounts: []
+# Sources of a projected volume, such as {configMap: {name: keys}}. Their files appear in /etc/pontoon.
+extraConfigSources: []
 initContainers: []
+# More containers for the nodes' pods. extraContainers is an alias.
+sidecars: []
+extraContainers: []
+# More objects for the release, as objects or strings. They are rendered as templates.
+extraDeploy: []
 
 # For recovery or restore, with replicaCount 0: runs pontoon once with these arguments on the volume of one pod.
 offline:
   ordinal: 0
   args: []
+# After recovery or restore: starts only the pod with this ordinal, so that no empty pod takes the machine with its volume.
+startOnly: null

@@ -66,12 +66,23 @@
   {{- $_ := set $config "standby" (dict "enabled" true) }}
 {{- end }}
 {{- $config = mustMergeOverwrite $config (deepCopy $v.configData) }}
+{{- with ($v.credentialProvider).audience }}
+  {{- /* Discovery would return the API server's IP address, to which the node does not send its token. */}}
+  {{- $account := "/var/run/secrets/kubernetes.io/serviceaccount" }}
+  {{- $issuer := dict "name" "kubernetes" "profile" "kubernetes" "audience" .
+        "issuer" ($v.credentialProvider.issuer | default (print "https://kubernetes.default.svc." $v.clusterDomain))
+        "jwks" "https://kubernetes.default.svc/openid/v1/jwks" "ca" (print $account "/ca.crt") "bearerfile" (print $account "/token") }}
+  {{- if not (include "pontoon.login" $) }}
+    {{- fail "got credentialProvider.audience and configData.auth=none, expected one of them" }}
+  {{- end }}
+  {{- $_ := set $config.auth "oidc" (append ($config.auth.oidc | default list) $issuer) }}
+{{- end }}
 
 {{- $tls := $config.http.tls | default dict }}
 {{- if and (kindIs "map" $tls) (not $tls.certificate) }}
   {{- $names := list (printf "%s.%s" $name $domain) (printf "%s.%s.svc" $name .Release.Namespace) (printf "%s.%s" $name .Release.Namespace) $name }}
   {{- $public := (urlParse ($config.http.host | default "")).hostname }}
-  {{- $names = concat $names (list "localhost" "127.0.0.1" $public $v.service.loadBalancerIP $v.service.clusterIP) $v.ingress.hosts ($tls.names | default list) }}
+  {{- $names = concat $names (list "localhost" "127.0.0.1" $public $v.service.loadBalancerIP $v.service.clusterIP) $v.ingress.hosts (($v.httpRoute).hostnames | default list) ($tls.names | default list) }}
   {{- $_ := set $config.http "tls" (set $tls "names" ($names | compact | uniq)) }}
 {{- end }}
 {{- toYaml $config }}
@@ -85,6 +96,12 @@
 {{- end }}
 {{- if and $v.offline.args $v.replicaCount }}
   {{- fail "offline.args needs replicaCount=0: no node may run meanwhile" }}
+{{- end }}
+{{- if and (include "pontoon.startOnly" .) (ge (int $v.startOnly) (int $v.replicaCount)) }}
+  {{- fail "startOnly must be lower than replicaCount: the pod must stay when the others start" }}
+{{- end }}
+{{- if and ($v.httpRoute).enabled (not $v.httpRoute.parentRefs) }}
+  {{- fail "httpRoute.enabled needs httpRoute.parentRefs: name the Gateway" }}
 {{- end }}
 {{- if and (eq $v.storage "filesystem") (or (not $v.persistence.enabled) (ne $v.persistence.accessMode "ReadWriteMany")) }}
   {{- fail "storage=filesystem needs persistence.enabled and persistence.accessMode=ReadWriteMany: all pods share the volume" }}

@@ -10,7 +10,7 @@
 {{- end }}
 
 {{- define "pontoon.account" -}}
-{{ .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "pontoon.fullname" .) "default") | quote }}
+{{ .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "pontoon.fullname" .) "default") }}
 {{- end }}
 
 {{- define "pontoon.selector" -}}
@@ -18,14 +18,38 @@ app.kubernetes.io/name: {{ include "pontoon.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Renders an object's metadata. Takes a list: the root context and a name suffix. The caller can append labels. */}}
+{{/*
+Renders an object's metadata. Takes a list: the root context, a name suffix, and optionally a dict. Its labels and annotations
+are added, its name replaces the name, and clusterWide omits the namespace.
+*/}}
 {{- define "pontoon.metadata" -}}
-{{- $root := first . -}}
+{{- $root := first . }}
+{{- $own := append . dict | rest | rest | first }}
+{{- $labels := merge (include "pontoon.selector" $root | fromYaml) ($own.labels | default dict) ($root.Values.commonLabels | default dict) }}
+{{- $annotations := merge dict ($own.annotations | default dict) ($root.Values.commonAnnotations | default dict) -}}
 metadata:
-  name: {{ print (include "pontoon.fullname" $root) (last .) | quote }}
+  name: {{ $own.name | default (print (include "pontoon.fullname" $root) (index . 1)) | quote }}
+  {{- if not $own.clusterWide }}
   namespace: {{ $root.Release.Namespace | quote }}
-  labels:
-    {{- include "pontoon.selector" $root | nindent 4 }}
+  {{- end }}
+  {{- include "pontoon.given" (list 2 (dict "labels" $labels "annotations" $annotations)) }}
+{{- end }}
+
+{{/*
+Renders the labels and annotations of a pod that is not a node. It lacks the label by which Services select nodes.
+Takes a list: the root context and the component.
+*/}}
+{{- define "pontoon.taskMetadata" -}}
+{{- $root := first . }}
+{{- $own := dict "app.kubernetes.io/instance" $root.Release.Name "app.kubernetes.io/component" (last .) }}
+{{- $labels := omit (merge $own ($root.Values.commonLabels | default dict)) "app.kubernetes.io/name" }}
+{{- include "pontoon.given" (list 0 (dict "labels" $labels "annotations" $root.Values.commonAnnotations)) | trim }}
+{{- end }}
+
+{{/* Annotations for objects that must outlive the release. */}}
+{{- define "pontoon.keep" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false
 {{- end }}
 
 {{/* Renders the non-empty entries of a dict. Takes a list: the indentation and the dict. */}}

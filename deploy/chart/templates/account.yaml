@@ -3,12 +3,7 @@
 ---
 apiVersion: v1
 kind: ServiceAccount
-metadata:
-  name: {{ include "pontoon.account" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pontoon.selector" . | nindent 4 }}
-  {{- include "pontoon.given" (list 2 (pick .Values.serviceAccount "annotations")) }}
+{{ include "pontoon.metadata" (list . "" (dict "name" (include "pontoon.account" .) "annotations" .Values.serviceAccount.annotations)) }}
 {{- end }}
 {{- if .Values.rbac.create }}
 ---
@@ -30,6 +25,6 @@ roleRef:
   name: {{ $name }}
 subjects:
   - kind: ServiceAccount
-    name: {{ include "pontoon.account" . }}
+    name: {{ include "pontoon.account" . | quote }}
     namespace: {{ .Release.Namespace | quote }}
 {{- end }}

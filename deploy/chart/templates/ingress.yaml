@@ -7,9 +7,7 @@
 {{- if $i.enabled -}}
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-{{ include "pontoon.metadata" (list . "") }}
-    {{- with $i.labels }}{{ toYaml . | nindent 4 }}{{ end }}
-  {{- include "pontoon.given" (list 2 (dict "annotations" $annotations)) }}
+{{ include "pontoon.metadata" (list . "" (dict "labels" $i.labels "annotations" $annotations)) }}
 spec:
   {{- include "pontoon.given" (list 2 (dict "ingressClassName" $i.className "tls" $i.tls)) }}
   rules:

@@ -4,8 +4,7 @@
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-{{ include "pontoon.metadata" (list $ "") }}
-    {{- with $.Values.metrics.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+{{ include "pontoon.metadata" (list $ "" $.Values.metrics.serviceMonitor) }}
 spec:
   {{- . | trimPrefix "\ufeff" | replace `job=~"pontoon.*"` $own | replace "by (job" "by (namespace, job" | nindent 2 }}
 {{- end }}
@@ -13,8 +12,7 @@ spec:
 ---
 apiVersion: v1
 kind: ConfigMap
-{{ include "pontoon.metadata" (list $ "-dashboard") }}
-    grafana_dashboard: "1"
+{{ include "pontoon.metadata" (list $ "-dashboard" (dict "labels" (dict "grafana_dashboard" "1"))) }}
 data:
   pontoon.json: {{ trimPrefix "\ufeff" . | quote }}
 {{- end }}

@@ -3,14 +3,14 @@
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- /* Pods are immutable, so each command gets a new pod. It lacks the labels that Services select. */}}
-  name: {{ printf "%s-run-%s" $name (toJson $.Values.offline | sha256sum | trunc 6) | quote }}
+  {{- /* Pods are immutable and run once, so each command and each revision gets a new pod. */}}
+  name: {{ printf "%s-run-%s" $name (list $.Values.offline $.Release.Revision | toJson | sha256sum | trunc 6) | quote }}
   namespace: {{ $.Release.Namespace | quote }}
-  labels:
-    app.kubernetes.io/instance: {{ $.Release.Name | quote }}
-    app.kubernetes.io/component: offline
+  {{- include "pontoon.taskMetadata" (list $ "offline") | nindent 2 }}
 spec:
   restartPolicy: Never
+  {{- /* A new local volume is bound where this pod runs, and the node's pod must be able to follow. */}}
+  {{- include "pontoon.given" (list 2 (dict "affinity" (pick $.Values.affinity "nodeAffinity"))) }}
   containers:
     - {{ include "pontoon.container" $ | indent 6 | trim }}
       args: {{ toStrings . | toJson }}

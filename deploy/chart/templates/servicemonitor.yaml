@@ -1,8 +1,7 @@
 {{- if .Values.metrics.serviceMonitor.enabled -}}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-{{ include "pontoon.metadata" (list . "") }}
-    {{- with .Values.metrics.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+{{ include "pontoon.metadata" (list . "" .Values.metrics.serviceMonitor) }}
 spec:
   selector:
     matchLabels:
@@ -12,4 +11,5 @@ spec:
     - port: metrics
       path: /metrics
       interval: {{ .Values.metrics.serviceMonitor.interval | quote }}
+      {{- include "pontoon.given" (list 6 (pick .Values.metrics.serviceMonitor "relabelings" "metricRelabelings")) }}
 {{- end }}

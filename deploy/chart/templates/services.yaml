@@ -1,11 +1,9 @@
 {{- $s := .Values.service -}}
 apiVersion: v1
 kind: Service
-{{ include "pontoon.metadata" (list . "") }}
-    {{- with $s.labels }}{{ toYaml . | nindent 4 }}{{ end }}
-  {{- include "pontoon.given" (list 2 (pick $s "annotations")) }}
+{{ include "pontoon.metadata" (list . "" $s) }}
 spec:
-  {{- include "pontoon.given" (list 2 (pick $s "type" "clusterIP" "loadBalancerIP" "loadBalancerSourceRanges" "externalTrafficPolicy")) }}
+  {{- include "pontoon.given" (list 2 (pick $s "type" "clusterIP" "loadBalancerIP" "loadBalancerClass" "loadBalancerSourceRanges" "externalTrafficPolicy")) }}
   selector:
     {{- include "pontoon.selector" . | nindent 4 }}
   ports:
@@ -17,8 +15,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-{{ include "pontoon.metadata" (list . "-nodes") }}
-    app.kubernetes.io/component: nodes
+{{ include "pontoon.metadata" (list . "-nodes" (dict "labels" (dict "app.kubernetes.io/component" "nodes"))) }}
 spec:
   clusterIP: None
   # Nodes must find each other before any of them is ready.

@@ -8,7 +8,19 @@ apiVersion: apps/v1
 kind: StatefulSet
 {{ include "pontoon.metadata" (list . "") }}
 spec:
+  {{- if include "pontoon.startOnly" . }}
+  replicas: 1
+  ordinals:
+    start: {{ int $v.startOnly }}
+  {{- else }}
   replicas: {{ int $v.replicaCount }}
+  {{- end }}
+  {{- with $v.persistentVolumeClaimRetentionPolicy }}
+  {{- /* Stopping pods for a recovery must not delete their volumes. */}}
+  {{- $stopped := or (not $v.replicaCount) (include "pontoon.startOnly" $) }}
+  persistentVolumeClaimRetentionPolicy:
+    {{- merge (empty $stopped | ternary dict (dict "whenScaled" "Retain")) . | toYaml | nindent 4 }}
+  {{- end }}
   serviceName: {{ print $name "-nodes" | quote }}
   # No node is ready without a majority, so pods must not wait for each other to start.
   podManagementPolicy: Parallel
@@ -18,12 +30,10 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge dict $labels $v.podLabels | toYaml | nindent 8 }}
+        {{- merge dict $labels $v.podLabels ($v.commonLabels | default dict) | toYaml | nindent 8 }}
       annotations:
-        {{- merge (dict "checksum/config" (include "pontoon.config" . | sha256sum)) $v.podAnnotations | toYaml | nindent 8 }}
+        {{- merge (dict "checksum/config" (include "pontoon.config" . | sha256sum)) $v.podAnnotations ($v.commonAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
-      # The preStop hook reads the desired replica count.
-      automountServiceAccountToken: true
       terminationGracePeriodSeconds: {{ add $v.rollout.waitSeconds $v.rollout.stopSeconds }}
       containers:
         - {{ include "pontoon.container" . | indent 10 | trim }}
@@ -65,6 +75,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
+        {{- with concat ($v.sidecars | default list) ($v.extraContainers | default list) }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
       {{- $hard := dict "requiredDuringSchedulingIgnoredDuringExecution" (list $apart) }}
       {{- $soft := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $apart)) }}
@@ -80,6 +91,7 @@ spec:
       kind: PersistentVolumeClaim
       metadata:
         name: state
+        {{- include "pontoon.given" (list 8 (pick $v.state "annotations")) }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- include "pontoon.claim" $v.state | nindent 8 }}
