@@ -118,8 +118,8 @@ race: install-test ## run all concurrent tests with the race detector
 race-ci:
 	$(SCRATCH) .ci/race ci -parallel $(PARALLEL)
 
-kube: install-test install-helm build ## lint, render and decode the Helm chart; as root, also run it and the Compose file as local processes
-	skip=$$(.ci/marked long chaos/kube); $(KUBE) -parallel $(PARALLEL) -skip "$$skip" | .ci/terse
+kube: install-helm build ## lint, render and decode the Helm chart, and load the Compose file
+	$(KUBE) -parallel $(PARALLEL) | .ci/terse
 
 format:
 	@out=$$(gofmt -l $$(find . -name '*.go' -not -path './bin/*' -not -path './.*/*')); \
@@ -157,7 +157,7 @@ e2e: e2e-tools build faults previous ## as root: run the long tests with every c
 	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/e2e -kills=$(KILLS)
 	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/soak/{clients,leader} ./chaos/containerd
 	@LONG=1 $(MAKE) churn drill
-	@$(MAKE) runbook kube-e2e dialects installs
+	@$(MAKE) runbook dialects installs e2e-compose e2e-kubernetes
 
 chaos: install-test build faults previous ## inject faults under load for DURATION (5m); the last line is the result (SEED, FAULTS=kill-leader,..., BALANCED=1, DIR)
 	$(E2E) -timeout 1h -parallel 1 ./chaos/soak/upgrade -seed=$(or $(SEED),0)
@@ -183,8 +183,15 @@ installs: install-test install-soak build ## as root: test make release, go inst
 browser: install-test install-browser install-accessibility build ## test the whole console with Chromium and axe-core (SHOTS=folder, STAY=10m)
 	$(SCRATCH) $(E2E) -timeout 2h ./chaos/browser -browser.shots='$(abspath $(SHOTS))' -browser.stay=$(or $(STAY),0s)
 
-kube-e2e: install-test install-helm build ## as root: test the Helm chart with simulated rollouts, scaling, lost disks and secret rotation
-	run=$$(.ci/marked long chaos/kube); $(KUBE) -parallel 2 -run "$$run"
+e2e-kubernetes: install-test install-helm build previous ## run the Kubernetes guide on a new cluster (root, cgroup v1) or on the throw-away cluster E2E_KUBECONFIG (ONLY=regexp)
+	@.ci/install kubernetes-clients $(if $(E2E_KUBECONFIG),,kubernetes)
+	go -C chaos/kube test -c -o $(BIN)/kube-e2e.test ./e2e
+	skip=$$(.ci/marked compose chaos/kube/e2e); cd chaos/kube/e2e; E2E_KUBECONFIG='$(abspath $(E2E_KUBECONFIG))' \
+		./cluster kubernetes $(BIN)/kube-e2e.test -test.v -test.timeout 3h -test.run '$(value ONLY)' -test.skip "$$skip"
+
+e2e-compose: install-test install-compose build ## as root, with cgroup v1: run the Compose file on a new Docker engine
+	go -C chaos/kube test -c -o $(BIN)/kube-e2e.test ./e2e
+	run=$$(.ci/marked compose chaos/kube/e2e); cd chaos/kube/e2e; ./cluster docker $(BIN)/kube-e2e.test -test.v -test.timeout 1h -test.run "$$run"
 
 conformance: install-test build ## run the OCI conformance suite TIMES (20) times on S3 and a directory (CONFORMANCE=path; RESTARTING=1, RULES=1)
 	@[ -x "$(CONFORMANCE)" ] || { echo "set CONFORMANCE to the path of the suite: run go build in the folder conformance of"; \
