@@ -70,13 +70,13 @@ func (v *View) Access() Access { return Access{&v.rows, v.rules, v.now(), v.syst
 
 func (t *change) access() Access { return Access{&t.rows, t.rules, t.now(), t.system} }
 
-// Rules returns the compiled newest revision of the access policy. The result may outlive the View.
+// Rules returns the compiled newest revision of the access policy, with all projects. The result may outlive the View.
 func (a Access) Rules() *policy.Rules { return a.rules }
 
 // HasRules reports whether an access policy has ever been applied to this state.
 func (s *State) HasRules() bool { return s.latest.Load().rules.Policy().GetRevision() > 0 }
 
-// loadRules reads and compiles the newest access policy.
+// loadRules reads and compiles the newest access policy and all projects.
 func loadRules(r *rows) *policy.Rules {
 	var history metav1.PolicyHistory
 	r.read(prefixKey(nil, rangePolicyHistory), &history)
@@ -84,7 +84,7 @@ func loadRules(r *rows) *policy.Rules {
 	if err != nil {
 		r.fail(&kv.Error{Op: "read the access rules", Err: err})
 	}
-	return policy.Compile(p)
+	return policy.Compile(p).WithProjects(loadProjects(r))
 }
 
 // Policy returns a revision of the access policy, or KIND_UNKNOWN if it is no longer stored.
@@ -213,16 +213,25 @@ func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 	if proto.Equal(next, t.rules.Policy()) {
 		return countResult(0, false), nil
 	}
-	next.Revision, next.Applied = next.GetRevision()+1, t.stamp()
-	t.storePolicy(next)
 	t.emitRobotEvents(metav1.Action_ACTION_CREATE_ROBOT, next, t.rules.Policy())
 	t.emitRobotEvents(metav1.Action_ACTION_REMOVE_ROBOT, t.rules.Policy(), next)
-	t.rules = policy.Compile(next)
+	t.commitPolicy(next)
 	for _, name := range c.GetForgetRobots() {
 		t.purgeSubject(policy.KindRobot + name)
 	}
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: fmt.Sprint(next.GetRevision())})
+	t.emitPolicyEvent()
 	return countResult(1, false), nil
+}
+
+// commitPolicy makes next, which still has the current revision number, the next revision.
+func (t accounts) commitPolicy(next *metav1.Policy) {
+	next.Revision, next.Applied = next.GetRevision()+1, t.stamp()
+	t.storePolicy(next)
+	t.rules = t.rules.WithPolicy(next)
+}
+
+func (t accounts) emitPolicyEvent() {
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: fmt.Sprint(t.rules.Policy().GetRevision())})
 }
 
 // checkRoleVersion rejects a role that is newer than the cluster version, as a node of an older release would (META-7).

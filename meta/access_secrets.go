@@ -153,6 +153,9 @@ func (t accounts) checkSubject(subject string) error {
 		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
 	if strings.HasPrefix(subject, policy.KindRobot) && t.rules.Robot(subject) == nil {
+		if err := t.access().Projects(); err != nil && strings.Contains(subject, "/") { // as a node of an older release would (META-7)
+			return invalid(metav1.Noun_NOUN_SECRET, "%s: %v", subject, err)
+		}
 		return unknown(metav1.Noun_NOUN_SECRET, "%s: not found", subject)
 	}
 	return nil
@@ -223,10 +226,13 @@ func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.
 		if i < 0 {
 			return nil, tooLarge(metav1.Noun_NOUN_SECRET, "%s: has the maximum of %d secrets: revoke one", subject, MaxSecrets)
 		}
-		t.del(secretKey(nil, subject, others[i].ID))
+		t.dropSecret(others[i])
 	}
 	s.Created = t.stamp()
 	t.put(secretKey(nil, subject, id), s)
+	if _, _, ok := policy.ProjectRobot(subject); ok {
+		t.put(nameKey(nil, rangeProjectSecret, id), &metav1.SecretName{Subject: subject})
+	}
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_ISSUE_SECRET, Subject: subject, Secret: id})
 	return nil, nil
 }
@@ -293,9 +299,17 @@ func (t accounts) purgeSubject(subject string) {
 	webhooks(t).disableCreatedBy(subject)
 	mirrors(t).disableCreatedBy(subject)
 	for _, s := range t.secretsOf(subject) {
-		t.del(secretKey(nil, subject, s.ID))
+		t.dropSecret(s)
 	}
 	t.del(nameKey(nil, rangeDisabled, subject))
+	t.leaveProjects(subject)
+}
+
+func (t accounts) dropSecret(s SecretItem) {
+	t.del(secretKey(nil, s.Subject, s.ID))
+	if _, _, ok := policy.ProjectRobot(s.Subject); ok {
+		t.del(nameKey(nil, rangeProjectSecret, s.ID))
+	}
 }
 
 func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {

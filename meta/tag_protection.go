@@ -103,7 +103,8 @@ func (g Guard) DropRepository() error {
 
 // checkUnchangedSince returns an error if the result of DropRepository at index may be outdated.
 func (g Guard) checkUnchangedSince(index uint64, row *metav1.Repository) error {
-	if g.protected() && index < max(row.GetTagged(), g.access.rules.Policy().GetApplied().GetIndex()) {
+	rules := g.access.rules
+	if g.protected() && index < max(row.GetTagged(), rules.Policy().GetApplied().GetIndex(), rules.Project(ProjectOf(g.repository)).GetChanged().GetIndex()) {
 		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: its tags or the access rules changed concurrently: try again", g.repository)
 	}
 	return nil

@@ -12,9 +12,8 @@ import (
 func (a Access) checkCanSeeDeleted(id policy.Identity, rights policy.Rights, l Life) error {
 	row := a.r.formerLife(l)
 	allowed := row != nil && rights.Allows(policy.Administer, l.Repository)
-	if allowed && row.GetPolicy() != a.rules.Policy().GetRevision() && !rights.Allows(policy.Administer, policy.Everything) {
-		oldPolicy, err := a.Policy(row.GetPolicy())
-		allowed = err == nil && policy.Compile(oldPolicy).For(id, nil).Allows(policy.Administer, l.Repository)
+	if allowed && !rights.Allows(policy.Administer, policy.Everything) {
+		allowed = a.wasAdmin(id, l.Repository, row)
 	}
 	if !allowed {
 		return cmp.Or(a.r.err, noDeletedRepository(l.Repository))

@@ -2,7 +2,8 @@
 //
 // Rules grant roles on repository patterns and are purely additive. Protections restrict them: a tag can be moved or
 // deleted only if every protection that matches it allows that. Compile indexes a policy, Rules.For returns a caller's
-// Rights, and Rights.Apply computes the next revision of the policy.
+// Rights, and Rights.Apply computes the next revision of the policy. Rules.WithProjects adds the members, robots and
+// protections of projects, which Rights.Apply never changes.
 //
 // # Guarantees
 //

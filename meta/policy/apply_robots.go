@@ -23,7 +23,7 @@ import (
 
 // updateRobots creates, retires and deletes robots. It must run after the other sections have been replaced.
 func (e editor) updateRobots() error {
-	after := Compile(e.next)
+	after := Compile(e.next) // without projects, so that a project cannot become a robot's owner by making it a member
 	robots, err := e.robotsAfter(after)
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (e editor) robotsAfter(after *Rules) (map[string]*metav1.Robot, error) {
 	listed, robots := e.hasSection(SectionRobots), maps.Clone(e.rules.robots)
 	for name, previous := range robots {
 		subject := KindRobot + name
-		if previous.GetRetired() || !listed && (after.Names(subject) || !e.rules.Names(subject)) {
+		if previous.GetRetired() || !listed && (after.Names(subject) || !e.rules.policyNames(subject)) {
 			continue
 		}
 		if e.administersAll(e.rules.Reach(subject)) {

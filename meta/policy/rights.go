@@ -16,7 +16,9 @@ type Rights struct {
 	subject string
 	// principals are the names in a rule that match this caller.
 	principals []string
-	limit      *metav1.Limit
+	// externalGroups are all groups of the caller's identity provider, even those that no rule names.
+	externalGroups []string
+	limit          *metav1.Limit
 	// If foreign is set, grants are used instead of the rules.
 	foreign bool
 	grants  []Access
@@ -54,7 +56,7 @@ func (r *Rules) For(id Identity, limit *metav1.Limit) Rights {
 			principals = append(principals, KindGroup+group)
 		}
 	}
-	return Rights{rules: r, subject: id.Subject, principals: principals, limit: limit}
+	return Rights{rules: r, subject: id.Subject, principals: principals, externalGroups: id.Groups, limit: limit}
 }
 
 // Subject returns the caller's Identity.Subject.
@@ -64,6 +66,9 @@ func (r Rights) Subject() string { return r.subject }
 // twice.
 func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
 	return func(yield func(*metav1.Rule) bool) {
+		if !r.projectRules(repository, yield) {
+			return
+		}
 		callerRules, byProject := 0, [...][]scopedRule{r.rules.byProject[project(repository)], r.rules.byProject[Everything]}
 		for _, principal := range r.principals {
 			callerRules += len(r.rules.byPrincipal[principal])

@@ -33,6 +33,8 @@ type Rules struct {
 	// ID.
 	byIssuer map[string][]Trusted
 	trusts   map[[2]string]*metav1.Trust
+	// projects holds the entries of projects. The fields above index only the policy.
+	projects *projectIndex
 }
 
 // scopedRule is a rule with its principals as a set.
@@ -46,6 +48,7 @@ func Compile(p *metav1.Policy) *Rules {
 	r := &Rules{
 		policy: p, byPrincipal: map[string][]*metav1.Rule{}, byProject: map[string][]scopedRule{}, groups: map[string][]string{},
 		protections: map[string][]*metav1.Protection{}, exempting: map[string][]*metav1.Protection{}, robots: byName(p.GetRobots()),
+		projects: noProjects,
 	}
 	for _, g := range p.GetGroups() {
 		addToIndex(r.groups, g.GetMembers(), KindGroup+g.GetName())
@@ -73,13 +76,13 @@ func addToIndex[T any](index map[string][]T, keys []string, value T) {
 	}
 }
 
-// Policy returns the policy that was compiled. The caller must not modify it.
+// Policy returns the policy that was compiled, without the entries of projects. The caller must not modify it.
 func (r *Rules) Policy() *metav1.Policy { return r.policy }
 
-// OnlyInitial reports whether the initial rule is the only rule.
+// OnlyInitial reports whether the initial rule is the only rule, and no project has members, robots or public access.
 func (r *Rules) OnlyInitial() bool {
 	rules := r.policy.GetRules()
-	return len(rules) == 1 && rules[0].GetName() == InitialName
+	return len(rules) == 1 && rules[0].GetName() == InitialName && r.projects.granting == 0
 }
 
 // Robot returns the subject's robot, even if it is retired, or nil if there is none.
@@ -87,6 +90,9 @@ func (r *Rules) Robot(subject string) *metav1.Robot {
 	name, ok := strings.CutPrefix(subject, KindRobot)
 	if !ok {
 		return nil
+	}
+	if project, _, ok := strings.Cut(name, "/"); ok {
+		return r.ofProject(project).robots[name]
 	}
 	return r.robots[name]
 }
@@ -99,6 +105,11 @@ func (r *Rules) Protections(repository, tag string) (out []*metav1.Protection) {
 			if !seen && Covers(p.GetRepositories(), repository) && (tag == "" || Protects(p, tag)) {
 				out = append(out, p)
 			}
+		}
+	}
+	for _, p := range r.ProjectPolicy(project(repository)).GetProtections() {
+		if Covers(p.GetRepositories(), repository) && (tag == "" || Protects(p, tag)) {
+			out = append(out, p)
 		}
 	}
 	return out
@@ -132,18 +143,30 @@ func (r *Rules) Reach(subject string) []string {
 // granted returns the patterns of the subject's rules and the owners of the protections that exempt it.
 func (r *Rules) granted(subject string) (patterns []string) {
 	for _, principal := range append([]string{subject}, r.groups[subject]...) {
-		for _, rule := range r.byPrincipal[principal] {
-			patterns = append(patterns, rule.GetRepositories()...)
-		}
-		for _, p := range r.exempting[principal] {
-			patterns = append(patterns, p.GetOwner()...)
+		patterns = r.appendGranted(patterns, principal)
+		for _, name := range r.ProjectsNaming(principal) {
+			patterns = r.ofProject(name).appendGranted(patterns, principal)
 		}
 	}
 	return patterns
 }
 
-// Names reports whether any rule, group or protection refers to the principal.
+func (r *Rules) appendGranted(patterns []string, principal string) []string {
+	for _, rule := range r.byPrincipal[principal] {
+		patterns = append(patterns, rule.GetRepositories()...)
+	}
+	for _, p := range r.exempting[principal] {
+		patterns = append(patterns, p.GetOwner()...)
+	}
+	return patterns
+}
+
+// Names reports whether any rule, group or protection, in the policy or in a project, refers to the principal.
 func (r *Rules) Names(principal string) bool {
+	return r.policyNames(principal) || len(r.ProjectsNaming(principal)) > 0
+}
+
+func (r *Rules) policyNames(principal string) bool {
 	return len(r.byPrincipal[principal])+len(r.groups[principal])+len(r.exempting[principal]) > 0
 }
 

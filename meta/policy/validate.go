@@ -57,7 +57,7 @@ func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %.80q: %v", e.Se
 // references between entries.
 func Check(p *metav1.Policy) []*InvalidError {
 	return slices.Concat(
-		checkSection(SectionGroups, p.GetGroups(), func(g *metav1.Group) error { return checkEach("members", g.GetMembers(), CheckSubject) }),
+		checkSection(SectionGroups, p.GetGroups(), func(g *metav1.Group) error { return checkEach("members", g.GetMembers(), checkPolicySubject) }),
 		checkSection(SectionRules, p.GetRules(), checkRule),
 		checkSection(SectionProtect, p.GetProtections(), checkProtection),
 		checkSection(SectionRobots, p.GetRobots(), checkRobot))
@@ -119,7 +119,9 @@ func checkGrant(role string, repositories []string) error {
 	return checkPatternList("repositories", repositories, CheckPattern)
 }
 
-func checkProtection(p *metav1.Protection) error {
+func checkProtection(p *metav1.Protection) error { return checkProtectionWith(p, checkPrincipal) }
+
+func checkProtectionWith(p *metav1.Protection, checkPrincipal func(string) error) error {
 	if len(p.GetMove())+len(p.GetDelete()) == 0 {
 		return errors.New("it protects nothing: expected move, delete or both")
 	}
@@ -138,7 +140,7 @@ func checkProtection(p *metav1.Protection) error {
 }
 
 func checkRobot(r *metav1.Robot) error {
-	if err := cmp.Or(CheckSubject(KindRobot+r.GetName()), CheckDescription(r.GetDescription()), checkTrusts(r.GetTrust())); err != nil || len(r.GetFrom()) == 0 {
+	if err := cmp.Or(checkPolicySubject(KindRobot+r.GetName()), CheckDescription(r.GetDescription()), checkTrusts(r.GetTrust())); err != nil || len(r.GetFrom()) == 0 {
 		return err
 	}
 	return checkPatternList("from", r.GetFrom(), func(s string) error {
@@ -157,7 +159,7 @@ func CheckDescription(s string) error {
 	return nil
 }
 
-// CheckSubject returns an error unless subject has the form user:NAME or robot:NAME.
+// CheckSubject returns an error unless subject has the form user:NAME, robot:NAME or robot:PROJECT/NAME.
 func CheckSubject(subject string) error {
 	if name, ok := strings.CutPrefix(subject, KindUser); ok && !strings.Contains(name, ":") {
 		return checkName(name)
@@ -166,10 +168,22 @@ func CheckSubject(subject string) error {
 	if !ok {
 		return fmt.Errorf("got %.80q, expected user:NAME or robot:NAME", subject)
 	}
+	if project, own, ok := ProjectRobot(subject); ok && CheckProjectName(project) == nil && len(subject) <= maxName {
+		name = own
+	}
 	if !robotName.MatchString(name) || strings.Contains(name, "..") {
 		return fmt.Errorf("robot %.80q: expected a name of up to 128 lowercase letters and digits, with . _ or - between them", name)
 	}
 	return nil
+}
+
+// checkPolicySubject is like CheckSubject, but rejects the robots of projects, which the policy cannot refer to.
+func checkPolicySubject(subject string) error {
+	err := CheckSubject(subject)
+	if _, _, ok := ProjectRobot(subject); ok && err == nil {
+		return fmt.Errorf("%s is the robot of a project: give it a role with `pontoon project member add`", subject)
+	}
+	return err
 }
 
 func checkPrincipal(principal string) error {
@@ -181,7 +195,7 @@ func checkPrincipal(principal string) error {
 	case isGroup:
 		return checkName(name)
 	case strings.HasPrefix(principal, KindUser), strings.HasPrefix(principal, KindRobot):
-		return CheckSubject(principal)
+		return checkPolicySubject(principal)
 	case principal == Nobody:
 		return errors.New("nobody cannot be combined with other subjects")
 	}
