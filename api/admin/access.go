@@ -51,6 +51,7 @@ func (a *accessService) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolic
 			return nil, invalid(metav1.Noun_NOUN_POLICY, "sections: got none, expected the sections to apply: groups, rules, protect, robots")
 		}
 		given := v.reviewScope().restorePolicy(req.GetPolicy(), v.rules().Policy())
+		v.reviewScope().scopeNames(given, v.rules().Policy())
 		return &metav1.ApplyPolicy{Policy: given, Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, nil
 	}})
 	if err == nil && whole && req.GetPartial() {
@@ -120,7 +121,7 @@ func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) 
 	if err != nil {
 		return nil, v.reviewScope().showDenial(err, c.GetPolicy(), v.rules().Policy())
 	}
-	before, after, reviewed := v.rules(), policy.Compile(next), v.reviewScope()
+	before, after, reviewed := v.rules(), v.rules().WithPolicy(next), v.reviewScope()
 	out := &adminv1.PolicyChange{Revision: c.GetRevision(), Changes: reviewed.diff(before.Policy(), next)}
 	adds := slices.ContainsFunc(out.GetChanges(), func(c *adminv1.EntryChange) bool {
 		return c.GetSection() == policy.SectionRules && c.GetKind() == added
@@ -139,10 +140,12 @@ func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) 
 	if err != nil {
 		return nil, err
 	}
-	r := policyReview{callerView: v, accounts: known, before: before, after: after, shown: reviewed.show(next), changes: out.GetChanges(), deadline: time.Now().Add(a.reviewTimeout)}
+	r := policyReview{callerView: v, accounts: known, before: before, after: after, shown: reviewed.show(next), changes: out.GetChanges(), deadline: a.reviewDeadline()}
 	out.Warnings, out.Losses = r.warnings(), r.losses()
 	return out, nil
 }
+
+func (a *accessService) reviewDeadline() time.Time { return time.Now().Add(a.reviewTimeout) }
 
 func (a *accessService) GetPolicy(ctx context.Context, req *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {
 	out := &adminv1.GetPolicyResponse{}

@@ -29,7 +29,12 @@ type accounts struct {
 	authors map[uint64]string
 }
 
-func readAccounts(state meta.Access, users func() loginMethods) (a accounts, err error) {
+func readAccounts(state meta.Access, users func() loginMethods) (accounts, error) {
+	return readAccountsOf(state, users, "")
+}
+
+// readAccountsOf is like readAccounts, but reads only the secrets of the given subjects. An empty subject selects all.
+func readAccountsOf(state meta.Access, users func() loginMethods, subjects ...string) (a accounts, err error) {
 	a = accounts{
 		state: state, rules: state.Rules(), now: time.Now().UnixNano(),
 		secrets: map[string][]meta.SecretItem{}, lastUsed: map[string]int64{}, authors: map[uint64]string{},
@@ -40,13 +45,15 @@ func readAccounts(state meta.Access, users func() loginMethods) (a accounts, err
 	if a.disabled, err = state.Disabled(); err != nil {
 		return a, err
 	}
-	err = state.EachSecret("", func(s meta.SecretItem) bool {
-		a.lastUsed[s.Subject] = max(a.lastUsed[s.Subject], s.GetLastUsed())
-		if !s.Password() {
-			a.secrets[s.Subject] = append(a.secrets[s.Subject], s)
-		}
-		return true
-	})
+	for _, subject := range subjects {
+		err = cmp.Or(err, state.EachSecret(subject, func(s meta.SecretItem) bool {
+			a.lastUsed[s.Subject] = max(a.lastUsed[s.Subject], s.GetLastUsed())
+			if !s.Password() {
+				a.secrets[s.Subject] = append(a.secrets[s.Subject], s)
+			}
+			return true
+		}))
+	}
 	for _, list := range a.secrets {
 		slices.SortFunc(list, func(a, b meta.SecretItem) int {
 			return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex())
@@ -161,20 +168,32 @@ func (v callerView) maySeeSecrets(subject string) bool {
 
 func (a *accessService) ListRobots(ctx context.Context, req *adminv1.ListRobotsRequest) (*adminv1.ListRobotsResponse, error) {
 	out := &adminv1.ListRobotsResponse{}
-	return out, a.viewAccounts(ctx, "", func(v callerView, known accounts) (err error) {
-		var subjects []string
-		for _, r := range v.rules().Policy().GetRobots() {
-			if req.GetName() == "" || req.GetName() == r.GetName() {
-				subjects = append(subjects, policy.KindRobot+r.GetName())
-			}
+	if err := checkProject(req.GetProject()); err != nil {
+		return nil, err
+	}
+	var pattern string
+	if req.GetProject() != "" {
+		pattern = policy.ProjectPattern(req.GetProject())
+	}
+	return out, viewAsCaller(ctx, a.ledger, pattern, func(v callerView) error {
+		subjects, err := v.visibleRobots(req)
+		if err != nil {
+			return err
 		}
-		out.NextPageToken, err = v.pageSubjects(req, policy.KindRobot, subjects, func(subject string) {
+		var page []string
+		if out.NextPageToken, err = v.pageSubjects(req, policy.KindRobot, subjects, func(subject string) { page = append(page, subject) }); err != nil {
+			return err
+		}
+		known, err := readAccountsOf(v.Access(), a.logins, page...)
+		for _, subject := range page {
 			r := v.rules().Robot(subject)
-			out.Robots = append(out.Robots, &adminv1.Robot{
+			robot := &adminv1.Robot{
 				Name: r.GetName(), Description: r.GetDescription(), From: r.GetFrom(), Issuers: issuersOf(r),
 				Disabled: known.isDisabled(subject), Retired: r.GetRetired(), Secrets: known.describeSecrets(subject),
-			})
-		})
+			}
+			v.describeProjectAccess(robot)
+			out.Robots = append(out.Robots, robot)
+		}
 		return err
 	})
 }

@@ -138,6 +138,9 @@ func (v callerView) identityToCheck(known accounts, req *adminv1.CheckAccessRequ
 	case subject == policy.Anonymous, subject == policy.Everybody, strings.HasPrefix(subject, policy.KindGroup) && checkName("group", subject) == nil:
 		id, err = v.simulateLogin(known, subject), v.authorize(policy.Review, req.GetRepository())
 	default:
+		if v.rules().Robot(subject) == nil || v.isHiddenRobot(subject) {
+			subject = v.ownRobot(meta.ProjectOf(req.GetRepository()), subject)
+		}
 		id, err = v.simulateLogin(known, subject), cmp.Or(v.authorize(policy.Review, req.GetRepository()), checkSubject(subject))
 	}
 	if err == nil && req.GetFrom() != "" {
@@ -227,9 +230,7 @@ func (a *accessService) ListGrants(ctx context.Context, req *adminv1.ListGrantsR
 		} else if err != nil {
 			return err
 		}
-		principals := principalsOf(&metav1.Policy{Protections: out.GetProtections(), Rules: filter(v.rules().Policy().GetRules(), func(r *metav1.Rule) bool {
-			return policy.Covers(r.GetRepositories(), t.repository)
-		})})
+		principals := principalsOf(&metav1.Policy{Protections: out.GetProtections(), Rules: v.rules().Matching(t.repository)})
 		members := groupsOf(v.rules().Policy())
 		members[policy.Nobody], members[policy.Htpasswd] = nil, known.subjects()
 		known.addExternalMembers(members, principals)

@@ -116,15 +116,13 @@ func (a accounts) addExternalMembers(members groups, principals []string) (mixed
 // groupOrigins returns the groups of a subject that the caller may see, each with the source of the membership.
 func (t checkTarget) groupOrigins(v callerView, known accounts, subject, deciding string) (out []*adminv1.GroupOrigin) {
 	p := v.rules().Policy()
-	here := &metav1.Policy{Protections: v.rules().Protections(t.repository, t.tag), Rules: filter(p.GetRules(), func(r *metav1.Rule) bool {
-		return policy.Covers(r.GetRepositories(), t.repository)
-	})}
-	rule, _ := findByName(p.GetRules(), deciding)
+	here := &metav1.Policy{Protections: v.rules().Protections(t.repository, t.tag), Rules: v.rules().Matching(t.repository)}
+	decisive := principalsOf(&metav1.Policy{Rules: filter(here.GetRules(), func(r *metav1.Rule) bool { return r.GetName() == deciding })})
 	shown, all := principalsOf(here), v.maySeeSecrets(subject)
 	add := func(group string, account *metav1.Account) {
 		if word := policy.KindGroup + group; all || slices.Contains(shown, word) {
 			out = append(out, &adminv1.GroupOrigin{
-				Group: group, Source: account.GetSource(), Changed: timestampOf(account.GetChanged().GetWallTime()), Decides: slices.Contains(rule.GetWho(), word),
+				Group: group, Source: account.GetSource(), Changed: timestampOf(account.GetChanged().GetWallTime()), Decides: slices.Contains(decisive, word),
 			})
 		}
 	}

@@ -65,11 +65,10 @@ func (r policyReview) losesProtection(former *metav1.Protection, members groups,
 	return loosened((*metav1.Protection).GetMove) || loosened((*metav1.Protection).GetDelete)
 }
 
-// unprotectedTags returns the first few existing tags that lose the named protections.
-func (r policyReview) unprotectedTags(names []string) (out []string) {
+// unprotectedTags returns the first few existing tags that lose the given protections.
+func (r policyReview) unprotectedTags(former ...*metav1.Protection) (out []string) {
 	members := groupsOf(r.after.Policy())
-	for _, name := range names {
-		was, _ := findByName(r.before.Policy().GetProtections(), name)
+	for _, was := range former {
 		for repository, tag := range r.tagsIn(was.GetRepositories()) {
 			if policy.Protects(was, tag) && r.losesProtection(was, members, repository, tag) {
 				if out = distinct(append(out, repository+":"+tag)); len(out) > maxNamesInMessage {

@@ -73,16 +73,17 @@ func (r policyReview) warnings() []string {
 	report("robots that trust GitHub jobs of any event, including pull_request_target (add a claim such as `event_name: push`)",
 		namesOf(r.shown.GetRobots(), trustsAnyGitHubEvent))
 	out = append(out, r.limitWarnings(members)...)
-	report("tag patterns that look like regular expressions (a dot is literal, and * matches any text)",
-		filter(slices.Concat(r.addedValues("tags"), r.addedValues("except_tags")), looksLikeRegexp.MatchString))
+	report(regexpWarning, filter(slices.Concat(r.addedValues("tags"), r.addedValues("except_tags")), looksLikeRegexp.MatchString))
 	report("protections whose except_tags cover all of their tags", namesOf(r.shown.GetProtections(), func(p *metav1.Protection) bool {
 		return !r.pastDeadline() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
 	}))
 	report("protections of a delegated admin that you remove, or take over so that they can no longer change them", r.changedProtections(r.isDelegated))
 	report("protections that are weakened or removed", weaker)
-	if tags := r.unprotectedTags(weaker); len(tags) > 0 {
-		out = append(out, "tags that lose protection: "+strings.Join(tags, ", "))
-	}
+	out = append(out, lostProtectionWarnings(r.unprotectedTags(filter(r.before.Policy().GetProtections(), func(p *metav1.Protection) bool {
+		_, found := slices.BinarySearch(weaker, p.GetName())
+		return found
+	})...))...)
+	report("projects that lose their last admin", r.projectsLosingAdmins())
 	if r.pastDeadline() {
 		out = append(out, reviewTimeoutWarning)
 	}
@@ -94,6 +95,15 @@ func (r policyReview) warnings() []string {
 		out = append(out, "no admin of ** remains who can log in: you will need the admin socket of a node to add one")
 	}
 	return out
+}
+
+const regexpWarning = "tag patterns that look like regular expressions (a dot is literal, and * matches any text)"
+
+func lostProtectionWarnings(tags []string) []string {
+	if len(tags) == 0 {
+		return nil
+	}
+	return []string{"tags that lose protection: " + strings.Join(tags, ", ")}
 }
 
 func hasInitial(rules *policy.Rules) bool {

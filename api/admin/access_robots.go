@@ -5,9 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -16,27 +15,47 @@ import (
 )
 
 func (a *accessService) CreateRobot(ctx context.Context, req *adminv1.CreateRobotRequest) (*adminv1.CreateRobotResponse, error) {
-	subject := policy.KindRobot + req.GetName()
-	if err := cmp.Or(checkSubject(subject), checkDuration("lifetime", req.GetLifetime())); err != nil {
+	name := req.GetName()
+	if err := cmp.Or(checkSubject(policy.KindRobot+name), checkDuration("lifetime", req.GetLifetime())); err != nil {
 		return nil, err
 	}
-	var rule *metav1.Rule
-	warning := "no rule applies to it yet: it has only the permissions of everybody"
-	if req.GetRole() != "" || len(req.GetRepositories())+len(req.GetTags()) > 0 {
-		rule = &metav1.Rule{Name: "robot-" + req.GetName(), Who: []string{subject}, Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags()}
-		warning = "its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), or the next apply removes it"
-	}
-	_, err := a.editPolicy(ctx, policyEdit{command: func(v callerView) (*metav1.ApplyPolicy, error) {
-		return addRobotCommand(v.rules().Policy(), &metav1.Robot{Name: req.GetName(), Description: req.GetDescription(), From: req.GetFrom()}, rule)
-	}})
+	err := viewAsCaller(ctx, a.ledger, "", func(v callerView) error { name = v.nameForNewRobot(req); return nil })
 	if err != nil {
 		return nil, err
 	}
-	issued, err := a.issueSecret(ctx, &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: expiryAfter(req.GetLifetime().AsDuration())}}, warning)
+	subject := policy.KindRobot + name
+	var warnings []string
+	if project, own, ok := policy.ProjectRobot(subject); ok {
+		err = a.changeProject(ctx, robotChange(project, &metav1.ProjectRobot{
+			Name: own, Description: req.GetDescription(), From: req.GetFrom(), Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags(),
+		}, metav1.EntryEdit_ENTRY_EDIT_CREATE))
+	} else {
+		warnings, err = a.addToPolicy(ctx, req)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%s was created, but has no secret yet (run `pontoon robot rotate %s`): %w", subject, req.GetName(), err)
+		return nil, err
+	}
+	if req.GetRole() == "" {
+		warnings = append(warnings, "no rule applies to it yet: it has only the permissions of everybody")
+	}
+	issued, err := a.issueSecret(ctx, &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: expiryAfter(req.GetLifetime().AsDuration())}}, warnings...)
+	if err != nil {
+		return nil, fmt.Errorf("%s was created, but has no secret yet (run `pontoon robot rotate %s`): %w", subject, name, err)
 	}
 	return &adminv1.CreateRobotResponse{Issued: issued}, nil
+}
+
+// addToPolicy adds a robot and its rule to the access policy.
+func (a *accessService) addToPolicy(ctx context.Context, req *adminv1.CreateRobotRequest) (warnings []string, err error) {
+	var rule *metav1.Rule
+	if req.GetRole() != "" || len(req.GetRepositories())+len(req.GetTags()) > 0 {
+		rule = &metav1.Rule{Name: "robot-" + req.GetName(), Who: []string{policy.KindRobot + req.GetName()}, Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags()}
+		warnings = []string{"its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), or the next apply removes it"}
+	}
+	_, err = a.editPolicy(ctx, policyEdit{command: func(v callerView) (*metav1.ApplyPolicy, error) {
+		return addRobotCommand(v.rules().Policy(), &metav1.Robot{Name: req.GetName(), Description: req.GetDescription(), From: req.GetFrom()}, rule)
+	}})
+	return warnings, err
 }
 
 // addRobotCommand returns the command that adds a robot and its rule, which may be nil. It rejects the name of a retired
@@ -63,6 +82,9 @@ func (v callerView) checkManages(subject string) error {
 	if err := checkSubject(subject); err != nil {
 		return err
 	}
+	if project, _, ok := policy.ProjectRobot(subject); ok && v.rules().Robot(subject) == nil && v.rights.Allows(policy.Administer, policy.ProjectPattern(project)) {
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s: not found", subject)
+	}
 	if !v.rights.Allows(policy.Administer, v.rules().Reach(subject)...) {
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
 			"%s may not manage %s: that requires an admin of all repositories that it can access", v.id.Subject, subject)
@@ -77,10 +99,13 @@ func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobo
 	subject, overlap := policy.KindRobot+req.GetName(), req.GetOverlap().AsDuration()
 	var known accounts
 	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
+		if subject, err = v.resolveRobot(subject); err != nil {
+			return err
+		}
 		if err := cmp.Or(v.checkManages(subject), checkDuration("lifetime", req.GetLifetime()), checkDuration("overlap", req.GetOverlap())); err != nil {
 			return err
 		}
-		known, err = readAccounts(v.Access(), nil)
+		known, err = readAccountsOf(v.Access(), nil, subject)
 		return err
 	})
 	if err != nil {
@@ -100,7 +125,7 @@ func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobo
 		warnings = append(warnings, "the former secret "+s.ID+" "+outcome)
 	}
 	if known.isDisabled(subject) {
-		warnings = append(warnings, subject+" is disabled: use `pontoon robot enable "+req.GetName()+"` to let it log in")
+		warnings = append(warnings, subject+" is disabled: use `pontoon robot enable "+strings.TrimPrefix(subject, policy.KindRobot)+"` to let it log in")
 	}
 	issued, err := a.issueSecret(ctx, c, warnings...)
 	return &adminv1.RotateRobotResponse{Issued: issued}, err
@@ -115,10 +140,18 @@ func lifetimeOf(s meta.SecretItem) time.Duration {
 }
 
 func (a *accessService) RemoveRobot(ctx context.Context, req *adminv1.RemoveRobotRequest) (*adminv1.RemoveRobotResponse, error) {
+	subject := policy.KindRobot + req.GetName()
+	err := a.viewBeforeChange(ctx, func(v callerView) (err error) { subject, err = v.resolveRobot(subject); return err })
+	if err != nil {
+		return nil, err
+	}
+	if project, name, ok := policy.ProjectRobot(subject); ok && checkSubject(subject) == nil {
+		return a.removeProjectRobot(ctx, project, name, req.GetDryRun())
+	}
 	var retired bool
 	change, err := a.editPolicy(ctx, policyEdit{revision: req.Revision, dryRun: req.GetDryRun(), command: func(v callerView) (*metav1.ApplyPolicy, error) {
-		retired = v.rules().Robot(policy.KindRobot + req.GetName()).GetRetired()
-		return removeRobotCommand(v.rules().Policy(), req.GetName()), v.checkManages(policy.KindRobot + req.GetName())
+		retired = v.rules().Robot(subject).GetRetired()
+		return removeRobotCommand(v.rules().Policy(), req.GetName()), v.checkManages(subject)
 	}})
 	if err == nil && retired { // a retired robot is hidden from the diff
 		change.Changes = append(change.Changes, &adminv1.EntryChange{Section: policy.SectionRobots, Name: req.GetName(), Kind: removed})
@@ -126,32 +159,10 @@ func (a *accessService) RemoveRobot(ctx context.Context, req *adminv1.RemoveRobo
 	return &adminv1.RemoveRobotResponse{Change: change}, err
 }
 
-// removeRobotCommand returns the command that deletes a robot. Rules that apply only to the robot are removed. If only
-// the robot could move or delete a protected tag, then nobody can.
+// removeRobotCommand returns the command that deletes a robot of the access policy.
 func removeRobotCommand(now *metav1.Policy, name string) *metav1.ApplyPolicy {
-	others := func(principals []string) []string {
-		return filter(principals, func(s string) bool { return s != policy.KindRobot+name })
-	}
-	exempt := func(principals []string) []string {
-		if len(principals) > 0 && len(others(principals)) == 0 {
-			return []string{policy.Nobody}
-		}
-		return others(principals)
-	}
-	next := proto.CloneOf(now)
-	for _, g := range next.GetGroups() {
-		g.Members = others(g.GetMembers())
-	}
-	for _, r := range next.GetRules() {
-		r.Who = others(r.GetWho())
-	}
-	for _, p := range next.GetProtections() {
-		p.Move, p.Delete = exempt(p.GetMove()), exempt(p.GetDelete())
-	}
-	next.Rules = filter(next.GetRules(), func(r *metav1.Rule) bool { return len(r.GetWho()) > 0 })
-	next.Robots = filter(next.GetRobots(), func(r *metav1.Robot) bool { return r.GetName() != name })
 	return &metav1.ApplyPolicy{
-		Policy: next, ForgetRobots: []string{name},
+		Policy: policy.WithoutRobots(now, name), ForgetRobots: []string{name},
 		Sections: []string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots},
 	}
 }

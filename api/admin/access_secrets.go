@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -125,6 +126,8 @@ func (a *accessService) RevokeSecret(ctx context.Context, req *adminv1.RevokeSec
 			return invalid(metav1.Noun_NOUN_SECRET, "id: got %d bytes, expected the id that lists show, and not the secret", len(c.GetId()))
 		case c.GetSubject() == "" && c.GetId() != "":
 			c.Subject, err = v.subjectOfSecret(c.GetId())
+		default:
+			c.Subject, err = v.resolveRobot(c.GetSubject())
 		}
 		if err = cmp.Or(err, checkSubject(c.GetSubject())); err != nil {
 			return err
@@ -159,7 +162,10 @@ func (v callerView) subjectOfSecret(id string) (subject string, err error) {
 func (a *accessService) DisableSubject(ctx context.Context, req *adminv1.DisableSubjectRequest) (*adminv1.DisableSubjectResponse, error) {
 	subject := req.GetSubject()
 	out := &adminv1.DisableSubjectResponse{Warnings: a.logins().warnings()}
-	err := a.viewBeforeChange(ctx, func(v callerView) error {
+	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
+		if subject, err = v.resolveRobot(subject); err != nil {
+			return err
+		}
 		if req.GetEnable() && v.rules().Robot(subject).GetRetired() {
 			out.Warnings = append(out.Warnings, subject+" still cannot log in: it is not in the access rules")
 		}
@@ -209,9 +215,13 @@ func (a accounts) previewDisable(req *adminv1.DisableSubjectRequest, out *adminv
 		return nil
 	}
 	out.EndedTokens = int32(len(a.validSecrets(user)))
-	robots := namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool {
-		return slices.ContainsFunc(a.validSecrets(policy.KindRobot+r.GetName()), func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user })
-	})
+	out.Warnings = append(out.Warnings, a.soleAdminWarnings(user)...)
+	var robots []string
+	for _, subject := range slices.Sorted(maps.Keys(a.secrets)) {
+		if robot := a.rules.Robot(subject); robot != nil && slices.ContainsFunc(a.validSecrets(subject), func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user }) {
+			robots = append(robots, robot.GetName())
+		}
+	}
 	if len(robots) > 0 {
 		out.Warnings = append(out.Warnings, "robots with valid secrets that "+user+" created (`pontoon robot rotate NAME` revokes them): "+joinFirst(robots))
 	}

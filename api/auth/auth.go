@@ -84,6 +84,9 @@ type Config struct {
 	// default is 3 seconds and the maximum 1 minute.
 	Wait time.Duration
 
+	// Provision is called for each authenticated request, and may block. If it returns true, it has changed the sender's
+	// permissions, and they are checked again. It may be nil, and requires a Ledger.
+	Provision func(context.Context, policy.Identity) bool
 	// OnLogin is called with the result of each login: ok, failed, braked (throttled) or busy. It may be nil and must not
 	// block.
 	OnLogin func(result string)

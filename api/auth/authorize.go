@@ -135,6 +135,9 @@ func (a *Authenticator) authorizeLogin(r *http.Request, l *login, required []pol
 		err = a.checkLogin(r, l, required)
 	}
 	authenticated := err == nil || meta.KindOf(err) == metav1.Kind_KIND_DENIED
+	if authenticated && !l.stale && a.cfg.Provision != nil && a.cfg.Provision(r.Context(), l.Identity) {
+		err = a.checkLogin(r, l, required)
+	}
 	switch isCredentialCheck := l.secretHash != nil || l.idToken != nil; {
 	case isCredentialCheck && authenticated:
 		a.countLogin(loginOK)
@@ -191,6 +194,9 @@ func (a *Authenticator) evaluate(v *meta.View, r *http.Request, l *login, requir
 	l.stale, l.Judged, l.needsNewToken = v.Stale(), v.Index(), false
 	if err := cmp.Or(a.mapWorkload(access, l), l.findAccount(access), l.checkClusterVersion(access)); err != nil {
 		return err
+	}
+	if l.Method == methodRobot && l.secretHash != nil { // the robot of a project may log in without the project's name
+		l.Subject = cmp.Or(access.RobotWithSecret(strings.TrimPrefix(l.Subject, policy.KindRobot), l.Secret), l.Subject)
 	}
 	if l.Subject != policy.Anonymous {
 		l.Name = nameOf(l.Subject, access.Rules())

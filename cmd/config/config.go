@@ -57,6 +57,7 @@ type Config struct {
 	GC         GCConfig
 	Trash      TrashConfig
 	Pulls      PullsConfig
+	Projects   ProjectsConfig
 	Backup     BackupConfig
 	// BackupEncryption holds the section backup.encryption.
 	BackupEncryption BackupEncryptionConfig

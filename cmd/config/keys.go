@@ -31,6 +31,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, gcKeys(c)...)
 	table = append(table, trashKeys(c)...)
 	table = append(table, pullsKeys(c)...)
+	table = append(table, projectsKeys(c)...)
 	table = append(table, webhookKeys(c)...)
 	table = append(table, scanKeys(&c.Scan)...)
 	table = append(table, backupKeys(c)...)

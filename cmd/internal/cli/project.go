@@ -16,6 +16,11 @@ type browseClient = adminv1connect.BrowseServiceClient
 var browseService = newService(adminv1connect.NewBrowseServiceClient)
 
 func newProject(a *app) *cobra.Command {
+	return group("project", "Manage projects, their members and their immutable tags",
+		newProjectCreate(a), newProjectList(a), newProjectShow(a), newProjectUpdate(a), newProjectDelete(a), newProjectMember(a), newProjectImmutable(a))
+}
+
+func newProjectList(a *app) *cobra.Command {
 	var l listFlags
 	cmd := &cobra.Command{
 		Use: "list", Short: "List projects and their sizes",
@@ -35,12 +40,15 @@ func newProject(a *app) *cobra.Command {
 			return a.show(&adminv1.ListProjectsResponse{Projects: all}, func(w io.Writer) {
 				rows := make([][]string, 0, len(all))
 				for _, r := range all {
-					rows = append(rows, []string{r.GetName(), fmt.Sprint(r.GetRepositories()), fmt.Sprint(r.GetTags()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated())})
+					rows = append(rows, []string{
+						r.GetName(), fmt.Sprint(r.GetRepositories()), fmt.Sprint(r.GetTags()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated()),
+						orDash(r.GetVisibility()), orDash(r.GetDescription()),
+					})
 				}
-				a.writeTable(w, "PROJECT\tREPOSITORIES\tTAGS\tSIZE\tCREATED", rows)
+				a.writeTable(w, "PROJECT\tREPOSITORIES\tTAGS\tSIZE\tCREATED\tVISIBILITY\tDESCRIPTION", rows)
 			})
 		},
 	}
 	l.addTo(cmd, sizeSortOrders)
-	return group("project", "List projects", cmd)
+	return cmd
 }

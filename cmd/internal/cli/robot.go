@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -14,9 +15,24 @@ import (
 
 func newRobot(a *app) *cobra.Command {
 	return group("robot", "Manage robot accounts for CI and other automation",
-		newRobotCreate(a), newRobotRotate(a), newRobotList(a), newRobotRevoke(a), newRobotDelete(a),
-		newEnableOrDisable(a, policy.KindRobot, "disable", "Disable a robot account without revoking its secrets"),
-		newEnableOrDisable(a, policy.KindRobot, "enable", "Enable a disabled robot account"))
+		ofProjectRobot(newRobotCreate(a)), ofProjectRobot(newRobotRotate(a)), newRobotList(a), ofProjectRobot(newRobotRevoke(a)), ofProjectRobot(newRobotDelete(a)),
+		ofProjectRobot(newEnableOrDisable(a, policy.KindRobot, "disable", "Disable a robot account without revoking its secrets")),
+		ofProjectRobot(newEnableOrDisable(a, policy.KindRobot, "enable", "Enable a disabled robot account")))
+}
+
+// ofProjectRobot adds --project to a command whose first argument is a robot's name. The flag turns NAME into PROJECT/NAME.
+func ofProjectRobot(cmd *cobra.Command) *cobra.Command {
+	project, run := cmd.Flags().String("project", "", "the project that the robot account belongs to; the same as the name PROJECT/NAME"), cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := nonEmptyFlags("project")(cmd, args); err != nil {
+			return err
+		}
+		if name := robotName(optionalArg(args)); *project != "" && name != "" && name != "-" && secretID(name) == "" {
+			args[0] = *project + "/" + strings.TrimPrefix(name, *project+"/")
+		}
+		return run(cmd, args)
+	}
+	return cmd
 }
 
 // robotName removes the optional prefix "robot:" from a name.
@@ -26,13 +42,18 @@ func newRobotCreate(a *app) *cobra.Command {
 	req := &adminv1.CreateRobotRequest{}
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a robot account and print its secret",
-		Example: "  pontoon robot create ci --role developer --repositories 'team/**' --tags 'dev-*' > secret",
-		Args:    exactArgs(1), PreRunE: nonEmptyFlags("role", "repositories", "tags", "from"),
+		Long: "Create a robot account and print its secret.\n\n" +
+			"With --project, the robot account belongs to that project and logs in as PROJECT/NAME. Its role applies to the whole project\n" +
+			"unless you give --repositories, and `pontoon access apply` does not change it. Otherwise it is added to the access rules.",
+		Example: "  pontoon robot create ci --project team --role developer > secret\n" +
+			"  pontoon robot create ci --role developer --repositories 'team/**' --tags 'dev-*' > secret",
+		Args: exactArgs(1), PreRunE: nonEmptyFlags("role", "repositories", "tags", "from"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if (req.GetRole() == "") != (len(req.GetRepositories()) == 0) || req.GetRole() == "" && len(req.GetTags()) > 0 {
-				return usageErrorf(cmd, "--role and --repositories must be used together, and --tags requires both")
-			}
 			req.Name = robotName(args[0])
+			if hasScope := len(req.GetRepositories()) > 0 || strings.Contains(req.GetName(), "/"); req.GetRole() != "" && !hasScope ||
+				req.GetRole() == "" && len(req.GetRepositories())+len(req.GetTags()) > 0 {
+				return usageErrorf(cmd, "--role and --repositories must be used together, and --tags requires both; with --project, --role is enough")
+			}
 			res, err := call(cmd.Context(), a, accessService, accessClient.CreateRobot, req)
 			if err != nil {
 				return err
@@ -79,12 +100,13 @@ func newRobotRotate(a *app) *cobra.Command {
 }
 
 func newRobotList(a *app) *cobra.Command {
-	return &cobra.Command{
+	req := &adminv1.ListRobotsRequest{PageSize: pageSize}
+	cmd := &cobra.Command{
 		Use: "list", Short: "List robot accounts with the last use and expiry of their secrets",
 		Example: "  pontoon robot list\n  pontoon robot list -o json     # includes expired and revoked secrets",
-		Args:    exactArgs(0),
+		Args:    exactArgs(0), PreRunE: nonEmptyFlags("project"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := callPages(cmd.Context(), a, accessService, accessClient.ListRobots, &adminv1.ListRobotsRequest{PageSize: pageSize})
+			all, err := callPages(cmd.Context(), a, accessService, accessClient.ListRobots, req)
 			if err != nil {
 				return err
 			}
@@ -97,6 +119,8 @@ func newRobotList(a *app) *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().StringVar(&req.Project, "project", "", "list only the robot accounts that belong to this project")
+	return cmd
 }
 
 // robotRows returns a table row for each valid secret of a robot account, and always one for the newest secret.
@@ -146,10 +170,24 @@ func newRobotDelete(a *app) *cobra.Command {
 		Example: "  pontoon robot delete ci --dry-run\n  pontoon robot delete ci --yes",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.changeAccessRules(cmd, c, func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error) {
-				res, err := call(cmd.Context(), a, accessService, accessClient.RemoveRobot, &adminv1.RemoveRobotRequest{Name: robotName(args[0]), Revision: revision, DryRun: dryRun})
+			name := robotName(args[0])
+			send := func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error) {
+				res, err := call(cmd.Context(), a, accessService, accessClient.RemoveRobot, &adminv1.RemoveRobotRequest{Name: name, Revision: revision, DryRun: dryRun})
 				return res.GetChange(), err
-			})
+			}
+			preview, err := send(nil, true)
+			if err != nil {
+				return err
+			}
+			only := cmp.Or(preview.GetChanges()...)
+			if only.GetSection() != policy.SectionRobots || !strings.Contains(only.GetName(), "/") {
+				return a.changeAccessRules(cmd, c, send)
+			}
+			name = only.GetName() // a project's robot is not part of any revision of the access rules
+			return previewAndDelete(a, cmd, deleteFlags{c.Yes, c.Dry}, func(dryRun bool) (*adminv1.PolicyChange, error) { return send(nil, dryRun) },
+				func(w io.Writer, action string, _ *adminv1.PolicyChange) {
+					verb.Say(w, "%s robot %s with its secrets and roles", action, name)
+				})
 		},
 	}
 	c.Flags(cmd)

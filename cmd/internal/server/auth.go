@@ -16,6 +16,7 @@ func (r *registry) openAuth(context.Context) (err error) {
 	c := r.cfg.ForAuth(r.metrics, r.log)
 	c.Elsewhere = r.providers.Elsewhere
 	c.Ledger, c.NodeID, c.Keys = r.ledger, r.node.ID(), r.trust.TokenKeys
+	c.Provision = r.personalProjects()
 	if r.auth, err = auth.New(c); err != nil {
 		return err
 	}

@@ -1,0 +1,24 @@
+package config
+
+import "github.com/pontoon-registry/pontoon/meta/policy"
+
+// ProjectsConfig holds the projects section.
+type ProjectsConfig struct {
+	// Creators lists the users who may create projects, in addition to registry-wide admins.
+	Creators []string
+	// Personal gives each user a project at their next login.
+	Personal bool
+}
+
+func projectsKeys(c *Config) []key {
+	return []key{
+		{path: "projects.creators", into: list{&c.Projects.Creators, func(s string) string {
+			if policy.CheckCreator(s) != nil {
+				return "everybody, user:NAME, group:NAME or login:SOURCE"
+			}
+			return ""
+		}}, doc: "Users who may create projects in addition to registry-wide admins: everybody, group:NAME, user:NAME or login:SOURCE. The creator becomes the project's admin."},
+		{path: "projects.personal", into: flag{&c.Projects.Personal}, def: "false",
+			doc: "Gives each user a private project, named after the user, at their next login."},
+	}
+}

@@ -1,0 +1,28 @@
+package server
+
+import (
+	"context"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+// personalProjects returns the function that gives a user a personal project at login, or nil if that is turned off. A failure
+// does not fail the login.
+func (r *registry) personalProjects() func(context.Context, policy.Identity) bool {
+	if !r.cfg.Projects.Personal || !r.cfg.Auth.Login() {
+		return nil
+	}
+	if err := r.cfg.NoTokens(); err != nil {
+		r.log.Warn("projects.personal has no effect on this node", "error", err)
+		return nil
+	}
+	projects := admin.NewPersonalProjects(admin.Config{Ledger: r.ledger, Audit: r.audit, Users: func() []string { return r.auth.Users() }})
+	return func(ctx context.Context, id policy.Identity) bool {
+		changed, err := projects.Ensure(ctx, id)
+		if err != nil {
+			r.log.Warn("a personal project could not be created; a later login tries again", "error", err)
+		}
+		return changed
+	}
+}
