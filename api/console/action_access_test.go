@@ -53,7 +53,7 @@ func TestNewRobotCanPushAndSecretIsShownOnce(t *testing.T) {
 	d := newActionFixture(t)
 	f := d.newRobot("name", "ci", "description", "nightly builds")
 	made := d.submit(f)
-	made.has("docker login " + d.server.Listener.Addr().String() + " -u ci")
+	made.has("docker login " + d.server.Listener.Addr().String() + " -u shop/ci")
 	d.wantAccess("ci", made.secret(), policy.Push, true)
 	d.wantAccess("ci", made.secret(), policy.Delete, false)
 
@@ -121,9 +121,9 @@ func TestStaleDeleteFormKeepsRecreatedRobot(t *testing.T) {
 	d := newActionFixture(t)
 	first := d.submit(d.newRobot("name", "ci")).secret()
 	preview := d.click(d.get("/ui/robots/secrets?name=ci"), "Delete robot account")
-	preview.has("rules: robot-ci removed")
+	preview.has("robots: shop/ci removed")
 	d.grant("user:ben", "viewer", "bank/**") // An unrelated policy change must not block the deletion.
-	d.submit(preview.form("remove")).has("Deleted the robot account ci")
+	d.submit(preview.form("remove")).has("Deleted the robot account shop/ci")
 	d.wantAccess("ci", first, policy.Push, false)
 	d.submit(preview.form("remove")).has("may already have been deleted")
 	second := d.submit(d.newRobot("name", "ci")).secret()
@@ -212,9 +212,9 @@ func TestProjectAdminCannotRemoveClusterProtection(t *testing.T) {
 	preview := d.get("/ui/protect/lift?name=releases")
 	preview.has("Only such an admin can remove it")
 	preview.offersNo("lift")
-	seen := (&removeProtectionPage{Protection: d.rules().GetProtections()[0]}).Fingerprint()
+	seen := (&removeProtectionPage{Protection: protectionRow{Protection: d.rules().GetProtections()[0]}}).Fingerprint()
 	d.post(preview.url, url.Values{"seen": {seen}}).has("Only such an admin can remove it")
-	d.submit(d.get("/ui/protect?repository=shop/**").form("protect", "tags", "prod")).lists("releases", "shop/**:prod")
+	d.submit(d.get("/ui/protect?repository=shop/**").form("protect", "tags", "prod")).lists("prod", "releases")
 }
 
 func TestUnfreezeEndsOnlyDisplayedFreeze(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -30,7 +29,7 @@ func (s scope) touches(patterns []string) bool {
 func (c *Console) showProtections(v *visit) error {
 	pageScope, tag := scope(v.query("repository")), v.query("tag")
 	return c.renderProtections(v, url.Values{
-		"repository": {pageScope.Text()}, "repositories": {pageScope.Text()}, "tags": {tag}, "move": {"on"}, "delete": {"on"},
+		"repository": {pageScope.Text()}, "repositories": {pageScope.Text()}, "tags": {tag}, "move": {"on"}, "delete": {"on"}, "project": {v.query("project")},
 	}, nil)
 }
 
@@ -40,28 +39,43 @@ func (c *Console) renderProtections(v *visit, form url.Values, cause error) erro
 		return err
 	}
 	pageScope := scope(form.Get("repository"))
+	var rows []protectionRow
+	if project := policy.OnlyProject([]string{pageScope.Pattern()}); project != "" {
+		if rows, _, err = c.projectProtections(v, project); err != nil && !isRejection(err) {
+			return err
+		}
+	}
+	for _, p := range current.GetPolicy().GetProtections() {
+		rows = append(rows, protectionRow{Protection: p})
+	}
 	p := struct {
 		Scope       scope
-		Rows        []*metav1.Protection
+		Rows        []protectionRow
 		Fields      formFields
 		Problem     *problem
 		Permissions verbs
+		Project     string
 	}{
-		pageScope, slices.DeleteFunc(current.GetPolicy().GetProtections(), func(p *metav1.Protection) bool { return !pageScope.touches(p.GetRepositories()) }),
+		pageScope, slices.DeleteFunc(rows, func(p protectionRow) bool { return !pageScope.touches(p.GetRepositories()) }),
 		filled(form,
 			formField{Name: "repositories", Key: "repositories", Required: true}, formField{Name: "tags", Key: "tags", Required: true},
 			formField{Name: "except_tags", Key: "except"},
 			formField{Name: "move", Key: "move", Kind: "check"}, formField{Name: "delete", Key: "delete", Kind: "check"},
 			formField{Name: "name", Key: "protection"}),
-		v.problem(cause), c.verbsOn(v, pageScope.Text()),
+		v.problem(cause), c.verbsOn(v, pageScope.Text()), form.Get("project"),
 	}
 	return v.renderAs(statusOfForm(p.Problem), "action_protect", p)
 }
 
-// editProtection replaces the named protection with the result of edit. Nil stands for no protection, in both the
-// argument and the result. The update is conditional on the revision that was read, so concurrent changes are not lost.
-// It returns nil if nothing would change.
-func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*metav1.Protection) (*metav1.Protection, error)) (*adminv1.PolicyChange, error) {
+// protectionEdit returns the replacement of a protection. Nil stands for no protection, in both the argument and the result.
+type protectionEdit func(*metav1.Protection) (*metav1.Protection, error)
+
+// editProtection replaces the named protection of a project, or of the access policy if project is empty. The update of the
+// policy is conditional on the revision that was read, so concurrent changes are not lost. It returns nil if nothing would change.
+func (c *Console) editProtection(v *visit, project, name string, dryRun bool, edit protectionEdit) (*adminv1.PolicyChange, error) {
+	if project != "" {
+		return c.editProjectProtection(v, project, name, dryRun, edit)
+	}
 	for try := 1; ; try++ {
 		current, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
 		if err != nil {
@@ -102,7 +116,6 @@ func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*
 
 func parseProtection(v *visit) *metav1.Protection {
 	p := &metav1.Protection{Repositories: splitList(v.form("repositories")), Tags: splitList(v.form("tags")), ExceptTags: splitList(v.form("except_tags"))}
-	p.Name = cmp.Or(v.form("name"), shorten(strings.Join(p.GetRepositories(), ",")+":"+strings.Join(p.GetTags(), ","), maxGeneratedName))
 	if v.form("move") != "" {
 		p.Move = []string{policy.Nobody}
 	}
@@ -117,8 +130,10 @@ func (c *Console) protect(v *visit) error {
 		return c.renderProtections(v, v.r.PostForm, err)
 	}
 	next, taken := parseProtection(v), badRequest("act.protect.taken")
+	project := c.selfServiceProject(v, next.GetRepositories())
+	next.Name = cmp.Or(v.form("name"), generatedName(project, next))
 	var isTaken bool
-	change, err := c.editProtection(v, next.GetName(), false, func(previous *metav1.Protection) (*metav1.Protection, error) {
+	change, err := c.editProtection(v, project, next.GetName(), false, func(previous *metav1.Protection) (*metav1.Protection, error) {
 		if isTaken = previous != nil && !proto.Equal(previous, next); isTaken {
 			return nil, taken
 		}
@@ -135,12 +150,12 @@ func (c *Console) protect(v *visit) error {
 	case len(warnings) > 0:
 		flash.Tone, flash.Key, flash.Args = warn, "act.protect.warned", append(flash.Args, warnings[0])
 	}
-	return v.redirectWith(link("/ui/protect", "repository", v.form("repository")), flash)
+	return v.redirectWith(link("/ui/protect", "repository", v.form("repository"), "project", v.form("project")), flash)
 }
 
 type removeProtectionPage struct {
 	Scope      scope
-	Protection *metav1.Protection
+	Protection protectionRow
 	Change     *adminv1.PolicyChange
 }
 
@@ -152,7 +167,7 @@ func (p *removeProtectionPage) Fingerprint() string {
 
 // BackURL returns the URL of the list that the visitor came from.
 func (p *removeProtectionPage) BackURL() string {
-	return link("/ui/protect", "repository", p.Scope.Text())
+	return link("/ui/protect", "repository", p.Scope.Text(), "project", p.Protection.Project)
 }
 
 // removeProtection previews the removal of a protection if seen is empty, and otherwise removes it if its fingerprint is
@@ -160,8 +175,9 @@ func (p *removeProtectionPage) BackURL() string {
 // cleanInput trims.
 func (c *Console) removeProtection(v *visit, seen string) (err error) {
 	p, name := &removeProtectionPage{Scope: scope(v.query("repository"))}, v.r.URL.Query().Get("name")
-	p.Change, err = c.editProtection(v, name, seen == "", func(previous *metav1.Protection) (*metav1.Protection, error) {
-		if p.Protection = previous; seen != "" && seen != p.Fingerprint() {
+	p.Protection.Project = v.query("project")
+	p.Change, err = c.editProtection(v, p.Protection.Project, name, seen == "", func(previous *metav1.Protection) (*metav1.Protection, error) {
+		if p.Protection.Protection = previous; seen != "" && seen != p.Fingerprint() {
 			return previous, nil
 		}
 		return nil, nil
@@ -169,10 +185,10 @@ func (c *Console) removeProtection(v *visit, seen string) (err error) {
 	switch {
 	case err != nil:
 		return err
-	case p.Protection == nil:
+	case p.Protection.Protection == nil:
 		return v.redirectWith(p.BackURL(), notice{Tone: info, Key: "act.lift.already", Args: []string{name}})
 	case p.Change == nil:
-		return v.redirectWith(link("/ui/protect/lift", "repository", p.Scope.Text(), "name", name), notice{Tone: warn, Key: "act.changed"})
+		return v.redirectWith(p.Protection.RemoveURL(p.Scope), notice{Tone: warn, Key: "act.changed"})
 	case len(p.Change.GetChanges()) == 0: // the API ignores protections that the visitor does not administer
 		return v.renderAs(http.StatusForbidden, "action_protect_remove", p)
 	case seen == "":

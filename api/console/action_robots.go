@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -39,7 +40,7 @@ func robotRowsOf(robots []*adminv1.Robot, p *metav1.Policy) (rows []robotRow) {
 		for _, g := range p.GetGroups() {
 			names[policy.KindGroup+g.GetName()] = slices.Contains(g.GetMembers(), subject)
 		}
-		row := robotRow{Robot: robot}
+		row := robotRow{robot, robot.GetProjectRules()}
 		for _, rule := range p.GetRules() {
 			if slices.ContainsFunc(rule.GetWho(), func(member string) bool { return names[member] }) {
 				row.Rules = append(row.Rules, rule)
@@ -50,23 +51,48 @@ func robotRowsOf(robots []*adminv1.Robot, p *metav1.Policy) (rows []robotRow) {
 	return rows
 }
 
+// robotTable is the data of the template frame.robots.
+type robotTable struct {
+	Rows         []robotRow
+	RulesProblem *problem
+	Pager        pager
+}
+
+// robotList lists the robots of a project or, outside a project, all that the visitor may see.
+func (c *Console) robotList(v *visit, at place) (*page, error) {
+	list, err := invoke(v, c.api.Access.ListRobots, &adminv1.ListRobotsRequest{Project: at.Name(), PageSize: listRows, PageToken: v.query("page")})
+	if err != nil {
+		return nil, err
+	}
+	rules, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
+	return &page{
+		Title: v.text("nav.robots"), Help: tr("act.robots.text"),
+		Actions: []action{{
+			Key: "act.robot.new", ID: "new-robot", Icon: "plus", Primary: true, Hidden: at.readOnly(),
+			Href: link("/ui/robots/new", "project", at.Name(), "repositories", v.query("repositories")),
+		}},
+		Body: []element{partOf("robots", robotTable{robotRowsOf(list.GetRobots(), rules.GetPolicy()), v.problem(err), pagerOf(v, "", list.GetNextPageToken())})},
+	}, nil
+}
+
 func (c *Console) showRobots(v *visit) error {
-	list, err := invoke(v, c.api.Access.ListRobots, &adminv1.ListRobotsRequest{PageSize: listRows, PageToken: v.query("page")})
+	p, err := c.robotList(v, place{Permissions: c.verbsOn(v, "")})
 	if err != nil {
 		return err
 	}
-	rules, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
-	return v.render("action_robots", struct {
-		Rows         []robotRow
-		RulesProblem *problem
-		Pager        pager
-		Permissions  verbs
-		NewURL       string
-	}{
-		robotRowsOf(list.GetRobots(), rules.GetPolicy()), v.problem(err), pagerOf(v, "", list.GetNextPageToken()), c.verbsOn(v, ""),
-		link("/ui/robots/new", "repositories", v.query("repositories")),
-	})
+	return p.render(v, place{}, nil)
 }
+
+// robotsURL returns the list that a robot belongs to. name is NAME or PROJECT/NAME.
+func robotsURL(name string) string {
+	if project, _, ok := strings.Cut(name, "/"); ok && policy.CheckProjectName(project) == nil {
+		return projectsPath + project + "/robots"
+	}
+	return "/ui/robots"
+}
+
+// ListURL returns the list that the robot belongs to.
+func (r robotRow) ListURL() string { return robotsURL(r.GetName()) }
 
 // findRobot returns nil if the robot does not exist or the visitor cannot see it.
 func (c *Console) findRobot(v *visit, name string) (*adminv1.Robot, error) {
@@ -82,6 +108,9 @@ func (c *Console) findRobot(v *visit, name string) (*adminv1.Robot, error) {
 
 func (c *Console) showNewRobot(v *visit) error {
 	form := url.Values{"role": {"developer"}, "repositories": {v.query("repositories")}, "lifetime": {"never"}}
+	if project := v.query("project"); project != "" {
+		form["project"], form["repositories"] = []string{project}, []string{policy.ProjectPattern(project)}
+	}
 	return c.renderNewRobot(v, form, nil)
 }
 
@@ -90,6 +119,7 @@ func (c *Console) renderNewRobot(v *visit, form url.Values, cause error) error {
 		Fields, AdvancedFields formFields
 		Problem                *problem
 		Permissions            verbs
+		Project, ListURL       string
 	}{
 		filled(form,
 			formField{Name: "name", Key: "robot", Required: true},
@@ -98,7 +128,7 @@ func (c *Console) renderNewRobot(v *visit, form url.Values, cause error) error {
 			formField{Name: "repositories", Key: "repositories", Required: true},
 			lifetimeField()),
 		filled(form, formField{Name: "tags", Key: "robot_tags"}, formField{Name: "from", Key: "from"}),
-		v.problem(cause), c.verbsOn(v, ""),
+		v.problem(cause), c.verbsOn(v, ""), form.Get("project"), robotsURL(form.Get("project") + "/"),
 	}
 	return v.renderAs(statusOfForm(p.Problem), "action_robots_new", p)
 }
@@ -111,12 +141,13 @@ func (c *Console) createRobot(v *visit) error {
 	if err != nil {
 		return err
 	}
+	name := c.nameOfNewRobot(v)
 	res, err := invoke(v, c.api.Access.CreateRobot, &adminv1.CreateRobotRequest{
-		Name: v.form("name"), Description: v.form("description"), Role: v.form("role"), Lifetime: lifetime,
+		Name: name, Description: v.form("description"), Role: v.form("role"), Lifetime: lifetime,
 		Repositories: splitList(v.form("repositories")), Tags: splitList(v.form("tags")), From: splitList(v.form("from")),
 	})
 	if hasCode(err, connect.CodeAborted) { // possibly created by this form, if the response was lost
-		if robot, _ := c.findRobot(v, v.form("name")); robot != nil {
+		if robot, _ := c.findRobot(v, name); robot != nil {
 			return v.redirectWith(link("/ui/robots/secrets", "name", robot.GetName()), notice{Tone: warn, Key: "act.robot.exists", Args: []string{robot.GetName()}})
 		}
 	}
@@ -127,6 +158,21 @@ func (c *Console) createRobot(v *visit) error {
 		return err
 	}
 	return c.showSecret(v, res.GetIssued())
+}
+
+// nameOfNewRobot returns PROJECT/NAME for a robot that is created on a project's tab, or by a project's admin for that project.
+func (c *Console) nameOfNewRobot(v *visit) string {
+	name, project := v.form("name"), v.form("project")
+	switch {
+	case project != "" && !c.projectOptions(v).GetSupported():
+		project = ""
+	case project == "" && !strings.Contains(name, "/"):
+		project = c.selfServiceProject(v, splitList(v.form("repositories")))
+	}
+	if project == "" {
+		return name
+	}
+	return project + "/" + strings.TrimPrefix(name, project+"/")
 }
 
 func (c *Console) showRobot(v *visit) error {
@@ -191,6 +237,9 @@ type robotRemovalPage struct {
 	Change      *adminv1.PolicyChange
 }
 
+// ListURL returns the list that the robot belongs to.
+func (p robotRemovalPage) ListURL() string { return robotsURL(p.Name) }
+
 // FormatChange formats a change as `pontoon access apply` does.
 func (robotRemovalPage) FormatChange(c *adminv1.EntryChange) string {
 	return c.GetSection() + ": " + c.GetName() + " " + c.GetKind()
@@ -209,11 +258,11 @@ func (c *Console) robotRemoval(v *visit, name string, then func(robotRemovalPage
 	if robot == nil {
 		return robotGone(v, name)
 	}
-	res, err := invoke(v, c.api.Access.RemoveRobot, &adminv1.RemoveRobotRequest{Name: name, DryRun: true})
+	res, err := invoke(v, c.api.Access.RemoveRobot, &adminv1.RemoveRobotRequest{Name: robot.GetName(), DryRun: true})
 	if err != nil {
 		return err
 	}
-	p := robotRemovalPage{Name: name, Change: res.GetChange()}
+	p := robotRemovalPage{Name: robot.GetName(), Change: res.GetChange()}
 	shown := []any{lastSecret(robot.GetSecrets()).GetId()} // distinguishes a new robot with the same name
 	for _, change := range p.Change.GetChanges() {
 		shown = append(shown, p.FormatChange(change))
@@ -234,6 +283,6 @@ func (c *Console) removeRobot(v *visit) error {
 		if err != nil {
 			return err
 		}
-		return v.redirectWith("/ui/robots", notice{Tone: good, Key: "act.robot.removed", Args: []string{p.Name}})
+		return v.redirectWith(p.ListURL(), notice{Tone: good, Key: "act.robot.removed", Args: []string{p.Name}})
 	})
 }
