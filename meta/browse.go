@@ -195,6 +195,7 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 	if read > q.sortLimit() {
 		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to total: select one project", q.sortLimit())
 	}
+	b.addEmptyProjects(sums, only)
 	if only != "" && sums[only] == nil && b.ListsAll(only) {
 		sums[only] = &metav1.Usage{} // the project may still have a quota or trash
 	}

@@ -18,7 +18,7 @@ var features = []feature{
 	// Lifecycle of content.
 	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature,
 	// Access control.
-	accessFeature, accountFeature, sessionFeature,
+	accessFeature, accountFeature, sessionFeature, projectFeature,
 	// Other systems.
 	webhookFeature, remoteFeature, proxyFeature, upstreamFeature, mirrorFeature, mirrorUploadFeature, adoptionFeature,
 	// Signatures and vulnerabilities.

@@ -52,6 +52,7 @@
 //	quota       project quotas
 //	usage       pull counts, daily statistics, space reports
 //	admission   enforcement of admission rules on tag moves and pulls
+//	project     projects, their members, robots and protections
 //	signature   signature verification results, revocations, signature policies
 //	scan        vulnerability reports, exemptions, vulnerability policies
 //	event       the event log, which feeds the audit log, and its consumers

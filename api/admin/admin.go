@@ -90,6 +90,8 @@ type Config struct {
 	NoDelete bool
 	// ReadOnly, if set, is the error with which this node rejects every change to images.
 	ReadOnly error
+	// ProjectCreators lists the principals that may create projects in addition to the admins of **.
+	ProjectCreators []string
 	// NoACME means that this node does not request certificates by ACME.
 	NoACME bool
 	// Lifecycle holds the dependencies of the trash and of retention.

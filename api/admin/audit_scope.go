@@ -43,7 +43,13 @@ func (s *auditScope) includes(r *auditv1.Record) (bool, error) {
 	action, repositories := r.GetAction(), r.GetRepository()
 	noun, _, _ := strings.Cut(action, ".")
 	subject, _, _ := strings.Cut(r.GetSubject(), " ")
+	project, _, nested := strings.Cut(repositories, "/")
+	if owner, _, ok := policy.ProjectRobot(subject); ok && repositories == "" && (noun == "secret" || noun == "account") {
+		project, nested, repositories = owner, true, policy.ProjectPattern(owner)
+	}
 	switch {
+	case nested && r.GetTimestamp().AsTime().UnixNano() < s.Access().ProjectStart(project): // an earlier use of the name
+		return false, nil
 	case repositories != "" && r.GetOutcome() == "accepted" && (noun == "freeze" || noun == "retention" || noun == "quota"):
 		return s.reviewed.overlaps([]string{repositories}), nil // includes wider patterns, such as a scheduled run
 	case repositories != "":

@@ -35,6 +35,7 @@ func (b browseService) ListProjects(ctx context.Context, req *adminv1.ListProjec
 				Repositories: it.GetRepositories(), Bytes: it.GetBytes(), Manifests: it.GetManifests(), Tags: it.GetTags(),
 				LastPushed: timestampOf(it.GetLastPush()), Pulls: it.GetPulls(),
 			}
+			v.describeProject(p)
 			if browser.ListsAll(it.Name) {
 				standing, readErr := v.Quotas().Of(it.Name)
 				p.Quota, err = projectQuotaOf(standing), cmp.Or(err, readErr)

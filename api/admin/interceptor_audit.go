@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -127,6 +128,10 @@ func changedRepositories(request any) string {
 		return q.GetRule().GetRepositories()
 	case *adminv1.ApplyRetentionRequest:
 		return q.GetPlan().GetRepositories()
+	case interface{ GetProject() string }:
+		if policy.CheckProjectName(q.GetProject()) == nil {
+			return policy.ProjectPattern(q.GetProject())
+		}
 	}
 	return ""
 }

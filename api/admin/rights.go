@@ -32,6 +32,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
 		serve(adminv1connect.NewMinAgeServiceHandler)(minAgeService{c.Ledger}),
+		serve(adminv1connect.NewProjectServiceHandler)(newProjectService(c)),
 		serve(adminv1connect.NewProxyServiceHandler)(proxyService{c.Ledger, c.Fetcher}),
 		serve(adminv1connect.NewQuotaServiceHandler)(quotaService{c.Ledger}),
 		serve(adminv1connect.NewRemoteServiceHandler)(newRemoteService(c)),
@@ -197,6 +198,19 @@ var methods = map[string]method{
 
 	adminv1connect.PinServiceListPinsProcedure: onNamed(policy.List),
 	adminv1connect.PinServiceSetPinProcedure:   onNamed(policy.Pin).auditEvent(metav1.Action_ACTION_PIN),
+
+	adminv1connect.ProjectServiceGetProjectOptionsProcedure:       onOwn(),
+	adminv1connect.ProjectServiceCreateProjectProcedure:           onOwn().auditEvent(metav1.Action_ACTION_CREATE_PROJECT),
+	adminv1connect.ProjectServiceGetProjectProcedure:              onOwn(),
+	adminv1connect.ProjectServiceUpdateProjectProcedure:           onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_PROJECT),
+	adminv1connect.ProjectServiceDeleteProjectProcedure:           onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_DELETE_PROJECT),
+	adminv1connect.ProjectServiceListProjectMembersProcedure:      onNamed(policy.Review),
+	adminv1connect.ProjectServiceSetProjectMemberProcedure:        onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_MEMBER),
+	adminv1connect.ProjectServiceRemoveProjectMemberProcedure:     onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_MEMBER),
+	adminv1connect.ProjectServiceSetProjectRobotProcedure:         onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_ROBOT),
+	adminv1connect.ProjectServiceListProjectProtectionsProcedure:  onNamed(policy.Review),
+	adminv1connect.ProjectServiceSetProjectProtectionProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_PROTECTION),
+	adminv1connect.ProjectServiceRemoveProjectProtectionProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_PROTECTION),
 
 	adminv1connect.AccessServiceGetPolicyProcedure:      onNamed(policy.Review),
 	adminv1connect.AccessServiceListRevisionsProcedure:  onNamed(policy.Review),

@@ -22,6 +22,7 @@ type projectsPage struct {
 	// Results is nil without a search.
 	Results     *repositoryList
 	PushCommand string
+	MayCreate   bool
 }
 
 func (c *Console) projects(v *visit) error {
@@ -39,7 +40,7 @@ func (c *Console) projects(v *visit) error {
 	if len(page.Projects) == 0 && page.Results == nil && v.user.CanLogIn && v.user.Name == "" {
 		return v.redirect(v.loginLink())
 	}
-	page.PushCommand = c.pushCommand(v, "PROJECT/NAME")
+	page.PushCommand, page.MayCreate = c.pushCommand(v, "PROJECT/NAME"), c.projectOptions(v).GetMayCreate()
 	return v.render("browse_projects", page)
 }
 
