@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -35,6 +36,22 @@ func (v *View) Manifests(repository string, after Digest, n int) (rows []Manifes
 		it.Digest, _ = cutDigest(rest)
 		return it, v.decode(rest, value, it.Manifest)
 	})
+}
+
+// HasLostLayer reports whether a manifest, or a manifest that it lists, references a lost blob. It reads at most 1,000
+// manifests.
+func (v *View) HasLostLayer(repository string, d Digest) (bool, error) {
+	const maxManifests = 1000
+	for queue, read := []Digest{d}, 0; len(queue) > 0 && read < maxManifests; queue, read = queue[1:], read+1 {
+		row := v.manifest(repository, queue[0])
+		if slices.ContainsFunc(row.GetBlobs(), func(blob []byte) bool { return v.blob(Digest(blob)).GetLost() }) {
+			return true, v.err
+		}
+		for _, child := range row.GetChildren()[:min(len(row.GetChildren()), maxManifests-len(queue))] {
+			queue = append(queue, Digest(child))
+		}
+	}
+	return false, v.err
 }
 
 // ManifestBody returns the body of a manifest of at most 64 KiB. For a larger manifest it returns KIND_UNKNOWN: that body

@@ -1,6 +1,7 @@
 package oci
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -117,6 +118,11 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 				return lostManifest(info.digest, err)
 			}
 		}
+		if head && c.skipsExistingImages() && !c.mayFetch() && c.mayPush() {
+			if lost, err := v.HasLostLayer(c.name, info.digest); err != nil || lost {
+				return cmp.Or[error](err, unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: one of its layers is lost; push the image again", info.digest))
+			}
+		}
 		if info.policy, err = c.evaluatePolicy(v, info.digest, nil); err != nil {
 			return err
 		}
@@ -137,6 +143,13 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 		return err
 	})
 	return info, err
+}
+
+// skipsExistingImages reports whether the client uploads nothing if a HEAD finds the manifest, so that its push would not
+// repair a lost layer (BLOB-7). That is true of go-containerregistry, and therefore of crane, kaniko and ko. Other clients
+// still find the manifest, because a runtime that already has the layer can start the image.
+func (c *call) skipsExistingImages() bool {
+	return strings.Contains(c.r.UserAgent(), "go-containerregistry")
 }
 
 // readManifest reads the body of a large manifest from the store.

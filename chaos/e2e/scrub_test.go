@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/chaos/internal/clienttools"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
@@ -93,6 +94,24 @@ func TestTheScrubFindsChangedBytesAndAPushHealsThem(t *testing.T) {
 	b.Restart()
 	n.WaitForOutput("no damage remains", "storage", "scrub", "--wait")
 	expectOutput(t, n, "storage status", 0, "one pass every 3s", "oldest check")
+}
+
+func TestRepeatingAPushWithCraneHealsALostLayer(t *testing.T) {
+	t.Parallel()
+	const size = 300_007
+	b := harness.NewBucket(t)
+	n := harness.NewCluster(t, b, harness.Options{NoBalancer: true}).Nodes[0]
+	crane := clienttools.NewCrane(t, n.Addr)
+	image := clienttools.NewLayout(t)
+	layer := image.Put("application/vnd.oci.image.layer.v1.tar", harness.RandomBytes("layer", size))
+	image.SetRoot(image.PutImage("amd64", []harness.Descriptor{layer}, []string{layer.Digest}))
+	harness.Must(t, crane.Push(t.Context(), image, "team/app:v1"))
+	changeBytes(t, b, size)
+	expectOutput(t, n, "storage scrub --wait", 1, "affects  team/app:v1")
+	harness.Must(t, harness.NewClient(n.URL()).Check(t.Context(), http.StatusOK, http.MethodHead, "/v2/team/app/manifests/v1"))
+
+	harness.Must(t, crane.Push(t.Context(), image, "team/app:v1"))
+	clienttools.ExpectPull(t, crane, "team/app:v1", image)
 }
 
 func TestTheScrubRepairsBothStoresAndRefillsAnEmptiedBucket(t *testing.T) {
