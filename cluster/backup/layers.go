@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -216,25 +216,23 @@ func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, storeName
 // readLayer reads a whole layer. It returns the problem with its content as defect, or an error if the layer could not be
 // checked.
 func readLayer(ctx context.Context, store blobs.Store, l Layer, read func(n int64)) (defect, err error) {
-	r, err := store.Open(ctx, l.GetKey(), 0, l.GetSize())
-	if errors.Is(err, blobs.ErrNotFound) {
-		return errLayerMissing, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = r.Close() }() // read-only, so the error does not matter
-	sum := digest.Digest(l.Digest.String()).Verifier()
-	_, err = io.Copy(sum, readerFunc(func(p []byte) (int, error) {
-		n, err := r.Read(p)
-		read(int64(n))
-		return n, err
-	}))
+	err = paced.NewReader(0).Copy(ctx, byteCounter(read), store, paced.Layer{Key: l.GetKey(), Digest: l.Digest.String(), Size: l.GetSize()})
+	var mismatch *paced.MismatchError
 	switch {
-	case errors.Is(err, blobs.ErrCorrupt), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, blobs.ErrNotFound):
-		return err, nil
-	case err == nil && !sum.Verified():
+	case errors.Is(err, blobs.ErrNotFound):
+		return errLayerMissing, nil
+	case errors.As(err, &mismatch):
 		return errLayerAltered, nil
+	case errors.Is(err, blobs.ErrCorrupt), errors.Is(err, io.ErrUnexpectedEOF):
+		return err, nil
 	}
 	return nil, err
+}
+
+// byteCounter is a writer that discards its input and reports the size.
+type byteCounter func(n int64)
+
+func (count byteCounter) Write(p []byte) (int, error) {
+	count(int64(len(p)))
+	return len(p), nil
 }
