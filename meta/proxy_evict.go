@@ -93,7 +93,7 @@ type FetchedImage struct {
 	Used, Unsure int64
 	// Blobs maps each blob that the image needs to its size in bytes.
 	Blobs map[Digest]int64
-	// Kept is true if a pin, a tag protection or a freeze prevents eviction, or if the image stands in for one that has not
+	// Kept is true if a pin, a tag protection or a freeze prevents eviction, or if the image is served instead of one that has not
 	// reached the minimum age.
 	Kept bool
 }

@@ -2,6 +2,8 @@ package perf
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,24 +13,28 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestMeasurePushesWithAReplica compares the p99 latency of image pushes to a cluster that copies them to a replica, and to a
-// cluster without a replica. Pushes arrive at a fixed rate. The clusters alternate, and the ratio is the median over the rounds.
-// The replica's S3 server shares the machine, so its CPU time counts against the pushes.
+// newDistantBucket starts an S3 server that uses only idle CPU time. It represents a store on other machines.
+func newDistantBucket(t *testing.T) *harness.Bucket {
+	program := filepath.Join(t.TempDir(), "versitygw")
+	harness.Must(t, os.WriteFile(program, []byte("#!/bin/sh\nexec chrt --idle 0 \"$SERVER\" \"$@\"\n"), 0o755))
+	return harness.NewBucketOn(t, program, "SERVER="+harness.RequireProgram(t, "versitygw"))
+}
+
+// TestMeasurePushesWithAReplica compares the p99 latency of image pushes without a replica, while they are copied to a replica,
+// and while the scrub also verifies both stores at its default limits. Pushes arrive at a fixed rate. The scenarios alternate
+// in short rounds, so that they see the same noise. The baseline is measured twice, to show how much of that noise remains.
 func TestMeasurePushesWithAReplica(t *testing.T) {
 	if !selected(t) {
 		return
 	}
-	const rounds, interval, layerSize, limit = 7, 50 * time.Millisecond, 256 << 10, 1.2
-	during := max(time.Second, time.Duration(float64(15*time.Second)**benchScale))
+	const round, interval, layerSize, limit = 3 * time.Second, 50 * time.Millisecond, 256 << 10, 1.2
 	without := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true})
-	with := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: "replica:\n" + harness.NewBucket(t).YAML()})
+	with := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: "replica:\n" + newDistantBucket(t).YAML()})
 	var images atomic.Int64
-	p99 := func(d *harness.Cluster) time.Duration {
-		with.Nodes[0].MustCLI("storage", "status", "--wait", "100s") // No round pays for the copies of the previous one.
+	push := func(d *harness.Cluster, interval, during time.Duration) (took []time.Duration) {
 		client := harness.NewClient(d.URL())
 		defer client.HTTP.CloseIdleConnections()
 		var mu sync.Mutex // guards took
-		var took []time.Duration
 		paced(interval, during, func(int) {
 			tag := fmt.Sprint("v", images.Add(1))
 			layer, began := harness.RandomBytes(tag, layerSize), time.Now()
@@ -39,14 +45,32 @@ func TestMeasurePushesWithAReplica(t *testing.T) {
 			defer mu.Unlock()
 			took = append(took, time.Since(began))
 		})
-		return harness.Percentile(took, 99)
+		return took
 	}
-	var ratios []float64
-	for round := range rounds {
-		base, copying := p99(without), p99(with)
-		ratios = append(ratios, float64(copying)/float64(base))
-		t.Logf("round %d: p99 %v without a replica, %v with one", round+1, base, copying)
+	admin := with.Nodes[0]
+	catchUp := func() { admin.MustCLI("storage", "status", "--wait", "100s") }
+	push(without, interval/2, 3*round) // The first pass of the scrub must outlast a round.
+	push(with, interval/2, 3*round)
+	catchUp()
+
+	var base, again, copying, scrubbing []time.Duration
+	for range max(1, int(20**benchScale)) {
+		base = append(base, push(without, interval, round)...)
+		copying = append(copying, push(with, interval, round)...)
+		catchUp()
+		again = append(again, push(without, interval, round)...)
+		admin.MustCLI("storage", "scrub")
+		scrubbing = append(scrubbing, push(with, interval, round)...)
+		admin.MustCLI("storage", "scrub", "--cancel")
+		catchUp()
 	}
-	slices.Sort(ratios)
-	t.Logf("a replica multiplies the p99 of pushes by %.2f (%.2f to %.2f); the target is at most %v", ratios[rounds/2], ratios[0], ratios[rounds-1], limit)
+	for _, percentile := range []int{50, 90, 99} {
+		baseline := harness.Percentile(slices.Concat(base, again), percentile)
+		ratio := func(took []time.Duration) float64 {
+			return float64(harness.Percentile(took, percentile)) / float64(baseline)
+		}
+		t.Logf("p%v: %v without a replica (its halves: %.2f and %.2f); copying %.2f times, copying and scrubbing %.2f times",
+			percentile, baseline, ratio(base), ratio(again), ratio(copying), ratio(scrubbing))
+	}
+	t.Logf("%d pushes in each scenario; the target for the p99 is at most %v times", len(copying), limit)
 }

@@ -44,7 +44,7 @@ type tagValue struct {
 
 var errMoved = errors.New("the tag was moved at the target during the copy")
 
-// hiddenDigest stands for the digest of a tag that exists, but that the target does not show. No content has this digest.
+// hiddenDigest represents the digest of a tag that exists, but that the target does not show. No content has this digest.
 var hiddenDigest, _ = meta.ParseDigest("sha256:" + strings.Repeat("0", 64))
 
 // remoteSide is the other registry. The requests of an attempt wait for a slot, except those that transfer blobs.

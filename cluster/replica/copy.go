@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
@@ -19,6 +20,9 @@ const (
 	// largeLayer, so that small layers do not wait behind large ones.
 	copyWorkers, largeWorkers = 8, 2
 	largeLayer                = 32 << 20
+	// While the queue is younger than catchUpAge, a copy starts when the previous one has finished, or after stagger. A burst
+	// of concurrent copies would compete with pushes for the CPU.
+	stagger, catchUpAge = 20 * time.Millisecond, 2 * time.Second
 	// maxUnrecorded limits the finished copies that the metadata still lists as queued.
 	maxUnrecorded = 10 * pageSize
 )
@@ -132,7 +136,9 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 	c.mu.Lock()
 	c.taken[id] = true
 	c.mu.Unlock()
+	finished := make(chan struct{})
 	c.workers.Go(func() {
+		defer close(finished)
 		err := c.copyLayer(ctx, l)
 		c.mu.Lock()
 		if err == nil {
@@ -146,6 +152,12 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 			<-c.large
 		}
 	})
+	if time.Since(time.Unix(0, l.GetWallTime())).Abs() < catchUpAge {
+		select {
+		case <-finished:
+		case <-time.After(stagger):
+		}
+	}
 	return true
 }
 

@@ -20,9 +20,8 @@ const (
 	// at most batchBytes unless it is a single layer.
 	batchLayers = 128
 	batchBytes  = 1 << 30
-	// readers is the number of layers that are checked concurrently. layersPerSecond limits how many are started.
-	readers         = 4
-	layersPerSecond = 200
+	// readers is the number of layers that are checked concurrently.
+	readers = 4
 	// layerAttempts is how often a layer is tried before its error is recorded, with layerRetryDelay in between.
 	layerAttempts   = 3
 	layerRetryDelay = time.Second
@@ -50,6 +49,7 @@ type batch struct {
 
 // readBatch returns the next batch of the running pass, with at most limit layers and up to the start of the slice end.
 func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) (*batch, error) {
+	j.starts.ignoreUpTo(v.Index())
 	pass := row.GetRunning()
 	b := &batch{Job: j, to: &metav1.ScrubCursor{Slice: end}, problem: row.GetProblem(), note: &metav1.NoteScrub{
 		Pass: pass.GetStarted().GetIndex(), From: pass.GetCursor(), Began: time.Now().UnixNano(), Totals: &metav1.ScrubTotals{},
@@ -109,7 +109,11 @@ func (b *batch) run(ctx context.Context) (*metav1.NoteScrub, error) {
 // checkWithRetries checks a layer and records its result. It returns only errors that affect other layers too (SCRUB-3).
 func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
 	for attempt := 1; ; attempt++ {
-		if err := b.starts.Wait(ctx); err != nil {
+		var index uint64
+		if err := b.view(ctx, func(v *meta.View) error { index = v.Index(); return nil }); err != nil {
+			return err
+		}
+		if err := b.starts.wait(ctx, index); err != nil {
 			return err
 		}
 		err := b.check(ctx, l)

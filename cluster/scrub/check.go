@@ -39,6 +39,7 @@ func (b *batch) check(ctx context.Context, l meta.ScrubLayer) error {
 	// An unreadable object, such as a file with a bad sector, is replaced too.
 	switch err := b.repair(ctx, l); {
 	case err == nil:
+		b.starts.noteRepair()
 		b.addIntact(l, true)
 		return nil
 	case !errors.Is(err, replica.ErrNoCopy):

@@ -28,8 +28,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
@@ -88,7 +86,7 @@ type Job struct {
 	cfg Config
 	// reader and starts limit the bytes and the layers per second.
 	reader *paced.Reader
-	starts *rate.Limiter
+	starts *throttle
 }
 
 const (
@@ -107,7 +105,7 @@ var retryDelay = job.Backoff{Initial: time.Second, Max: 15 * time.Second}
 
 // New returns a Job. It starts no goroutines.
 func New(c Config) *Job {
-	return &Job{cfg: c, reader: paced.NewReader(c.BytesPerSecond), starts: rate.NewLimiter(layersPerSecond, batchLayers)}
+	return &Job{cfg: c, reader: paced.NewReader(c.BytesPerSecond), starts: newThrottle()}
 }
 
 // Run checks the layers that are due until ctx is canceled, which must happen when this node loses leadership. It returns nil.

@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -184,6 +185,28 @@ func TestANewLeaderContinuesARequestedPassAtALimitedRate(t *testing.T) {
 		s := f.awaitPass(index)
 		if reads := f.primary.reads.Load(); s.GetLast().GetLayers() != layers+1 || reads > layers+1+batchLayers || time.Since(began) < time.Minute {
 			t.Errorf("%d reads in %v: %v", reads, time.Since(began), s)
+		}
+	})
+}
+
+func TestAPassSlowsDownWhileTheClusterTakesWrites(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.pushMany(8 * batchLayers)
+		f.lead()
+		f.request(&metav1.RequestScrub{})
+		f.await("a batch", func(s *adminv1.ScrubStatus) bool { return s.GetRunning().GetLayers() > 0 })
+		readsInTwoSeconds := func(each func(i int)) int64 {
+			before := f.primary.reads.Load()
+			for i := range 200 {
+				each(i)
+				time.Sleep(10 * time.Millisecond)
+			}
+			return f.primary.reads.Load() - before
+		}
+		busy := readsInTwoSeconds(func(i int) { f.push(fmt.Sprint("during the pass ", i)) })
+		time.Sleep(2 * busyFor)
+		if idle := readsInTwoSeconds(func(int) {}); busy == 0 || busy > 3*busyRate || idle < idleRate {
+			t.Errorf("in two seconds, the pass read %d layers during pushes and %d afterwards", busy, idle)
 		}
 	})
 }
