@@ -53,7 +53,7 @@ build: ## build the static binary bin/pontoon
 demo: build ## run three nodes and a load balancer on 127.0.0.1:5000 (ONCE=1 exits automatically)
 	@$(BIN)/pontoon demo $(if $(ONCE),--once)
 
-release: ## build archives, Debian packages, the image, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
+release: ## build archives, Debian packages, the image, the chart, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
 	rm -rf dist
 	go run ./deploy/release $(if $(filter-out file,$(origin VERSION)),-version="$$VERSION") $(if $(SYSTEMS),-systems="$$SYSTEMS")
 

@@ -1,5 +1,5 @@
-// Command release builds the release artifacts: archives, Debian packages and a container image, with SBOMs and
-// checksums. `make release` runs it in the repository root. It needs Go and git, but no container engine and no root
+// Command release builds the release artifacts: archives, Debian packages, a container image and the Helm chart, with
+// SBOMs and checksums. `make release` runs it in the repository root. It needs Go and git, but no container engine and no root
 // privileges.
 //
 // # Guarantees
@@ -9,7 +9,7 @@
 //
 // # Non-guarantees
 //
-//   - Artifacts are neither signed nor published.
+//   - Artifacts are neither signed nor published. The release workflow does that.
 package main
 
 import (
@@ -105,6 +105,9 @@ func (r *release) pack(ctx context.Context, binaries []string, work string) erro
 		if err := r.writeImage(linux, filepath.Join(work, "image")); err != nil {
 			return err
 		}
+	}
+	if err := r.writeChart(); err != nil {
+		return err
 	}
 	var list []byte
 	for _, name := range slices.Sorted(maps.Keys(r.sums)) {

@@ -32,6 +32,11 @@ func (r *release) sbom(p *program) ([]byte, error) {
 		part.Properties = &[]cdx.Property{{Name: "go.sum", Value: m.Sum}}
 		parts = append(parts, part)
 	}
+	return r.encodeSBOM(whole, parts)
+}
+
+// encodeSBOM returns a CycloneDX bill of materials in which whole depends on each of the parts.
+func (r *release) encodeSBOM(whole cdx.Component, parts []cdx.Component) ([]byte, error) {
 	var refs []string
 	for _, part := range parts {
 		refs = append(refs, part.BOMRef)

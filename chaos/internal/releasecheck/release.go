@@ -38,6 +38,7 @@ func CheckDist(t *testing.T, dist string) {
 		ExpectPushAndPull(t, filepath.Join(deb, "usr/bin/pontoon"))
 	})
 	Bash(t, promtest.RulesDir, nil, `for f in alerts.yml dashboard.json; do cmp $f "$1/prometheus/$f"; cmp $f "$2/usr/share/pontoon/prometheus/$f"; done`, archive, deb)
+	Bash(t, dist, nil, `tar -xzOf pontoon-*.tgz pontoon/Chart.yaml | grep -x "appVersion: \"$(basename pontoon-*.tgz .tgz | cut -d- -f2-)\""`)
 	t.Run("image", func(t *testing.T) { checkImage(t, dist, startSingleNode(t, filepath.Join(archive, "pontoon"))) })
 }
 
