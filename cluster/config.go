@@ -91,6 +91,8 @@ type Config struct {
 	OperatorCA *trust.OperatorCA
 	// ClusterName is the gossip label. Nodes with different labels ignore each other. Default "pontoon".
 	ClusterName string
+	// FirstPolicy holds the access rules of a cluster that this node creates. If it is nil, the only rule is "initial".
+	FirstPolicy *metav1.Policy
 	// ClusterID restricts the node to joining and starting in this cluster. It is needed only if gossip finds two
 	// clusters.
 	ClusterID string

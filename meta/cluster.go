@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -83,6 +84,11 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 		// Stop the node: a rejection would make the result depend on the binary (META-7).
 		return nil, ErrFormat
 	}
+	first := &metav1.Policy{Rules: c.GetPolicy().GetRules(), Revision: 1, Applied: t.stamp()}
+	hasFirst := len(first.GetRules()) > 0 && c.GetVersion() >= versionOfSafeguards
+	if errs := policy.Check(first); hasFirst && len(errs) > 0 {
+		return nil, invalid(metav1.Noun_NOUN_POLICY, "first access rules: %v", errs[0])
+	}
 	row := proto.CloneOf(t.system)
 	row.ClusterId, row.Epoch, row.Incarnation = c.GetClusterId(), c.GetEpoch(), c.GetIncarnation()
 	row.Version, row.Name = c.GetVersion(), c.GetName()
@@ -92,6 +98,11 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 		t.put(prefixKey(nil, rangeScrub), t.newScrub(true))
 	}
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
+	if hasFirst {
+		accounts(t).storePolicy(first)
+		t.rules = policy.Compile(first)
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: "1"})
+	}
 	return nil, nil
 }
 

@@ -49,6 +49,7 @@ type Config struct {
 	Auth       AuthConfig
 	Access     AccessConfig
 	Admin      AdminConfig
+	Bootstrap  BootstrapConfig
 	Console    ConsoleConfig
 	Validation ValidationConfig
 	Catalog    int64 // catalog.maxentries

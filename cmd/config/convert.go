@@ -37,7 +37,7 @@ func (c *Config) ForCluster(secrets []string, m *metrics.Registry, log *slog.Log
 		DataDir: n.DataDir, Name: n.NodeName, HostName: !n.nameConfigured,
 		ClusterName: n.Name, ClusterID: n.ID, Voters: int(n.Voters), LogBytes: n.LogBytes,
 		Listen: n.Addr, Advertise: n.Advertise, GossipListen: n.GossipAddr, GossipAdvertise: n.GossipAdvertise,
-		Join: n.Join, Expect: int(n.Expect), Secrets: secrets,
+		Join: n.Join, Expect: int(n.Expect), Secrets: secrets, FirstPolicy: c.Bootstrap.policy(),
 		Settings: &metav1.Settings{
 			Grace: int64(c.GC.Grace), DeleteDelay: int64(c.GC.Delay), UploadLifetime: int64(c.GC.Uploads),
 			SparseImages: c.Validation.SparseImages, SparseIndexes: c.Validation.SparseIndexes,

@@ -15,6 +15,7 @@ import (
 func keysOf(c *Config, h Host) []key {
 	var table []key
 	table = append(table, generalKeys(c)...)
+	table = append(table, bootstrapKeys(&c.Bootstrap)...)
 	table = append(table, ldapKeys(c)...)
 	table = append(table, oidcKeys()...)
 	table = append(table, tokenKeys(c)...)

@@ -152,6 +152,7 @@ func (c *Config) check(p *parser) {
 	c.checkGC(p)
 	c.checkBackup(p)
 	c.checkAdmin(p)
+	c.checkBootstrap(p)
 	c.Notifications.read(p, c.HTTP)
 	c.checkAudit(p)
 	c.checkAuth(p)

@@ -19,7 +19,8 @@ func newSetup(a *app) *cobra.Command {
 			"It starts no services and makes no network connections. If any of its files exists, it writes nothing and exits with code 4.",
 		Example: "  pontoon setup\n" +
 			"  pontoon setup --hosts 192.0.2.11,192.0.2.12,192.0.2.13 --name registry.example.com \\\n" +
-			"    --balancer-from 192.0.2.10 --bucket my-layers --region us-east-1 --user ann",
+			"    --balancer-from 192.0.2.10 --bucket my-layers --region us-east-1 \\\n" +
+			"    --admin ann --admin-allow 192.0.2.0/24 --console --url https://registry.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usageErrorf(cmd, "unexpected argument %q: separate list items with commas, without spaces", args[0])
@@ -59,6 +60,22 @@ func newSetup(a *app) *cobra.Command {
 	f.StringVar(&p.User, "user", "", "`NAME` of the first user")
 	f.StringVar(&p.PasswordFile, "password-file", "", "`FILE` with the first user's password (default: generate and print a password)")
 	f.BoolVar(&p.Console, "console", false, "serve the web console at /ui/")
+	f.StringSliceVar(&p.ConsoleAllow, "console-allow", nil, "serve the web console only to these `NETWORKS`")
+	f.StringSliceVar(&p.Admins, "admin", nil, "first admins, as `NAME`, user:NAME or group:NAME; the first NAME is the default of --user. Other users then need a project or an access rule")
+	f.StringSliceVar(&p.AdminAllow, "admin-allow", nil, "`NETWORKS` from which commands work with --registry (default: commands work only on a node)")
+	f.StringVar(&p.URL, "url", "", "public `URL` of the registry, for webhooks and redirects")
+	f.StringSliceVar(&p.LDAP.URLs, "ldap-url", nil, "`URLS` of the LDAP servers: ldaps://HOST, or ldap://HOST for StartTLS")
+	f.StringVar(&p.LDAP.Profile, "ldap-profile", "", "`KIND` of directory: openldap (default) or activedirectory")
+	f.StringVar(&p.LDAP.CAFile, "ldap-ca", "", "`FILE` with the private CA certificate of the LDAP servers")
+	f.StringVar(&p.LDAP.BindDN, "ldap-bind-dn", "", "`DN` of the service account (default: anonymous searches)")
+	f.StringVar(&p.LDAP.PasswordFile, "ldap-password-file", "", "`FILE` with the password of the service account")
+	f.StringVar(&p.LDAP.UsersBase, "ldap-users-base", "", "base `DN` of the users")
+	f.StringVar(&p.LDAP.GroupsBase, "ldap-groups-base", "", "base `DN` of the groups")
+	f.StringVar(&p.OIDC.Issuer, "oidc-issuer", "", "issuer `URL` of the OIDC provider for single sign-on")
+	f.StringVar(&p.OIDC.ClientID, "oidc-client-id", "", "`ID` of the registry's public client at the OIDC provider")
+	f.StringSliceVar(&p.OIDC.Allow, "oidc-allow", nil, "`CLAIM=VALUE` pairs that a user must have to log in, such as groups=staff")
+	f.StringSliceVar(&p.OIDC.Scopes, "oidc-scopes", nil, "`SCOPES` to request besides openid (default: email,profile)")
+	f.StringVar(&p.OIDC.CAFile, "oidc-ca", "", "`FILE` with the private CA certificate of the OIDC provider")
 	f.StringVar(&p.Dir, "dir", filepath.Dir(config.SystemConfig), "`DIR` for the generated files, on this host and the other hosts")
 	return cmd
 }

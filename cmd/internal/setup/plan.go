@@ -45,8 +45,17 @@ type Plan struct {
 	CertificateFile, KeyFile string
 	// User is the first user. Without PasswordFile, the password is prompted for or generated.
 	User, PasswordFile string
-	// Console enables the web console.
-	Console bool
+	// Admins are the first registry-wide admins. If there are any, the cluster starts without the rule "initial".
+	Admins []string
+	// AdminAllow lists the networks that can reach the admin API.
+	AdminAllow []string
+	// Console enables the web console. If ConsoleAllow is not empty, only those networks can reach it.
+	Console      bool
+	ConsoleAllow []string
+	// URL is the public URL of the registry.
+	URL  string
+	LDAP LDAP
+	OIDC OIDC
 	// Dir is the directory of the generated files on every host.
 	Dir string
 
@@ -69,6 +78,7 @@ func (p *Plan) missingFlags() (flags []string) {
 	for _, s := range p.Stores() {
 		maps.Copy(required, s.requirements())
 	}
+	maps.Copy(required, p.loginRequirements())
 	for flag, missing := range required {
 		if missing {
 			flags = append(flags, flag)
@@ -106,10 +116,11 @@ func (p *Plan) validate() (err error) {
 	if err := errors.Join(
 		flagError("--hosts", checkEach(p.Hosts, checkHost)), flagError("--name", checkEach(p.Names, checkName)),
 		flagError("--balancer", checkKind(p.Balancer)), flagError("--balancer-from", checkEach(p.From, checkRange)),
-		p.checkFirstUser(), flagError("--dir", checkPath(p.Dir)), p.checkStores(), p.checkStandby(),
+		p.checkFirstUser(), flagError("--dir", checkPath(p.Dir)), p.checkStores(), p.checkStandby(), p.checkAccess(),
 	); err != nil {
 		return err
 	}
+	p.Console = p.Console || len(p.ConsoleAllow) > 0
 	if len(p.From) == 0 && p.Balancer != none {
 		p.From = []string{p.namedAddress()}
 	}

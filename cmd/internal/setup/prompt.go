@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/term"
@@ -76,12 +77,54 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 		}
 		pr.reject(errors.New("the passwords do not match"))
 	}
+	pr.askAccess(p)
 	if errors.Is(pr.err, io.EOF) {
 		pr.terminal.SetPrompt("")
 		_, _ = fmt.Fprintln(pr.terminal) // clears the prompt
 		return errors.New("setup was canceled; no files were written")
 	}
 	return pr.err
+}
+
+// askAccess prompts for the first admin, the console, remote administration, the public URL and an identity provider.
+func (pr *prompter) askAccess(p *Plan) {
+	if !p.Standby && len(p.Admins) == 0 && pr.confirm("Make "+p.User+" the first admin, so that other users need a project or an access rule") {
+		p.Admins = []string{p.User}
+	}
+	p.Console = p.Console || len(p.ConsoleAllow) > 0 || pr.confirm("Serve the web console")
+	pr.askList(&p.AdminAllow, "Networks that may administer remotely (empty: commands work only on a node)", "", optional(checkNetwork))
+	if pr.err == nil && checkName(p.Names[0]) == nil {
+		pr.askText(&p.URL, "Public URL", p.defaultURL(), checkURL)
+	}
+	var provider string
+	if !p.LDAP.isUsed() && !p.OIDC.isUsed() {
+		pr.askText(&provider, "Identity provider: ldap, oidc or none", none, oneOf("ldap", "oidc", none))
+	}
+	if l := &p.LDAP; provider == "ldap" || l.isUsed() {
+		pr.askList(&l.URLs, "LDAP servers, such as ldaps://ldap.example.com", "", required)
+		pr.askText(&l.Profile, "LDAP: kind of directory, openldap or activedirectory", "openldap", oneOf("openldap", "activedirectory"))
+		pr.askText(&l.CAFile, "LDAP: CA certificate file (empty: the system's CAs)", "", optional(checkExists))
+		pr.askText(&l.BindDN, "LDAP: DN of the service account (empty: anonymous searches)", "", acceptAny)
+		for l.BindDN != "" && l.PasswordFile+l.password == "" && pr.err == nil {
+			l.password = pr.askSecret("LDAP: password of the service account")
+		}
+		pr.askText(&l.UsersBase, "LDAP: base DN of the users", "", required)
+		pr.askText(&l.GroupsBase, "LDAP: base DN of the groups (empty: no groups)", "", acceptAny)
+	}
+	if o := &p.OIDC; provider == "oidc" || o.isUsed() {
+		pr.askText(&o.Issuer, "OIDC: issuer URL", "", required)
+		pr.askText(&o.CAFile, "OIDC: CA certificate file (empty: the system's CAs)", "", optional(checkExists))
+		pr.askText(&o.ClientID, "OIDC: client ID", "", required)
+		pr.askList(&o.Allow, "OIDC: claims that users must have, such as groups=staff", "", checkClaim)
+		pr.askList(&o.Scopes, "OIDC: scopes", "email,profile", required)
+	}
+}
+
+// confirm asks a question whose default reply is yes.
+func (pr *prompter) confirm(question string) bool {
+	var reply string
+	pr.askText(&reply, question+"? yes or no", "yes", func(reply string) error { return oneOf("yes", "y", "no", "n")(strings.ToLower(reply)) })
+	return strings.HasPrefix(strings.ToLower(reply), "y")
 }
 
 func (pr *prompter) askStore(s StoreSection) {
@@ -146,6 +189,22 @@ func (pr *prompter) reject(reason error) {
 }
 
 func acceptAny(string) error { return nil }
+
+func required(reply string) error {
+	if reply == "" {
+		return errors.New("a value is required")
+	}
+	return nil
+}
+
+func oneOf(choices ...string) func(string) error {
+	return func(reply string) error {
+		if !slices.Contains(choices, reply) {
+			return fmt.Errorf("got %q, expected one of: %s", reply, strings.Join(choices, ", "))
+		}
+		return nil
+	}
+}
 
 func checkExists(path string) error {
 	_, err := os.Stat(path)

@@ -50,6 +50,9 @@ func (p *Plan) report(files []file, groupReadable bool) Report {
 	if b, ok := balancers()[p.Balancer]; ok {
 		r.Steps = append(r.Steps, p.balancerSteps(b)...)
 	}
+	if p.OIDC.isUsed() {
+		r.Steps = append(r.Steps, p.redirectStep())
+	}
 	r.Steps = append(r.Steps, p.clientStep())
 	if p.Console && !p.Standby { // A standby has no console until a failover.
 		r.Steps = append(r.Steps, p.consoleSteps()...)
@@ -112,11 +115,22 @@ func (p *Plan) configFlag() string {
 	return " --config " + shellWord(p.Path(configFile))
 }
 
+func (p *Plan) redirectStep() step {
+	uris := "http://127.0.0.1/callback"
+	if p.Console {
+		uris += " and " + p.publicURL() + "/ui/login/callback/" + oidcName
+	}
+	return step{"At the OIDC provider, make the client a public (native) one, and allow redirects to " + uris, []string{}}
+}
+
 func (p *Plan) consoleSteps() []step {
 	rules := fmt.Sprintf(`rules: [{name: admins, who: %q, role: admin, repositories: "**"}]`, "user:"+p.User)
-	visit := "In a browser, log in at https://" + p.registry() + "/ui/"
+	visit := "In a browser, log in at " + p.publicURL() + "/ui/"
 	if p.CertificateFile == "" {
-		visit = "Import " + authorityFile + " into your browser as a certificate authority, and log in at https://" + p.registry() + "/ui/"
+		visit = "Import " + authorityFile + " into your browser as a certificate authority, and log in at " + p.publicURL() + "/ui/"
+	}
+	if len(p.Admins) > 0 {
+		return []step{{visit, []string{}}}
 	}
 	return []step{
 		{

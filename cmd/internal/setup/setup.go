@@ -32,6 +32,7 @@ func (p *Plan) Run(in io.Reader, prompts io.Writer, balancerChosen bool) (*Repor
 	if err := checkAbsent(p.Dir, configFile, secretFile, usersFile); err != nil { // fail before the first prompt
 		return nil, err
 	}
+	p.deriveFirstUser()
 	if err := promptForMissing(in, prompts, p, balancerChosen); err != nil {
 		return nil, err
 	}

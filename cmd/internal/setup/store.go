@@ -1,13 +1,9 @@
 package setup
 
 import (
-	"crypto/x509"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"strings"
-
-	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 // Store describes an S3 bucket or a shared directory.
@@ -85,14 +81,11 @@ func (p *Plan) storeFiles() (files []file, err error) {
 		if s.EndpointCA == "" {
 			continue
 		}
-		content, err := readFile(s.EndpointCA)
+		content, err := readAuthority(s.EndpointCA)
 		if err != nil {
 			return nil, flagError(s.flags("--endpoint-ca"), err)
 		}
-		if err := pemfile.AddTo(x509.NewCertPool(), content); err != nil {
-			return nil, flagError(s.flags("--endpoint-ca"), fmt.Errorf("%s %w", s.EndpointCA, err))
-		}
-		files = append(files, file{s.CAFile, pemfile.Normalize(content), true})
+		files = append(files, file{s.CAFile, content, true})
 	}
 	if len(p.Mounts()) == 0 {
 		return files, nil

@@ -37,6 +37,9 @@ backup:
 {{- end}}
 {{- end}}
 http:
+{{- with .URL}}
+  host: {{quote .}}
+{{- end}}
   addr: :{{.NodePort}}
 {{- with .From}}
   {{if $.EndsTLS}}forwarded{{else}}proxyprotocol{{end}}:
@@ -52,9 +55,58 @@ http:
 auth:
   htpasswd:
     path: {{quote (.Path "htpasswd")}}
+{{- with .LDAP}}{{if .URLs}}
+  ldap:
+    url: {{list .URLs}}
+{{- with .Profile}}
+    profile: {{quote .}}
+{{- end}}
+{{- if .CAFile}}
+    ca: {{quote ($.Path "ldap-ca.crt")}}
+{{- end}}
+{{- with .BindDN}}
+    binddn: {{quote .}}
+    passwordfile: {{quote ($.Path "ldap-password")}}
+{{- end}}
+    users:
+      base: {{quote .UsersBase}}
+{{- with .GroupsBase}}
+    groups:
+      base: {{quote .}}
+{{- end}}
+{{- end}}{{end}}
+{{- with .OIDC}}{{if .Issuer}}
+  oidc:
+    - name: {{.Name}}
+      issuer: {{quote .Issuer}}
+      audience: {{quote .ClientID}}
+{{- if .CAFile}}
+      ca: {{quote ($.Path "oidc-ca.crt")}}
+{{- end}}
+      people:
+{{- with .Scopes}}
+        scopes: {{list .}}
+{{- end}}
+        allow:
+{{- range $claim, $values := .Claims}}
+          {{quote $claim}}: {{list $values}}
+{{- end}}
+{{- end}}{{end}}
+{{- with .Admins}}
+bootstrap: # applied once, when the cluster is created
+  admins: {{list .}}
+  keepinitial: false
+{{- end}}
+{{- with .AdminAllow}}
+admin:
+  allow: {{list .}}
+{{- end}}
 {{- if .Console}}
 console:
   enabled: true
+{{- with .ConsoleAllow}}
+  allow: {{list .}}
+{{- end}}
 {{- end}}
 log:
   formatter: json

@@ -2925,7 +2925,9 @@ type InitCluster struct {
 	Version uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	Name    string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	// Turns the scrub on by default. Since version 10.
-	Scrub         bool `protobuf:"varint,6,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Scrub bool `protobuf:"varint,6,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	// The first revision of the access policy. Only its rules are used. Since version 10.
+	Policy        *Policy `protobuf:"bytes,7,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3000,6 +3002,13 @@ func (x *InitCluster) GetScrub() bool {
 		return x.Scrub
 	}
 	return false
+}
+
+func (x *InitCluster) GetPolicy() *Policy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
 }
 
 // OpenTerm is a leader's first command. No linearizable read is served until it is applied.
@@ -6048,7 +6057,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x16\n" +
-	"\x06spared\x18\x04 \x03(\tR\x06spared\"\xa8\x01\n" +
+	"\x06spared\x18\x04 \x03(\tR\x06spared\"\xd9\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -6056,7 +6065,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\rR\aversion\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x14\n" +
-	"\x05scrub\x18\x06 \x01(\bR\x05scrub\"n\n" +
+	"\x05scrub\x18\x06 \x01(\bR\x05scrub\x12/\n" +
+	"\x06policy\x18\a \x01(\v2\x17.pontoon.meta.v1.PolicyR\x06policy\"n\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x125\n" +
@@ -6445,18 +6455,19 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*Provenance)(nil),              // 136: pontoon.meta.v1.Provenance
 	(*PushTime)(nil),                // 137: pontoon.meta.v1.PushTime
 	(*Refusal)(nil),                 // 138: pontoon.meta.v1.Refusal
-	(*Settings)(nil),                // 139: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 140: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 141: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 142: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 143: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 144: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 145: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 146: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 147: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 148: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 149: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 150: pontoon.meta.v1.CycleOutcome
+	(*Policy)(nil),                  // 139: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 140: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 141: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 142: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 143: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 144: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 145: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 146: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 147: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 148: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 149: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 150: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 151: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6593,28 +6604,29 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	9,   // 131: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
 	10,  // 132: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
 	11,  // 133: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	139, // 134: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	140, // 135: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	141, // 136: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	142, // 137: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 138: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	143, // 139: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 140: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	144, // 141: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 142: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	145, // 143: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 144: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	146, // 145: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	147, // 146: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	148, // 147: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	149, // 148: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	150, // 149: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 150: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	151, // [151:151] is the sub-list for method output_type
-	151, // [151:151] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	139, // 134: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	140, // 135: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	141, // 136: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	142, // 137: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	143, // 138: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 139: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	144, // 140: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 141: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	145, // 142: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 143: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	146, // 144: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 145: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	147, // 146: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	148, // 147: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	149, // 148: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	150, // 149: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	151, // 150: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 151: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	152, // [152:152] is the sub-list for method output_type
+	152, // [152:152] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
