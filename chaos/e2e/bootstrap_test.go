@@ -9,7 +9,7 @@ import (
 
 func TestTheFirstAdminIsAppliedOnlyWhenTheClusterIsCreated(t *testing.T) {
 	t.Parallel()
-	options := harness.Options{NoBalancer: true, ExtraYAML: "bootstrap: {admins: [ann], keepinitial: false}\n"}
+	options := harness.Options{NoBalancer: true, Env: []string{"REGISTRY_BOOTSTRAP_ADMINS=ann", "REGISTRY_BOOTSTRAP_KEEPINITIAL=false"}}
 	d := harness.NewAuthCluster(t, harness.NewBucket(t), options, "ann", "bob")
 	expectRules := func(want, unwanted string) {
 		t.Helper()

@@ -216,12 +216,15 @@ func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, storeName
 // readLayer reads a whole layer. It returns the problem with its content as defect, or an error if the layer could not be
 // checked.
 func readLayer(ctx context.Context, store blobs.Store, l Layer, read func(n int64)) (defect, err error) {
-	err = paced.NewReader(0).Copy(ctx, byteCounter(read), store, paced.Layer{Key: l.GetKey(), Digest: l.Digest.String(), Size: l.GetSize()})
+	left := l.GetSize()
+	progress := byteCounter(func(n int64) { left -= n; read(n) })
+	err = paced.NewReader(0).Copy(ctx, progress, store, paced.Layer{Key: l.GetKey(), Digest: l.Digest.String(), Size: l.GetSize()})
 	var mismatch *paced.MismatchError
 	switch {
 	case errors.Is(err, blobs.ErrNotFound):
 		return errLayerMissing, nil
 	case errors.As(err, &mismatch):
+		read(left) // The stream withholds its last bytes.
 		return errLayerAltered, nil
 	case errors.Is(err, blobs.ErrCorrupt), errors.Is(err, io.ErrUnexpectedEOF):
 		return err, nil
