@@ -3,8 +3,8 @@ package meta
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pontoon-registry/pontoon/meta/units"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
