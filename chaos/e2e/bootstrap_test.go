@@ -20,7 +20,7 @@ func TestTheFirstAdminIsAppliedOnlyWhenTheClusterIsCreated(t *testing.T) {
 		}
 	}
 	expectRules("user:ann", "initial")
-	d.MustApplyRules(`rules: [{name: operators, who: [user:bob], role: admin, repositories: ["**"]}]`)
+	d.MustApplyRules(`rules: [{name: operators, who: [user:bob], role: admin, repositories: ["**"]}]` + "\n")
 	d.RestartLeader()
 	expectRules("user:bob", "user:ann")
 }
