@@ -19,25 +19,46 @@ const (
 	runRows  = 20
 )
 
+// showRetention shows the rules of a scope. For a whole project, that is the project's tab.
 func (c *Console) showRetention(v *visit) error {
-	current, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	pageScope, at := scope(v.query("repositories")), place{}
+	if project, ok := strings.CutSuffix(pageScope.Text(), "/**"); ok {
+		at, _ = c.projectPlace(v, project, "retention") // without a project, the page has no tabs
+	}
+	return c.renderRetention(v, pageScope, at)
+}
+
+// retentionSchedules are the schedules that apply to a page: the project's own, and the registry-wide one.
+type retentionSchedules struct{ Project, Own, Registry string }
+
+func schedulesOf(r *adminv1.GetRetentionResponse) retentionSchedules {
+	if r.GetProject() == "" {
+		return retentionSchedules{Registry: r.GetPolicy().GetSchedule()}
+	}
+	return retentionSchedules{r.GetProject(), r.GetPolicy().GetSchedule(), r.GetRegistryPolicy().GetSchedule()}
+}
+
+func (c *Console) renderRetention(v *visit, pageScope scope, at place) error {
+	current, err := c.readRetention(v, policy.CommonProject(pageScope.Text()))
 	if err != nil {
 		return err
 	}
-	pageScope := scope(v.query("repositories"))
 	runs := slices.DeleteFunc(current.GetRuns(), func(r *adminv1.RetentionRun) bool { return !pageScope.touches([]string{r.GetRepositories()}) })
-	rules := slices.DeleteFunc(current.GetPolicy().GetRules(), func(r *metav1.RetentionRule) bool { return !pageScope.touches(r.GetRepositories()) })
+	rules := slices.DeleteFunc(slices.Concat(current.GetRegistryPolicy().GetRules(), current.GetPolicy().GetRules()),
+		func(r *metav1.RetentionRule) bool { return !pageScope.touches(r.GetRepositories()) })
 	return v.render("action_retention", struct {
-		Scope             scope
-		Schedule, Waiting string
-		Rules             []ruleView
-		Runs              []*adminv1.RetentionRun
-		Permissions       verbs
+		At          place
+		Scope       scope
+		Schedules   retentionSchedules
+		Waiting     string
+		Rules       []ruleView
+		Runs        []*adminv1.RetentionRun
+		Permissions verbs
 		// Partial is true if rules that the visitor cannot see may also apply.
-		Partial bool
+		Partial, MaySchedule bool
 	}{
-		pageScope, current.GetPolicy().GetSchedule(), current.GetWaiting(), ruleViews(rules...), runs[:min(len(runs), runRows)], c.verbsOn(v, pageScope.Pattern()),
-		!c.verbsOn(v, policy.Everything).Has("review"),
+		at, pageScope, schedulesOf(current), current.GetWaiting(), ruleViews(rules...), runs[:min(len(runs), runRows)], c.verbsOn(v, pageScope.Pattern()),
+		!c.verbsOn(v, policy.Everything).Has("review"), current.GetProject() != "" && !at.readOnly(),
 	})
 }
 
@@ -88,9 +109,9 @@ func parsePlan(v *visit) (*adminv1.ApplyRetentionRequest, error) {
 	return req, nil
 }
 
-// makePlan evaluates the given rules, or the current rules if nil. It keeps at most the given number of rows.
-func (c *Console) makePlan(v *visit, pattern string, rules *metav1.RetentionPolicy, rows int) (p plan, err error) {
-	req := &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: rules, OnlyRemoved: true}
+// makePlan evaluates the rules of a request, or the current rules if it has none. It keeps at most the given number of rows.
+func (c *Console) makePlan(v *visit, req *adminv1.PlanRetentionRequest, rows int) (p plan, err error) {
+	req.OnlyRemoved = true
 	err = invokeStream(v, c.api.Retention.PlanRetention, req, func(m *adminv1.PlanRetentionResponse) bool {
 		p.Rows, p.Summary = append(p.Rows, m.GetVerdicts()[:min(len(m.GetVerdicts()), rows-len(p.Rows))]...), m.GetSummary()
 		return true
@@ -100,11 +121,11 @@ func (c *Console) makePlan(v *visit, pattern string, rules *metav1.RetentionPoli
 
 func (c *Console) showPlan(v *visit) error {
 	pageScope := scope(v.query("repositories"))
-	p, err := c.makePlan(v, pageScope.Pattern(), nil, planRows)
+	p, err := c.makePlan(v, &adminv1.PlanRetentionRequest{Repositories: pageScope.Pattern()}, planRows)
 	if err != nil {
 		return err
 	}
-	current, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	current, err := c.readRetention(v, policy.CommonProject(pageScope.Text()))
 	if err != nil {
 		return err
 	}

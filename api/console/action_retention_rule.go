@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -30,6 +31,14 @@ type ruleView struct {
 	*metav1.RetentionRule
 	Pushed, Pulled, After, ReplacedAfter time.Duration
 	Deletes, DeletesReplaced             bool
+}
+
+// FullName returns the name that identifies the rule in links.
+func (r ruleView) FullName() string { return retention.FullName(r.RetentionRule) }
+
+// onlyKeeps reports whether a rule keeps some of its tags, and does not delete the others.
+func onlyKeeps(r *metav1.RetentionRule) bool {
+	return r.DeleteAfter == nil && !r.GetKeepAlways() && max(r.GetKeepPushed(), r.GetKeepPulled(), int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled())) > 0
 }
 
 func ruleViews(rules ...*metav1.RetentionRule) (out []ruleView) {
@@ -60,6 +69,7 @@ func formOfRule(r *metav1.RetentionRule) url.Values {
 	form.Set("tags", strings.Join(r.GetTags(), ", "))
 	form.Set("except_tags", strings.Join(r.GetExceptTags(), ", "))
 	set("always", "on", r.GetKeepAlways())
+	set("keep_only", "on", onlyKeeps(r))
 	set("count_images", "on", r.GetCountImages())
 	set("newest", strconv.Itoa(int(r.GetKeepNewest())), r.GetKeepNewest() > 0)
 	set("last_pulled", strconv.Itoa(int(r.GetKeepLastPulled())), r.GetKeepLastPulled() > 0)
@@ -106,6 +116,9 @@ func parseRule(get func(string) string) (r *metav1.RetentionRule, err error) {
 	if get("replaced") != "" {
 		r.DeleteReplaced = new(age("replaced"))
 	}
+	if get("keep_only") != "" && r.DeleteAfter != nil {
+		err = badRequest("retention.bad.keep_only")
+	}
 	return r, err
 }
 
@@ -116,7 +129,7 @@ type rulePage struct {
 	Form             url.Values
 	Revision         uint64
 	OldRule, NewRule *metav1.RetentionRule
-	Schedule         string
+	Schedules        retentionSchedules
 	// Plan is set once the change has been previewed.
 	Plan                 *plan
 	PlanProblem, Problem *problem
@@ -127,8 +140,9 @@ type rulePage struct {
 func (p *rulePage) Fields() formFields {
 	return filled(p.Form,
 		formField{Name: "name", Key: "rule_name", Required: true}, formField{Name: "patterns", Key: "repositories", Required: true},
-		formField{Name: "tags", Key: "tags", Required: true}, formField{Name: "after", Key: "after", Kind: "number"},
-		formField{Name: "newest", Key: "newest", Kind: "number"}, formField{Name: "pulled", Key: "pulled", Kind: "number"})
+		formField{Name: "tags", Key: "tags", Required: true}, formField{Name: "newest", Key: "newest", Kind: "number"},
+		formField{Name: "pulled", Key: "pulled", Kind: "number"}, formField{Name: "after", Key: "after", Kind: "number"},
+		formField{Name: "keep_only", Key: "keep_only", Kind: "check"})
 }
 
 // AdvancedFields returns the rarely used fields.
@@ -164,19 +178,35 @@ func (p *rulePage) FormValues() url.Values {
 // EditURL returns the URL of the form with its current values.
 func (p *rulePage) EditURL() string { return "/ui/retention/rule?" + p.FormValues().Encode() }
 
-// readRule returns the page for a form, and the current policy without the rule that the form edits.
+// readRule returns the page for a form, and the policy that the rule belongs to without that rule.
 func (c *Console) readRule(v *visit, form url.Values) (*rulePage, *metav1.RetentionPolicy, error) {
-	current, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	name := form.Get("rule")
+	project, _, _ := strings.Cut(name, "/")
+	if name == "" {
+		project = policy.CommonProject(splitList(cmp.Or(form.Get("patterns"), form.Get("repositories")))...)
+	} else if project == name {
+		project = ""
+	}
+	current, err := c.readRetention(v, project)
 	if err != nil {
 		return nil, nil, err
 	}
 	rest := cmp.Or(current.GetPolicy(), &metav1.RetentionPolicy{})
-	p := &rulePage{Scope: scope(form.Get("repositories")), Form: form, Revision: current.GetRevision(), Schedule: rest.GetSchedule()}
+	p := &rulePage{Scope: scope(form.Get("repositories")), Form: form, Revision: current.GetRevision(), Schedules: schedulesOf(current)}
 	p.Changed = form.Has("revision") && form.Get("revision") != strconv.FormatUint(p.Revision, 10)
-	if i := slices.IndexFunc(rest.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == form.Get("rule") }); i >= 0 {
+	if i := slices.IndexFunc(rest.GetRules(), func(r *metav1.RetentionRule) bool { return retention.FullName(r) == name }); i >= 0 {
 		p.OldRule = rest.GetRules()[i]
 		rest.Rules = slices.Delete(rest.Rules, i, i+1)
+	} else if named := slices.DeleteFunc(slices.Clone(rest.GetRules()), func(r *metav1.RetentionRule) bool { return r.GetName() != name }); len(named) == 1 &&
+		v.r.Method == http.MethodGet && !strings.Contains(name, "/") && retention.Project(named[0]) != "" { // a link with a plain name
+		form.Set("rule", retention.FullName(named[0]))
+		return c.readRule(v, form)
 	}
+	selfService := slices.Sorted(slices.Values(current.GetSelfServiceRules())) // these stay, and could make the request too large
+	rest.Rules = slices.DeleteFunc(rest.Rules, func(r *metav1.RetentionRule) bool {
+		_, found := slices.BinarySearch(selfService, retention.FullName(r))
+		return found
+	})
 	return p, rest, nil
 }
 
@@ -188,8 +218,8 @@ func (c *Console) showRule(v *visit) error {
 	case v.query("preview") != "" || v.query("remove") != "":
 		return c.changeRule(v, p, rest, v.query, false)
 	case !p.Form.Has("name"):
-		p.Form = formOfRule(cmp.Or(p.OldRule, &metav1.RetentionRule{Repositories: splitList(p.Scope.Text())}))
-		p.Form.Set("rule", p.OldRule.GetName())
+		p.Form = formOfRule(cmp.Or(p.OldRule, &metav1.RetentionRule{Repositories: splitList(p.Scope.Text()), Tags: []string{"*"}}))
+		p.Form.Set("rule", retention.FullName(p.OldRule))
 	}
 	return v.render("action_retention_rule", p)
 }
@@ -210,13 +240,17 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 			p.Problem = v.problem(err)
 			return v.renderAs(p.Problem.Status, "action_retention_rule", p)
 		}
+		// "Keep the newest 5" means that the other tags are deleted. The preview shows that, and its form saves it explicitly.
+		if v.r.Method == http.MethodGet && get("keep_only") == "" && onlyKeeps(p.NewRule) {
+			p.NewRule.DeleteAfter = new(int64(0))
+		}
 	}
 	unchanged := func(r *metav1.RetentionRule) bool { return proto.Equal(r, p.NewRule) }
 	if unchanged(p.OldRule) || p.OldRule == nil && slices.ContainsFunc(next.GetRules(), unchanged) {
 		return v.redirectWith(p.BackURL(), notice{Tone: info, Key: "act.rule.already"})
 	}
 	if p.OldRule != nil { // the API keeps rules that the visitor does not administer, so a rename would duplicate one
-		withoutRule, err := invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: true})
+		withoutRule, err := invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Project: p.Schedules.Project, Policy: next, Revision: p.Revision, Preview: true})
 		if err != nil {
 			return err
 		}
@@ -227,7 +261,7 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 	if p.NewRule != nil {
 		next.Rules = append(next.Rules, p.NewRule)
 	}
-	_, err = invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: !save})
+	_, err = invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Project: p.Schedules.Project, Policy: next, Revision: p.Revision, Preview: !save})
 	switch {
 	case isRejection(err) && p.NewRule != nil:
 		p.Problem = v.problem(err)
@@ -237,7 +271,8 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 	case save:
 		return v.redirectWith(p.BackURL(), notice{Tone: good, Key: "act.rule.done"})
 	}
-	effect, err := c.makePlan(v, coveringPattern(slices.Concat(p.OldRule.GetRepositories(), p.NewRule.GetRepositories())), next, effectRows)
+	pattern := coveringPattern(slices.Concat(p.OldRule.GetRepositories(), p.NewRule.GetRepositories()))
+	effect, err := c.makePlan(v, &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, Project: p.Schedules.Project}, effectRows)
 	p.Plan, p.PlanProblem = &effect, v.problem(err)
 	if p.Changed {
 		return v.renderAs(http.StatusConflict, "action_retention_rule", p)

@@ -1,0 +1,79 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func init() {
+	harnessServices = append(harnessServices, func(_ *harness, c *admin.Config) { c.Notifier = storedWebhooks{} })
+	seeds = append(seeds, seedWebhook)
+}
+
+// seedWebhook creates the webhook PROJECT/seed, with two dead-lettered events and their deliveries.
+func seedWebhook(d *actionFixture, project, text string) {
+	created := d.harness.command(`create_webhook {webhook {name: "%s/seed" repositories: "%[1]s/**"}}`, project)
+	for _, tag := range []string{"v1", "v2"} {
+		d.harness.command(`advance_webhooks {steps {name: "%s/seed" created: %d
+			set_aside {notice {id: %[4]q action: "tag.push" event {repository: "%[1]s/app" tag: %[4]q}} reason: %[3]q}
+			deliveries {id: %[4]q action: "tag.push" repository: "%[1]s/app" tag: %[4]q outcome: %[3]q}}}`, project, created, text, tag)
+	}
+}
+
+// storedWebhooks stands in for package cluster/notify, which the console cannot import. It sends nothing: a test reports the
+// fields of the last update, which it stores in place of the target.
+type storedWebhooks struct{}
+
+func (storedWebhooks) Advice(*meta.View) ([]string, error) { return nil, nil }
+
+func (storedWebhooks) Prepare(_ context.Context, req *adminv1.CreateWebhookRequest) (*metav1.Webhook, error) {
+	return &metav1.Webhook{Name: req.GetName(), Repositories: req.GetRepositories(), Actions: req.GetActions(), Format: req.GetFormat()}, nil
+}
+
+func (storedWebhooks) PrepareUpdate(_ context.Context, old *metav1.Webhook, req *adminv1.UpdateWebhookRequest) (*metav1.Webhook, error) {
+	old.Format, old.Sealed = req.GetFormat(), []byte(strings.Join(req.GetFields(), " "))
+	return old, nil
+}
+
+func (storedWebhooks) Test(_ context.Context, row *metav1.Webhook) (*adminv1.TestWebhookResponse, error) {
+	return &adminv1.TestWebhookResponse{Accepted: len(row.GetSealed()) > 0, Outcome: string(row.GetSealed())}, nil
+}
+
+func (storedWebhooks) Describe(_ *meta.View, row *metav1.Webhook) *adminv1.Webhook {
+	return &adminv1.Webhook{Name: row.GetName(), Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), State: "active"}
+}
+
+func TestProjectAdminManagesWebhooks(t *testing.T) {
+	d := newActionFixture(t)
+	form := d.click(d.get("/ui/projects/shop/webhooks"), "New webhook")
+	typed := []string{"name", "ci", "url", "https://ci.example/hunter2", "secret", "hunter2", "header", "Authorization: hunter2"}
+	details := d.submit(form.form("save-webhook", typed...)).hidesSecret()
+	details.has("The webhook shop/ci was saved", "tag.push", "No events have been sent yet")
+	d.submit(form.form("save-webhook", typed...)).hidesSecret().has("already exists")
+	d.submit(form.form("save-webhook", "name", "x", "timeout", "NaN")).wantStatus(http.StatusBadRequest)
+	d.submit(details.form("test-webhook")).has("The test failed")
+
+	edit := d.click(details, "Edit")
+	d.submit(edit.form("save-webhook", "format", "harbor")).has("harbor")
+	d.submit(details.form("test-webhook")).has("The test succeeded", "all_pushes.")
+	d.submit(edit.form("save-webhook")).wantStatus(http.StatusConflict)
+	d.submit(d.get(edit.url).form("save-webhook", "no_secret", "on", "header", "A: hunter2")).hidesSecret()
+	d.submit(details.form("test-webhook")).has("all_pushes secret headers.")
+	d.submit(d.click(details, "Remove").form("remove")).has("was removed", "No webhooks")
+}
+
+func TestDeadLetteredEventsAreRetriedSinglyOrTogether(t *testing.T) {
+	d := newActionFixture(t)
+	seedWebhook(d, "shop", "responded with 400")
+	details := d.click(d.get("/ui/projects/shop/webhooks"), "seed")
+	details.has("shop/app:v2", "Failed responded with 400")
+	d.submit(details.form("/ui/projects/shop/webhooks/view?event=v1&name=shop%2Fseed")).has("queued for a retry: 1", "Retrying")
+	d.submit(details.form("retry-events")).has("queued for a retry: 2")
+}
