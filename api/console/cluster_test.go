@@ -170,7 +170,7 @@ func (laggingMirrors) Describe(_ *meta.View, row *metav1.Mirror) (*adminv1.Mirro
 }
 
 func TestClusterPageSectionsAuthorizeAndFailIndependently(t *testing.T) {
-	g := newLoginHarness(t, threeNodes().serve)
+	g := newLoginHarness(t, threeNodes().serve, func(c *admin.Config) { c.Mirrors = nil })
 	g.grant("user:ann", "auditor", policy.Everything)
 	g.grant("user:ben", "admin", "shop/**")
 	if p := g.get(clusterPath); !strings.HasPrefix(p.url, loginPath) {
