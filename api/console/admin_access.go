@@ -61,12 +61,14 @@ func (c *Console) accessRules(v *visit, at place) (*page, error) {
 func entryChanges(changes []*adminv1.EntryChange) element {
 	const limit = 20
 	lines := each(changes[:min(len(changes), limit)], func(c *adminv1.EntryChange) element {
-		return append(group{tr("admin.change."+c.GetKind(), code(c.GetSection()+": "+c.GetName()))}, each(c.GetFields(), func(f *adminv1.FieldChange) element {
-			return muted(group{
-				english("· " + f.GetField()),
-				when(len(f.GetRemoved()) > 0, group{plain("−"), code(f.GetRemoved()...)}), when(len(f.GetAdded()) > 0, group{plain("+"), code(f.GetAdded()...)}),
-			})
-		})...)
+		fields := each(c.GetFields(), func(f *adminv1.FieldChange) element {
+			removed, added := code(f.GetRemoved()...), code(f.GetAdded()...)
+			if c.GetKind() == "changed" {
+				removed, added = when(removed != nil, group{plain("−"), removed}), when(added != nil, group{plain("+"), added})
+			}
+			return muted(group{english("· " + f.GetField() + ":"), removed, added})
+		})
+		return append(group{tr("admin.change."+c.GetKind(), tr("admin.section."+c.GetSection()), code(c.GetName()))}, fields...)
 	})
 	return stacked(append(lines, when(len(changes) > limit, tr("admin.more", number(len(changes)-limit)))))
 }

@@ -66,16 +66,16 @@ func TestAccessRuleIsPreviewedSavedAndRemoved(t *testing.T) {
 	}
 	d.submit(d.click(d.get("/ui/admin/users"), "New group").form("save-group", "name", "tellers", "members", "user:ben\r\nuser:ann")).has("user:ben, user:ann")
 	previewed := d.submit(d.click(d.get("/ui/admin/access"), "New rule").form("save-rule-preview", "name", "bank", "who", "group:tellers", "repositories", "bank/**"))
-	previewed.has("Added rules: bank")
+	previewed.has("Add rule bank")
 	check().has("Denied")
 	d.grant("user:ann", "viewer", "other/**") // an unrelated change
 	list := d.submit(previewed.form("save-rule"))
-	list.has("Saved bank", "bank group:tellers viewer bank/**", "other/**", "user:root Added rules: bank")
+	list.has("Saved bank", "bank group:tellers viewer bank/**", "other/**", "user:root Add rule bank")
 	check().has("Allowed", "Rule bank", "tellers")
 	d.submit(previewed.form("save-rule")).has("already in use")
 
 	edit, removal := d.click(list, "Edit bank"), d.click(list, "Remove bank")
-	d.submit(edit.form("save-rule", "role", "developer")).has("role − viewer + developer")
+	d.submit(edit.form("save-rule", "role", "developer")).has("role: − viewer + developer")
 	d.submit(edit.form("save-rule", "role", "admin")).wantStatus(http.StatusConflict)
 	again := d.submit(removal.form("remove")).wantStatus(http.StatusConflict)
 	d.submit(again.form("remove")).has("Removed bank")

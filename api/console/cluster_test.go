@@ -63,7 +63,7 @@ func TestClusterPageLabelsTheStatus(t *testing.T) {
 	p.has("Reachable nodes 2 of 3", "Leader b Failure tolerance 0", "voter This node 1ms ago", "voter Unreachable", "40.0 GiB of 100.0 GiB free",
 		"Cluster name main Cluster ID c Leader b Raft term 7 Voters 3 Failure tolerance 0 more nodes can fail",
 		"Leader elections in the last 24 hours 3 Leader stopped responding: 3 The leader changes often", "Last election 5 minutes ago",
-		"This node a Ready n1 Version v1 Applied index on this node 1,495 TLS certificate expires 2026-01-02 03:04 UTC Storage s3 layers",
+		"This node Name a Ready n1 Version v1 Applied index on this node 1,495 TLS certificate expires 2026-01-02 03:04 UTC Storage s3 layers",
 		"Missing c (n3): no response from 10.0.0.3:7947", "Problem 2 bucket settings conflict")
 	p.lacks("incarnation", "swept through")
 	if !strings.Contains(p.body, `failed at <time datetime="2026-01-02T03:04:00Z">`) {

@@ -35,7 +35,9 @@ const (
 	longTag  = "2026.12.24-nightly.4711-feature-rework-the-pipeline-of-the-exporters-g0123456789abcdef0123456789abcdef01234567"
 )
 
-const consoleRules = `rules:
+const consoleRules = `groups:
+  reviewers: ["user:ben", "user:dan"]
+rules:
   - {name: operators, who: ["user:ann"], role: admin, repositories: ["**"]}
   - {name: shop, who: ["user:ben", "group:shop", "robot:shop-ci"], role: developer, repositories: [shop/**]}
   - {name: base, who: [everybody], role: viewer, repositories: [base/**]}
@@ -81,7 +83,7 @@ scan:
   scanners: [{name: scanner, command: [sh, %q], repositories: [shop/checkout, odd/**]}]
 `, t.TempDir(), s.provider.Issuer(), s.provider.ClientID, s.provider.ClientSecret, cannedScanner(t))
 	s.AuthCluster = harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{TLS: true, Certificate: filepath.Join(ca.Dir, "console"), DrainDelay: "0s", ExtraYAML: harness.LoopbackEgressConfig + settings},
-		"ann", "ben", planted)
+		"ann", "ben", "carla", "dan", "erin", "fred", planted)
 	s.MustApplyRules(consoleRules)
 	s.base = "https://" + s.BalancerAddr
 	roots := x509.NewCertPool()
@@ -154,7 +156,9 @@ func (s *consoleCluster) fill(t *testing.T) {
 	n.MustCLI("webhook", "create", "shop/deploy", receiver.URL+"/deploy")
 	n.MustCLI("remote", "add", "standby", receiver.URL)
 	n.MustCLI("mirror", "create", "base/standby", "base/**", "standby:", "--paused")
+	n.MustCLI("proxy", "create", "hub", "--remote", "standby", "--allow", "library/*", "--min-age", "3d")
 	n.MustCLI("snapshot", "save")
+	n.MustCLI("gc", "run")
 	n.MustCLI("quota", "set", "shop", "--bytes", "20MiB")
 	n.SetRetention("rules:\n  - {name: builds, repositories: shop/nightly, tags: build-*, keep: {newest: 110}, delete: now}\n")
 	harness.Eventually(t, time.Minute, "the scans", func() error {

@@ -138,15 +138,21 @@ func consolePages() []consolePage {
 		{name: "robots-odd", path: "/ui/robots"},
 		{name: "tokens-odd", path: "/ui/tokens"},
 		{name: "cluster-odd", path: "/ui/cluster"},
+		{name: "admin-access-check", path: "/ui/admin/access/check?subject=user:ben&verb=delete&repository=" + shopRepo + "&tag=v1.4.0"},
+		{name: "audit-odd", path: "/ui/projects/odd/audit"},
 		{name: "missing", path: "/ui/repositories/no/such", status: http.StatusNotFound},
 	}
 }
 
-// routeOf returns the part of a path that identifies the kind of page, such as image or robots/new.
+// routeOf returns the part of a path that identifies the kind of page, such as image, robots/new or project/members.
 func routeOf(path string) string {
 	route, _, _ := strings.Cut(strings.TrimPrefix(path, "/ui/"), "?")
-	if first, _, _ := strings.Cut(route, "/"); first == "projects" || first == "repositories" {
+	switch first, rest, _ := strings.Cut(route, "/"); first {
+	case "repositories":
 		return first
+	case "projects":
+		_, tab, _ := strings.Cut(rest, "/")
+		return strings.TrimSuffix("project/"+tab, "/")
 	}
 	return route
 }
