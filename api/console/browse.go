@@ -13,12 +13,18 @@ import (
 // listRows is the page size of lists.
 const listRows = 50
 
-// routeBrowse adds the read-only pages that show the registry's contents.
+// routeBrowse adds the pages that show the registry's contents, and their forms.
 func (c *Console) routeBrowse() {
 	c.get("/ui/{$}", c.projects)
 	c.get("/ui/projects/{project}", c.project)
 	c.get("/ui/repositories/{name...}", c.tags)
 	c.get("/ui/manifests", c.manifests)
+	c.get("/ui/readme", c.readme)
+	c.page("/ui/readme/edit", c.readmeForm)
+	c.get("/ui/tags/delete", c.showTagsDeletion)
+	c.post("/ui/tags/delete", withRetryForm(c.doTagsDeletion))
+	c.post("/ui/tags/restore", withRetryForm(c.undoTagsDeletion))
+	c.page(denialsPath, c.denials)
 	c.get("/ui/image", c.image)
 	c.get("/ui/verdict", c.verdict)
 	c.get("/ui/history", c.history)
@@ -70,32 +76,25 @@ type sorting struct {
 	order adminv1.Order
 }
 
+// orderNames holds the values of the parameter "order". The version orders are not offered separately: the tag list uses
+// them when it sorts by name.
+var orderNames = map[adminv1.Order]string{
+	adminv1.Order_ORDER_UNSPECIFIED: "name", adminv1.Order_ORDER_NAME_DESCENDING: "-name", adminv1.Order_ORDER_NEWEST: "newest",
+	adminv1.Order_ORDER_OLDEST: "oldest", adminv1.Order_ORDER_MOST_USED: "largest", adminv1.Order_ORDER_LAST_PUSHED: "pushed",
+	adminv1.Order_ORDER_MOST_PULLED: "pulls",
+}
+
 // sortingOf returns the requested order, or def if it is missing or unknown.
 func sortingOf(v *visit, def adminv1.Order) sorting {
-	for order := range adminv1.Order_ORDER_LARGEST + 1 { // the version orders are not offered separately: the tag list uses them when it sorts by name
-		if orderName(order) == v.query("order") {
+	for order, name := range orderNames {
+		if name == v.query("order") {
 			return sorting{v, order}
 		}
 	}
 	return sorting{v, def}
 }
 
-func orderName(order adminv1.Order) string {
-	switch order {
-	case adminv1.Order_ORDER_NAME_DESCENDING:
-		return "-name"
-	case adminv1.Order_ORDER_NEWEST:
-		return "newest"
-	case adminv1.Order_ORDER_OLDEST:
-		return "oldest"
-	case adminv1.Order_ORDER_LARGEST:
-		return "largest"
-	}
-	return "name"
-}
-
-// ByName returns the header of the name column, with the given translation key. ByTime, ByCreation and BySize are
-// analogous.
+// ByName returns the header of the name column, with the given translation key. The other By methods are analogous.
 func (s sorting) ByName(key string) column {
 	return s.column(key, adminv1.Order_ORDER_UNSPECIFIED, adminv1.Order_ORDER_NAME_DESCENDING)
 }
@@ -104,14 +103,18 @@ func (s sorting) ByTime(key string) column {
 	return s.column(key, adminv1.Order_ORDER_NEWEST, adminv1.Order_ORDER_OLDEST)
 }
 
-func (s sorting) ByCreation(key string) column {
-	c := s.ByTime(key)
-	c.Wide = true
+func (s sorting) ByLastPush(key string) column {
+	return s.column(key, adminv1.Order_ORDER_LAST_PUSHED, adminv1.Order_ORDER_LAST_PUSHED)
+}
+
+func (s sorting) ByPulls(key string) column {
+	c := s.column(key, adminv1.Order_ORDER_MOST_PULLED, adminv1.Order_ORDER_MOST_PULLED)
+	c.Number, c.Wide = true, true
 	return c
 }
 
 func (s sorting) BySize(key string) column {
-	c := s.column(key, adminv1.Order_ORDER_LARGEST, adminv1.Order_ORDER_LARGEST)
+	c := s.column(key, adminv1.Order_ORDER_MOST_USED, adminv1.Order_ORDER_MOST_USED)
 	c.Number = true
 	return c
 }
@@ -123,7 +126,7 @@ func (s sorting) column(key string, first, second adminv1.Order) column {
 	if s.order == first {
 		next = second
 	}
-	c.Href = s.v.with("order", orderName(next), "page", "")
+	c.Href = s.v.with("order", orderNames[next], "page", "", "select", "")
 	switch {
 	case s.order != first && s.order != second:
 	case s.order == adminv1.Order_ORDER_UNSPECIFIED, s.order == adminv1.Order_ORDER_OLDEST:
@@ -137,13 +140,13 @@ func (s sorting) column(key string, first, second adminv1.Order) column {
 // pagerOf builds page links from the API's page tokens, using the parameter "page".
 func pagerOf(v *visit, previous, next string) (p pager) {
 	if v.query("page") != "" {
-		p.First = v.with("page", "")
+		p.First = v.with("page", "", "select", "")
 	}
 	if previous != "" {
-		p.Previous = v.with("page", previous)
+		p.Previous = v.with("page", previous, "select", "")
 	}
 	if next != "" {
-		p.Next = v.with("page", next)
+		p.Next = v.with("page", next, "select", "")
 	}
 	return p
 }

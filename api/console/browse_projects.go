@@ -49,6 +49,23 @@ func (p projectsPage) HasQuotas() bool {
 	return slices.ContainsFunc(p.Projects, func(p *adminv1.Project) bool { return p.GetQuota().GetQuota() != nil })
 }
 
+// SizeOf returns projectSize.
+func (projectsPage) SizeOf(p *adminv1.Project) int64 { return projectSize(p) }
+
+// PercentUsed returns the used share of a quota in bytes, rounded down.
+func (projectsPage) PercentUsed(q *adminv1.ProjectQuota) int {
+	return int(100 * float64(q.GetUsed()) / float64(q.GetQuota().GetBytes()))
+}
+
+// projectSize returns the size that the quota counts. For a visitor who may list only a part of the project, it returns
+// the sum of those repositories.
+func projectSize(p *adminv1.Project) int64 {
+	if p.GetQuota() != nil {
+		return p.GetQuota().GetUsed()
+	}
+	return p.GetBytes()
+}
+
 // pushCommand returns the command that an empty page suggests.
 func (c *Console) pushCommand(v *visit, repository string) string {
 	host, _ := c.registry(v)
@@ -57,10 +74,8 @@ func (c *Console) pushCommand(v *visit, repository string) string {
 
 type projectPage struct {
 	*adminv1.Project
-	At place
-	// Pattern matches the project's repositories, for use in links.
-	Pattern       string
-	Permissions   verbs
+	At            place
+	Size          int64
 	Search        searchBox
 	List          *repositoryList
 	Freezes       []*adminv1.Freeze
@@ -74,26 +89,24 @@ func (c *Console) project(v *visit) error {
 	at, err := c.projectPlace(v, name, "")
 	if _, missing := errors.AsType[missingProjectError](err); missing {
 		return renderMissing(v, "look.missing.project", name)
-	}
-	if err != nil {
+	} else if err != nil {
 		return err
 	}
-	project := at.Project
 	page := projectPage{
-		Project: project, At: at, Pattern: name + "/**", Permissions: project.GetVerbs(), Search: v.search("look.search.repositories", "order"),
+		Project: at.Project, At: at, Size: projectSize(at.Project), Search: v.search("look.search.repositories", "order"),
 		List: c.repositories(v, name), PushCommand: c.pushCommand(v, name+"/NAME"),
 	}
-	page.Freezes, page.FreezeProblem = c.coveringFreezes(v, page.Pattern)
-	if project.GetQuota() != nil { // set only if the visitor may list the whole project
+	page.Freezes, page.FreezeProblem = c.coveringFreezes(v, at.Pattern())
+	if page.GetQuota() != nil { // set only if the visitor may list the whole project
 		page.Charts = c.charts(v, name)
 	}
 	return v.render("browse_project", page)
 }
 
-// HasBareNames reports whether this is the project of names without a slash, which Pattern does not match.
+// HasBareNames reports whether this is the project of names without a slash, which At.Pattern does not match.
 func (p projectPage) HasBareNames() bool { return p.GetName() == meta.ProjectOf("") }
 
-// PatternMatchesNothing reports whether Pattern is known to match none of the project's repositories, so that forms would have no
+// PatternMatchesNothing reports whether At.Pattern is known to match none of the project's repositories, so that forms would have no
 // effect.
 func (p projectPage) PatternMatchesNothing() bool {
 	rows := p.List.Rows

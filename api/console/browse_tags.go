@@ -22,7 +22,7 @@ type repositoryHead struct {
 	Permissions   verbs
 	Freezes       []*adminv1.Freeze
 	FreezeProblem *problem
-	// Tab is "tags" or "manifests".
+	// Tab is "tags", "manifests" or "readme".
 	Tab string
 }
 
@@ -45,6 +45,9 @@ type tagsPage struct {
 	// Tools selects the client for the copied commands. Attached shows or hides signature tags.
 	Tools    []choice
 	Attached choice
+	// SelectAll checks or clears all checkboxes. List is the query of this list, to which a deletion returns.
+	SelectAll choice
+	List      string
 	// Incomplete is true if the search did not cover all names. OrderIncomplete is true if the time order still lacks old tags,
 	// and OrderUnavailable if it is not available yet.
 	Incomplete, OrderIncomplete, OrderUnavailable bool
@@ -75,12 +78,16 @@ func (c *Console) tags(v *visit) error {
 		Search: v.search("look.search.tags", "order", "tool", "attached"), Query: parseReference(v.query("q")),
 		Sort: sortingOf(v, adminv1.Order_ORDER_NEWEST), Attached: choice{URL: v.with("attached", "1", "page", "")},
 	}
-	if page.Sort.order == adminv1.Order_ORDER_LARGEST { // tags cannot be sorted by size
+	if page.Sort.order > adminv1.Order_ORDER_OLDEST { // the remaining orders are for projects and repositories
 		page.Sort.order = adminv1.Order_ORDER_NEWEST
 	}
 	if v.query("attached") != "" {
 		page.Attached = choice{URL: v.with("attached", "", "page", ""), Selected: true}
 	}
+	if page.SelectAll = (choice{URL: v.with("select", "all")}); v.query("select") != "" {
+		page.SelectAll = choice{URL: v.with("select", ""), Selected: true}
+	}
+	_, page.List, _ = strings.Cut(v.with("select", ""), "?")
 	res, err := c.listTags(v, name, &page)
 	switch {
 	case err != nil && slices.Contains([]int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}, statusOf(err)) && c.isProject(v, name): // the URL was shortened to a project name
@@ -168,6 +175,17 @@ func (p tagsPage) Hidden() int64 {
 		return 0
 	}
 	return p.Head.Stats.GetTags() - int64(len(p.Rows))
+}
+
+// OffersDeletion reports whether the rows have checkboxes for deleting several tags.
+func (p tagsPage) OffersDeletion() bool {
+	return p.Head.Permissions.Has("delete") && len(p.Head.Freezes) == 0
+}
+
+// IsScannable reports whether the row is a container image, for which a missing scan is worth showing.
+func (r tagRow) IsScannable() bool {
+	kind := r.GetOutline().GetKind()
+	return kind == adminv1.ImageKind_IMAGE_KIND_IMAGE || kind == adminv1.ImageKind_IMAGE_KIND_INDEX
 }
 
 // OffersTools reports whether any row is an image, for which the client can be chosen.

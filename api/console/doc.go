@@ -10,9 +10,10 @@
 //     identity. The console accesses neither the metadata nor the layer store, and makes no authorization decisions.
 //   - CONSOLE-2: GET requests change nothing, except that the OIDC callback starts a session. Cross-origin forms are
 //     rejected.
-//   - CONSOLE-3: Untrusted text is never interpreted as markup. Only html/template produces markup, the
-//     Content-Security-Policy forbids inline scripts and styles, and characters that would reorder or hide text are shown
-//     as code points.
+//   - CONSOLE-3: Untrusted text cannot run scripts, load resources, add forms or take the ID of a page element. Only a
+//     README is interpreted, as Markdown without HTML, and the result is sanitized against a list of elements
+//     (markdown.go). All other markup comes from html/template. The Content-Security-Policy forbids inline scripts and
+//     styles, and characters that would reorder or hide text are shown as code points.
 //   - CONSOLE-4: Links and forms work without JavaScript.
 //   - CONSOLE-5: Request duration, form size and concurrency are limited, and a page makes a bounded number of API calls.
 //     Anonymous visitors and slow readers do not take slots from users who are logged in.

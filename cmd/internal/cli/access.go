@@ -20,7 +20,7 @@ var accessService = newService(adminv1connect.NewAccessServiceClient)
 
 func newAccess(a *app) *cobra.Command {
 	return group("access", "Manage access rules, roles and tag protection (RBAC)",
-		newAccessApply(a), newAccessShow(a), newAccessHistory(a), newAccessCheck(a), newAccessPermissions(a), newAccessSubjects(a))
+		newAccessApply(a), newAccessShow(a), newAccessHistory(a), newAccessCheck(a), newAccessDenials(a), newAccessPermissions(a), newAccessSubjects(a))
 }
 
 // revisionFlag returns the value of --revision, or nil if the flag was not given.

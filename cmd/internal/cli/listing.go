@@ -23,7 +23,7 @@ func (l *listFlags) addTo(cmd *cobra.Command, orders string) {
 	cmd.Flags().IntVar(&l.limit, "limit", 0, "the maximum number of results; 0 means no limit")
 }
 
-const sizeSortOrders = "name, name-descending, newest, oldest or largest"
+const sizeSortOrders = "name, name-descending, newest, oldest, largest, last-pushed or most-pulled"
 
 // pageReader reads one page of a list.
 type pageReader[T any] func(order adminv1.Order, size int32, token string) (items []T, next string, err error)
@@ -35,6 +35,7 @@ func readList[T any](cmd *cobra.Command, a *app, l listFlags, needsNewNode bool,
 		"name": adminv1.Order_ORDER_UNSPECIFIED, "name-descending": adminv1.Order_ORDER_NAME_DESCENDING,
 		"newest": adminv1.Order_ORDER_NEWEST, "oldest": adminv1.Order_ORDER_OLDEST, "largest": adminv1.Order_ORDER_LARGEST,
 		"version": adminv1.Order_ORDER_VERSION, "version-descending": adminv1.Order_ORDER_VERSION_DESCENDING,
+		"last-pushed": adminv1.Order_ORDER_LAST_PUSHED, "most-pulled": adminv1.Order_ORDER_MOST_PULLED,
 	}[l.sort]
 	if !known {
 		return nil, usageErrorf(cmd, "--sort: got %.40q, expected %s", l.sort, strings.TrimPrefix(cmd.Flag("sort").Usage, "the order: "))

@@ -18,7 +18,7 @@ type repositoryClient = adminv1connect.RepositoryServiceClient
 var repositoryService = newService(adminv1connect.NewRepositoryServiceClient, connect.WithProtoJSON())
 
 func newRepo(a *app) *cobra.Command {
-	return group("repo", "List, delete and restore repositories", newRepoList(a), newRepoDelete(a), newRepoRestore(a))
+	return group("repo", "List, describe, delete and restore repositories", newRepoList(a), newRepoShow(a), newRepoUpdate(a), newRepoDelete(a), newRepoRestore(a))
 }
 
 func newRepoDelete(a *app) *cobra.Command {
@@ -55,7 +55,7 @@ func newRepoList(a *app) *cobra.Command {
 	var l listFlags
 	var project string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List repositories and their sizes",
+		Use: "list", Short: "List repositories with their sizes, last pushes and pulls",
 		Example: "  pontoon repo list\n  pontoon repo list --project team --sort largest --limit 10\n  pontoon repo list -o json | jq -r '.repositories[].name'",
 		Args:    exactArgs(0), PreRunE: nonEmptyFlags("search", "project"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -71,9 +71,12 @@ func newRepoList(a *app) *cobra.Command {
 			return a.show(&adminv1.ListRepositoriesResponse{Repositories: all}, func(w io.Writer) {
 				rows := make([][]string, 0, len(all))
 				for _, r := range all {
-					rows = append(rows, []string{r.GetName(), fmt.Sprint(r.GetTags()), fmt.Sprint(r.GetManifests()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated())})
+					rows = append(rows, []string{
+						r.GetName(), fmt.Sprint(r.GetTags()), fmt.Sprint(r.GetManifests()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated()),
+						a.formatTime(r.GetLastPushed()), fmt.Sprint(r.GetPulls()), imageText(r.GetDescription()),
+					})
 				}
-				a.writeTable(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE\tCREATED", rows)
+				a.writeTable(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE\tCREATED\tLAST PUSH\tPULLS\tDESCRIPTION", rows)
 			})
 		},
 	}

@@ -21,15 +21,19 @@ func newTagDelete(a *app) *cobra.Command {
 	var permanent bool
 	var digest string
 	cmd := &cobra.Command{
-		Use: "delete REPOSITORY:TAG", Aliases: []string{"remove"}, Short: "Delete a tag, or many tags by pattern and age",
+		Use: "delete REPOSITORY:TAG...", Aliases: []string{"remove"}, Short: "Delete tags by name, or by pattern and age",
 		Long: "Delete a tag. Its manifest is kept, unless you use --permanent.\n\n" +
+			"You can name up to 100 tags of one repository. If some cannot be deleted, the others are still deleted, and the exit\ncode is 1.\n\n" +
 			"With * in the repository or tag, or with --older-than, the command starts a retention run with this single rule,\n" +
 			"which requires the admin role. An image is deleted with its last tag. Pinned, protected and frozen images are kept,\n" +
 			"but the configured retention rules are ignored. `pontoon retention undo` restores what the run deleted.",
 		Example: "  pontoon tag delete team/app:v1 --dry-run\n  pontoon tag delete team/app:v1 --if-digest sha256:... --yes\n" +
-			"  pontoon tag delete 'team/**:dev-*' --older-than 30d",
-		Args: exactArgs(1),
+			"  pontoon tag delete team/app:v1 team/app:v2\n  pontoon tag delete 'team/**:dev-*' --older-than 30d",
+		Args: rangeArgs(1, maxTagsPerDelete),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return a.deleteSeveralTags(cmd, d, args)
+			}
 			repository, tag, err := splitReference(cmd, args[0], ":", "REPOSITORY:TAG")
 			if err != nil {
 				return err
@@ -66,8 +70,9 @@ func writeDeletedTag(w io.Writer, action, repository string, res *adminv1.Remove
 }
 
 const (
-	olderThanFlag = "older-than"
-	daysPerMonth  = 30
+	olderThanFlag    = "older-than"
+	daysPerMonth     = 30
+	maxTagsPerDelete = 100
 )
 
 // addBulkDelete makes `tag delete` also accept a pattern or --older-than, which start a retention run with a single rule.
@@ -76,7 +81,7 @@ func (a *app) addBulkDelete(cmd *cobra.Command, consent func() verb.Consent) {
 	deleteOne := cmd.RunE
 	age := cmd.Flags().String(olderThanFlag, "", "delete only tags that were pushed at least this long ago, such as 30d")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !strings.Contains(args[0], "*") && !cmd.Flags().Changed(olderThanFlag) {
+		if len(args) > 1 || !strings.Contains(args[0], "*") && !cmd.Flags().Changed(olderThanFlag) {
 			return deleteOne(cmd, args)
 		}
 		rule, err := bulkDeleteRule(cmd, args[0], *age)

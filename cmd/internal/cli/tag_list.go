@@ -42,7 +42,7 @@ func newTagList(a *app) *cobra.Command {
 		},
 	}
 	l.addTo(cmd, "name, name-descending, version, version-descending, newest or oldest")
-	cmd.Flags().BoolVar(&wide, "wide", false, "also show kind, size, platforms, last pull, signatures and vulnerabilities (requires pull permission)")
+	cmd.Flags().BoolVar(&wide, "wide", false, "also show kind, size, platforms, pulls, last pull, signatures and vulnerabilities (requires pull permission)")
 	return cmd
 }
 
@@ -53,7 +53,7 @@ const widePageSize = 100
 func (a *app) writeTags(w io.Writer, tags []*adminv1.Tag, wide bool) {
 	head, rows := "TAG\tDIGEST\tPUSHED\tBY", make([][]string, 0, len(tags))
 	if wide {
-		head += "\tKIND\tSIZE\tPLATFORMS\tPULLED\tSIGNED\tFINDINGS"
+		head += "\tKIND\tSIZE\tPLATFORMS\tPULLS\tPULLED\tSIGNED\tFINDINGS"
 	}
 	for _, t := range tags {
 		row := []string{t.GetName(), t.GetDigest(), a.formatTime(t.GetPushed()), imageText(t.GetPushedBy())}
@@ -62,7 +62,8 @@ func (a *app) writeTags(w io.Writer, tags []*adminv1.Tag, wide bool) {
 			for _, platform := range o.GetPlatforms() {
 				platforms = append(platforms, imageText(platform.GetName()))
 			}
-			row = append(row, imageKind(o), imageSize(o), imageText(strings.Join(platforms, ",")), a.formatTime(o.GetLastPulled()), imageText(o.GetVerdict().GetSigned()), vulnerabilityCounts(o.GetVerdict()))
+			row = append(row, imageKind(o), imageSize(o), imageText(strings.Join(platforms, ",")),
+				fmt.Sprint(o.GetPulls()), a.formatTime(o.GetLastPulled()), imageText(o.GetVerdict().GetSigned()), vulnerabilityCounts(o.GetVerdict()))
 		}
 		rows = append(rows, row)
 	}
