@@ -12,7 +12,7 @@ import (
 // From version 10 on, the rows of repositories and projects have the time of the last push and the total of pulls, so
 // that lists read no tags. Signatures and other attachments count for neither. Deleting an image changes neither.
 //
-// After an upgrade, a cleanup task computes both from the existing rows in steps: first the last pushes, then the pulls.
+// After an upgrade, Tidy computes both from the existing rows in steps: first the last pushes, then the pulls.
 
 const rangeActivityBackfill byte = 0xea // (single row) -> ActivityBackfill
 
@@ -73,7 +73,7 @@ func (r *rows) isPulledDirectly(repository string, d Digest) bool {
 	return row != nil && len(row.GetSubject()) == 0 && len(r.parents(repository, d, 1)) == 0
 }
 
-// startActivityBackfill schedules the backfill, if there is a repository.
+// startActivityBackfill starts the backfill, if there is a repository.
 func (t *change) startActivityBackfill() {
 	if t.hasPrefix(prefixKey(nil, rangeRepository)) {
 		t.continueActivityBackfill(prefixKey(nil, rangeRepository))
@@ -82,10 +82,10 @@ func (t *change) startActivityBackfill() {
 
 func (t *change) continueActivityBackfill(next []byte) {
 	t.put(prefixKey(nil, rangeActivityBackfill), &metav1.ActivityBackfill{Next: next})
-	t.putEmpty(dueKey(t.now(), prefixKey(nil, rangeActivityBackfill)))
 }
 
-// backfillActivity reads the next batch of repositories or pull counts. It always uses up the command's cleanup step.
+// backfillActivity reads the next batch of repositories or pull counts. It needs a complete time index. It
+// returns cleanupStep if more work remains.
 func (t *change) backfillActivity() (work int) {
 	backfill := &metav1.ActivityBackfill{}
 	if !t.read(prefixKey(nil, rangeActivityBackfill), backfill) {
@@ -111,6 +111,7 @@ func (t *change) backfillActivity() (work int) {
 		t.continueActivityBackfill(prefixKey(nil, rangePulls))
 	default:
 		t.del(prefixKey(nil, rangeActivityBackfill))
+		return len(keys)
 	}
 	return cleanupStep
 }

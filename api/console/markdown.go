@@ -81,9 +81,9 @@ func renderMarkdown(source string) (template.HTML, error) {
 		case *ast.Heading:
 			d.adjustHeading(n)
 		case *ast.Link:
-			d.replaceLink(n, decodeTarget(n.Destination))
+			d.replaceLink(n, d.decodeTarget(n.Destination))
 		case *ast.Image:
-			d.replaceLink(n, decodeTarget(n.Destination))
+			d.replaceLink(n, d.decodeTarget(n.Destination))
 		case *ast.AutoLink:
 			n.AppendChild(n, literalText(n.Label(d.source)))
 			d.replaceLink(n, map[ast.AutoLinkType]string{ast.AutoLinkEmail: "mailto:"}[n.AutoLinkType]+string(n.URL(d.source)))
@@ -148,7 +148,7 @@ func (d *document) replaceLink(n ast.Node, target string) {
 			href = ""
 		}
 	}
-	if d.linkBytes += len(target); href == "" || d.linkBytes > maxLinkBytes {
+	if href == "" {
 		for n.HasChildren() {
 			parent.InsertBefore(parent, n, n.FirstChild())
 		}
@@ -165,9 +165,9 @@ func (d *document) replaceLink(n ast.Node, target string) {
 	parent.ReplaceChild(parent, n, link)
 }
 
-// decodeTarget resolves the escapes in a link's destination. It returns "" if the destination is too long.
-func decodeTarget(destination []byte) string {
-	if len(destination) > maxURLBytes {
+// decodeTarget resolves the escapes in a link's destination. It returns "" beyond the limits for URLs.
+func (d *document) decodeTarget(destination []byte) string {
+	if d.linkBytes += len(destination); len(destination) > maxURLBytes || d.linkBytes > maxLinkBytes {
 		return ""
 	}
 	return string(util.URLEscape(destination, true))

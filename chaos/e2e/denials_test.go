@@ -15,7 +15,7 @@ import (
 // TestDevelopersSeeOnlyTheirOwnDenialsOnEveryNode sends denied requests to one node, and lists them on another.
 func TestDevelopersSeeOnlyTheirOwnDenialsOnEveryNode(t *testing.T) {
 	t.Parallel()
-	options := harness.Options{NoBalancer: true, ExtraYAML: "console: {enabled: true}\nadmin: {allow: [127.0.0.0/8]}\n"}
+	options := harness.Options{NoBalancer: true, ExtraYAML: "console: {enabled: true}\n", Env: []string{"REGISTRY_ADMIN_ALLOW=127.0.0.0/8"}}
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), options, "ann", "dan")
 	leader, others := g.Roles()
 	ann, dan, ctx := harness.User("ann"), harness.User("dan"), t.Context()
@@ -25,13 +25,13 @@ func TestDevelopersSeeOnlyTheirOwnDenialsOnEveryNode(t *testing.T) {
 	g.MustApplyRules(`rules:
   - {name: root, who: ["user:ann"], role: admin, repositories: ["**"]}
   - {name: dev, who: ["user:dan"], role: developer, repositories: ["team/**", "full/**"]}
-protect: [{name: releases, repositories: ["team/**"], tags: ["fixed"]}]
+protect: [{name: releases, repositories: ["team/**"], tags: ["fixed"], move: nobody}]
 `)
 	for _, repository := range []string{"secret/app", "team/app", "full/app"} {
 		harness.Must(t, harness.PushSmall(ctx, as(ann.BasicAuth()), repository, "fixed"))
 	}
 	leader.MustCLI("quota", "update", "full", "--tags", "1")
-	leader.ApplyPolicy(fmt.Sprintf("signers: [{name: release, key: %q}]\nrequire: [{name: signed, repositories: [team/**], tags: [v*], signers: [release]}]\n",
+	leader.ApplyPolicy(fmt.Sprintf("signers: [{name: release, key: %q}]\nrequire: [{name: signed, repositories: team/**, tags: v*, signed_by: release}]\n",
 		harness.NewSigner(t).PublicKeyFile))
 
 	client := as(as("").Bearer(t, dan, "secret/app", "secret/absent", "team/app", "full/app"))

@@ -3,4 +3,4 @@ auditorReads:
   - {method: ListDenials, request: "{}", want: "{"}
 adminChanges:
   - {method: SetDescription, request: "{'repository':'shop/app','description':'till'}", want: changed}
-  - {method: RemoveTags, request: "{'repository':'shop/release','tags':['v1'],'preview':true}", want: $image}
+  - {method: RemoveTags, request: "{'repository':'shop/app','tags':['v1'],'preview':true}", want: results}
