@@ -27,6 +27,7 @@ require (
 	github.com/hashicorp/raft v1.7.3 // consensus. Hold at v1.7.3: v1.8.0 needs go-metrics v0.7.0, with which raft-boltdb does not build
 	github.com/hashicorp/raft-autopilot v0.3.0 // promotes and removes Raft members safely; Pontoon supplies the choice of voters
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // stores the Raft log; limits the versions of raft and memberlist (see above)
+	github.com/microcosm-cc/bluemonday v1.0.27 // READMEs in the console: sanitizes the rendered HTML against an allowlist, independently of the Markdown renderer
 	github.com/notaryproject/notation-core-go v1.3.0 // Notation signatures: JWS and COSE
 	github.com/notaryproject/notation-go v1.3.2 // Notation signatures: evaluates trust policies as notation does
 	github.com/notaryproject/tspclient-go v1.0.0 // tests: Notation's client for the timestamp authority
@@ -44,6 +45,7 @@ require (
 	github.com/spf13/cobra v1.10.2 // the command line: help, completion and POSIX flags
 	github.com/spf13/pflag v1.0.10 // cobra's flags, for flag aliases
 	github.com/veraison/go-cose v1.3.0 // Notation signatures: limits the keys in a COSE envelope before Notation's library uses them
+	github.com/yuin/goldmark v1.8.8 // READMEs in the console: CommonMark and tables, without dependencies, with replaceable parsers for our limits
 	go.etcd.io/bbolt v1.5.0 // options for the Raft log file
 	go.uber.org/goleak v1.3.0 // tests: detects goroutine leaks
 	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with line numbers for keys
@@ -83,6 +85,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/signin v1.12.3 // indirect
 	github.com/aws/aws-sdk-go-v2/service/sso v1.39.3 // indirect
 	github.com/aws/aws-sdk-go-v2/service/ssooidc v1.44.3 // indirect
+	github.com/aymerick/douceur v0.2.0 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/blang/semver v3.5.1+incompatible // indirect
 	github.com/boltdb/bolt v1.3.1 // indirect
@@ -137,6 +140,7 @@ require (
 	github.com/google/certificate-transparency-go v1.3.3 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
+	github.com/gorilla/css v1.0.1 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0 // indirect
 	github.com/hashicorp/errwrap v1.1.0 // indirect
 	github.com/hashicorp/go-immutable-radix v1.3.1 // indirect

@@ -24,7 +24,6 @@ import (
 //	rangeReport           no repository has the scanned image any more
 //	rangeSighting         the row may have expired
 //	rangeUpstreamTag      the row may have expired
-//	rangeActivityBackfill the backfill has more rows to read
 type cleanupTask struct {
 	key   []byte
 	cause *metav1.Cause
@@ -85,8 +84,6 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		quotas{&t.contents}.putMeter(name, t.meterAt(name, t.system, t.clock))
 	case rangeLife:
 		return t.trash().purgeLife(l)
-	case rangeActivityBackfill:
-		return t.backfillActivity()
 	case rangeRepository:
 		return t.continueDeletion(name)
 	case rangeFreeze:
@@ -257,6 +254,9 @@ func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
 		t.work = t.backfillTimeIndex()
 	}
 	if t.work == 0 {
+		t.work = t.backfillActivity()
+	}
+	if t.work == 0 {
 		t.work = reports{&t.change}.backfillSearchTerms()
 	}
 	return countResult(int64(t.work), t.work >= cleanupStep), nil
@@ -269,7 +269,8 @@ func (r *rows) hasPendingCleanup() bool { return r.hasPrefix(dueKey(0, nil)) }
 // Chores returns the Tidy commands that have work to do now. Each does a limited amount, so call Chores again after
 // proposing them.
 func (v *View) Chores() (out []*metav1.Tidy, err error) {
-	if len(v.system.GetUnmetered()) > 0 || len(v.system.GetUnordered()) > 0 || v.needsSearchBackfill(v.system) || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
+	if len(v.system.GetUnmetered()) > 0 || len(v.system.GetUnordered()) > 0 || v.has(prefixKey(nil, rangeActivityBackfill)) ||
+		v.needsSearchBackfill(v.system) || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
 		return []*metav1.Tidy{{}}, v.err
 	}
 	if v.hasPrefix(prefixKey(nil, rangeQuota)) {

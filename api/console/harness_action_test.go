@@ -156,7 +156,7 @@ func (f form) take(control *html.Node) {
 		name, _ = attribute(control.Parent, "name")
 		f.values.Set(name, value)
 	case control.DataAtom == atom.Input && kind != "checkbox":
-		f.values.Set(name, value)
+		f.values.Add(name, value)
 	}
 }
 

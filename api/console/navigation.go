@@ -38,7 +38,7 @@ func (v *visit) navItems(status int) []navItem {
 		all = append(all, navItem{Key: "nav.robots", Icon: "robot", Href: "/ui/robots"})
 	}
 	if loggedIn {
-		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"})
+		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"}, navItem{Key: "denials.nav", Icon: "warn", Href: denialsPath})
 	}
 	if cluster {
 		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath})

@@ -105,7 +105,8 @@ func (p testPage) isText() (links []string) {
 func (d *actionFixture) crawl() map[string][]string {
 	d.t.Helper()
 	pages, seen := map[string][]string{}, map[string]bool{home: true}
-	for queue := []string{home}; len(queue) > 0; queue = queue[1:] {
+	const selectedTags = "/ui/tags/delete?repository=shop/app&tag=v1&tag=all" // only a form leads there
+	for queue := []string{home, selectedTags}; len(queue) > 0; queue = queue[1:] {
 		p := d.get(queue[0])
 		if p.status != http.StatusOK && p.status != http.StatusConflict { // The preview for a protected tag responds with 409.
 			d.t.Errorf("a link leads to %s, which is answered %d:\n%s", queue[0], p.status, p.text())

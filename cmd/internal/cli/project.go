@@ -42,10 +42,10 @@ func newProjectList(a *app) *cobra.Command {
 				for _, r := range all {
 					rows = append(rows, []string{
 						r.GetName(), fmt.Sprint(r.GetRepositories()), fmt.Sprint(r.GetTags()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated()),
-						orDash(r.GetVisibility()), orDash(r.GetDescription()),
+						a.formatTime(r.GetLastPushed()), fmt.Sprint(r.GetPulls()), orDash(r.GetVisibility()), orDash(r.GetDescription()),
 					})
 				}
-				a.writeTable(w, "PROJECT\tREPOSITORIES\tTAGS\tSIZE\tCREATED\tVISIBILITY\tDESCRIPTION", rows)
+				a.writeTable(w, "PROJECT\tREPOSITORIES\tTAGS\tSIZE\tCREATED\tLAST PUSH\tPULLS\tVISIBILITY\tDESCRIPTION", rows)
 			})
 		},
 	}
