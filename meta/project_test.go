@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -72,4 +73,12 @@ delete_project {project: "doomed"}`)
 		}
 		return true
 	})
+}
+
+func TestNewProtectionStopsAPreviewedRepositoryDeletion(t *testing.T) {
+	l := newProjectTimeline(t)
+	l.do(l.push("ann", "v1", "{}"))
+	previewed, _ := l.Applied()
+	l.do(`set_project_protection {project: "a" protection {name: "p" tags: "v*" delete: "nobody"}}`)
+	l.expect(metav1.Kind_KIND_CONFLICT, fmt.Sprintf(`delete_repository {repository: "a/b" limit: 100 judged: %d}`, previewed))
 }

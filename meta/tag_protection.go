@@ -103,11 +103,16 @@ func (g Guard) DropRepository() error {
 
 // checkUnchangedSince returns an error if the result of DropRepository at index may be outdated.
 func (g Guard) checkUnchangedSince(index uint64, row *metav1.Repository) error {
-	rules := g.access.rules
-	if g.protected() && index < max(row.GetTagged(), rules.Policy().GetApplied().GetIndex(), rules.Project(ProjectOf(g.repository)).GetChanged().GetIndex()) {
+	if g.protected() && index < max(row.GetTagged(), g.rulesChanged()) {
 		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: its tags or the access rules changed concurrently: try again", g.repository)
 	}
 	return nil
+}
+
+// rulesChanged returns the log index of the last change of the access policy or of the repository's project.
+func (g Guard) rulesChanged() uint64 {
+	rules := g.access.rules
+	return max(rules.Policy().GetApplied().GetIndex(), rules.Project(ProjectOf(g.repository)).GetChanged().GetIndex())
 }
 
 // maxWalk limits the manifests and tags that one check reads, because all writes wait for it.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -203,4 +205,15 @@ func (s projectService) changeProtection(ctx context.Context, c *metav1.SetProje
 	}
 	err = s.changeProject(ctx, change)
 	return warnings, err
+}
+
+// checkSelfServiceGrowth reserves half of the access policy's size for the operator, because any user may be able to become the
+// admin of a project by creating one.
+func (v callerView) checkSelfServiceGrowth(next *metav1.Policy) error {
+	if proto.Size(next) <= max(policy.MaxPolicy/2, proto.Size(v.rules().Policy())) || v.rights.Allows(policy.Administer, policy.Everything) ||
+		!slices.ContainsFunc(v.reviewedProjects(), func(name string) bool { return v.rules().Project(name).GetCreator() != "" }) {
+		return nil
+	}
+	return invalid(metav1.Noun_NOUN_POLICY, "the access rules would exceed %d bytes, above which only a registry-wide admin can extend them: "+
+		"use `pontoon project member add` and `pontoon robot create --project` instead", policy.MaxPolicy/2)
 }

@@ -308,3 +308,12 @@ func TestPersonalProjectsHaveValidDistinctNames(t *testing.T) {
 		t.Error("a deleted personal project was created again")
 	}
 }
+
+func TestSelfServiceCannotFillTheAccessPolicy(t *testing.T) {
+	f, _ := newProjectFixture(t)
+	who := strings.Repeat("'user:"+strings.Repeat("x", 250)+"',", 2100)
+	large := "{'name':'large','who':[" + who + "'user:dev'],'role':'viewer','repositories':['web/**']}"
+	f.want("dev", "ApplyPolicy", rulesOf(large), "invalid_argument", "registry-wide admin")
+	f.want("root", "ApplyPolicy", rulesOf(fixtureRules, large))
+	f.want("dev", "ApplyPolicy", rulesOf(), "'applied':true")
+}
