@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
@@ -73,4 +75,44 @@ func TestMeasurePushesWithAReplica(t *testing.T) {
 			percentile, baseline, ratio(base), ratio(again), ratio(copying), ratio(scrubbing))
 	}
 	t.Logf("%d pushes in each scenario; the target for the p99 is at most %v times", len(copying), limit)
+}
+
+// TestMeasureMemoryOfCopyingAndScrubbing reports the peak heap of a node that fills a new replica and then scrubs both stores, for
+// two numbers of layers. The garbage collector runs often, so that the heap is close to the live data.
+func TestMeasureMemoryOfCopyingAndScrubbing(t *testing.T) {
+	if !selected(t) {
+		return
+	}
+	for _, layers := range []int{int(2000 * *benchScale), int(20_000 * *benchScale)} {
+		d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true, NoAccessLog: true})
+		n := d.Nodes[0]
+		client := harness.NewClient(n.URL())
+		var pushes errgroup.Group
+		pushes.SetLimit(16)
+		for i := range layers {
+			pushes.Go(func() error { return client.PushBlob(t.Context(), "bench/memory", fmt.Append(nil, "layer ", i)) })
+		}
+		harness.Must(t, pushes.Wait())
+		d.Stop(n)
+		d.Options.ExtraYAML, d.Options.Env = "replica:\n"+harness.NewDirectory(t).YAML(), []string{"GOGC=10"}
+		d.Restart(n)
+		peakDuring := func(args ...string) (peak float64) {
+			done := make(chan error, 1)
+			go func() { _, _, err := n.MeasureCLI(args...); done <- err }()
+			for {
+				heap, err := n.Metric("go_memstats_heap_alloc_bytes")
+				harness.Must(t, err)
+				peak = max(peak, heap/(1<<20))
+				select {
+				case err := <-done:
+					harness.Must(t, err)
+					return peak
+				case <-time.After(100 * time.Millisecond):
+				}
+			}
+		}
+		t.Logf("%d layers: the heap peaks at %.0f MiB while copying and %.0f MiB while scrubbing",
+			layers, peakDuring("storage", "status", "--wait", "10m"), peakDuring("storage", "scrub", "--wait"))
+		d.Stop(n)
+	}
 }
