@@ -50,8 +50,8 @@ help: ## list the targets
 build: ## build the static binary bin/pontoon
 	go build -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon ./cmd/pontoon
 
-demo: build ## run three nodes and a load balancer on 127.0.0.1:5000 (ONCE=1 exits automatically)
-	@$(BIN)/pontoon demo $(if $(ONCE),--once)
+demo: build ## run three nodes and a load balancer on 127.0.0.1:5000, with logins and sample projects (ONCE=1 exits automatically)
+	@$(BIN)/pontoon demo --sample $(if $(ONCE),--once)
 
 release: ## build archives, Debian packages, the image, the chart, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
 	rm -rf dist

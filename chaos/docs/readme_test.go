@@ -19,7 +19,7 @@ import (
 // makeStandIn replaces make for the documented commands. The test itself runs under make and bin/pontoon exists, so the
 // script only checks that the target exists. The exception is the demo, which it runs once.
 const makeStandIn = `#!/bin/sh
-[ "$1" != demo ] || exec bin/pontoon demo --once --addr 127.0.0.1:0
+[ "$1" != demo ] || exec bin/pontoon demo --sample --once --addr 127.0.0.1:0
 exec grep -q "^$1:" "%s/Makefile"
 `
 

@@ -1,5 +1,6 @@
 // Package demo implements `pontoon demo`. It runs three nodes on the local machine behind a TCP load balancer, pushes an
-// image through one node and pulls it through the others, then kills the leader and restarts it.
+// image through one node and pulls it through the others, then kills the leader and restarts it. On request, it adds
+// logins and sample projects.
 //
 // # Guarantees
 //
@@ -35,6 +36,8 @@ type Config struct {
 	Addr string
 	// Once stops the cluster after the last step. Keep preserves the temporary directory with its data and logs.
 	Once, Keep bool
+	// Sample turns on logins, and adds projects with sample content after the scenario.
+	Sample bool
 	// Out receives the progress, as lines of text or, if JSON is set, as one JSON object for each step.
 	Out  io.Writer
 	JSON bool
@@ -52,6 +55,8 @@ type demo struct {
 	nodes   []*node
 	client  *Client
 	started time.Time
+	// logins holds the accounts of the sample, the admin first.
+	logins []login
 }
 
 const (
@@ -88,7 +93,11 @@ func Run(ctx context.Context, c Config) (err error) {
 		if err := d.runScenario(groupCtx); err != nil || c.Once {
 			return err
 		}
-		d.printSuggestions()
+		if c.Sample {
+			d.printLogins()
+		} else {
+			d.printSuggestions()
+		}
 		d.reportExits(groupCtx)
 		return nil
 	})
@@ -131,6 +140,12 @@ func (d *demo) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var settings string
+	if d.cfg.Sample {
+		if settings, err = d.createUsers(); err != nil {
+			return fmt.Errorf("create the users: %w", err)
+		}
+	}
 	var join []string
 	for i := range nodeCount {
 		name := fmt.Sprintf("node%d", i+1)
@@ -142,7 +157,7 @@ func (d *demo) prepare(ctx context.Context) error {
 		join = append(join, n.gossip)
 	}
 	for _, n := range d.nodes {
-		if err := n.writeConfig(filepath.Join(d.dir, "store"), secret, join); err != nil {
+		if err := n.writeConfig(filepath.Join(d.dir, "store"), secret, join, settings); err != nil {
 			return err
 		}
 	}

@@ -58,8 +58,8 @@ cluster:
     ballast: 0
 `
 
-// writeConfig writes the node's configuration file.
-func (n *node) writeConfig(store, secret string, join []string) error {
+// writeConfig writes the node's configuration file, which ends with settings.
+func (n *node) writeConfig(store, secret string, join []string, settings string) error {
 	t, err := template.New("config").Parse(nodeConfig)
 	if err != nil {
 		return fmt.Errorf("configuration of %s: %w", n.name, err)
@@ -71,6 +71,7 @@ func (n *node) writeConfig(store, secret string, join []string) error {
 	}{n.name, n.dir, store, secret, n.registry, n.raft, n.gossip, join}); err != nil {
 		return fmt.Errorf("configuration of %s: %w", n.name, err)
 	}
+	buf.WriteString(settings)
 	return os.WriteFile(n.config, buf.Bytes(), 0o600)
 }
 

@@ -27,10 +27,11 @@ func (d *demo) runScenario(ctx context.Context) error {
 	var leader *node
 	var index uint64
 	first := d.nodes[0]
-	for _, step := range []struct {
+	type step struct {
 		message func() string
 		do      func(context.Context) error
-	}{
+	}
+	steps := []step{
 		{func() string { return fmt.Sprintf("three nodes formed one registry; the leader is %s", leader.name) },
 			func(ctx context.Context) error { leader, err = d.startCluster(ctx); return err }},
 		{func() string {
@@ -55,7 +56,13 @@ func (d *demo) runScenario(ctx context.Context) error {
 			func(ctx context.Context) error { index, err = d.restart(ctx, leader); return err }},
 		{func() string { return fmt.Sprintf("pulled the image that it had missed through %s", leader.name) },
 			func(ctx context.Context) error { return d.pullFrom(ctx, []*node{leader}, "after", after) }},
-	} {
+	}
+	if d.cfg.Sample {
+		steps = append(steps, step{func() string {
+			return "added projects with members, a robot account, images, a chart, signatures and a policy"
+		}, d.addSample})
+	}
+	for _, step := range steps {
 		start := time.Now()
 		stepCtx, done := context.WithTimeoutCause(ctx, stepTimeout, fmt.Errorf("it took longer than %s", stepTimeout))
 		err := step.do(stepCtx)
@@ -66,6 +73,9 @@ func (d *demo) runScenario(ctx context.Context) error {
 		if err := d.reportStep(step.message(), time.Since(start)); err != nil {
 			return err
 		}
+	}
+	if d.cfg.Sample && d.cfg.JSON {
+		return json.NewEncoder(d.cfg.Out).Encode(map[string][]login{"logins": d.logins})
 	}
 	d.printf("the demo took %s", time.Since(d.started).Round(10*time.Millisecond))
 	return nil
