@@ -62,6 +62,7 @@ func newSetup(a *app) *cobra.Command {
 	f.BoolVar(&p.Console, "console", false, "serve the web console at /ui/")
 	f.StringSliceVar(&p.ConsoleAllow, "console-allow", nil, "serve the web console only to these `NETWORKS`")
 	f.StringSliceVar(&p.Admins, "admin", nil, "first admins, as `NAME`, user:NAME or group:NAME; the first NAME is the default of --user. Other users then need a project or an access rule")
+	f.StringSliceVar(&p.ProjectCreators, "project-creators", nil, "`SUBJECTS` that may create projects besides the admins: everybody, user:NAME or group:NAME")
 	f.StringSliceVar(&p.AdminAllow, "admin-allow", nil, "`NETWORKS` from which commands work with --registry (default: commands work only on a node)")
 	f.StringVar(&p.URL, "url", "", "public `URL` of the registry, for webhooks and redirects")
 	f.StringSliceVar(&p.LDAP.URLs, "ldap-url", nil, "`URLS` of the LDAP servers: ldaps://HOST, or ldap://HOST for StartTLS")

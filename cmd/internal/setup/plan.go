@@ -47,6 +47,8 @@ type Plan struct {
 	User, PasswordFile string
 	// Admins are the first registry-wide admins. If there are any, the cluster starts without the rule "initial".
 	Admins []string
+	// ProjectCreators may create projects, in addition to the admins.
+	ProjectCreators []string
 	// AdminAllow lists the networks that can reach the admin API.
 	AdminAllow []string
 	// Console enables the web console. If ConsoleAllow is not empty, only those networks can reach it.

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/term"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
 // promptForMissing prompts for the values that a plan lacks. It does nothing unless stdin is a terminal.
@@ -91,6 +93,7 @@ func (pr *prompter) askAccess(p *Plan) {
 	if !p.Standby && len(p.Admins) == 0 && pr.confirm("Make "+p.User+" the first admin, so that other users need a project or an access rule") {
 		p.Admins = []string{p.User}
 	}
+	pr.askList(&p.ProjectCreators, "Who may create projects, such as everybody or group:NAME (empty: only admins)", "", optional(policy.CheckCreator))
 	p.Console = p.Console || len(p.ConsoleAllow) > 0 || pr.confirm("Serve the web console")
 	pr.askList(&p.AdminAllow, "Networks that may administer remotely (empty: commands work only on a node)", "", optional(checkNetwork))
 	if pr.err == nil && checkName(p.Names[0]) == nil {

@@ -46,7 +46,7 @@ func TestPrompterRepeatsUntilInputIsValid(t *testing.T) {
 	answers := []string{
 		"", "a, a", "a, b c", "192.0.2.10:8443", "squid", "", "", "layers", "", "", "id", "", "hidden-key", "/no/such/file", "",
 		"hidden-1", "hidden-2", "hidden-3", "hidden-3",
-		"maybe", "", "No", "everywhere", "10.0.0.0/8", "", "ldap", "", "ldaps://ldap.example.com", "", "", "cn=pontoon", "hidden-4", "ou=people", "",
+		"maybe", "", "anyone", "everybody", "No", "everywhere", "10.0.0.0/8", "", "ldap", "", "ldaps://ldap.example.com", "", "", "cn=pontoon", "hidden-4", "ou=people", "",
 	}
 	for n := range len(answers) + 1 {
 		var shown strings.Builder
@@ -60,9 +60,9 @@ func TestPrompterRepeatsUntilInputIsValid(t *testing.T) {
 		}
 		must(t, errors.Join(err, p.validate()))
 		got := fmt.Sprintln(p.Hosts, p.registry(), p.Balancer, p.From, p.Bucket, p.Region, p.AccessKey, p.SecretKey, p.password,
-			p.Admins, p.Console, p.AdminAllow, p.URL, p.LDAP.URLs, p.LDAP.password, p.LDAP.UsersBase)
+			p.Admins, p.ProjectCreators, p.Console, p.AdminAllow, p.URL, p.LDAP.URLs, p.LDAP.password, p.LDAP.UsersBase)
 		if got != "[a b c] 192.0.2.10:8443 haproxy [192.0.2.10] layers us-east-1 id hidden-key hidden-3 "+
-			"[ann] false [10.0.0.0/8] https://192.0.2.10:8443 [ldaps://ldap.example.com] hidden-4 ou=people\n" || strings.Contains(shown.String(), "hidden") {
+			"[ann] [everybody] false [10.0.0.0/8] https://192.0.2.10:8443 [ldaps://ldap.example.com] hidden-4 ou=people\n" || strings.Contains(shown.String(), "hidden") {
 			t.Errorf("it took %s after\n%s", got, &shown)
 		}
 	}

@@ -97,6 +97,10 @@ bootstrap: # applied once, when the cluster is created
   admins: {{list .}}
   keepinitial: false
 {{- end}}
+{{- with .ProjectCreators}}
+projects:
+  creators: {{list .}}
+{{- end}}
 {{- with .AdminAllow}}
 admin:
   allow: {{list .}}
