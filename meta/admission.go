@@ -113,7 +113,11 @@ type rulingKey struct {
 const maxFindingsRead = 20_000
 
 func (v *View) evaluator(repository string, now int64) *evaluator {
-	return &evaluator{rows: &v.rows, policy: v.policyOf(repository), system: v.system, repository: repository, index: v.index + 1, now: now, budget: maxFindingsRead}
+	return v.evaluatorWith(v.policyOf(repository), repository, now)
+}
+
+func (v *View) evaluatorWith(p *metav1.VerdictPolicy, repository string, now int64) *evaluator {
+	return &evaluator{rows: &v.rows, policy: p, system: v.system, repository: repository, index: v.index + 1, now: now, budget: maxFindingsRead}
 }
 
 // admissionRules returns the admission rules that cover a repository. It checks the cluster version, because a restore

@@ -41,11 +41,12 @@ func (v *View) JudgePull(repository, tag string, d Digest, now int64) (Pull, err
 // all indexes that contain it, because runtimes resolve a tag first and then fetch the index and a platform by digest. It
 // reads only the project's rules if no rule covers the repository. The error is a failure to read the metadata.
 func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now int64) (Pull, error) {
-	rules := admissionRules(v.policyOf(repository), v.system, repository)
+	effective := v.policyOf(repository)
+	rules := admissionRules(effective, v.system, repository)
 	if len(rules) == 0 {
 		return Pull{}, v.err
 	}
-	ev := v.evaluator(repository, now)
+	ev := v.evaluatorWith(effective, repository, now)
 	ev.pulling, ev.pulled, ev.pulledBody = true, d, body
 	if SubjectOfTag(tag) != "" && ev.disguised(d) {
 		tag = ""

@@ -102,7 +102,8 @@
 //     own repositories.
 //   - META-18: No tag moves to a digest that violates an admission rule, which is evaluated from stored rows alone. There
 //     are three exceptions: a tag may return to a digest that it had within its trash window if nothing of that image is
-//     revoked, a pull-through cache follows its upstream, and fallback tags are not checked.
+//     revoked, a pull-through cache follows its upstream, and fallback tags are not checked. The rules of the
+//     registry and of the project both apply, and a signer counts only for the rules of its own policy.
 //   - META-19: A verification result covers only the signatures that it saw, while they exist, and the signers as they
 //     were defined then. Anything else is KIND_PENDING, never unsigned. From version 10 on, a vulnerability policy with
 //     deny_unscanned is met only if every platform is present and has a completed scan. Other vulnerability policies let

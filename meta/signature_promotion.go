@@ -3,6 +3,7 @@ package meta
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -32,6 +33,13 @@ func (ev *evaluator) targetProject(s *metav1.Signer) string {
 		return project
 	}
 	return ""
+}
+
+// NeedsRequest reports whether err is a KIND_PENDING error from a View that waits for a verification which never runs in
+// the background. See View.Unasked.
+func NeedsRequest(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && slices.ContainsFunc(e.wanted, func(w *metav1.Wanted) bool { return w.GetProject() != "" })
 }
 
 func (t *change) deleteTargetVerdicts(repository string, d Digest) {

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -23,6 +24,8 @@ type careService struct {
 	readOnly error
 	// images is Config.Images.
 	images ImageFetcher
+	// previews holds the previews of promotions that wait for a verification.
+	previews *await.Room
 }
 
 func (c careService) ListFreezes(ctx context.Context, _ *adminv1.ListFreezesRequest) (*adminv1.ListFreezesResponse, error) {

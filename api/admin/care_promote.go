@@ -46,6 +46,12 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		return err
 	})
 	steps, throttle := promoteCommands(plan.Steps), c.throttle(ctx)
+	if meta.NeedsRequest(err) { // only a preview returns KIND_PENDING here
+		err = c.previews.Until(ctx, c.ledger, err, func(v *meta.View) error {
+			_, err := callerView{View: v}.try(ctx, steps[:min(len(steps), maxPreviewSteps)]...)
+			return err
+		})
+	}
 	for i := 0; i < len(steps) && err == nil && !req.GetPreview(); i++ {
 		if err = throttle(); err == nil {
 			_, err = propose(ctx, c.ledger, steps[i])

@@ -93,7 +93,11 @@ func (p *policyPreview) evaluate(v *meta.View, line *adminv1.TagVerdict) error {
 // signatures cannot be read stays pending.
 func (p *policyPreview) verifyAndEvaluate(ctx context.Context, lines []*adminv1.TagVerdict) error {
 	began, seen := time.Now(), map[[2]string]bool{}
-	limited, cancel := context.WithTimeout(ctx, verifyBudget-p.verifyTime)
+	budget := verifyBudget - p.verifyTime
+	if deadline, ok := ctx.Deadline(); ok { // the console has a shorter timeout than the CLI
+		budget = min(budget, time.Until(deadline)/2)
+	}
+	limited, cancel := context.WithTimeout(ctx, budget)
 	defer cancel()
 	var verdicts []*metav1.Command
 	for _, line := range lines {

@@ -49,7 +49,7 @@ func imageFixtureOn(t testing.TB, open func(testing.TB, ...func(*admin.Config)) 
 	t.Helper()
 	s, store := &imageFixture{}, mem.New(0)
 	s.harness = open(t, func(c *admin.Config) {
-		c.Ledger, c.Signatures = viewsCounted{c.Ledger, &s.views}, &admin.Signatures{}
+		c.Ledger = viewsCounted{c.Ledger, &s.views}
 		c.Store = func(ctx context.Context, b *metav1.Blob) (io.ReadCloser, error) {
 			if s.storeDown.Load() {
 				return nil, io.ErrUnexpectedEOF

@@ -77,6 +77,7 @@ func entries(p *metav1.VerdictPolicy) map[string][]string {
 		add(entry, g.GetGraceDays() > 0, "grace", fmt.Sprintf("%dd", g.GetGraceDays()))
 		add(entry, g.GetRefusePulls(), "pulls", "refuse")
 		add(entry, g.GetDenyUnscanned(), "unscanned", "deny")
+		add(entry, g.GetDenyProjectExemptions(), "project_exemptions", "deny")
 	}
 	return all
 }

@@ -1,5 +1,5 @@
 // Package verdictfile reads signers, signature policies (requirements) and vulnerability policies (gates) from a YAML
-// file and the files that it references.
+// file and the files that it references, and writes such a file.
 //
 // # Guarantees
 //
@@ -42,6 +42,8 @@ type File struct {
 
 type reader struct {
 	*yamlfile.Reader
+	// project is empty for the registry-wide policy.
+	project string
 	// folder is the base directory for relative paths.
 	folder string
 	// lines holds the first line of each entry, by section and name.
@@ -53,8 +55,17 @@ type reader struct {
 
 // Parse parses body, the content of the file at path. Relative paths are resolved against the file's directory. The error
 // is a *config.Error.
-func Parse(path string, body []byte) (*File, error) {
-	r := &reader{folder: filepath.Dir(path), lines: map[[2]string]int{}, signers: map[string][]string{}}
+func Parse(path string, body []byte) (*File, error) { return ParseFor("", path, body) }
+
+// ParseFor is like Parse for the policy of a project, or for the registry-wide policy if project is empty. A rule of a
+// project applies to all its repositories by default.
+func ParseFor(project, path string, body []byte) (*File, error) {
+	if project != "" {
+		if err := meta.CheckProjectPolicy(project, nil); err != nil {
+			return nil, err
+		}
+	}
+	r := &reader{project: project, folder: filepath.Dir(path), lines: map[[2]string]int{}, signers: map[string][]string{}}
 	r.Reader = kind.Parse(path, body, "the keys signers, require and gates")
 	if r.rejectPrivateKeys(); r.Err() != nil {
 		return nil, r.Err()
@@ -83,6 +94,9 @@ func Parse(path string, body []byte) (*File, error) {
 
 func (r *reader) check(p *metav1.VerdictPolicy) {
 	err := meta.CheckVerdictPolicy(p)
+	if r.project != "" {
+		err = meta.CheckProjectPolicy(r.project, p)
+	}
 	if entry, ok := errors.AsType[*meta.PolicyError](err); ok {
 		r.Fail(r.lines[[2]string{entry.Section, entry.Name}], "", "%v", err)
 	} else if err != nil {
@@ -111,11 +125,19 @@ func (r *reader) requireKeys(n *yaml.Node, s yamlfile.Section, keys ...string) {
 	}
 }
 
+// repositories parses the repository patterns of a rule.
+func (r *reader) repositories(n *yaml.Node, s yamlfile.Section) []string {
+	if r.project != "" && s["repositories"] == nil {
+		return []string{r.project + "/**"}
+	}
+	r.requireKeys(n, s, "repositories")
+	return r.Patterns(s, "repositories", policy.CheckPattern)
+}
+
 func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 	s, name := r.entry("require", n, "repositories", "tags", "signed_by", "signed_by_all", "pulls")
-	r.requireKeys(n, s, "repositories")
 	q := &metav1.Requirement{
-		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
+		Name: name, Repositories: r.repositories(n, s), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
 		RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
 	}
 	key := r.oneOf(n, s, "signed_by", "signed_by_all")
@@ -133,12 +155,13 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 }
 
 func (r *reader) gate(n *yaml.Node) *metav1.Gate {
-	s, name := r.entry("gates", n, "repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned")
-	r.requireKeys(n, s, "repositories", "severity")
+	s, name := r.entry("gates", n, "repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned", "project_exemptions")
+	repositories := r.repositories(n, s)
+	r.requireKeys(n, s, "severity")
 	g := &metav1.Gate{
-		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
+		Name: name, Repositories: repositories, Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
 		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
-		DenyUnscanned: r.choice(s, "unscanned", "allow", "deny"),
+		DenyUnscanned: r.choice(s, "unscanned", "allow", "deny"), DenyProjectExemptions: r.choice(s, "project_exemptions", "allow", "deny"),
 	}
 	if g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity")); g.GetSeverity() == 0 && s["severity"] != nil {
 		r.Unexpected(s["severity"], "severity", "the lowest severity to deny: critical, high, medium, low or negligible")

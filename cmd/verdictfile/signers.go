@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -69,12 +70,13 @@ func (r *reader) identity(where string, n *yaml.Node, keys ...string) yamlfile.S
 	return s
 }
 
-// contents returns the concatenated contents of the files that a key names. A value in PEM format is used literally.
+// contents returns the concatenated contents of the files that a key names. A value in PEM format, or a JSON object, is
+// used literally.
 func (r *reader) contents(s yamlfile.Section, key string) string {
 	var all []string
 	for _, value := range r.Patterns(s, key, func(string) error { return nil }) {
 		body, name, err := []byte(value), "the value", error(nil)
-		if !strings.Contains(value, "-----BEGIN ") {
+		if !strings.Contains(value, "-----BEGIN ") && (!strings.HasPrefix(value, "{") || !json.Valid(body)) {
 			name = r.path(value)
 			body, err = yamlfile.Read(name, nil, maxFileSize)
 		}

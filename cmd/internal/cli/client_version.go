@@ -28,6 +28,9 @@ func findNewOption(request connect.AnyRequest) (name string, version int) {
 		if slices.ContainsFunc(req.GetPolicy().GetGates(), (*metav1.Gate).GetDenyUnscanned) {
 			return "unscanned: deny", 10
 		}
+		if slices.ContainsFunc(req.GetPolicy().GetGates(), (*metav1.Gate).GetDenyProjectExemptions) {
+			return "project_exemptions: deny", 10
+		}
 	case *adminv1.SetRetentionRequest:
 		if slices.ContainsFunc(req.GetPolicy().GetRules(), func(r *metav1.RetentionRule) bool { return r.DeleteReplaced != nil }) {
 			return "delete_replaced", 10

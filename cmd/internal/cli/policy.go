@@ -9,9 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
-	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
@@ -26,29 +24,31 @@ func newPolicy(a *app) *cobra.Command {
 }
 
 func newPolicyShow(a *app) *cobra.Command {
-	return &cobra.Command{
+	var project string
+	cmd := &cobra.Command{
 		Use: "show", Short: "Print the policy file",
-		Long: "Print the policy file as it was applied. With -o json, the output also includes the files that the policy refers\n" +
-			"to.",
-		Example: "  pontoon policy show > policy.yml",
+		Long: "Print the policy file as it was applied, or an equivalent file if the policy was changed in the console. With -o json,\n" +
+			"the output also includes the files that the policy refers to.\n\n" +
+			"With --project, a comment at the end lists the registry-wide rules that also apply to the project.",
+		Example: "  pontoon policy show > policy.yml\n  pontoon policy show --project team",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := call(cmd.Context(), a, verdictService, verdictClient.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
+			if project != "" {
+				return a.showProjectPolicy(cmd.Context(), project)
+			}
+			res, err := a.registryPolicy(cmd.Context())
 			if err != nil {
 				return err
 			}
-			return a.show(res, func(w io.Writer) {
-				switch current := res.GetPolicy(); {
-				case current.GetRevision() == 0:
-					verb.Say(w, "signers: []\nrequire: []\ngates: []")
-				case current.GetSource() == "":
-					verb.Say(w, "# revision %d was set without a file: see -o json", current.GetRevision())
-				default:
-					fmt.Fprint(w, strings.Map(controlToNewline, strings.ReplaceAll(current.GetSource(), "\r\n", "\n")))
-				}
-			})
+			text, err := policyText(res.GetPolicy())
+			if err != nil {
+				return err
+			}
+			return a.show(res, func(w io.Writer) { fmt.Fprint(w, text) })
 		},
 	}
+	addPolicyProjectFlag(cmd, &project)
+	return cmd
 }
 
 func controlToNewline(r rune) rune {

@@ -20,49 +20,52 @@ const policyPreviewTimeout = 10 * time.Minute
 
 func newPolicyApply(a *app) *cobra.Command {
 	var c verb.Consent
+	var project string
 	cmd := &cobra.Command{
 		Use: "apply FILE", Short: "Replace the policy with a file, after a preview of the changes and violations",
 		Long: "Replace the signature and vulnerability policy with the contents of FILE, or of standard input if FILE is -.\n" +
 			"Paths in the file are relative to its directory. Applying a policy does not change or delete any tag.\n" +
 			"The rules are evaluated when a tag is created or moved.\n\n" +
+			"With --project, the file replaces that project's own policy, and repositories defaults to PROJECT/**. The\n" +
+			"registry-wide policy still applies. Without --project, the policies of projects are left unchanged.\n\n" +
 			"  signers:\n    - {name: release, key: cosign.pub}\n" +
 			"  require:    # signature policies\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
 			"  gates:      # vulnerability policies\n" +
 			"    - {name: no-high, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
 			"The exit code is 4 if the policy was changed after the preview.",
-		Example: "  pontoon policy apply policy.yml --dry-run",
+		Example: "  pontoon policy apply policy.yml --dry-run\n  pontoon policy apply policy.yml --project team",
 		Args:    rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			body, err := yamlfile.Read(args[0], cmd.InOrStdin(), yamlfile.MaxBytes)
 			if err != nil {
 				return err
 			}
-			file, err := verdictfile.Parse(args[0], body)
+			file, err := verdictfile.ParseFor(project, args[0], body)
 			if err != nil {
 				return err
 			}
 			verb.Warn(cmd.ErrOrStderr(), file.Warnings)
-			return a.applyPolicy(cmd, c, args[0], file)
+			return a.applyPolicy(cmd, c, project, args[0], file)
 		},
 	}
 	c.Flags(cmd)
+	addPolicyProjectFlag(cmd, &project)
 	return cmd
 }
 
-func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, path string, file *verdictfile.File) error {
+func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, project, path string, file *verdictfile.File) error {
 	ctx := cmd.Context()
-	current, err := call(ctx, a, verdictService, verdictClient.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
+	current, err := a.currentPolicy(ctx, project)
 	if err != nil {
 		return err
 	}
-	difference, removes := verdictfile.Difference(current.GetPolicy(), file.Policy)
+	difference, removes := verdictfile.Difference(current, file.Policy)
 	if removes && file.Ragged > 0 {
 		return &config.Error{Problems: []config.Problem{config.ProblemAt(path, file.Ragged, "",
 			"may be truncated: it does not end with a newline, and it removes part of the current policy. If the file is complete, add a newline")}}
 	}
-	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: current.GetPolicy().GetRevision(), Preview: true}
-	slow := verdictService.withTimeout(policyPreviewTimeout)
-	preview, err := call(ctx, a, slow, verdictClient.SetVerdictPolicy, req)
+	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: current.GetRevision(), Preview: true}
+	preview, err := a.setPolicy(ctx, project, req)
 	if err != nil {
 		return err
 	}
@@ -85,7 +88,7 @@ func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, path string, file 
 		text = "" // the prompt has shown it
 	}
 	req.Preview = false
-	res, err := call(ctx, a, slow, verdictClient.SetVerdictPolicy, req)
+	res, err := a.setPolicy(ctx, project, req)
 	if err != nil {
 		return err
 	}

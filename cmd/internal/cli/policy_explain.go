@@ -77,7 +77,9 @@ func (a *app) waitForEvaluation(ctx context.Context, req *adminv1.ExplainVerdict
 func (a *app) writeSignatures(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 	image := res.GetImage()
 	verb.Say(w, "image       %s@%s\nsignatures  %s", image.GetRepository(), image.GetDigest(), formatSigners(image))
-	if at := res.GetExamined(); at != nil {
+	if at := res.GetExamined(); at != nil && res.GetPolicy() == 0 { // only the project has a policy
+		verb.Say(w, "            verified %s", a.formatTime(at.GetTime()))
+	} else if at != nil {
 		verb.Say(w, "            verified %s with revision %d of the policy", a.formatTime(at.GetTime()), res.GetPolicy())
 	}
 	for _, s := range res.GetSignatures() {
@@ -152,6 +154,9 @@ func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag stri
 		} else if r.GetKind() == "gate" {
 			verb.Say(w, "  fails open: an image without a completed scan passes")
 		}
+		if r.GetDeniesProjectExemptions() {
+			verb.Say(w, "  accepts only the exemptions that a registry-wide admin created")
+		}
 		if r.GetExempt()+r.GetInGrace() > 0 {
 			verb.Say(w, "  ignored: %d exempt, %d in their grace period", r.GetExempt(), r.GetInGrace())
 		}
@@ -177,8 +182,12 @@ func suggestFix(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 	case r.GetStanding() == rulePending:
 		return "try again later, or use --wait"
 	case len(r.GetFindings()) > 0 && len(res.GetBlocking()) > 0:
-		return fmt.Sprintf("rebuild it with the fixed packages, or have an admin run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
-			reportText(strings.Join(res.GetBlocking(), " ")), image.GetRepository())
+		admin := "an admin"
+		if r.GetDeniesProjectExemptions() {
+			admin = "a registry-wide admin"
+		}
+		return fmt.Sprintf("rebuild it with the fixed packages, or have %s run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
+			admin, reportText(strings.Join(res.GetBlocking(), " ")), image.GetRepository())
 	case len(r.GetFindings()) > 0:
 		return "rebuild it with the fixed packages"
 	case r.GetDeniesUnscanned() && r.GetUnscanned():

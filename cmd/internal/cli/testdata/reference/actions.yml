@@ -91,7 +91,7 @@ tag.delete: A tag was deleted.
 tag.list: A request to list tags was denied or failed.
 tag.push: A tag was created, overwritten or pushed again.
 trash.empty: The trash was emptied.
-verdict.apply: Signature and vulnerability policies were applied. The record has their revision.
+verdict.apply: Signature and vulnerability policies were applied. The record has their revision and, for a project, the changed signers and rules.
 webhook.create: A webhook was created.
 webhook.drop: Dead-lettered events were discarded.
 webhook.remove: A webhook was deleted.
