@@ -122,6 +122,8 @@ func changedRepositories(request any) string {
 		return q.GetExemption().GetRepositories()
 	case *adminv1.SetRevocationRequest:
 		return q.GetRevocation().GetRepositories()
+	case *adminv1.SetProjectPolicyRequest:
+		return policyScope(q.GetProject())
 	case *adminv1.SetProxyRequest:
 		return q.GetProxy().GetRepositories()
 	case interface{ GetRule() *metav1.MirrorRule }:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/pontoon-registry/pontoon/api/anatomy"
+	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -17,7 +18,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewAdoptServiceHandler)(newAdoptService(c)),
 		serve(adminv1connect.NewAuditServiceHandler)(newAuditService(c)),
 		serve(adminv1connect.NewBrowseServiceHandler)(browseService{history, images}),
-		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly, c.Images}),
+		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly, c.Images, &await.Room{}}),
 		serve(adminv1connect.NewCertificateServiceHandler)(certificateService{c.Ledger, c.NoACME}),
 		serve(adminv1connect.NewCollectionServiceHandler)(&gcService{c.Ledger, c.Collector, c.Holds, cyclePollInterval, cycleStartTimeout}),
 		serve(adminv1connect.NewDenialServiceHandler)(denialService{c.Ledger, c.Denials}),
