@@ -16,3 +16,9 @@ func (m Mark) CopyTo(ctx context.Context, to Mark) error {
 	}
 	return nil
 }
+
+// Read returns the contents of the marker. It fails if there is none.
+func (m Mark) Read(ctx context.Context) (Ownership, error) {
+	o, _, err := m.read(ctx)
+	return o, err
+}

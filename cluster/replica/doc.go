@@ -22,7 +22,8 @@
 //   - REPLICA-7: when the leader finds that a standby site has taken the marker, it stops copying and deleting, and freezes
 //     all repositories.
 //   - REPLICA-8: a swap of the roles loses no layer. A layer that was pushed to the old primary store stays in the queue until
-//     the new one has it, and reads fall back meanwhile. Every step is in the metadata, so the next leader continues.
+//     the new one has it, and reads fall back meanwhile. Every step is in the metadata, so the next leader continues. A leader
+//     without the old store keeps the queue. A canceled swap leaves the replica as it was.
 //
 // # Non-guarantees
 //

@@ -102,6 +102,9 @@ func (r *Replica) runTerm(ctx context.Context) error {
 		return err
 	}
 	marker, version, err := r.claim(ctx, t.system, row == nil)
+	if errors.Is(err, errIsPrimary) {
+		err = errors.Join(err, r.undoCanceledSwap(ctx, owner.OwnershipOf(t.system)))
+	}
 	if err != nil {
 		return r.freezeIfFailedOver(ctx, t.system, err)
 	}

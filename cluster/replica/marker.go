@@ -162,6 +162,8 @@ func foreignError(m Marker) error {
 		m.Owner.Cluster, m.Owner.Incarnation, MarkerName)
 }
 
+var errIsPrimary = errors.New("the replica is the primary store")
+
 // checkNotPrimary returns an error if the replica has the marker of a primary store. The configuration cannot detect two
 // names for one location, or a restored cluster that has taken the replica as its primary store.
 func (r *Replica) checkNotPrimary(ctx context.Context) error {
@@ -172,6 +174,6 @@ func (r *Replica) checkNotPrimary(ctx context.Context) error {
 	if cluster == "" {
 		return nil
 	}
-	return fmt.Errorf("the replica is the primary store of cluster %.64q, or a copy of it (according to %s): nothing is copied to it or deleted from it. "+
-		"Choose another bucket or directory", cluster, owner.MarkName)
+	return fmt.Errorf("%w of cluster %.64q, or a copy of it (according to %s): nothing is copied to it or deleted from it. "+
+		"Choose another bucket or directory", errIsPrimary, cluster, owner.MarkName)
 }

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -74,7 +73,8 @@ type Replica struct {
 	// marker is the last marker that was read or written, and markerErr is the error of the last attempt.
 	marker    Marker
 	markerErr error
-	// missingSince is when the marker was first found missing. leadErr is why this node, as the leader, is not replicating.
+	// missingSince is when the marker was first found missing. leadErr is why this node, as the leader, is not replicating
+	// or cannot continue a swap.
 	missingSince time.Time
 	leadErr      error
 }
@@ -131,25 +131,4 @@ func propose(ctx context.Context, ledger meta.Ledger, c *metav1.Command) error {
 
 func setReplica(id string) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_SetReplica{SetReplica: &metav1.SetReplica{Id: id}}}
-}
-
-// Discard is the leader job of a node without a replica. It deletes the state of a replica that was configured earlier, so
-// that its queues do not grow. It returns nil when ctx is canceled.
-func Discard(ctx context.Context, ledger meta.Ledger, log *slog.Logger) error {
-	// The delay lets a rolling restart that adds the replica finish first.
-	for pace.Wait(ctx, 10*time.Minute) {
-		for remains := true; remains; {
-			err := ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-				row, rowErr := v.Replica()
-				copies, _, copiesErr := v.ReplicaCopies(nil, 1)
-				deletions, _, deletionsErr := v.ReplicaDeletions("", 1)
-				if remains = row != nil || len(copies)+len(deletions) > 0; row != nil {
-					log.WarnContext(ctx, "the leader has no replica configured: replication has stopped, and the replica is left as it is")
-				}
-				return errors.Join(rowErr, copiesErr, deletionsErr)
-			})
-			remains = remains && err == nil && propose(ctx, ledger, setReplica("")) == nil // After an error, the next round continues.
-		}
-	}
-	return nil
 }

@@ -96,6 +96,19 @@ func (r *Replica) lastMarker() (Marker, error) {
 	return r.marker, r.leadErr
 }
 
+// swapProblems returns the errors that this node knows of during a swap, in which the markers do not match the roles.
+func (r *Replica) swapProblems() (problems []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.leadErr != nil && !errors.Is(r.leadErr, errIsPrimary) {
+		problems = append(problems, r.leadErr.Error())
+	}
+	if err := r.markerErr; err != nil && !errors.Is(err, errIsPrimary) && !errors.Is(err, blobs.ErrNotFound) {
+		problems = append(problems, err.Error())
+	}
+	return problems
+}
+
 const checkLeader = "check that it has the same replica configured, and run `pontoon storage status` there"
 
 // status counts at most maxPending queued layers.
@@ -117,7 +130,16 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			}
 		}
 		system, _ := v.System() // checkStartable has read it.
+		roles, err := v.StoreRoles()
 		switch {
+		case err != nil:
+			return err
+		case isSwapping(roles):
+			if !roles.GetFinishing() {
+				s.Complete, s.Held = marker.Complete, marker.Held
+			}
+			s.Problems = r.swapProblems()
+			return nil
 		case marker.ID == "":
 			return markerErr
 		case marker.Owner.Precedes(owner.OwnershipOf(system)), marker.Owner.Cluster == system.GetRestored().GetClusterId():

@@ -15,8 +15,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// switchGrace is how long the old primary store keeps its ownership marker, so that all nodes have switched before.
-const switchGrace = 2 * time.Second
+const (
+	// switchGrace is how long the old primary store keeps its ownership marker, so that all nodes have switched before.
+	switchGrace = 2 * time.Second
+	// switchTimeout is how long a leader tries to change the roles before it cancels the swap. Replication pauses meanwhile.
+	switchTimeout = 2 * time.Minute
+)
 
 // CheckSwap returns an error if the replica cannot become the primary store now.
 func (r *Replica) CheckSwap(ctx context.Context) error {
@@ -37,7 +41,8 @@ func (r *Replica) CheckSwap(ctx context.Context) error {
 }
 
 // BeginSwap is the leader's job instead of Lead while a swap is requested. It gives the replica the ownership marker of a
-// primary store, and then commits the new roles (REPLICA-8). It returns nil when ctx is canceled.
+// primary store, and then commits the new roles (REPLICA-8). A node without a replica cancels the swap. It returns nil when ctx is
+// canceled.
 func (r *Replica) BeginSwap(ctx context.Context) error { return r.runSwapStep(ctx, 0, r.switchRoles) }
 
 // FinishSwap is the leader's job instead of Lead after the roles have changed. It copies the last backups to the new primary
@@ -50,12 +55,16 @@ func (r *Replica) FinishSwap(ctx context.Context) error {
 type swapState struct {
 	roles            *metav1.StoreRoles
 	cluster, replica string
+	// failingFor is how long the step has been failing.
+	failingFor time.Duration
 }
 
-// runSwapStep repeats step until it succeeds, and then waits until ctx is canceled.
+// runSwapStep repeats step until ctx is canceled. It continues after a success, because a swap may be canceled and requested
+// again before the caller notices.
 func (r *Replica) runSwapStep(ctx context.Context, delay time.Duration, step func(context.Context, swapState) error) error {
-	for ; pace.Sleep(ctx, delay); delay = retryDelay.Next(delay) {
-		var s swapState
+	defer r.recordLeadError(nil)
+	for succeeded := time.Now(); pace.Sleep(ctx, delay); {
+		s := swapState{failingFor: time.Since(succeeded)}
 		err := r.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
 			system, _ := v.System() // StoreRoles returns the error.
 			row, _ := v.Replica()
@@ -66,14 +75,15 @@ func (r *Replica) runSwapStep(ctx context.Context, delay time.Duration, step fun
 		if err == nil {
 			err = step(ctx, s)
 		}
-		if err == nil {
-			break
+		if err == nil || ctx.Err() != nil {
+			r.recordLeadError(nil)
+			succeeded, delay = time.Now(), pollInterval
+			continue
 		}
-		if ctx.Err() == nil {
-			r.cfg.Log.WarnContext(ctx, "a step of the swap of the stores failed; retrying", "error", err)
-		}
+		r.recordLeadError(fmt.Errorf("a step of the swap failed, and is retried: %w", err))
+		r.cfg.Log.WarnContext(ctx, "a step of the swap of the stores failed; retrying", "error", err)
+		delay = retryDelay.Next(delay)
 	}
-	<-ctx.Done()
 	return nil
 }
 
@@ -96,27 +106,79 @@ func (r *Replica) switchRoles(ctx context.Context, s swapState) error {
 	if request.GetPrimary() != r.cfg.Replica.Location || request.GetReplica() != r.cfg.Primary.Location {
 		return reject("the leader's configuration names other stores than the request")
 	}
+	if s.failingFor > switchTimeout {
+		return reject(fmt.Sprintf("its first step has failed for %v", switchTimeout))
+	}
 	mark := owner.MarkIn(r.cfg.Replica.Objects, r.cfg.Log)
 	holder, _, err := mark.Owner(ctx)
 	if err != nil {
 		return err
 	}
-	if holder != s.cluster { // Otherwise an earlier attempt has copied the marker.
-		m, _, err := ReadMarker(ctx, r.cfg.Replica.Objects)
-		if err != nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, blobs.ErrCorrupt) {
-			return err
-		}
-		if holder != "" || m.ID != s.replica || m.Owner.Cluster != s.cluster || m.Complete.Index == 0 {
-			return reject("the replica is no longer complete, or belongs to another cluster")
-		}
+	usable, err := r.mayBecomePrimary(ctx, s)
+	if usable && holder == "" { // Otherwise an earlier attempt has copied the marker.
 		if err := r.cfg.Owns(ctx); err != nil {
 			return err
 		}
 		if err := owner.MarkIn(r.cfg.Primary.Objects, r.cfg.Log).CopyTo(ctx, mark); err != nil {
 			return err
 		}
+		// A failover writes and reads the two markers in the opposite order, so at most one of the two succeeds.
+		holder = s.cluster
+		usable, err = r.mayBecomePrimary(ctx, s)
+	}
+	if err != nil {
+		return err
+	}
+	if !usable || holder != s.cluster {
+		return reject("the replica is no longer complete, or belongs to another cluster")
 	}
 	return r.commitSwapStep(ctx, metav1.SwapStep_SWAP_STEP_SWITCH, request.GetPrimary(), request.GetReplica())
+}
+
+// mayBecomePrimary reports whether the replica is complete, and belongs to this cluster.
+func (r *Replica) mayBecomePrimary(ctx context.Context, s swapState) (bool, error) {
+	m, _, err := ReadMarker(ctx, r.cfg.Replica.Objects)
+	if err != nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, blobs.ErrCorrupt) {
+		return false, err
+	}
+	return m.ID == s.replica && m.Owner.Cluster == s.cluster && m.Complete.Index > 0, nil
+}
+
+// undoCanceledSwap deletes the marker of a primary store from the replica, if a canceled swap has left it there.
+func (r *Replica) undoCanceledSwap(ctx context.Context, self owner.Ownership) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
+	defer cancel()
+	m, _, err := ReadMarker(ctx, r.cfg.Replica.Objects)
+	if errors.Is(err, blobs.ErrNotFound) || err == nil && !m.Source().Same(self) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if holder, err := owner.MarkIn(r.cfg.Replica.Objects, r.cfg.Log).Read(ctx); err != nil || !holder.Same(self) {
+		return err
+	}
+	// If both sections name one store, the primary store has the same marker.
+	if alias, _, err := ReadMarker(ctx, r.cfg.Primary.Objects); !errors.Is(err, blobs.ErrNotFound) && (err != nil || alias.ID == m.ID) {
+		return err
+	}
+	if err := r.cfg.Owns(ctx); err != nil {
+		return err
+	}
+	var roles *metav1.StoreRoles
+	err = r.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
+		roles, err = v.StoreRoles()
+		return err
+	})
+	if err != nil || roles == nil || isSwapping(roles) || roles.GetPrimary() == r.cfg.Replica.Location {
+		return err
+	}
+	r.cfg.Log.InfoContext(ctx, "deleting the ownership marker that a canceled swap has left in the replica", "replica", r.cfg.Replica.Location)
+	return r.cfg.Replica.DeleteObject(ctx, owner.MarkName)
+}
+
+func isSwapping(roles *metav1.StoreRoles) bool {
+	return roles.GetRequested() != nil || roles.GetFinishing()
 }
 
 func (r *Replica) retireMarkers(ctx context.Context, s swapState) error {

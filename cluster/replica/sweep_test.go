@@ -234,7 +234,7 @@ func TestDiscardStopsQueueing(t *testing.T) {
 		c.push(10)
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 		defer cancel()
-		check(t, Discard(ctx, c, discard))
+		check(t, New(Config{Ledger: c, Log: discard}).Discard(ctx))
 		c.push(10)
 		if s := c.status(); s.Pending != 0 {
 			t.Errorf("status = %+v, want an empty queue", s)

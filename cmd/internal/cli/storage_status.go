@@ -73,19 +73,18 @@ func (a *app) waitForReplica(ctx context.Context, res *adminv1.GetStorageRespons
 
 func (a *app) writeStorageStatus(w io.Writer, res *adminv1.GetStorageResponse) {
 	verb.Say(w, "primary    %s", res.GetPrimary())
+	if res.GetSwapping() {
+		verb.Say(w, "swap       in progress; if it does not finish, run this command on the leader, which must have both stores")
+	}
 	r := res.GetReplica()
 	if r == nil {
 		verb.Say(w, "replica    none: if the primary store is lost, all layers are lost")
 		return
 	}
 	verb.Say(w, "replica    %s", r.GetLocation())
-	if res.GetSwapping() {
-		verb.Say(w, "swap       in progress; if it does not finish, see the leader's log")
-		return
-	}
 	if at := r.GetCompleteTime(); at != nil {
 		verb.Say(w, "complete   up to %s (%v ago)", a.formatTime(at), max(0, time.Since(at.AsTime())).Round(time.Second))
-	} else {
+	} else if !res.GetSwapping() {
 		verb.Say(w, "complete   not yet")
 	}
 	if n := r.GetPendingLayers(); n > 0 {

@@ -22,7 +22,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 	// s by default in Kubernetes. The same-store check is not advisory: if only this node has the wrong store, the other
 	// nodes can serve the layers.
 	checks := []api.Check{
-		{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.store.checkHealth},
+		{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.checkPrimaryStore},
 		{Name: "same-store", Run: r.checkSameStore},
 		{Name: "stores", Advisory: true, Run: r.legacyStores.Check},
 		{Name: "address", Advisory: true, Run: r.node.Placed},

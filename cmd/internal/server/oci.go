@@ -16,7 +16,7 @@ func (r *registry) openOCI(context.Context) error {
 	r.clientStore = r.storeForClients(func(s blobs.Store) blobs.Store { return r.faults.Store("store", s) })
 	c := r.cfg.ForOCI(r.metrics, r.log)
 	c.Ledger, c.Store, c.StoreName, c.Access = r.ledger, r.clientStore, r.store.name, r.auth
-	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.storeIdentity.Elsewhere
+	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.checkNotElsewhere
 	c.Limit, c.Adopted = r.auth.Limiter(), importedStores{r}
 	if err := r.openCache(&c); err != nil {
 		return err

@@ -30,7 +30,13 @@ func (r *registry) currentReplica() *replica.Replica {
 func (r *registry) openReplica(context.Context) error {
 	c := r.cfg.Replica
 	if !r.hasReplica() {
-		addLeaderJob(r.node, "replica", func(ctx context.Context) error { return replica.Discard(ctx, r.ledger, r.log) })
+		none := replica.New(replica.Config{Ledger: r.ledger, Primary: r.store.forReplica(), PrimaryName: r.store.name, Owns: r.gc.checkOwner, Log: r.log})
+		addLeaderJob(r.node, "replica", r.roles.restarting(func(ctx context.Context, a roleAssignment) error {
+			if a.requested {
+				return none.BeginSwap(ctx)
+			}
+			return none.Discard(ctx)
+		}))
 		return nil
 	}
 	for i, s := range r.roles.stores {
@@ -103,7 +109,7 @@ func (r *registry) checkMayBeLost(ctx context.Context, store, key string, size i
 	if err := r.gc.checkCanMarkLost(ctx); err != nil {
 		return err
 	}
-	return r.storeIdentity.Elsewhere(ctx, key, size)
+	return r.checkNotElsewhere(ctx, key, size)
 }
 
 // storeForClients returns the primary store, decorated by wrap, behind a guardedStore and with the fallback to the replica.
@@ -156,12 +162,18 @@ func (r *registry) checkReplica(ctx context.Context) error {
 
 // StorageStatus implements admin.Storage.
 func (r *registry) StorageStatus(ctx context.Context) *adminv1.GetStorageResponse {
-	i := r.roles.state.Load().primary
+	roles := r.roles.state.Load()
+	i := roles.primary
 	out := &adminv1.GetStorageResponse{Primary: r.roles.stores[i].location}
 	if !r.hasReplica() {
 		return out
 	}
 	s := r.replicas[i].Status(ctx)
+	if roles.requested || roles.finishing || r.roles.incomplete.Load() { // The swap needs both stores.
+		if err := errors.Join(r.storeIdentity.Right(), r.checkPrimaryStore(ctx)); err != nil {
+			s.Problems = append(s.Problems, "the primary store: "+err.Error())
+		}
+	}
 	out.Replica = &adminv1.ReplicaStatus{
 		Location: r.roles.stores[1-i].location, CompleteIndex: s.Complete.Index, PendingLayers: int64(s.Pending), Problems: s.Problems,
 	}

@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -83,6 +85,7 @@ func (s *store) current() *store {
 // the metadata names the location in the section replica.
 func (s *storeRoles) assign(row *metav1.StoreRoles) (a roleAssignment) {
 	first, second := s.stores[0], s.stores[1]
+	a.requested = row.GetRequested() != nil // Every leader must decide a request, if only to cancel it.
 	switch {
 	case second != nil && second.location == row.GetPrimary():
 		a.primary = 1
@@ -91,7 +94,7 @@ func (s *storeRoles) assign(row *metav1.StoreRoles) (a roleAssignment) {
 			"put that store into the storage section, and restart the node", row.GetReplica(), row.GetPrimary())
 		return a
 	}
-	a.requested, a.finishing = second != nil && row.GetRequested() != nil, second != nil && row.GetFinishing()
+	a.finishing = second != nil && row.GetFinishing()
 	return a
 }
 
@@ -102,11 +105,49 @@ func readStoreRoles(ctx context.Context, ledger meta.Ledger) (row *metav1.StoreR
 		if row, err = v.StoreRoles(); err != nil || row == nil {
 			return err
 		}
-		queued, _, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: 1}, 1)
-		incomplete = row.GetFinishing() || len(queued) > 0 && queued[0].GetIndex() <= row.GetIndex()
+		incomplete, err = hasCopiesOfSwap(v, row)
+		incomplete = incomplete || row.GetFinishing()
 		return err
 	})
 	return row, incomplete, err
+}
+
+// hasCopiesOfSwap reports whether layers that were pushed before the last swap are still queued.
+func hasCopiesOfSwap(v *meta.View, row *metav1.StoreRoles) (bool, error) {
+	queued, _, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: 1}, 1)
+	return len(queued) > 0 && queued[0].GetIndex() <= row.GetIndex(), err
+}
+
+// checkHasOldStore returns an error if layers may be only in the primary store from before a swap, and this node lacks that store.
+func (r *registry) checkHasOldStore(ctx context.Context) error {
+	return r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		row, err := v.StoreRoles()
+		if err != nil || slices.ContainsFunc(r.roles.stores[:], func(s *store) bool { return s != nil && s.location == row.GetReplica() }) {
+			return err
+		}
+		if queued, err := hasCopiesOfSwap(v, row); err != nil || !queued {
+			return err
+		}
+		return fmt.Errorf("the last layers from before the swap may be only in %s: put that store into the replica section. "+
+			"If it is lost, run `pontoon gc verify --mark-lost`", row.GetReplica())
+	})
+}
+
+// checkNotElsewhere returns an error if an object that this node's primary store lacks may be in another store (BLOB-7).
+func (r *registry) checkNotElsewhere(ctx context.Context, key string, size int64) error {
+	if err := r.checkHasOldStore(ctx); err != nil {
+		return err
+	}
+	return r.storeIdentity.Elsewhere(ctx, key, size)
+}
+
+// checkPrimaryStore is the advisory health check of the primary store.
+func (r *registry) checkPrimaryStore(ctx context.Context) error {
+	err := r.store.checkHealth(ctx)
+	if r.roles.incomplete.Load() {
+		err = errors.Join(err, r.checkHasOldStore(ctx))
+	}
+	return err
 }
 
 // updateStoreRoles applies the roles in this node's state. Calls must not overlap.

@@ -15,9 +15,11 @@ import (
 
 // storeMarkers says which ownership markers a store has. err is set if that is unknown.
 type storeMarkers struct {
-	location         string
-	primary, replica bool
-	err              error
+	location string
+	// owner is the cluster that has the store as its primary store, or empty.
+	owner   string
+	replica bool
+	err     error
 }
 
 func readStoreMarkers(ctx context.Context, c config.StorageConfig, section string) (m storeMarkers) {
@@ -31,7 +33,7 @@ func readStoreMarkers(ctx context.Context, c config.StorageConfig, section strin
 	defer func() { _ = s.close() }() // only read
 	holder, _, ownerErr := s.mark(log).Owner(ctx)
 	_, _, err = replica.ReadMarker(ctx, s.objects)
-	m = storeMarkers{location: s.location, primary: holder != "", replica: err == nil, err: ownerErr}
+	m = storeMarkers{location: s.location, owner: holder, replica: err == nil, err: ownerErr}
 	if m.err == nil && !errors.Is(err, blobs.ErrNotFound) {
 		m.err = err
 	}
@@ -45,15 +47,18 @@ func applyStoreRoles(ctx context.Context, c *config.Config) (*config.Config, *me
 		return c, nil, nil
 	}
 	first := readStoreMarkers(ctx, c.Storage, "storage")
-	if first.primary {
+	if first.owner != "" && !first.replica {
 		return c, nil, nil
 	}
 	second := readStoreMarkers(ctx, c.Replica.Storage, "replica")
+	if first.owner != "" && first.owner != second.owner { // If they are equal, a canceled swap has left the first marker.
+		return c, nil, nil
+	}
 	if first.replica && second.err != nil {
 		return nil, nil, fmt.Errorf("%s is a replica, and the store in the replica section cannot be read: %w. "+
 			"If that store is lost, remove the replica section", first.location, second.err)
 	}
-	if !second.primary || second.replica || second.err != nil || first.location == "" { // After a failover, a store has both markers.
+	if second.owner == "" || second.replica || second.err != nil || first.location == "" { // After a failover, a store has both markers.
 		return c, nil, nil
 	}
 	swapped := *c
