@@ -47,6 +47,11 @@ func ReplicaKey(key string) string {
 	return key
 }
 
+// ImportedKey returns the ReplicaKey that a layer has while it is imported in place.
+func ImportedKey(d Digest) string {
+	return ImportedKeyPrefix + strings.Replace(d.String(), ":", "/", 1)
+}
+
 // replicas implements the commands for the replica.
 type replicas struct{ *change }
 

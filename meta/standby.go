@@ -110,7 +110,42 @@ func (v *View) HeldTags(a *Arrivals) (held []HeldTag, err error) {
 // RevertTags points each held tag to its kept digest, or deletes it if there is none. Protections, freezes and policies do not
 // apply, because the standby already serves these values. The store must not be in use, and Restore must follow, because the
 // change is in no log.
-func RevertTags(store *kv.Store, held []HeldTag) (err error) {
+func RevertTags(store *kv.Store, held []HeldTag) error {
+	return editOffline(store, "revert tags", func(_ *View, t *txn) error {
+		for _, h := range held {
+			old := t.tag(h.Repository, h.Tag)
+			t.del(taggedKey(nil, h.Repository, h.Pushed, h.Tag))
+			t.startGrace(h.Repository, h.Pushed)
+			if h.Kept == "" {
+				t.trash().addEntry(t.life(h.Repository), h.Tag, t.valueOf(h.Repository, old), metav1.Ending_ENDING_DELETED)
+				t.replaceTag(h.Repository, h.Tag, old, nil)
+				t.count(h.Repository, counterDelta{tags: -1})
+				continue
+			}
+			t.replaceTag(h.Repository, h.Tag, old, t.trash().nextValue(h.Repository, h.Tag, old, h.Kept))
+			t.putEmpty(taggedKey(nil, h.Repository, h.Kept, h.Tag))
+		}
+		return nil
+	})
+}
+
+// UseImportedCopies points the layers that choose returns to their ImportedKey in the store own, which was the replica. It also
+// ends replication. The conditions of RevertTags apply.
+func UseImportedCopies(store *kv.Store, own string, choose func(*View) ([]Digest, error)) error {
+	return editOffline(store, "use the replica's copies of imported layers", func(v *View, t *txn) error {
+		digests, err := choose(v)
+		t.del(prefixKey(nil, rangeReplica))
+		for _, d := range digests {
+			old := t.blob(d)
+			t.relocate(d, old, &metav1.Blob{Size: old.GetSize(), Store: own, Key: ImportedKey(d)})
+			t.del(nameKey(nil, rangeReplicaDeletion, ImportedKey(d)))
+		}
+		return err
+	})
+}
+
+// editOffline writes the changes of edit directly to a store.
+func editOffline(store *kv.Store, action string, edit func(*View, *txn) error) (err error) {
 	state, err := Open(store)
 	if err != nil {
 		return err
@@ -119,18 +154,8 @@ func RevertTags(store *kv.Store, held []HeldTag) (err error) {
 	v := state.View()
 	defer v.Close()
 	t, _, _ := v.try(nil) // Without commands, there is no error.
-	for _, h := range held {
-		old := t.tag(h.Repository, h.Tag)
-		t.del(taggedKey(nil, h.Repository, h.Pushed, h.Tag))
-		t.startGrace(h.Repository, h.Pushed)
-		if h.Kept == "" {
-			t.trash().addEntry(t.life(h.Repository), h.Tag, t.valueOf(h.Repository, old), metav1.Ending_ENDING_DELETED)
-			t.replaceTag(h.Repository, h.Tag, old, nil)
-			t.count(h.Repository, counterDelta{tags: -1})
-			continue
-		}
-		t.replaceTag(h.Repository, h.Tag, old, t.trash().nextValue(h.Repository, h.Tag, old, h.Kept))
-		t.putEmpty(taggedKey(nil, h.Repository, h.Kept, h.Tag))
+	if err := edit(v, t); err != nil {
+		return fmt.Errorf("%s: %w", action, err)
 	}
 	before := &rows{src: kvSource{t.buf.base}}
 	quotas{&t.contents}.meterWrites(before)
@@ -145,7 +170,7 @@ func RevertTags(store *kv.Store, held []HeldTag) (err error) {
 	}
 	w.flush()
 	if w.fail(w.batch.Discard()); w.err != nil {
-		return fmt.Errorf("revert tags: %w", w.err)
+		return fmt.Errorf("%s: %w", action, w.err)
 	}
 	return nil
 }

@@ -304,6 +304,15 @@ func (s *Store) Presign(ctx context.Context, key string, lifetime time.Duration)
 	if err != nil {
 		return "", fmt.Errorf("presign: %w", err)
 	}
+	if s.replica.Load() { // A client cannot read behind a delete marker.
+		err := s.call(ctx, 0, func(ctx context.Context) error {
+			_, err := s.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &s.config.Bucket, Key: full})
+			return err
+		})
+		if err != nil {
+			return "", fmt.Errorf("presign %s: %w: %w", key, blobs.ErrUnsupported, err)
+		}
+	}
 	s.detectAddressing(ctx)
 	signed, err := s.presign.PresignGetObject(ctx, &s3.GetObjectInput{Bucket: &s.config.Bucket, Key: full}, s3.WithPresignExpires(lifetime))
 	if err != nil {

@@ -252,13 +252,14 @@ func (w *monitored) nodesFail() {
 }
 
 // untriggeredAlerts lists the alerts that this test does not trigger, because they need an imported store, another cluster
-// secret, a restore, a scanner, a replica or a pass of the scrub.
+// secret, a restore, a scanner, a replica, a standby or a pass of the scrub.
 var untriggeredAlerts = map[string]bool{
 	"PontoonLayersDamaged": true, "PontoonScrubOverdue": true,
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,
 	"PontoonReplicaBehind": true, "PontoonReplicaIncomplete": true, "PontoonReplicaFails": true, "PontoonReplicaDeletionHeld": true,
+	"PontoonStandbyBehind": true, "PontoonStandbyFails": true,
 }
 
 // mirrorsFail makes mirrors fail for later pushes: one target is unavailable, one rejects all images, and the creator of

@@ -51,6 +51,8 @@ type Marker struct {
 	Held HeldDeletion `json:"held,omitzero"`
 	// Problems holds the current errors of the leader's job.
 	Problems []string `json:"problems,omitempty"`
+	// Secret identifies the owner's cluster secret without revealing it, so that a standby site can check its own.
+	Secret string `json:"secret_id,omitempty"`
 	// Failover is set once a standby site has taken the replica (REPLICA-7).
 	Failover *Failover `json:"failover,omitempty"`
 }

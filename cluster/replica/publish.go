@@ -56,6 +56,9 @@ func (t *term) publish(ctx context.Context, last Marker, version string) error {
 // nextMarker returns last with the current progress.
 func (t *term) nextMarker(ctx context.Context, last Marker) (Marker, error) {
 	next := last
+	if t.cfg.SecretID != nil {
+		next.Secret = t.cfg.SecretID()
+	}
 	t.mu.Lock()
 	next.Backups, next.Log, next.Held, next.Problems = t.position, t.log, t.held, slices.Sorted(maps.Values(t.problems))
 	t.mu.Unlock()

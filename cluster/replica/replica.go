@@ -51,6 +51,8 @@ type Config struct {
 	Archived func() backup.Archived
 	// BackupKeys decrypt the backups, which are verified before they are copied. The zero value reads plain backups.
 	BackupKeys crypt.Keys
+	// SecretID returns the ID of the cluster secret that is in use. It may be nil.
+	SecretID func() string
 	// BytesPerSecond limits the rate at which layers are read to copy and verify them. 0 means no limit.
 	BytesPerSecond int64
 	// KeepFor is how far back the replica can be restored.

@@ -14,6 +14,8 @@
 //     that were waiting to be copied.
 //   - STANDBY-5: a missing or damaged log segment ends the state before that segment, and prevents neither pulls nor a failover.
 //     No other error makes a failover drop a part of the log.
+//   - STANDBY-6: the new cluster uses the replica's copies of the layers that were imported in place, also of those whose
+//     migration had not reached the replica. It needs no imported store.
 //
 // # Non-guarantees
 //

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
@@ -18,9 +16,6 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
-
-// statWorkers is the number of layers that a failover looks for concurrently.
-const statWorkers = 32
 
 // Options selects the kind of a failover.
 type Options struct {
@@ -71,12 +66,10 @@ func (s *Standby) Failover(ctx context.Context, o Options) (*Report, error) {
 
 // beginFailover checks that a failover is possible, and takes the marker unless this is a preview.
 func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marker, err error) {
-	switch id, err := s.storeOwner(ctx); {
-	case err != nil:
+	if err := s.checkNoOwner(ctx); err != nil {
 		return m, err
-	case id != "":
-		return m, fmt.Errorf("the store is already the primary store of cluster %.64q: join that cluster with cluster.join", id)
-	case s.current == nil:
+	}
+	if s.current == nil {
 		return m, errors.Join(errors.New("this node has not loaded the registry's state"), s.problem)
 	}
 	if err := cluster.HasState(s.cfg.DataDir); err != nil {
@@ -97,6 +90,16 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	return m, err
 }
 
+// checkNoOwner returns an error if a failover or a swap has made the replica a primary store.
+func (s *Standby) checkNoOwner(ctx context.Context) error {
+	id, err := s.storeOwner(ctx)
+	if id != "" {
+		return fmt.Errorf("the store is already the primary store of cluster %.64q: after a failover, join that cluster with cluster.join. "+
+			"Otherwise, set storage to that cluster's replica", id)
+	}
+	return err
+}
+
 // catchUp brings the state to the marker's position, and returns warnings for the report. A damaged log must not prevent a
 // failover. All other errors do, because the log would be lost although it is intact.
 func (s *Standby) catchUp(ctx context.Context, m replica.Marker) (warnings []string, err error) {
@@ -110,6 +113,9 @@ func (s *Standby) catchUp(ctx context.Context, m replica.Marker) (warnings []str
 	if m.Complete.Index == 0 {
 		warnings = append(warnings, "the replica is not complete, so images that are not listed may lack layers: run `pontoon gc verify` after the failover")
 	}
+	if err := s.checkSecret(m); err != nil {
+		warnings = append(warnings, err.Error())
+	}
 	return warnings, nil
 }
 
@@ -118,29 +124,19 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	if err != nil {
 		return nil, err
 	}
-	report := &Report{Tags: []RevertedTag{}, Warnings: append([]string{}, warnings...)}
+	report := &Report{Warnings: append([]string{}, warnings...)}
 	v := s.current.View()
 	defer v.Close()
-	missing, err := s.missingLayers(ctx, v)
+	missing, err := findMissing(ctx, v, s.cfg.Layers)
 	if err != nil {
 		return nil, err
 	}
-	arrivals := &meta.Arrivals{Through: v.Index()}
-	for _, c := range missing {
-		arrivals.AddMissing(c)
-	}
-	held, err := v.HeldTags(arrivals)
-	if err != nil {
-		return nil, err
-	}
-	report.From, report.Index, report.Time, report.MissingLayers = s.current.source.Cluster, v.Index(), s.asOf.UTC(), len(missing)
-	for _, h := range held {
-		report.Tags = append(report.Tags, RevertedTag{h.Repository, h.Tag, h.Pushed.String(), h.Kept.String()})
-	}
+	report.From, report.Index, report.Time = s.current.source.Cluster, v.Index(), s.asOf.UTC()
+	report.MissingLayers, report.Tags = len(missing.Layers), missing.RevertedTags()
 	if preview {
 		return report, nil
 	}
-	system, err := s.found(ctx, m.Failover, v, held, missing)
+	system, err := s.found(ctx, m, v, missing)
 	if err != nil {
 		return nil, err
 	}
@@ -148,48 +144,12 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	if err := s.takeOwnership(ctx, system); err != nil {
 		report.Warnings = append(report.Warnings, "run `pontoon gc take-ownership`, because the other standby nodes join only then: "+err.Error())
 	}
-	s.cfg.Log.WarnContext(ctx, "failed over", "from", report.From, "index", report.Index, "cluster", report.Cluster, "missing_layers", len(missing), "reverted_tags", report.Tags)
+	s.cfg.Log.WarnContext(ctx, "failed over", "from", report.From, "index", report.Index, "cluster", report.Cluster, "missing_layers", report.MissingLayers, "reverted_tags", report.Tags)
 	return report, nil
 }
 
-// missingLayers returns the queued layers that are not in the replica. The others were copied after the last log entry.
-func (s *Standby) missingLayers(ctx context.Context, v *meta.View) (missing []*metav1.ReplicaCopy, err error) {
-	var after *metav1.ReplicaCopy
-	for more := true; more; {
-		var page []*metav1.ReplicaCopy
-		if page, more, err = v.ReplicaCopies(after, pageSize); err != nil {
-			return nil, err
-		}
-		absent := make([]*metav1.ReplicaCopy, len(page))
-		stats, ctx := errgroup.WithContext(ctx)
-		stats.SetLimit(statWorkers)
-		for i, c := range page {
-			after = c
-			blob, err := v.StoredBlob(meta.Digest(c.GetDigest()))
-			if err != nil {
-				return nil, errors.Join(err, stats.Wait())
-			}
-			if blob.GetLost() || blob.GetStore() != c.GetStore() || blob.GetKey() != c.GetKey() {
-				continue
-			}
-			stats.Go(func() error {
-				size, err := Imported{s.cfg.Layers}.Stat(ctx, c.GetKey())
-				if errors.Is(err, blobs.ErrNotFound) || err == nil && size != blob.GetSize() {
-					absent[i], err = c, nil
-				}
-				return err
-			})
-		}
-		if err := stats.Wait(); err != nil {
-			return nil, fmt.Errorf("look for the last layers in the replica: %w", err)
-		}
-		missing = append(missing, slices.DeleteFunc(absent, func(c *metav1.ReplicaCopy) bool { return c == nil })...)
-	}
-	return missing, nil
-}
-
 // found restores the state of v into the data directory, with the held tags reverted and the missing layers marked as lost.
-func (s *Standby) found(ctx context.Context, own *replica.Failover, v *meta.View, held []meta.HeldTag, missing []*metav1.ReplicaCopy) (_ *metav1.System, err error) {
+func (s *Standby) found(ctx context.Context, m replica.Marker, v *meta.View, missing *Missing) (_ *metav1.System, err error) {
 	into, err := cluster.OpenRestoration(s.cfg.DataDir)
 	if err != nil {
 		return nil, err
@@ -201,31 +161,28 @@ func (s *Standby) found(ctx context.Context, own *replica.Failover, v *meta.View
 	if err := errors.Join(meta.Import(into.Store(), reader), reader.Close(), export.Wait()); err != nil {
 		return nil, err
 	}
-	if err := meta.RevertTags(into.Store(), held); err != nil {
+	if err := missing.prepare(ctx, into.Store(), s.cfg.Layers, s.cfg.StoreName, m.Complete.Index > 0); err != nil {
 		return nil, err
 	}
 	if err := into.Found(time.Now()); err != nil {
 		return nil, err
 	}
-	commands := []*metav1.Command{
-		{Kind: &metav1.Command_SetReplica{SetReplica: &metav1.SetReplica{}}},
-		{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}},
+	err = into.Record(time.Now(), &metav1.Command{Kind: &metav1.Command_SetReplica{SetReplica: &metav1.SetReplica{}}},
+		&metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
+	if err == nil {
+		err = missing.Record(into)
 	}
-	for _, c := range missing {
-		commands = append(commands, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: c.GetDigest(), Store: c.GetStore(), Key: c.GetKey()}}})
+	if err == nil {
+		err = s.checkNotSuperseded(ctx, m.Failover)
 	}
-	for batch := range slices.Chunk(commands, pageSize) {
-		if err := into.Record(time.Now(), batch...); err != nil {
-			return nil, err
-		}
-	}
-	if err := s.checkNotSuperseded(ctx, own); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return into.Finish()
 }
 
-// checkNotSuperseded returns an error if another failover has been forced since own began. Both would found a cluster otherwise.
+// checkNotSuperseded returns an error if another failover has been forced since own began, or a swap has taken the store. Two
+// clusters would use the store otherwise.
 func (s *Standby) checkNotSuperseded(ctx context.Context, own *replica.Failover) error {
 	m, err := s.readMarker(ctx)
 	switch f := m.Failover; {
@@ -236,7 +193,7 @@ func (s *Standby) checkNotSuperseded(ctx context.Context, own *replica.Failover)
 	case f.Node != own.Node || !f.Time.Equal(own.Time):
 		return fmt.Errorf("%w, on node %.64q, and replaces this one: empty the data directory of this node, and restart it", replica.ErrFailedOver, f.Node)
 	}
-	return nil
+	return s.checkNoOwner(ctx)
 }
 
 // takeOwnership makes the replica the primary store of the new cluster. It continues during a shutdown, because that cluster

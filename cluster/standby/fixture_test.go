@@ -98,14 +98,31 @@ func (p *primarySite) lead() {
 	check(p.t, err)
 	copier := replica.New(replica.Config{
 		Ledger: p, PrimaryName: "main", Admit: ok, Owns: ok, Archived: keeper.Archived, KeepFor: time.Hour, MaxDeletePercent: 25, Log: discard,
+		SecretID: func() string { return "secret" }, Imported: func(string) (blobs.Source, error) { return Imported{p.primary}, nil },
 		Primary: replica.Store{Blobs: p.primary, Keys: p.primary, Objects: p.primary, Archive: p.primary.Archive()},
 		Replica: replica.Store{Blobs: p.replica, Keys: p, Objects: p.replica, Archive: p.replica.Archive()},
 	})
 	p.stop = start(p.t, keeper.Run, copier.Lead)
 }
 
+func (p *primarySite) standbyConfig(node string) Config {
+	return Config{Layers: statOnly{p.replica, p.t}, Objects: p.replica, Archive: p.replica.Archive(), StoreName: "main", Prepare: func() error { return nil },
+		SecretIDs: []string{"new", "secret"}, DataDir: p.t.TempDir(), Node: node, MaxAge: testMaxAge, Log: discard}
+}
+
+// statOnly fails the test if a layer is read, because the time of a failover must not depend on the bytes stored (STANDBY-4).
+type statOnly struct {
+	blobs.Source
+	t *testing.T
+}
+
+func (s statOnly) Open(_ context.Context, key string, _, _ int64) (io.ReadCloser, error) {
+	s.t.Errorf("the standby reads the layer %s", key)
+	return nil, blobs.ErrUnsupported
+}
+
 func (p *primarySite) startStandby(node string) *Standby {
-	s, err := Open(Config{Layers: p.replica, Objects: p.replica, Archive: p.replica.Archive(), DataDir: p.t.TempDir(), Node: node, MaxAge: testMaxAge, Log: discard})
+	s, err := Open(p.standbyConfig(node))
 	check(p.t, err)
 	start(p.t, func(ctx context.Context) error { s.Run(ctx); return s.Close() })
 	return s
@@ -200,6 +217,20 @@ func (p *primarySite) push(arrives bool, tags ...string) image {
 		Id: id, Repository: "a", Revision: revision, Digest: im.layer.Bytes(), Size: int64(len(id)), Key: im.key,
 	}}})
 	im.digest = p.putManifest(&metav1.PutManifest{Blobs: [][]byte{im.layer.Bytes()}, Tags: tags})
+	return im
+}
+
+// importInPlace imports a new image from the store "old", whose layers the primary store simulates.
+func (p *primarySite) importInPlace() image {
+	content, body := []byte(job.NewID()), []byte(job.NewID())
+	im := image{digest: digestOf(body), layer: digestOf(content), key: meta.ImportedKey(digestOf(content)), content: content}
+	im.writeTo(p.t, p.primary)
+	hex := digest.FromBytes(content).Encoded()
+	p.must(`adopt_store {name: "old"}`)
+	p.do(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{Store: "old", Repository: "a", Manifests: []*metav1.AdoptManifest{{
+		Digest: im.digest.Bytes(), Body: body, Facts: &metav1.Manifest{MediaType: "application/x", Size: int64(len(body)), Blobs: [][]byte{im.layer.Bytes()}},
+		Blobs: []*metav1.AdoptBlob{{Digest: im.layer.Bytes(), Key: blobs.OldFolder + "blobs/sha256/" + hex[:2] + "/" + hex + "/data", Size: int64(len(content))}},
+	}}}}})
 	return im
 }
 

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
@@ -45,6 +45,12 @@ type Config struct {
 	Layers  blobs.Source
 	Objects blobs.Objects
 	Archive blobs.Archive
+	// Location names the store in messages, and StoreName is its name in the metadata. Prepare is called before a marker is read,
+	// and returns an error if the store is not mounted.
+	Location, StoreName string
+	Prepare             func() error
+	// SecretIDs identifies the node's cluster secrets.
+	SecretIDs []string
 	// DataDir is the node's data directory, and Node is its name.
 	DataDir, Node string
 	// MaxAge is how old the state may be and still be served.
@@ -60,14 +66,16 @@ type Standby struct {
 	replacedOnce sync.Once
 	// working serializes updates and failovers.
 	working sync.Mutex
+	// damaged is the last snapshot from which no state could be loaded. working guards it.
+	damaged damagedSnapshot
 
 	mu sync.Mutex // guards the fields below; writers also hold working
 	// current is nil until a state has been loaded. arrivals and asOf describe it.
 	current  *loadedState
 	arrivals *meta.Arrivals
 	asOf     time.Time
-	// problem is the error of the last update.
-	problem error
+	// problem is the error of the last update. secretProblem is set while the node lacks the cluster's secret.
+	problem, secretProblem error
 }
 
 var _ meta.Ledger = (*Standby)(nil)
@@ -142,18 +150,46 @@ func (s *Standby) Replaced() <-chan struct{} { return s.replaced }
 func (s *Standby) storeOwner(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	if err := s.cfg.Prepare(); err != nil {
+		return "", err
+	}
 	id, _, err := owner.MarkIn(s.cfg.Objects, s.cfg.Log).Owner(ctx)
-	return id, err
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", s.cfg.Location, err)
+	}
+	return id, nil
 }
 
 func (s *Standby) readMarker(ctx context.Context) (replica.Marker, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	m, _, err := replica.ReadMarker(ctx, s.cfg.Objects)
-	if errors.Is(err, blobs.ErrNotFound) {
-		err = fmt.Errorf("the store is not a replica: the section storage of a standby must name the replica of the primary site: %w", err)
+	if err := s.cfg.Prepare(); err != nil {
+		return replica.Marker{}, err
 	}
-	return m, err
+	m, _, err := replica.ReadMarker(ctx, s.cfg.Objects)
+	if err == nil {
+		return m, nil
+	}
+	if !errors.Is(err, blobs.ErrNotFound) {
+		return m, fmt.Errorf("%s: %w", s.cfg.Location, err)
+	}
+	switch id, err := s.storeOwner(ctx); {
+	case err != nil:
+		return m, err
+	case id != "":
+		return m, fmt.Errorf("%s is the primary store of cluster %.64q: set storage to the replica that `pontoon storage status` shows there", s.cfg.Location, id)
+	}
+	return m, fmt.Errorf("the store is not a replica: %s has no %s. Set storage to the replica that `pontoon storage status` shows at the primary site, "+
+		"with the same rootdirectory. If its objects were deleted, see `pontoon storage undelete --help`", s.cfg.Location, replica.MarkerName)
+}
+
+// checkSecret returns an error if this node lacks the secret that the cluster uses.
+func (s *Standby) checkSecret(m replica.Marker) error {
+	if m.Secret == "" || slices.Contains(s.cfg.SecretIDs, m.Secret) {
+		return nil
+	}
+	return errors.New("this node lacks the cluster secret of the primary site, so a failover would lose webhooks and the passwords of remotes, " +
+		"and change the CA: copy cluster.secretfile from there, and restart the node")
 }
 
 // update reads the marker, and brings the state to its position.
@@ -162,6 +198,13 @@ func (s *Standby) update(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	secretErr := s.checkSecret(m)
+	if secretErr != nil && s.secretProblem == nil {
+		s.cfg.Log.WarnContext(ctx, secretErr.Error())
+	}
+	s.mu.Lock()
+	s.secretProblem = secretErr
+	s.mu.Unlock()
 	if m.Failover != nil {
 		id, err := s.storeOwner(ctx)
 		if err != nil {
@@ -173,85 +216,6 @@ func (s *Standby) update(ctx context.Context) error {
 		}
 	}
 	return s.advance(ctx, m)
-}
-
-// advance brings the state to the marker's position. It loads a snapshot at the start, after a gap in the log, and if the
-// cluster has been recovered or restored.
-func (s *Standby) advance(ctx context.Context, m replica.Marker) error {
-	l := s.current
-	if l == nil || !l.source.Same(m.Source()) || l.position.Index < m.Backups.Base {
-		return s.reload(ctx, m)
-	}
-	followCtx, cancel := context.WithTimeout(ctx, followTimeout)
-	defer cancel()
-	err := l.follow(followCtx, m.Backups)
-	switch {
-	case errors.Is(err, backup.ErrAltered):
-		return errors.Join(err, s.publish(nil, nil, time.Time{}))
-	case errors.Is(err, backup.ErrGap): // A newer snapshot may be past the gap.
-		return s.reload(ctx, m)
-	case err != nil:
-		return err
-	}
-	return s.publishAt(l, m)
-}
-
-func (l *loadedState) follow(ctx context.Context, to backup.CopyPosition) error {
-	err := l.log.Follow(ctx, l.State, l.position, to)
-	if err == nil && to.Index >= l.position.Index {
-		l.position = to
-	}
-	return err
-}
-
-// isNewerThan reports whether l, which was loaded after other, is worth serving in its place. other may be nil.
-func (l *loadedState) isNewerThan(other *loadedState) bool {
-	if other == nil || !l.source.Same(other.source) {
-		return true
-	}
-	index, _ := l.Applied()
-	otherIndex, _ := other.Applied()
-	return index > otherIndex
-}
-
-// reload replaces the state with the newest snapshot and the log after it. The previous state is served in the meantime.
-// If the log has a gap, reload returns an error, and keeps whichever state is newer.
-func (s *Standby) reload(ctx context.Context, m replica.Marker) error {
-	if m.Complete.Index == 0 {
-		return errIncomplete
-	}
-	l := &loadedState{source: m.Source()}
-	if err := s.load(ctx, l, m.Backups); err != nil {
-		err = fmt.Errorf("load the backups of cluster %.64q: %w", l.source.Cluster, err)
-		if errors.Is(err, backup.ErrGap) && l.isNewerThan(s.current) {
-			return errors.Join(err, s.publishAt(l, replica.Marker{})) // The marker's time does not apply to this state.
-		}
-		return errors.Join(err, l.close())
-	}
-	s.cfg.Log.InfoContext(ctx, "loaded the state from the replica", "cluster", l.source.Cluster, "index", l.position.Index)
-	return s.publishAt(l, m)
-}
-
-func (s *Standby) load(ctx context.Context, l *loadedState, to backup.CopyPosition) (err error) {
-	snapshot, err := backup.OpenBucket(ctx, s.cfg.Archive, backup.Selector{ClusterID: l.source.Cluster, Incarnation: l.source.Incarnation, MaxIndex: to.Index})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, snapshot.Close()) }()
-	if l.dir, err = os.MkdirTemp(filepath.Join(s.cfg.DataDir, DirName), ""); err != nil {
-		return err
-	}
-	if l.store, err = kv.Open(l.dir, kv.Options{Room: cluster.Room(l.dir)}); err != nil {
-		return err
-	}
-	l.log, l.position.Index = snapshot.Log(), snapshot.Manifest().Index
-	if _, err := backup.Load(ctx, snapshot, l.store, backup.Target{Index: l.position.Index}, nil); err != nil {
-		return err
-	}
-	if l.State, err = meta.Open(l.store); err != nil {
-		return err
-	}
-	return l.follow(ctx, to)
 }
 
 // publishAt serves l, which has reached the marker's position. The cluster removes a layer from its queue only after it has
@@ -350,7 +314,7 @@ func (s *Standby) Status() Status {
 		out.Cluster, out.Time = s.current.source.Cluster, s.asOf.UTC()
 		out.Index, _ = s.current.Applied()
 	}
-	for _, err := range []error{readyErr, s.problem} {
+	for _, err := range []error{readyErr, s.problem, s.secretProblem} {
 		if err != nil {
 			out.Problems = append(out.Problems, err.Error())
 		}
@@ -363,9 +327,9 @@ func (s *Standby) Ready(ctx context.Context) error {
 	return s.View(ctx, meta.Read{}, func(*meta.View) error { return nil })
 }
 
-// Check returns the error of the last attempt to follow the replica.
+// Check returns the error of the last attempt to follow the replica, and reports a missing cluster secret.
 func (s *Standby) Check(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.problem
+	return errors.Join(s.problem, s.secretProblem)
 }

@@ -52,6 +52,9 @@ func (c *Config) checkReplica(p *parser) {
 	r := c.Replica.Storage
 	switch {
 	case !c.Replica.Configured():
+		if p.named("replica") {
+			p.problem("replica", "names no bucket or directory, so nothing would be copied: set replica.s3 or replica.filesystem, or remove the section")
+		}
 		return
 	case r.Driver == "s3":
 		r.S3.check(p, "replica.s3")

@@ -47,3 +47,14 @@ func TestReplicaMustNotHoldTheBackups(t *testing.T) {
 		t.Errorf("problems = %q", got)
 	}
 }
+
+func TestAReplicaAndAStandbyNeedALocation(t *testing.T) {
+	for _, section := range []string{"replica:\n", "replica: {}\n", "replica: {keepfor: 48h}\n"} {
+		if got := problems(t, s3Config+section); !strings.Contains(got, "names no bucket or directory") {
+			t.Errorf("%q: problems = %q", section, got)
+		}
+	}
+	if got := problems(t, "version: 0.1\nstandby: {enabled: true}\n"); !strings.Contains(got, "needs the replica") {
+		t.Errorf("problems = %q", got)
+	}
+}

@@ -17,3 +17,9 @@ func standbyKeys(c *StandbyConfig) []key {
 			doc: "How far a standby may be behind the primary site and still serve pulls. It limits how long a revoked login can work there."},
 	}
 }
+
+func (c *Config) checkStandby(p *parser) {
+	if c.Standby.Enabled && c.Storage.Driver == "filesystem" && !p.named("storage.filesystem.rootdirectory") {
+		p.problem("standby.enabled", "needs the replica of the primary site as its storage: set storage.s3 or storage.filesystem.rootdirectory")
+	}
+}

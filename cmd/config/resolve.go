@@ -144,6 +144,7 @@ func (p *parser) chooseTLS(addr string) string {
 func (c *Config) check(p *parser) {
 	c.checkStorage(p)
 	c.checkReplica(p)
+	c.checkStandby(p)
 	c.checkCache(p)
 	c.checkProxy(p)
 	c.checkHTTP(p)

@@ -267,6 +267,22 @@ groups:
           summary: "The deletion of {{ $value }} layers from the replica waits for approval."
           description: "An unusually large share of the replica's layers has expired."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/replica.md#approve-a-large-deletion
+      - alert: PontoonStandbyBehind
+        expr: pontoon_standby_lag_seconds{job=~"pontoon.*"} > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby node {{ $labels.instance }} is {{ $value | humanizeDuration }} behind the primary site."
+          description: "A standby node is more than five minutes behind. It stops serving at standby.maxage."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/standby.md#troubleshoot-a-standby
+      - alert: PontoonStandbyFails
+        expr: pontoon_standby_problems{job=~"pontoon.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby node {{ $labels.instance }} has a problem."
+          description: "A standby node does not serve pulls, cannot follow the replica, or lacks the cluster secret."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/standby.md#troubleshoot-a-standby
       - alert: PontoonCollectionOverdue
         expr: min by (job) (pontoon_task_due{job=~"pontoon.*", task="gc"}) == 1
         for: 6h

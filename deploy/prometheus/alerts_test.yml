@@ -475,6 +475,23 @@ tests:
           - {labels: '{alertname="PontoonReplicaBehind", severity="warning", job="pontoon-behind"}', value: 1}
           - {labels: '{alertname="PontoonReplicaIncomplete", severity="warning", job="pontoon-empty"}', value: 1}
 
+  - name: a standby that is behind or fails
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_standby_lag_seconds{job="pontoon-behind"}', values: 1+60x20}
+      - {series: 'pontoon_standby_lag_seconds{job="pontoon-well"}', values: 30x20}
+      - {series: 'pontoon_standby_problems{job="pontoon-fails"}', values: 1x20}
+      - {series: 'pontoon_standby_problems{job="pontoon-well"}', values: 1x10 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PontoonStandbyBehind", severity="warning", job="pontoon-behind"}', value: 1}
+          - {labels: '{alertname="PontoonStandbyFails", severity="warning", job="pontoon-fails"}', value: 1}
+
   - name: a job of another name is no silent success
     interval: 1m
     input_series:

@@ -21,7 +21,7 @@ import (
 const standbyRPO = 10 * time.Second
 
 // startStandby starts a standby site of d on its replica, and waits until it serves pulls.
-func startStandby(d *harness.Cluster, name string, replica *harness.Bucket, nodes int, extra string) *harness.Cluster {
+func startStandby(d *harness.Cluster, name string, replica harness.Store, nodes int, extra string) *harness.Cluster {
 	site := d.Sibling(name, "standby: {enabled: true}\n"+extra)
 	site.Options.Storage = func(*harness.Node) string { return replica.YAML() }
 	for i := 1; i < nodes; i++ {

@@ -125,6 +125,9 @@ func redirectOf(t *testing.T, n *harness.Node, layer []byte) string {
 	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
 	harness.Must(t, err)
 	harness.Must(t, res.Body.Close())
+	if res.StatusCode != http.StatusTemporaryRedirect {
+		return ""
+	}
 	return res.Header.Get("Location")
 }
 
@@ -156,19 +159,21 @@ func TestALayerIsNotLostIfTheOldStoreIsRemovedTooEarly(t *testing.T) {
 	n.MustCLI("gc", "verify")
 }
 
-func TestASwapAfterTheReturnToTheOldStore(t *testing.T) {
+// The roles in the metadata still call the first location the replica.
+func TestASwapAfterTheStoreWasMovedBackByHand(t *testing.T) {
 	t.Parallel()
-	first, lost, third, images := harness.NewDirectory(t), harness.NewDirectory(t), harness.NewDirectory(t), peerregistry.Images{}
-	d, n := singleNode(t, first, harness.ReplicaYAML(lost))
+	first, second, third, images := harness.NewDirectory(t), harness.NewDirectory(t), harness.NewDirectory(t), peerregistry.Images{}
+	d, n := singleNode(t, first, harness.ReplicaYAML(second))
 	pushLayer(t, n, images, "v1", 1000)
 	n.MustCLI("storage", "status", "--wait", "50s")
 	n.MustCLI("storage", "swap", "--yes")
 	n.MustCLI("storage", "status", "--wait", "50s")
 	d.Stop(n)
-	n.EditConfig(lost.Root, third.Root)
+	harness.Must(t, os.RemoveAll(first.Root))
+	harness.Must(t, os.Rename(second.Root, first.Root))
+	n.EditConfig(second.Root, third.Root)
 	n.Start()
-	waitForOutput(t, n, "status", "which this node's configuration lacks")
-	n.MustCLI("gc", "take-ownership", "--new-store", "--yes")
+	n.WaitReady()
 	n.MustCLI("storage", "status", "--wait", "50s")
 	expectOutput(t, n, true, "storage swap --yes --wait 30s", "the primary store is filesystem "+third.Root)
 	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))

@@ -11,8 +11,10 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
+	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -66,6 +68,9 @@ func (a *app) diagnose(ctx context.Context) (*adminv1.ExamineResponse, error) {
 		}
 		status, err := statusService.dial(ctx, a)
 		return checks, status, err
+	}
+	d.Standby = func(ctx context.Context) (*standby.Status, error) {
+		return callStandby[standby.Status](ctx, a, server.StandbyStatusPath, standby.Options{})
 	}
 	return d.Run(ctx)
 }

@@ -36,13 +36,13 @@ type check struct {
 	run      func(context.Context) findings
 }
 
-// checker runs checks. If a check with the same name is still running, it waits for that one instead of starting another.
+// checker runs checks. If the same check is still running, it waits for that one instead of starting another.
 type checker struct{ running singleflight.Group }
 
 // run runs the checks concurrently and returns their findings.
 func (c *checker) run(ctx context.Context, checks []check) findings {
 	return slices.Concat(parallelMap(checks, func(chk check) findings {
-		if out, finished := runShared(ctx, c, chk.name, chk.run); finished {
+		if out, finished := runShared(ctx, c, chk.name+" "+chk.waitsFor, chk.run); finished {
 			return out
 		}
 		return problem(chk.name, "%s did not respond within %v: check for a hung disk or mount (dmesg)", chk.waitsFor, checkTimeout)

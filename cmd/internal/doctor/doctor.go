@@ -25,15 +25,18 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-// Diagnosis is one run of "pontoon doctor". All fields are required.
+// Diagnosis is one run of "pontoon doctor". All fields except Standby are required.
 type Diagnosis struct {
 	// Connect returns clients of the node to ask.
 	Connect func(context.Context) (adminv1connect.DoctorServiceClient, adminv1connect.StatusServiceClient, error)
+	// Standby returns the status of the node if it is a standby.
+	Standby func(context.Context) (*standby.Status, error)
 	// Remote reports that the node was selected with --registry, so this host is not checked.
 	Remote bool
 	// Load reads the configuration of the node.
@@ -48,6 +51,8 @@ type nodeResult struct {
 	// err is why there is no response. status is set if the node still reports its status.
 	err    error
 	status *adminv1.GetStatusResponse
+	// standby is set if the node is a standby, which runs no checks.
+	standby *standby.Status
 	// dialFailed is set if no connection could be made.
 	dialFailed bool
 }
@@ -74,11 +79,17 @@ func (d Diagnosis) queryNode(ctx context.Context) (result nodeResult) {
 	if err != nil {
 		return nodeResult{err: err, dialFailed: true}
 	}
-	if result.response, result.err = doctor.Examine(ctx, &adminv1.ExamineRequest{}); result.err != nil && !d.Remote {
-		result.status = statusWithRetry(ctx, func(ctx context.Context) (*adminv1.GetStatusResponse, error) {
-			return status.GetStatus(ctx, &adminv1.GetStatusRequest{})
-		})
+	if result.response, result.err = doctor.Examine(ctx, &adminv1.ExamineRequest{}); result.err == nil || d.Remote {
+		return result
 	}
+	if connect.CodeOf(result.err) == connect.CodeFailedPrecondition && d.Standby != nil {
+		if result.standby, err = d.Standby(ctx); err == nil {
+			return result
+		}
+	}
+	result.status = statusWithRetry(ctx, func(ctx context.Context) (*adminv1.GetStatusResponse, error) {
+		return status.GetStatus(ctx, &adminv1.GetStatusRequest{})
+	})
 	return result
 }
 
@@ -91,10 +102,23 @@ func (r nodeResult) findings() findings {
 	case r.dialFailed:
 		return problem("node", "%v. If it is a service, see why it stopped with `journalctl -u pontoon`, and start it with `systemctl start pontoon`. "+
 			"To check the other nodes, run this command on their hosts or with --registry", r.err)
+	case r.standby != nil:
+		return diagnoseStandby(r.standby)
 	case r.status == nil:
 		return problem("node", "does not respond on its admin socket (%v): the process is frozen or its disk is hung. Check its log, and restart it", r.err)
 	case connect.CodeOf(r.err) == connect.CodeUnimplemented:
 		return append(diagnoseStatus(r.status), releaseTooOld(r.status.GetNode().GetRelease())...)
 	}
 	return append(diagnoseStatus(r.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", r.err)...)
+}
+
+func diagnoseStandby(s *standby.Status) findings {
+	out, level := ok("standby", "follows cluster %s, and serves pulls", s.Cluster), LevelWarning
+	if !s.Serving {
+		level = LevelProblem
+	}
+	for _, text := range s.Problems {
+		out = append(out, newFinding(level, "standby", "%s", text)...)
+	}
+	return out
 }

@@ -55,11 +55,12 @@ func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, result node
 	open := func(c s3.Config) bucketOpener { // closed when the process exits
 		return sync.OnceValues(func() (*s3.Store, error) { return s3.Open(ctx, c) })
 	}
-	replica := c.Replica.Storage.S3.ForDriver()
-	replica.Replica = true
+	isStandby := result.standby != nil || c.Standby.Enabled && cluster.HasState(c.Cluster.DataDir) == nil
+	layers, replica := c.Storage.S3.ForDriver(), c.Replica.Storage.S3.ForDriver()
+	layers.Replica, replica.Replica = isStandby, true
 	host := target{
-		config: c, outsideNode: true, now: time.Now,
-		layers: open(c.Storage.S3.ForDriver()), backups: open(c.Backup.S3.ForDriver()), replica: open(replica),
+		config: c, outsideNode: true, standby: isStandby, now: time.Now,
+		layers: open(layers), backups: open(c.Backup.S3.ForDriver()), replica: open(replica),
 		space: func() (disk.Figures, error) {
 			return disk.NewSpace(nearestExisting(c.Cluster.DataDir), c.Cluster.MinFree, c.Cluster.Ballast).Look()
 		},
@@ -74,10 +75,14 @@ func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, result node
 		}},
 		check{"limits", "the system", func(context.Context) findings { return checkLimits(c) }},
 		check{"network", c.Cluster.DataDir, func(ctx context.Context) findings {
+			var out findings
 			if result.dialFailed {
-				return append(checkOwnPorts(ctx, c), checkPeerPorts(ctx, c)...)
+				out = checkOwnPorts(ctx, c)
 			}
-			return checkPeerPorts(ctx, c)
+			if isStandby { // Standby nodes open their ports for each other only in a failover.
+				return out
+			}
+			return append(out, checkPeerPorts(ctx, c)...)
 		}},
 	)
 }

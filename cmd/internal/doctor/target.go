@@ -24,6 +24,8 @@ type target struct {
 	space                    func() (disk.Figures, error)
 	// outsideNode is set if the checks do not run in the node's process.
 	outsideNode bool
+	// standby is set for a standby node. It has no Raft data, and must not write to its store, which is a replica.
+	standby bool
 }
 
 // asNodeUser runs a check that writes files. Outside the node, it runs it as the owner of the data directory.
@@ -37,11 +39,12 @@ func (t target) asNodeUser(fn func() findings) findings {
 func (t target) checks() []check {
 	data := t.config.Cluster.DataDir
 	all := []check{
-		{"data", data + " or the store", t.checkDataDir},
 		{"disk", data, func(context.Context) findings { return diagnoseSpace(t.space()) }},
 		{"fsync", data, t.checkFsync},
-		{"store", "the store", t.checkStore},
 		{"backup", "the backup storage", t.checkBackup},
+	}
+	if !t.standby {
+		all = append(all, check{"data", data + " or the store", t.checkDataDir}, check{"store", "the store", t.checkStore})
 	}
 	if t.config.Storage.Driver == "s3" {
 		all = append(all, check{"bucket", "the bucket", t.checkBucketSettings}, check{"clock", "the bucket", t.checkStoreClock})

@@ -43,8 +43,9 @@ func (r *registry) openReplica(context.Context) error {
 		primary, second := s.forReplica(), r.roles.stores[1-i].forReplica()
 		primary.Archive, second.Blobs = r.backup.archive, r.faults.Store("replica", second.Blobs)
 		r.replicas[i] = replica.New(replica.Config{
-			Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.importedSource,
+			Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.legacyStores.Source,
 			Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived, BackupKeys: r.backup.keys,
+			SecretID:       func() string { return r.trust.SecretIDs()[0] },
 			BytesPerSecond: c.Bandwidth, KeepFor: c.KeepFor, MaxDeletePercent: c.MaxDeletePercent, Log: r.log,
 		})
 	}
@@ -130,7 +131,7 @@ type importedStores struct{ r *registry }
 
 // Source returns the named store, with the fallback to the replica if there is one.
 func (s importedStores) Source(name string) (blobs.Source, error) {
-	source, err := s.r.importedSource(name)
+	source, err := s.r.legacyStores.Source(name)
 	if err != nil || !s.r.hasReplica() {
 		return source, err
 	}

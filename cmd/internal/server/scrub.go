@@ -40,7 +40,7 @@ func (r *registry) runScrub(ctx context.Context, a roleAssignment) error {
 	primary, second := r.roles.stores[a.primary], r.roles.stores[1-a.primary]
 	c := scrub.Config{
 		Ledger: r.ledger, Schedule: r.scrubSchedule(), BytesPerSecond: r.cfg.Scrub.Bandwidth,
-		Primary: primary.blobs, PrimaryName: primary.name, Imported: r.importedSource,
+		Primary: primary.blobs, PrimaryName: primary.name, Imported: r.legacyStores.Source,
 		Admit: r.admitScrub, Probe: r.probeLayerStore, MayBeLost: r.checkMayBeLost, Log: r.log,
 	}
 	if second != nil {

@@ -1,12 +1,16 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"net/http"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
@@ -14,6 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
@@ -104,12 +109,48 @@ func (s *standbyNode) openState(ctx context.Context) (err error) {
 	if s.adminListener, err = admin.Listen(ctx, filepath.Join(s.cfg.Cluster.DataDir, config.SocketName), s.log); err != nil {
 		return err
 	}
+	if s.store.bucket != nil {
+		s.store.bucket.SetReplica(true) // to read the layers behind delete markers
+	}
 	s.state, err = standby.Open(standby.Config{
+		Location: s.store.location, StoreName: s.store.name, Prepare: s.checkMounted, SecretIDs: s.trust.SecretIDs(),
 		Layers: s.store.blobs, Objects: s.store.objects, Archive: keys.Archive(s.store.archive),
 		DataDir: s.cfg.Cluster.DataDir, Node: s.cfg.Cluster.NodeName, MaxAge: s.cfg.Standby.MaxAge, Log: s.log,
 	})
-	s.adminServer = newAdminSocketServer(s.adminHandler(ctx), s.log)
-	return err
+	if err != nil {
+		return err
+	}
+	s.adminServer = newAdminSocketServer(readBodyFirst(s.adminHandler(ctx)), s.log)
+	return s.metrics.WatchStandby(func() metrics.StandbyStats {
+		status := s.state.Status()
+		return metrics.StandbyStats{AsOf: status.Time, Serving: status.Serving, Problems: len(status.Problems)}
+	})
+}
+
+// checkMounted switches to the directory that is now at the store's path, and returns an error if there is none.
+func (s *standbyNode) checkMounted() error {
+	if s.store.reopenDir == nil {
+		return nil
+	}
+	if _, err := s.store.reopenDir(); err != nil {
+		return fmt.Errorf("%w: mount the replica there, or correct storage.filesystem.rootdirectory", err)
+	}
+	return nil
+}
+
+// readBodyFirst reads a request's body before it calls next. Otherwise a response could close the connection while the client is
+// still writing, and the client would report a broken pipe instead of the response.
+func readBodyFirst(next http.Handler) http.Handler {
+	const maxBody, timeout = 16 << 20, 5 * time.Second
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		_ = control.SetReadDeadline(time.Now().Add(timeout)) // A streaming client may wait for the response first.
+		body, _ := io.ReadAll(io.LimitReader(r.Body, 1024))  // next rejects a body that is incomplete.
+		_, _ = io.CopyN(io.Discard, r.Body, maxBody)
+		_ = control.SetReadDeadline(time.Time{})
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		next.ServeHTTP(w, r)
+	})
 }
 
 func (s *standbyNode) openAuth(context.Context) (err error) {
@@ -124,7 +165,7 @@ func (s *standbyNode) openAuth(context.Context) (err error) {
 
 func (s *standbyNode) openServer(ctx context.Context) (err error) {
 	o := s.cfg.ForOCI(s.metrics, s.log)
-	o.Ledger, o.Store, o.StoreName, o.Access, o.Limit = s.state, s.store.blobs, s.store.name, s.auth, s.auth.Limiter()
+	o.Ledger, o.Store, o.StoreName, o.Access, o.Limit = s.state, s.state.Layers(s.store.blobs), s.store.name, s.auth, s.auth.Limiter()
 	o.Standby, o.ReadOnly, o.Warnings = true, standby.ErrReadOnly, []string{"this is a read-only standby site, which may lack the latest changes"}
 	o.Adopted = replicatedImports{s.store.blobs}
 	o.Owned = func(context.Context) error { return errNotArrived }
@@ -157,7 +198,7 @@ func (s *standbyNode) adminHandler(ctx context.Context) http.Handler {
 	})
 	mux.HandleFunc("POST "+StandbyFailoverPath, func(w http.ResponseWriter, r *http.Request) {
 		var o standby.Options
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1024)).Decode(&o); err != nil {
+		if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
@@ -200,14 +241,4 @@ func (s replicatedImports) Source(string) (blobs.Source, error) {
 // MayBeLost implements oci.Adopted.
 func (replicatedImports) MayBeLost(context.Context, string, string, int64) error {
 	return errNotArrived
-}
-
-// importedSource returns a store that was imported in place. After a failover, the cluster's own store has copies of its layers,
-// which are used unless the store is configured.
-func (r *registry) importedSource(name string) (blobs.Source, error) {
-	source, err := r.legacyStores.Source(name)
-	if err != nil && r.cfg.Standby.Enabled {
-		return replicatedImports{r.store.blobs}.Source(name)
-	}
-	return source, err
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -22,4 +24,14 @@ func TestANewClusterDoesNotClaimAReplica(t *testing.T) {
 	if id, _, err := mark.Owner(t.Context()); id != "" || err != nil {
 		t.Errorf("the replica has the owner %q: %v", id, err)
 	}
+}
+
+// A client that is still writing when the connection closes reports a broken pipe instead of the response.
+func TestAStandbyReadsARequestBeforeItResponds(t *testing.T) {
+	body := strings.NewReader(strings.Repeat("x", 1<<20))
+	readBodyFirst(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		if body.Len() > 0 {
+			t.Errorf("%d bytes are unread", body.Len())
+		}
+	})).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", body))
 }
