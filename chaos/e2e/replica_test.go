@@ -79,7 +79,7 @@ func TestTheReplicaSurvivesTheLossOfTheSite(t *testing.T) {
 	restored := d.Sibling("restored", noCache)
 	n = restored.Nodes[0]
 	n.EditConfig(primary.Endpoint, replica.Endpoint)
-	restored.Restore("latest", "--accept-missing")
+	restored.Restore("latest")
 	restored.StartFirst()
 	pullAll(n)
 	push(n)

@@ -52,14 +52,37 @@ func (l Layer) at(key string) paced.Layer {
 	return paced.Layer{Key: key, Digest: l.Digest.String(), Size: l.GetSize()}
 }
 
-// SaveLayers copies the layers that the state has in the named store from that store to d, and verifies their digests. It keeps
-// the copies that d has if they are intact, or with quick, if they have the right size. It calls each for every layer.
-func (d *Directory) SaveLayers(ctx context.Context, v *meta.View, storeName string, from blobs.Source, quick bool, each func(LayerResult)) error {
+// LayerSources are the stores from which a layer is saved. Either may be nil.
+type LayerSources struct {
+	// Store is the layer's own store. Replica is read if that store has no intact copy, or fails.
+	Store, Replica blobs.Source
+}
+
+// copyTo copies a layer from the first source that has it intact. See copyLayer for the results.
+func (s LayerSources) copyTo(ctx context.Context, to blobs.KeyWriter, l Layer) (defect, err error) {
+	if defect = errLayerMissing; s.Store != nil && !l.GetLost() {
+		defect, err = copyLayer(ctx, to, l.saved().Key, s.Store, l.at(l.GetKey()))
+	}
+	if defect == nil && err == nil || s.Replica == nil || errors.Is(err, blobs.ErrNoRoom) {
+		return defect, err
+	}
+	switch copyDefect, copyErr := copyLayer(ctx, to, l.saved().Key, s.Replica, l.at(meta.ReplicaKey(l.GetKey()))); {
+	case copyErr != nil && !l.GetLost():
+		return nil, errors.Join(err, fmt.Errorf("read it from the replica: %w", copyErr))
+	case copyErr == nil && copyDefect == nil:
+		return nil, nil
+	}
+	return defect, err
+}
+
+// SaveLayers copies the layers that the state has in the named store to d, and verifies their digests. It keeps the copies that
+// d has if they are intact, or with quick, if they have the right size. It calls each for every layer.
+func (d *Directory) SaveLayers(ctx context.Context, v *meta.View, storeName string, from LayerSources, quick bool, each func(LayerResult)) error {
 	return eachLayerBatch(ctx, v, storeName, func(ctx context.Context, _ int, l *LayerResult) (err error) {
-		if l.Wrong, err = checkLayer(ctx, d.layers, l.saved(), !quick); err != nil || l.Wrong == nil || l.GetLost() {
+		if l.Wrong, err = checkLayer(ctx, d.layers, l.saved(), !quick); err != nil || l.Wrong == nil {
 			return err
 		}
-		l.Wrong, err = copyLayer(ctx, d.layers, l.saved().Key, from, l.at(l.GetKey()))
+		l.Wrong, err = from.copyTo(ctx, d.layers, l.Layer)
 		l.Copied = l.Wrong == nil
 		return err
 	}, forEach(func(l LayerResult) {

@@ -72,21 +72,21 @@ func TestLayersAreSavedIncrementallyAndRestored(t *testing.T) {
 	v := l.view()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	if err := d.SaveLayers(ctx, v, "main", l.store, false, func(LayerResult) { interrupt() }); !errors.Is(err, context.Canceled) {
+	if err := d.SaveLayers(ctx, v, "main", LayerSources{Store: l.store}, false, func(LayerResult) { interrupt() }); !errors.Is(err, context.Canceled) {
 		t.Fatalf("interrupted: %v", err)
 	}
-	got.expect(t, d.SaveLayers(t.Context(), v, "main", l.store, false, got.add), tally{n, 2, 0})
+	got.expect(t, d.SaveLayers(t.Context(), v, "main", LayerSources{Store: l.store}, false, got.add), tally{n, 2, 0})
 
 	damageSaved(t, d, first, 4)
 	got.expect(t, d.CheckLayers(t.Context(), v, "main", false, got.add), tally{n, 0, 0})
 	got.expect(t, d.CheckLayers(t.Context(), v, "main", true, got.add), tally{n, 0, 1})
-	got.expect(t, d.SaveLayers(t.Context(), v, "main", l.store, true, got.add), tally{n, 0, 0})
+	got.expect(t, d.SaveLayers(t.Context(), v, "main", LayerSources{Store: l.store}, true, got.add), tally{n, 0, 0})
 	var recorded []*metav1.Command
 	record := func(commands ...*metav1.Command) error { recorded = append(recorded, commands...); return nil }
 	empty := mem.New(0)
 	got.expect(t, d.RestoreLayers(t.Context(), v, "main", empty, record, got.add), tally{n, n - 1, 1})
 
-	got.expect(t, d.SaveLayers(t.Context(), v, "main", l.store, false, got.add), tally{n, 1, 0})
+	got.expect(t, d.SaveLayers(t.Context(), v, "main", LayerSources{Store: l.store}, false, got.add), tally{n, 1, 0})
 	got.expect(t, d.RestoreLayers(t.Context(), v, "main", empty, record, got.add), tally{n, 1, 0})
 	if len(recorded) != 1 || meta.Digest(recorded[0].GetMarkLost().GetDigest()) != first {
 		t.Errorf("recorded %v", recorded)
@@ -98,7 +98,7 @@ func TestDamagedLayersAreNotSaved(t *testing.T) {
 	l, d, got := newLayered(t), lockDirectory(t), &tally{}
 	l.pushReferencing("p/a", l.layer("p/a", id(1), []byte("gone"), nil), l.layer("p/a", id(2), []byte("good"), []byte("evil")),
 		l.layer("p/a", id(3), []byte("short"), []byte("sh")), l.layer("p/a", id(4), []byte("fine"), []byte("fine")))
-	got.expect(t, d.SaveLayers(t.Context(), l.view(), "main", l.store, false, got.add), tally{4, 1, 3})
+	got.expect(t, d.SaveLayers(t.Context(), l.view(), "main", LayerSources{Store: l.store}, false, got.add), tally{4, 1, 3})
 	got.expect(t, d.CheckLayers(t.Context(), l.view(), "main", false, got.add), tally{4, 0, 3})
 }
 
@@ -115,7 +115,7 @@ func TestOnlyPublishedSnapshotsAreVisibleAndPruneKeepsTheNewest(t *testing.T) {
 		mustSucceed(t, err)
 		w, err := WriteFile(t.Context(), l.view(), "v1", f, nil)
 		mustSucceed(t, errors.Join(err, f.Close()))
-		got.expect(t, d.SaveLayers(t.Context(), l.view(), "main", l.store, false, got.add), tally{1, 1, 0})
+		got.expect(t, d.SaveLayers(t.Context(), l.view(), "main", LayerSources{Store: l.store}, false, got.add), tally{1, 1, 0})
 		if all, err := d.Snapshots(); err != nil || len(all) != i {
 			t.Errorf("before Publish: %v, %v", all, err)
 		}
@@ -144,7 +144,7 @@ func (l *layered) save(t *testing.T, d *Directory) (got tally) {
 	f, err := d.CreateSnapshot()
 	mustSucceed(t, err)
 	w, err := WriteFile(t.Context(), l.view(), "v1", f, nil)
-	mustSucceed(t, errors.Join(err, f.Close(), d.SaveLayers(t.Context(), l.view(), "main", l.store, false, got.add)))
+	mustSucceed(t, errors.Join(err, f.Close(), d.SaveLayers(t.Context(), l.view(), "main", LayerSources{Store: l.store}, false, got.add)))
 	_, err = d.Publish(w.Manifest)
 	mustSucceed(t, err)
 	return got

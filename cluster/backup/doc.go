@@ -21,7 +21,8 @@
 //
 // # Non-guarantees
 //
-//   - A log whose last segments are lost cannot be distinguished from a log that ended there.
+//   - A log whose last segments are lost cannot be distinguished from a log that ended there, unless the caller
+//     knows its end ([Log.ExpectThrough]).
 //   - An archive holds no layers, because they are already in the object store. [Layers] and [DeepLayers] find missing
 //     ones. A [Directory] holds layers, and package replica copies them.
 //   - Encryption is left to an archive of package crypt, and turning a loaded state into a running cluster is left to

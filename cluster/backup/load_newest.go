@@ -101,6 +101,9 @@ func (q *search) load(ctx context.Context, p Place, to Target) (_ *Newest, err e
 		return found, nil
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+	if p.Incarnation == q.log.incarnation {
+		s.log.through = q.log.through
+	}
 	if found.Store, err = q.newStore(); err != nil {
 		return nil, err
 	}

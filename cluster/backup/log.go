@@ -18,7 +18,12 @@ type Log struct {
 	incarnation uint64
 	// after is the name after which segments are listed. Only Follow sets it.
 	after string
+	// through is an index that the log is known to have reached, or 0.
+	through uint64
 }
+
+// ExpectThrough records that the log has been archived up to index. Entries then reports an earlier end as a gap.
+func (l *Log) ExpectThrough(index uint64) { l.through = index }
 
 // OpenLog returns the archived log of a cluster's incarnation. It performs no I/O.
 func OpenLog(archive blobs.Archive, clusterID string, incarnation uint64) *Log {
@@ -72,6 +77,9 @@ func (l *Log) Entries(ctx context.Context, from, to uint64) iter.Seq2[Entry, err
 		defer stop()
 		for {
 			s, after, err := ahead.next()
+			if at := ahead.chooser.at; s == nil && err == nil && to == 0 && at < l.through {
+				err = fileError(logFolder(l.clusterID, l.incarnation), ErrGap, "its last entries, %d to %d, are missing", at+1, l.through)
+			}
 			if err != nil {
 				yield(Entry{}, err)
 				return

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -55,6 +56,11 @@ type Marker struct {
 	Secret string `json:"secret_id,omitempty"`
 	// Failover is set once a standby site has taken the replica (REPLICA-7).
 	Failover *Failover `json:"failover,omitempty"`
+}
+
+// HasPredecessor reports whether the owner was restored from the given cluster.
+func (m Marker) HasPredecessor(cluster string) bool {
+	return slices.ContainsFunc(m.Predecessors, func(o owner.Ownership) bool { return o.Cluster == cluster })
 }
 
 // Moment is a point in the cluster's history. The zero value means none.

@@ -25,6 +25,8 @@ const (
 	// layerAttempts is how often a layer is tried before its error is recorded, with layerRetryDelay in between.
 	layerAttempts   = 3
 	layerRetryDelay = time.Second
+	// importedOutage is how long a scheduled pass waits for an imported store before it continues without it.
+	importedOutage = 15 * time.Minute
 )
 
 // batch holds consecutive layers of a pass, and their results.
@@ -35,6 +37,8 @@ type batch struct {
 	to      *metav1.ScrubCursor
 	problem string
 	epoch   string
+	// requested is true if an operator has requested the pass.
+	requested bool
 	// replicaID is empty unless both this node and the cluster have a replica. replicaFull is true if the replica should
 	// have all layers of the batch.
 	replicaID   string
@@ -45,13 +49,41 @@ type batch struct {
 	mu        sync.Mutex // guards the fields below
 	note      *metav1.NoteScrub
 	badCopies []*metav1.ReplicaCopy
+	// skipped holds the errors of the imported stores whose other layers are not tried, by name.
+	skipped map[string]error
+}
+
+// errImportedStore marks the failure of a whole imported store.
+var errImportedStore = errors.New("its imported store is unavailable or is the wrong one")
+
+// outages records since when imported stores have been failing. It is safe for concurrent use.
+type outages struct {
+	mu    sync.Mutex
+	since map[string]time.Time
+}
+
+// record records whether a store is failing, and returns for how long.
+func (o *outages) record(store string, failing bool) time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !failing {
+		delete(o.since, store)
+		return 0
+	}
+	if o.since == nil {
+		o.since = map[string]time.Time{}
+	}
+	if o.since[store].IsZero() {
+		o.since[store] = time.Now()
+	}
+	return time.Since(o.since[store])
 }
 
 // readBatch returns the next batch of the running pass, with at most limit layers and up to the start of the slice end.
 func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) (*batch, error) {
 	j.starts.ignoreUpTo(v.Index())
 	pass := row.GetRunning()
-	b := &batch{Job: j, to: &metav1.ScrubCursor{Slice: end}, problem: row.GetProblem(), note: &metav1.NoteScrub{
+	b := &batch{Job: j, to: &metav1.ScrubCursor{Slice: end}, problem: row.GetProblem(), requested: pass.GetRequested(), skipped: map[string]error{}, note: &metav1.NoteScrub{
 		Pass: pass.GetStarted().GetIndex(), From: pass.GetCursor(), Began: time.Now().UnixNano(), Totals: &metav1.ScrubTotals{},
 	}}
 	layers, more, layersErr := v.ScrubLayers(pass.GetCursor(), end, limit)
@@ -109,6 +141,13 @@ func (b *batch) run(ctx context.Context) (*metav1.NoteScrub, error) {
 // checkWithRetries checks a layer and records its result. It returns only errors that affect other layers too (SCRUB-3).
 func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
 	for attempt := 1; ; attempt++ {
+		b.mu.Lock()
+		skipped := b.skipped[l.GetStore()]
+		b.mu.Unlock()
+		if skipped != nil && !l.GetLost() {
+			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(skipped))
+			return nil
+		}
 		var index uint64
 		if err := b.view(ctx, func(v *meta.View) error { index = v.Index(); return nil }); err != nil {
 			return err
@@ -118,13 +157,23 @@ func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
 		}
 		err := b.check(ctx, l)
 		if err == nil {
+			if !l.GetLost() { // Otherwise an imported store was not read.
+				b.outages.record(l.GetStore(), false)
+			}
 			return nil
 		}
-		if err := b.probe(ctx, l, err); err != nil {
-			return err
+		storeErr := b.probe(ctx, l, err)
+		if errors.Is(storeErr, errImportedStore) && ctx.Err() == nil && (b.outages.record(l.GetStore(), true) >= importedOutage || b.requested) {
+			err = fmt.Errorf("not checked, because %w", storeErr)
+		} else if storeErr != nil {
+			return storeErr
 		}
 		if attempt == layerAttempts {
-			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(err))
+			if b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(err)); storeErr != nil {
+				b.mu.Lock()
+				b.skipped[l.GetStore()] = err
+				b.mu.Unlock()
+			}
 			return nil
 		}
 		if !pace.Sleep(ctx, layerRetryDelay) {
@@ -140,15 +189,19 @@ func (b *batch) probe(ctx context.Context, l meta.ScrubLayer, failure error) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := b.cfg.Probe(ctx, l.GetStore(), l.GetKey(), l.GetSize()); err != nil {
-		return fmt.Errorf("the store is unavailable or is the wrong one: %w", err)
-	}
 	if errors.Is(failure, errRepair) {
 		if err := b.cfg.Replica.Probe(ctx); err != nil {
 			return fmt.Errorf("layer %s needs a repair, but the replica is unavailable: %w", l.Digest, err)
 		}
 	}
-	return nil
+	switch err := b.cfg.Probe(ctx, l.GetStore(), l.GetKey(), l.GetSize()); {
+	case err == nil:
+		return nil
+	case l.GetStore() != b.cfg.PrimaryName:
+		return fmt.Errorf("%w: %w", errImportedStore, err)
+	default:
+		return fmt.Errorf("the store is unavailable or is the wrong one: %w", err)
+	}
 }
 
 func (b *batch) addFinding(l meta.ScrubLayer, fault metav1.ScrubFault, text string) {

@@ -9,8 +9,9 @@
 //     one batch.
 //   - SCRUB-2: a layer is marked as lost only if two reads find it missing or with the same wrong digest, its store is the
 //     right one, and the replica, if there is one, responds and has no intact copy (BLOB-7).
-//   - SCRUB-3: a pass pauses while a store that it needs is unavailable or is the wrong one. A layer that fails on its own
-//     is reported, and does not stop the pass.
+//   - SCRUB-3: a pass pauses while the primary store is unavailable or is the wrong one. A layer that fails on its own is
+//     reported, and does not stop the pass. So are the layers of an unavailable imported store, for which only a scheduled
+//     pass waits, for a limited time.
 //   - SCRUB-4: nothing is written to a store that was imported in place. Its layers are repaired in the primary store.
 //   - SCRUB-5: between slices, the job sends no request to a store or to another node.
 //
@@ -83,7 +84,8 @@ func (s Schedule) Enabled(row *metav1.Scrub) bool { return s.On || !s.Off && row
 
 // Job is the scrub's leader job.
 type Job struct {
-	cfg Config
+	outages outages
+	cfg     Config
 	// reader and starts limit the bytes and the layers per second.
 	reader *paced.Reader
 	starts *throttle

@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -265,14 +266,14 @@ func TestAPausedPassDoesNotRepeatOtherLayers(t *testing.T) {
 		for i := range layers {
 			f.remove(f.primary, f.push(strings.Repeat("x", i+1)))
 		}
-		f.importLayer("imported")
-		f.old.down.Store(true)
-		f.cfg.Probe = func(ctx context.Context, store, _ string, _ int64) error {
-			if store == "main" {
+		failing := f.push("failing")
+		f.primary.unreadable.Store(failing.key, true)
+		f.cfg.Probe = func(_ context.Context, _, key string, _ int64) error {
+			if key != failing.key {
 				return nil
 			}
 			time.Sleep(time.Second)
-			return f.old.probe(ctx)
+			return errors.New("the store is down")
 		}
 		f.lead()
 		index := f.request(&metav1.RequestScrub{})
@@ -282,9 +283,44 @@ func TestAPausedPassDoesNotRepeatOtherLayers(t *testing.T) {
 		if f.index() != applied || f.primary.reads.Load() != reads || f.status().GetProblem() == "" {
 			t.Errorf("%d commands and %d reads during the pause: %v", f.index()-applied, f.primary.reads.Load()-reads, f.status())
 		}
-		f.old.down.Store(false)
+		f.primary.unreadable.Clear()
 		if s := f.awaitPass(index); s.GetLast().GetLayers() != layers+1 || s.GetDamagedLayers() != layers {
 			t.Errorf("after the pause: %v", s)
 		}
+	})
+}
+
+func TestAPassContinuesWithoutAnUnavailableImportedStore(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		own, want := f.push("own"), map[layer]string{}
+		for i := range 10 {
+			want[f.importLayer(strings.Repeat("i", i+1))] = "error"
+		}
+		f.remove(f.primary, own)
+		want[own] = "missing"
+		f.old.down.Store(true)
+		f.cfg.Probe = func(ctx context.Context, store, _ string, _ int64) error {
+			if store == "main" {
+				return nil
+			}
+			return f.old.probe(ctx)
+		}
+		stop := f.lead()
+		f.expectDamage(f.scrub(), want)
+		f.old.down.Store(false)
+		f.expectDamage(f.scrub(), map[layer]string{own: "missing"})
+
+		// A scheduled pass first waits, so that a short outage is not reported as damage.
+		stop()
+		f.cfg.Schedule.On = true
+		f.old.down.Store(true)
+		f.lead()
+		for f.status().GetProblem() == "" && f.status().GetRunning().GetPercent() < 90 {
+			time.Sleep(time.Second)
+		}
+		time.Sleep(importedOutage / 2)
+		f.expectDamage(f.status(), map[layer]string{own: "missing"})
+		time.Sleep(f.cfg.Schedule.Interval + importedOutage)
+		f.expectDamage(f.status(), want)
 	})
 }

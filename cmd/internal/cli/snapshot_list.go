@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -104,6 +105,9 @@ func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
 	all, err := s.list(ctx)
 	if err != nil {
 		return err
+	}
+	if advice := replicaAdvice(c.Config, src); len(all) == 0 && advice != "" {
+		verb.Warn(a.err, []string{advice})
 	}
 	if a.wantsJSON() {
 		return a.showJSON(struct {

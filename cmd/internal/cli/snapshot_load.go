@@ -44,6 +44,9 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	}
 	source.decryptWith(a.warnOfPlain(keys))
 	snap, err := source.open(ctx, selection.cluster, target)
+	if backup.IsLost(err) {
+		err = withReplicaAdvice(c, selection.src, err)
+	}
 	if err != nil {
 		return nil, errors.Join(withSnapshotExitCode(err), source.close())
 	}
@@ -123,6 +126,18 @@ func (a *app) unpackTemporary(ctx context.Context, from *openedSnapshot) (_ *tem
 	}
 	state.State, err = meta.Open(state.store)
 	return state, err
+}
+
+// edit closes the state while fn changes its store.
+func (s *temporaryState) edit(fn func(*kv.Store) error) error {
+	err := s.State.Close()
+	if s.State = nil; err == nil {
+		err = fn(s.store)
+	}
+	if err == nil {
+		s.State, err = meta.Open(s.store)
+	}
+	return err
 }
 
 // Close closes the state and removes its directory.

@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -40,6 +41,8 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			"the old cluster, even if that cluster is still running.\n\n" +
 			"The command fails if layers that the snapshot needs may have been deleted. With --accept-missing, it checks every\n" +
 			"layer, lists the missing ones and marks them as lost. Pushing a lost layer again repairs it.\n\n" +
+			"If the configured store is the replica of the old cluster, the command checks every layer, and reverts the tags whose\n" +
+			"layers had not arrived.\n\n" +
 			"A directory from `pontoon snapshot save --layers` needs no store of the old cluster. The command copies its layers\n" +
 			"into the configured store, which should be empty and then belongs to the new cluster.\n\n" +
 			"A restore to an earlier time restores images, but not permissions. Access rules, secrets and disabled accounts come\n" +
@@ -105,8 +108,8 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	}
 	dir := from.source.directory
 	if dir != nil {
-		err = checkStoreMayBeFilled(ctx, store, result.System)
-	} else {
+		result.storeOwner, err = checkStoreMayBeFilled(ctx, store, result.System)
+	} else if result.notCopied, err = prepareForReplica(ctx, store, into.Store(), result.Loaded); err == nil {
 		err = result.checkLayersKept(ctx, store.OwnerMark(log), opts.acceptMissing)
 	}
 	if err != nil {
@@ -126,9 +129,12 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err := a.warnOfMissingSecret(c.Config, into.View()); err != nil {
 		return err
 	}
-	if dir != nil {
+	switch {
+	case dir != nil:
 		result.filled, err = a.restoreLayers(ctx, dir, into, store, opts.acceptMissing)
-	} else if opts.acceptMissing {
+	case result.notCopied != nil:
+		err = a.finishRestoreFromReplica(ctx, into, store, result, opts.acceptMissing)
+	case opts.acceptMissing:
 		err = a.markMissingLayers(ctx, into, store, result)
 	}
 	if err != nil {
@@ -168,12 +174,23 @@ type restoredSnapshot struct {
 	// the store now belongs to the new cluster.
 	filled    *layerTally
 	ownsStore bool
+	// storeOwner is the cluster that the store's ownership marker named, or empty.
+	storeOwner string
+	// notCopied is nil unless the store is the replica of the restored state.
+	notCopied *standby.Missing
 }
 
 // checkLayersKept fails if garbage collection may have deleted layers of the state, unless acceptMissing is set. It does
 // not change the ownership marker.
 func (r *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, acceptMissing bool) error {
 	var err error
+	if r.storeOwner, _, err = m.Owner(ctx); err != nil {
+		return err
+	}
+	if r.notCopied != nil && r.storeOwner == "" {
+		r.checkReason = "it is the replica"
+		return nil
+	}
 	if r.checkReason, err = m.Unproven(ctx, r.System, r.Index); err != nil {
 		return fmt.Errorf("read the garbage collection record of the store: %w", err)
 	}
@@ -241,14 +258,15 @@ func newMissingLayer(l backup.Layer) missingLayer {
 func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot) error {
 	if a.wantsJSON() {
 		out := struct {
-			Restored bool                 `json:"restored"`
-			From     stateSummary         `json:"from"`
-			Cluster  string               `json:"cluster"`
-			Epoch    string               `json:"epoch"`
-			Missing  []missingLayer       `json:"missing"`
-			Rights   *restoredPermissions `json:"rights"`
-			Layers   *layerTally          `json:"layers,omitempty"`
-		}{true, summarizeState(restored.Loaded), restored.system.GetClusterId(), restored.system.GetEpoch(), []missingLayer{}, restored.permissions, restored.filled}
+			Restored bool                  `json:"restored"`
+			From     stateSummary          `json:"from"`
+			Cluster  string                `json:"cluster"`
+			Epoch    string                `json:"epoch"`
+			Missing  []missingLayer        `json:"missing"`
+			Rights   *restoredPermissions  `json:"rights"`
+			Layers   *layerTally           `json:"layers,omitempty"`
+			Tags     []standby.RevertedTag `json:"reverted_tags,omitempty"`
+		}{true, summarizeState(restored.Loaded), restored.system.GetClusterId(), restored.system.GetEpoch(), []missingLayer{}, restored.permissions, restored.filled, restored.revertedTags()}
 		if restored.filled != nil {
 			out.Missing = restored.filled.Missing
 		}
@@ -266,6 +284,13 @@ func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot)
 	})
 }
 
+func (r *restoredSnapshot) revertedTags() []standby.RevertedTag {
+	if r.notCopied == nil {
+		return nil
+	}
+	return r.notCopied.RevertedTags()
+}
+
 func writeMissingLayers(w io.Writer, restored *restoredSnapshot) {
 	if restored.filled != nil {
 		_, _ = fmt.Fprintln(w)
@@ -277,6 +302,10 @@ func writeMissingLayers(w io.Writer, restored *restoredSnapshot) {
 	for _, l := range restored.missing {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), joinNames(l.Repositories), l.Wrong)
 	}
+	if tags := restored.revertedTags(); len(tags) > 0 {
+		_, _ = fmt.Fprintln(w, "The layers of these images had not reached the replica. Push them again:")
+		writeRevertedTags(w, tags)
+	}
 }
 
 func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSnapshot) {
@@ -286,10 +315,14 @@ func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSna
 	if restored.ownsStore {
 		_, _ = fmt.Fprintf(w, "  3. The store belongs to the new cluster. Pull some images to check it.\n")
 	} else {
+		command := "pontoon gc take-ownership"
+		if restored.storeOwner != "" {
+			command += " --from " + restored.storeOwner
+		}
 		_, _ = fmt.Fprintf(w, "  3. Nothing is deleted from the store yet. If the old cluster is permanently gone and you restored the right point in time:\n"+
-			"     pontoon gc take-ownership --from %s\n"+
+			"     %s\n"+
 			"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
-			"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n", restored.from.ClusterID, restored.from.Epoch)
+			"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n", command, restored.from.Epoch)
 	}
 	_, _ = fmt.Fprintf(w, "  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
 	if c.Cluster.ID != "" && c.Cluster.ID != restored.system.GetClusterId() {

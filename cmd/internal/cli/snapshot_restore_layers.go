@@ -15,14 +15,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// checkStoreMayBeFilled fails if the store belongs to a cluster other than the backed-up one, whose system row is s, or its
-// predecessor.
-func checkStoreMayBeFilled(ctx context.Context, store *server.OfflineStore, s *metav1.System) error {
+// checkStoreMayBeFilled returns the owner of the store. It fails if that is a cluster other than the backed-up one, whose system
+// row is s, or its predecessor.
+func checkStoreMayBeFilled(ctx context.Context, store *server.OfflineStore, s *metav1.System) (string, error) {
 	id, _, err := store.OwnerMark(slog.New(slog.DiscardHandler)).Owner(ctx)
 	if err != nil || id == "" || id == s.GetClusterId() || id == s.GetRestored().GetClusterId() {
-		return err
+		return id, err
 	}
-	return &exitError{exitConflict, fmt.Errorf("nothing was restored: %s belongs to cluster %s. Configure an empty bucket or directory. If that cluster "+
+	return id, &exitError{exitConflict, fmt.Errorf("nothing was restored: %s belongs to cluster %s. Configure an empty bucket or directory. If that cluster "+
 		"is an earlier restore that you have discarded, delete its ownership marker %s instead", store.Location(), id, owner.MarkName)}
 }
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -51,6 +51,9 @@ func (a *app) saveWithLayers(ctx context.Context, opts snapshotSaveOptions) (err
 	if err != nil {
 		return err
 	}
+	if err := checkOutsideStores(c.Config, path); err != nil {
+		return err
+	}
 	dir, err := backup.LockDirectory(ctx, path)
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
@@ -68,6 +71,33 @@ func (a *app) saveWithLayers(ctx context.Context, opts snapshotSaveOptions) (err
 		verb.Warn(a.err, []string{fmt.Sprintf("the backup is complete, but `pontoon snapshot list` will not show it as complete: %v", recordErr)})
 	}
 	return errors.Join(err, a.showSavedDirectory(saved, opts.prune))
+}
+
+// checkOutsideStores returns an error if an absolute path is in the directory of a configured store, under any of its names.
+func checkOutsideStores(c *config.Config, path string) error {
+	stores := []config.StorageConfig{c.Storage, c.Replica.Storage}
+	for _, imported := range c.Stores {
+		stores = append(stores, imported.Storage)
+	}
+	for at := path; ; at = filepath.Dir(at) {
+		if resolved, err := filepath.EvalSymlinks(at); err == nil {
+			at = resolved
+		}
+		for _, s := range stores {
+			if s.Driver == "filesystem" && isSameFile(at, s.Filesystem.RootDirectory) {
+				return &usageError{text: fmt.Sprintf("%s is in the store %s, and would be lost with it: choose a directory on other storage", path, s.Filesystem.RootDirectory)}
+			}
+		}
+		if at == filepath.Dir(at) {
+			return nil
+		}
+	}
+}
+
+func isSameFile(a, b string) bool {
+	first, firstErr := os.Stat(a)
+	second, secondErr := os.Stat(b)
+	return firstErr == nil && secondErr == nil && os.SameFile(first, second)
 }
 
 // fillDirectory downloads a snapshot, copies its layers and publishes it. It sets saved.Name once the snapshot is published.
@@ -125,9 +155,9 @@ func (a *app) saveLayers(ctx context.Context, c *config.Config, dir *backup.Dire
 	defer func() { err = errors.Join(err, stores.Close()) }()
 	tally := a.newLayerTally("saving layers")
 	defer tally.line.end()
-	err = stores.Each(ctx, v, func(name string, store blobs.Store) error {
-		return dir.SaveLayers(ctx, v, name, store, opts.quick, tally.add)
-	}, func(reason error) error { return reason })
+	err = stores.EachSource(ctx, v, func(name string, from backup.LayerSources) error {
+		return dir.SaveLayers(ctx, v, name, from, opts.quick, tally.add)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("copy the layers of %s (run the command again to continue): %w", stores.Location(), err)
 	}

@@ -68,7 +68,14 @@ func (s *snapshotSource) open(ctx context.Context, clusterID string, to backup.T
 		sel.ClusterID = clusterID
 	}
 	sel.MaxIndex, sel.MaxWallTime = to.Index, to.WallTime
+	marker := s.readReplicaMarker(ctx)
+	if sel.ClusterID == "" && sel.Name == "" {
+		sel.ClusterID = s.currentCluster(ctx, marker)
+	}
 	snap, err := backup.OpenBucket(ctx, s.archive, sel)
+	if err == nil {
+		expectCopiedLog(snap, marker)
+	}
 	if errors.Is(err, backup.ErrNoSnapshot) {
 		return nil, s.notFoundError(ctx, sel, to)
 	}
@@ -112,46 +119,51 @@ func parseRestoreTarget(s string, now time.Time) (backup.Target, error) {
 // openSnapshotSource opens the location that SRC names, without reading a snapshot.
 func openSnapshotSource(ctx context.Context, c *config.Config, src string) (*snapshotSource, error) {
 	s := &snapshotSource{close: func() error { return nil }}
+	var stored server.StoredBackups
 	var err error
 	switch {
 	case src == latestSource:
-		s.archive, s.close, err = server.OpenBackups(ctx, c)
+		stored, err = server.OpenBackups(ctx, c)
 	case snapshotName.MatchString(src):
 		if _, selected, ok := splitArchivePath(src); ok {
 			s.selector = selected
 		}
 		s.selector.Name = src
-		s.archive, s.close, err = server.OpenBackups(ctx, c)
+		stored, err = server.OpenBackups(ctx, c)
 	case strings.HasPrefix(src, "s3://"):
-		s.archive, s.close, s.selector, err = openBucketSource(ctx, c, src)
+		stored, s.selector, err = openBucketSource(ctx, c, src)
 	default:
-		err = s.openPath(ctx, src)
+		stored, err = s.openPath(ctx, src)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", src, err)
+		return nil, withReplicaAdvice(c, src, fmt.Errorf("open %s: %w", src, err))
+	}
+	if stored.Archive != nil {
+		s.archive, s.objects, s.close = stored.Archive, stored.Objects, stored.Close
 	}
 	return s, nil
 }
 
 // openBucketSource opens s3://BUCKET/PREFIX. All other settings come from backup.s3, which defaults to storage.s3.
-func openBucketSource(ctx context.Context, c *config.Config, src string) (blobs.Archive, func() error, backup.Selector, error) {
+func openBucketSource(ctx context.Context, c *config.Config, src string) (server.StoredBackups, backup.Selector, error) {
 	u, err := url.Parse(src)
 	if err != nil || u.Host == "" {
-		return nil, nil, backup.Selector{}, &usageError{text: fmt.Sprintf("got %q, expected s3://BUCKET or s3://BUCKET/PREFIX", src)}
+		return server.StoredBackups{}, backup.Selector{}, &usageError{text: fmt.Sprintf("got %q, expected s3://BUCKET or s3://BUCKET/PREFIX", src)}
 	}
 	root, sel, _ := splitArchivePath(strings.Trim(u.Path, "/"))
 	config := c.Backup.S3
 	config.Bucket, config.RootDirectory = u.Host, root
-	archive, closeArchive, err := server.OpenBucketArchive(ctx, config)
-	return archive, closeArchive, sel, err
+	stored, err := server.OpenBucketArchive(ctx, config)
+	return stored, sel, err
 }
 
-// openPath opens a file or a directory. It checks that the path exists, because opening a store would create it.
-func (s *snapshotSource) openPath(ctx context.Context, src string) error {
+// openPath opens a file or a directory, and returns it if it is a backup location. It checks that the path exists, because opening
+// a store would create it.
+func (s *snapshotSource) openPath(ctx context.Context, src string) (none server.StoredBackups, _ error) {
 	root, sel, _ := splitArchivePath(filepath.ToSlash(src))
 	info, err := os.Stat(src)
 	if err != nil {
-		return err
+		return none, err
 	}
 	if !info.IsDir() {
 		s.file = src
@@ -160,14 +172,13 @@ func (s *snapshotSource) openPath(ctx context.Context, src string) error {
 		if s.directory, err = backup.OpenDirectory(ctx, dir); err == nil {
 			s.close = s.directory.Close
 		}
-		return err
+		return none, err
 	}
 	if s.file != "" {
-		return nil
+		return none, nil
 	}
 	s.selector = sel
-	s.archive, s.close, err = server.OpenDirectoryArchive(ctx, filepath.FromSlash(cmp.Or(root, ".")))
-	return err
+	return server.OpenDirectoryArchive(ctx, filepath.FromSlash(cmp.Or(root, ".")))
 }
 
 // snapshotSourceHelp explains SRC in the help of the snapshot commands.
@@ -187,6 +198,7 @@ type snapshotSource struct {
 	directory *backup.Directory
 	keys      crypt.Keys
 	archive   blobs.Archive
+	objects   blobs.Objects
 	selector  backup.Selector
 	close     func() error
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
@@ -102,6 +103,9 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+	if err := l.edit(func(store *kv.Store) error { _, err := prepareForReplica(ctx, s, store, l.Loaded); return err }); err != nil {
+		return err
+	}
 	line := a.startProgress()
 	defer line.end()
 	result.Layers, result.Bytes = 0, 0

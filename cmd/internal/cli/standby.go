@@ -138,17 +138,21 @@ func describeFailover(w io.Writer, r *standby.Report) {
 	if r.MissingLayers > 0 {
 		verb.Say(w, "%s did not arrive, which reverts %s. Push these images again:", verb.Count(int64(r.MissingLayers), "layer"), verb.Count(int64(len(r.Tags)), "tag"))
 	}
-	for _, t := range r.Tags {
-		if t.Kept == "" {
-			verb.Say(w, "  %s:%s  %s  (new tag, deleted)", t.Repository, t.Tag, t.Pushed)
-		} else {
-			verb.Say(w, "  %s:%s  %s  (keeps %s)", t.Repository, t.Tag, t.Pushed, t.Kept)
-		}
-	}
+	writeRevertedTags(w, r.Tags)
 	for _, warning := range r.Warnings {
 		verb.Say(w, "warning: %s", warning)
 	}
 	if r.Cluster != "" {
 		verb.Say(w, "This node accepts pushes in a few seconds. Send the clients to this site, and add a new replica.")
+	}
+}
+
+func writeRevertedTags(w io.Writer, tags []standby.RevertedTag) {
+	for _, t := range tags {
+		if t.Kept == "" {
+			verb.Say(w, "  %s:%s  %s  (new tag, deleted)", t.Repository, t.Tag, t.Pushed)
+		} else {
+			verb.Say(w, "  %s:%s  %s  (keeps %s)", t.Repository, t.Tag, t.Pushed, t.Kept)
+		}
 	}
 }

@@ -79,13 +79,19 @@ func openBackupBucket(ctx context.Context, c config.S3Config, w blobs.Watcher) (
 		renewCredentials: credentials.renew, bucket: s}, nil
 }
 
-// OpenBackups opens the configured backup location, even if backups are disabled. It also returns a function that closes
-// it.
-func OpenBackups(ctx context.Context, c *config.Config) (blobs.Archive, func() error, error) {
+// StoredBackups is a backup location that a command has opened.
+type StoredBackups struct {
+	Archive blobs.Archive
+	// Objects holds the ownership markers, if the location is also a layer store.
+	Objects blobs.Objects
+	Close   func() error
+}
+
+// OpenBackups opens the configured backup location, even if backups are disabled.
+func OpenBackups(ctx context.Context, c *config.Config) (_ StoredBackups, err error) {
 	if backupsFollowLayers(c) {
-		var err error
 		if c, _, err = applyStoreRoles(ctx, c); err != nil {
-			return nil, nil, err
+			return StoredBackups{}, err
 		}
 	}
 	if c.Backup.Directory == "" && c.Backup.S3.Bucket != "" {
@@ -94,26 +100,25 @@ func OpenBackups(ctx context.Context, c *config.Config) (blobs.Archive, func() e
 	return OpenDirectoryArchive(ctx, cmp.Or(c.Backup.Directory, c.Storage.Filesystem.RootDirectory))
 }
 
-// OpenBucketArchive opens the backups in a bucket, which must exist. It also returns a function that closes the bucket.
-func OpenBucketArchive(ctx context.Context, c config.S3Config) (blobs.Archive, func() error, error) {
+// OpenBucketArchive opens the backups in a bucket, which must exist.
+func OpenBucketArchive(ctx context.Context, c config.S3Config) (StoredBackups, error) {
 	s, err := s3.Open(ctx, c.ForDriver())
 	if err != nil {
-		return nil, nil, err
+		return StoredBackups{}, err
 	}
 	if err := s.Check(ctx); err != nil {
-		return nil, nil, errors.Join(err, s.Close())
+		return StoredBackups{}, errors.Join(err, s.Close())
 	}
-	return blobs.RetryArchive(s.Archive(), nopWatcher{}), s.Close, nil
+	return StoredBackups{blobs.RetryArchive(s.Archive(), nopWatcher{}), s, s.Close}, nil
 }
 
-// OpenDirectoryArchive opens the backups in dir, which it creates if necessary. It also returns a function that closes
-// them.
-func OpenDirectoryArchive(ctx context.Context, dir string) (blobs.Archive, func() error, error) {
+// OpenDirectoryArchive opens the backups in dir, which it creates if necessary.
+func OpenDirectoryArchive(ctx context.Context, dir string) (StoredBackups, error) {
 	s, err := fs.Open(ctx, fs.Config{Root: dir})
 	if err != nil {
-		return nil, nil, fmt.Errorf("open the backup directory: %w", err)
+		return StoredBackups{}, fmt.Errorf("open the backup directory: %w", err)
 	}
-	return s.Archive(), s.Close, nil
+	return StoredBackups{s.Archive(), s, s.Close}, nil
 }
 
 // nopWatcher is a blobs.Watcher for commands that record no metrics.

@@ -101,6 +101,10 @@ func (l *LegacyStores) Close() (err error) {
 // cluster. If a store is not configured or is not the expected one, all its layers would appear to be missing, so Each
 // calls unavailable with the reason instead of fn.
 func (l *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error) error {
+	return l.each(ctx, v, fn, func(_ string, reason error) error { return unavailable(reason) })
+}
+
+func (l *LegacyStores) each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(name string, reason error) error) error {
 	rows, err := v.AdoptedStores()
 	if err != nil {
 		return err
@@ -115,7 +119,7 @@ func (l *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name stri
 			reason = l.Stores[i].Right(ctx, v)
 		}
 		if reason != nil {
-			err = unavailable(fmt.Errorf("%d layers of this state are in the imported store %s, and were not checked: %w", row.GetServed().GetBlobs(), row.Name, reason))
+			err = unavailable(row.Name, fmt.Errorf("%d layers of this state are in the imported store %s, and were not checked: %w", row.GetServed().GetBlobs(), row.Name, reason))
 		} else {
 			err = fn(row.Name, blobs.ReadOnly(l.Stores[i].Blobs))
 		}

@@ -2,12 +2,14 @@ package server
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -18,6 +20,8 @@ type OfflineStore struct {
 	store *store
 	// roles is nil unless the section replica names the primary store.
 	roles *metav1.SwapStores
+	// replica is the section that names the replica. Its Driver is empty if there is none.
+	replica config.StorageConfig
 }
 
 // OpenOfflineStore opens the configured store and the legacy stores. It creates the storage directory if it is missing.
@@ -39,7 +43,7 @@ func openOfflineStore(ctx context.Context, c *config.Config, existing bool) (*Of
 	if err != nil {
 		return nil, err
 	}
-	return &OfflineStore{s, roles}, nil
+	return &OfflineStore{s, roles, c.Replica.Storage}, nil
 }
 
 // Roles returns the command with which a restore records that the section replica names the primary store, or nil.
@@ -65,6 +69,45 @@ func (s *OfflineStore) Each(ctx context.Context, v *meta.View, fn func(name stri
 		return err
 	}
 	return s.store.legacy.Each(ctx, v, fn, unavailable)
+}
+
+// EachSource is like Each, but also passes the replica if one is configured. With a replica, it also calls fn for a legacy store
+// that is unavailable.
+func (s *OfflineStore) EachSource(ctx context.Context, v *meta.View, fn func(name string, from backup.LayerSources) error) (err error) {
+	var copies blobs.Source
+	if s.replica.Driver != "" {
+		second, openErr := openDriver(ctx, s.replica, "replica", storageMetrics{metrics.New(), "replica"}, true, slog.New(slog.DiscardHandler))
+		if openErr != nil {
+			return openErr
+		}
+		defer func() { err = errors.Join(err, second.close()) }()
+		copies = second.blobs
+	}
+	both := func(name string, store blobs.Store) error {
+		return fn(name, backup.LayerSources{Store: store, Replica: copies})
+	}
+	if err := both(s.store.name, s.store.blobs); err != nil {
+		return err
+	}
+	return s.store.legacy.each(ctx, v, both, func(name string, reason error) error {
+		if copies == nil {
+			return reason
+		}
+		return fn(name, backup.LayerSources{Replica: copies})
+	})
+}
+
+// IsReplicaOf reports whether the cluster's own store was the replica of the given cluster, and has not become its primary store.
+func (s *OfflineStore) IsReplicaOf(ctx context.Context, cluster string) (bool, error) {
+	m, _, err := replica.ReadMarker(ctx, s.store.objects)
+	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
+		return false, nil
+	}
+	if err != nil || m.Source().Cluster != cluster && !m.HasPredecessor(cluster) {
+		return false, err
+	}
+	holder, _, err := s.OwnerMark(slog.New(slog.DiscardHandler)).Owner(ctx)
+	return holder != m.Source().Cluster, err
 }
 
 // Close closes all stores.

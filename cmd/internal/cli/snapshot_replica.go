@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/cluster/standby"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+)
+
+// replicaAdvice says how to use the backups in the replica. It is empty unless there is a replica, and src refers to the
+// configured backup location.
+func replicaAdvice(c *config.Config, src string) string {
+	if !c.Replica.Configured() || src != latestSource && !snapshotName.MatchString(src) {
+		return ""
+	}
+	return fmt.Sprintf("the store in the replica section, %s, may have the backups. If the primary store is lost, "+
+		"move the settings under replica to storage, remove backup.s3 and backup.directory, and repeat the command", c.Replica.Storage.Place())
+}
+
+func withReplicaAdvice(c *config.Config, src string, err error) error {
+	if advice := replicaAdvice(c, src); advice != "" {
+		return fmt.Errorf("%w; %s", err, advice)
+	}
+	return err
+}
+
+// readReplicaMarker returns the marker of a backup location that is or was a replica, and the zero value otherwise.
+func (s *snapshotSource) readReplicaMarker(ctx context.Context) replica.Marker {
+	m, _, _ := replica.ReadMarker(ctx, s.objects) // The credentials may allow only the backups, which can be read without it.
+	return m
+}
+
+// currentCluster returns the only cluster in the location that no restore or failover has replaced, or "" if that is not certain.
+func (s *snapshotSource) currentCluster(ctx context.Context, m replica.Marker) string {
+	if m.ID == "" {
+		return ""
+	}
+	holder, _, ownerErr := owner.MarkIn(s.objects, slog.New(slog.DiscardHandler)).Owner(ctx)
+	all, err := backup.List(ctx, s.archive, "")
+	if errors.Join(ownerErr, err) != nil {
+		return "" // Opening the snapshot reports the error, or asks for --cluster.
+	}
+	var current []string
+	for _, stored := range all {
+		id := stored.ClusterID
+		if replaced := m.HasPredecessor(id) || id == m.Source().Cluster && holder != ""; stored.Complete && (id == holder || !replaced) {
+			current = append(current, id)
+		}
+	}
+	if current = slices.Compact(current); len(current) != 1 {
+		return ""
+	}
+	return current[0]
+}
+
+// expectCopiedLog makes a missing end of the log an error, if the replica's marker says how far the log was copied.
+func expectCopiedLog(s *backup.Snapshot, m replica.Marker) {
+	if from := m.Source(); from.Cluster == s.Manifest().ClusterID && from.Incarnation == s.Manifest().Incarnation {
+		s.Log().ExpectThrough(m.Backups.Index)
+	}
+}
+
+// prepareForReplica changes a loaded state as a failover would, if the configured store is its replica. Otherwise it returns nil.
+func prepareForReplica(ctx context.Context, store *server.OfflineStore, state *kv.Store, l *backup.Loaded) (*standby.Missing, error) {
+	if isReplica, err := store.IsReplicaOf(ctx, l.System.GetClusterId()); err != nil || !isReplica {
+		return nil, err
+	}
+	return standby.Prepare(ctx, state, store.Own(), config.OwnStore)
+}
+
+// finishRestoreFromReplica checks every layer. The layers of the last pushes may be missing, but others only with acceptMissing.
+func (a *app) finishRestoreFromReplica(ctx context.Context, into *cluster.Restoration, store *server.OfflineStore, restored *restoredSnapshot, acceptMissing bool) error {
+	if err := a.markMissingLayers(ctx, into, store, restored); err != nil {
+		return err
+	}
+	late := map[meta.Digest]bool{}
+	for _, c := range restored.notCopied.Layers {
+		late[meta.Digest(c.GetDigest())] = true
+	}
+	var unexpected []string
+	for _, l := range restored.missing {
+		if !l.GetLost() && !late[l.Digest] {
+			unexpected = append(unexpected, fmt.Sprintf("%s  %s: %v", l.Digest, joinNames(l.Repositories), l.Wrong))
+		}
+	}
+	if len(unexpected) > 0 && !acceptMissing {
+		return &exitError{exitConflict, fmt.Errorf("the restore did not finish, because the replica lacks %d older layers. If they were deleted from a versioned bucket, "+
+			"run `pontoon storage undelete`. Otherwise, use --accept-missing to mark them as lost:%s", len(unexpected), formatFirstItems(unexpected))}
+	}
+	return restored.notCopied.Record(into)
+}
