@@ -43,10 +43,10 @@ func (s *store) probe(context.Context) error {
 }
 
 func (s *store) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	s.reads.Add(1)
 	if _, found := s.unreadable.Load(key); found {
 		return nil, errors.New("input/output error")
 	}
+	s.reads.Add(1)
 	if err := s.probe(ctx); err != nil {
 		return nil, err
 	}

@@ -177,9 +177,9 @@ func (s *Standby) readMarker(ctx context.Context) (replica.Marker, error) {
 	case err != nil:
 		return m, err
 	case id != "":
-		return m, fmt.Errorf("%s is the primary store of cluster %.64q: set storage to the replica that `pontoon storage status` shows there", s.cfg.Location, id)
+		return m, fmt.Errorf("%s is the primary store of cluster %.64q: set storage to that cluster's replica", s.cfg.Location, id)
 	}
-	return m, fmt.Errorf("the store is not a replica: %s has no %s. Set storage to the replica that `pontoon storage status` shows at the primary site, "+
+	return m, fmt.Errorf("the store is not a replica: %s has no %s. Set storage to the replica of the primary site, "+
 		"with the same rootdirectory. If its objects were deleted, see `pontoon storage undelete --help`", s.cfg.Location, replica.MarkerName)
 }
 

@@ -82,11 +82,19 @@ func (v *validator) checkBucketSuitable(key string, c S3Config) bool {
 }
 
 // checkStoreOwner rejects another cluster's store if this node would bootstrap a new cluster alone, as a recreated
-// container does.
+// container does. It also rejects a primary store for a standby that has no nodes to join.
 func (v *validator) checkStoreOwner(ctx context.Context, objects blobs.Objects) {
-	if v.Cluster.Alone() {
-		v.reject("storage", cluster.ExamineStore(ctx, v.Cluster.DataDir, owner.MarkIn(objects, v.log)))
+	if !v.Cluster.Alone() {
+		return
 	}
+	mark := owner.MarkIn(objects, v.log)
+	err := cluster.ExamineStore(ctx, v.Cluster.DataDir, mark)
+	if err != nil && v.Standby.Enabled {
+		id, _, _ := mark.Owner(ctx) // ExamineStore has just read it.
+		err = fmt.Errorf("it is the primary store of cluster %.64q: set storage to the replica of that cluster. "+
+			"After a failover, join that cluster with cluster.join instead", id)
+	}
+	v.reject("storage", err)
 }
 
 // openBucket loads a bucket's files and credentials and passes the store to use. It sends no request itself.

@@ -2,6 +2,7 @@ package runbook
 
 import (
 	"encoding/json"
+	"errors"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
@@ -48,22 +49,65 @@ func (s *Site) rejoin(lost []*Host) {
 	s.ExpectServing(3, s.Hosts...)
 }
 
+// restoreAfterADisaster loses all disks, and the cluster secret with them.
 func restoreAfterADisaster(s *Site, p *docpage.Page) {
 	s.bootstrap()
-	first := s.Hosts[0]
+	first, receiver := s.Hosts[0], "http://"+s.addHost(15).Addr
 	var old struct{ Cluster struct{ ID string } }
 	s.Must(json.Unmarshal([]byte(first.MustRun("pontoon status --wait 2m -o json")), &old))
-	first.WaitForOutput("pontoon snapshot inspect latest --tags", s.images["v0"]) // the cluster takes the backup automatically
+	createWebhook := "pontoon webhook create quiet/hook " + receiver // nothing is pushed there, so nothing is sent
+	first.MustRun(createWebhook + " && pontoon remote create hub " + receiver + " --user ann --password-file password.txt")
+	s.ExpectServing(3, s.Hosts...)
+	first.WaitForOutput("pontoon snapshot inspect latest --tags", s.images["v1"]) // the cluster takes the backup automatically
+	s.loseNodes()
+	first.MustRun("pontoon cluster secret new")
+	s.RunOnAll("cat " + first.Dir + "/home/new > /etc/pontoon/secret")
+	first.MustRun(p.Code("pontoon snapshot verify"))
+	first.MustRun(p.Command(1))
+	first.MustRun(p.Command(2))
+	s.trustedCA = first.MustRun(p.Code("pontoon cluster ca"))
+	s.joinRestored(p)
+	first.WaitForOutput("pontoon gc status", "NOTHING IS DELETED")
+	first.MustRun(p.Code("pontoon gc take-ownership", "OLD-ID", old.Cluster.ID) + " --yes")
+	first.WaitForOutput("pontoon gc status", "store owned by this cluster")
+
+	status := p.Code("pontoon status")
+	for _, name := range []string{"quiet/hook", "hub"} {
+		first.WaitForOutput(status, name)
+	}
+	first.MustRun("pontoon webhook delete quiet/hook --yes && " + createWebhook + " && pontoon remote update hub --password-file password.txt")
+	s.resumeRestored(p)
+}
+
+// loseNodes kills all nodes and empties their disks.
+func (s *Site) loseNodes() {
+	s.T.Helper()
 	for _, h := range s.Hosts {
 		h.Crash()
 	}
 	s.RunOnAll("find /var/lib/pontoon -mindepth 1 -delete")
-	first.MustRun(p.Code("pontoon snapshot verify"))
-	first.MustRun(p.Command(1))
-	first.MustRun(p.Command(2))
-	s.ExpectServing(1, first)
+}
+
+// joinRestored follows steps 3 and 4 of "Restore from a backup" in the disaster runbook p.
+func (s *Site) joinRestored(p *docpage.Page) {
+	s.T.Helper()
+	s.Hosts[0].WaitForOutput(p.Code("pontoon repo list"), Repo)
+	s.ExpectServing(1, s.Hosts[0])
 	s.rejoin(s.Hosts[1:])
-	first.WaitForOutput("pontoon gc status", "NOTHING IS DELETED")
-	first.MustRun(p.Code("pontoon gc take-ownership", "OLD-ID", old.Cluster.ID) + " --yes")
-	first.WaitForOutput("pontoon gc status", "store owned by this cluster")
+}
+
+// resumeRestored follows step 7, after which the cluster must report no problem.
+func (s *Site) resumeRestored(p *docpage.Page) {
+	s.T.Helper()
+	first := s.Hosts[0]
+	first.WaitForOutput("pontoon status", "cluster resume")
+	first.MustRun(p.Code("pontoon retention plan"))
+	first.MustRun(p.Code("pontoon cluster resume") + " --yes")
+	s.Eventually("a status without problems", func() error {
+		out, err := first.run("pontoon status")
+		if err == nil && (strings.Contains(out, "problem") || strings.Contains(out, "cluster resume")) {
+			return errors.New(out)
+		}
+		return err
+	})
 }

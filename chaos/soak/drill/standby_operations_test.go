@@ -39,7 +39,7 @@ func TestAFailoverTransfersNoLayers(t *testing.T) {
 	images.ExpectAll(t, standby.Name, client)
 }
 
-func TestAStandbyIsMonitoredAndReadsBehindDeleteMarkers(t *testing.T) {
+func TestMonitoringAndDeleteMarkersOnAStandby(t *testing.T) {
 	t.Parallel()
 	replica, images := harness.NewLockedBucket(t), peerregistry.Images{}
 	d, n := singleNode(t, harness.NewBucket(t), harness.ReplicaYAML(replica), "REGISTRY_STORAGE_REDIRECT_DISABLE=false")
@@ -93,14 +93,16 @@ func TestAStandbyExplainsAWrongConfiguration(t *testing.T) {
 		return site.Nodes[0]
 	}
 	for name, c := range map[string]struct{ storage, words string }{
-		"primary": {primary.YAML(), "is the primary store of cluster"},
-		"folder":  {primary.YAML() + "    rootdirectory: typo\n", "typo has no pontoon-replica.json"},
-		"bucket":  {strings.Replace(primary.YAML(), primary.Name, "typo", 1), "/typo: "},
+		"folder": {primary.YAML() + "    rootdirectory: typo\n", "typo has no pontoon-replica.json"},
+		"bucket": {strings.Replace(primary.YAML(), primary.Name, "typo", 1), "/typo: "},
 	} {
 		standby := start(name, c.storage)
 		waitForOutput(t, standby, "standby status", c.words)
 		t.Log(expectOutput(t, standby, false, "doctor", c.words))
 	}
+
+	wrong := d.Sibling("wrong", "standby: {enabled: true}\n").Nodes[0]
+	expectOutput(t, wrong, false, "config check", "set storage to the replica")
 
 	unmounted := &harness.Directory{Root: filepath.Join(t.TempDir(), "mount")}
 	standby := start("unmounted", unmounted.YAML())
@@ -112,7 +114,7 @@ func TestAStandbyExplainsAWrongConfiguration(t *testing.T) {
 	}
 }
 
-func TestAfterAFailoverNeitherTheImportedStoreNorTheOldClusterIsNeeded(t *testing.T) {
+func TestAFailoverNeedsNoImportedStore(t *testing.T) {
 	t.Parallel()
 	replica, old, images := harness.NewBucket(t), peerregistry.NewOldStore(t, false), peerregistry.Images{}
 	old.WriteImage(t, images, "old/app", "v1", "imported", time.Now())

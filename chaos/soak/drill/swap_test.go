@@ -179,7 +179,7 @@ func TestASwapAfterTheStoreWasMovedBackByHand(t *testing.T) {
 	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
 }
 
-func TestAStandbyStopsFollowingAStoreThatBecomesThePrimaryStore(t *testing.T) {
+func TestASwapStopsAStandby(t *testing.T) {
 	t.Parallel()
 	replica, images := harness.NewBucket(t), peerregistry.Images{}
 	d, n := singleNode(t, harness.NewBucket(t), harness.ReplicaYAML(replica))

@@ -30,3 +30,5 @@ func TestTheRunbookExplainsEachSymptom(t *testing.T) {
 }
 
 func TestTheRunbookDoesPlannedWork(t *testing.T) { runbook.PlannedTasks().Run(t) }
+
+func TestTheRunbookHasAProcedureForEachLoss(t *testing.T) { runbook.RunLosses(t) }
