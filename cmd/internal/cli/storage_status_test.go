@@ -1,0 +1,18 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func TestStorageStatusShowsProblemsDuringASwap(t *testing.T) {
+	var out strings.Builder
+	new(app).writeStorageStatus(&out, &adminv1.GetStorageResponse{Swapping: true, Replica: &adminv1.ReplicaStatus{PendingLayers: 2, Problems: []string{"it is down"}}})
+	for _, want := range []string{"in progress", "2 layers", "it is down"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%q is missing from:\n%s", want, out.String())
+		}
+	}
+}
