@@ -97,7 +97,7 @@ func failOverToAStandby(s *Site, p *docpage.Page) {
 		s.expectImage(h.Addr+":5000", Repo, "v0", s.images["v0"])
 	}
 	first.MustRun(p.Code("pontoon standby failover") + " && pontoon status --wait 2m")
-	first.MustRun(p.Code("pontoon freeze delete") + " --yes")
+	first.MustRun(p.Code("pontoon freeze delete"))
 	s.ExpectServing(3, s.Hosts...)
 	first.MustRun("pontoon gc verify")
 }
