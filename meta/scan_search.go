@@ -14,8 +14,9 @@ const (
 	// directLookups is the number of manifests whose search terms are looked up one by one. That is enough for a common
 	// term or a small scope. The search then reads the terms of all reports in sequence, which is far cheaper per report.
 	directLookups = 500
-	// fewCandidates is the number of reports up to which their repositories are looked up, instead of reading all manifests.
-	fewCandidates = 2000
+	// stepsPerCandidate is the number of manifests that are read in sequence for each report that may match, before the
+	// repositories of these reports are looked up. Such a lookup costs about ten steps.
+	stepsPerCandidate = 2
 	// maxMatches and maxPreviewed limit the vulnerabilities of one image, with and without a search text.
 	maxMatches, maxPreviewed = 100, 3
 	// maxImageNames limits the tags of one image, and its indexes.
@@ -33,8 +34,8 @@ type ImageQuery struct {
 	// Unscanned selects the images without a completed scan instead.
 	Unscanned bool
 
-	// lookups and few override directLookups and fewCandidates in tests.
-	lookups, few int
+	// lookups and steps override directLookups and the steps for all candidates in tests.
+	lookups, steps int
 }
 
 // FoundImage is a single-platform image in a repository.
@@ -91,9 +92,10 @@ func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
 		after = append(addName(nil, repository), d...)
 	}
 	b.v.usePrivateCache()
-	s.indexed = b.v.searchIndexed()
-	if rest := s.searchDirectly(after); rest != nil {
-		s.searchCandidates(rest)
+	if s.indexed = b.v.searchIndexed(); q.Unscanned || !s.indexed {
+		s.walk(after, -1, func(string, Digest) bool { return true })
+	} else if after = s.walk(after, cmp.Or(q.lookups, directLookups), s.hasTerms); after != nil {
+		s.searchCandidates(after)
 	}
 	return s.page.Page, b.v.err
 }
@@ -109,12 +111,12 @@ func (s *imageSearch) scannersOf(repository string) []string {
 	return s.scanners
 }
 
-// searchDirectly examines the manifests one by one. If searchCandidates should take over, it returns the last one's key.
-func (s *imageSearch) searchDirectly(after []byte) (last []byte) {
-	left := cmp.Or(s.query.lookups, directLookups)
+// walk examines the manifests after a key for which mayMatch is true. If it stops because it has read n manifests, it
+// returns the key of the last one. A negative n means no limit.
+func (s *imageSearch) walk(after []byte, n int, mayMatch func(repository string, d Digest) bool) (last []byte) {
 	s.scanPullable(rangeManifest, s.query.Scope, after, func(repository string, rest, _ []byte) (skip, more bool) {
-		more = s.examine(repository, Digest(rest))
-		if left--; more && left <= 0 && s.indexed && !s.query.Unscanned {
+		more = !mayMatch(repository, Digest(rest)) || s.examine(repository, Digest(rest))
+		if n--; more && n == 0 {
 			last, more = append(addName(nil, repository), rest...), false
 		}
 		return !s.query.Unscanned && len(s.scannersOf(repository)) == 0, more
@@ -122,7 +124,15 @@ func (s *imageSearch) searchDirectly(after []byte) (last []byte) {
 	return last
 }
 
-// searchCandidates examines only the manifests whose search terms may match.
+// hasTerms reports whether the search terms of one of a manifest's reports may match.
+func (s *imageSearch) hasTerms(repository string, d Digest) bool {
+	return slices.ContainsFunc(s.scannersOf(repository), func(scanner string) bool {
+		terms, found := s.v.raw(reportKey(nil, rangeSearchTerms, d, scanner))
+		return found && s.filter.mayMatch(terms)
+	})
+}
+
+// searchCandidates reads the search terms of all reports, and then examines the manifests after a key that may match.
 func (s *imageSearch) searchCandidates(after []byte) {
 	candidates := map[Digest][]string{}
 	s.v.scan(prefixKey(nil, rangeSearchTerms), nil, func(k, terms []byte) bool {
@@ -134,19 +144,16 @@ func (s *imageSearch) searchCandidates(after []byte) {
 		return true
 	})
 	// A report by the scanner of another project must not affect the page token.
-	visit := func(repository string, rest, _ []byte) (skip, more bool) {
-		covers := func(scanner string) bool { return slices.Contains(s.scannersOf(repository), scanner) }
-		return false, !slices.ContainsFunc(candidates[Digest(rest)], covers) || s.examine(repository, Digest(rest))
+	isCandidate := func(repository string, d Digest) bool {
+		return slices.ContainsFunc(candidates[d], func(scanner string) bool { return slices.Contains(s.scannersOf(repository), scanner) })
 	}
-	if len(candidates) > cmp.Or(s.query.few, fewCandidates) {
-		s.scanPullable(rangeManifest, s.query.Scope, after, visit)
+	if after = s.walk(after, cmp.Or(s.query.steps, 1+stepsPerCandidate*len(candidates)), isCandidate); after == nil {
 		return
 	}
 	for _, key := range s.manifestKeys(candidates, after) {
-		if repository, rest := cutName(key); s.mayPull(s.query.Scope, repository) {
-			if _, more := visit(repository, rest, nil); !more {
-				return
-			}
+		repository, d := cutName(key)
+		if s.mayPull(s.query.Scope, repository) && isCandidate(repository, Digest(d)) && !s.examine(repository, Digest(d)) {
+			return
 		}
 	}
 }

@@ -25,7 +25,7 @@ func (c *admissionFixture) search(user string, q ImageQuery) string {
 	c.Helper()
 	var results []string
 	for _, limits := range [][4]int{{0, 0, 100, 0}, {1, 0, 100, 0}, {1, 1, 100, 0}, {1, 0, 1, 0}, {1, 1, 1, 0}, {1, 0, 100, 1}} {
-		q.lookups, q.few, q.Size, q.Spent = limits[0], limits[1], limits[2], func() bool { return limits[3] == 1 }
+		q.lookups, q.steps, q.Size, q.Spent = limits[0], limits[1], limits[2], func() bool { return limits[3] == 1 }
 		var found []string
 		for more := true; more; more = q.Token != "" {
 			v := c.view()
@@ -96,6 +96,12 @@ func TestSearchFindsEveryVisibleImage(t *testing.T) {
 		c.finds(ann, ImageQuery{Severity: metav1.Severity_SEVERITY_HIGH}, "a/app:=CVE-12 a/app:v1=CVE-1 c/box:t=CVE-1")
 		c.finds(ann, ImageQuery{Unscanned: true}, "c/box:new=")
 		c.tidyAll()
+	}
+
+	v := c.view()
+	outOfTime := SearchQuery{Size: 1, Spent: func() bool { return true }}
+	if page, err := v.Browse(v.rules.For(policy.Identity{Subject: root}, nil)).Images(ImageQuery{SearchQuery: outOfTime, Text: "log4j"}, c.wall); len(page.Items) != 1 || page.Next != "" {
+		t.Errorf("images that the index rules out used up the time: got %v, %v", page, err)
 	}
 
 	c.must(c.exempt(`id: "CVE-1" repositories: "a/**"`))

@@ -46,6 +46,10 @@ type scaleData struct {
 
 type scaleImage struct {
 	meta.ImageRef
+	scaleReport
+}
+
+type scaleReport struct {
 	// base selects the base image, and with it most vulnerabilities.
 	base       int
 	rare, late bool
@@ -81,18 +85,15 @@ func generateProjects(b *testing.B, folder string, projects int) {
 		s.addProject(i, projects)
 	}
 	s.flush()
-	pushed, findings := time.Since(began), s.addReports()
+	pushed, findings := time.Since(began), s.addReports(store)
 	s.manifest(scaleDone, meta.MediaTypeIndex, `"manifests":[]`)
-	s.add(`tidy {}`)
-	for s.flush(); s.hasChores(); s.flush() {
-		s.add(`tidy {}`)
-	}
+	s.flush()
 	b.Logf("generated %d images in %v, and their %d vulnerabilities in %v", len(s.images), pushed, findings, time.Since(began)-pushed)
 }
 
 func (s *scaleData) must(err error) {
-	s.b.Helper()
 	if err != nil {
+		s.b.Helper()
 		s.b.Fatal(err)
 	}
 }
@@ -166,7 +167,7 @@ func (s *scaleData) addRepository(project, r, projects int, signer *metav1.Signe
 		d := s.manifest(repository, meta.MediaTypeImage, fmt.Sprintf(`"config":%s,"layers":[%s,%s]`, scaleBlob("application/vnd.oci.image.config.v1+json", id),
 			scaleBlob(scaleLayer, fmt.Sprint(base)), scaleBlob(scaleLayer, "app"+id)), tags...)
 		rare := r == 0 && i == 0 && (project%100 == 99 || project == memberProject(projects))
-		s.images = append(s.images, scaleImage{meta.ImageRef{Repository: repository, Digest: d}, base, rare, project >= projects-projects/20})
+		s.images = append(s.images, scaleImage{meta.ImageRef{Repository: repository, Digest: d}, scaleReport{base, rare, project >= projects-projects/20}})
 		if i < scaleReleases && len(s.images)%2500 != 1 {
 			s.sign(repository, d, signer)
 		}
@@ -240,27 +241,61 @@ func scaleFinding(id, name string, severity metav1.Severity, fixed bool) *metav1
 	return f
 }
 
-// addReports scans all images, and returns the number of vulnerabilities. It uses the order of the keys, which saves the
-// store most compactions.
-func (s *scaleData) addReports() (n int) {
-	bases := make([][]*metav1.Finding, scaleBases)
-	for i := range bases {
-		bases[i] = baseFindings(i)
+// reportRanges are the key ranges of reports, vulnerabilities and search terms. Their keys continue with the digest.
+var reportRanges = []byte{0x85, 0x86, 0xe4}
+
+// addReports gives every image a report, and returns the number of vulnerabilities. The state machine stores each distinct
+// report for one image, and its rows are copied to the others, which takes seconds instead of minutes.
+func (s *scaleData) addReports(store *kv.Store) (n int) {
+	first, sizes := map[scaleReport]meta.Digest{}, map[scaleReport]int{}
+	for _, image := range s.images {
+		if first[image.scaleReport] == "" {
+			first[image.scaleReport], sizes[image.scaleReport] = image.Digest, s.addReport(image)
+		}
+		n += sizes[image.scaleReport]
+	}
+	for s.flush(); s.hasChores(); s.flush() {
+		s.add(`tidy {}`)
 	}
 	slices.SortFunc(s.images, func(a, b scaleImage) int { return strings.Compare(string(a.Digest), string(b.Digest)) })
-	for _, image := range s.images {
-		found := slices.Clip(bases[image.base])
-		if image.rare {
-			found = append(found, scaleFinding(rareCVE, "org.apache.logging.log4j:log4j-core", metav1.Severity_SEVERITY_CRITICAL, true))
+	copies := store.Fill()
+	for _, r := range reportRanges {
+		rows := map[scaleReport][][2][]byte{}
+		for report, d := range first {
+			rows[report] = s.rowsWithPrefix(store, append([]byte{r}, d...))
 		}
-		if image.late {
-			found = append(found, scaleFinding(lateCVE, "org.springframework:spring-beans", metav1.Severity_SEVERITY_HIGH, true))
+		for _, image := range s.images {
+			for _, row := range rows[image.scaleReport] {
+				copy(row[0][1:], image.Digest)
+				s.must(copies.Set(row[0], row[1]))
+			}
 		}
-		n += len(found)
-		s.queue(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
-			Repository: image.Repository, Digest: image.Digest.Bytes(), Scanner: "trivy", Add: found,
-			Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Program: "Trivy 0.68.1", Covered: []string{"debian 12.5"}},
-		}}})
 	}
+	s.must(copies.Close())
 	return n
+}
+
+func (s *scaleData) rowsWithPrefix(store *kv.Store, prefix []byte) (rows [][2][]byte) {
+	it, err := store.Iterate(prefix, append(slices.Clone(prefix), 0xff))
+	s.must(err)
+	for ok := it.First(); ok; ok = it.Next() {
+		rows = append(rows, [2][]byte{slices.Clone(it.Key()), slices.Clone(it.Value())})
+	}
+	s.must(it.Close())
+	return rows
+}
+
+func (s *scaleData) addReport(image scaleImage) (findings int) {
+	found := baseFindings(image.base)
+	if image.rare {
+		found = append(found, scaleFinding(rareCVE, "org.apache.logging.log4j:log4j-core", metav1.Severity_SEVERITY_CRITICAL, true))
+	}
+	if image.late {
+		found = append(found, scaleFinding(lateCVE, "org.springframework:spring-beans", metav1.Severity_SEVERITY_HIGH, true))
+	}
+	s.queue(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+		Repository: image.Repository, Digest: image.Digest.Bytes(), Scanner: "trivy", Add: found,
+		Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Program: "Trivy 0.68.1", Covered: []string{"debian 12.5"}},
+	}}})
+	return len(found)
 }
