@@ -77,8 +77,8 @@ func TestTheScrubFindsChangedBytesAndAPushHealsThem(t *testing.T) {
 	layer := pushLayer(t, n, "v1", 400_001)
 	expectOutput(t, n, "storage scrub --wait", 0, "checked 2 layers", "no damage remains")
 
-	changeBytes(t, b, len(layer))
 	expectOutput(t, n, "gc verify", 0, "pontoon storage scrub")
+	changeBytes(t, b, len(layer))
 	n.WaitForOutput("team/app:v1", "storage", "status") // A new cluster scrubs without a request.
 	expectOutput(t, n, "storage scrub --wait", 1, harness.DigestOf(layer)+" is corrupt", "affects  team/app:v1")
 	if damaged, err := n.Metric("pontoon_scrub_damaged_layers"); damaged != 1 {
