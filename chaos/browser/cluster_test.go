@@ -72,6 +72,7 @@ func newConsoleCluster(t *testing.T) *consoleCluster {
 	t.Cleanup(func() { s.provider.Shutdown() })
 
 	settings := fmt.Sprintf(`console: {enabled: true}
+projects: {creators: ["user:carla", "user:erin"]}
 backup: {enabled: true, directory: %q}
 auth:
   oidc:

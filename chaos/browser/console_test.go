@@ -21,7 +21,7 @@ import (
 var consoleStay = flag.Duration("browser.stay", 0, "how long the cluster of TestTheConsoleInABrowser waits before the first page, for a look with your own browser")
 
 // TestTheConsoleInABrowser uses the console in Chromium, on three nodes behind the balancer. With BRIEF=1 it runs only the
-// main path (log in, search, pull command, delete, undo, robot), and does not need axe-core.
+// main path (log in, search, pull command, delete, undo, robot) and the setup of two teams, and does not need axe-core.
 func TestTheConsoleInABrowser(t *testing.T) {
 	t.Parallel()
 	s := newConsoleCluster(t)
@@ -33,8 +33,15 @@ func TestTheConsoleInABrowser(t *testing.T) {
 	scene := func(name string, h browserProfile, play func(*consoleUser)) {
 		t.Run(name, func(t *testing.T) { play(c.newUser(t, s.base, h)) })
 	}
+	teams := func(first, second browserProfile) {
+		payments := &team{project: "payments", lead: harness.User("carla"), signer: harness.NewSigner(t)}
+		billing := &team{project: "billing", lead: harness.User("erin"), signer: harness.NewSigner(t), other: payments}
+		scene("a team sets up its project", first, func(u *consoleUser) { s.setsUpAProject(u, payments) })
+		scene("a second team uses the same names", second, func(u *consoleUser) { s.setsUpAProject(u, billing) })
+	}
 	if harness.FullOrBrief(false, true) {
 		scene("the main way", browserProfile{}, func(u *consoleUser) { s.mainPath(u, "mouse", func(*consoleUser) {}) })
+		teams(browserProfile{}, browserProfile{})
 		return
 	}
 	wide, narrow := appearance{}, appearance{dark: true, narrow: true}
@@ -49,6 +56,8 @@ func TestTheConsoleInABrowser(t *testing.T) {
 	scene("pages in Chinese", chinese, s.checkAllPages)
 	scene("the main way without scripts", browserProfile{scriptless: true}, func(u *consoleUser) { s.mainPath(u, "plain", func(*consoleUser) {}) })
 	scene("the main way by keyboard", keyboard, func(u *consoleUser) { s.mainPath(u, "keys", func(*consoleUser) {}) })
+	teams(english, chinese)
+	scene("administration", english, s.administers)
 	scene("a personal token", english, s.makesAToken)
 	scene("a protection and a freeze", english, s.protectsAndFreezes)
 	scene("retention", english, s.runsRetention)

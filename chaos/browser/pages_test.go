@@ -139,6 +139,10 @@ func consolePages() []consolePage {
 		{name: "tokens-odd", path: "/ui/tokens"},
 		{name: "cluster-odd", path: "/ui/cluster"},
 		{name: "admin-access-check", path: "/ui/admin/access/check?subject=user:ben&verb=delete&repository=" + shopRepo + "&tag=v1.4.0"},
+		{name: "security-odd", path: "/ui/security?project=odd&q=" + url.QueryEscape(planted)},
+		{name: "security", path: "/ui/security"},
+		{name: "security-violations", path: "/ui/security?show=violations"},
+		{name: "security-unscanned", path: "/ui/security?show=unscanned"},
 		{name: "audit-odd", path: "/ui/projects/odd/audit"},
 		{name: "missing", path: "/ui/repositories/no/such", status: http.StatusNotFound},
 	}
@@ -163,7 +167,12 @@ func (s *consoleCluster) checkAllPages(u *consoleUser) {
 	u.open("/ui/login")
 	u.checkPage("login")
 	u.logIn(harness.User("ann"))
-	pages, known := consolePages(), map[string]bool{"login": true}
+	u.checkLinkedPages(consolePages(), func(route string) bool { return route != "login" })
+}
+
+// checkLinkedPages checks the pages, and one page of every wanted route that they link to, directly or indirectly.
+func (u *consoleUser) checkLinkedPages(pages []consolePage, wanted func(route string) bool) {
+	known := map[string]bool{}
 	for _, p := range pages {
 		known[routeOf(p.path)] = true
 	}
@@ -180,7 +189,7 @@ func (s *consoleCluster) checkAllPages(u *consoleUser) {
 		var links []string
 		harness.Must(u.t, u.evaluate(&links, `return [...document.links].filter(a => a.origin === location.origin).map(a => a.pathname + a.search)`))
 		for _, link := range links {
-			if route := routeOf(link); !known[route] && strings.HasPrefix(link, "/ui/") {
+			if route := routeOf(link); !known[route] && wanted(route) && strings.HasPrefix(link, "/ui/") {
 				known[route] = true
 				pages = append(pages, consolePage{name: strings.ReplaceAll(route, "/", "-"), path: link})
 			}

@@ -268,3 +268,20 @@ func (u *consoleUser) logIn(who harness.Account) {
 	u.fill("[name=password]", who.Password)
 	u.submit()
 }
+
+// choose selects an option of the named select element by its value, which is the same in every language.
+func (u *consoleUser) choose(name, value string) {
+	u.t.Helper()
+	u.until("the option "+value, "(arguments[0].value = arguments[1], arguments[0].value)", u.control("[name="+name+"]"), value)
+}
+
+// submitForm fills the fields given as pairs of name and text, and presses a button. The form must be accepted.
+func (u *consoleUser) submitForm(button string, typed ...string) {
+	u.t.Helper()
+	for ; len(typed) > 0; typed = typed[2:] {
+		u.fill("[name="+typed[0]+"]", typed[1])
+	}
+	if u.follow(button); u.status() != http.StatusOK {
+		u.t.Fatalf("the form of %s came back with %d", button, u.status())
+	}
+}

@@ -1,0 +1,22 @@
+package cli
+
+import "slices"
+
+// The console's administration area, which rejects project admins, and the audit log of a project.
+func init() {
+	pages := []isolationPage{
+		{"GET /ui/admin", ""},
+		{"GET /ui/projects/shop/audit?action=tag.push", "shop/app"},
+		{"GET /ui/projects/shop/audit?repository=**&period=8760h", "shop/app"},
+		{"POST /ui/projects/shop/audit", ""},
+	}
+	for _, path := range []string{
+		"users", "users/state?name=" + shopAuditor + "&form=set-state", "users/group", "users/group/remove", "access", "access/rule", "access/remove",
+		"access/check?subject=everybody&verb=pull&repository=shop/app", "caches", "caches/edit", "caches/remove", "caches/release",
+		"quotas", "quotas/edit?project=shop", "gc", "gc/plan", "backups", "audit",
+	} {
+		const denied = "requires the registry-wide admin or auditor role"
+		pages = append(pages, isolationPage{"GET /ui/admin/" + path, denied}, isolationPage{"POST /ui/admin/" + path, denied})
+	}
+	isolationPages = slices.Concat(pages, isolationPages) // the last page logs out
+}
