@@ -11,52 +11,65 @@ import (
 
 // apiClients holds the admin API clients, the same that the CLI uses (CONSOLE-1).
 type apiClients struct {
-	transport inProcess
-
-	Audit      adminv1connect.AuditServiceClient
-	Proxy      adminv1connect.ProxyServiceClient
-	Remote     adminv1connect.RemoteServiceClient
-	MinAge     adminv1connect.MinAgeServiceClient
-	Quota      adminv1connect.QuotaServiceClient
-	Storage    adminv1connect.StorageServiceClient
-	Access     adminv1connect.AccessServiceClient
-	Browse     adminv1connect.BrowseServiceClient
-	Care       adminv1connect.CareServiceClient
-	Collection adminv1connect.CollectionServiceClient
-	History    adminv1connect.HistoryServiceClient
-	Mirror     adminv1connect.MirrorServiceClient
-	Repository adminv1connect.RepositoryServiceClient
-	Retention  adminv1connect.RetentionServiceClient
-	Snapshot   adminv1connect.SnapshotServiceClient
-	Status     adminv1connect.StatusServiceClient
-	Usage      adminv1connect.UsageServiceClient
-	Verdict    adminv1connect.VerdictServiceClient
-	Webhook    adminv1connect.WebhookServiceClient
+	Access        adminv1connect.AccessServiceClient
+	Audit         adminv1connect.AuditServiceClient
+	Browse        adminv1connect.BrowseServiceClient
+	Care          adminv1connect.CareServiceClient
+	Collection    adminv1connect.CollectionServiceClient
+	Denial        adminv1connect.DenialServiceClient
+	Description   adminv1connect.DescriptionServiceClient
+	History       adminv1connect.HistoryServiceClient
+	MinAge        adminv1connect.MinAgeServiceClient
+	Mirror        adminv1connect.MirrorServiceClient
+	MirrorUpdate  adminv1connect.MirrorUpdateServiceClient
+	Project       adminv1connect.ProjectServiceClient
+	ProjectPolicy adminv1connect.ProjectPolicyServiceClient
+	Proxy         adminv1connect.ProxyServiceClient
+	Quota         adminv1connect.QuotaServiceClient
+	Remote        adminv1connect.RemoteServiceClient
+	Repository    adminv1connect.RepositoryServiceClient
+	Retention     adminv1connect.RetentionServiceClient
+	Security      adminv1connect.SecurityServiceClient
+	Snapshot      adminv1connect.SnapshotServiceClient
+	Status        adminv1connect.StatusServiceClient
+	Storage       adminv1connect.StorageServiceClient
+	TagBatch      adminv1connect.TagBatchServiceClient
+	Usage         adminv1connect.UsageServiceClient
+	Verdict       adminv1connect.VerdictServiceClient
+	Webhook       adminv1connect.WebhookServiceClient
+	WebhookUpdate adminv1connect.WebhookUpdateServiceClient
 }
 
 func newAPIClients(operators http.Handler) apiClients {
 	t := inProcess{operators}
 	return apiClients{
-		transport:  t,
-		Audit:      newClient(t, adminv1connect.NewAuditServiceClient),
-		Proxy:      newClient(t, adminv1connect.NewProxyServiceClient),
-		Remote:     newClient(t, adminv1connect.NewRemoteServiceClient),
-		MinAge:     newClient(t, adminv1connect.NewMinAgeServiceClient),
-		Quota:      newClient(t, adminv1connect.NewQuotaServiceClient),
-		Storage:    newClient(t, adminv1connect.NewStorageServiceClient),
-		Access:     newClient(t, adminv1connect.NewAccessServiceClient),
-		Browse:     newClient(t, adminv1connect.NewBrowseServiceClient),
-		Care:       newClient(t, adminv1connect.NewCareServiceClient),
-		Collection: newClient(t, adminv1connect.NewCollectionServiceClient),
-		History:    newClient(t, adminv1connect.NewHistoryServiceClient),
-		Mirror:     newClient(t, adminv1connect.NewMirrorServiceClient),
-		Repository: newClient(t, adminv1connect.NewRepositoryServiceClient),
-		Retention:  newClient(t, adminv1connect.NewRetentionServiceClient),
-		Snapshot:   newClient(t, adminv1connect.NewSnapshotServiceClient),
-		Status:     newClient(t, adminv1connect.NewStatusServiceClient),
-		Usage:      newClient(t, adminv1connect.NewUsageServiceClient),
-		Verdict:    newClient(t, adminv1connect.NewVerdictServiceClient),
-		Webhook:    newClient(t, adminv1connect.NewWebhookServiceClient),
+		Access:        newClient(t, adminv1connect.NewAccessServiceClient),
+		Audit:         newClient(t, adminv1connect.NewAuditServiceClient),
+		Browse:        newClient(t, adminv1connect.NewBrowseServiceClient),
+		Care:          newClient(t, adminv1connect.NewCareServiceClient),
+		Collection:    newClient(t, adminv1connect.NewCollectionServiceClient),
+		Denial:        newClient(t, adminv1connect.NewDenialServiceClient),
+		Description:   newClient(t, adminv1connect.NewDescriptionServiceClient),
+		History:       newClient(t, adminv1connect.NewHistoryServiceClient),
+		MinAge:        newClient(t, adminv1connect.NewMinAgeServiceClient),
+		Mirror:        newClient(t, adminv1connect.NewMirrorServiceClient),
+		MirrorUpdate:  newClient(t, adminv1connect.NewMirrorUpdateServiceClient),
+		Project:       newClient(t, adminv1connect.NewProjectServiceClient),
+		ProjectPolicy: newClient(t, adminv1connect.NewProjectPolicyServiceClient),
+		Proxy:         newClient(t, adminv1connect.NewProxyServiceClient),
+		Quota:         newClient(t, adminv1connect.NewQuotaServiceClient),
+		Remote:        newClient(t, adminv1connect.NewRemoteServiceClient),
+		Repository:    newClient(t, adminv1connect.NewRepositoryServiceClient),
+		Retention:     newClient(t, adminv1connect.NewRetentionServiceClient),
+		Security:      newClient(t, adminv1connect.NewSecurityServiceClient),
+		Snapshot:      newClient(t, adminv1connect.NewSnapshotServiceClient),
+		Status:        newClient(t, adminv1connect.NewStatusServiceClient),
+		Storage:       newClient(t, adminv1connect.NewStorageServiceClient),
+		TagBatch:      newClient(t, adminv1connect.NewTagBatchServiceClient),
+		Usage:         newClient(t, adminv1connect.NewUsageServiceClient),
+		Verdict:       newClient(t, adminv1connect.NewVerdictServiceClient),
+		Webhook:       newClient(t, adminv1connect.NewWebhookServiceClient),
+		WebhookUpdate: newClient(t, adminv1connect.NewWebhookUpdateServiceClient),
 	}
 }
 

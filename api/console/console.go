@@ -102,13 +102,13 @@ func (c *Console) routes() {
 	c.routeCluster()
 	c.routeAdmin()
 	c.routeAudit()
-	for _, route := range areas {
-		route(c)
-	}
+	c.routeRetentionTab()
+	c.routeProjects()
+	c.routePolicies()
+	c.routeReplication()
+	c.routeSecurity()
+	c.routeWebhooks()
 }
-
-// areas holds the functions that register the routes of further areas.
-var areas []func(*Console)
 
 func (c *Console) routeFrame() {
 	c.mux.Handle("GET "+Path, http.RedirectHandler(home, http.StatusFound))

@@ -176,12 +176,12 @@ func TestNavigationFollowsPermissions(t *testing.T) {
 	g := newLoginHarness(t)
 	g.grant("user:ann", "admin", "shop/**")
 	g.get("/ui/nothing").has("Pontoon Projects Help Log in")
-	g.logIn("ben").get("/ui/").has("Pontoon Projects Tokens Denials Help ben Log out")
-	g.logIn("ann").get("/ui/").has("Pontoon Projects Robot accounts Tokens Denials Help ann Log out")
+	g.logIn("ben").get("/ui/").has("Pontoon Projects Security Tokens Denials Help ben Log out")
+	g.logIn("ann").get("/ui/").has("Pontoon Projects Security Robot accounts Tokens Denials Help ann Log out")
 	p := g.logIn("root").get("/ui/robots/new")
-	p.has("Pontoon Projects Robot accounts Tokens Denials Administration Cluster Help root Log out")
+	p.has("Pontoon Projects Security Robot accounts Tokens Denials Administration Cluster Help root Log out")
 	if !strings.Contains(p.body, `href="/ui/robots" aria-current`) || strings.Contains(p.body, `href="/ui/" aria-current`) {
 		t.Error("another entry than Robots is marked")
 	}
-	newHarness(t).get("/ui/").has("Pontoon Projects Administration Cluster")
+	newHarness(t).get("/ui/").has("Pontoon Projects Security Administration Cluster")
 }

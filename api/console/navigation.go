@@ -31,7 +31,7 @@ func (v *visit) navItems(status int) []navItem {
 		robots = cluster || v.mayReview("")
 	}
 	all := []navItem{{Key: "nav.projects", Icon: "folder", Href: home}}
-	if slices.Contains(v.console.patterns, "GET "+securityPath) && (loggedIn || !v.user.CanLogIn) {
+	if loggedIn || !v.user.CanLogIn {
 		all = append(all, navItem{Key: "nav.security", Icon: "shield", Href: securityPath})
 	}
 	if robots {
@@ -41,10 +41,7 @@ func (v *visit) navItems(status int) []navItem {
 		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"}, navItem{Key: "denials.nav", Icon: "warn", Href: denialsPath})
 	}
 	if cluster {
-		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath})
-	}
-	if cluster {
-		all = append(all, navItem{Key: "nav.cluster", Icon: "server", Href: clusterPath})
+		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath}, navItem{Key: "nav.cluster", Icon: "server", Href: clusterPath})
 	}
 	for i := len(all) - 1; i >= 0 && !at(loginPath); i-- {
 		if all[i].Current = at(all[i].Href); all[i].Current {

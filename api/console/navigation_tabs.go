@@ -2,7 +2,6 @@ package console
 
 import (
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -38,9 +37,9 @@ var (
 	adminTabs = []tab{
 		{"users", "tab.users", policy.Review},
 		{"access", "tab.access", policy.Review},
-		{"remotes", "tab.remotes", policy.Review},
+		{"remotes", "tab.remotes", policy.Administer},
 		{"caches", "tab.caches", policy.Review},
-		{"replication", "tab.replication", policy.Review},
+		{"replication", "tab.replication", policy.Administer},
 		{"quotas", "tab.quotas", policy.Review},
 		{"gc", "tab.gc", policy.Review},
 		{"backups", "tab.backups", policy.Review},
@@ -98,7 +97,7 @@ func (c *Console) adminTab(path string, build pageBuilder) {
 				err = newConsoleError(http.StatusUnauthorized, "frame.admins")
 			}
 		}
-		return c.among(at, adminTabs, adminPath, adminPath, path), err
+		return at.among(adminTabs, adminPath, path), err
 	}, build)
 }
 
@@ -120,18 +119,18 @@ func (c *Console) projectPlace(v *visit, name, path string) (place, error) {
 		return place{}, missingProjectError(name)
 	}
 	at := place{Project: res.GetProjects()[0], Permissions: res.GetProjects()[0].GetVerbs()}
-	return c.among(at, projectTabs, projectsPath+name, projectsPath+"{project}", path), nil
+	return at.among(projectTabs, projectsPath+name, path), nil
 }
 
 // among completes at with the tabs under the URL base, of which path selects one.
-func (c *Console) among(at place, tabs []tab, base, pattern, path string) place {
+func (at place) among(tabs []tab, base, path string) place {
 	path, _, at.below = strings.Cut(path, "/")
 	for _, t := range tabs {
 		href := strings.TrimSuffix(base+"/"+t.Path, "/")
 		if t.Path == path {
 			at.Tab, at.URL = t, href
 		}
-		if t.Needs == "" || at.Permissions.Has(string(t.Needs)) && slices.Contains(c.patterns, "GET "+pattern+"/"+t.Path) {
+		if t.Needs == "" || at.Permissions.Has(string(t.Needs)) {
 			at.Tabs = append(at.Tabs, navItem{Key: t.Key, Href: href, Current: t.Path == path})
 		}
 	}
