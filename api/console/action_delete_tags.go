@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // tagsDeletion is the preview or the result of deleting several tags of a repository.
@@ -26,10 +25,6 @@ type tagsDeletion struct {
 	// RestorableUntil is the end of the shortest time in the trash. Permanent is true if a tag does not enter the trash.
 	RestorableUntil *timestamppb.Timestamp
 	Permanent       bool
-}
-
-func (c *Console) tagBatches() adminv1connect.TagBatchServiceClient {
-	return newClient(c.api.transport, adminv1connect.NewTagBatchServiceClient)
 }
 
 // selectedTags returns the values of the tag checkboxes. A list has no more than listRows.
@@ -64,7 +59,7 @@ func (c *Console) deleteTags(v *visit, form url.Values, seen uint64) error {
 	if len(tags) == 0 {
 		return v.redirectWith(p.Home(), notice{Tone: info, Key: "tags.none_selected"})
 	}
-	p.RemoveTagsResponse, err = invoke(v, c.tagBatches().RemoveTags,
+	p.RemoveTagsResponse, err = invoke(v, c.api.TagBatch.RemoveTags,
 		&adminv1.RemoveTagsRequest{Repository: p.Repository, Tags: tags, Preview: !p.Submitted, Seen: seen})
 	if err != nil {
 		return err
@@ -97,7 +92,7 @@ func (c *Console) addSkipped(v *visit, p *tagsDeletion, skipped []string) error 
 	if err != nil || len(tags) == 0 {
 		return err
 	}
-	res, err := invoke(v, c.tagBatches().RemoveTags, &adminv1.RemoveTagsRequest{Repository: p.Repository, Tags: tags, Preview: true})
+	res, err := invoke(v, c.api.TagBatch.RemoveTags, &adminv1.RemoveTagsRequest{Repository: p.Repository, Tags: tags, Preview: true})
 	for _, r := range res.GetResults() {
 		if !r.GetMissing() {
 			p.Results = append(p.Results, &adminv1.TagRemoval{Tag: r.GetTag(), Error: cmp.Or(r.GetError(), "it could not be deleted at the time of the preview")})

@@ -9,8 +9,6 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func init() { areas = append(areas, (*Console).routeRetentionTab) }
-
 func (c *Console) routeRetentionTab() {
 	c.projectTab("retention", func(v *visit, at place) (*page, error) { return nil, c.renderRetention(v, scope(at.Pattern()), at) })
 	c.projectTab("retention/schedule", c.scheduleForm)

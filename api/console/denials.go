@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
@@ -19,7 +18,7 @@ func (c *Console) denials(v *visit, _ place) (*page, error) {
 		}
 		return nil, v.redirect(v.loginLink())
 	}
-	res, err := invoke(v, newClient(c.api.transport, adminv1connect.NewDenialServiceClient).ListDenials, &adminv1.ListDenialsRequest{})
+	res, err := invoke(v, c.api.Denial.ListDenials, &adminv1.ListDenialsRequest{})
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,9 @@
 // Package console serves the web console at /ui/. Its pages are rendered on the server from admin API calls.
 //
-// Each area of the console consists of a Go file with routes and handlers, templates in pages/, and a translation file
-// for each language in texts/. The files browse*.go hold the read-only pages (browse*.html, translation keys look.*),
-// and action*.go the pages that make changes (action*.html, translation keys act.*).
+// Each area of the console consists of a Go file with routes and handlers, and a translation file for each language in
+// texts/. Lists and forms are built from the elements in page*.go and need no template; admin_quotas.go is a short example,
+// and navigation_tabs.go places a page in a project or in the administration area. Pages with a layout of their own have a
+// template in pages/: browse*.go show images (translation keys look.*), and action*.go preview and make changes (act.*).
 //
 // # Guarantees
 //

@@ -148,7 +148,7 @@ func TestCanceledPageRequestIs499(t *testing.T) {
 func TestTheErrorOfAFormHasTheVisitorsNavigation(t *testing.T) {
 	g := newLoginHarness(t).logIn("ben")
 	g.console.post("/ui/test", withRetryForm(func(*visit) error { return badRequest("frame.form.broken") }))
-	g.post("/ui/test", nil).has("Pontoon Projects Tokens Denials Help ben")
+	g.post("/ui/test", nil).has("Pontoon Projects Security Tokens Denials Help ben")
 }
 
 func TestAPanicFailsItsPageAndIsReported(t *testing.T) {

@@ -2,12 +2,9 @@ package console
 
 import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 const newProjectPath = home + "new-project"
-
-func init() { areas = append(areas, (*Console).routeProjects) }
 
 func (c *Console) routeProjects() {
 	c.page(newProjectPath, c.newProject)
@@ -19,13 +16,9 @@ func (c *Console) routeProjects() {
 	c.projectTab("settings/delete", c.projectDeletion)
 }
 
-func (c *Console) projectAPI() adminv1connect.ProjectServiceClient {
-	return newClient(c.api.transport, adminv1connect.NewProjectServiceClient)
-}
-
 // projectOptions returns nil if the call fails, which offers nothing.
 func (c *Console) projectOptions(v *visit) *adminv1.GetProjectOptionsResponse {
-	res, _ := invoke(v, c.projectAPI().GetProjectOptions, &adminv1.GetProjectOptionsRequest{})
+	res, _ := invoke(v, c.api.Project.GetProjectOptions, &adminv1.GetProjectOptionsRequest{})
 	return res
 }
 
@@ -37,7 +30,7 @@ func projectFields(description, visibility string) formFields {
 }
 
 func (c *Console) newProject(v *visit, _ place) (*page, error) {
-	options, err := invoke(v, c.projectAPI().GetProjectOptions, &adminv1.GetProjectOptionsRequest{})
+	options, err := invoke(v, c.api.Project.GetProjectOptions, &adminv1.GetProjectOptionsRequest{})
 	switch {
 	case err != nil:
 		return nil, err
@@ -53,7 +46,7 @@ func (c *Console) newProject(v *visit, _ place) (*page, error) {
 		Fields: append(formFields{{Name: "name", Key: "project.name", Required: true}}, projectFields("", "private")...),
 		Do: func() error {
 			name := v.form("name")
-			res, err := invoke(v, c.projectAPI().CreateProject, &adminv1.CreateProjectRequest{Project: name, Description: v.form("description"), Visibility: v.form("visibility")})
+			res, err := invoke(v, c.api.Project.CreateProject, &adminv1.CreateProjectRequest{Project: name, Description: v.form("description"), Visibility: v.form("visibility")})
 			if err != nil {
 				return err
 			}
@@ -63,7 +56,7 @@ func (c *Console) newProject(v *visit, _ place) (*page, error) {
 }
 
 func (c *Console) projectSettings(v *visit, at place) (*page, error) {
-	res, err := invoke(v, c.projectAPI().GetProject, &adminv1.GetProjectRequest{Project: at.Name()})
+	res, err := invoke(v, c.api.Project.GetProject, &adminv1.GetProjectRequest{Project: at.Name()})
 	if notFound(err) {
 		return c.uncreatedProject(v, at), nil
 	}
@@ -82,7 +75,7 @@ func (c *Console) projectSettings(v *visit, at place) (*page, error) {
 			if v.form("visibility") != old.GetVisibility() { // an access rule, not the setting, may be what makes the project public
 				req.Visibility = new(v.form("visibility"))
 			}
-			if _, err := invoke(v, c.projectAPI().UpdateProject, req); err != nil {
+			if _, err := invoke(v, c.api.Project.UpdateProject, req); err != nil {
 				return err
 			}
 			return v.done(at.URL, "project.saved", at.Name())
@@ -132,7 +125,7 @@ func (c *Console) isRegistryAdmin(v *visit) bool { return c.verbsOn(v, "**").Has
 
 func (c *Console) projectDeletion(v *visit, at place) (*page, error) {
 	title := v.text("project.delete.title", at.Name())
-	preview, err := invoke(v, c.projectAPI().DeleteProject, &adminv1.DeleteProjectRequest{Project: at.Name(), DryRun: true})
+	preview, err := invoke(v, c.api.Project.DeleteProject, &adminv1.DeleteProjectRequest{Project: at.Name(), DryRun: true})
 	if isRejection(err) {
 		return &page{Title: title, Body: []element{v.problem(err)}}, nil
 	}
@@ -142,7 +135,7 @@ func (c *Console) projectDeletion(v *visit, at place) (*page, error) {
 	return confirmation(title, &inputForm{
 		ID: "delete", Key: "project.delete", Cancel: at.URL, Confirm: at.Name(), Seen: fingerprint(at.Project.GetCreated().AsTime(), preview.GetDeleted()),
 		Do: func() error {
-			if _, err := invoke(v, c.projectAPI().DeleteProject, &adminv1.DeleteProjectRequest{Project: at.Name()}); err != nil {
+			if _, err := invoke(v, c.api.Project.DeleteProject, &adminv1.DeleteProjectRequest{Project: at.Name()}); err != nil {
 				return err
 			}
 			return v.done(home, "project.deleted", at.Name())

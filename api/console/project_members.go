@@ -10,7 +10,7 @@ import (
 )
 
 func (c *Console) members(v *visit, at place) (*page, error) {
-	res, err := invoke(v, c.projectAPI().ListProjectMembers, &adminv1.ListProjectMembersRequest{Project: at.Name()})
+	res, err := invoke(v, c.api.Project.ListProjectMembers, &adminv1.ListProjectMembersRequest{Project: at.Name()})
 	if notFound(err) {
 		return c.uncreatedProject(v, at), nil
 	}
@@ -39,7 +39,7 @@ func (c *Console) members(v *visit, at place) (*page, error) {
 
 // findMember returns the member that the URL names, or nil if there is none, and the warnings about the project.
 func (c *Console) findMember(v *visit, at place) (*metav1.ProjectMember, []string, error) {
-	res, err := invoke(v, c.projectAPI().ListProjectMembers, &adminv1.ListProjectMembersRequest{Project: at.Name()})
+	res, err := invoke(v, c.api.Project.ListProjectMembers, &adminv1.ListProjectMembersRequest{Project: at.Name()})
 	subject := v.r.URL.Query().Get("subject") // not v.query, which trims characters that a name may have
 	if i := slices.IndexFunc(res.GetMembers(), func(m *metav1.ProjectMember) bool { return m.GetSubject() == subject }); i >= 0 {
 		return res.GetMembers()[i], res.GetWarnings(), nil
@@ -78,7 +78,7 @@ func (c *Console) memberForm(v *visit, at place) (*page, error) {
 			if old == nil {
 				subject = typedSubject(v.form("kind"), v.form("name"))
 			}
-			res, err := invoke(v, c.projectAPI().SetProjectMember,
+			res, err := invoke(v, c.api.Project.SetProjectMember,
 				&adminv1.SetProjectMemberRequest{Project: at.Name(), Subject: subject, Role: v.form("role"), Force: v.form("force") != ""})
 			if err != nil {
 				return err
@@ -117,7 +117,7 @@ func (c *Console) memberRemoval(v *visit, at place) (*page, error) {
 	return confirmation(v.text("member.remove", m.GetSubject()), &inputForm{
 		ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Seen: fingerprint(m.GetRole()), Fields: c.forceField(v, m),
 		Do: func() error {
-			res, err := invoke(v, c.projectAPI().RemoveProjectMember,
+			res, err := invoke(v, c.api.Project.RemoveProjectMember,
 				&adminv1.RemoveProjectMemberRequest{Project: at.Name(), Subject: m.GetSubject(), Force: v.form("force") != ""})
 			if err != nil {
 				return err

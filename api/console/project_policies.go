@@ -16,8 +16,6 @@ import (
 // The kinds of policy entries. Each is also the path of the page that edits such an entry.
 const signerEntry, signatureRuleEntry, vulnerabilityRuleEntry = "signer", "signature-rule", "vulnerability-rule"
 
-func init() { areas = append(areas, (*Console).routePolicies) }
-
 func (c *Console) routePolicies() {
 	c.projectTab("policies", c.withPolicy(c.policyOverview))
 	c.projectTab("policies/"+signerEntry, c.withPolicy((*policyEditor).signerForm))
@@ -39,7 +37,7 @@ type policyEditor struct {
 
 func (c *Console) withPolicy(build func(*policyEditor) (*page, error)) pageBuilder {
 	return func(v *visit, at place) (*page, error) {
-		e := &policyEditor{v: v, at: at, api: newClient(c.api.transport, adminv1connect.NewProjectPolicyServiceClient), own: &metav1.VerdictPolicy{}}
+		e := &policyEditor{v: v, at: at, api: c.api.ProjectPolicy, own: &metav1.VerdictPolicy{}}
 		res, err := invoke(v, e.api.GetProjectPolicy, &adminv1.GetProjectPolicyRequest{Project: at.Name()})
 		if err != nil {
 			return nil, err

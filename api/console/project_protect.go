@@ -25,7 +25,7 @@ func (r protectionRow) RemoveURL(from scope) string {
 
 // projectProtections returns a project's own protections, with their repositories spelled out, and those that it inherits.
 func (c *Console) projectProtections(v *visit, project string) (own, inherited []protectionRow, err error) {
-	res, err := invoke(v, c.projectAPI().ListProjectProtections, &adminv1.ListProjectProtectionsRequest{Project: project})
+	res, err := invoke(v, c.api.Project.ListProjectProtections, &adminv1.ListProjectProtectionsRequest{Project: project})
 	for _, p := range res.GetProtections() {
 		if p.Owner = nil; len(p.GetRepositories()) == 0 {
 			p.Repositories = []string{policy.ProjectPattern(project)}
@@ -72,7 +72,7 @@ func (c *Console) selfServiceProject(v *visit, patterns []string) string {
 	if !c.verbsOn(v, policy.ProjectPattern(project)).Has(string(policy.Administer)) || !c.projectOptions(v).GetSupported() {
 		return ""
 	}
-	if _, err := invoke(v, c.projectAPI().GetProject, &adminv1.GetProjectRequest{Project: project}); notFound(err) {
+	if _, err := invoke(v, c.api.Project.GetProject, &adminv1.GetProjectRequest{Project: project}); notFound(err) {
 		return ""
 	}
 	return project
@@ -94,11 +94,11 @@ func (c *Console) editProjectProtection(v *visit, project, name string, dryRun b
 	}
 	change := &adminv1.PolicyChange{Changes: []*adminv1.EntryChange{{Name: name}}}
 	if next != nil {
-		res, err := invoke(v, c.projectAPI().SetProjectProtection, &adminv1.SetProjectProtectionRequest{Project: project, Protection: next, CreateOnly: true})
+		res, err := invoke(v, c.api.Project.SetProjectProtection, &adminv1.SetProjectProtectionRequest{Project: project, Protection: next, CreateOnly: true})
 		change.Warnings = res.GetWarnings()
 		return change, err
 	}
-	res, err := invoke(v, c.projectAPI().RemoveProjectProtection, &adminv1.RemoveProjectProtectionRequest{Project: project, Name: name, DryRun: dryRun})
+	res, err := invoke(v, c.api.Project.RemoveProjectProtection, &adminv1.RemoveProjectProtectionRequest{Project: project, Name: name, DryRun: dryRun})
 	if hasCode(err, connect.CodePermissionDenied) { // like the access policy, which ignores the protections of other admins
 		return &adminv1.PolicyChange{}, nil
 	}

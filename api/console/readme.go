@@ -7,15 +7,10 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // ReadmeURL returns the URL of the README.
 func (r repositoryName) ReadmeURL() string { return link("/ui/readme", "repository", string(r)) }
-
-func (c *Console) descriptions() adminv1connect.DescriptionServiceClient {
-	return newClient(c.api.transport, adminv1connect.NewDescriptionServiceClient)
-}
 
 // readmePage is the README tab of a repository.
 type readmePage struct {
@@ -34,7 +29,7 @@ func (c *Console) readme(v *visit) error {
 	} else if err != nil {
 		return err
 	}
-	res, err := invoke(v, c.descriptions().GetDescription, &adminv1.GetDescriptionRequest{Repository: name})
+	res, err := invoke(v, c.api.Description.GetDescription, &adminv1.GetDescriptionRequest{Repository: name})
 	if err != nil {
 		return err
 	}
@@ -43,7 +38,7 @@ func (c *Console) readme(v *visit) error {
 
 func (c *Console) readmeForm(v *visit, _ place) (*page, error) {
 	name := repositoryName(v.query("repository"))
-	old, err := invoke(v, c.descriptions().GetDescription, &adminv1.GetDescriptionRequest{Repository: name.Name()})
+	old, err := invoke(v, c.api.Description.GetDescription, &adminv1.GetDescriptionRequest{Repository: name.Name()})
 	if notFound(err) {
 		return nil, renderMissing(v, "look.missing.repository", name.Name())
 	} else if err != nil {
@@ -66,7 +61,7 @@ func (c *Console) readmeForm(v *visit, _ place) (*page, error) {
 		},
 		Do: func() error {
 			req := &adminv1.SetDescriptionRequest{Repository: name.Name(), Description: new(v.form("description")), Readme: &readme, Revision: &revision}
-			if _, err := invoke(v, c.descriptions().SetDescription, req); err != nil {
+			if _, err := invoke(v, c.api.Description.SetDescription, req); err != nil {
 				return err
 			}
 			return v.done(name.ReadmeURL(), "readme.saved")

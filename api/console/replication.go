@@ -8,8 +8,6 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() { areas = append(areas, (*Console).routeReplication) }
-
 // routeReplication registers the same pages for projects and for the administration area. A project's remotes are part of its
 // Replication tab.
 func (c *Console) routeReplication() {

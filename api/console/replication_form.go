@@ -8,7 +8,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -127,7 +126,7 @@ func (c *Console) saveMirror(v *visit, at place, old *adminv1.Mirror) (err error
 		name = res.GetName()
 	} else {
 		req := &adminv1.UpdateMirrorRequest{Name: name, Rule: r, RuleRevision: old.GetRuleRevision()}
-		_, err = invoke(v, newClient(c.api.transport, adminv1connect.NewMirrorUpdateServiceClient).UpdateMirror, req)
+		_, err = invoke(v, c.api.MirrorUpdate.UpdateMirror, req)
 	}
 	if err != nil {
 		return err

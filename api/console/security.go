@@ -19,15 +19,9 @@ const showViolations, showUnscanned = "violations", "unscanned"
 // violationsInOverview is the number of violations that the first page shows above the vulnerable images.
 const violationsInOverview = 5
 
-func init() { areas = append(areas, (*Console).routeSecurity) }
-
 func (c *Console) routeSecurity() {
 	c.page(securityPath, c.securityPage)
 	c.page(scanPath, c.scanPage)
-}
-
-func (c *Console) securityClient() adminv1connect.SecurityServiceClient {
-	return newClient(c.api.transport, adminv1connect.NewSecurityServiceClient)
 }
 
 // securityList builds the lists of the Security page.
@@ -38,7 +32,7 @@ type securityList struct {
 }
 
 func (c *Console) securityPage(v *visit, _ place) (*page, error) {
-	l := securityList{visit: v, client: c.securityClient(), project: strings.ToLower(v.query("project")), search: v.query("q"), severity: v.query("severity")}
+	l := securityList{visit: v, client: c.api.Security, project: strings.ToLower(v.query("project")), search: v.query("q"), severity: v.query("severity")}
 	if show := v.query("show"); l.search == "" && (show == showViolations || show == showUnscanned) {
 		l.show = show
 	}
@@ -186,7 +180,7 @@ func (c *Console) scanPage(v *visit, _ place) (*page, error) {
 			req.Project = strings.ToLower(v.form("project"))
 			f.Cancel = link(securityPath, "project", req.GetProject())
 		}
-		res, err := invoke(v, c.securityClient().RequestScan, req)
+		res, err := invoke(v, c.api.Security.RequestScan, req)
 		switch name := cmp.Or(req.GetProject(), repository.Name()); {
 		case err != nil:
 			return err
@@ -201,7 +195,7 @@ func (c *Console) scanPage(v *visit, _ place) (*page, error) {
 
 // scanPending reports whether a requested scan that includes an image has not ended.
 func (c *Console) scanPending(v *visit, repository repositoryName, digest string) bool {
-	res, _ := invoke(v, c.securityClient().GetScanStatus, &adminv1.GetScanStatusRequest{Project: repository.Project()}) // an error only hides the note
+	res, _ := invoke(v, c.api.Security.GetScanStatus, &adminv1.GetScanStatusRequest{Project: repository.Project()}) // an error only hides the note
 	return slices.ContainsFunc(res.GetPending(), func(s *adminv1.PendingScan) bool {
 		return policy.Covers([]string{s.GetRepositories()}, repository.Name()) && cmp.Or(s.GetDigest(), digest) == digest
 	})

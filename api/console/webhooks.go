@@ -11,10 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
-
-func init() { areas = append(areas, (*Console).routeWebhooks) }
 
 func (c *Console) routeWebhooks() {
 	c.projectTab("webhooks", c.webhookList)
@@ -217,7 +214,7 @@ func (c *Console) saveWebhook(v *visit, at place, old *adminv1.Webhook) error {
 	case old == nil:
 		_, err = invoke(v, c.api.Webhook.CreateWebhook, req)
 	default:
-		_, err = invoke(v, newClient(c.api.transport, adminv1connect.NewWebhookUpdateServiceClient).UpdateWebhook, webhookUpdate(v, req))
+		_, err = invoke(v, c.api.WebhookUpdate.UpdateWebhook, webhookUpdate(v, req))
 	}
 	if err != nil {
 		return err
