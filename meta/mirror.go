@@ -189,8 +189,8 @@ func (t mirrors) clearFailures(m *metav1.Mirror) {
 
 // disableCreatedBy permanently stops the mirrors that a deleted subject created.
 func (t mirrors) disableCreatedBy(subject string) {
-	for _, m := range t.mirrorsUnder("") {
-		if m.GetMaker().GetSubject() == subject {
+	for _, name := range t.namesMentioning(rangeMirror, subject) {
+		if m := t.mirror(name); m.GetMaker().GetSubject() == subject {
 			m.Maker.Gone = true
 			t.save(m)
 		}

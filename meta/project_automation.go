@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -26,6 +27,20 @@ func namePrefix(project string) string {
 func (r *rows) namesIn(in byte, project string) (names []string) {
 	r.scan(append(prefixKey(nil, in), namePrefix(project)...), nil, func(k, _ []byte) bool {
 		if name, _ := cutName(k[1:]); project != "" || !strings.Contains(name, "/") {
+			names = append(names, name)
+		}
+		return true
+	})
+	return names
+}
+
+// namesMentioning returns the names of the rows in a key range whose encoding contains a text. It saves decoding the rows of
+// all projects.
+func (r *rows) namesMentioning(in byte, text string) (names []string) {
+	wanted := []byte(text)
+	r.scan(prefixKey(nil, in), nil, func(k, value []byte) bool {
+		if bytes.Contains(value, wanted) {
+			name, _ := cutName(k[1:])
 			names = append(names, name)
 		}
 		return true

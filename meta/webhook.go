@@ -181,8 +181,8 @@ func (t webhooks) drop(w *metav1.Webhook) {
 
 // disableCreatedBy permanently stops the webhooks that a deleted subject created.
 func (t webhooks) disableCreatedBy(subject string) {
-	for _, w := range t.webhooksUnder("") {
-		if w.GetMaker().GetSubject() == subject {
+	for _, name := range t.namesMentioning(rangeWebhook, subject) {
+		if w := t.webhook(name); w.GetMaker().GetSubject() == subject {
 			w.Maker.Gone = true
 			t.save(w)
 		}

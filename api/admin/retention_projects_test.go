@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/prototext"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -65,4 +67,40 @@ func TestARunStopsOnlyForChangesInItsProject(t *testing.T) {
 			t.Errorf("after a change in %s: got %v, expected %v", c.project, err, c.want)
 		}
 	}
+}
+
+func TestRetentionOfAProjectNeedsAFinalizedUpgrade(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) { c.Ledger = oldVersionLedger(t) })
+	for method, request := range map[string]string{"GetRetention": "", "SetRetention": ",'policy':{}", "PlanRetention": ",'policy':{}"} {
+		f.want("socket", method, "{'project':'pay'"+request+"}", "failed_precondition", "command version 10")
+	}
+}
+
+func TestDeletingAProjectDeletesItsRetentionAndReplication(t *testing.T) {
+	f := newTrashFixture(t)
+	f.want("root", "CreateProject", "{'project':'gone'}")
+	f.want("root", "SetRetention", setProjectRules("", 0, deleteAllRule("file", "gone/**"), deleteAllRule("stays", "pay/**")))
+	f.want("root", "SetRetention", "{'project':'gone','revision':1,'policy':{'schedule':'@daily','rules':["+
+		deleteAllRule("file", "gone/**")+","+deleteAllRule("own", "gone/**")+"]}}")
+	for _, text := range []string{
+		`begin_run {repositories: "gone/**"}`, `put_remote {remote {name: "gone/far"}}`, `create_webhook {webhook {name: "gone/ci" repositories: "gone/**"}}`,
+		`create_mirror {name: "gone/dr" rule {repositories: "gone/**" remote: "gone/far" remote_repositories: "gone/**"}}`,
+	} {
+		c := &metav1.Command{}
+		f.must(prototext.Unmarshal([]byte(text), c))
+		f.mustPropose(c)
+	}
+	f.want("root", "DeleteProject", "{'project':'gone'}")
+	f.want("root", "GetRetention", "", "stays", "!gone")
+	f.want("root", "GetRetention", "{'project':'gone'}", "!@daily")
+	f.must(f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		hooks, _ := v.Webhooks().In("gone")
+		mirrors, _ := v.Mirrors().In("gone")
+		remote, _ := v.Remote("gone/far")
+		if len(hooks)+len(mirrors) > 0 || remote != nil {
+			t.Errorf("left: %v %v %v", hooks, mirrors, remote)
+		}
+		return nil
+	}))
 }

@@ -159,6 +159,7 @@ func deadLetterTable(at place, h *adminv1.Webhook) *table {
 func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 	actions, o := append(meta.ContentActions(), "manifest.pull", "blob.pull"), old.GetOptions()
 	slices.Sort(actions)
+	slices.Reverse(actions) // tag.push first
 	f := &inputForm{ID: "save-webhook", Key: "frame.button.save", Cancel: at.URL, Do: func() error { return c.saveWebhook(v, at, old) }}
 	f.More = formFields{
 		{Name: "tags", Key: "hooks.tags", Value: strings.Join(o.GetTags(), ", ")},
