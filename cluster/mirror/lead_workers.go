@@ -35,6 +35,8 @@ type worker struct {
 	parked bool
 	// due is when the queue needs a goroutine again.
 	due time.Time
+	// seen is the position up to which a parked queue has read or skipped all events. Its cursor stays at the last event.
+	seen meta.EventCursor
 }
 
 // pool runs the queues of the active mirrors. With more than maxWorkers mirrors, a queue that has nothing to do now is parked: it
@@ -113,7 +115,7 @@ func (p *pool) start(ctx context.Context, w *worker) {
 		defer close(done)
 		defer stop()
 		if w.parked = w.queue.work(ctx, &p.crowded); w.parked {
-			w.due = w.queue.nextWork()
+			w.due, w.seen = w.queue.nextWork(), meta.EndOf(w.queue.index)
 		}
 	})
 }
@@ -137,10 +139,11 @@ func (p *pool) wakeParked(v *meta.View) error {
 			continue
 		}
 		switch feed := &w.queue.feed; {
-		case err != nil, gap != nil, more, touched[w.project], feed.cursor.Compare(from) < 0:
+		case feed.more: // the remote is down, and the queue is full
+		case err != nil, gap != nil, more, touched[w.project], w.seen.Compare(from) < 0:
 			w.wake(time.Now())
-		case feed.cursor.Compare(p.polled) < 0:
-			feed.cursor, feed.read = p.polled, feed.read+events
+		case w.seen.Compare(p.polled) < 0:
+			w.seen, feed.cursor, feed.read = p.polled, p.polled, feed.read+events
 		}
 	}
 	return err
