@@ -52,6 +52,9 @@ var projectFeature = feature{
 // registry-wide admin.
 const maxProjects, maxProjectsOfCreator = 50_000, 100
 
+// startStep is what ProjectStart is rounded to, in nanoseconds, because audit records have truncated times.
+const startStep = 1_000_000
+
 func mayCreateProject(t accounts, c *metav1.CreateProject) error {
 	if t.rights.MayCreateProject(c.GetCreators()) {
 		return nil
@@ -145,7 +148,7 @@ func (t *txn) addProject(row *metav1.Project, admin string) error {
 		row.Members = []*metav1.ProjectMember{{Subject: admin, Role: "admin", Added: t.stamp()}}
 	}
 	if !t.access().ProjectExists(name) {
-		t.put(nameKey(nil, rangeProjectStart, name), &metav1.ProjectStart{WallTime: t.wall})
+		t.put(nameKey(nil, rangeProjectStart, name), &metav1.ProjectStart{WallTime: t.wall - t.wall%startStep})
 	}
 	row.Created = t.stamp()
 	t.projectEvent(metav1.Action_ACTION_CREATE_PROJECT, name, name+" "+visibilityOf(row))

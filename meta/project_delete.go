@@ -40,7 +40,7 @@ func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 		}
 	}
 	t.dropProjectAccess(name, next, robots)
-	t.put(nameKey(nil, rangeProjectStart, name), &metav1.ProjectStart{WallTime: t.wall + 1})
+	t.put(nameKey(nil, rangeProjectStart, name), &metav1.ProjectStart{WallTime: t.wall - t.wall%startStep + startStep})
 	t.projectEvent(metav1.Action_ACTION_DELETE_PROJECT, name, name)
 	return countResult(1, false), nil
 }

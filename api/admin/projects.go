@@ -206,7 +206,7 @@ func (s projectService) exposureWarnings(v callerView, name string) []string {
 	warnings := s.logins().warnings()
 	if hasInitial(v.rules()) && s.logins().required {
 		warnings = append(warnings, "no project is private while the rule initial exists: every user of the htpasswd file may pull, push and delete everywhere. "+
-			"A registry-wide admin removes it with `pontoon access show | pontoon access apply - --remove-rule initial --yes`")
+			"A registry-wide admin removes it by applying the access rules with --remove-rule initial: see `pontoon access apply --help`")
 	}
 	if open := namesOf(v.policyRulesOn(name), func(r *metav1.Rule) bool {
 		return policy.RoleHas(r.GetRole(), policy.Pull) && (slices.Contains(r.GetWho(), policy.Anonymous) || slices.Contains(r.GetWho(), policy.Everybody))

@@ -254,7 +254,7 @@ func TestLaterProjectInheritsNothing(t *testing.T) {
 	f.want("root", "DeleteProject", "{'project':'web'}")
 	f.want("root", "DeleteProject", "{'project':'web'}", "not_found")
 
-	f.want("socket", "CreateProject", "{'project':'web'}", "!already in use", "!77", "!Shop front")
+	f.want("socket", "CreateProject", "{'project':'web'}", "!already in use", "!'tags'", "!Shop front")
 	f.want("root", "ListProjectMembers", "{'project':'web'}", "!members", "!web/", "!span")
 	f.want("root", "GetPolicy", "", "!web", "!legacy", "span")
 	f.want("root", "ListFreezes", "", "!old freeze")

@@ -53,6 +53,7 @@ func TestUserRunsAProjectWithoutAnAdmin(t *testing.T) {
 	d.submit(d.get("/ui/protect?repository=web/**").form("protect", "tags", "v*")).has("is now in effect")
 	d.grant("user:nobody", "viewer", "other/**")
 	d.get(tabs+"robots").has("web/ci", "developer web/**")
+	d.click(d.get(tabs+"policies"), "Remove v*").has("Remove the protection rule")
 
 	d.submit(d.get("/ui/protect/lift?repository=web/**&project=web&name=v*").form("lift")).has("Removed", "No protected tags")
 	d.submit(d.get(tabs+"settings").form("save-project", "visibility", "public")).has("Saved", "no limit")
