@@ -49,7 +49,7 @@ protect: [{name: releases, repositories: ["team/**"], tags: ["fixed"], move: nob
 
 	list := func(account harness.Account) (lines []string, reasons map[string]string) {
 		t.Helper()
-		res, err := harness.NewClient(others[1].URL()).WithAuth(account.BasicAuth()).Expect(ctx, http.StatusOK, http.MethodPost,
+		res, err := harness.NewClientFrom(harness.ListedIP, others[1].URL()).WithAuth(account.BasicAuth()).Expect(ctx, http.StatusOK, http.MethodPost,
 			"/pontoon.admin.v1.DenialService/ListDenials", http.Header{"Content-Type": {"application/json"}}, []byte("{}"))
 		harness.Must(t, err)
 		var out struct {
