@@ -99,7 +99,7 @@ func TestScanNow(t *testing.T) {
 
 	d.scanned("shop/app", image)
 	d.submit(d.get(shopApp.SecurityURL("v1")).form("scan-now")).has("A scan in shop/app was requested", "A requested scan has not finished")
-	d.submit(d.get(scanPath + "?repository=shop/app").form("scan")).has("A scan in shop/app was requested")
+	d.submit(d.click(d.get(shopApp.URL()), "Scan now").form("scan")).has("A scan in shop/app was requested")
 	d.submit(d.click(d.get(securityPath+"?project=shop"), "Scan now").form("scan")).has("3 requested scans have not finished")
 	d.submit(d.get(scanPath).form("scan", "project", "bank")).wantStatus(http.StatusForbidden)
 
