@@ -94,6 +94,9 @@ func TestProjectSignerNeverSatisfiesARegistryWideRule(t *testing.T) {
 	if s, _ := c.view().Summary(app, d, c.wall); fmt.Sprint(s.Signers) != "[ci a/ci]" {
 		t.Errorf("signed by %v", s.Signers)
 	}
+	if row, _ := c.view().Verdict(app, d); row.GetJudgements()[0].GetSignerName() != "ci" {
+		t.Errorf("the registry-wide signer shares its result: %v", row)
+	}
 }
 
 func TestPromotionIsVerifiedAgainstTheSignersOfItsTarget(t *testing.T) {
