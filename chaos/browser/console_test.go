@@ -58,6 +58,7 @@ func TestTheConsoleInABrowser(t *testing.T) {
 	scene("the main way by keyboard", keyboard, func(u *consoleUser) { s.mainPath(u, "keys", func(*consoleUser) {}) })
 	teams(english, chinese)
 	scene("administration", english, s.administers)
+	scene("a README, several tags and a denial", english, s.tidiesARepository)
 	scene("a personal token", english, s.makesAToken)
 	scene("a protection and a freeze", english, s.protectsAndFreezes)
 	scene("retention", english, s.runsRetention)

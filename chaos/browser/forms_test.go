@@ -84,3 +84,33 @@ func (s *consoleCluster) runsRetention(u *consoleUser) {
 	u.follow("#save")
 	u.expectText("dev-*")
 }
+
+// tidiesARepository writes a README, deletes several tags at once and restores them, and looks up why a deletion was denied.
+func (s *consoleCluster) tidiesARepository(u *consoleUser) {
+	ann := harness.User("ann")
+	u.open("/ui/readme?repository=" + shopRepo)
+	u.logIn(ann)
+	u.follow("#edit-readme")
+	readme := "# Checkout\n\nThe **checkout** service. See [the guide](https://example.com/guide).\n\n## Run\n\n    docker run checkout\n\n" +
+		"| port | use |\n|---|---|\n| 8080 | HTTP |\n\n" + planted + " [link](javascript:alert(1))\n"
+	u.submitForm("#save-readme", "description", "Takes orders "+planted, "readme", strings.ReplaceAll(readme, "\n", keyEnter))
+	u.expectText("docker run checkout", planted)
+	u.checkPage("readme-written")
+
+	u.open("/ui/repositories/" + shopRepo)
+	u.checkPage("tags-described")
+	u.press("[name=tag][value=dev-41]")
+	u.press("[name=tag][value=dev-42]")
+	u.follow("#delete-selected")
+	u.checkPage("delete-tags")
+	u.follow("#delete")
+	s.expectStatus(u, ann, http.StatusNotFound, http.MethodGet, shopRepo, "dev-41")
+	u.checkPage("tags-deleted")
+	u.follow("#undo")
+	s.expectStatus(u, ann, http.StatusOK, http.MethodGet, shopRepo, "dev-42")
+
+	s.expectStatus(u, ann, http.StatusForbidden, http.MethodDelete, shopRepo, "v1.4.0")
+	u.follow("Denials")
+	u.expectText("v1.4.0", "releases")
+	u.checkPage("denials-listed")
+}

@@ -69,7 +69,7 @@ func (s *consoleCluster) setsUpAProject(u *consoleUser, m *team) {
 	m.signer.Sign(t, robot, repo, harness.DigestOf(release.Manifest))
 	harness.Must(t, robot.PutManifest(t.Context(), repo, "prod-1", harness.MediaManifest, release.Manifest))
 
-	m.tab(u, "retention")
+	u.open("/ui/projects/" + m.project + "/retention")
 	u.follow("[href^='/ui/retention/plan']")
 	u.follow("#run-plan")
 	s.expectStatus(u, m.lead, http.StatusNotFound, http.MethodGet, repo, "dev-1")
