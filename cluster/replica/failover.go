@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -65,21 +67,52 @@ func TakeMarker(ctx context.Context, objects blobs.Objects, node string, force b
 	}
 }
 
+// replaceFailoverMarker lets the cluster claim its old primary store as the replica, if it got that store in a failover. The new
+// marker has no progress and no heartbeat, so the claim starts a comparison.
+func (r *Replica) replaceFailoverMarker(ctx context.Context, self owner.Ownership) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
+	defer cancel()
+	m, version, err := ReadMarker(ctx, r.cfg.Replica.Objects)
+	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
+		return nil
+	}
+	if err == nil && m.Failover != nil {
+		_, err = Marker{Owner: self, ID: job.NewID(), Origin: m.Failover}.Write(ctx, r.cfg.Replica.Objects, version)
+	}
+	return err
+}
+
+// failoverFrom returns the failover that has replaced a cluster, or nil if the marker records none.
+func (m Marker) failoverFrom(cluster string) *Failover {
+	for _, f := range []*Failover{m.Failover, m.Origin} {
+		if f != nil && f.From.Cluster == cluster {
+			return f
+		}
+	}
+	return nil
+}
+
+// hasFailoverFreeze reports whether freezeIfFailedOver has frozen the cluster.
+func hasFailoverFreeze(v *meta.View) (bool, error) {
+	all, err := v.Freezes()
+	return slices.ContainsFunc(all, func(f *metav1.Freeze) bool {
+		return f.GetReason() == failoverReason && f.GetRepositories() == policy.Everything
+	}), err
+}
+
 // freezeIfFailedOver freezes all repositories if a standby site has taken the replica from this cluster (REPLICA-7). It then
 // returns an error that says so. In all other cases it returns claimErr.
 func (r *Replica) freezeIfFailedOver(ctx context.Context, system *metav1.System, claimErr error) error {
 	readCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	m, _, err := ReadMarker(readCtx, r.cfg.Replica.Objects) // not readMarker, which rejects a primary store
-	if err != nil || m.Failover == nil || m.Failover.From.Cluster != system.GetClusterId() {
+	failover := m.failoverFrom(system.GetClusterId())
+	if err != nil || failover == nil {
 		return claimErr
 	}
 	frozen := false
-	err = r.view(ctx, meta.Read{}, func(v *meta.View) error {
-		all, err := v.Freezes()
-		for _, f := range all {
-			frozen = frozen || f.GetReason() == failoverReason && f.GetRepositories() == policy.Everything
-		}
+	err = r.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
+		frozen, err = hasFailoverFreeze(v)
 		return err
 	})
 	if err == nil && !frozen {
@@ -90,5 +123,5 @@ func (r *Replica) freezeIfFailedOver(ctx context.Context, system *metav1.System,
 		return fmt.Errorf("freeze all repositories after the failover to the standby site: %w", err)
 	}
 	return fmt.Errorf("the standby node %.64q took over at %s: all repositories are frozen, and nothing is copied to the replica or deleted from it",
-		m.Failover.Node, m.Failover.Time.Format(time.RFC3339))
+		failover.Node, failover.Time.Format(time.RFC3339))
 }

@@ -56,6 +56,8 @@ type Marker struct {
 	Secret string `json:"secret_id,omitempty"`
 	// Failover is set once a standby site has taken the replica (REPLICA-7).
 	Failover *Failover `json:"failover,omitempty"`
+	// Origin is the failover that created the owner, if a swap has made that store a replica again. It still freezes the old cluster.
+	Origin *Failover `json:"origin,omitempty"`
 }
 
 // HasPredecessor reports whether the owner was restored from the given cluster.
@@ -141,7 +143,7 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 		return m, version, nil
 	case ours: // The store may be an older copy of the replica, so the new ID starts a comparison.
 	case version == "", m.Owner.Precedes(self):
-		m = Marker{Predecessors: m.Predecessors} // The progress refers to another log.
+		m = Marker{Predecessors: m.Predecessors, Origin: m.Origin} // The progress refers to another log.
 	case m.Owner.Cluster != system.GetRestored().GetClusterId():
 		return m, "", foreignError(m)
 	case age < takeoverAfter:
@@ -149,7 +151,7 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 			m.Owner.Cluster, takeoverAfter)
 	default:
 		all := append(m.Predecessors, owner.Ownership{Cluster: m.Owner.Cluster, Epoch: m.Owner.Epoch})
-		m = Marker{Predecessors: all[max(0, len(all)-maxPredecessors):]}
+		m = Marker{Predecessors: all[max(0, len(all)-maxPredecessors):], Origin: m.Origin}
 	}
 	// A restored or recovered copy of a cluster that is still running does not own the primary store.
 	if !ours && system.GetIncarnation() > 1 {

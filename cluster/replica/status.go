@@ -130,6 +130,11 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			}
 		}
 		system, _ := v.System() // checkStartable has read it.
+		if errors.Is(markerErr, errIsPrimary) || marker.ID != "" && marker.Owner.Cluster != system.GetClusterId() {
+			if frozen, err := hasFailoverFreeze(v); err != nil || frozen { // The advice to choose another store would be wrong.
+				return cmp.Or(err, errors.New(failoverReason))
+			}
+		}
 		roles, err := v.StoreRoles()
 		switch {
 		case err != nil:

@@ -55,6 +55,7 @@ func (r *Replica) FinishSwap(ctx context.Context) error {
 type swapState struct {
 	roles            *metav1.StoreRoles
 	cluster, replica string
+	self             owner.Ownership
 	// failingFor is how long the step has been failing.
 	failingFor time.Duration
 }
@@ -68,7 +69,7 @@ func (r *Replica) runSwapStep(ctx context.Context, delay time.Duration, step fun
 		err := r.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
 			system, _ := v.System() // StoreRoles returns the error.
 			row, _ := v.Replica()
-			s.cluster, s.replica = system.GetClusterId(), row.GetId()
+			s.cluster, s.replica, s.self = system.GetClusterId(), row.GetId(), owner.OwnershipOf(system)
 			s.roles, err = v.StoreRoles()
 			return err
 		})
@@ -197,6 +198,9 @@ func (r *Replica) retireMarkers(ctx context.Context, s swapState) error {
 	}
 	if holder == s.cluster && r.cfg.Replica.Location == s.roles.GetReplica() { // The operator may have replaced the old store.
 		if err := r.copyLastBackups(ctx); err != nil {
+			return err
+		}
+		if err := r.replaceFailoverMarker(ctx, s.self); err != nil {
 			return err
 		}
 		if err := r.cfg.Replica.DeleteObject(ctx, owner.MarkName); err != nil {

@@ -157,3 +157,41 @@ func TestASwapYieldsToAFailover(t *testing.T) {
 		check(t, f.node.checkNotPrimary(t.Context()))
 	})
 }
+
+// The store "new" is the primary store that this cluster got in a failover, and the swap makes it the replica.
+func TestASwapAfterAFailoverReplicatesToTheOldPrimaryStore(t *testing.T) {
+	withSwap(t, func(t *testing.T, f *swapFixture) {
+		m, version, err := ReadMarker(t.Context(), f.replica)
+		check(t, err)
+		m.Owner.Cluster = "lost"
+		_, err = m.Write(t.Context(), f.replica, version)
+		check(t, err)
+		_, err = TakeMarker(t.Context(), f.replica, "standby", false)
+		check(t, err)
+		check(t, owner.MarkIn(f.primary, discard).CopyTo(t.Context(), owner.MarkIn(f.replica, discard)))
+		f.must(`swap_stores {step: SWAP_STEP_REQUEST primary: "old" replica: "new"}`)
+		f.must(`swap_stores {step: SWAP_STEP_SWITCH primary: "old" replica: "new"}`)
+		f.node.cfg.Primary.DeleteObject = func(context.Context, string) error { return nil }
+		f.start(f.node.FinishSwap)
+		time.Sleep(time.Minute)
+		f.lead()
+		f.push(10)
+		f.expectComplete(time.Minute)
+		if err := f.node.freezeIfFailedOver(t.Context(), &metav1.System{ClusterId: "lost"}, nil); err == nil {
+			t.Error("the old cluster would not be frozen if it came back")
+		}
+	})
+}
+
+func TestTheStatusOfTheOldClusterNamesTheFailover(t *testing.T) {
+	withSwap(t, func(t *testing.T, f *swapFixture) {
+		_, err := TakeMarker(t.Context(), f.replica, "standby", false)
+		check(t, err)
+		f.lead()
+		time.Sleep(time.Minute)
+		f.expectProblem("standby site has taken over")
+		check(t, owner.MarkIn(f.replica, discard).Claim(t.Context(), "c1", "e1"))
+		time.Sleep(time.Minute)
+		f.expectProblem("standby site has taken over")
+	})
+}
