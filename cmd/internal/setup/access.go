@@ -90,8 +90,11 @@ func (p *Plan) checkAccess() error {
 		admins = errors.New("a standby has the access rules of the primary site")
 	case len(p.Admins) > 0 && !p.LDAP.isUsed() && !p.OIDC.isUsed() && !p.userIsAdmin():
 		admins = fmt.Errorf("no admin could log in, because the only user is %s: add that name, or configure LDAP or OIDC", p.User)
+	case len(p.Admins) > 0 && p.LDAP.GroupsBase == "" && !p.OIDC.isUsed() && !slices.ContainsFunc(p.Admins, isUser):
+		admins = errors.New("no admin could log in, because LDAP users have no groups without --ldap-groups-base")
 	}
 	return errors.Join(
+		flagError("--project-creators", checkEach(p.ProjectCreators, policy.CheckCreator)),
 		flagError("--admin", admins), flagError("--admin-allow", checkEach(p.AdminAllow, checkNetwork)),
 		flagError("--console-allow", checkEach(p.ConsoleAllow, checkNetwork)), flagError("--url", optional(checkURL)(p.URL)),
 		flagError("--oidc-allow", checkEach(p.OIDC.Allow, checkClaim)))
@@ -99,6 +102,18 @@ func (p *Plan) checkAccess() error {
 
 func (p *Plan) userIsAdmin() bool {
 	return slices.Contains(p.Admins, p.User) || slices.Contains(p.Admins, policy.KindUser+p.User)
+}
+
+func isUser(admin string) bool { return !strings.HasPrefix(admin, policy.KindGroup) }
+
+// hasScheme returns a check that finds a forgotten scheme while the user can still correct the reply.
+func hasScheme(schemes ...string) func(string) error {
+	return func(text string) error {
+		if u, err := url.Parse(text); err != nil || u.Host == "" || !slices.Contains(schemes, u.Scheme) {
+			return fmt.Errorf("expected a URL such as %s://HOST", schemes[0])
+		}
+		return nil
+	}
 }
 
 func checkNetwork(text string) error {

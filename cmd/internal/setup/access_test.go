@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -26,6 +27,9 @@ func TestAccessFlagsNeedNoLaterEdit(t *testing.T) {
 	if want := "ann [192.0.2.0/24] {true [10.0.0.0/8]} https://registry.example.com/ ou=a\\,b,dc=example id: #1 map[groups:[staff ops]]\n"; got != want {
 		t.Errorf("the configuration has %swant %s", got, want)
 	}
+	if !c.HTTP.RelativeURLs || !slices.Contains(p.IssuedNames(), "registry.example.com") {
+		t.Errorf("clients of 192.0.2.10 cannot push: relativeurls is %v, and the certificate is for %v", c.HTTP.RelativeURLs, p.IssuedNames())
+	}
 	if saved := contentOf(t, p.Path(ldapPasswordFile)); saved != "hidden\n" {
 		t.Errorf("the LDAP password was saved as %q", saved)
 	}
@@ -42,6 +46,10 @@ func TestInvalidAccessFlagsAreNamed(t *testing.T) {
 		"--url: got":                             func(p *Plan) { p.URL = "registry.example.com" },
 		"missing: --ldap-url, --ldap-users-base": func(p *Plan) { p.LDAP.GroupsBase = "ou=groups" },
 		"missing: --oidc-allow":                  func(p *Plan) { p.OIDC = OIDC{Issuer: "https://id.example.com", ClientID: "id"} },
+		"--project-creators: ":                   func(p *Plan) { p.ProjectCreators = []string{"bob"} },
+		"without --ldap-groups-base": func(p *Plan) {
+			p.Admins, p.LDAP = []string{"group:ops"}, LDAP{URLs: []string{"ldaps://ldap.example.com"}, UsersBase: "ou=people"}
+		},
 		"--oidc-allow: got": func(p *Plan) {
 			p.OIDC = OIDC{Issuer: "https://id.example.com", ClientID: "id", Allow: []string{"staff"}}
 		},

@@ -104,7 +104,7 @@ func (pr *prompter) askAccess(p *Plan) {
 		pr.askText(&provider, "Identity provider: ldap, oidc or none", none, oneOf("ldap", "oidc", none))
 	}
 	if l := &p.LDAP; provider == "ldap" || l.isUsed() {
-		pr.askList(&l.URLs, "LDAP servers, such as ldaps://ldap.example.com", "", required)
+		pr.askList(&l.URLs, "LDAP servers, such as ldaps://ldap.example.com", "", hasScheme("ldaps", "ldap"))
 		pr.askText(&l.Profile, "LDAP: kind of directory, openldap or activedirectory", "openldap", oneOf("openldap", "activedirectory"))
 		pr.askText(&l.CAFile, "LDAP: CA certificate file (empty: the system's CAs)", "", optional(checkExists))
 		pr.askText(&l.BindDN, "LDAP: DN of the service account (empty: anonymous searches)", "", acceptAny)
@@ -115,7 +115,7 @@ func (pr *prompter) askAccess(p *Plan) {
 		pr.askText(&l.GroupsBase, "LDAP: base DN of the groups (empty: no groups)", "", acceptAny)
 	}
 	if o := &p.OIDC; provider == "oidc" || o.isUsed() {
-		pr.askText(&o.Issuer, "OIDC: issuer URL", "", required)
+		pr.askText(&o.Issuer, "OIDC: issuer URL", "", hasScheme("https", "http"))
 		pr.askText(&o.CAFile, "OIDC: CA certificate file (empty: the system's CAs)", "", optional(checkExists))
 		pr.askText(&o.ClientID, "OIDC: client ID", "", required)
 		pr.askList(&o.Allow, "OIDC: claims that users must have, such as groups=staff", "", checkClaim)

@@ -46,7 +46,7 @@ func TestPrompterRepeatsUntilInputIsValid(t *testing.T) {
 	answers := []string{
 		"", "a, a", "a, b c", "192.0.2.10:8443", "squid", "", "", "layers", "", "", "id", "", "hidden-key", "/no/such/file", "",
 		"hidden-1", "hidden-2", "hidden-3", "hidden-3",
-		"maybe", "", "anyone", "everybody", "No", "everywhere", "10.0.0.0/8", "", "ldap", "", "ldaps://ldap.example.com", "", "", "cn=pontoon", "hidden-4", "ou=people", "",
+		"maybe", "", "anyone", "everybody", "No", "everywhere", "10.0.0.0/8", "", "ldap", "", "ldap.example.com", "ldaps://ldap.example.com", "", "", "cn=pontoon", "hidden-4", "ou=people", "",
 	}
 	for n := range len(answers) + 1 {
 		var shown strings.Builder

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"net"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -77,6 +78,9 @@ func (p *Plan) Issued() bool { return p.CertificateFile == "" || p.EndsTLS() }
 // IssuedNames returns the names in the certificates that the cluster issues.
 func (p *Plan) IssuedNames() []string {
 	names := slices.Concat(p.Names, p.Hosts)
+	if u, err := url.Parse(p.URL); err == nil && u.Host != "" { // Clients are sent there to log in.
+		names = append(names, u.Hostname())
+	}
 	if p.EndsTLS() {
 		names = append(names, p.NodeName())
 	}

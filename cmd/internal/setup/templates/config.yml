@@ -39,6 +39,7 @@ backup:
 http:
 {{- with .URL}}
   host: {{quote .}}
+  relativeurls: true # so that pushes also work under the other names
 {{- end}}
   addr: :{{.NodePort}}
 {{- with .From}}
