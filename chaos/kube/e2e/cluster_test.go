@@ -57,11 +57,12 @@ func newCluster(t *testing.T) *cluster {
 	return k
 }
 
-// reset deletes the objects of the previous test.
+// reset deletes the objects of the previous test. It deletes pods first, because the namespace controller would otherwise
+// pause for half of their grace period.
 func (k *cluster) reset() {
-	k.run(`kubectl delete statefulset --all
-		kubectl delete pod --all --grace-period=1 --wait=false
-		kubectl -n shop delete pod --all --grace-period=1 --wait=false
+	k.run(`kubectl delete statefulset,job --all --cascade=orphan
+		kubectl delete pod --all --grace-period=1
+		kubectl -n shop delete pod --all --grace-period=1
 		kubectl delete clusterrole,clusterrolebinding pontoon:pontoon:audience --ignore-not-found
 		kubectl delete namespace pontoon shop --ignore-not-found
 		kubectl create namespace pontoon
@@ -82,7 +83,7 @@ func (k *cluster) applyFixture(name, image string, replacements ...string) {
 	text, err := os.ReadFile("testdata/" + name)
 	k.must(err)
 	replacer := strings.NewReplacer(append(replacements, "IMAGE", image, "MACHINE", k.machines[0])...)
-	k.pipe(strings.NewReader(replacer.Replace(string(text))), "kubectl -n e2e apply -f -; kubectl -n e2e rollout status deployment,daemonset")
+	k.pipe(strings.NewReader(replacer.Replace(string(text))), `kubectl -n e2e rollout status --timeout 10m "$(kubectl -n e2e apply -f - -o name | grep -F .apps/)"`)
 }
 
 // on runs a script as root on a machine.

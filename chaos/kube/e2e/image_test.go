@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"crypto/sha256"
+	"debug/elf"
 	"fmt"
 	"os"
 	"os/exec"
@@ -47,12 +48,19 @@ func (i *image) program(source, name string) *image {
 		i.s.t.Fatalf("%v: see .ci/install for the programs that the tests need", err)
 	}
 	i.copy(path, "usr/bin/"+name)
-	for _, library := range regexp.MustCompile(`(=> )?(/\S+) \(`).FindAllStringSubmatch(i.s.run("ldd "+quote(path)+" || true"), -1) {
-		if library[1] == "" { // the dynamic linker
-			i.copy(library[2], library[2][1:])
-		} else {
-			i.copy(library[2], "usr/lib/"+filepath.Base(library[2]))
-		}
+	file, err := elf.Open(path)
+	i.s.must(err)
+	defer file.Close()
+	section := file.Section(".interp")
+	if section == nil {
+		return i // statically linked
+	}
+	data, err := section.Data()
+	i.s.must(err)
+	linker := strings.TrimRight(string(data), "\x00")
+	i.copy(linker, linker[1:])
+	for _, library := range regexp.MustCompile(`=> (/\S+)`).FindAllStringSubmatch(i.s.run("ldd "+quote(path)), -1) {
+		i.copy(library[1], "usr/lib/"+filepath.Base(library[1]))
 	}
 	return i
 }
