@@ -51,9 +51,10 @@ func TestRecoverFromOneVolumeAndRestoreFromNone(t *testing.T) {
 	k.tags = slices.DeleteFunc(k.tags, func(p push) bool { return p.at.After(lost.Add(-backupInterval)) })
 
 	t.Log("a restore onto a recreated volume fails, and runs again when repeated")
+	k.run(k.guide("Disaster recovery", 0) + "stop_pods")
 	var pods []string
 	for range 2 {
-		_, err := k.try(nil, k.guide("Disaster recovery", 0)+"[ "+fmt.Sprint(len(pods))+" != 0 ] || stop_pods\n"+k.guide(restore, 1))
+		_, err := k.try(nil, step(restore, 1))
 		if err == nil || !strings.Contains(err.Error(), "already holds a node's state") {
 			t.Fatalf("got %v", err)
 		}
