@@ -312,7 +312,7 @@ func isSharedLeaf(dir, imported string) bool {
 }
 
 // flatten removes the folders that do not count towards the depth of a package.
-var flatten = strings.NewReplacer("/internal/", "/", "chaos/soak/", "chaos/", "chaos/perf/", "chaos/").Replace
+var flatten = strings.NewReplacer("/internal/", "/", "chaos/soak/", "chaos/", "chaos/perf/", "chaos/", "chaos/kube/", "chaos/").Replace
 
 func matches(patterns []string, pkg string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool {
