@@ -99,6 +99,7 @@ var allowedImports = map[string][]string{
 	"cluster/scrub":           {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
 	"cluster/standby":         {"blobs", "cluster", "cluster/backup", "cluster/owner", "cluster/pace", "cluster/replica", "meta", "meta/kv", "proto/*"},
 	"cmd/internal/denials":    {"api/redact", "meta", "meta/policy", "proto/*"},
+	"chaos/kube/e2e":          {},
 }
 
 // sharedLeaves maps a path prefix to a package that every package with that prefix may import, unless it is deterministic.
