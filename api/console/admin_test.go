@@ -20,8 +20,6 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() { seeds = append(seeds, seedAdministration) }
-
 func seedAdministration(d *actionFixture, project, _ string) {
 	if project == "shop" { // the objects are registry-wide
 		d.submit(d.get("/ui/admin/users/group").form("save-group", "name", "staff", "members", "user:ben")).has("Saved staff")

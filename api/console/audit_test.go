@@ -20,10 +20,8 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-func init() {
-	seeds = append(seeds, func(d *actionFixture, project, text string) {
-		d.audit.add(time.Now(), &auditv1.Record{Action: "tag.push", User: text, Repository: project + "/app", Subject: text, Outcome: "refused", Reason: text})
-	})
+func seedAudit(d *actionFixture, project, text string) {
+	d.audit.add(time.Now(), &auditv1.Record{Action: "tag.push", User: text, Repository: project + "/app", Subject: text, Outcome: "refused", Reason: text})
 }
 
 // memoryAudit searches the records that a test has added, by time, repository and outcome. The real audit log needs a

@@ -8,19 +8,13 @@ import (
 
 	"golang.org/x/net/html"
 	"golang.org/x/net/html/atom"
-
-	"github.com/pontoon-registry/pontoon/api/admin"
 )
 
 // seed creates a feature's objects in a project, so that links lead to all pages of the feature. It puts text into every
 // field that accepts free text. It runs as root, for the projects shop and bank, each of which has a repository app.
 type seed func(d *actionFixture, project, text string)
 
-var (
-	seeds []seed
-	// harnessServices add the services that a feature's pages need to every harness.
-	harnessServices []func(*harness, *admin.Config)
-)
+var seeds = []seed{seedAdministration, seedAudit, seedPolicies, seedProject, seedReplication, seedReadme, seedSecurity, seedWebhook}
 
 // forms returns the POST forms in the main part of a page.
 func (p testPage) forms() (all []form) {

@@ -63,9 +63,11 @@ func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Con
 		Ledger: g.ledger, Members: stubNode{}, Trust: stubNode{}, Audit: &g.audit,
 		Membership: struct{ admin.Membership }{}, Collector: idleCollector{}, Backups: struct{ admin.Backups }{},
 	}
-	for _, add := range harnessServices {
-		add(g, &services)
-	}
+	services.Signatures = anySigner()
+	services.ProjectCreators = []string{"user:ben"}
+	services.Remotes, services.Mirrors = storedRemotes{}, storedMirrors{}
+	services.Denials = oneDenialEach{}
+	services.Notifier = storedWebhooks{}
 	for _, change := range changes {
 		change(&services)
 	}

@@ -20,26 +20,23 @@ func anySigner() *admin.Signatures {
 	return &admin.Signatures{Check: func(*metav1.Signer) error { return nil }}
 }
 
-func init() {
-	harnessServices = append(harnessServices, func(_ *harness, c *admin.Config) { c.Signatures = anySigner() })
-	seeds = append(seeds, func(d *actionFixture, project, text string) {
-		tab := projectsPath + project + "/policies/"
-		for _, f := range []func() form{
-			func() form { return d.get(tab+"signer").form("save-signer", "name", "key", "key", text) },
-			func() form {
-				return d.get(tab+"signer?type=keyless").form("save-signer", "name", "ci", "issuer", text, "subject", text, "trusted_root", text)
-			},
-			func() form {
-				return d.get(tab+"signature-rule").form("save-signature-rule", "name", "signed", "tags", "unused", "signers", "ci")
-			},
-			func() form {
-				return d.get(tab+"vulnerability-rule").form("save-vulnerability-rule", "name", "sound", "tags", "unused")
-			},
-			func() form { return d.get(tab+"exemption").form("save-exemption", "id", "CVE-1", "reason", text) },
-		} {
-			d.submit(f()).wantStatus(http.StatusOK).isText()
-		}
-	})
+func seedPolicies(d *actionFixture, project, text string) {
+	tab := projectsPath + project + "/policies/"
+	for _, f := range []func() form{
+		func() form { return d.get(tab+"signer").form("save-signer", "name", "key", "key", text) },
+		func() form {
+			return d.get(tab+"signer?type=keyless").form("save-signer", "name", "ci", "issuer", text, "subject", text, "trusted_root", text)
+		},
+		func() form {
+			return d.get(tab+"signature-rule").form("save-signature-rule", "name", "signed", "tags", "unused", "signers", "ci")
+		},
+		func() form {
+			return d.get(tab+"vulnerability-rule").form("save-vulnerability-rule", "name", "sound", "tags", "unused")
+		},
+		func() form { return d.get(tab+"exemption").form("save-exemption", "id", "CVE-1", "reason", text) },
+	} {
+		d.submit(f()).wantStatus(http.StatusOK).isText()
+	}
 }
 
 func (d *actionFixture) shopPolicy() (p *metav1.VerdictPolicy) {

@@ -5,33 +5,29 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() {
-	harnessServices = append(harnessServices, func(_ *harness, c *admin.Config) { c.ProjectCreators = []string{"user:ben"} })
-	seeds = append(seeds, func(d *actionFixture, project, text string) {
-		if policy.CheckDescription(text) != nil {
-			text = `<script>alert(1)</script>"'`
-		}
-		name := text
-		if !strings.Contains(text, "<") { // names are in URLs, and a page for a missing name repeats it
-			name = "seed"
-		}
-		for _, c := range []*metav1.Command{
-			{Kind: &metav1.Command_UpdateProject{UpdateProject: &metav1.UpdateProject{Project: project, Description: &text}}},
-			{Kind: &metav1.Command_SetProjectMember{SetProjectMember: &metav1.SetProjectMember{Project: project, Subject: "group:" + name, Role: "viewer"}}},
-			{Kind: &metav1.Command_SetProjectRobot{SetProjectRobot: &metav1.SetProjectRobot{Project: project, Robot: &metav1.ProjectRobot{Name: "seed", Description: text}}}},
-			{Kind: &metav1.Command_SetProjectProtection{SetProjectProtection: &metav1.SetProjectProtection{
-				Project: project, Protection: &metav1.Protection{Name: name, Tags: []string{"seed"}, Move: []string{policy.Nobody}},
-			}}},
-		} {
-			_, err := d.ledger.Propose(d.t.Context(), c)
-			d.must(err)
-		}
-	})
+func seedProject(d *actionFixture, project, text string) {
+	if policy.CheckDescription(text) != nil {
+		text = `<script>alert(1)</script>"'`
+	}
+	name := text
+	if !strings.Contains(text, "<") { // names are in URLs, and a page for a missing name repeats it
+		name = "seed"
+	}
+	for _, c := range []*metav1.Command{
+		{Kind: &metav1.Command_UpdateProject{UpdateProject: &metav1.UpdateProject{Project: project, Description: &text}}},
+		{Kind: &metav1.Command_SetProjectMember{SetProjectMember: &metav1.SetProjectMember{Project: project, Subject: "group:" + name, Role: "viewer"}}},
+		{Kind: &metav1.Command_SetProjectRobot{SetProjectRobot: &metav1.SetProjectRobot{Project: project, Robot: &metav1.ProjectRobot{Name: "seed", Description: text}}}},
+		{Kind: &metav1.Command_SetProjectProtection{SetProjectProtection: &metav1.SetProjectProtection{
+			Project: project, Protection: &metav1.Protection{Name: name, Tags: []string{"seed"}, Move: []string{policy.Nobody}},
+		}}},
+	} {
+		_, err := d.ledger.Propose(d.t.Context(), c)
+		d.must(err)
+	}
 }
 
 func TestUserRunsAProjectWithoutAnAdmin(t *testing.T) {

@@ -16,13 +16,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() {
-	harnessServices = append(harnessServices, func(_ *harness, c *admin.Config) { c.Remotes, c.Mirrors = storedRemotes{}, storedMirrors{} })
-	seeds = append(seeds, func(d *actionFixture, project, text string) {
-		d.harness.command(`put_remote {remote {name: "%s/seed" url: "https://far.example" user: %q}}`, project, text)
-		revision := d.harness.command(`create_mirror {name: "%s/seed" rule {repositories: "%[1]s/**" remote: "%[1]s/seed" remote_repositories: "copy/**"}}`, project)
-		d.harness.command(`advance_mirror {name: "%s/seed" revision: %d setbacks {task {repository: "%[1]s/app" reference: "v1"} reason: %[3]q}}`, project, revision, text)
-	})
+func seedReplication(d *actionFixture, project, text string) {
+	d.harness.command(`put_remote {remote {name: "%s/seed" url: "https://far.example" user: %q}}`, project, text)
+	revision := d.harness.command(`create_mirror {name: "%s/seed" rule {repositories: "%[1]s/**" remote: "%[1]s/seed" remote_repositories: "copy/**"}}`, project)
+	d.harness.command(`advance_mirror {name: "%s/seed" revision: %d setbacks {task {repository: "%[1]s/app" reference: "v1"} reason: %[3]q}}`, project, revision, text)
 }
 
 // storedRemotes and storedMirrors stand in for the packages of the cluster layer, which the console cannot import. They store

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -18,12 +17,9 @@ const (
 	appTags    = "/ui/repositories/shop/app"
 )
 
-func init() {
-	seeds = append(seeds, func(d *actionFixture, project, text string) {
-		readme := "# " + text + "\n\n[link](javascript:x-foreign) ![image](https://example.com/a.png)\n\n" + text
-		d.submit(d.get("/ui/readme/edit?repository="+project+"/app").form("save-readme", "description", text, "readme", readme)).has("Saved")
-	})
-	harnessServices = append(harnessServices, func(_ *harness, c *admin.Config) { c.Denials = oneDenialEach{} })
+func seedReadme(d *actionFixture, project, text string) {
+	readme := "# " + text + "\n\n[link](javascript:x-foreign) ![image](https://example.com/a.png)\n\n" + text
+	d.submit(d.get("/ui/readme/edit?repository="+project+"/app").form("save-readme", "description", text, "readme", readme)).has("Saved")
 }
 
 // oneDenialEach reports a denial that names its subject, and a node that did not respond.

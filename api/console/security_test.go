@@ -1,22 +1,17 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/api/admin"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() {
-	harnessServices = append(harnessServices, func(_ *harness, c *admin.Config) { c.Signatures = cmp.Or(c.Signatures, &admin.Signatures{}) })
-	seeds = append(seeds, func(d *actionFixture, project, text string) {
-		found := &metav1.Finding{Id: text, Package: text, Version: text, Fixed: text, Severity: metav1.Severity_SEVERITY_CRITICAL}
-		d.scanned(project+"/app", d.plain(project+"/app", "vulnerable", "vulnerable"), found)
-	})
+func seedSecurity(d *actionFixture, project, text string) {
+	found := &metav1.Finding{Id: text, Package: text, Version: text, Fixed: text, Severity: metav1.Severity_SEVERITY_CRITICAL}
+	d.scanned(project+"/app", d.plain(project+"/app", "vulnerable", "vulnerable"), found)
 }
 
 func vulnerable(id, name string, severity metav1.Severity) *metav1.Finding {

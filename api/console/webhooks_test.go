@@ -6,16 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
-
-func init() {
-	harnessServices = append(harnessServices, func(_ *harness, c *admin.Config) { c.Notifier = storedWebhooks{} })
-	seeds = append(seeds, seedWebhook)
-}
 
 // seedWebhook creates the webhook PROJECT/seed, with two dead-lettered events and their deliveries.
 func seedWebhook(d *actionFixture, project, text string) {

@@ -1,9 +1,7 @@
 package cli
 
-import "slices"
-
-// The console's administration area, which rejects project admins, and the audit log of a project.
-func init() {
+// administrationPages returns the console's administration area, which rejects project admins, and a project's audit log.
+func administrationPages() []isolationPage {
 	pages := []isolationPage{
 		{"GET /ui/admin", ""},
 		{"GET /ui/projects/shop/audit?action=tag.push", "shop/app"},
@@ -18,5 +16,5 @@ func init() {
 		const denied = "requires the registry-wide admin or auditor role"
 		pages = append(pages, isolationPage{"GET /ui/admin/" + path, denied}, isolationPage{"POST /ui/admin/" + path, denied})
 	}
-	isolationPages = slices.Concat(pages, isolationPages) // the last page logs out
+	return pages
 }

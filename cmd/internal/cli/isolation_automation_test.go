@@ -1,9 +1,7 @@
 package cli
 
-import "slices"
-
-// The console pages of a project's retention, webhooks, mirrors and remotes. They go first, because the last page logs out.
-func init() {
+// automationPages returns the console pages of a project's retention, webhooks, mirrors and remotes.
+func automationPages() (pages []isolationPage) {
 	for _, page := range []isolationPage{
 		{"retention", "till-old"},
 		{"retention/schedule", "approve_above"},
@@ -22,12 +20,13 @@ func init() {
 		{"replication/remotes/remove?name=shop/remote", "mirror shop/mirror"},
 	} {
 		path := "/ui/projects/shop/" + page.request
-		isolationPages = slices.Insert(isolationPages, 0, isolationPage{"GET " + path, page.want}, isolationPage{"POST " + path, ""})
+		pages = append(pages, isolationPage{"GET " + path, page.want}, isolationPage{"POST " + path, ""})
 	}
 	for _, path := range []string{
 		"replication", "replication/new", "replication/view?name=shop/mirror", "replication/edit?name=shop/mirror", "replication/remove?name=shop/mirror",
 		"remotes", "remotes/new", "remotes/edit?name=shop/remote", "remotes/remove?name=shop/remote",
 	} {
-		isolationPages = slices.Insert(isolationPages, 0, isolationPage{"GET /ui/admin/" + path, ""}, isolationPage{"POST /ui/admin/" + path, ""})
+		pages = append(pages, isolationPage{"GET /ui/admin/" + path, ""}, isolationPage{"POST /ui/admin/" + path, ""})
 	}
+	return pages
 }

@@ -1,7 +1,7 @@
 package cli
 
-func init() {
-	isolationPages = append([]isolationPage{ // the last requests log out
+func projectPages() []isolationPage {
+	return []isolationPage{
 		{"GET /ui/new-project", "may not create projects"},
 		{"GET /ui/projects/shop/members", "spanning-rule"},
 		{"GET /ui/projects/shop/members/edit", "Add member"},
@@ -16,5 +16,5 @@ func init() {
 		{"POST /ui/projects/shop/robots", ""},
 		{"POST /ui/projects/shop/settings?form=save-project&visibility=public", ""},
 		{"POST /ui/projects/shop/settings/delete?form=delete&confirm=shop", ""},
-	}, isolationPages...)
+	}
 }

@@ -153,7 +153,10 @@ type isolationPage struct {
 	want string
 }
 
-var isolationPages = []isolationPage{
+// isolationPages lists the requests to the console. The last of commonPages logs out.
+var isolationPages = slices.Concat(policyPages(), projectPages(), automationPages(), administrationPages(), commonPages)
+
+var commonPages = []isolationPage{
 	{"GET /ui/", "shop"},
 	{"GET /ui/?q=a", "shop/app"},
 	{"GET /ui/projects/shop", "shop/app"},

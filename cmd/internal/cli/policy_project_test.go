@@ -104,9 +104,9 @@ func TestPromotionPreviewWaitsForTheSignersOfItsTarget(t *testing.T) {
 	})
 }
 
-func init() {
+func policyPages() []isolationPage {
 	const tab = " /ui/projects/shop/policies"
-	isolationPages = append([]isolationPage{ // the last requests log out
+	return []isolationPage{
 		{"GET" + tab, "till-gate"},
 		{"POST" + tab + "?form=none", "till-exemption"},
 		{"GET" + tab + "/signer", "Public key"},
@@ -121,5 +121,5 @@ func init() {
 		{"POST" + tab + "/exemption?form=save-exemption&id=CVE-1&days=1&reason=r&repositories=elsewhere/app", "in this project"},
 		{"GET" + tab + "/exemption/remove?name=till-exemption&repositories=shop/app", "count this vulnerability again"},
 		{"POST" + tab + "/exemption/remove?form=remove&name=absent&repositories=shop/app", "does not exist"},
-	}, isolationPages...)
+	}
 }
