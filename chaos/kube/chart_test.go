@@ -28,6 +28,7 @@ func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
 	t.Parallel()
 	variants := []string{
 		bucket, everything,
+		"--set=podLabels=null,podAnnotations=null,affinity=null,securityContext=null,containerSecurityContext=null,configData=null",
 		"--set=storage=filesystem,replica.s3.bucket=copy,replica.s3.region=eu-west-1",
 		"--set=storage=filesystem,persistence.storageClass=nfs,configData.auth=none,configData.http.tls=none,fullnameOverride=" + strings.Repeat("a", 70),
 		"--set=storage=filesystem,persistence.existingClaim=mine,rbac.create=false,serviceAccount.create=false,networkPolicy.enabled=false," +
@@ -218,6 +219,7 @@ func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
 		"--set=configData.http.addr=:80":        "set service.port",
 		"--set=configData.cluster.datadir=/tmp": "is the chart's",
 
+		"--set=service.nodePort=30500": "needs service.type",
 		"--set=startOnly=3":            "lower than replicaCount",
 		"--set=httpRoute.enabled=true": "name the Gateway",
 

@@ -1,6 +1,6 @@
 {{/* Non-empty if the nodes require authentication. */}}
 {{- define "pontoon.login" -}}
-{{- $auth := .Values.configData.auth }}
+{{- $auth := (.Values.configData).auth }}
 {{- if and (kindIs "map" $auth) (eq (toString $auth.none) "false") }}
   {{- fail "configData.auth.none is false: for a login, remove it" }}
 {{- end }}
@@ -8,12 +8,12 @@
 {{- end }}
 
 {{- define "pontoon.scheme" -}}
-{{ eq (toString (.Values.configData.http).tls) "none" | ternary "http" "https" }}
+{{ eq (toString ((.Values.configData).http).tls) "none" | ternary "http" "https" }}
 {{- end }}
 
 {{/* Non-empty if the metrics port is open. Probes then use that port, because the kubelet has no client certificate. */}}
 {{- define "pontoon.debug" -}}
-{{- $tls := (.Values.configData.http).tls }}
+{{- $tls := ((.Values.configData).http).tls }}
 {{- if or .Values.metrics.enabled (and (kindIs "map" $tls) $tls.clientcas) }}true{{ end }}
 {{- end }}
 
@@ -65,7 +65,7 @@
 {{- if ($v.standby).enabled }}
   {{- $_ := set $config "standby" (dict "enabled" true) }}
 {{- end }}
-{{- $config = mustMergeOverwrite $config (deepCopy $v.configData) }}
+{{- $config = mustMergeOverwrite $config (deepCopy ($v.configData | default dict)) }}
 {{- with ($v.credentialProvider).audience }}
   {{- /* Discovery would return the API server's IP address, to which the node does not send its token. */}}
   {{- $account := "/var/run/secrets/kubernetes.io/serviceaccount" }}
@@ -146,11 +146,14 @@
 {{- if and $v.metrics.rules (not $v.metrics.serviceMonitor.enabled) }}
   {{- fail "metrics.rules needs metrics.serviceMonitor.enabled" }}
 {{- end }}
+{{- if and $v.service.nodePort (eq $v.service.type "ClusterIP") }}
+  {{- fail "service.nodePort needs service.type NodePort or LoadBalancer" }}
+{{- end }}
 {{- if and $v.ingress.enabled (not $v.ingress.hosts) }}
   {{- fail "ingress.enabled needs ingress.hosts" }}
 {{- end }}
 {{- range $key := list "datadir" "addr" "gossip" "node" "advertise" "expect" }}
-  {{- if hasKey ($v.configData.cluster | default dict) $key }}
+  {{- if hasKey (($v.configData).cluster | default dict) $key }}
     {{- fail (printf "configData.cluster.%s is the chart's: volumes, ports and hooks rely on it" $key) }}
   {{- end }}
 {{- end }}

@@ -42,7 +42,7 @@ name: pontoon
 image: {{ include "pontoon.image" . | quote }}
 imagePullPolicy: {{ $v.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
-{{- if $v.containerSecurityContext.enabled }}
+{{- if ($v.containerSecurityContext).enabled }}
 securityContext:
   {{- omit $v.containerSecurityContext "enabled" | toYaml | nindent 2 }}
 {{- end }}
@@ -66,8 +66,8 @@ env:
       fieldRef:
         fieldPath: metadata.name
   {{- /* A second rule enables registry tokens, which need TLS. Unlike config.yml, a variable is ignored by older images. */}}
-  {{- $tls := or (eq (include "pontoon.scheme" .) "https") (hasPrefix "https://" (($v.configData.http).host | default "")) }}
-  {{- if and (include "pontoon.generatedUsers" .) $tls (not ($v.configData.bootstrap).admins) }}
+  {{- $tls := or (eq (include "pontoon.scheme" .) "https") (hasPrefix "https://" ((($v.configData).http).host | default "")) }}
+  {{- if and (include "pontoon.generatedUsers" .) $tls (not (($v.configData).bootstrap).admins) }}
   - name: REGISTRY_BOOTSTRAP_ADMINS
     value: admin
   {{- end }}
@@ -106,7 +106,7 @@ volumeMounts:
 # For the Kubernetes API: the replica count, the keys of service account tokens, or the creation of Secrets.
 automountServiceAccountToken: true
 enableServiceLinks: false
-{{- if $v.securityContext.enabled }}
+{{- if ($v.securityContext).enabled }}
 securityContext:
   {{- omit $v.securityContext "enabled" | toYaml | nindent 2 }}
 {{- end }}
@@ -124,7 +124,7 @@ volumes:
   - name: config
     projected:
       {{- /* Without an fsGroup the files belong to root, so they must be world-readable. */}}
-      defaultMode: {{ if and $v.securityContext.enabled $v.securityContext.fsGroup }}288 # 0440{{ else }}292 # 0444{{ end }}
+      defaultMode: {{ if and ($v.securityContext).enabled ($v.securityContext).fsGroup }}288 # 0440{{ else }}292 # 0444{{ end }}
       sources:
         - configMap:
             name: {{ $name | quote }}

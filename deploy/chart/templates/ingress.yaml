@@ -1,6 +1,6 @@
 {{- $i := .Values.ingress }}
 {{- /* ingress-nginx needs these annotations to transfer layers. Other controllers ignore them. */}}
-{{- $annotations := deepCopy ($i.annotations | default dict) }}
+{{- $annotations := merge dict ($i.annotations | default dict) (.Values.commonAnnotations | default dict) }}
 {{- range $key, $value := dict "backend-protocol" (include "pontoon.scheme" . | upper) "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "900" "proxy-send-timeout" "900" }}
   {{- $_ := merge $annotations (dict (print "nginx.ingress.kubernetes.io/" $key) $value) }}
 {{- end }}

@@ -10,7 +10,7 @@ metadata:
 spec:
   restartPolicy: Never
   {{- /* A new local volume is bound where this pod runs, and the node's pod must be able to follow. */}}
-  {{- include "pontoon.given" (list 2 (dict "affinity" (pick $.Values.affinity "nodeAffinity"))) }}
+  {{- include "pontoon.given" (list 2 (dict "affinity" (pick ($.Values.affinity | default dict) "nodeAffinity"))) }}
   containers:
     - {{ include "pontoon.container" $ | indent 6 | trim }}
       args: {{ toStrings . | toJson }}

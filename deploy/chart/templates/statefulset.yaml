@@ -30,9 +30,9 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge dict $labels $v.podLabels ($v.commonLabels | default dict) | toYaml | nindent 8 }}
+        {{- merge dict $labels ($v.podLabels | default dict) ($v.commonLabels | default dict) | toYaml | nindent 8 }}
       annotations:
-        {{- merge (dict "checksum/config" (include "pontoon.config" . | sha256sum)) $v.podAnnotations ($v.commonAnnotations | default dict) | toYaml | nindent 8 }}
+        {{- merge (dict "checksum/config" (include "pontoon.config" . | sha256sum)) ($v.podAnnotations | default dict) ($v.commonAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       terminationGracePeriodSeconds: {{ add $v.rollout.waitSeconds $v.rollout.stopSeconds }}
       containers:
@@ -79,9 +79,9 @@ spec:
       {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
       {{- $hard := dict "requiredDuringSchedulingIgnoredDuringExecution" (list $apart) }}
       {{- $soft := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $apart)) }}
-      {{- $anti := $v.affinity.podAntiAffinity | default (eq $v.podAntiAffinity "hard" | ternary $hard $soft) }}
+      {{- $anti := ($v.affinity).podAntiAffinity | default (eq $v.podAntiAffinity "hard" | ternary $hard $soft) }}
       affinity:
-        {{- set (deepCopy $v.affinity) "podAntiAffinity" $anti | toYaml | nindent 8 }}
+        {{- set (deepCopy ($v.affinity | default dict)) "podAntiAffinity" $anti | toYaml | nindent 8 }}
       {{- $zones := dict "maxSkew" 1 "topologyKey" "topology.kubernetes.io/zone" "whenUnsatisfiable" "ScheduleAnyway" "labelSelector" $selector }}
       topologySpreadConstraints:
         {{- $v.topologySpreadConstraints | default (list $zones) | toYaml | nindent 8 }}
