@@ -122,6 +122,9 @@ func (c *Console) makePlan(v *visit, req *adminv1.PlanRetentionRequest, rows int
 func (c *Console) showPlan(v *visit) error {
 	pageScope := scope(v.query("repositories"))
 	p, err := c.makePlan(v, &adminv1.PlanRetentionRequest{Repositories: pageScope.Pattern()}, planRows)
+	if project, ok := strings.CutSuffix(pageScope.Text(), "/**"); ok && notFound(err) {
+		_, err = c.projectPlace(v, project, "retention") // a project without repositories has an empty plan
+	}
 	if err != nil {
 		return err
 	}
@@ -134,7 +137,7 @@ func (c *Console) showPlan(v *visit) error {
 		Plan        plan
 		Waiting     bool
 		Permissions verbs
-	}{pageScope, p, current.GetWaiting() != "", c.verbsOn(v, pageScope.Pattern())})
+	}{pageScope, p, current.GetWaiting() != "" && p.Summary != nil, c.verbsOn(v, pageScope.Pattern())})
 }
 
 // runPlan deletes only tags that the page listed and that are unchanged since. Resubmitting the form deletes nothing.
