@@ -114,8 +114,10 @@ func statusOf(err error) int {
 // kindOfStatus returns the last element of the translation keys for a problem with this HTTP status.
 func kindOfStatus(status int) string {
 	switch status {
-	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge:
 		return "invalid"
+	case http.StatusUnprocessableEntity: // only the console responds with it, and gives its own advice
+		return "unconfirmed"
 	case http.StatusUnauthorized:
 		return "login"
 	case http.StatusForbidden:
