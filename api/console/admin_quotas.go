@@ -114,5 +114,9 @@ func (c *Console) saveQuota(v *visit, at place, project string) (err error) {
 	if err != nil {
 		return err
 	}
-	return v.doneWith(at.URL, []string{res.GetProject().GetWarning()}, "admin.saved", project)
+	warnings := []string{res.GetProject().GetWarning()}
+	if project == meta.EachProject {
+		return v.doneWith(at.URL, warnings, "quota.default.saved")
+	}
+	return v.doneWith(at.URL, warnings, "admin.saved", project)
 }
