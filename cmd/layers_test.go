@@ -70,7 +70,7 @@ var allowedImports = map[string][]string{
 	"cmd/verb":                {"meta/units"},
 	"cmd/internal/importer":   {"api/redact", "cmd/layout", "cmd/remote", "cmd/verb", "cluster/transfer", "blobs/remote", "meta", "meta/policy", "meta/units", "proto/*", "blobs/ecr"},
 	"cmd/layout":              {"cluster/transfer", "blobs/remote", "meta", "meta/units"},
-	"cmd/verdictfile":         {"cluster/signature", "cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*"},
+	"cmd/verdictfile":         {"cluster/signature", "cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*", "meta/units"},
 	"cmd/yamlfile":            {"cmd/config", "meta/units"},
 	"cmd/retentionfile":       {"cmd/config", "cmd/yamlfile", "cluster/schedule", "meta/policy", "meta/retention", "meta/units", "proto/*"},
 	"cmd/internal/setup":      {"cmd/config", "cluster", "meta/policy"},
