@@ -111,14 +111,19 @@ func (r *rows) hasProjectAutomation(project string) bool {
 }
 
 // dropProjectAutomation deletes a project's retention rules, schedule and runs, and its webhooks, mirrors and remotes. A remote
-// stays if a pull-through cache uses it.
+// stays if a pull-through cache uses it. The repository that is named like the project is not in the project, so it keeps its
+// webhooks, and its mirrors that use a registry-wide remote.
 func (t *txn) dropProjectAutomation(project string) {
 	runs{t}.dropProject(project)
 	for _, w := range t.webhooksUnder(project + "/") {
-		webhooks{&t.change}.drop(w)
+		if w.GetRepositories() != project {
+			webhooks{&t.change}.drop(w)
+		}
 	}
 	for _, m := range t.mirrorsUnder(project + "/") {
-		mirrors{&t.change}.drop(m)
+		if r := m.GetRule(); r.GetRepositories() != project || RemoteOwners(r.GetRemote()) != policy.Everything {
+			mirrors{&t.change}.drop(m)
+		}
 	}
 	for _, name := range t.namesIn(rangeRemote, project) {
 		if len(t.remoteUsers(name)) == 0 {

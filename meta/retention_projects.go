@@ -250,22 +250,51 @@ func belongsTo(project string) func(*metav1.RetentionRule) bool {
 	return func(r *metav1.RetentionRule) bool { return retention.Project(r) == project }
 }
 
-// dropProject deletes a project's rules, schedule and runs.
+// dropProject deletes a project's rules, schedule and runs. Rules still apply to the repository that is named like the project,
+// because that repository is not in the project and may have tags to keep.
 func (t runs) dropProject(project string) {
-	for _, id := range t.retentionStateOf(project).GetRunIds() {
+	state := t.retentionStateOf(project)
+	for _, id := range state.GetRunIds() {
 		t.del(projectRunKey(id))
 	}
-	t.del(retentionStateKey(project))
-	t.del(policyKey(project))
+	if own, _ := retention.WithoutProject(t.retentionPolicyOf(project).GetRules(), project); len(own) > 0 {
+		t.put(retentionStateKey(project), &metav1.RetentionState{Revision: state.GetRevision()})
+		t.put(policyKey(project), &metav1.RetentionPolicy{Rules: own})
+	} else {
+		t.del(retentionStateKey(project))
+		t.del(policyKey(project))
+	}
 	s, shared := t.retentionState(), t.retentionPolicy()
-	hadRules := slices.ContainsFunc(shared.GetRules(), belongsTo(project))
-	if hadRules {
-		shared.Rules = slices.DeleteFunc(shared.Rules, belongsTo(project))
+	rules, changed := retention.WithoutProject(shared.GetRules(), project)
+	if len(changed) > 0 {
 		s.Revision, s.ProjectChanges = s.GetRevision()+1, s.GetProjectChanges()+1
+		if slices.ContainsFunc(changed, belongsTo("")) {
+			s.ProjectChanges = 0
+			t.renameDuplicates(rules, shared.GetRules())
+		}
+		shared.Rules = rules
 		t.put(policyKey(""), shared)
 	}
-	if hadRules || slices.Contains(s.GetWaiting(), project) {
+	if len(changed) > 0 || slices.Contains(s.GetWaiting(), project) {
 		s.Waiting = slices.DeleteFunc(s.Waiting, func(name string) bool { return name == project })
 		t.put(retentionStateKey(""), s)
 	}
+}
+
+// renameDuplicates sorts the registry's rules, and appends a number to the name of a changed rule that now belongs to a project
+// in which that name is taken. before has the unchanged rules.
+func (t runs) renameDuplicates(rules, before []*metav1.RetentionRule) {
+	for _, rule := range rules {
+		if slices.Contains(before, rule) {
+			continue
+		}
+		others := slices.Concat(rules, t.retentionPolicyOf(retention.Project(rule)).GetRules())
+		duplicate := func(r *metav1.RetentionRule) bool {
+			return r != rule && retention.FullName(r) == retention.FullName(rule)
+		}
+		for name, n := rule.GetName(), 2; retention.Project(rule) != "" && slices.ContainsFunc(others, duplicate); n++ {
+			rule.Name = fmt.Sprintf("%.90s-%d", name, n)
+		}
+	}
+	retention.Sort(rules)
 }

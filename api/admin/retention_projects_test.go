@@ -104,3 +104,44 @@ func TestDeletingAProjectDeletesItsRetentionAndReplication(t *testing.T) {
 		return nil
 	}))
 }
+
+func TestDeletingAProjectKeepsTheSettingsOfTheRepositoryWithItsName(t *testing.T) {
+	f := newTrashFixture(t)
+	f.want("root", "CreateProject", "{'project':'nginx'}")
+	file := "{'name':'file','repositories':['nginx'],'tags':['*'],'keepAlways':true}"
+	f.want("root", "SetRetention", setProjectRules("", 0, file))
+	f.want("root", "SetRetention", "{'project':'nginx','revision':1,'policy':{'schedule':'@daily','rules':["+file+
+		",{'name':'own','repositories':['nginx/**','nginx'],'tags':['*'],'keepAlways':true}]}}")
+	for _, text := range []string{
+		`put_remote {remote {name: "far"}}`, `put_remote {remote {name: "nginx/far"}}`, `create_webhook {webhook {name: "nginx/ci" repositories: "nginx"}}`,
+		`create_mirror {name: "nginx/stays" rule {repositories: "nginx" remote: "far" remote_repositories: "nginx"}}`,
+		`create_mirror {name: "nginx/dr" rule {repositories: "nginx" remote: "nginx/far" remote_repositories: "nginx"}}`,
+	} {
+		c := &metav1.Command{}
+		f.must(prototext.Unmarshal([]byte(text), c))
+		f.mustPropose(c)
+	}
+	f.want("root", "DeleteProject", "{'project':'nginx'}")
+	f.want("root", "GetRetention", "", "'file'", "'own'", "!nginx/**")
+	f.want("root", "GetRetention", "{'project':'nginx'}", "!@daily")
+	f.must(f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		hooks, _ := v.Webhooks().In("nginx")
+		mirrors, _ := v.Mirrors().In("nginx")
+		remote, _ := v.Remote("nginx/far")
+		if len(hooks) != 1 || len(mirrors) != 1 || mirrors[0].GetName() != "nginx/stays" || remote != nil {
+			t.Errorf("left: %v %v %v", hooks, mirrors, remote)
+		}
+		return nil
+	}))
+}
+
+func TestALaterProjectInheritsNoDeleteRuleOfSeveralProjects(t *testing.T) {
+	f := newTrashFixture(t)
+	f.want("root", "CreateProject", "{'project':'gone'}")
+	f.want("root", "SetRetention", setProjectRules("", 0, deleteAllRule("dev", "gone/**','pay/**"), deleteAllRule("wide", "gone/**','pay/**','hidden/**"),
+		"{'name':'audit','repositories':['gone/kept','pay/kept'],'tags':['*'],'keepAlways':true}"))
+	f.want("lead", "SetRetention", setProjectRules("pay", 1, deleteAllRule("dev", "pay/a")), "'revision':'2'")
+	f.want("root", "DeleteProject", "{'project':'gone'}")
+	f.want("root", "GetRetention", "", "!gone/**", "'dev'", "'dev-2'", "'wide'", "gone/kept")
+	f.want("lead", "SetRetention", setProjectRules("pay", 2), "aborted")
+}

@@ -67,6 +67,23 @@ func (ps Policies) Replace(project string, given *metav1.RetentionPolicy, rights
 	return next, nil
 }
 
+// WithoutProject returns the rules without the patterns in a deleted project, and the old values of the rules that this changes.
+// A rule with no other pattern is removed. A registry-wide rule that deletes nothing stays unchanged, so that deleting a project
+// cannot make it editable by the admins of another project.
+func WithoutProject(rules []*metav1.RetentionRule, project string) (next, changed []*metav1.RetentionRule) {
+	inside := func(pattern string) bool { return policy.InProject(project, pattern) }
+	for _, r := range rules {
+		if slices.ContainsFunc(r.GetRepositories(), inside) && (Project(r) != "" || r.DeleteAfter != nil || r.DeleteReplaced != nil) {
+			changed, r = append(changed, r), proto.CloneOf(r)
+			r.Repositories = slices.DeleteFunc(r.Repositories, inside)
+		}
+		if len(r.GetRepositories()) > 0 {
+			next = append(next, r)
+		}
+	}
+	return next, changed
+}
+
 // Scope returns the pattern of a project's repositories, or of all repositories if project is empty.
 func Scope(project string) string {
 	if project == "" {
