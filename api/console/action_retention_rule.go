@@ -203,9 +203,11 @@ func (c *Console) readRule(v *visit, form url.Values) (*rulePage, *metav1.Retent
 		return c.readRule(v, form)
 	}
 	selfService := slices.Sorted(slices.Values(current.GetSelfServiceRules())) // these stay, and could make the request too large
+	// A rule with the entered name is sent, so that the API reports the duplicate instead of overwriting that rule.
+	entered := retention.FullName(&metav1.RetentionRule{Name: strings.TrimSpace(form.Get("name")), Repositories: splitList(form.Get("patterns"))})
 	rest.Rules = slices.DeleteFunc(rest.Rules, func(r *metav1.RetentionRule) bool {
 		_, found := slices.BinarySearch(selfService, retention.FullName(r))
-		return found
+		return found && retention.FullName(r) != entered
 	})
 	return p, rest, nil
 }

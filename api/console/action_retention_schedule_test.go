@@ -48,3 +48,11 @@ func TestTeamsUseTheSameRuleNameWithoutConflicts(t *testing.T) {
 	d.submit(d.get("/ui/retention/rule?rule=dev&remove=1").form("save")).lists("dev")
 	d.submit(d.get("/ui/retention/rule?rule=dev&remove=1").form("save")).lists()
 }
+
+func TestNarrowingARegistryWideRuleDoesNotOverwriteAProjectsRule(t *testing.T) {
+	d := newActionFixture(t)
+	d.submit(d.previewRule("after", "", "newest", "6", "keep_only", "on").form("save"))
+	d.logIn("root")
+	d.submit(d.previewRule("patterns", "**").form("save"))
+	d.submit(d.get("/ui/retention/rule?rule=dev").form("preview", "patterns", "shop/**")).has("another rule has this name")
+}
