@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -115,8 +117,9 @@ func (a *app) writeRemoteCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res
 	}
 }
 
-// remotesNamed returns the remote with a full name or, if there is none, the only remote of a project that has the name.
-func remotesNamed(cmd *cobra.Command, all []*adminv1.Remote, name string) (found []*adminv1.Remote, err error) {
+// remotesNamed returns the remote with a full name or, if there is none, the only remote of a project that has the name. As on
+// the node, a name without a project selects no project's remote for an admin of **.
+func (a *app) remotesNamed(cmd *cobra.Command, all []*adminv1.Remote, name string) (found []*adminv1.Remote, err error) {
 	var names []string
 	for _, r := range all {
 		if r.GetName() == name {
@@ -125,6 +128,13 @@ func remotesNamed(cmd *cobra.Command, all []*adminv1.Remote, name string) (found
 		if strings.HasSuffix(r.GetName(), "/"+name) {
 			found, names = append(found, r), append(names, r.GetName())
 		}
+	}
+	if len(found) == 0 {
+		return nil, nil
+	}
+	res, err := call(cmd.Context(), a, accessService, accessClient.ListVerbs, &adminv1.ListVerbsRequest{Repositories: policy.Everything})
+	if err != nil || slices.Contains(res.GetVerbs(), "administer") {
+		return nil, err
 	}
 	if len(found) > 1 {
 		return nil, usageErrorf(cmd, "several projects have a remote %s: use the full name: %s", name, strings.Join(names, ", "))
@@ -143,7 +153,7 @@ func newRemoteDelete(a *app) *cobra.Command {
 				return err
 			}
 			// If the remote does not exist, there is no prompt: the node rejects the deletion.
-			if all.Remotes, err = remotesNamed(cmd, all.GetRemotes(), args[0]); err != nil {
+			if all.Remotes, err = a.remotesNamed(cmd, all.GetRemotes(), args[0]); err != nil {
 				return err
 			}
 			var preview strings.Builder

@@ -21,7 +21,7 @@ func newRemoteShow(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			found, err := remotesNamed(cmd, res.GetRemotes(), args[0])
+			found, err := a.remotesNamed(cmd, res.GetRemotes(), args[0])
 			if err != nil {
 				return err
 			}
