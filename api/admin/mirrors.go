@@ -78,6 +78,7 @@ func (v callerView) ownMirror(name string) (*metav1.Mirror, error) {
 }
 
 func (m mirrorService) UpdateMirror(ctx context.Context, req *adminv1.UpdateMirrorRequest) (*adminv1.UpdateMirrorResponse, error) {
+	remote := req.GetRule().GetRemote()
 	rule, err := m.completeRule(ctx, req.GetRule())
 	if err != nil {
 		return nil, err
@@ -85,9 +86,13 @@ func (m mirrorService) UpdateMirror(ctx context.Context, req *adminv1.UpdateMirr
 	update := &metav1.UpdateMirror{Name: req.GetName(), Rule: rule, RuleRevision: req.GetRuleRevision()}
 	c := &metav1.Command{Kind: &metav1.Command_UpdateMirror{UpdateMirror: update}}
 	if err := viewAsCaller(ctx, m.ledger, rule.GetRepositories(), func(v callerView) (err error) {
-		if update.Name, err = v.Mirrors().Resolve(v.rights, req.GetName()); err == nil {
-			_, err = v.try(ctx, c)
+		if update.Name, err = v.Mirrors().Resolve(v.rights, req.GetName()); err != nil {
+			return err
 		}
+		if old, _ := v.Mirrors().Own(v.rights, update.GetName()); old.GetRule().GetRemote() == remote { // try reports a missing mirror
+			rule.Remote = remote // an unchanged name must not select the project's remote of that name
+		}
+		_, err = v.try(ctx, c)
 		return err
 	}); err != nil {
 		return nil, err

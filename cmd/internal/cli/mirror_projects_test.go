@@ -60,3 +60,13 @@ func TestMirrorNamesMayOmitTheProject(t *testing.T) {
 		}
 	})
 }
+
+func TestMirrorUpdateDoesNotSwitchToTheProjectsRemoteOfTheSameName(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.do(`put_remote {remote {name: "standby" url: "https://standby.example.com"}}`)
+		w.do(`put_remote {remote {name: "team/standby" url: "https://other.example.com"}}`)
+		w.wantOutput("create team/dr team/** standby: --paused")
+		w.as = "ann"
+		w.wantFailure("update team/dr --tag v*", "not found")
+	})
+}
