@@ -219,7 +219,7 @@ func (r Retention) waiting(schedules []Schedule, visible func(project string) bo
 	return text
 }
 
-// Runs lists the last thousand retention runs, newest first.
+// Runs lists the last thousand registry-wide retention runs and the last thousand within projects, newest first.
 func (r Retention) Runs() ([]*metav1.Run, error) { return r.RunsIn(policy.Everything) }
 
 // RunsIn is like Runs, but omits the runs within projects that the patterns do not lie in.
@@ -233,7 +233,7 @@ func (r Retention) RunsIn(patterns ...string) ([]*metav1.Run, error) {
 		}
 	}
 	slices.SortFunc(out, func(a, b *metav1.Run) int { return cmp.Compare(b.GetBegun().GetIndex(), a.GetBegun().GetIndex()) })
-	return out[:min(len(out), runsKept)], r.v.err
+	return out[:min(len(out), 2*runsKept)], r.v.err
 }
 
 // Run returns a retention run, or nil if it is no longer stored.

@@ -114,3 +114,13 @@ func TestFrequentRunsOfOneProjectKeepTheHistoryOfOthers(t *testing.T) {
 		w.want("["+strings.Repeat("0 ", 100)+"0]", "")
 	})
 }
+
+func TestRunsOfManyProjectsDoNotHideARegistryWideRun(t *testing.T) {
+	withHarness(t, func(w *harness, _ Keeper) {
+		w.do(`begin_run {repositories: "**"}`)
+		for i := range 1000 {
+			w.do(`begin_run {repositories: "p%d/**"}`, i)
+		}
+		w.want("["+strings.Repeat("0 ", 1000)+"0]", "")
+	})
+}
