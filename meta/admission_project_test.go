@@ -215,3 +215,14 @@ func TestProjectPolicyNeedsVersion10AndSurvivesARestore(t *testing.T) {
 		t.Errorf("the restore has rolled the policy back to %v", own)
 	}
 }
+
+func TestRestoreOfABackupFromBeforeTheUpgradeEnforcesProjectRules(t *testing.T) {
+	l := newTimeline(t)
+	l.do(l.push("ann", "dev", "one"), `raise_version {version: 9}`)
+	l = l.back(`raise_version {version: 10}`, `set_project_policy {project: "a" policy {`+signedProd+`}}`)
+	v := l.View()
+	defer v.Close()
+	if !v.Gated(app, "prod") || !v.has(prefixKey(nil, rangeActivityBackfill)) {
+		t.Errorf("version %d does not enforce the project's rule, or skips a backfill", v.system.GetVersion())
+	}
+}

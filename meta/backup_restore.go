@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -238,6 +236,9 @@ func (r *restorer) copyNewestRanges() {
 			return r.err == nil
 		})
 	}
+	if newest.hasPrefix(prefixKey(nil, rangeProjectRules)) { // a lower version would not enforce them
+		r.version = versionOfSafeguards
+	}
 	r.rewriteTombstones(newest, m.rules)
 }
 
@@ -266,14 +267,16 @@ func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 
 // writeIdentity writes the new cluster's identity and first index. It is the last step.
 func (r *restorer) writeIdentity() {
-	row := proto.CloneOf(r.system)
+	row := r.withVersion(r.system, max(r.system.GetVersion(), r.version))
+	if r.system.GetVersion() < versionOfSafeguards && row.GetVersion() >= versionOfSafeguards {
+		r.put(prefixKey(nil, rangeActivityBackfill), &metav1.ActivityBackfill{Next: prefixKey(nil, rangeRepository)})
+	}
 	row.Restored = &metav1.Restored{
 		ClusterId: row.GetClusterId(), Epoch: row.GetEpoch(), Incarnation: row.GetIncarnation(),
 		Index: r.from, WallTime: r.wall, RestoredWallTime: r.to.WallTime, Paused: true,
 	}
 	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
 	row.Term, row.Leader, row.Uploads = r.term, "", 0
-	row.Version = max(row.GetVersion(), r.version)
 	if s := r.retentionState(); row.GetVersion() >= versionOfHistory {
 		row.Skipped += restoreTime
 		s.PullsLost = &metav1.Stamp{Index: r.index, ClusterTime: r.clock, WallTime: r.to.WallTime}

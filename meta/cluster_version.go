@@ -40,21 +40,26 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 				next, n.GetId(), clip(n.GetName()), clip(n.GetRelease()), n.GetMinVersion(), n.GetMaxVersion())
 		}
 	}
-	row := proto.CloneOf(t.system)
-	row.Version = next
-	if current < versionOfHistory && next >= versionOfHistory {
-		row.Unmetered = prefixKey(nil, rangeReference)
-	}
-	if current < versionOfConsole && next >= versionOfConsole {
-		row.Unordered = t.firstTag()
-	}
-	t.putSystem(row)
+	t.putSystem(t.withVersion(t.system, next))
 	if current < versionOfSafeguards && next >= versionOfSafeguards {
 		t.startActivityBackfill()
 	}
 	t.markPullsLost() // earlier versions did not count all pulls
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.system.GetClusterId()})
 	return nil, nil
+}
+
+// withVersion returns a copy of the system row with a version that is not lower, and with the start of its backfills.
+func (r *rows) withVersion(system *metav1.System, next uint32) *metav1.System {
+	row, current := proto.CloneOf(system), system.GetVersion()
+	row.Version = next
+	if current < versionOfHistory && next >= versionOfHistory {
+		row.Unmetered = prefixKey(nil, rangeReference)
+	}
+	if current < versionOfConsole && next >= versionOfConsole {
+		row.Unordered = r.firstTag()
+	}
+	return row
 }
 
 // raiseIncarnation starts a new incarnation of the cluster after a recovery. Members of the previous incarnation no
