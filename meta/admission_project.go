@@ -27,6 +27,10 @@ const (
 // maxChangesListed limits the signers and rules that the event of a policy change names.
 const maxChangesListed = 10
 
+// maxProjectPatterns limits the repository and tag patterns of all rules of a project. A pull by digest may compare each
+// with tagsAtPull tags.
+const maxProjectPatterns = 2000
+
 func maySetProjectPolicy(t accounts, c *metav1.SetProjectPolicy) error {
 	return t.may(policy.Administer, c.GetProject()+"/**")
 }
@@ -174,6 +178,9 @@ func CheckProjectPolicy(project string, p *metav1.VerdictPolicy) error {
 	if err := checkEntryName(project); err != nil {
 		return invalid(metav1.Noun_NOUN_NAME, "project: got %.80q, %v", project, err)
 	}
+	if n := countPatterns(p.GetRequirements()) + countPatterns(p.GetGates()); n > maxProjectPatterns {
+		return tooLarge(metav1.Noun_NOUN_VERDICT, "policy: the rules have %d repository and tag patterns, and at most %d are accepted in a project: combine them with *", n, maxProjectPatterns)
+	}
 	inProject := func(patterns []string) error {
 		if i := slices.IndexFunc(patterns, func(pattern string) bool { return policyProject(pattern) != project }); i >= 0 {
 			return fmt.Errorf("repositories: %.80q is not within the project: expected a pattern such as %s/**", patterns[i], project)
@@ -194,6 +201,13 @@ func CheckProjectPolicy(project string, p *metav1.VerdictPolicy) error {
 			}
 			return inProject(g.GetRepositories())
 		}))
+}
+
+func countPatterns[T admissionRule](rules []T) (n int) {
+	for _, r := range rules {
+		n += len(r.GetRepositories()) + len(r.GetTags())
+	}
+	return n
 }
 
 func (t *change) setProjectPolicy(c *metav1.SetProjectPolicy) (*metav1.Result, error) {

@@ -58,15 +58,13 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 	}
 	var p Pull
 	var failed []Ruling
+	projectBudget := maxFindingsRead
 	for _, rule := range rules {
 		matches := appliesToAnyTag(rule, tags)
 		if !matches && !cut {
 			continue
 		}
-		if ev.budget = findingsAtPull; rule.GetRefusePulls() {
-			ev.budget = maxFindingsRead
-		}
-		r := ev.ruling(rule, d)
+		r := ev.rulingAtPull(rule, d, &projectBudget)
 		if p.Evaluated = true; !matches {
 			r.Why += " (the rule applies because the image has too many tags or indexes to check)"
 		}
@@ -83,6 +81,21 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 		p.report(repository+"@"+d.String(), failed)
 	}
 	return p, v.err
+}
+
+// rulingAtPull evaluates one rule of a pull. The rules of a project that deny pulls share projectBudget, so that a project
+// admin cannot multiply the cost of a pull by adding rules.
+func (ev *evaluator) rulingAtPull(rule admissionRule, d Digest, projectBudget *int) Ruling {
+	switch {
+	case !rule.GetRefusePulls():
+		ev.budget = findingsAtPull
+	case policyProject(rule.GetName()) == "":
+		ev.budget = maxFindingsRead
+	default:
+		ev.budget = *projectBudget
+		defer func() { *projectBudget = ev.budget }()
+	}
+	return ev.ruling(rule, d)
 }
 
 // inheritedTags returns the tags of a manifest and of the indexes that contain it. cut is true if there may be more.

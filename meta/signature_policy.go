@@ -29,8 +29,11 @@ type signatureInfo struct {
 	// contents is the result of checkContents, valid once descended is set.
 	contents  Ruling
 	descended bool
-	// bySigner caches results by the signer's name.
-	bySigner map[string]signerResult
+	// bySigner and withIndexes cache the results of evaluateSigner and evaluateLineage by the signer's name.
+	bySigner, withIndexes map[string]signerResult
+	// anyRevocation is the result of searchRevocation, valid once searched is set.
+	anyRevocation *metav1.Revocation
+	searched      bool
 }
 
 // signerResult is whether one signer has validly signed one manifest.
@@ -43,7 +46,8 @@ type signerResult struct {
 func (ev *evaluator) signatureInfo(d Digest) *signatureInfo {
 	if ev.signatureInfos[d] == nil {
 		s := &signatureInfo{
-			digest: d, verdicts: []*metav1.Verdict{ev.verdict(ev.repository, d)}, bySigner: map[string]signerResult{}, revoked: ev.imageRevoked(d),
+			digest: d, verdicts: []*metav1.Verdict{ev.verdict(ev.repository, d)}, revoked: ev.imageRevoked(d),
+			bySigner: map[string]signerResult{}, withIndexes: map[string]signerResult{},
 		}
 		if ev.from != "" && ev.from != ev.repository {
 			s.verdicts = append(s.verdicts, ev.verdict(ev.from, d), ev.targetVerdict(ev.from, ev.repository, d))
@@ -154,6 +158,15 @@ func revocationReason(r *metav1.Revocation) string {
 // signedBy returns whether a signer has signed an image or an index that contains it.
 func (ev *evaluator) signedBy(s *metav1.Signer, d Digest) signerResult {
 	info := ev.signatureInfo(d)
+	result, ok := info.withIndexes[s.GetName()]
+	if !ok {
+		result = ev.evaluateLineage(s, info)
+		info.withIndexes[s.GetName()] = result
+	}
+	return result
+}
+
+func (ev *evaluator) evaluateLineage(s *metav1.Signer, info *signatureInfo) signerResult {
 	result := ev.signerResult(s, info)
 	if result.standing == Met || info.revoked != nil {
 		return result
@@ -295,6 +308,14 @@ func (ev *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale
 // findRevocation returns a revocation of an image, of an enclosing index, or of any current or former signature of them.
 // It returns nil if there is none.
 func (ev *evaluator) findRevocation(d Digest) *metav1.Revocation {
+	info := ev.signatureInfo(d)
+	if !info.searched {
+		info.anyRevocation, info.searched = ev.searchRevocation(d), true
+	}
+	return info.anyRevocation
+}
+
+func (ev *evaluator) searchRevocation(d Digest) *metav1.Revocation {
 	for _, each := range append([]Digest{d}, ev.enclosingIndexes(ev.signatureInfo(d))...) {
 		info := ev.signatureInfo(each)
 		if info.revoked != nil {
