@@ -1,6 +1,7 @@
 package examine
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -98,20 +99,25 @@ func (b *backlog) fail(i image) (warn bool) {
 type urgentImage struct {
 	image
 	failed time.Time
+	// turn is the number of older requests of the same project.
+	turn int
 }
 
-// orderUrgent returns the wanted images whose retry delay has passed. Images that have failed come last, the oldest
-// failure first.
+// orderUrgent returns the wanted images whose retry delay has passed. Projects take turns. Images that have failed come
+// last, the oldest failure first.
 func (b *backlog) orderUrgent(wanted []*metav1.Wanted) (all []urgentImage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	turns := map[string]int{}
 	for _, w := range wanted {
 		i := image{w.GetRepository(), meta.Digest(w.GetDigest()), w.GetProject()}
+		project := cmp.Or(i.target, meta.ProjectOf(i.repository))
 		if f := b.failing[i]; time.Since(f.at) >= min(f.delay, maxUrgentRetryDelay) {
-			all = append(all, urgentImage{i, f.at})
+			all = append(all, urgentImage{i, f.at, turns[project]})
 		}
+		turns[project]++
 	}
-	slices.SortStableFunc(all, func(x, y urgentImage) int { return x.failed.Compare(y.failed) })
+	slices.SortStableFunc(all, func(x, y urgentImage) int { return cmp.Or(x.failed.Compare(y.failed), cmp.Compare(x.turn, y.turn)) })
 	return all
 }
 

@@ -4,10 +4,10 @@
 // # Guarantees
 //
 //   - EXAMINE-1: An image that a tag update is waiting for is picked up within a second, independently of background work
-//     and of images that have failed before.
+//     and of images that have failed before. If all workers are busy, projects take turns.
 //   - EXAMINE-2: An image is verified again when a signature is added, is deleted or expires, and when the policy's
-//     signers change. A change of one project's policy causes work only in that project. A new leader, or one that has missed events, checks every manifest, so no work is lost in an
-//     election or a restore.
+//     signers change. A change of one project's policy causes work only in that project. A new leader, or one that has
+//     missed events, checks every manifest, so no work is lost in an election or a restore.
 //   - EXAMINE-3: If the blob store fails, no signature is recorded as missing or invalid, and the image is retried.
 //   - EXAMINE-4: Without signers, no events are consumed and nothing is written. An unsigned image gets a result only if
 //     a tag update asks for it.
@@ -41,6 +41,9 @@ import (
 // seconds.
 const verifyTimeout = 20 * time.Second
 
+// maxPreviews limits the calls of Examine that verify at the same time. Every project admin can cause them.
+const maxPreviews = 2
+
 // Config configures an Examiner. All fields except FetchLayers are required.
 type Config struct {
 	Ledger meta.Ledger
@@ -59,10 +62,12 @@ type Examiner struct {
 	backlog atomic.Pointer[backlog]
 
 	signers signerCache
+	// previews has an element for each call of Examine that is verifying.
+	previews chan struct{}
 }
 
 // New returns an Examiner. It starts no goroutines.
-func New(c Config) *Examiner { return &Examiner{cfg: c} }
+func New(c Config) *Examiner { return &Examiner{cfg: c, previews: make(chan struct{}, maxPreviews)} }
 
 // Figures holds the statistics of an Examiner.
 type Figures struct {
@@ -87,6 +92,12 @@ func (e *Examiner) Figures() Figures {
 func (e *Examiner) Examine(ctx context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
+	select {
+	case e.previews <- struct{}{}:
+		defer func() { <-e.previews }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for other previews: %w", ctx.Err())
+	}
 	var found *signature.Found
 	err := e.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		found, err = signature.Find(v, repository, d)

@@ -102,7 +102,7 @@ func (t *term) serveUrgent(ctx context.Context) error {
 	var inProgress sync.Map // keyed by image
 	serving.SetLimit(urgentWorkers)
 	retrying.SetLimit(retryWorkers)
-	for revision := uint64(math.MaxUint64); ctx.Err() == nil; pace.Wait(ctx, pollInterval) {
+	for revision := uint64(math.MaxUint64); ctx.Err() == nil; {
 		var policy *metav1.VerdictPolicy
 		var wanted []*metav1.Wanted
 		var signers bool
@@ -115,6 +115,7 @@ func (t *term) serveUrgent(ctx context.Context) error {
 			return err
 		})
 		if t.logError(ctx, err); err != nil {
+			pace.Wait(ctx, pollInterval)
 			continue
 		}
 		if !signers {
@@ -124,8 +125,13 @@ func (t *term) serveUrgent(ctx context.Context) error {
 			revision = policy.GetRevision()
 			t.todo.requestSweep(allRepositories)
 		}
-		t.todo.promoteDue(time.Now())
+		polled, skipped := time.Now(), false
+		t.todo.promoteDue(polled)
 		for _, i := range t.todo.orderUrgent(wanted) {
+			if i.failed.IsZero() && time.Since(polled) > pollInterval {
+				skipped = true // another project may have made a request meanwhile, so poll again
+				continue
+			}
 			if _, busy := inProgress.LoadOrStore(i.image, true); busy {
 				continue
 			}
@@ -139,6 +145,9 @@ func (t *term) serveUrgent(ctx context.Context) error {
 			} else if !retrying.TryGo(verify) {
 				inProgress.Delete(i.image)
 			}
+		}
+		if !skipped {
+			pace.Wait(ctx, pollInterval)
 		}
 	}
 	return errors.Join(serving.Wait(), retrying.Wait())

@@ -1,8 +1,17 @@
 package examine
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
 
 	st "github.com/pontoon-registry/pontoon/cluster/signtest"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -71,5 +80,46 @@ func TestPromotionRequestsTheSignersOfItsTarget(t *testing.T) {
 		w.wantResult("staging/app", image, "no row", allowed)
 		w.settle()
 		w.wantNoWrites()
+	})
+}
+
+func TestSlowProjectDoesNotHoldUpTheOthers(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.trust(w.key.Signer("k"))
+		w.hangs.Store(digest.FromBytes(st.Payload(w.Image("slow/app", "stuck"))))
+		for n := range 5 * urgentWorkers {
+			repository := fmt.Sprint("slow/app", n)
+			w.requestVerification(repository, w.signed(repository, "stuck"))
+		}
+		w.settle()
+		urgent := w.signed(app, "a")
+		w.requestVerification(app, urgent)
+		time.Sleep(verifyTimeout)
+		w.wantResult(app, urgent, "VALID", allowed)
+	})
+}
+
+func TestPreviewsTakeTurns(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		var reading atomic.Int32
+		var previews sync.WaitGroup
+		image, release := w.signed(app, "a"), make(chan struct{})
+		e := New(Config{Ledger: w.Solo, Open: func(ctx context.Context, b *metav1.Blob) (io.ReadCloser, error) {
+			reading.Add(1)
+			<-release
+			return w.Open(ctx, b)
+		}})
+		for range maxPreviews + 1 {
+			previews.Go(func() {
+				if _, err := e.Examine(w.t.Context(), app, st.Packed(image.Digest), nil); err != nil {
+					w.t.Error(err)
+				}
+			})
+		}
+		if synctest.Wait(); reading.Load() != maxPreviews {
+			w.t.Errorf("%d previews run at once", reading.Load())
+		}
+		close(release)
+		previews.Wait()
 	})
 }
