@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/cluster/census"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -46,6 +49,23 @@ func TestProjectAdminManagesOwnPolicy(t *testing.T) {
 		w.as = "root"
 		w.apply(registry, "nothing to change", "!team/signed")
 		w.wantOutput("list team/app", "team/signed unmet")
+	})
+}
+
+func TestCensusIncludesProjectRules(t *testing.T) {
+	withPolicyRig(t, func(w *policyRig) {
+		w.push("team/app:v1", "bare")
+		w.write("own.yml", projectPolicyFile+"gates:\n  - {name: sound, severity: high}\n")
+		w.wantOutput("policy apply $own.yml --project team --yes", "set as revision 1")
+		c := &census.Census{Ledger: w}
+		ctx, end := context.WithCancel(w.t.Context())
+		var leader sync.WaitGroup
+		defer leader.Wait()
+		defer end()
+		leader.Go(func() { _ = c.Lead(ctx) })
+		if time.Sleep(time.Minute); c.Figures() == nil || c.Figures().Unsigned != 1 || c.Figures().Unwatched != 1 {
+			w.t.Errorf("got %+v", c.Figures())
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
@@ -35,6 +36,17 @@ func TestExplainShowsOnlyTheAttachmentsOfItsRepository(t *testing.T) {
 			`"subject":{"mediaType":%q,"digest":%q,"size":1}}`, config, meta.MediaTypeImage, d)
 		w.send(http.MethodPut, "team/app/manifests/"+digest.FromString(referrer).String(), referrer)
 		w.wantOutput("explain team/app:v1", "the VEX document in "+digest.FromString(referrer).String()+" is not read yet")
+	})
+}
+
+// The command doctor reports each entry of ScanAdvice.
+func TestStatusNamesAProjectRuleWithoutAScanner(t *testing.T) {
+	withPolicyRig(t, func(w *policyRig) {
+		w.do(`set_project_policy {project: "team" policy {gates {name: "g" repositories: "team/**" severity: SEVERITY_HIGH}}}`)
+		status, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
+		if err != nil || !strings.Contains(fmt.Sprint(status.GetScanAdvice()), "gate team/g applies to repositories that have no scanner") {
+			w.t.Errorf("got %v, %v", status, err)
+		}
 	})
 }
 
