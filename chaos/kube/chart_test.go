@@ -202,6 +202,14 @@ func TestOnlyTheGeneratedUserBecomesAnAdministrator(t *testing.T) {
 	}
 }
 
+func TestANameThatNoServiceCanHaveIsRejected(t *testing.T) {
+	t.Parallel()
+	_, err := helm(t, "template", "1st", chart, bucket, "--kube-version=1.34.3")
+	must(t, unless(strings.Contains(fmt.Sprint(err), "must start with a letter"), "got %v", err))
+	_, err = helm(t, "template", "1st", chart, bucket, "--kube-version=1.34.3", "--set=fullnameOverride=first")
+	must(t, err)
+}
+
 func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
 	t.Parallel()
 	for arg, want := range map[string]string{

@@ -91,6 +91,11 @@
 {{/* Rejects incompatible values. values.schema.json validates names and types. */}}
 {{- define "pontoon.check" -}}
 {{- $v := .Values }}
+{{- /* The API server would reject the Services only after Helm has created the Secrets. Later versions can allow a digit. */}}
+{{- $fullname := include "pontoon.fullname" . }}
+{{- if and (regexMatch "^[0-9]" $fullname) (not .Release.IsUpgrade) (semverCompare "<1.36-0" .Capabilities.KubeVersion.Version) }}
+  {{- fail (printf "got the name %q, but the name of a Service must start with a letter: change the release name, or set fullnameOverride" $fullname) }}
+{{- end }}
 {{- if has (int $v.replicaCount) (list 1 2) }}
   {{- fail "replicaCount must be 3 or more, or 0 to stop all nodes: fewer than 3 tolerate no failure" }}
 {{- end }}
