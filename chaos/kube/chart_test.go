@@ -194,6 +194,9 @@ func TestOnlyTheGeneratedUserBecomesAnAdministrator(t *testing.T) {
 		"configData.auth=none":              false,
 		"configData.bootstrap.admins={ann}": false,
 		"secrets.htpasswdRef=a":             false,
+
+		"extraEnvVars[0].name=REGISTRY_AUTH,extraEnvVars[0].value=none": false,
+		"extraEnvVars[0].name=HTTPS_PROXY,extraEnvVars[0].value=proxy":  true,
 	} {
 		env := render(t, bucket, "--set="+values).set().Spec.Template.Spec.Containers[0].Env
 		if slices.Contains(env, core.EnvVar{Name: "REGISTRY_BOOTSTRAP_ADMINS", Value: "admin"}) != want {

@@ -67,7 +67,9 @@ env:
         fieldPath: metadata.name
   {{- /* A second rule enables registry tokens, which need TLS. Unlike config.yml, a variable is ignored by older images. */}}
   {{- $tls := or (eq (include "pontoon.scheme" .) "https") (hasPrefix "https://" ((($v.configData).http).host | default "")) }}
-  {{- if and (include "pontoon.generatedUsers" .) $tls (not (($v.configData).bootstrap).admins) }}
+  {{- /* These variables can turn off the login or TLS, or name other admins. A node with admins but no login does not start. */}}
+  {{- $overridden := regexMatch `"name":"REGISTRY_(AUTH|AUTH_NONE|HTTP_TLS|BOOTSTRAP_ADMINS)"` (toJson $v.extraEnvVars) }}
+  {{- if and (include "pontoon.generatedUsers" .) $tls (not $overridden) (not (($v.configData).bootstrap).admins) }}
   - name: REGISTRY_BOOTSTRAP_ADMINS
     value: admin
   {{- end }}
