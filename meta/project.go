@@ -93,14 +93,20 @@ func (a Access) ProjectExists(name string) bool {
 }
 
 // ProjectNameTaken reports whether only a registry-wide admin may create a project of this name, because the project exists
-// or has existed, because a setting refers to it, or because clients may already pull that name through a cache.
+// or has existed, or because a setting refers to it.
 func (a Access) ProjectNameTaken(name string) bool {
 	r := a.r
-	return name == defaultProject || a.ProjectExists(name) || r.has(nameKey(nil, rangeProjectStart, name)) || r.proxyAt("") != nil ||
+	return name == defaultProject || a.ProjectExists(name) || r.has(nameKey(nil, rangeProjectStart, name)) ||
 		r.hasProjectPolicy(name) || r.hasProjectAutomation(name) || r.hasPrefix(keysUnder(rangeLife, name)) || r.hasPrefix(keysUnder(rangeTombstone, name)) ||
 		slices.ContainsFunc(r.freezes(name), func(f *metav1.Freeze) bool { return policy.InProject(name, f.GetRepositories()) }) ||
-		slices.ContainsFunc(a.rules.Policy().GetRobots(), func(robot *metav1.Robot) bool { return policy.OnlyProject(robot.GetOwner()) == name })
+		slices.ContainsFunc(a.rules.Policy().GetRobots(), func(robot *metav1.Robot) bool {
+			return slices.ContainsFunc(robot.GetOwner(), func(pattern string) bool { return policy.InProject(name, pattern) })
+		})
 }
+
+// CachesAllNames reports whether a pull-through cache covers **. Only a registry-wide admin may then create a project: it could
+// not accept pushes, and its admins could replace the images that clients pull under its name with a cache of their own.
+func (a Access) CachesAllNames() bool { return a.r.proxyAt("") != nil }
 
 // ProjectStart returns the wall time before which the audit records of a name belong to an earlier project, or 0.
 func (a Access) ProjectStart(name string) int64 {
@@ -131,6 +137,9 @@ func (t *txn) createProject(c *metav1.CreateProject) (*metav1.Result, error) {
 	case isAdmin && t.rules.Project(name) != nil:
 		return nil, conflict(metav1.Noun_NOUN_PROJECT, "project %s: already exists: `pontoon project update %[1]s` changes it", name)
 	case isAdmin:
+	case t.access().CachesAllNames():
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT, "project %s: a pull-through cache covers all repositories (**), "+
+			"so no name is free and no new repository accepts pushes: ask a registry-wide admin to move the cache under a prefix", name)
 	case t.access().ProjectNameTaken(name):
 		return nil, ProjectNameError(name)
 	case t.rules.CountCreatedBy(subject) >= maxProjectsOfCreator:
@@ -159,15 +168,18 @@ func (t *txn) addProject(row *metav1.Project, admin string) error {
 }
 
 // createPersonalProject gives a user the first available name, or the first one that the user already administers.
+// A project that another user created does not count, because its creator can add any user as an admin, and keeps access.
 func (t *txn) createPersonalProject(c *metav1.CreatePersonalProject) (*metav1.Result, error) {
 	subject := c.GetSubject()
 	if !strings.HasPrefix(subject, policy.KindUser) || policy.CheckSubject(subject) != nil {
 		return nil, invalid(metav1.Noun_NOUN_PROJECT, "personal project: got %q, expected user:NAME", clip(subject))
 	}
-	if _, given := t.access().PersonalProject(subject); given {
+	if _, given := t.access().PersonalProject(subject); given || t.access().CachesAllNames() {
 		return nil, nil
 	}
-	own := func(name string) bool { return slices.Contains(t.rules.ProjectAdmins(name), subject) }
+	own := func(name string) bool {
+		return cmp.Or(t.rules.Project(name).GetCreator(), subject) == subject && slices.Contains(t.rules.ProjectAdmins(name), subject)
+	}
 	var name string
 	if i := slices.IndexFunc(c.GetNames(), func(name string) bool {
 		return policy.CheckProjectName(name) == nil && (own(name) || !t.access().ProjectNameTaken(name))

@@ -141,7 +141,8 @@ func (v callerView) identityToCheck(known accounts, req *adminv1.CheckAccessRequ
 		if v.rules().Robot(subject) == nil || v.isHiddenRobot(subject) {
 			subject = v.ownRobot(meta.ProjectOf(req.GetRepository()), subject)
 		}
-		id, err = v.simulateLogin(known, subject), cmp.Or(v.authorize(policy.Review, req.GetRepository()), checkSubject(subject))
+		id, err = v.simulateLogin(known, subject), cmp.Or(v.authorize(policy.Review, req.GetRepository()), checkSubject(subject),
+			v.checkMayKnowRobot(subject, meta.ProjectOf(req.GetRepository())))
 	}
 	if err == nil && req.GetFrom() != "" {
 		if v.isHiddenRobot(id.Subject) {

@@ -16,17 +16,28 @@ type reviewScope struct {
 	all bool
 	// patterns is sorted.
 	patterns []string
+	// projectStart, if set, is meta.Access.ProjectStart of an open View, whose revision of the policy is newest.
+	projectStart func(project string) int64
+	newest       uint64
 }
 
 func (v callerView) reviewScope() reviewScope {
 	secret, _ := v.Access().Secret(v.id.Subject, v.id.Secret) // an error only narrows the scope
 	patterns := filter(slices.Concat(v.rights.Patterns(policy.Review), secret.GetLimit().GetRepositories()),
 		func(p string) bool { return v.rights.Allows(policy.Review, p) })
-	return newReviewScope(patterns)
+	s := newReviewScope(patterns)
+	s.projectStart, s.newest = v.Access().ProjectStart, v.rules().Policy().GetRevision()
+	return s
 }
 
 func newReviewScope(patterns []string) reviewScope {
-	return reviewScope{slices.Contains(patterns, policy.Everything), slices.Sorted(slices.Values(distinct(patterns)))}
+	return reviewScope{all: slices.Contains(patterns, policy.Everything), patterns: slices.Sorted(slices.Values(distinct(patterns)))}
+}
+
+// isEarlierUse reports whether a pattern of an older revision refers to an earlier project of the same name.
+func (s reviewScope) isEarlierUse(p *metav1.Policy, pattern string) bool {
+	project, _, nested := strings.Cut(pattern, "/")
+	return nested && p.GetRevision() < s.newest && p.GetApplied().GetWallTime() < s.projectStart(project)
 }
 
 // overlaps reports whether a repository could match both the scope and one of the patterns.
@@ -78,7 +89,8 @@ func componentsOverlap(a, b string) bool {
 }
 
 // show returns a policy as it appears in a rules file, limited to the scope: the overlapping rules and protections, the
-// groups that they refer to, and the robots that belong to the scope. Patterns outside the scope are omitted.
+// groups that they refer to, and the robots that belong to the scope. Patterns outside the scope are omitted,
+// and so are the entries of an earlier project of the same name.
 func (s reviewScope) show(p *metav1.Policy) *metav1.Policy {
 	out := &metav1.Policy{
 		Revision: p.GetRevision(), Applied: p.GetApplied(), Groups: p.GetGroups(), Rules: p.GetRules(), Protections: withoutOwners(p.GetProtections()),
@@ -93,8 +105,9 @@ func (s reviewScope) show(p *metav1.Policy) *metav1.Policy {
 		return out
 	}
 	out.Applied = nil
-	out.Rules = filter(out.GetRules(), func(r *metav1.Rule) bool { return s.overlaps(r.GetRepositories()) })
-	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool { return s.overlaps(p.GetRepositories()) })
+	visible := func(pattern string) bool { return s.overlaps([]string{pattern}) && !s.isEarlierUse(p, pattern) }
+	out.Rules = filter(out.GetRules(), func(r *metav1.Rule) bool { return slices.ContainsFunc(r.GetRepositories(), visible) })
+	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool { return slices.ContainsFunc(p.GetRepositories(), visible) })
 	out.Rules, out.Protections = mapped(out.GetRules(), s.showRule), mapped(out.GetProtections(), s.showProtection)
 	rules, named := policy.Compile(p), slices.Sorted(slices.Values(principalsOf(out)))
 	out.Groups = filter(out.GetGroups(), func(g *metav1.Group) bool {
@@ -102,7 +115,7 @@ func (s reviewScope) show(p *metav1.Policy) *metav1.Policy {
 		return found
 	})
 	out.Robots = filter(out.GetRobots(), func(r *metav1.Robot) bool {
-		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(p string) bool { return !s.covers(p) })
+		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(pattern string) bool { return !s.covers(pattern) || s.isEarlierUse(p, pattern) })
 	})
 	return out
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -97,7 +98,8 @@ func (s *auditScope) includesRobot(subject string, index uint64) (bool, error) {
 	for _, at := range []uint64{index, index - 1} { // a removed robot is only in the previous revision
 		p, err := s.policyAt(at)
 		if robot, found := findByName(p.GetRobots(), name); found || err != nil {
-			return len(robot.GetOwner()) > 0 && s.rights.Allows(policy.Review, robot.GetOwner()...), err
+			earlier := slices.ContainsFunc(robot.GetOwner(), func(pattern string) bool { return s.reviewed.isEarlierUse(p, pattern) })
+			return len(robot.GetOwner()) > 0 && !earlier && s.rights.Allows(policy.Review, robot.GetOwner()...), err
 		}
 	}
 	return false, nil

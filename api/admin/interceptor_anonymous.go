@@ -47,6 +47,8 @@ func hideUsers(response any) error {
 			m.PushedBy = ""
 		case *adminv1.Referrer:
 			m.PushedBy = ""
+		case *adminv1.Project:
+			m.PersonalOf = ""
 		case *adminv1.Restored:
 			m.Refusal = redact.Users(m.GetRefusal())
 		case *adminv1.Verdict:

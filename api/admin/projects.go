@@ -100,9 +100,10 @@ func (s projectService) CreateProject(ctx context.Context, req *adminv1.CreatePr
 	change := projectChange{project: name, grants: true, dryRun: true, command: &metav1.Command{Kind: &metav1.Command_CreateProject{
 		CreateProject: &metav1.CreateProject{Project: name, Description: req.GetDescription(), Public: public, Creators: s.creators},
 	}}}
-	var isAdmin, existed bool
+	var isAdmin, existed, cached bool
 	change.inspect = func(v callerView, _ *meta.View) error {
 		isAdmin, existed = v.rights.Allows(policy.Administer, policy.Everything), v.Access().ProjectExists(name)
+		cached = v.Access().CachesAllNames()
 		return nil
 	}
 	if err := s.changeProject(ctx, change); err != nil {
@@ -119,6 +120,9 @@ func (s projectService) CreateProject(ctx context.Context, req *adminv1.CreatePr
 	out.Project, out.Warnings, err = s.read(ctx, name)
 	if existed {
 		out.Warnings = append(out.Warnings, "the name was already in use: its repositories, rules and settings are kept, and members get access to them")
+	}
+	if cached {
+		out.Warnings = append(out.Warnings, "a pull-through cache covers all repositories (**), so the project's new repositories do not accept pushes")
 	}
 	return out, err
 }

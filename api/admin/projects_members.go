@@ -58,8 +58,11 @@ func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMe
 			return meta.LastAdminError(name, c.GetSubject())
 		}
 		if c.GetRole() != "" {
-			warnings = append(known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name)...)
-		} else if left := allNames(slices.Collect(rules.For(v.simulateLogin(known, c.GetSubject()), nil).Rules(policy.ProjectPattern(name)))); len(left) > 0 {
+			holders, err := v.secretHolderWarnings(name, c.GetSubject())
+			warnings = slices.Concat(holders, known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name))
+			return err
+		}
+		if left := allNames(slices.Collect(rules.For(v.simulateLogin(known, c.GetSubject()), nil).Rules(policy.ProjectPattern(name)))); len(left) > 0 {
 			warnings = append(warnings, c.GetSubject()+" still has access through these rules: "+joinFirst(distinct(left)))
 		}
 		return nil
@@ -76,6 +79,25 @@ func (v callerView) ownRobot(project, principal string) string {
 		return own
 	}
 	return principal
+}
+
+// secretHolderWarnings reports the other users who gain access to a project through a robot from outside it. Any project's admin
+// can create a robot under a name that another admin expects to be a different robot's.
+func (v callerView) secretHolderWarnings(project, principal string) ([]string, error) {
+	robot := v.rules().Robot(principal)
+	if robot == nil || policy.OnlyProject(robot.GetOwner()) == project || !v.maySeeSecrets(principal) {
+		return nil, nil
+	}
+	known, err := readAccountsOf(v.Access(), nil, principal)
+	creators := known.trustAuthors(robot)
+	for _, s := range known.validSecrets(principal) {
+		creators = append(creators, s.GetCreated().GetActor())
+	}
+	others := distinct(without(creators, []string{v.id.Name}))
+	if len(others) == 0 {
+		return nil, err
+	}
+	return []string{principal + " does not belong to this project, and other users created its secrets or mappings: " + joinFirst(others)}, err
 }
 
 // memberWarnings reports a new member that matches nobody.

@@ -40,7 +40,8 @@ func NewPersonalProjects(c Config) *PersonalProjects {
 }
 
 // Ensure creates the personal project of an authenticated user, unless the user has been given one before. It reports whether
-// the user's permissions may have changed. It does nothing for other identities, or before command version 10.
+// the user's permissions may have changed. It does nothing for other identities, before command version 10, or while a
+// pull-through cache covers all repositories.
 func (p *PersonalProjects) Ensure(ctx context.Context, id policy.Identity) (changed bool, err error) {
 	user, isUser := strings.CutPrefix(id.Subject, policy.KindUser)
 	if !isUser {
@@ -48,7 +49,7 @@ func (p *PersonalProjects) Ensure(ctx context.Context, id policy.Identity) (chan
 	}
 	var names []string
 	err = p.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		if _, given := v.Access().PersonalProject(id.Subject); !given && v.Access().Projects() == nil {
+		if _, given := v.Access().PersonalProject(id.Subject); !given && v.Access().Projects() == nil && !v.Access().CachesAllNames() {
 			names = slices.DeleteFunc(personalNames(user), func(name string) bool { // leave a name to the user who is called exactly that
 				return name != user && (slices.Contains(p.users(), name) || v.Access().Account(policy.KindUser+name) != nil)
 			})

@@ -70,6 +70,17 @@ func (v callerView) resolveRobot(subject string) (string, error) {
 	return "", invalid(metav1.Noun_NOUN_SECRET, "robot %s: several projects have a robot of this name: use one of %s", name, joinFirst(choices))
 }
 
+// checkMayKnowRobot denies a question about the access of another project's robot to a project that does not name it. The
+// response would reveal whether the robot exists and whether it is disabled.
+func (v callerView) checkMayKnowRobot(subject, project string) error {
+	owner, _, ok := policy.ProjectRobot(subject)
+	if !ok || owner == project || v.rights.Allows(policy.Review, policy.ProjectPattern(owner)) || slices.Contains(v.rules().ProjectsNaming(subject), project) {
+		return nil
+	}
+	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+		"%s is not a member of project %s, and %s may not review the robots of %s", subject, project, v.id.Subject, owner)
+}
+
 // visibleRobots returns the subjects of the robots that a list selects, and possibly of robots that the caller may not see.
 func (v callerView) visibleRobots(req *adminv1.ListRobotsRequest) (subjects []string, err error) {
 	project := req.GetProject()
@@ -123,7 +134,8 @@ func scopedName[T interface {
 }](s reviewScope, e T, stored []T) string {
 	project := policy.OnlyProject(e.GetRepositories())
 	other, taken := findByName(stored, e.GetName())
-	_, renamed := findByName(stored, project+"/"+e.GetName())
+	own, _ := findByName(stored, project+"/"+e.GetName())
+	renamed := s.overlaps(own.GetRepositories()) // another project's admin can use such a name too
 	if s.all || project == "" || taken && s.overlaps(other.GetRepositories()) || !taken && !renamed {
 		return e.GetName()
 	}
