@@ -123,6 +123,8 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 			case exists, pattern == policy.Everything:
 			case repoPattern(pattern).name() != "" && meta.KindOf(repoPattern(pattern).checkNotProject(v)) == metav1.Kind_KIND_UNKNOWN:
 				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), repoPattern(pattern).notFoundError()))
+			case v.Access().ProjectExists(strings.SplitN(pattern, "/", 2)[0]):
+				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet", r.GetName(), pattern))
 			default:
 				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet; names do not include the host", r.GetName(), pattern))
 			}
