@@ -46,9 +46,6 @@ func code(words ...string) element {
 	return when(len(words) > 0 && words[0] != "", partOf("code", words))
 }
 
-// preformatted shows a block of text with its line breaks.
-func preformatted(text string) element { return partOf("preformatted", text) }
-
 // english shows a message from the server.
 func english(message string) element { return when(message != "", partOf("english", quotes(message))) }
 
@@ -118,11 +115,6 @@ func muted(e element) element                   { return when(e != nil, wrap("mu
 func paragraph(e element) element               { return when(e != nil, wrap("paragraph", "", e)) }
 func hint(e element) element                    { return when(e != nil, wrap("paragraph", "hint", e)) }
 func note(t tone, e element) element            { return when(e != nil, wrap("note", t, e)) }
-
-// copyable shows text with a label and a copy button.
-func copyable(label element, text string) element {
-	return withMarkup([]element{label}, func(l *language, drawn []any) (template.HTML, error) { return l.part("copy", append(drawn, text)) })
-}
 
 // warnings shows each message from the server in a note.
 func warnings(messages []string) element {

@@ -93,11 +93,11 @@ func scanNotes(status *adminv1.GetScanStatusResponse) []element {
 }
 
 func (l securityList) lists() ([]element, error) {
-	switch {
-	case l.show == showViolations:
+	switch l.show {
+	case showViolations:
 		res, err := l.violations(listRows)
 		return l.paged(violationTable(res.GetTags()), res), err
-	case l.show == showUnscanned:
+	case showUnscanned:
 		res, err := l.images()
 		return l.paged(unscannedTable(res.GetImages()), res), err
 	}
