@@ -14,7 +14,7 @@ import (
 )
 
 // Since version 10, a project has its own retention policy, state and runs, so that a change in one project neither reads nor
-// writes the rows of other projects. In this file, the empty project stands for the registry.
+// writes the rows of other projects. In this file, the empty project means the registry.
 
 // projectRunsKept limits the stored runs of one project.
 const projectRunsKept = 100

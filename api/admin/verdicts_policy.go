@@ -43,7 +43,7 @@ type policyChange interface {
 	GetPreview() bool
 }
 
-// policyScope returns the pattern of the repositories to which a project's policy applies. The project "" stands for the
+// policyScope returns the pattern of the repositories to which a project's policy applies. The project "" means the
 // registry-wide policy.
 func policyScope(project string) string { return strings.TrimPrefix(project+"/**", "/") }
 

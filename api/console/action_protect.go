@@ -67,7 +67,7 @@ func (c *Console) renderProtections(v *visit, form url.Values, cause error) erro
 	return v.renderAs(statusOfForm(p.Problem), "action_protect", p)
 }
 
-// protectionEdit returns the replacement of a protection. Nil stands for no protection, in both the argument and the result.
+// protectionEdit returns the replacement of a protection. Nil means no protection, in both the argument and the result.
 type protectionEdit func(*metav1.Protection) (*metav1.Protection, error)
 
 // editProtection replaces the named protection of a project, or of the access policy if project is empty. The update of the

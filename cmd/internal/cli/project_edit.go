@@ -82,7 +82,11 @@ func (a *app) writeProject(w io.Writer, p *adminv1.Project) {
 	line("created", a.formatTime(p.GetCreated()))
 	line("repositories", fmt.Sprint(p.GetRepositories()))
 	line("tags", fmt.Sprint(p.GetTags()))
-	line("size", units.Bytes(p.GetBytes()))
+	size := p.GetBytes()
+	if p.GetQuota() != nil { // as in the console, a layer that several repositories share counts once
+		size = p.GetQuota().GetUsed()
+	}
+	line("size", units.Bytes(size))
 	if q := p.GetQuota(); q.GetQuota().GetBytes() > 0 {
 		line("quota", units.Bytes(q.GetUsed())+" of "+units.Bytes(q.GetQuota().GetBytes()))
 	}
