@@ -94,7 +94,7 @@ func TestMeasureMemoryOfCopyingAndScrubbing(t *testing.T) {
 		}
 		harness.Must(t, pushes.Wait())
 		d.Stop(n)
-		d.Options.ExtraYAML, d.Options.Env = "replica:\n"+harness.NewDirectory(t).YAML(), []string{"GOGC=10"}
+		d.Options.ExtraYAML, n.Env = "replica:\n"+harness.NewDirectory(t).YAML(), append(n.Env, "GOGC=10")
 		d.Restart(n)
 		peakDuring := func(args ...string) (peak float64) {
 			done := make(chan error, 1)
