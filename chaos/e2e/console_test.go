@@ -27,7 +27,8 @@ func TestTheConsoleFollowsAClusterDownAndUp(t *testing.T) {
 		}
 	}
 	ann.WaitForPage(seen.URL()+"/ui/login", harness.LoginForm(harness.User("ann")), "Log out")
-	sees("Voters</dt><dd>3<", "1 more node can fail", " free</span>", "Owned by this cluster", "Storage as a table", "Pulls as a table", "There are no mirrors", "There are no webhooks")
+	sees("Voters</dt><dd>3<", "1 more node can fail", " free</span>", "Storage as a table", "Pulls as a table", "There are no mirrors", "There are no webhooks")
+	ann.WaitForPage(seen.URL()+"/ui/admin/gc", nil, "Owned by this cluster")
 
 	leader.Proc.Kill()
 	sees("cannot tolerate another node failure", "Voters</dt><dd>3<", "0 more nodes can fail", "Missing</span></dt>", "Pulls as a table")

@@ -16,7 +16,7 @@ import (
 func TestTheSampleDemoPrintsWorkingLoginsAndHasRealSignatures(t *testing.T) {
 	t.Parallel()
 	addr := harness.FreeAddr(t)
-	demo := harness.StartProcess(t, harness.LogDir(t), "demo", []string{"TMPDIR=" + t.TempDir()}, harness.Binary(t), "demo", "--sample", "--addr", addr)
+	demo := harness.StartProcess(t, harness.LogDir(t), "demo", nil, harness.Binary(t), "demo", "--sample", "--addr", addr)
 	defer func() { harness.Must(t, demo.Terminate(time.Minute)) }()
 	var printed string
 	harness.Eventually(t, 3*time.Minute, "the demo to print its commands", func() error {

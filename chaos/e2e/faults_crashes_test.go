@@ -264,9 +264,9 @@ func (b *faultCluster) makeNodeLag(t *testing.T, n *harness.Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, time.Minute, "the log to be compacted twice", func() error {
+	harness.Eventually(t, time.Minute, "the log to be compacted three times", func() error {
 		now, err := b.p.Status(t.Context())
-		if done := now.Points["log.delete.after"] - passed.Points["log.delete.after"]; err == nil && done < 2 {
+		if done := now.Points["log.delete.after"] - passed.Points["log.delete.after"]; err == nil && done < 3 { // the first may have begun before the kill
 			err = errors.Join(fmt.Errorf("%d times", done), b.tag(t.Context()))
 		}
 		return err
