@@ -81,6 +81,7 @@ func (p *protector) run(ctx context.Context) error {
 		p.cfg.Log.WarnContext(ctx, "another program deleted objects from the replica, and they were undeleted: find out who has its credentials",
 			"replica", p.cfg.Replica.Location, "objects", undeleted)
 	}
+	expectsSnapshot := p.snapshot.Folder != "" || position.Index > 0 && !p.sawBackups
 	snapshotErr := p.findSnapshot(ctx)
 	retention, err := versions.Retention(ctx)
 	if err == nil {
@@ -95,6 +96,9 @@ func (p *protector) run(ctx context.Context) error {
 	}
 	if undeleted > 0 { // The deletion may still be running.
 		interval = min(interval, time.Minute)
+	}
+	if expectsSnapshot && p.snapshot.Folder == "" { // A deletion may have begun during this pass, and isDue cannot detect it.
+		interval = min(interval, heartbeatInterval)
 	}
 	p.due, p.sawBackups = began.Add(interval), position.Index > 0
 	return nil

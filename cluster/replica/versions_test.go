@@ -81,6 +81,24 @@ func TestALockedLayerIsDeletedWhenItsLockEnds(t *testing.T) {
 	})
 }
 
+// A mass deletion that begins during a pass hides the snapshot whose disappearance would otherwise trigger the next pass.
+func TestAPassThatFindsNoSnapshotIsRepeatedOnce(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.useLocks(0)
+		c.lead()
+		c.stop()
+		c.node.cfg.KeepFor = compareInterval
+		p := &protector{term: &term{Replica: c.node, position: backup.CopyPosition{Index: 1}}}
+		for _, want := range []time.Duration{heartbeatInterval, compareInterval} {
+			check(t, p.run(t.Context()))
+			if got := time.Until(p.due); got != want {
+				t.Fatalf("the next pass is due in %v, want %v", got, want)
+			}
+			time.Sleep(want)
+		}
+	})
+}
+
 func TestLocksAreExtendedForTheCurrentStateAndDelayExpiry(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		store := c.useLocks(40 * time.Second)
