@@ -56,7 +56,7 @@ require (
 	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with line numbers for keys
 	golang.org/x/crypto v0.58.0 // bcrypt for htpasswd; the ACME client
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // make release: Mozilla's CA certificates for the image, identical on every machine. Update it before a release
-	golang.org/x/net v0.62.0 // HTTP/2 server settings
+	golang.org/x/net v0.62.0 // HTTP/2 server settings, and connection limits
 	golang.org/x/oauth2 v0.38.0 // OIDC login: the authorization code flow and the device flow
 	golang.org/x/sync v0.24.0 // errgroup, to wait for goroutines
 	golang.org/x/sys v0.49.0 // peer credentials of the Unix socket, file locks

@@ -15,11 +15,11 @@ import (
 const maxLoggedBytes = 1024
 
 // logRequest writes the access log line, with distribution's field names, and a warning if the request was slow. Health
-// checks are logged at debug level because load balancers send them every second.
+// checks are logged at debug level because load balancers send them every second, and so are the successful requests of agents.
 func (s *Server) logRequest(r *http.Request, res *response, total time.Duration) {
 	state, ctx := res.state, r.Context()
 	level := slog.LevelInfo
-	if state.route.handler == metrics.HandlerHealth {
+	if state.route.handler == metrics.HandlerHealth || state.route.handler == metrics.HandlerAgent && res.code() < http.StatusBadRequest {
 		level = slog.LevelDebug
 	}
 	if !s.cfg.AccessLogOff && s.cfg.Log.Enabled(ctx, level) {
@@ -31,7 +31,7 @@ func (s *Server) logRequest(r *http.Request, res *response, total time.Duration)
 		_ = s.cfg.Log.Handler().Handle(ctx, line) // a logging error cannot be logged
 	}
 	serverTime := state.serverTime(total)
-	if s.cfg.SlowRequest > 0 && serverTime >= s.cfg.SlowRequest {
+	if s.cfg.SlowRequest > 0 && serverTime >= s.cfg.SlowRequest && state.route.handler != metrics.HandlerAgent { // agents use long polls
 		s.cfg.Metrics.HTTP.SlowRequest(state.route.handler)
 		attrs := append(requestAttrs(nil, r, state),
 			slog.Int("http.response.status", res.code()), slog.String("duration", total.String()), slog.String("own", serverTime.String()))

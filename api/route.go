@@ -8,6 +8,9 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
+// AgentPathPrefix starts the paths of the API for agents.
+const AgentPathPrefix = "/pontoon.agent.v1."
+
 // route is the classification of a request path for metrics, logs and timeouts. Its fields are not validated; api/oci
 // does that. The handler is one of the metrics.Handler constants.
 type route struct {
@@ -28,6 +31,8 @@ func classify(path string) route {
 		return route{handler: metrics.HandlerToken}
 	case strings.HasPrefix(path, admin.PathPrefix):
 		return route{handler: metrics.HandlerMount}
+	case strings.HasPrefix(path, AgentPathPrefix):
+		return route{handler: metrics.HandlerAgent}
 	case path == consoleMount || strings.HasPrefix(path, consoleMount+"/"):
 		return route{handler: metrics.HandlerConsole}
 	case !ok || (rest != "" && rest[0] != '/'):
@@ -81,7 +86,7 @@ func cutLast(path string) (head, last string) {
 // layer, wait for work on a layer, return a tag list of any length, or follow a long admin operation.
 func (rt route) isLongRunning() bool {
 	switch rt.handler {
-	case metrics.HandlerBlob, metrics.HandlerUpload, metrics.HandlerChunk, metrics.HandlerMount, metrics.HandlerTags:
+	case metrics.HandlerBlob, metrics.HandlerUpload, metrics.HandlerChunk, metrics.HandlerMount, metrics.HandlerTags, metrics.HandlerAgent:
 		return true
 	}
 	return false

@@ -24,12 +24,13 @@ const (
 	HandlerMount     = "mount" // the admin API
 	HandlerToken     = "token"
 	HandlerConsole   = "console"
+	HandlerAgent     = "agent"
 	HandlerOther     = "other"
 )
 
 func handlers() []string {
 	return []string{HandlerBase, HandlerCatalog, HandlerTags, HandlerHistory, HandlerManifest, HandlerReferrers, HandlerBlob,
-		HandlerUpload, HandlerChunk, HandlerHealth, HandlerMount, HandlerToken, HandlerConsole, HandlerOther}
+		HandlerUpload, HandlerChunk, HandlerHealth, HandlerMount, HandlerToken, HandlerConsole, HandlerAgent, HandlerOther}
 }
 
 // HTTP holds the metrics of the HTTP server.

@@ -45,6 +45,14 @@ func (b storedBlob) source() (blobs.Source, error) {
 		"blob %s is in store %q, which this node does not have", b.digest, b.row.GetStore())
 }
 
+// agentURL returns the URL of the blob at the client's agent, or "". Agents can download only stored blobs, and only with a quorum.
+func (b storedBlob) agentURL() string {
+	if b.AgentRedirect == nil || b.openInFlight != nil || b.stale {
+		return ""
+	}
+	return b.AgentRedirect(b.r, b.digest.String(), b.row.GetSize())
+}
+
 // presign returns a presigned URL if redirects are enabled and the store supports them. Multi-range requests are not
 // redirected, because S3 responds to them with the whole object.
 func (b storedBlob) presign() (url string, ok bool) {

@@ -42,6 +42,11 @@ func (c *call) getBlob() error {
 		return nil
 	}
 	b := storedBlob{c, d, row}
+	if url := b.agentURL(); url != "" {
+		header.Set("Location", url)
+		header.Set("Cache-Control", "no-store")
+		return c.writeEmpty(http.StatusTemporaryRedirect)
+	}
 	if url, ok := b.presign(); ok {
 		header.Set("Location", url)
 		return c.writeEmpty(http.StatusTemporaryRedirect)

@@ -71,6 +71,9 @@ type Config struct {
 	Standby bool
 	// Redirect redirects blob GETs to presigned URLs, if the store supports them.
 	Redirect bool
+	// AgentRedirect returns the URL at which the sender of an authorized blob GET gets the layer from its host's agent, or "". It
+	// takes precedence over Redirect, and may be nil.
+	AgentRedirect func(r *http.Request, digest string, size int64) string
 	// RedirectLifetime is how long a presigned URL is valid. The default is 20 minutes. The maximum is 24 hours, because
 	// garbage collection must not delete an object while a URL for it is valid (GC-6).
 	RedirectLifetime time.Duration

@@ -103,7 +103,7 @@ func New(cfg Config) (*Cache, error) {
 		disk: disk{hook: cfg.Disk, log: cfg.Log, slots: make(chan struct{}, cfg.Fills+readSlots)},
 	}
 	c.entries, c.requests.seed, c.limit, c.maxFiles = map[string]*entry{}, maphash.MakeSeed(), cfg.Size, maxEntries
-	c.arrivals = map[*entry]string{}
+	c.arrivals, c.ignoreRequests = map[*entry]string{}, cfg.LRU
 	c.buffers.New = func() any { return new(block) }
 	return c, nil
 }
@@ -195,6 +195,14 @@ func isLostAtSource(ctx context.Context, layer blobs.Layer) bool {
 	defer cancel()
 	size, err := layer.Stat(ctx)
 	return errors.Is(err, blobs.ErrNotFound) || err == nil && size != layer.Size
+}
+
+// Has reports whether the cache has or is filling a layer, and whether its file is complete.
+func (c *Cache) Has(digest string) (admitted, complete bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[digest]
+	return e != nil, e != nil && e.isComplete()
 }
 
 // Figures returns the cache's current statistics.

@@ -16,6 +16,8 @@ type index struct {
 	// recent lists the entries, most recently used first.
 	recent   list.List
 	requests frequency
+	// ignoreRequests is Config.LRU.
+	ignoreRequests bool
 	// toRemove holds dropped entries whose files have yet to be removed.
 	toRemove []*entry
 	// used is the space of entries and toRemove, in bytes. unwritten is the part of it that fills have yet to write.
@@ -130,7 +132,7 @@ func (x *index) findVictims(l layout) (victims []*entry, ok bool) {
 		if isSmall && small <= 0 && bytes > 0 {
 			continue
 		}
-		if e.readers > 0 || !e.isComplete() && !e.paused || x.requests.estimate(e.digest) > popularity {
+		if e.readers > 0 || !e.isComplete() && !e.paused || !x.ignoreRequests && x.requests.estimate(e.digest) > popularity {
 			skipped++
 			continue
 		}

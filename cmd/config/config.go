@@ -47,6 +47,7 @@ type Config struct {
 	Stores     []OldStoreConfig
 	Cache      CacheConfig
 	Proxy      ProxyConfig
+	Agents     AgentsConfig
 	HTTP       HTTPConfig
 	Auth       AuthConfig
 	Access     AccessConfig

@@ -28,6 +28,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, storesKeys()...)
 	table = append(table, cacheKeys(c)...)
 	table = append(table, proxyKeys(c)...)
+	table = append(table, agentsKeys(&c.Agents)...)
 	table = append(table, httpKeys(c)...)
 	table = append(table, acmeKeys(c)...)
 	table = append(table, clusterKeys(c, h)...)

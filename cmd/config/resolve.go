@@ -149,6 +149,7 @@ func (c *Config) check(p *parser) {
 	c.checkMarkers(p)
 	c.checkStandby(p)
 	c.checkCache(p)
+	c.checkAgents(p)
 	c.checkProxy(p)
 	c.checkHTTP(p)
 	c.checkProxies(p)

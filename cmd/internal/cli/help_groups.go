@@ -15,7 +15,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Access control", "access user robot token audit credential-provider"},
 	{"Signatures and vulnerabilities", "policy signature vulnerability"},
 	{"Configuration as code", "apply export"},
-	{"Replication and integration", "remote mirror proxy webhook lock"},
+	{"Replication and integration", "remote mirror proxy agent webhook lock"},
 	{"Cluster administration", "status doctor cluster snapshot storage standby config certificate"},
 	{"Other", "version completion help"},
 }

@@ -56,7 +56,7 @@ func newRoot(a *app) *cobra.Command {
 		newAccess(a), newUser(a), newRobot(a), newToken(a), newAudit(a), newCredentialProvider(a),
 		newPolicy(a), newSignature(a), newVulnerability(a), newVerdict(a),
 		newApply(a), newExport(a),
-		newRemote(a), newMirror(a), newProxy(a), newWebhook(a), newLock(a),
+		newRemote(a), newMirror(a), newProxy(a), newAgent(a), newWebhook(a), newLock(a),
 		newStatus(a), newDoctor(a), newCluster(a), newSnapshot(a), newStorage(a), newStandby(a), newConfig(a), newCertificate(a), newVersion(a),
 	)
 	addTopics(root)

@@ -27,6 +27,9 @@ func (r *registry) openListeners(ctx context.Context) error {
 		c.TLS.Ordered = r.acme
 	}
 	c.Mounts = map[string]http.Handler{auth.TokenPath: r.auth, auth.LoginPath: r.auth}
+	if r.agents != nil {
+		c.Mounts[api.AgentPathPrefix] = r.agents
+	}
 	adminAPI, err := r.newAdminAPI(c.Mounts)
 	if err != nil {
 		return err

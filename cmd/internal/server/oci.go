@@ -24,6 +24,7 @@ func (r *registry) openOCI(context.Context) error {
 	if err := r.openProxy(&c); err != nil {
 		return err
 	}
+	r.openAgents(&c)
 	return r.openOCIHandlers(c)
 }
 
@@ -34,7 +35,7 @@ func (r *registry) openOCIHandlers(c oci.Config) (err error) {
 	}
 	c.Access, c.Limit = admin.Operator{Draining: r.draining}, nil
 	c.PullsIgnore = append(slices.Clone(c.PullsIgnore), "agent:"+importer.Agent) // an import's pulls never count
-	c.LocationBase, c.Redirect, c.PullsMarker = "", false, ""
+	c.LocationBase, c.Redirect, c.AgentRedirect, c.PullsMarker = "", false, nil, ""
 	c.RequestID = func(context.Context) string { return rand.Text() }
 	r.adminOCI, err = oci.New(c)
 	return err

@@ -29,6 +29,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/scan"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
+	"github.com/pontoon-registry/pontoon/cmd/internal/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/denials"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -62,6 +63,7 @@ type registry struct {
 
 	// Features.
 	acme      *acme.Keeper
+	agents    *agentapi.API // nil unless agents are enabled
 	audit     *audit.Trail
 	auth      *auth.Authenticator
 	backup    *backups

@@ -1,0 +1,93 @@
+package agentapi
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/tracker"
+	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
+)
+
+const (
+	// forwardTimeout limits a call to another node's tracker. After a failure, the node is skipped for forwardBackoff.
+	forwardTimeout = 2 * time.Second
+	forwardBackoff = 5 * time.Second
+)
+
+// trackers routes announcements to the tracker of their layer. All nodes compute the same order of nodes for a layer
+// (rendezvous hashing), and use the first that responds.
+type trackers struct {
+	agentv1.UnimplementedTrackerServiceServer
+	cfg   Config
+	local tracker.Tracker
+
+	mu sync.Mutex // guards failed
+	// failed maps nodes to the time of their last failure.
+	failed map[string]time.Time
+}
+
+func newTrackers(cfg Config) *trackers { return &trackers{cfg: cfg, failed: map[string]time.Time{}} }
+
+// RegisterTracker serves this node's tracker to the other nodes.
+func (a *API) RegisterTracker(registrar grpc.ServiceRegistrar) {
+	agentv1.RegisterTrackerServiceServer(registrar, a.trackers)
+}
+
+// Tracked returns the number of agents in this node's tracker, counting an agent once for each layer.
+func (a *API) Tracked() int { return a.trackers.local.Members() }
+
+// Track implements agentv1.TrackerServiceServer.
+func (t *trackers) Track(ctx context.Context, req *agentv1.TrackRequest) (*agentv1.TrackResponse, error) {
+	res, err := t.local.Track(ctx, req)
+	return &agentv1.TrackResponse{Response: res}, err
+}
+
+func (t *trackers) track(ctx context.Context, req *agentv1.TrackRequest) (*agentv1.AnnounceResponse, error) {
+	for _, node := range t.preferredNodes(req.GetDigest()) {
+		res, err := t.forward(ctx, node, req)
+		if err == nil || ctx.Err() != nil {
+			return res, err
+		}
+		t.mu.Lock()
+		_, known := t.failed[node]
+		t.failed[node] = time.Now()
+		t.mu.Unlock()
+		if !known {
+			t.cfg.Log.InfoContext(ctx, "a node's tracker is unavailable; using the next node", "node", node, "error", err)
+		}
+	}
+	return t.local.Track(ctx, req)
+}
+
+// preferredNodes returns the nodes that rank before this one for a layer and have not failed recently, in order.
+func (t *trackers) preferredNodes(digest string) []string {
+	compare := func(a, b string) int {
+		x, y := sha256.Sum256([]byte(a+" "+digest)), sha256.Sum256([]byte(b+" "+digest))
+		return bytes.Compare(x[:], y[:])
+	}
+	self, others := t.cfg.Nodes()
+	t.mu.Lock()
+	maps.DeleteFunc(t.failed, func(_ string, at time.Time) bool { return time.Since(at) > forwardBackoff })
+	nodes := slices.DeleteFunc(slices.Clone(others), func(node string) bool { return !t.failed[node].IsZero() || compare(node, self) > 0 })
+	t.mu.Unlock()
+	slices.SortFunc(nodes, compare)
+	return nodes
+}
+
+func (t *trackers) forward(ctx context.Context, node string, req *agentv1.TrackRequest) (*agentv1.AnnounceResponse, error) {
+	conn, err := t.cfg.Dial(node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	res, err := agentv1.NewTrackerServiceClient(conn).Track(ctx, req)
+	return res.GetResponse(), err
+}

@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api/logging"
+	"github.com/pontoon-registry/pontoon/blobs/cache"
+	"github.com/pontoon-registry/pontoon/cmd/internal/agent"
+	"github.com/pontoon-registry/pontoon/cmd/remote"
+	"github.com/pontoon-registry/pontoon/meta/units"
+)
+
+// agentOptions holds the flags of `pontoon agent`.
+type agentOptions struct {
+	robot, secretFile, dataDir, cacheSize, listen, peerListen, advertise, name, zone, logLevel string
+}
+
+func newAgent(a *app) *cobra.Command {
+	var o agentOptions
+	cmd := &cobra.Command{
+		Use: "agent --registry HOST[:PORT]", Short: "Run the agent that shares layers between hosts",
+		Long: "Run the agent of this host. The registry authorizes each pull and redirects containerd to the agent, which\n" +
+			"downloads large layers from other hosts. The nodes need the setting agents.enabled.",
+		Example: "  pontoon agent --registry registry.example.com --secret-file /etc/pontoon/agent.secret",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if a.registry.Registry == "" {
+				return usageErrorf(cmd, "--registry is missing, expected HOST[:PORT]")
+			}
+			return a.withQueuedOutput(func() error { return a.runAgent(cmd.Context(), o) })
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.robot, "robot", "agent", "`NAME` of the robot account to log in with")
+	f.StringVar(&o.secretFile, "secret-file", "", "`FILE` with the robot's secret or an ID token; read at each login")
+	f.StringVar(&o.dataDir, "data-dir", "/var/lib/pontoon-agent", "`FOLDER` for the agent's key and cache")
+	f.StringVar(&o.cacheSize, "cache-size", "20GiB", "maximum `SIZE` of the cache; layers above half of it are relayed but not kept")
+	f.StringVar(&o.listen, "listen", "127.0.0.1:5002", "loopback `ADDRESS` for containerd")
+	f.StringVar(&o.peerListen, "peer-listen", ":5003", "`ADDRESS` for other agents")
+	f.StringVar(&o.advertise, "advertise", "", "`IP[:PORT]` at which other agents reach this one (default: this host's address on the route to the registry)")
+	f.StringVar(&o.name, "name", "", "name of this host (default: its host name)")
+	f.StringVar(&o.zone, "zone", "", "zone of this host; peers in the same zone are preferred")
+	f.StringVar(&o.logLevel, "log-level", "info", "error, warn, info or debug")
+	return cmd
+}
+
+func (a *app) runAgent(ctx context.Context, o agentOptions) error {
+	size, ok := units.ParseBytes(o.cacheSize)
+	if !ok {
+		return &usageError{text: fmt.Sprintf("--cache-size: got %q, expected a size such as 20GiB", o.cacheSize)}
+	}
+	if local, err := netip.ParseAddrPort(o.listen); err != nil || !local.Addr().IsLoopback() {
+		return &usageError{text: fmt.Sprintf("--listen: got %q, expected a loopback address such as 127.0.0.1:5002", o.listen)}
+	}
+	log, err := logging.New(a.err, logging.Config{Level: o.logLevel})
+	if err != nil {
+		return err
+	}
+	client, err := remote.Reach(ctx, a.registry)
+	if err != nil {
+		return err
+	}
+	transport := client.Transport(4)
+	defer transport.CloseIdleConnections()
+	c := agent.Config{
+		Registry: client.URL(), Transport: transport, Robot: o.robot, Login: o.readSecret, Name: o.name, Zone: o.zone, Log: log,
+		Cache: cache.Config{Dir: filepath.Join(o.dataDir, "cache"), Size: size, Keep: 1 << 30},
+	}
+	if c.Name == "" {
+		if c.Name, err = os.Hostname(); err != nil {
+			return fmt.Errorf("find the host name: %w: set --name", err)
+		}
+	}
+	if err := os.MkdirAll(o.dataDir, 0o700); err != nil {
+		return fmt.Errorf("create --data-dir: %w", err)
+	}
+	if c.Key, err = agent.LoadKey(filepath.Join(o.dataDir, "agent.key")); err != nil {
+		return err
+	}
+	local, err := new(net.ListenConfig).Listen(ctx, "tcp", o.listen)
+	if err != nil {
+		return fmt.Errorf("--listen: %w", err)
+	}
+	defer local.Close()
+	peers, err := new(net.ListenConfig).Listen(ctx, "tcp", o.peerListen)
+	if err != nil {
+		return fmt.Errorf("--peer-listen: %w", err)
+	}
+	defer peers.Close()
+	if c.Address, err = advertisedAddress(ctx, o.advertise, peers.Addr(), c.Registry); err != nil {
+		return err
+	}
+	running, err := agent.New(c)
+	if err != nil {
+		return err
+	}
+	return running.Run(ctx, local, peers)
+}
+
+func (o agentOptions) readSecret() (string, error) {
+	if o.secretFile == "" {
+		return "", nil
+	}
+	text, err := os.ReadFile(o.secretFile)
+	if err != nil {
+		return "", fmt.Errorf("read --secret-file: %w", err)
+	}
+	return strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")), nil
+}
+
+// advertisedAddress returns the address at which peers reach the listener bound.
+func advertisedAddress(ctx context.Context, given string, bound net.Addr, registry string) (string, error) {
+	listening, err := netip.ParseAddrPort(bound.String())
+	if err != nil {
+		return "", err
+	}
+	if address, err := netip.ParseAddrPort(given); err == nil {
+		return address.String(), nil
+	}
+	if ip, err := netip.ParseAddr(given); err == nil {
+		return netip.AddrPortFrom(ip, listening.Port()).String(), nil
+	}
+	if given != "" {
+		return "", &usageError{text: fmt.Sprintf("--advertise: got %q, expected an IP address with an optional port", given)}
+	}
+	if !listening.Addr().IsUnspecified() {
+		return listening.String(), nil
+	}
+	u, err := url.Parse(registry)
+	if err != nil {
+		return "", err
+	}
+	route, err := new(net.Dialer).DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), "443")) // sends nothing
+	if err != nil {
+		return "", fmt.Errorf("find this host's address: %w: set --advertise", err)
+	}
+	from, err := netip.ParseAddrPort(route.LocalAddr().String())
+	return netip.AddrPortFrom(from.Addr(), listening.Port()).String(), errors.Join(err, route.Close())
+}

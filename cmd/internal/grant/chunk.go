@@ -1,0 +1,80 @@
+package grant
+
+import (
+	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"math/bits"
+)
+
+// A layer is transferred as two stripes: its even chunks and its odd chunks. The response for a stripe is a sequence of frames:
+//
+//	MarkChunk │ the chunk's bytes │ a node's signature of the layer, the index and the bytes
+//	MarkWaiting
+//
+// Peers relay frames unchanged, so each chunk can be verified on arrival, whichever peer sent it. Agents and nodes of different
+// releases exchange frames, so this format and the chunk sizes must not change.
+const (
+	// Stripes is the number of stripes. Chunk i belongs to stripe i % Stripes.
+	Stripes = 2
+	// MarkWaiting is the frame that a peer sends while it waits for the next chunk itself.
+	MarkWaiting byte = 0
+	// MarkChunk starts the frame of a chunk.
+	MarkChunk byte = 1
+	// SignatureSize is the length of a chunk's signature.
+	SignatureSize = ed25519.SignatureSize
+
+	// Each hop delays a layer by one chunk, so small layers have small chunks.
+	minChunk, maxChunk = 32 << 10, 512 << 10
+	targetChunks       = 256
+)
+
+// Layer identifies a layer and defines its chunks.
+type Layer struct {
+	Digest string
+	Size   int64
+}
+
+// ChunkSize returns the size of every chunk except the last. It is a power of two.
+func (l Layer) ChunkSize() int64 {
+	return 1 << (bits.Len64(uint64(min(max(l.Size/targetChunks, minChunk), maxChunk))) - 1)
+}
+
+// Chunks returns the number of chunks.
+func (l Layer) Chunks() int64 { return (l.Size + l.ChunkSize() - 1) / l.ChunkSize() }
+
+// Frame is the transfer format of one chunk.
+type Frame []byte
+
+// NewFrame returns the frame of chunk i, with its data and signature yet to be filled in.
+func (l Layer) NewFrame(i int64) Frame {
+	f := make(Frame, 1+min(l.ChunkSize(), l.Size-i*l.ChunkSize())+SignatureSize)
+	f[0] = MarkChunk
+	return f
+}
+
+// Data returns the chunk's bytes.
+func (f Frame) Data() []byte { return f[1 : len(f)-SignatureSize] }
+
+// Signature returns the chunk's signature.
+func (f Frame) Signature() []byte { return f[len(f)-SignatureSize:] }
+
+func (l Layer) message(i int64, f Frame) []byte {
+	sum := sha256.Sum256(f.Data())
+	content := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(sum[:], uint64(l.Size)), uint64(i))
+	return Kind("chunk").message(append(content, l.Digest...))
+}
+
+// SignChunk fills in the signature of chunk i.
+func (s *Signer) SignChunk(l Layer, i int64, f Frame) {
+	copy(f.Signature(), ed25519.Sign(s.keys().private, l.message(i, f)))
+}
+
+// VerifyChunk returns an error that wraps ErrSignature unless f is chunk i of the layer.
+func (k Keys) VerifyChunk(l Layer, i int64, f Frame) error {
+	if !k.signed(l.message(i, f), f.Signature()) {
+		return fmt.Errorf("verify chunk %d: %w", i, ErrSignature)
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+
+	"google.golang.org/grpc"
+
+	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/cmd/internal/agentapi"
+	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// openAgents creates the API for agents if they are enabled, and adds its redirects to ociConfig.
+func (r *registry) openAgents(ociConfig *oci.Config) {
+	if !r.cfg.Agents.Enabled {
+		return
+	}
+	c := agentapi.Config{
+		Signer: grant.NewSigner(r.grantSecrets), MinSize: r.cfg.Agents.MinSize, Enroll: r.cfg.Agents.Enroll,
+		OpenLayer: r.openLayerForAgent, Sent: r.metrics.Sent, Log: r.log,
+		Nodes: func() (string, []string) { return r.node.ID(), livePeers(r.node) },
+	}
+	if r.cfg.Auth.Login() {
+		c.Login = func(req *http.Request) (policy.Identity, error) { return r.auth.Authorize(req) }
+	}
+	host := r.node.Transport()
+	if host != nil {
+		c.Dial = func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) }
+	}
+	if r.agents = agentapi.New(c); host != nil {
+		r.agents.RegisterTracker(host.Registrar())
+	}
+	ociConfig.AgentRedirect = r.agents.Redirect
+}
+
+// grantSecrets returns one key for each cluster secret.
+func (r *registry) grantSecrets() (secrets [][]byte) {
+	for _, k := range r.trust.TokenKeys() {
+		secrets = append(secrets, k.Key)
+	}
+	return secrets
+}
+
+// openLayerForAgent reads a layer from offset to its end, through the node's cache.
+func (r *registry) openLayerForAgent(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+	layer, err := CacheLayers{Ledger: r.ledger, Store: r.clientStore, StoreName: r.store.name, Other: importedStores{r}.Source}.find(ctx, digest)
+	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+		return nil, fmt.Errorf("%w: %w", blobs.ErrNotFound, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r.cache.Open(ctx, layer, offset, layer.Size-offset)
+}
