@@ -205,6 +205,13 @@ func (c *Cache) Has(digest string) (admitted, complete bool) {
 	return e != nil, e != nil && e.isComplete()
 }
 
+// Loaded reports whether Run has read the directory. Until then, the cache admits no layers.
+func (c *Cache) Loaded() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.loaded
+}
+
 // Figures returns the cache's current statistics.
 func (c *Cache) Figures() Figures {
 	_, fills := c.disk.usable()

@@ -53,6 +53,7 @@ const (
 	sendTimeout = 10 * time.Second
 	// diskCheckInterval is how often the cache learns the free disk space.
 	diskCheckInterval = 5 * time.Second
+	cacheLoadTimeout  = 10 * time.Second
 )
 
 // Config configures an Agent. All fields are required unless noted.
@@ -129,7 +130,7 @@ func (a *Agent) Run(ctx context.Context, local, peers net.Listener) error {
 	var errs [3]error
 	a.locked(func() { a.running = true })
 	group.Go(func() { errs[0] = a.cache.Run(ctx) })
-	group.Go(func() { a.stayEnrolled(ctx) })
+	group.Go(func() { a.awaitCache(ctx); a.stayEnrolled(ctx) })
 	group.Go(func() { defer cancel(); errs[1] = a.serve(ctx, local, nil, a.localHandler()) })
 	group.Go(func() { defer cancel(); errs[2] = a.serve(ctx, peers, a.serverTLS(), a.peerHandler()) })
 	tick := time.NewTicker(diskCheckInterval)
@@ -167,6 +168,14 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, conf *tls.Config, han
 		return fmt.Errorf("serve on %s: %w", l.Addr(), err)
 	}
 	return nil
+}
+
+// awaitCache waits until the cache knows its layers, so that they are not downloaded again. A failed disk delays the start only
+// briefly.
+func (a *Agent) awaitCache(ctx context.Context) {
+	for began := time.Now(); !a.cache.Loaded() && time.Since(began) < cacheLoadTimeout && ctx.Err() == nil; {
+		sleep(ctx, 10*time.Millisecond, nil)
+	}
 }
 
 // maintain lets the cache yield disk space, and stops relaying old layers.

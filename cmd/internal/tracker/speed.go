@@ -14,6 +14,8 @@ const (
 	slowReports = 2
 	// At most one member in slowShare is marked as slow, because the others must send their share.
 	slowShare = 8
+	// minSamples is the number of members from which the median is meaningful.
+	minSamples = 5
 )
 
 // updateMedianSpeed computes the median of the members' slower stripes. The faster stripe may have been read from a full buffer.
@@ -25,7 +27,7 @@ func (s *swarm) updateMedianSpeed() {
 		}
 	}
 	s.medianSpeed = 0
-	if slices.Sort(speeds); len(speeds) > 0 {
+	if slices.Sort(speeds); len(speeds) >= minSamples {
 		s.medianSpeed = speeds[len(speeds)/2]
 	}
 }

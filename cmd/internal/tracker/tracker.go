@@ -15,7 +15,7 @@
 //
 //   - Reports are not verified. An enrolled agent that lies can send other agents to the registry.
 //   - A new tracker does not know the agents that completed the layer earlier.
-//   - A slow peer is recognized only if most agents of the layer are faster.
+//   - A slow peer is recognized only if the layer has at least five agents, and most of them are faster.
 package tracker
 
 import (
