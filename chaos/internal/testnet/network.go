@@ -101,6 +101,12 @@ func (s *Network) Add(name string, last int, program string) (runs string) {
 	s.t.Helper()
 	s.Plug(name)
 	s.SetAddr(name, last)
+	return s.writeLauncher(name, program)
+}
+
+// writeLauncher returns the path of a new script that runs the program in a namespace.
+func (s *Network) writeLauncher(name, program string) (runs string) {
+	s.t.Helper()
 	runs = filepath.Join(s.dir, name)
 	script := fmt.Sprintf("#!/bin/sh\nexec %s netns exec %s %s \"$@\"\n", harness.RequireProgram(s.t, "ip"), s.Prefix+name, program)
 	if err := os.WriteFile(runs, []byte(script), 0o755); err != nil {
