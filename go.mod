@@ -49,6 +49,7 @@ require (
 	github.com/sony/gobreaker/v2 v2.4.0 // the circuit breaker for the object store: small, no dependencies, supports two-step calls
 	github.com/spf13/cobra v1.10.2 // the command line: help, completion and POSIX flags
 	github.com/spf13/pflag v1.0.10 // cobra's flags, for flag aliases
+	github.com/spiffe/go-spiffe/v2 v2.8.1 // SPIFFE IDs, bundles and X.509-SVIDs; the version is the one that grpc requires
 	github.com/veraison/go-cose v1.3.0 // Notation signatures: limits the keys in a COSE envelope before Notation's library uses them
 	github.com/yuin/goldmark v1.8.8 // READMEs in the console: CommonMark and tables, without dependencies, with replaceable parsers for our limits
 	go.etcd.io/bbolt v1.5.0 // options for the Raft log file
