@@ -17,8 +17,8 @@ import (
 
 // caller is the identity of a request's sender. After a failed login, it is the identity that the sender claimed.
 type caller struct {
-	name, subject, method, credential, rule string
-	failed, inSession                       bool
+	name, subject, method, credential, rule, workload string
+	failed, inSession                                 bool
 }
 
 // NoteIdentity records the authenticated identity of a request for the access log and the audit log. It does nothing if
@@ -42,7 +42,7 @@ func NoteError(ctx context.Context, err error) {
 
 func noteCaller(ctx context.Context, id policy.Identity, failed bool) {
 	if state := requestStateOf(ctx); state != nil {
-		state.caller.Store(&caller{id.Name, id.Subject, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, failed, id.Session != ""})
+		state.caller.Store(&caller{id.Name, id.Subject, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, id.Workload, failed, id.Session != ""})
 	}
 }
 
@@ -71,7 +71,7 @@ func (s *Server) audit(r *http.Request, res *response) {
 	newRecord := func(action, outcome string) *auditv1.Record {
 		return &auditv1.Record{
 			Action: action, Outcome: outcome, User: sender.name, Method: sender.method, Credential: sender.credential,
-			Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: state.id,
+			Ip: r.RemoteAddr, UserAgent: r.UserAgent(), RequestId: state.id, Subject: sender.workload,
 		}
 	}
 	// A password can be presented on any route. The login behind a token or session was recorded when that was issued.

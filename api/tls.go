@@ -30,6 +30,9 @@ type TLSConfig struct {
 	// ClientAuth is require-and-verify-client-cert or verify-client-cert-if-given. The former is the default if ClientCAs
 	// is set.
 	ClientAuth string
+	// LoginCAs, if set, returns the CAs whose client certificates can log in. Unless ClientCAs is set, the listener then asks
+	// clients for such a certificate, but neither requires nor verifies it: the handler must.
+	LoginCAs func() *x509.CertPool
 	// MinVersion is tls1.2 or tls1.3 (minimumtls). The default is tls1.2.
 	MinVersion string
 	// CipherSuites lists cipher suites by their Go names (ciphersuites). Suites that are known to be insecure are
@@ -113,6 +116,17 @@ func (c TLSConfig) clientAuth() tls.ClientAuthType {
 		return tls.VerifyClientCertIfGiven
 	}
 	return tls.RequireAndVerifyClientCert
+}
+
+// withLoginCAs returns conf, changed to ask for a certificate from LoginCAs. Naming the CAs keeps clients from sending
+// unrelated certificates, and browsers from prompting for them.
+func (c TLSConfig) withLoginCAs(conf *tls.Config) *tls.Config {
+	if c.LoginCAs == nil || len(c.ClientCAs) > 0 {
+		return conf
+	}
+	conf = conf.Clone()
+	conf.ClientAuth, conf.ClientCAs = tls.RequestClientCert, c.LoginCAs()
+	return conf
 }
 
 // protocols returns the ALPN protocols in order of preference.

@@ -39,7 +39,7 @@ func (r *tlsReloader) listenerConfig(adjust func(*tls.ClientHelloInfo, *tls.Conf
 			if r.cfg.isChallenge(hello) {
 				return r.cfg.challengeConfig(hello)
 			}
-			return adjust(hello, r.current.Load()), nil
+			return adjust(hello, r.cfg.withLoginCAs(r.current.Load())), nil
 		},
 	}
 }

@@ -30,10 +30,12 @@ type login struct {
 	stale bool
 	// recorded is true if the login's secret or htpasswd line has a row in the metadata, or should get one.
 	recorded bool
-	// personID is the provider's ID of the verified person. idToken is a verified ID token, and typedName the user name
-	// sent with it.
+	// personID is the provider's ID of the verified person. idToken is a verified ID token or client certificate, and
+	// typedName the user name sent with a token.
 	personID, typedName string
 	idToken             *IDToken
+	// certificateExpires is the expiry of the client certificate behind the login or its token, and zero if there is none.
+	certificateExpires time.Time
 	// needsNewToken is true if the client can fix the error by fetching another token.
 	needsNewToken bool
 }

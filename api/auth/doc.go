@@ -8,6 +8,7 @@
 //   - token*.go: registry tokens, which are issued at TokenPath, and the tokens of an external token server.
 //   - directory*.go: LDAP users.
 //   - oidc*.go: ID tokens, and their exchange for a secret at LoginPath.
+//   - certificates.go: TLS client certificates, including X.509-SVIDs.
 //   - scanners.go: scanner tokens, which are valid for one image.
 //   - console*.go: browser sessions and their cookies.
 //
@@ -49,6 +50,9 @@
 //   - AUTH-16: The cluster limits the failed binds of each LDAP entry, so that guesses do not lock the account in
 //     the directory. At the limit, password logins of that entry are rejected with KIND_QUOTA. The metadata stores eight
 //     bits of a keyed hash of each counted password.
+//   - AUTH-17: A client certificate logs in only at TokenPath, and only without a password, because browsers and clients
+//     present it unasked. It is verified for each such request. Its registry token is rejected as soon as the certificate
+//     expires. No header can take the place of a certificate.
 //
 // # Non-guarantees
 //

@@ -50,7 +50,7 @@ func (a *Authenticator) loggableIdentity(l *login) policy.Identity {
 			return nil
 		})
 	}
-	id := policy.Identity{Method: l.Method}
+	id := policy.Identity{Method: l.Method, Workload: l.Workload}
 	if exists {
 		id.Name, id.Subject = name, l.Subject
 	}

@@ -26,7 +26,7 @@ func (a *Authenticator) byIDToken(r *http.Request, user, token, accessToken stri
 		a.countLogin(resultOf(err))
 		return unverifiedLogin(methodWorkload), err
 	}
-	return &login{idToken: idToken, typedName: user, Identity: policy.Identity{Method: methodWorkload}}, nil
+	return &login{idToken: idToken, typedName: user, Identity: policy.Identity{Method: methodWorkload, Workload: idToken.spiffeID()}}, nil
 }
 
 // byWorkload authenticates a workload's ID token that was sent as a password.
@@ -47,10 +47,18 @@ func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 	mapped := slices.DeleteFunc(access.Rules().Mapped(token.Issuer, token.Claims), func(t policy.Trusted) bool {
 		return a.CheckTrust(token.Issuer, t.Claims) != nil // the issuer's configuration may have changed since the mapping was written
 	})
+	credential := "ID token"
+	if !l.certificateExpires.IsZero() {
+		credential = "client certificate"
+	}
 	if len(mapped) == 0 {
-		return unauthenticated("the ID token is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s", token.Issuer, token.subject(), a.describeNearMatch(access.Rules(), token))
+		return unauthenticated("the %s is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s",
+			credential, token.Issuer, token.subject(), a.describeNearMatch(access.Rules(), token))
 	}
 	chosen, err := chooseRobot(access.Rules(), mapped, policy.KindRobot+l.typedName)
+	if err != nil && !l.certificateExpires.IsZero() {
+		return unauthenticated("several robots trust the client certificate %.200q: narrow their trust mappings so that one matches", l.Workload)
+	}
 	l.Subject, l.Trust = chosen.Subject, chosen.ID
 	return err
 }

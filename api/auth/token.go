@@ -57,6 +57,9 @@ type claims struct {
 	Source string `json:"source,omitempty"`
 	Trust  string `json:"trust,omitempty"`
 	Image  string `json:"image,omitempty"`
+	// Workload is Identity.Workload. CertificateExpiry is set if the token was issued for a client certificate.
+	Workload          string           `json:"workload,omitempty"`
+	CertificateExpiry *jwt.NumericDate `json:"cert_exp,omitempty"`
 }
 
 // verifiedToken is a token with a valid signature.
@@ -178,8 +181,8 @@ func (a *Authenticator) byToken(token string) (*login, error) {
 	if err != nil {
 		return unverifiedLogin(methodToken), err
 	}
-	l := &login{line: v.Line, cluster: v.Issuer, Identity: policy.Identity{
-		Subject: v.Subject, Method: v.Method, Secret: v.Secret, Issued: v.Issued, Scopes: v.scopes, Source: v.Source, Trust: v.Trust,
+	l := &login{line: v.Line, cluster: v.Issuer, certificateExpires: v.CertificateExpiry.Time(), Identity: policy.Identity{
+		Subject: v.Subject, Method: v.Method, Secret: v.Secret, Issued: v.Issued, Scopes: v.scopes, Source: v.Source, Trust: v.Trust, Workload: v.Workload,
 	}}
 	now := time.Now()
 	if early := v.NotBefore.Time().Sub(now); early > Leeway {
@@ -201,6 +204,9 @@ func (l *login) checkToken(v *meta.View, r *http.Request, required []policy.Acce
 	}
 	if l.line != "" && l.Secret == "" && !v.Stale() && recordsLines(v) {
 		return unauthenticated("the token was issued without a quorum, and expired when the quorum returned")
+	}
+	if err := l.checkCertificate(); err != nil {
+		return err
 	}
 	if !l.expired.IsZero() && !l.continuesUpload(v, r, keys()) {
 		return unauthenticated("the token expired on %s", l.expired.UTC().Format(time.RFC3339))

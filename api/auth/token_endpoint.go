@@ -91,22 +91,23 @@ func (a *Authenticator) issueToken(r *http.Request) (any, error) {
 		return nil, err
 	}
 	now := time.Now()
+	expiry := l.tokenExpiry(now, a.cfg.TokenLifetime)
 	c := claims{Method: l.Method, Secret: l.Secret, Issued: l.Issued, Line: l.line, Scope: formatScopes(scopes), Claims: jwt.Claims{
-		Subject: l.Subject, Audience: jwt.Audience{service}, NotBefore: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(a.cfg.TokenLifetime)),
+		Subject: l.Subject, Audience: jwt.Audience{service}, NotBefore: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(expiry),
 	}}
-	c.Source, c.Trust = l.Source, l.Trust
+	c.Source, c.Trust, c.Workload, c.CertificateExpiry = l.Source, l.Trust, l.Workload, jwt.NewNumericDate(l.certificateExpires)
 	if c.Issuer, err = a.clusterID(); err != nil {
 		return nil, err
 	}
 	token, err := a.tokens.sign(c)
-	return &tokenResponse{token, token, "Bearer", c.Scope, int64(a.cfg.TokenLifetime / time.Second), now.UTC().Format(time.RFC3339)}, err
+	return &tokenResponse{token, token, "Bearer", c.Scope, int64(max(expiry.Sub(now)/time.Second, 1)), now.UTC().Format(time.RFC3339)}, err
 }
 
 // identifyTokenClient authenticates a token request. It accepts no registry token, because renewing tokens would defeat
 // their expiry.
 func (a *Authenticator) identifyTokenClient(r *http.Request) (*login, error) {
 	if r.Method == http.MethodGet {
-		return a.byBasic(r)
+		return a.byBasicOrCertificate(r)
 	}
 	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
 	switch kind := r.PostForm.Get("grant_type"); {
@@ -115,7 +116,7 @@ func (a *Authenticator) identifyTokenClient(r *http.Request) (*login, error) {
 	case kind != "password":
 		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
 	case user == "" && password == "":
-		return a.byBasic(r)
+		return a.byBasicOrCertificate(r)
 	case len(user) > maxUser || len(password) > maxPassword:
 		return unverifiedLogin(methodUnknown), unauthenticated("%v", errLongBasic)
 	}
@@ -145,6 +146,9 @@ func (a *Authenticator) writeError(w http.ResponseWriter, r *http.Request, err e
 	case metav1.Kind_KIND_UNAUTHENTICATED:
 		status, code = http.StatusUnauthorized, "UNAUTHORIZED"
 		w.Header().Set("WWW-Authenticate", a.challenge)
+		if hasCertificate(r) { // a client can present a renewed certificate only on a new connection
+			w.Header().Set("Connection", "close")
+		}
 	case metav1.Kind_KIND_DENIED, metav1.Kind_KIND_TOO_LARGE:
 		status, code = http.StatusForbidden, "DENIED"
 	case metav1.Kind_KIND_QUOTA:

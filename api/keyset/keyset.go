@@ -63,8 +63,8 @@ type Set struct {
 	roots *x509.CertPool
 }
 
-// ParseJWKS parses a JSON Web Key Set. It skips keys that it cannot use (RFC 7517, section 5), and returns an error if
-// none remains.
+// ParseJWKS parses a JSON Web Key Set, or the JWT keys of a SPIFFE bundle. It skips keys that it cannot use (RFC 7517,
+// section 5), and returns an error if none remains.
 func ParseJWKS(body []byte) (*Set, error) {
 	var doc struct{ Keys []json.RawMessage }
 	if json.Unmarshal(body, &doc) != nil {
@@ -73,7 +73,7 @@ func ParseJWKS(body []byte) (*Set, error) {
 	s := &Set{byID: map[string][]jose.JSONWebKey{}}
 	for _, raw := range doc.Keys {
 		var key jose.JSONWebKey
-		if key.UnmarshalJSON(raw) == nil && (key.Use == "" || key.Use == "sig") {
+		if key.UnmarshalJSON(raw) == nil && (key.Use == "" || key.Use == "sig" || key.Use == "jwt-svid") {
 			s.add(key.Public())
 		}
 	}

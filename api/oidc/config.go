@@ -25,7 +25,8 @@ type Entry struct {
 	Profile string
 	// Issuer is the exact iss claim. The default is the profile's issuer.
 	Issuer string
-	// Audience must be in the aud claim. For people it is the client ID. It is required.
+	// Audience must be in the aud claim. For people it is the client ID. It is required, unless the entry accepts only
+	// certificates.
 	Audience string
 	// JWKS is the file or URL of the keys. By default it is found by discovery.
 	JWKS string
@@ -38,10 +39,27 @@ type Entry struct {
 	Lifetime time.Duration
 	// People is nil for workloads.
 	People *People
+	// TrustDomain is the name of a SPIFFE trust domain. If it is set, tokens must be JWT-SVIDs and certificates X.509-SVIDs
+	// of that domain, and Issuer is optional.
+	TrustDomain string
+	// ClientCA is a file with the CA certificates whose client certificates can log in. It is PEM or, with TrustDomain, a
+	// SPIFFE bundle.
+	ClientCA string
+}
+
+// acceptsTokens reports whether the entry is for ID tokens. It may be for certificates too.
+func (e Entry) acceptsTokens() bool {
+	return e.ClientCA == "" || e.People != nil || cmp.Or(e.Profile, e.Issuer, e.Audience, e.JWKS, e.CA, e.BearerFile) != ""
+}
+
+// AcceptsCertificates reports whether any entry accepts client certificates.
+func (c Config) AcceptsCertificates() bool {
+	return slices.ContainsFunc(c, func(e Entry) bool { return e.ClientCA != "" })
 }
 
 // Settled returns the entry with its defaults applied.
 func (e Entry) Settled() Entry {
+	e.TrustDomain = strings.TrimSuffix(strings.TrimPrefix(e.TrustDomain, "spiffe://"), "/")
 	e.Profile = cmp.Or(e.Profile, detectProfile(e.Issuer))
 	e.Issuer = cmp.Or(e.Issuer, profiles()[e.Profile].issuer)
 	if e.People != nil {
@@ -57,7 +75,7 @@ func (c Config) Validate() error {
 	var errs []error
 	for i, e := range c {
 		e = e.Settled()
-		if err := cmp.Or(e.checkName(), e.checkIssuer(), e.checkKeys(), e.checkPeople(), e.checkUnique(c[:i])); err != nil {
+		if err := cmp.Or(e.checkName(), e.checkTrustDomain(), e.checkIssuer(), e.checkKeys(), e.checkPeople(), e.checkUnique(c[:i])); err != nil {
 			errs = append(errs, fmt.Errorf("auth.oidc.%d.%w", i, err))
 		}
 	}
@@ -76,11 +94,14 @@ func (e Entry) checkName() error {
 
 func (e Entry) checkIssuer() error {
 	switch known := detectProfile(e.Issuer); {
+	case !e.acceptsTokens():
+	case e.ClientCA != "" && e.TrustDomain == "":
+		return errors.New("clientca: cannot be combined with settings for ID tokens, except with trustdomain: use a separate entry")
 	case e.Profile != "" && !slices.Contains(Profiles(), e.Profile):
 		return fmt.Errorf("profile: got %.40q, expected one of %v", e.Profile, Profiles())
 	case known != "" && known != e.Profile:
 		return fmt.Errorf("profile: got %s, expected %s for this issuer", e.Profile, known)
-	case e.Issuer == "":
+	case e.Issuer == "" && e.TrustDomain == "":
 		return errors.New("issuer: is missing: name the iss of its tokens, exactly")
 	case (e.JWKS == "" || e.People != nil) && (!isSecureURL(e.Issuer) || strings.ContainsAny(e.Issuer, "?#")):
 		return errors.New("issuer: expected an https URL without a login or query (http only on loopback)")
@@ -105,7 +126,13 @@ func (e Entry) checkUnique(others Config) error {
 		if other.Name == e.Name {
 			return fmt.Errorf("name: %s is used twice", e.Name)
 		}
-		if other.Settled().Issuer == e.Issuer && other.Audience == e.Audience {
+		other = other.Settled()
+		sameDomain := e.TrustDomain != "" && other.TrustDomain == e.TrustDomain
+		if sameDomain && e.ClientCA != "" && other.ClientCA != "" {
+			return fmt.Errorf("clientca: %s already accepts the certificates of %s: use one entry for each trust domain", other.Name, e.TrustDomain)
+		}
+		sameIssuer := other.Issuer == e.Issuer && (e.TrustDomain == "" || other.TrustDomain == "")
+		if e.acceptsTokens() && other.Audience == e.Audience && (sameDomain || sameIssuer) {
 			return fmt.Errorf("audience: %s has the same issuer and audience: give each entry an audience of its own", other.Name)
 		}
 	}

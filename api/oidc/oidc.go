@@ -1,9 +1,10 @@
-// Package oidc verifies ID tokens from the issuers in auth.oidc, and obtains them for browser logins.
+// Package oidc verifies ID tokens, SPIFFE SVIDs and client certificates from the issuers in auth.oidc, and obtains ID tokens
+// for browser logins.
 //
 // # Guarantees
 //
-//   - OIDC-1: A token matches exactly one entry, by its iss and aud claims. Its content never determines where keys are
-//     fetched from.
+//   - OIDC-1: A token matches exactly one entry, by its aud claim and by iss or, for a JWT-SVID, the trust domain in sub.
+//     Its content never determines where keys are fetched from.
 //   - OIDC-2: Keys are not fetched until a token needs them. An issuer gets one fetch at a time, at least 10 seconds
 //     apart.
 //   - OIDC-3: Keys older than 5 minutes are refetched. A token with such a key waits up to a second for that, unless the
@@ -17,20 +18,25 @@
 //     endpoint, and redirects are not followed.
 //   - OIDC-7: Claims that a person's ID token lacks are read from userinfo, if its sub is the same. They never replace
 //     the token's claims. If that request fails, the login fails.
+//   - OIDC-8: A certificate with a SPIFFE ID of a configured trust domain is verified only against that domain's CAs. Any
+//     other certificate belongs to the one entry without a trust domain whose CA issued it.
 //
 // # Non-guarantees
 //
 //   - The package does not log users out at the issuer.
-//   - It does not detect that the issuer has revoked a token.
+//   - It does not detect that the issuer has revoked a token or a certificate.
 //   - If an ID token has no at_hash and the access token is opaque, the access token may be the same person's token for
 //     another client.
 package oidc
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -43,13 +49,15 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
-// Issuers implements auth.Issuers, auth.CodeFlow and auth.Userinfo. It is safe for concurrent use. Keys are fetched only
-// while Run is running.
+// Issuers implements auth.Issuers, auth.CodeFlow, auth.Userinfo and auth.Certificates. It is safe for concurrent use. Keys
+// are fetched only while Run is running.
 type Issuers struct {
 	entries   []*entry
 	caches    map[source]*keyCache
 	providers []auth.Provider
 	flows     map[string]*codeFlow
+
+	acceptsCertificates bool
 }
 
 var _ auth.Userinfo = (*Issuers)(nil)
@@ -60,6 +68,8 @@ type entry struct {
 	profile profile
 	file    *reread.File[*keyset.Set]
 	cache   *keyCache
+	// clientCAs is nil unless the entry accepts certificates.
+	clientCAs *reread.File[[]*x509.Certificate]
 }
 
 // Load validates c and reads the files that it names. It contacts no issuer.
@@ -67,10 +77,10 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Issuers{caches: map[source]*keyCache{}, flows: map[string]*codeFlow{}}
+	s := &Issuers{caches: map[source]*keyCache{}, flows: map[string]*codeFlow{}, acceptsCertificates: c.AcceptsCertificates()}
 	for i, configured := range c {
 		e := &entry{Entry: configured.Settled()}
-		if err := s.findKeys(e, log.With("issuer", e.Name)); err != nil {
+		if err := cmp.Or(s.findKeys(e, log.With("issuer", e.Name)), e.loadClientCA(log.With("issuer", e.Name))); err != nil {
 			return nil, fmt.Errorf("auth.oidc.%d.%w", i, err)
 		}
 		e.profile, s.entries = profiles()[e.Profile], append(s.entries, e)
@@ -85,9 +95,15 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 }
 
 func (s *Issuers) findKeys(e *entry, log *slog.Logger) (err error) {
+	if !e.acceptsTokens() {
+		return nil
+	}
 	if e.onDisk() {
-		if e.file, err = reread.Load(e.JWKS, keyset.ParseJWKS, time.Second, log); err != nil {
+		if e.file, err = reread.Load(e.JWKS, e.parseKeys, time.Second, log); err != nil {
 			return fmt.Errorf("jwks: %w", err)
+		}
+		if e.file.Value() == nil {
+			return fmt.Errorf(`jwks: %s has no key with "use": "jwt-svid"`, e.JWKS)
 		}
 		return nil
 	}
@@ -162,7 +178,7 @@ func (s *Issuers) entryOf(unverified jwt.Claims) (found *entry, _ error) {
 	var audiences []string
 	for _, e := range s.entries {
 		switch {
-		case e.Issuer != unverified.Issuer:
+		case !e.issued(unverified):
 		case !unverified.Audience.Contains(e.Audience):
 			audiences = append(audiences, e.Audience)
 		case found != nil:
@@ -176,8 +192,18 @@ func (s *Issuers) entryOf(unverified jwt.Claims) (found *entry, _ error) {
 		return found, nil
 	case audiences != nil:
 		return nil, fmt.Errorf("has the audience %.100q, expected one of %q", unverified.Audience[:min(len(unverified.Audience), 3)], audiences)
+	case strings.HasPrefix(unverified.Subject, "spiffe://"):
+		return nil, fmt.Errorf("has the SPIFFE ID %.200q and the issuer %.200q, which is not in auth.oidc: check trustdomain and issuer", unverified.Subject, unverified.Issuer)
 	}
 	return nil, fmt.Errorf("has the issuer %.200q, which is not in auth.oidc", unverified.Issuer)
+}
+
+// issued reports whether a token claims to be from the entry's issuer and trust domain.
+func (e *entry) issued(unverified jwt.Claims) bool {
+	if e.TrustDomain == "" {
+		return e.acceptsTokens() && e.Issuer == unverified.Issuer
+	}
+	return e.acceptsTokens() && e.isWorkloadID(unverified.Subject) && (e.Issuer == "" || e.Issuer == unverified.Issuer)
 }
 
 func checkTimes(unverified jwt.Claims) error {
@@ -215,6 +241,9 @@ func (s *Issuers) CheckTrust(issuer string, claims map[string][]string) error {
 		case e.Name != issuer:
 			others = append(others, e.Name)
 		default:
+			if err := e.checkSPIFFEMapping(claims); err != nil {
+				return fmt.Errorf("issuer %s: %w", issuer, err)
+			}
 			if err := e.profile.check(claims); err != nil {
 				return fmt.Errorf("issuer %s: a stranger's token could have these claims: %w", issuer, err)
 			}
@@ -253,9 +282,11 @@ func (s *Issuers) Try(ctx context.Context) error {
 func (s *Issuers) Problems() map[string]error {
 	problems := map[string]error{}
 	for _, e := range s.entries {
-		if problems[e.Name] = e.file.Problem(); e.cache != nil {
-			problems[e.Name] = e.cache.problem()
+		problem := e.file.Problem()
+		if e.cache != nil {
+			problem = e.cache.problem()
 		}
+		problems[e.Name] = cmp.Or(problem, e.clientCAs.Problem())
 	}
 	return problems
 }

@@ -42,6 +42,7 @@ func TestInvalidIssuersAreRejected(t *testing.T) {
 		{withToken, `got "HS256"`, "REGISTRY_AUTH_TOKEN_SIGNINGALGORITHMS=[RS256, HS256]"},
 		{withToken, "no token would be accepted", "REGISTRY_AUTH_TOKEN_REPOSITORIES=[]"},
 		{entry + "{name: x, audiance: r}", "p.yml:6: auth.oidc.1.audiance: unknown key (did you mean auth.oidc.1.audience?)"},
+		{entry + "{name: x, trustdomain: Example.org, clientca: /ca.pem}", "auth.oidc.1.trustdomain: got"},
 		{entry + "{name: x, profile: gitlab}", "p.yml:6: auth.oidc.1.audience: is missing"},
 		{entry + "{name: x, profile: circleci}", "issuer: is missing"},
 		{entry + "{name: ldap}", "reserved"},

@@ -20,7 +20,7 @@ const oidcPath = "auth.oidc"
 func oidcKeys() []key {
 	blank := func(section string) []key { return entryKeys(section, &oidc.Entry{}, &oidc.People{}) }
 	return []key{{path: oidcPath, into: &sections{noun: "issuers", blank: blank},
-		doc: "OpenID Connect (OIDC) issuers whose ID tokens can log in, for single sign-on and CI jobs."}}
+		doc: "OpenID Connect (OIDC) issuers, SPIFFE trust domains and CAs whose ID tokens or client certificates can log in, for single sign-on and workloads."}}
 }
 
 // entryKeys returns the keys of one auth.oidc entry, under section.
@@ -28,7 +28,7 @@ func entryKeys(section string, e *oidc.Entry, p *oidc.People) []key {
 	keys := []key{
 		{path: "name", into: text{&e.Name, nil}, doc: "Name of the issuer in mappings and access rules. Required. It cannot be htpasswd or ldap."},
 		{path: "audience", into: text{&e.Audience, nil},
-			doc: "Value that the token's aud claim must contain. For single sign-on, this is the client ID. Required."},
+			doc: "Value that the token's aud claim must contain. For single sign-on, this is the client ID. Required, unless the entry accepts only certificates."},
 		{path: "profile", into: text{&e.Profile, oneOf(oidc.Profiles()...)},
 			doc: "Type of issuer, which determines the ID claims that a mapping must specify: buildkite, circleci, github, gitlab, google or kubernetes. Default: detected for well-known issuers."},
 		{path: "issuer", into: text{&e.Issuer, noLogin}, restricts: true,
@@ -38,6 +38,10 @@ func entryKeys(section string, e *oidc.Entry, p *oidc.People) []key {
 		{path: "ca", into: text{&e.CA, nil}, file: fileCA, doc: "PEM file with the CA certificate for fetching the keys. Default: the system's CAs."},
 		{path: "bearerfile", into: text{&e.BearerFile, nil}, file: "put the token there, or correct the path",
 			doc: "File with a bearer token for fetching the keys. It is sent only to the host and port of jwks, or of issuer if jwks is not set."},
+		{path: "trustdomain", into: text{&e.TrustDomain, nil}, restricts: true,
+			doc: "SPIFFE trust domain, such as example.org. The entry then accepts its JWT-SVIDs if audience and jwks are set, and its X.509-SVIDs if clientca is set."},
+		{path: "clientca", into: text{&e.ClientCA, nil}, file: fileCA,
+			doc: "PEM file with the CAs whose client certificates can log in. With trustdomain, it can also be a SPIFFE bundle. It is reloaded when it changes."},
 		{path: "lifetime", into: duration{&e.Lifetime, time.Minute, 90 * day},
 			doc: "Maximum lifetime of the secret that an ID token is exchanged for. Default: 6h, or 7d if people is set."},
 		{path: "people.allow", into: stringMap{&p.Allow}, doc: "Claims that a user's ID token must have. Required for single sign-on."},
@@ -107,7 +111,7 @@ func (v *issuers) addShared(out map[string]string) {
 	var names []string
 	for _, entry := range v.shown {
 		entry, name := maps.Clone(entry), fmt.Sprint(entry["name"])
-		for _, perNode := range []string{"name", "jwks", "ca", "bearerfile"} {
+		for _, perNode := range []string{"name", "jwks", "ca", "bearerfile", "clientca"} {
 			delete(entry, perNode)
 		}
 		names, out[join(oidcPath, name)] = append(names, name), strings.ReplaceAll(fmt.Sprint(entry), "map[", "[")

@@ -44,6 +44,8 @@ type Identity struct {
 	Source string
 	// Trust is the ID of the trust mapping that mapped the caller's ID token to a robot.
 	Trust string
+	// Workload is the SPIFFE ID or certificate subject that was mapped to a robot. It is used only for the audit log.
+	Workload string
 	// Session is the ID of the caller's web console session, if any.
 	Session string
 	// TokensUntil is the latest expiry allowed for personal tokens that the caller creates, in Unix nanoseconds. Zero

@@ -26,6 +26,9 @@ func (r *registry) openListeners(ctx context.Context) error {
 	if r.acme.On() {
 		c.TLS.Ordered = r.acme
 	}
+	if c.TLS != nil && r.cfg.Auth.OIDC.AcceptsCertificates() {
+		c.TLS.LoginCAs = r.providers.issuers.ClientCAs
+	}
 	c.Mounts = map[string]http.Handler{auth.TokenPath: r.auth, auth.LoginPath: r.auth}
 	if r.agents != nil {
 		c.Mounts[api.AgentPathPrefix] = r.agents
