@@ -159,6 +159,11 @@ func (m *manifest) layers() []descriptor {
 	return m.body.Layers
 }
 
+// isEncrypted reports whether the manifest declares an encrypted layer.
+func (m *manifest) isEncrypted() bool {
+	return slices.ContainsFunc(m.layers(), func(l descriptor) bool { return meta.IsEncryptedLayer(l.MediaType) })
+}
+
 // kind classifies a manifest that is not an index. Signatures and attestations also have an image configuration, but all
 // their layers are JSON.
 func (m *manifest) kind() adminv1.ImageKind {

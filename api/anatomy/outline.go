@@ -28,11 +28,12 @@ func (r *Reader) Outline(ctx context.Context, d meta.Digest) (*adminv1.Outline, 
 	subtree := r.readTree(ctx, m)
 	r.cost += subtree.cost()
 	out.Size, out.Partial = subtree.size(), subtree.partial
+	out.Encrypted = slices.ContainsFunc(subtree.manifests, (*manifest).isEncrypted)
 	switch {
 	case m.isIndex():
 		r.addPlatforms(subtree, out)
 	case out.Kind == adminv1.ImageKind_IMAGE_KIND_IMAGE:
-		out.Platforms = []*adminv1.Platform{{Digest: d.String(), Size: out.Size}}
+		out.Platforms = []*adminv1.Platform{{Digest: d.String(), Size: out.Size, Encrypted: out.Encrypted}}
 		r.deferPlatform(m, out.Platforms[0])
 	}
 	if out.Kind != adminv1.ImageKind_IMAGE_KIND_IMAGE && out.Kind != adminv1.ImageKind_IMAGE_KIND_INDEX {
@@ -119,7 +120,7 @@ func (r *Reader) addPlatforms(t tree, out *adminv1.Outline) {
 		if entry.digest() == "" || isBlob(entry) || entry.attestedDigest() != "" || child != nil && child.isIndex() {
 			continue
 		}
-		p := &adminv1.Platform{Digest: entry.Digest, Absent: child == nil}
+		p := &adminv1.Platform{Digest: entry.Digest, Absent: child == nil, Encrypted: child != nil && child.isEncrypted()}
 		entry.Platform.describe(p)
 		out.Platforms = append(out.Platforms, p)
 		if child == nil { // a pull-through cache lacks a platform until a client pulls it

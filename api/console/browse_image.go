@@ -15,7 +15,7 @@ type imageHead struct {
 	// page.
 	Tag, Digest, Kind string
 	Permissions       verbs
-	Pinned            bool
+	Pinned, Encrypted bool
 	Protections       []string
 	// Undeletable is the server's reason why the tag cannot be deleted. It and Freezes hide the delete buttons.
 	Undeletable   string
@@ -32,7 +32,7 @@ func (c *Console) imageHead(v *visit, tab string, image *adminv1.DescribeImageRe
 	head := imageHead{
 		Repository: repositoryName(repository), Tag: image.GetTag().GetName(), Digest: image.GetManifest().GetDigest(), Kind: kindKey(image.GetOutline()),
 		Permissions: image.GetVerbs(), Pinned: image.GetOutline().GetPinned(), Protections: image.GetTag().GetProtections(), Tab: tab,
-		Undeletable: image.GetTag().GetUndeletable(),
+		Undeletable: image.GetTag().GetUndeletable(), Encrypted: image.GetOutline().GetEncrypted(),
 	}
 	if head.Permissions.Has("list") {
 		head.Freezes, head.FreezeProblem = c.coveringFreezes(v, repository)
@@ -84,8 +84,9 @@ func (c *Console) image(v *visit) error {
 	}
 	head := c.imageHead(v, "image", image)
 	page := imagePage{
-		Head: head, DescribeImageResponse: image, Security: badgesOf(image.GetOutline().GetVerdict()), Annotations: labelsOf(image.GetAnnotations()),
-		Pulls: c.pullable(v, head.Repository, head.Tag, head.Digest, image.GetOutline()).commands(),
+		Head: head, DescribeImageResponse: image, Annotations: labelsOf(image.GetAnnotations()),
+		Security: badgesOf(image.GetOutline().GetVerdict()).withOutline(image.GetOutline()),
+		Pulls:    c.pullable(v, head.Repository, head.Tag, head.Digest, image.GetOutline()).commands(),
 	}
 	if host, _ := c.registry(v); v.user.CanLogIn {
 		page.LoginCommand = "docker login " + suggest.ShellWord(host)

@@ -42,6 +42,8 @@ type verdictBadges struct {
 	Counts []severityCount
 	// Violated is true if a policy is violated, and BlocksPulls if that blocks pulls.
 	Violated, BlocksPulls bool
+	// Encrypted is true if the image has an encrypted layer.
+	Encrypted bool
 }
 
 type severityCount struct {
@@ -68,6 +70,14 @@ func badgesOf(verdict *adminv1.TagVerdict) *verdictBadges {
 	return b
 }
 
+// withOutline adds the facts that only the image's manifests provide. b may be nil.
+func (b *verdictBadges) withOutline(outline *adminv1.Outline) *verdictBadges {
+	if b != nil {
+		b.Encrypted = outline.GetEncrypted()
+	}
+	return b
+}
+
 // LowerSeverityCount returns the number of vulnerabilities below the highest severity found.
 func (b *verdictBadges) LowerSeverityCount() (n int32) {
 	for _, c := range b.Counts[min(1, len(b.Counts)):] {
@@ -77,7 +87,10 @@ func (b *verdictBadges) LowerSeverityCount() (n int32) {
 }
 
 // FullyScanned reports whether every platform was scanned. Only then may a page state that there are no vulnerabilities.
-func (b *verdictBadges) FullyScanned() bool { return b.Scanned > 0 && b.Scanned >= b.Platforms }
+// An encrypted image does not count, even if it has a report from an earlier release.
+func (b *verdictBadges) FullyScanned() bool {
+	return b.Scanned > 0 && b.Scanned >= b.Platforms && !b.Encrypted
+}
 
 type verdictPage struct {
 	Head imageHead
@@ -117,7 +130,7 @@ func (c *Console) verdict(v *visit) error {
 	if err != nil {
 		return err
 	}
-	page.Security, page.ScanPending = badgesOf(page.GetImage()), c.scanPending(v, page.Head.Repository, page.Head.Digest)
+	page.Security, page.ScanPending = badgesOf(page.GetImage()).withOutline(page.outline), c.scanPending(v, page.Head.Repository, page.Head.Digest)
 	for _, name := range []string{"", "medium", "high", "critical"} {
 		page.Severities = append(page.Severities, choice{Name: cmp.Or(name, "all"), URL: v.with("severity", name, "page", "") + "#findings", Selected: name == v.query("severity")})
 	}

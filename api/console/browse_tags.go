@@ -157,7 +157,8 @@ func (c *Console) fillTags(v *visit, page *tagsPage, res *adminv1.ListTagsRespon
 	}
 	for _, tag := range res.GetTags() {
 		pull := c.pullable(v, page.Head.Repository, tag.GetName(), tag.GetDigest(), tag.GetOutline())
-		page.Rows = append(page.Rows, tagRow{Tag: tag, Pull: pull.command(tool), Security: badgesOf(tag.GetOutline().GetVerdict())})
+		security := badgesOf(tag.GetOutline().GetVerdict()).withOutline(tag.GetOutline())
+		page.Rows = append(page.Rows, tagRow{Tag: tag, Pull: pull.command(tool), Security: security})
 	}
 	page.Pager = pagerOf(v, res.GetPreviousPageToken(), res.GetNextPageToken())
 	page.Incomplete, page.OrderIncomplete = res.GetUnfinished(), res.GetFilling()

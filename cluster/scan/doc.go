@@ -29,6 +29,7 @@
 //   - SCAN-9: An adapter whose database is due for an update gets a scan request, even if nothing is pushed.
 //   - SCAN-10: A user's request stays in the metadata store until each scanner has tried each of its images once. Only
 //     images that lack a layer are skipped.
+//   - SCAN-11: An image with an encrypted layer is given to no scanner. It is reported as unscannable, never as clean.
 //
 // # Non-guarantees
 //

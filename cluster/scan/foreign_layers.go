@@ -11,26 +11,34 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// checkNoForeignLayers rejects an image that would make a scanner fetch a URL of the pusher's choice (SCAN-7). Clients
-// use a descriptor's urls for content that the registry does not serve. The manifest is parsed as leniently as Go clients
-// parse it, which accept "Layers" for "layers". The error is safe to show in a report.
-func (p *pipeline) checkNoForeignLayers(ctx context.Context, m image) error {
+// manifestPart is the descriptor of a layer or a configuration.
+type manifestPart struct {
+	MediaType, Digest string
+	URLs              []string
+}
+
+type parsedManifest struct {
+	Config manifestPart
+	Layers []manifestPart
+}
+
+// parseManifest parses a manifest as leniently as Go clients, which accept "Layers" for "layers". The error is safe to show
+// in a report.
+func (p *pipeline) parseManifest(ctx context.Context, m image) (parsed parsedManifest, _ error) {
 	body, err := p.manifestBody(ctx, m)
 	if err != nil { // the error may name the store, which readers of reports must not see
 		p.Log.Warn("a manifest cannot be read for its scan", "repository", m.repository, "digest", m.digest.String(), "error", err)
-		return errors.New("the registry could not read its manifest")
-	}
-	type descriptor struct {
-		Digest string
-		URLs   []string
-	}
-	var parsed struct {
-		Config descriptor
-		Layers []descriptor
+		return parsed, errors.New("the registry could not read its manifest")
 	}
 	if err := json.Unmarshal(body, &parsed); err != nil {
-		return fmt.Errorf("read its manifest: %w", err)
+		return parsed, fmt.Errorf("read its manifest: %w", err)
 	}
+	return parsed, nil
+}
+
+// checkNoForeignLayers rejects an image that would make a scanner fetch a URL of the pusher's choice (SCAN-7). Clients
+// use a descriptor's urls for content that the registry does not serve. The error is safe to show in a report.
+func (p *pipeline) checkNoForeignLayers(ctx context.Context, m image, parsed parsedManifest) error {
 	granted := map[string]meta.Digest{} // the blobs that the scanner's token can pull
 	for _, d := range slices.Concat(m.row.GetBlobs(), m.row.GetOptionalBlobs()) {
 		granted[meta.Digest(d).String()] = meta.Digest(d)

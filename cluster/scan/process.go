@@ -155,11 +155,16 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 // buildReport scans an image. It always returns a report, which records any failure.
 func (p *pipeline) buildReport(ctx context.Context, m image, h *health) (*metav1.Report, []*metav1.Finding) {
 	r := &metav1.Report{Scanner: p.Name, Outcome: outcomeFailed, Program: meta.Line(h.product, maxProduct)}
+	parsed, err := p.parseManifest(ctx, m)
 	switch {
+	case parsed.isEncrypted():
+		r.Outcome, r.Trouble = outcomeUnscannable, meta.ReasonEncrypted
 	case h.downReason != "":
 		r.Trouble = h.downReason
 	case h.consumes != nil && !slices.Contains(h.consumes, m.row.GetMediaType()):
 		r.Outcome, r.Trouble = outcomeUnscannable, "the scanner does not support "+m.row.GetMediaType()
+	case err != nil:
+		r.Trouble = err.Error()
 	case m.cached:
 		r.Trouble = p.fetchLayers(ctx, m)
 	case m.missingBlob != "":
@@ -168,7 +173,7 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *health) (*metav1
 	if r.GetTrouble() != "" {
 		return r, nil
 	}
-	if err := p.checkNoForeignLayers(ctx, m); err != nil {
+	if err := p.checkNoForeignLayers(ctx, m, parsed); err != nil {
 		r.Trouble = err.Error()
 		return r, nil
 	}

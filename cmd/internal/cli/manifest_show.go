@@ -66,6 +66,9 @@ func (a *app) writeImageProperties(w io.Writer, repository string, res *adminv1.
 	addProperty("signers", o.GetVerdict().GetSigners()...)
 	addProperty("findings", vulnerabilityCounts(o.GetVerdict()))
 	addProperty("protections", res.GetTag().GetProtections()...)
+	if o.GetEncrypted() {
+		addProperty("layers", meta.ReasonEncrypted)
+	}
 	if o.GetPinned() {
 		addProperty("pinned", "yes")
 	}

@@ -754,7 +754,9 @@ type Outline struct {
 	// True if the image exceeds the read limit of one call, so that size and platforms may be incomplete.
 	Partial bool `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
 	// True if at least one layer has a file name.
-	Files         bool `protobuf:"varint,11,opt,name=files,proto3" json:"files,omitempty"`
+	Files bool `protobuf:"varint,11,opt,name=files,proto3" json:"files,omitempty"`
+	// True if the media type of a layer, in any platform, says that a client has encrypted it. Such a layer cannot be scanned.
+	Encrypted     bool `protobuf:"varint,430,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -866,6 +868,13 @@ func (x *Outline) GetFiles() bool {
 	return false
 }
 
+func (x *Outline) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
+}
+
 type Platform struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For example, linux/arm64/v8. Empty if the index does not specify a platform.
@@ -876,7 +885,9 @@ type Platform struct {
 	// True if the index references the platform, but the repository does not have it.
 	Absent bool `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
 	// Set for Windows images.
-	OsVersion     string `protobuf:"bytes,5,opt,name=os_version,json=osVersion,proto3" json:"os_version,omitempty"`
+	OsVersion string `protobuf:"bytes,5,opt,name=os_version,json=osVersion,proto3" json:"os_version,omitempty"`
+	// See Outline.encrypted.
+	Encrypted     bool `protobuf:"varint,430,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -944,6 +955,13 @@ func (x *Platform) GetOsVersion() string {
 		return x.OsVersion
 	}
 	return ""
+}
+
+func (x *Platform) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
 }
 
 type ListManifestsRequest struct {
@@ -1748,7 +1766,7 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\aoutline\x18\x06 \x01(\v2\x19.pontoon.admin.v1.OutlineR\aoutline\x12\x18\n" +
 	"\asubject\x18\a \x01(\tR\asubject\x12 \n" +
 	"\vprotections\x18\b \x03(\tR\vprotections\x12 \n" +
-	"\vundeletable\x18\t \x01(\tR\vundeletable\"\x9f\x03\n" +
+	"\vundeletable\x18\t \x01(\tR\vundeletable\"\xbe\x03\n" +
 	"\aOutline\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.admin.v1.ImageKindR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -1763,14 +1781,16 @@ const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\x06pinned\x18\t \x01(\bR\x06pinned\x12\x18\n" +
 	"\apartial\x18\n" +
 	" \x01(\bR\apartial\x12\x14\n" +
-	"\x05files\x18\v \x01(\bR\x05files\"\x81\x01\n" +
+	"\x05files\x18\v \x01(\bR\x05files\x12\x1d\n" +
+	"\tencrypted\x18\xae\x03 \x01(\bR\tencrypted\"\xa0\x01\n" +
 	"\bPlatform\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x16\n" +
 	"\x06absent\x18\x04 \x01(\bR\x06absent\x12\x1d\n" +
 	"\n" +
-	"os_version\x18\x05 \x01(\tR\tosVersion\"r\n" +
+	"os_version\x18\x05 \x01(\tR\tosVersion\x12\x1d\n" +
+	"\tencrypted\x18\xae\x03 \x01(\bR\tencrypted\"r\n" +
 	"\x14ListManifestsRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
