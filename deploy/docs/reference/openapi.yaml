@@ -6171,6 +6171,9 @@ components:
         artifactType:
           type: string
           description: The declared artifact type, or else the media type of the configuration. Empty for container images and their indexes.
+        encrypted:
+          type: boolean
+          description: True if the media type of a layer, in any platform, says that a client has encrypted it. Such a layer cannot be scanned.
         files:
           type: boolean
           description: True if at least one layer has a file name.
@@ -6375,6 +6378,9 @@ components:
           description: True if the index references the platform, but the repository does not have it.
         digest:
           type: string
+        encrypted:
+          type: boolean
+          description: See Outline.encrypted.
         name:
           type: string
           description: For example, linux/arm64/v8. Empty if the index does not specify a platform.
