@@ -1,4 +1,4 @@
-package e2e
+package docs
 
 import (
 	"crypto/tls"
@@ -14,22 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-jose/go-jose/v4"
+
 	"github.com/pontoon-registry/pontoon/chaos/internal/clienttools"
+	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
+	"github.com/pontoon-registry/pontoon/chaos/internal/fakes"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
-
-const certificateRules = `
-robots:
-  - name: builder
-    trust:
-      - {issuer: spire, claims: {sub: "spiffe://example.org/ci/*"}}
-  - name: web
-    trust:
-      - {issuer: hosts, claims: {cn: "web-*"}}
-rules:
-  - {name: build, who: ["robot:builder"], role: developer, repositories: [shop/**]}
-  - {name: run, who: ["robot:web"], role: viewer, repositories: [shop/**]}
-`
 
 // clientCertDir issues a client certificate, and returns a directory in the layout of /etc/containers/certs.d/HOST.
 func clientCertDir(t *testing.T, server, ca *harness.CA, template x509.Certificate, uris ...string) string {
@@ -48,38 +39,49 @@ func clientCertDir(t *testing.T, server, ca *harness.CA, template x509.Certifica
 	return dir
 }
 
-func TestClientCertificateIsTheOnlyCredential(t *testing.T) {
-	t.Parallel()
-	server, spire, partner, hosts := harness.NewCA(t), harness.NewCA(t), harness.NewCA(t), harness.NewCA(t)
+// startWithCertificates starts a node with the guide's three entries of auth.oidc and a second trust domain, and applies the
+// guide's robots.
+func startWithCertificates(t *testing.T, guide *docpage.Guide, server, spire, partner, hosts *harness.CA, jwtKeys jose.JSONWebKeySet) *harness.Node {
+	jwtKeys.Keys[0].Use = "jwt-svid"
+	jwtKeys.Keys = append(jwtKeys.Keys, jose.JSONWebKey{Use: "x509-svid", Key: spire.Key.Public(), Certificates: []*x509.Certificate{spire.Cert}})
+	guide.Values = append(guide.Values, "/etc/pontoon/example.org.json", guide.Save("bundle.json", harness.AsJSON(jwtKeys)), "/etc/pontoon/hosts-ca.pem", hosts.Dir+"/ca.crt")
+	const head = "auth:\n  oidc:\n"
+	config := guide.Block("name: hosts") +
+		strings.TrimPrefix(guide.Block("example.org, clientca"), head) +
+		strings.TrimPrefix(guide.Block("audience:", "name: spire", "name: jwt"), head) +
+		"    - {name: partner, trustdomain: partner.org, clientca: " + partner.Dir + "/ca.crt}\n"
 	server.Sign("node", &x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	node := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{
-		InitialNodes: 1, NoBalancer: true, DrainDelay: "0s", TLS: true, Certificate: filepath.Join(server.Dir, "node"),
-		ExtraYAML: fmt.Sprintf(`auth:
-  oidc:
-    - {name: spire, trustdomain: example.org, clientca: %s/ca.crt}
-    - {name: partner, trustdomain: partner.org, clientca: %s/ca.crt}
-    - {name: hosts, clientca: %s/ca.crt}
-`, spire.Dir, partner.Dir, hosts.Dir),
+		InitialNodes: 1, NoBalancer: true, DrainDelay: "0s", TLS: true, Certificate: filepath.Join(server.Dir, "node"), ExtraYAML: config,
 	}).Nodes[0]
-	harness.Must(t, node.ApplyFirstRules(certificateRules))
+	harness.Must(t, node.ApplyFirstRules(guide.Block("name: web")+
+		"  - {name: job, trust: [{issuer: jwt, claims: {sub: 'spiffe://example.org/ci/*'}}]}\n"+
+		strings.TrimPrefix(guide.Block("name: builder"), "robots:\n")+
+		"  - {name: run, who: ['robot:web'], role: viewer, repositories: [shop/**]}\n"))
+	guide.OnNode(node, node.Addr)
+	guide.Export("SSL_CERT_FILE=" + server.Dir + "/ca.crt")
+	return node
+}
 
+func TestThePageAboutSPIFFEIsExecuted(t *testing.T) {
+	t.Parallel()
 	const id = "spiffe://example.org/ci/builder"
-	skopeo, image, remote := clienttools.NewProgram(t, "skopeo"), clienttools.RandomImage(t, "app", 1, 1<<10), "docker://"+node.Addr+"/shop/app:v1"
-	push := func(certs string) error {
-		_, err := skopeo.Run(t.Context(), "copy", "--insecure-policy", "--quiet", "--dest-cert-dir", certs, "oci:"+image.Dir+":v1", remote)
-		return err
-	}
-	pull := func(certs string) error {
-		_, err := skopeo.Run(t.Context(), "copy", "--insecure-policy", "--quiet", "--src-cert-dir", certs, remote, "oci:"+t.TempDir()+":v1")
-		return err
-	}
+	guide, issuers := docpage.ReadGuide(t, "admin/auth/spiffe", "skopeo copy", "skopeo copy --insecure-policy"), fakes.NewIssuers(t)
+	server, spire, partner, hosts := harness.NewCA(t), harness.NewCA(t), harness.NewCA(t), harness.NewCA(t)
+	node := startWithCertificates(t, guide, server, spire, partner, hosts, issuers.KeySet())
+
 	var valid x509.Certificate
-	svid, web := clientCertDir(t, server, spire, valid, id), clientCertDir(t, server, hosts, x509.Certificate{Subject: pkix.Name{CommonName: "web-1"}})
-	harness.Must(t, push(svid))
+	svid := clientCertDir(t, server, spire, valid, id)
+	web := clientCertDir(t, server, hosts, x509.Certificate{Subject: pkix.Name{CommonName: "web-1", OrganizationalUnit: []string{"shop"}}, DNSNames: []string{"web-1.example.com"}})
+	guide.MustRun(fmt.Sprintf("skopeo copy --insecure-policy --dest-cert-dir %s oci:%s:v1 docker://%s/shop/app:v1", svid, clienttools.RandomImage(t, "app", 1, 100).Dir, node.Addr))
+	pull := func(certs string) error {
+		_, err := guide.Run(guide.Block("skopeo copy", "/run/svid", certs))
+		return err
+	}
 	harness.Must(t, pull(svid))
 	harness.Must(t, pull(web))
 
-	// skopeo does not print the token endpoint's message, so a second client reads it.
+	// skopeo may not print the token endpoint's message, so a second client reads it.
 	for reason, certs := range map[string]string{
 		"no robot trusts":   clientCertDir(t, server, partner, valid, "spiffe://partner.org/ci/builder"),
 		"unknown authority": clientCertDir(t, server, partner, valid, id),
@@ -100,12 +102,16 @@ func TestClientCertificateIsTheOnlyCredential(t *testing.T) {
 	})
 	harness.Must(t, shortLived.Check(t.Context(), http.StatusUnauthorized, http.MethodGet, harness.TokenPath, "expired at")) // on the same connection
 
-	for _, subject := range []string{id, "CN=web-1"} {
+	for _, subject := range []string{id, "CN=web-1,OU=shop"} {
 		out, err := node.Audit("--action", "manifest.pull", "--subject", subject, "-o", "json")
 		if harness.Must(t, err); !strings.Contains(string(out), subject) {
 			t.Errorf("the audit log has no pull by %s: %s", subject, out)
 		}
 	}
+
+	// This comes last, because the stored login would take precedence over a certificate.
+	jwtSVID := issuers.Token("spire", "iss", nil, "sub", id, "aud", []string{"registry.example.com"})
+	guide.MustRun(guide.Block("pontoon login", "/run/svid/jwt_svid.token", guide.Save("token", jwtSVID)), "robot:job")
 }
 
 // certificateClient returns a client that presents the certificate of a clientCertDir, and keeps its connection open.
