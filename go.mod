@@ -25,6 +25,7 @@ require (
 	github.com/envoyproxy/go-control-plane/envoy v1.39.1-0.20260819172001-e6e3fd93e4be // tests: validates the Envoy configuration; the version is the one that grpc requires
 	github.com/go-jose/go-jose/v4 v4.1.9 // registry tokens: accepts only the listed algorithms and rejects duplicate claims
 	github.com/go-ldap/ldap/v3 v3.4.15 // LDAP authentication: paged searches, StartTLS, escaping
+	github.com/go-logr/logr v1.4.4 // traces: the OpenTelemetry SDK logs through it
 	github.com/google/go-containerregistry v0.22.1 // --registry: credentials from docker, its credential helpers and podman; tests: a widely used registry client
 	github.com/hashicorp/go-hclog v1.6.3 // Raft logs through it; bridged to slog
 	github.com/hashicorp/memberlist v0.6.0 // gossip. Hold at v0.6.0: v0.7.0 needs go-metrics v0.7.0, with which raft-boltdb does not build
@@ -53,6 +54,12 @@ require (
 	github.com/veraison/go-cose v1.3.0 // Notation signatures: limits the keys in a COSE envelope before Notation's library uses them
 	github.com/yuin/goldmark v1.8.8 // READMEs in the console: CommonMark and tables, without dependencies, with replaceable parsers for our limits
 	go.etcd.io/bbolt v1.5.0 // options for the Raft log file
+	go.opentelemetry.io/otel v1.45.0 // traces: attributes and W3C trace context
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc v1.45.0 // traces: OTLP over gRPC
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.45.0 // traces: OTLP over HTTP
+	go.opentelemetry.io/otel/sdk v1.45.0 // traces: sampling, batching and the standard OTEL_* variables
+	go.opentelemetry.io/otel/trace v1.45.0 // traces: the span API
+	go.opentelemetry.io/proto/otlp v1.11.0 // tests: decodes exported spans
 	go.uber.org/goleak v1.3.0 // tests: detects goroutine leaks
 	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with line numbers for keys
 	golang.org/x/crypto v0.58.0 // bcrypt for htpasswd; the ACME client
@@ -114,7 +121,6 @@ require (
 	github.com/fxamacker/cbor/v2 v2.9.0 // indirect
 	github.com/getsentry/sentry-go v0.27.0 // indirect
 	github.com/go-asn1-ber/asn1-ber v1.5.8 // indirect
-	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
 	github.com/go-openapi/analysis v0.25.5 // indirect
 	github.com/go-openapi/errors v0.22.8 // indirect
@@ -197,9 +203,8 @@ require (
 	github.com/x448/float16 v0.8.4 // indirect
 	github.com/youmark/pkcs8 v0.0.0-20240726163527-a2c0da244d78 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
-	go.opentelemetry.io/otel v1.45.0 // indirect
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace v1.45.0 // indirect
 	go.opentelemetry.io/otel/metric v1.45.0 // indirect
-	go.opentelemetry.io/otel/trace v1.45.0 // indirect
 	golang.org/x/exp v0.0.0-20251023183803-a4bb9ffd2546 // indirect
 	golang.org/x/mod v0.41.0 // indirect
 	golang.org/x/tools v0.51.0 // indirect
