@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
@@ -152,6 +153,8 @@ type Config struct {
 	Log *slog.Logger
 	// Metrics receives measurements. It may be nil.
 	Metrics Metrics
+	// Tracer records the proposals of traced requests. It may be nil.
+	Tracer trace.Tracer
 
 	// Seams are hooks for fault injection in tests.
 	Seams

@@ -40,7 +40,7 @@ type service struct {
 
 // Propose commits forwarded commands if this node is the leader. It never forwards them again.
 func (s *service) Propose(ctx context.Context, r *clusterv1.ProposeRequest) (*clusterv1.ProposeResponse, error) {
-	outcomes, last, err := s.ledger.Take(ctx, r.GetCommands())
+	outcomes, last, err := s.ledger.TakeRequest(ctx, r)
 	if err != nil {
 		return nil, refusal.ToStatus(err)
 	}

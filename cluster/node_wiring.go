@@ -38,7 +38,7 @@ func (n *Node) assembleLedger(cfg *Config) {
 	n.ledger = ledger.New(ledger.Config{NodeID: n.id, BootID: n.boot, Leaders: n.leaders, Peer: n.peers.client,
 		Apply: n.raft.apply, Stamp: n.term.stamp, Permit: n.upgrade.permit, Wait: n.state.Wait,
 		OwnIndex: n.term.readIndex, Term: func() uint64 { return n.raft.current().CurrentTerm() },
-		Learn: n.learner.learn, Hold: cfg.Hold, Metrics: cfg.Metrics})
+		Learn: n.learner.learn, Hold: cfg.Hold, Metrics: cfg.Metrics, Tracer: cfg.Tracer})
 	n.reader = &stateReader{cfg: cfg, state: n.state, applied: n.applied, index: n.ledger.Index, fresh: n.fresh,
 		checkNotDiverged: n.integrity.checkNotDiverged}
 }

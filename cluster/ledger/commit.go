@@ -56,6 +56,7 @@ func (c *committer) dispatch(ctx context.Context) error {
 			c.queue.drain()
 			return nil
 		}
+		traceDequeued(calls)
 		clusterTime, wallTime, err := c.Stamp()
 		if err != nil {
 			finishAll(calls, outcome{err: err})

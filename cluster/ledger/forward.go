@@ -50,7 +50,8 @@ func (f *forwarder) send(ctx context.Context, calls []*call) {
 		finishAll(calls, outcome{err: refusal.Unavailable("no connection to the leader %s: %v", id, err)})
 		return
 	}
-	request := &clusterv1.ProposeRequest{Commands: make([][]byte, len(calls))}
+	traceDequeued(calls)
+	request := &clusterv1.ProposeRequest{Commands: make([][]byte, len(calls)), Traceparents: traceparents(calls)}
 	for i, c := range calls {
 		request.Commands[i] = c.command
 	}

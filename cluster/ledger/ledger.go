@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/cluster/transport"
@@ -25,7 +26,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Config connects a Ledger to its node. All fields are required.
+// Config connects a Ledger to its node. All fields except Tracer are required.
 type Config struct {
 	// NodeID identifies the node, and BootID this start of its process.
 	NodeID, BootID string
@@ -51,6 +52,8 @@ type Config struct {
 	Hold time.Duration
 	// Metrics receives measurements.
 	Metrics Metrics
+	// Tracer, if set, records the commands of traced requests, including those that other nodes forward.
+	Tracer trace.Tracer
 }
 
 // Metrics receives a Ledger's measurements. Its methods are called on hot paths and must not block.
@@ -118,12 +121,21 @@ func (l *Ledger) Waiting() int64 { return l.commit.queue.size() + l.forward.queu
 // forwards them again. It returns each command's outcome and the highest index among them. After an error, all outcomes
 // are unknown.
 func (l *Ledger) Take(ctx context.Context, commands [][]byte) (outcomes []*clusterv1.Outcome, last uint64, err error) {
+	return l.TakeRequest(ctx, &clusterv1.ProposeRequest{Commands: commands})
+}
+
+// TakeRequest is Take for the commands of r. It also continues their traces.
+func (l *Ledger) TakeRequest(ctx context.Context, r *clusterv1.ProposeRequest) (outcomes []*clusterv1.Outcome, last uint64, err error) {
+	commands, parents := r.GetCommands(), r.GetTraceparents()
 	if len(commands) > batchCommands {
 		return nil, 0, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_CLUSTER, "%d commands in one call, the limit is %d", len(commands), batchCommands)
 	}
 	calls := make([]*call, len(commands))
 	for i, command := range commands {
 		calls[i] = newCall(command)
+		if i < len(parents) {
+			calls[i].span = l.continueTrace(parents[i])
+		}
 		err := checkCommand(command, l.Permit)
 		if err == nil {
 			err = l.commit.queue.put(calls[i])
@@ -136,9 +148,13 @@ func (l *Ledger) Take(ctx context.Context, commands [][]byte) (outcomes []*clust
 	for i, c := range calls {
 		select {
 		case o := <-c.done:
+			endSpan(c.span, o)
 			outcomes[i] = o.proto()
 			last = max(last, o.result.GetIndex())
 		case <-ctx.Done(): // the caller canceled or timed out
+			for _, unfinished := range calls[i:] {
+				endSpan(unfinished.span, outcome{err: ctx.Err()})
+			}
 			return nil, 0, ctx.Err()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
@@ -107,7 +108,10 @@ func (p *proposer) commitAndWait(ctx context.Context, c *metav1.Command) (*metav
 	if err != nil {
 		return nil, resent, err
 	}
-	if err := p.Wait(ctx, result.GetIndex()); err != nil {
+	span := p.startSpan(ctx, spanApply, trace.SpanKindInternal)
+	err = p.Wait(ctx, result.GetIndex())
+	endSpan(span, outcome{result, err})
+	if err != nil {
 		return nil, resent, refusal.UnknownOutcome("the command has index %d, but this node did not reach it in time: %v", result.GetIndex(), err)
 	}
 	return result, resent, nil
@@ -152,16 +156,18 @@ func (p *proposer) sendWithRetries(ctx context.Context, command []byte) (*metav1
 var errFull = errors.New("queue full")
 
 // send makes one attempt.
-func (p *proposer) send(ctx context.Context, command []byte) outcome {
+func (p *proposer) send(ctx context.Context, command []byte) (o outcome) {
 	leader, _ := p.Leaders.Now()
-	to := p.forward
+	to, spanName, spanKind := p.forward, spanForward, trace.SpanKindClient
 	switch leader {
 	case "":
 		return outcome{err: refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress")}
 	case p.NodeID:
-		to = p.local
+		to, spanName, spanKind = p.local, spanCommit, trace.SpanKindInternal
 	}
 	c := newCall(command)
+	c.span = p.startSpan(ctx, spanName, spanKind)
+	defer func() { endSpan(c.span, o) }()
 	if err := to.put(c); err != nil {
 		return outcome{err: fmt.Errorf("%w (%w)", err, errFull)}
 	}

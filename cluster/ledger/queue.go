@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/meta"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -27,6 +29,8 @@ const (
 type call struct {
 	command []byte
 	queued  time.Time
+	// span is nil unless the command is traced.
+	span trace.Span
 	// done receives exactly one outcome. It is buffered, so that the sender does not block if the caller has left.
 	done chan outcome
 }

@@ -25,8 +25,10 @@ const (
 
 // ProposeRequest carries up to 256 encoded pontoon.meta.v1.Command messages of at most 2 MiB each.
 type ProposeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Commands      [][]byte               `protobuf:"bytes,1,rep,name=commands,proto3" json:"commands,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Commands [][]byte               `protobuf:"bytes,1,rep,name=commands,proto3" json:"commands,omitempty"`
+	// The W3C traceparent of each command, in order, or "" for a command that is not traced. Empty if none is traced.
+	Traceparents  []string `protobuf:"bytes,2,rep,name=traceparents,proto3" json:"traceparents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -64,6 +66,13 @@ func (*ProposeRequest) Descriptor() ([]byte, []int) {
 func (x *ProposeRequest) GetCommands() [][]byte {
 	if x != nil {
 		return x.Commands
+	}
+	return nil
+}
+
+func (x *ProposeRequest) GetTraceparents() []string {
+	if x != nil {
+		return x.Traceparents
 	}
 	return nil
 }
@@ -1839,9 +1848,10 @@ var File_pontoon_cluster_v1_node_proto protoreflect.FileDescriptor
 
 const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/cluster/v1/node.proto\x12\x12pontoon.cluster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/meta/v1/command.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\",\n" +
+	"\x1dpontoon/cluster/v1/node.proto\x12\x12pontoon.cluster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/meta/v1/command.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1bpontoon/meta/v1/state.proto\"P\n" +
 	"\x0eProposeRequest\x12\x1a\n" +
-	"\bcommands\x18\x01 \x03(\fR\bcommands\"^\n" +
+	"\bcommands\x18\x01 \x03(\fR\bcommands\x12\"\n" +
+	"\ftraceparents\x18\x02 \x03(\tR\ftraceparents\"^\n" +
 	"\x0fProposeResponse\x127\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x1b.pontoon.cluster.v1.OutcomeR\boutcomes\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"n\n" +
