@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
@@ -58,6 +59,8 @@ type Config struct {
 	Log *slog.Logger
 	// AccessLogOff disables the log line for each request (log.accesslog.disabled).
 	AccessLogOff bool
+	// Tracer, if set, records a span for each request of the registry listener, except health checks.
+	Tracer trace.Tracer
 	// Audit, if set, receives the audit records of pulls, logins and rejected requests. It must not block.
 	Audit func(*auditv1.Record)
 	// OnDenial, if set together with Audit, receives the record of each failed request before Audit does. subject is the

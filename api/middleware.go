@@ -22,13 +22,13 @@ var ErrDeadline = errors.New("request took longer than http.requesttimeout")
 var ErrDraining = errors.New("server is shutting down")
 
 // ServeHTTP handles a request of the registry listener. It applies timeouts, calls the handler for the path, recovers
-// from panics, and then records metrics, logs, audit records and pull events.
+// from panics, and then records metrics, logs, audit records, pull events and the span.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.requests.add()
 	defer s.requests.done()
 	state := newRequestState(r)
 	res := &response{inner: w, ctl: http.NewResponseController(w), state: state, idleTimeout: s.cfg.IdleBody, draining: &s.draining}
-	ctx := &requestContext{Context: r.Context(), state: state}
+	ctx := &requestContext{Context: s.startSpan(r, state), state: state}
 	defer ctx.finish()
 	if state.route.isLongRunning() {
 		res.wait = clientWait{tracker: s.stalls, abort: func() { _ = res.ctl.SetWriteDeadline(expiredDeadline()) }}
@@ -51,6 +51,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.logRequest(r, res, total)
 		s.audit(r, res)
 		s.notifyPull(r, res)
+		state.trace.end(r, res)
 		if res.abort {
 			panic(http.ErrAbortHandler) // makes net/http abort the response without logging
 		}

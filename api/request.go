@@ -16,7 +16,9 @@ type requestState struct {
 	begin  time.Time
 	route  route
 	timing timing
-	user   atomic.Pointer[string]
+	// trace is nil unless the request is traced and sampled.
+	trace *requestTrace
+	user  atomic.Pointer[string]
 	// caller and failure are recorded in the audit log.
 	caller  atomic.Pointer[caller]
 	failure atomic.Pointer[meta.Error]

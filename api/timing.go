@@ -99,5 +99,6 @@ func Phase(ctx context.Context, name string) (end func()) {
 func Spent(ctx context.Context, name string, d time.Duration) {
 	if state := requestStateOf(ctx); state != nil {
 		state.timing.add(name, d)
+		state.tracePhase(ctx, name, d)
 	}
 }

@@ -86,7 +86,11 @@ func (h *queueHandler) derive(transform func(slog.Handler) slog.Handler) *queueH
 
 // QueueOf returns the queue that log writes to, or nil if it does not write to a queue.
 func QueueOf(log *slog.Logger) *Queue {
-	if h, ok := log.Handler().(*queueHandler); ok {
+	handler := log.Handler()
+	if h, ok := handler.(traceHandler); ok {
+		handler = h.Handler
+	}
+	if h, ok := handler.(*queueHandler); ok {
 		return h.queue
 	}
 	return nil
