@@ -173,7 +173,7 @@ func (v *visit) fail(err error) {
 		page.RetryURL = v.here()
 	}
 	if page.Status == http.StatusInternalServerError {
-		v.console.cfg.Log.Error("console page failed", "route", v.r.Pattern, "request", page.RequestID, "error", err)
+		v.console.cfg.Log.ErrorContext(v.r.Context(), "console page failed", "route", v.r.Pattern, "request", page.RequestID, "error", err)
 	}
 	if err := v.renderAs(page.Status, "error", page); err != nil {
 		http.Error(v.w, err.Error(), http.StatusInternalServerError)
