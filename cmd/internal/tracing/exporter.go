@@ -1,0 +1,74 @@
+package tracing
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+)
+
+// maxErrorBytes limits a logged export error, which includes the collector's response.
+const maxErrorBytes = 1024
+
+// exporter decorates an OTLP exporter. It counts spans, logs an outage once instead of for each batch, and can be aborted.
+type exporter struct {
+	sdktrace.SpanExporter
+	log *slog.Logger
+	// aborted is canceled by abort. It ends the running export and skips all later ones.
+	aborted context.Context
+	abort   context.CancelFunc
+	// failing is true if the last export failed.
+	failing         atomic.Bool
+	ended, exported atomic.Uint64
+}
+
+func openExporter(ctx context.Context, to *target, log *slog.Logger) (_ *exporter, err error) {
+	e := &exporter{log: log}
+	if to.protocol == protocolGRPC {
+		e.SpanExporter, err = otlptracegrpc.New(ctx, otlptracegrpc.WithEndpointURL(to.url.String()))
+	} else {
+		e.SpanExporter, err = otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.url.String()))
+	}
+	if err != nil {
+		return nil, err
+	}
+	e.aborted, e.abort = context.WithCancel(context.Background())
+	return e, nil
+}
+
+// ExportSpans implements sdktrace.SpanExporter. It logs errors itself and always returns nil.
+func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	if e.aborted.Err() != nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(e.aborted, cancel)()
+	switch err := e.SpanExporter.ExportSpans(ctx, spans); {
+	case err == nil:
+		e.exported.Add(uint64(len(spans)))
+		if e.failing.Swap(false) {
+			e.log.Info("traces are exported again")
+		}
+	case e.aborted.Err() == nil && !e.failing.Swap(true):
+		e.log.Warn("traces cannot be exported; spans are dropped until the collector accepts them", "error", units.Shorten(err.Error(), maxErrorBytes))
+	}
+	return nil
+}
+
+// countingProcessor counts the spans that are offered to the queue, which does not report how many it drops.
+type countingProcessor struct {
+	sdktrace.SpanProcessor
+	ended *atomic.Uint64
+}
+
+// OnEnd implements sdktrace.SpanProcessor.
+func (p countingProcessor) OnEnd(span sdktrace.ReadOnlySpan) {
+	p.ended.Add(1)
+	p.SpanProcessor.OnEnd(span)
+}
