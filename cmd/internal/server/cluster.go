@@ -11,6 +11,7 @@ import (
 func (r *registry) openNode(ctx context.Context) (err error) {
 	c := r.cfg.ForCluster(r.startupSecrets, r.metrics, r.log)
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.faults.Seams(), r.signedTokens()
+	c.Tracer = r.process.tracing.Tracer()
 	c.Abort = func(err error) { r.process.Exit(cluster.AbortCode(err)) } // Exit flushes the log first
 	if r.store.objects != nil {
 		c.Mark = bootstrapMark{r.store.mark(r.log), r.store}
@@ -23,7 +24,7 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 			return fmt.Errorf("open storage.filesystem: %w", err)
 		}
 	}
-	r.ledger = r.faults.Ledger(r.node)
+	r.ledger = r.process.tracing.Ledger(r.faults.Ledger(r.node))
 	r.updateStoreRoles(ctx)
 	return nil
 }

@@ -22,6 +22,7 @@ func (r *registry) openListeners(ctx context.Context) error {
 		return err
 	}
 	c.Handler, c.Health, c.OnListen = r.oci, r.health, r.onListen
+	c.Tracer = r.process.tracing.Tracer()
 	c.Audit, c.OnDenial, c.Pulls = r.audit.Record, r.denials.Add, r.notifier
 	if r.acme.On() {
 		c.TLS.Ordered = r.acme

@@ -26,6 +26,7 @@ func (r *registry) registerMetrics(context.Context) error {
 		m.WatchProjects(r.projectSizes),
 		m.WatchTasks(func() map[string]bool { return DueTasks(r.cfg, r.node, time.Now()) }),
 		m.WatchLog(r.log),
+		r.process.tracing.RegisterMetrics(m),
 		m.WatchAccess(r.node, r.auth.FailedInARow),
 		m.WatchLifecycle(r.node),
 		m.WatchStore(func() metrics.StoreStats {

@@ -106,7 +106,9 @@ func (r *registry) checkMayBeLost(ctx context.Context, store, key string, size i
 
 // storeForClients returns the primary store, decorated by wrap, behind a guardedStore and with the fallback to the replica.
 func (r *registry) storeForClients(wrap func(blobs.Store) blobs.Store) blobs.Store {
-	guard := func(s *store) blobs.Store { return &guardedStore{wrap(s.blobs), r.storeIdentity.Admit, s.explain} }
+	guard := func(s *store) blobs.Store {
+		return &guardedStore{r.process.tracing.Store(wrap(s.blobs)), r.storeIdentity.Admit, s.explain}
+	}
 	if !r.hasReplica() {
 		return guard(r.store)
 	}

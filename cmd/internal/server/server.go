@@ -26,6 +26,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
+	"github.com/pontoon-registry/pontoon/cmd/internal/tracing"
 )
 
 // Process describes the process that runs a node.
@@ -37,6 +38,9 @@ type Process struct {
 	Exit func(code int)
 	// Stdout is the queue in front of standard output, which receives audit records if audit.stdout is set.
 	Stdout *logging.Queue
+
+	// tracing is set by Serve. It is nil if tracing is off.
+	tracing *tracing.Tracing
 }
 
 // Options configures Serve.
@@ -82,6 +86,8 @@ func Serve(ctx context.Context, o Options) error {
 		}
 		return err
 	}
+	p.tracing, log = openTracing(ctx, fitted, p, log)
+	defer p.tracing.Close()
 	f, err := faults.Open(ctx, p.Getenv, log)
 	if err != nil {
 		return err

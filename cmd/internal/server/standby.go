@@ -119,6 +119,9 @@ func (s *standbyNode) openState(ctx context.Context) (err error) {
 		return err
 	}
 	s.adminServer = newAdminSocketServer(readBodyFirst(s.adminHandler(ctx)), s.log)
+	if err := s.process.tracing.RegisterMetrics(s.metrics); err != nil {
+		return err
+	}
 	return s.metrics.WatchStandby(func() metrics.StandbyStats {
 		status := s.state.Status()
 		return metrics.StandbyStats{AsOf: status.Time, Serving: status.Serving, Problems: len(status.Problems)}
@@ -164,6 +167,7 @@ func (s *standbyNode) openAuth(context.Context) (err error) {
 func (s *standbyNode) openServer(ctx context.Context) (err error) {
 	o := s.cfg.ForOCI(s.metrics, s.log)
 	o.Ledger, o.Store, o.StoreName, o.Access, o.Limit = s.state, s.state.Layers(s.store.blobs), s.store.name, s.auth, s.auth.Limiter()
+	o.Store = s.process.tracing.Store(o.Store)
 	o.Standby, o.ReadOnly, o.Warnings = true, standby.ErrReadOnly, []string{"this is a read-only standby site, which may lack the latest changes"}
 	o.Adopted = replicatedImports{s.store.blobs}
 	o.Owned = func(context.Context) error { return errNotArrived }
@@ -179,6 +183,7 @@ func (s *standbyNode) openServer(ctx context.Context) (err error) {
 		return err
 	}
 	c.Handler, c.Health, c.OnListen = s.oci, s.health, s.onListen
+	c.Tracer = s.process.tracing.Tracer()
 	c.Mounts = map[string]http.Handler{auth.TokenPath: s.auth}
 	if err := s.handover.lend(ctx, &c); err != nil {
 		return err
