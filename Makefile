@@ -196,6 +196,11 @@ real-stores: install-test ## test storage on Swift and Ceph RGW (Debian packages
 	run=$$(.ci/marked real-stores blobs/s3 cmd/internal/server); go test -count=1 -p 1 -timeout 2h ./blobs/s3 ./cmd/internal/server -run "$$run" -real-stores
 	@$(MAKE) stores STORES='swift|ceph-rgw|seaweedfs-.*'
 
+traces: install-test build ## test tracing with the OpenTelemetry Collector's OTLP receiver
+	go -C chaos/otelcol mod tidy -diff
+	go -C chaos/otelcol build -o $(BIN)/otelcol .
+	run=$$(.ci/marked traces chaos/e2e); $(E2E) ./chaos/e2e -run "$$run" -otelcol=$(BIN)/otelcol
+
 runbook: install-test install-soak build previous ## as root: run the commands of each runbook and troubleshooting symptom on a cluster
 	$(SCRATCH) $(E2E) -timeout 1h -parallel $(PARALLEL) ./chaos/docs ./chaos/soak/runbook
 
