@@ -8,6 +8,7 @@ require (
 	github.com/Azure/azure-sdk-for-go/sdk/azcore v1.23.1 // Azure: requests and errors
 	github.com/Azure/azure-sdk-for-go/sdk/azidentity v1.14.1 // Azure: service principals, managed identities and workload identities
 	github.com/Azure/azure-sdk-for-go/sdk/storage/azblob v1.8.0 // the Azure Blob Storage client. Hold at v1.8.0: v1.8.1 adds Apache Arrow
+	github.com/BurntSushi/toml v1.6.0 // the agent: reads containerd's hosts.toml and config.toml, and reports the order of tables
 	github.com/CycloneDX/cyclonedx-go v0.12.0 // make release: the bill of materials
 	github.com/KimMachineGun/automemlimit v1.0.2 // reads the memory limit from cgroups v1 and v2, however they are mounted
 	github.com/anishathalye/porcupine v1.3.1 // tests: checks histories for linearizability
