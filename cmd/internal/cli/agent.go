@@ -16,6 +16,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/cmd/internal/agent"
+	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
+	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
@@ -23,6 +25,9 @@ import (
 // agentOptions holds the flags of `pontoon agent`.
 type agentOptions struct {
 	robot, secretFile, dataDir, cacheSize, listen, peerListen, advertise, name, zone, logLevel string
+	certsDir, metricsListen, kubernetesNode                                                    string
+	labels                                                                                     []string
+	cleanupOnExit                                                                              bool
 }
 
 func newAgent(a *app) *cobra.Command {
@@ -31,11 +36,15 @@ func newAgent(a *app) *cobra.Command {
 		Use: "agent --registry HOST[:PORT]", Short: "Run the agent that shares layers between hosts",
 		Long: "Run the agent of this host. The registry authorizes each pull and redirects containerd to the agent, which\n" +
 			"downloads large layers from other hosts. The nodes need the setting agents.enabled.",
-		Example: "  pontoon agent --registry registry.example.com --secret-file /etc/pontoon/agent.secret",
-		Args:    cobra.NoArgs,
+		Example: "  pontoon agent --registry registry.example.com --secret-file /etc/pontoon/agent.secret \\\n" +
+			"    --containerd-certs-dir /etc/containerd/certs.d",
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if a.registry.Registry == "" {
 				return usageErrorf(cmd, "--registry is missing, expected HOST[:PORT]")
+			}
+			if o.cleanupOnExit && o.certsDir == "" {
+				return usageErrorf(cmd, "--cleanup-on-exit needs --containerd-certs-dir")
 			}
 			return a.withQueuedOutput(func() error { return a.runAgent(cmd.Context(), o) })
 		},
@@ -43,7 +52,7 @@ func newAgent(a *app) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&o.robot, "robot", "agent", "`NAME` of the robot account to log in with")
 	f.StringVar(&o.secretFile, "secret-file", "", "`FILE` with the robot's secret or an ID token; read at each login")
-	f.StringVar(&o.dataDir, "data-dir", "/var/lib/pontoon-agent", "`FOLDER` for the agent's key and cache")
+	f.StringVar(&o.dataDir, "data-dir", agenthost.DefaultDataDir, "`FOLDER` for the agent's key and cache")
 	f.StringVar(&o.cacheSize, "cache-size", "20GiB", "maximum `SIZE` of the cache; layers above half of it are relayed but not kept")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:5002", "loopback `ADDRESS` for containerd")
 	f.StringVar(&o.peerListen, "peer-listen", ":5003", "`ADDRESS` for other agents")
@@ -51,6 +60,12 @@ func newAgent(a *app) *cobra.Command {
 	f.StringVar(&o.name, "name", "", "name of this host (default: its host name)")
 	f.StringVar(&o.zone, "zone", "", "zone of this host; peers in the same zone are preferred")
 	f.StringVar(&o.logLevel, "log-level", "info", "error, warn, info or debug")
+	f.StringArrayVar(&o.labels, "label", nil, "`KEY=VALUE` label by which preheating selects this host; repeatable")
+	f.StringVar(&o.kubernetesNode, "kubernetes-node", "", "`NAME` of the Kubernetes Node that provides the default name, zone and labels")
+	f.StringVar(&o.certsDir, certsDirFlag, "", "containerd's config_path `FOLDER`, in which the agent edits hosts.toml (default: edit nothing)")
+	f.BoolVar(&o.cleanupOnExit, "cleanup-on-exit", false, "restore hosts.toml when the agent is stopped")
+	f.StringVar(&o.metricsListen, "metrics-listen", "", "`ADDRESS` for /metrics, /livez and /readyz (default: none)")
+	cmd.AddCommand(newAgentCleanup(a))
 	return cmd
 }
 
@@ -66,12 +81,25 @@ func (a *app) runAgent(ctx context.Context, o agentOptions) error {
 	if err != nil {
 		return err
 	}
+	labels, err := o.resolveLabels(ctx, a.getenv)
+	if err != nil {
+		return err
+	}
 	client, err := remote.Reach(ctx, a.registry)
 	if err != nil {
 		return err
 	}
 	transport := client.Transport(4)
 	defer transport.CloseIdleConnections()
+	host := agenthost.Host{Registry: client.URL()}
+	if o.certsDir != "" {
+		if host.CertsDir, err = filepath.Abs(o.certsDir); err != nil {
+			return err
+		}
+		if err := host.ConfigureTLS(transport.TLSClientConfig, a.registry.CA == ""); err != nil {
+			log.WarnContext(ctx, "cannot read all certificates that containerd uses for the registry", "error", err)
+		}
+	}
 	c := agent.Config{
 		Registry: client.URL(), Transport: transport, Robot: o.robot, Login: o.readSecret, Name: o.name, Zone: o.zone, Log: log,
 		Cache: cache.Config{Dir: filepath.Join(o.dataDir, "cache"), Size: size, Keep: 1 << 30},
@@ -104,7 +132,15 @@ func (a *app) runAgent(ctx context.Context, o agentOptions) error {
 	if err != nil {
 		return err
 	}
-	return running.Run(ctx, local, peers)
+	bound, err := netip.ParseAddrPort(local.Addr().String())
+	if err != nil {
+		return err
+	}
+	host.Header = grant.FormatRedirectHeader(running.ID(), bound)
+	services := agentServices{
+		options: o, agent: running, labels: labels, getenv: a.getenv, monitor: &agenthost.Monitor{Host: host, Status: running.Status, Log: log},
+	}
+	return services.run(ctx, local, peers)
 }
 
 func (o agentOptions) readSecret() (string, error) {

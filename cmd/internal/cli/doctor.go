@@ -13,6 +13,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -23,7 +24,12 @@ type doctorClient = adminv1connect.DoctorServiceClient
 
 var doctorService = newService(adminv1connect.NewDoctorServiceClient, connect.WithProtoJSON())
 
-func newDoctor(a *app) *cobra.Command { return newDoctorWith(a, a.diagnose) }
+func newDoctor(a *app) *cobra.Command {
+	var agentDataDir string
+	cmd := newDoctorWith(a, func(ctx context.Context) (*adminv1.ExamineResponse, error) { return a.diagnose(ctx, agentDataDir) })
+	cmd.Flags().StringVar(&agentDataDir, "agent-data-dir", agenthost.DefaultDataDir, "data `FOLDER` of this host's agent, which is checked if it has run here")
+	return cmd
+}
 
 // newDoctorWith builds the doctor command around the function that runs the checks.
 func newDoctorWith(a *app, diagnose func(context.Context) (*adminv1.ExamineResponse, error)) *cobra.Command {
@@ -31,7 +37,8 @@ func newDoctorWith(a *app, diagnose func(context.Context) (*adminv1.ExamineRespo
 		Use: "doctor", Short: "Diagnose problems in the cluster and suggest fixes",
 		Long: "Check each node's clock, disk, fsync latency, storage permissions, bucket rules, certificates, limits and configuration,\n" +
 			"the ports between nodes, and how many nodes can fail. No quorum is required. If the local node is down, its host is still\n" +
-			"checked. The checks write a few bytes to each disk and to the storage, then delete them. They finish within 30s.\n\n" +
+			"checked. The checks write a few bytes to each disk and to the storage, then delete them. They finish within 30s.\n" +
+			"On a host with `pontoon agent`, also check that containerd uses the agent.\n\n" +
 			"Exit codes: 0 healthy; 1 problems found; 6 warnings only; 5 this user cannot access the node, or the node does not\n" +
 			"respond at --registry.",
 		Example: "  pontoon doctor\n  pontoon doctor -o json | jq '.findings[] | select(.level != \"ok\")'",
@@ -51,8 +58,8 @@ func newDoctorWith(a *app, diagnose func(context.Context) (*adminv1.ExamineRespo
 	}
 }
 
-func (a *app) diagnose(ctx context.Context) (*adminv1.ExamineResponse, error) {
-	d := doctor.Diagnosis{Remote: a.registry.Registry != "", Host: a.process.Host}
+func (a *app) diagnose(ctx context.Context, agentDataDir string) (*adminv1.ExamineResponse, error) {
+	d := doctor.Diagnosis{Remote: a.registry.Registry != "", Host: a.process.Host, AgentDataDir: agentDataDir}
 	d.Load = sync.OnceValues(a.loadConfigForSocket) // the file may be a pipe
 	d.Connect = func(ctx context.Context) (doctorClient, statusClient, error) {
 		if a.socket == "" && !d.Remote {

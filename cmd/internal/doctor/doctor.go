@@ -22,6 +22,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync"
 
 	"connectrpc.com/connect"
 
@@ -31,7 +32,7 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-// Diagnosis is one run of "pontoon doctor". All fields except Standby are required.
+// Diagnosis is one run of "pontoon doctor". All fields except Standby and AgentDataDir are required.
 type Diagnosis struct {
 	// Connect returns clients of the node to ask.
 	Connect func(context.Context) (adminv1connect.DoctorServiceClient, adminv1connect.StatusServiceClient, error)
@@ -43,6 +44,8 @@ type Diagnosis struct {
 	Load func() (*config.Loaded, error)
 	// Host describes this machine.
 	Host config.Host
+	// AgentDataDir is the data folder of this host's agent. The agent is checked if it has run there.
+	AgentDataDir string
 }
 
 // nodeResult is the outcome of the request to the node.
@@ -59,19 +62,25 @@ type nodeResult struct {
 
 // Run asks the node to check the cluster. If a local node cannot do that, Run checks this host instead.
 func (d Diagnosis) Run(ctx context.Context) (*adminv1.ExamineResponse, error) {
+	var agent findings
+	var group sync.WaitGroup
+	group.Go(func() { agent = d.diagnoseAgent(ctx) })
 	result, err := callWithTimeout(ctx, requestTimeout, d.queryNode)
+	group.Wait()
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil:
 		result.err = fmt.Errorf("no response within %v: %w", requestTimeout, err)
 	case result.err == nil:
-		return result.response, nil
+		return agent.addTo(result.response), nil
+	case agent != nil && result.dialFailed && d.hasNoNode():
+		return agent.report(), nil
 	}
 	if d.Remote || errors.Is(result.err, fs.ErrPermission) { // without permission, every host check would fail
 		return nil, result.err
 	}
-	return d.diagnoseHost(ctx, result).report(), nil
+	return append(d.diagnoseHost(ctx, result), agent...).report(), nil
 }
 
 func (d Diagnosis) queryNode(ctx context.Context) (result nodeResult) {
