@@ -21,6 +21,14 @@ func (h Webhooks) Possible() error { return needsVersion(versionOfExternalAuth, 
 // SupportsOptions returns KIND_UNSUPPORTED until the cluster version supports options and updates of webhooks.
 func (h Webhooks) SupportsOptions() error { return needsVersion(versionOfSafeguards, h.v.system) }
 
+// SupportsFormat returns KIND_UNSUPPORTED until every node knows a payload format. An older leader would send CloudEvents instead.
+func (h Webhooks) SupportsFormat(format string) error {
+	if format == "slack" || format == "teams" {
+		return needsVersion(versionOfSafeguards, h.v.system)
+	}
+	return h.Possible()
+}
+
 // All returns all webhooks, sorted by name.
 func (h Webhooks) All() ([]*metav1.Webhook, error) { return h.v.webhooksUnder(""), h.v.err }
 

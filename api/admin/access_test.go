@@ -237,7 +237,9 @@ func TestNoRulesRejectsNewRules(t *testing.T) {
 }
 
 // oldVersionLedger returns a ledger with command version 4.
-func oldVersionLedger(t *testing.T) meta.Ledger {
+func oldVersionLedger(t *testing.T) meta.Ledger { return ledgerOfVersion(t, 4) }
+
+func ledgerOfVersion(t *testing.T, version uint32) meta.Ledger {
 	t.Helper()
 	check := func(err error) {
 		if err != nil {
@@ -249,7 +251,7 @@ func oldVersionLedger(t *testing.T) meta.Ledger {
 	state, err := meta.Open(store)
 	check(err)
 	first, err := proto.Marshal(&metav1.Entry{Format: 1, Commands: []*metav1.Command{{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
-		ClusterId: "former", Epoch: "former", Incarnation: 1, Version: 4, Name: "former",
+		ClusterId: "former", Epoch: "former", Incarnation: 1, Version: version, Name: "former",
 	}}}}})
 	check(err)
 	_, err = state.Apply([]meta.LogEntry{{Index: 1, Term: 1, Data: first}})

@@ -43,7 +43,7 @@ func (s webhookService) CreateWebhook(ctx context.Context, req *adminv1.CreateWe
 		if proto.Size(req.GetOptions()) > 0 {
 			return v.Webhooks().SupportsOptions()
 		}
-		return v.Webhooks().Possible()
+		return v.Webhooks().SupportsFormat(req.GetFormat())
 	}); err != nil {
 		if req.GetRepositories() == policy.Everything {
 			err = suggestProject(err, req.GetName(), "a webhook without a project applies to all repositories")

@@ -43,3 +43,15 @@ func TestWebhooksOfOtherProjectsAreHidden(t *testing.T) {
 func (fakeNotifier) PrepareUpdate(_ context.Context, old *metav1.Webhook, _ *adminv1.UpdateWebhookRequest) (*metav1.Webhook, error) {
 	return old, nil
 }
+
+func TestChatFormatsNeedAFinalizedUpgrade(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "CreateWebhook", "{'name':'w','repositories':'**','format':'slack'}", "'name':'w'")
+	f.serve(func(c *Config) { c.Ledger, c.Notifier = ledgerOfVersion(t, 9), fakeNotifier{} })
+	for _, format := range []string{"slack", "teams"} {
+		for _, options := range []string{"", ",'options':{'allPushes':true}"} {
+			f.want("socket", "CreateWebhook", "{'name':'w','repositories':'**','format':'"+format+"'"+options+"}", "failed_precondition", "command version 10")
+		}
+	}
+	f.want("socket", "UpdateWebhook", "{'name':'w','fields':['format'],'format':'slack'}", "failed_precondition")
+}

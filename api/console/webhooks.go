@@ -177,7 +177,7 @@ func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 		{Name: "url", Key: "hooks.url", Kind: secretField, Required: old == nil},
 		{Name: "secret", Key: "hooks.secret", Kind: secretField},
 		{Name: "header", Key: "hooks.header", Kind: secretField},
-		{Name: "format", Key: "hooks.format", Kind: selectField, Choices: []string{"cloudevents", "harbor", "distribution"}, Value: old.GetFormat()},
+		{Name: "format", Key: "hooks.format", Kind: selectField, Choices: []string{"cloudevents", "harbor", "distribution", "slack", "teams"}, Value: old.GetFormat()},
 		{Name: "repositories", Key: "hooks.repositories", Value: cmp.Or(old.GetRepositories(), at.Pattern()), Required: true},
 		{Name: "actions", Key: "hooks.actions", Kind: checksField, Choices: actions, Value: cmp.Or(strings.Join(old.GetActions(), " "), "tag.push")},
 	}

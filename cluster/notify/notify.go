@@ -10,7 +10,8 @@
 //     aside).
 //   - NOTIFY-2: An event is dead-lettered only if the receiver repeatedly fails on it while accepting another event, the
 //     probe, between the attempts. Even then it is retried until the status code rejects the event itself, or the
-//     receiver accepts a new event with the same action. An outage therefore loses no event.
+//     receiver accepts a new event with the same action. An outage therefore loses no event. A chat gets no probes, because
+//     people would read them. Its event is dead-lettered only if the status code keeps rejecting the event itself.
 //   - NOTIFY-3: If events were trimmed before delivery, the receiver gets the current digest of each tag that they
 //     changed.
 //   - NOTIFY-4: The permissions of the webhook's creator are checked for every event.
@@ -20,6 +21,7 @@
 //     or another origin. An update that changes the origin must replace them.
 //   - NOTIFY-7: A webhook that subscribes to tag pushes, but not to deletions or manifests, receives only new images
 //     unless it opts out: no restores of deleted tags, and no tags of signatures, attestations or referrers.
+//   - NOTIFY-8: A chat gets about one change a second, and none before the time in its Retry-After header.
 //
 // # Non-guarantees
 //

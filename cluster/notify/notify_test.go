@@ -449,7 +449,7 @@ func TestOnlyEndpointsBypassEgressFilter(t *testing.T) {
 func TestInvalidWebhookIsRejectedWithoutLeakingSecrets(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		for request, names := range map[string]string{
-			`format: "slack"`:                                    "expected cloudevents",
+			`format: "irc"`:                                      "expected cloudevents",
 			`format: "harbor" actions: "blob"`:                   "the format harbor supports only",
 			`target {url: "r/CANARY"}`:                           "begins with https",
 			`target {url: "http://r/%zCANARY"}`:                  "begins with https",

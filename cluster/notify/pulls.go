@@ -93,9 +93,11 @@ func (n *Notifier) deliverPulls(ctx context.Context, l *pullSubscriber) {
 		case notice := <-l.queue:
 			if h, m := n.preparePull(ctx, l, notice); h == nil {
 				n.dropped.Add(1)
-			} else if !n.send(ctx, h, m).accepted {
+			} else if o := n.send(ctx, h, m); !o.accepted {
 				n.dropped.Add(1)
-				pace.Sleep(ctx, minRetryDelay)
+				pace.Sleep(ctx, max(minRetryDelay, o.pause))
+			} else if o.pause > 0 {
+				pace.Sleep(ctx, o.pause)
 			}
 		}
 	}

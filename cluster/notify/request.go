@@ -21,6 +21,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/pontoon-registry/pontoon/cluster/egress"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 )
 
@@ -28,6 +29,8 @@ const (
 	maxRedirects = 5
 	// maxDrainBytes is how much of a response body is read and discarded so that the connection can be reused.
 	maxDrainBytes = 4 << 10
+	// chatInterval is the time between two messages to a chat. Slack accepts one a second, and Teams four.
+	chatInterval = time.Second
 )
 
 // outcome is the result of a request. status is 0 if there was no response. summary never quotes the receiver (NOTIFY-6).
@@ -35,6 +38,8 @@ type outcome struct {
 	accepted bool
 	status   int
 	summary  string
+	// pause is the minimum time until the next request (NOTIFY-8).
+	pause time.Duration
 }
 
 func (o outcome) isThrottled() bool {
@@ -68,10 +73,13 @@ func checkRedirect(next *http.Request, via []*http.Request) error {
 var errRedirect = errors.New("redirected too often, or from https to http")
 
 func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome {
-	status, err := n.post(ctx, h, m)
+	status, retryAfter, err := n.post(ctx, h, m)
 	o := outcome{status: status, summary: strings.TrimSpace(fmt.Sprintf("responded with %d %s", status, http.StatusText(status)))}
 	if err != nil {
 		o.summary = describeError(err, h.Timeout)
+	}
+	if payload.IsChat(h.row.GetFormat()) {
+		o.pause = max(chatInterval, retryAfter)
 	}
 	if o.accepted = status/100 == 2 || status/100 == 3 && isConfigured(h.row); o.accepted { // as in distribution
 		n.delivered.Add(1)
@@ -81,18 +89,18 @@ func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome
 	return o
 }
 
-func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status int, err error) {
+func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status int, retryAfter time.Duration, err error) {
 	select {
 	case n.requests <- struct{}{}:
 		defer func() { <-n.requests }()
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return 0, 0, ctx.Err()
 	}
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 	header, body, err := payload.Write(h.row.GetFormat(), h.secret, m)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	endpoint := h.Endpoint
 	if e, ok := n.renewed.Load(h.row.GetName()); ok {
@@ -100,7 +108,7 @@ func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint.URL, bytes.NewReader(body))
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	req.Header = header
 	for name, values := range endpoint.Headers {
@@ -112,11 +120,11 @@ func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status
 	}
 	res, err := client.Do(req)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer func() { _ = res.Body.Close() }()              // the body is only read
 	_, _ = io.CopyN(io.Discard, res.Body, maxDrainBytes) // only the status matters
-	return res.StatusCode, nil
+	return res.StatusCode, job.RetryAfter(res.Header.Get("Retry-After")), nil
 }
 
 // describeError describes a failed request without quoting err. Errors of net/http contain the URL, and the response of a

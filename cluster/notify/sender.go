@@ -45,6 +45,8 @@ type sender struct {
 	failures     int64
 	suspectSince time.Time
 	round        retryRound
+	// notBefore is the earliest time of the next request, also owned by run (NOTIFY-8).
+	notBefore time.Time
 
 	mu       sync.Mutex // guards the fields below
 	busy     bool
@@ -86,7 +88,7 @@ func (c *sender) locked(fn func()) {
 // reports the problem and calls run again.
 func (c *sender) run(ctx context.Context) {
 	defer c.locked(func() { c.busy = false })
-	for more := true; more; {
+	for more := true; more && c.awaitTurn(ctx); {
 		var e delivery
 		// Use a linearizable read, so that a deposed leader stops sending and does not repeat old events after its
 		// successor has sent newer ones.
@@ -103,6 +105,19 @@ func (c *sender) run(ctx context.Context) {
 			more = !e.end
 		}
 	}
+}
+
+// send sends a message, and records how long the receiver needs until the next one.
+func (c *sender) send(ctx context.Context, h *hook, m payload.Message) outcome {
+	o := c.n.send(ctx, h, m)
+	c.notBefore = time.Now().Add(o.pause)
+	return o
+}
+
+// awaitTurn waits until the receiver accepts the next request or the webhook is updated. It returns false if ctx is done.
+func (c *sender) awaitTurn(ctx context.Context) bool {
+	delay := time.Until(c.notBefore)
+	return delay <= 0 || c.sleep(ctx, delay)
 }
 
 func (c *sender) plan(v *meta.View, e *delivery) error {
@@ -162,7 +177,7 @@ func isBlobEvent(n *metav1.Notice) bool { return strings.HasPrefix(n.GetAction()
 // deliver makes one attempt to deliver an event, and sleeps if it fails. It returns false if ctx is done.
 func (c *sender) deliver(ctx context.Context, e delivery) bool {
 	c.locked(func() { c.progress.Waiting = e.notice.GetEvent().GetWallTime() })
-	o, undeliverable := c.n.send(ctx, e.hook, e.message), false
+	o, undeliverable := c.send(ctx, e.hook, e.message), false
 	if !o.accepted && ctx.Err() == nil {
 		if c.recordFailure(e, o); c.shouldProbe(e, o) && e.row.GetSetAside() < meta.MaxSetAside {
 			o, undeliverable = c.probe(ctx, e, o)
@@ -178,7 +193,7 @@ func (c *sender) deliver(ctx context.Context, e delivery) bool {
 		c.n.cfg.Log.Warn("a webhook dead-lettered an event", "webhook", c.name, "event", e.notice.GetId(), "why", o.summary)
 		c.advanceCursor(e.search, nil)
 	case !isConfigured(e.row):
-		return c.backOff(ctx)
+		return c.sleep(ctx, job.Backoff{Initial: minRetryDelay, Max: maxRetryDelay}.Delay(int(c.failures)))
 	case c.failures < e.Threshold:
 		return pace.Sleep(ctx, minRetryDelay)
 	default:
@@ -187,13 +202,13 @@ func (c *sender) deliver(ctx context.Context, e delivery) bool {
 	return true
 }
 
-// backOff waits until the next attempt is due or the webhook is updated. It returns false if ctx is done.
-func (c *sender) backOff(ctx context.Context) bool {
+// sleep waits for a delay, or until the webhook is updated. It returns false if ctx is done.
+func (c *sender) sleep(ctx context.Context, delay time.Duration) bool {
 	select {
 	case <-ctx.Done():
 	case <-c.wake:
-		c.failures = 0
-	case <-time.After(job.Backoff{Initial: minRetryDelay, Max: maxRetryDelay}.Delay(int(c.failures))):
+		c.failures, c.notBefore = 0, time.Time{}
+	case <-time.After(delay):
 	}
 	return ctx.Err() == nil
 }
@@ -215,7 +230,7 @@ func (c *sender) recordFailure(e delivery, o outcome) {
 func (c *sender) shouldProbe(e delivery, o outcome) bool {
 	minWait := c.n.cfg.Patience
 	switch {
-	case o.isThrottled():
+	case o.isThrottled(), payload.IsChat(e.row.GetFormat()) && !o.rejectsEvent():
 		c.suspectSince = time.Now()
 		return false
 	case o.rejectsEvent():
@@ -229,9 +244,12 @@ func (c *sender) shouldProbe(e delivery, o outcome) bool {
 
 // probe sends the probe and the failing event alternately, and reports whether only the event keeps failing (NOTIFY-2).
 // The probe is the last event that the receiver accepted, preferably not a blob event. It therefore changes nothing at
-// the receiver, and no newer event overtakes the failing one.
+// the receiver, and no newer event overtakes the failing one. A chat gets no probe, so its status code decides.
 func (c *sender) probe(ctx context.Context, e delivery, first outcome) (o outcome, undeliverable bool) {
 	c.suspectSince = time.Now()
+	if payload.IsChat(e.row.GetFormat()) {
+		return first, true
+	}
 	for range probeRounds {
 		if !c.n.send(ctx, e.hook, e.probe).accepted {
 			return first, false

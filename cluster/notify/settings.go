@@ -213,7 +213,7 @@ func (n *Notifier) checkEgress(ctx context.Context, address string) error {
 // listed explicitly.
 func expandActions(format string, names []string) (actions []string, err error) {
 	if !payload.Tells(format, "tag.push") {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution or harbor", format)
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution, harbor, slack or teams", format)
 	}
 	if len(names) == 0 {
 		return []string{"tag.push"}, nil

@@ -1,4 +1,4 @@
-// Package payload encodes webhook requests in the CloudEvents, distribution and Harbor formats.
+// Package payload encodes webhook requests in the CloudEvents, distribution, Harbor, Slack and Teams formats.
 //
 // # Guarantees
 //
@@ -57,6 +57,8 @@ type Message struct {
 	RequestID  string `json:"requestId,omitempty"`
 	// Cause is the cause in the change feed, such as "push" or "restore". It is empty for pulls and tests.
 	Cause string `json:"cause,omitempty"`
+	// Summary describes an event in one line, if the other fields do not.
+	Summary string `json:"summary,omitempty"`
 	// NoNewImage is set for a tag push that receivers should not deploy, such as that of a signature.
 	NoNewImage bool `json:"-"`
 	// Findings is nil unless Action is NewFindings.
@@ -122,7 +124,7 @@ func Tells(format, action string) bool {
 	case Harbor: // DELETE_ARTIFACT means that the image is gone, so it cannot report a deleted tag
 		return noun == "manifest" || action == "tag.push" || action == NewFindings
 	}
-	return format == CloudEvents
+	return format == CloudEvents || IsChat(format)
 }
 
 // Write returns the headers and body of a webhook request. If secret is set, it signs the body as Flux's generic-hmac
@@ -134,6 +136,10 @@ func Write(format, secret string, m Message) (http.Header, []byte, error) {
 		mediaType, value = "application/vnd.docker.distribution.events.v2+json", distributionEnvelope
 	case Harbor:
 		mediaType, value = "application/json", harborEvent
+	case Slack:
+		mediaType, value = "application/json", slackMessage
+	case Teams:
+		mediaType, value = "application/json", teamsMessage
 	}
 	body, err := json.Marshal(value(m))
 	header := http.Header{"Content-Type": {mediaType}, "User-Agent": {"Pontoon"}, "Pontoon-Event": {m.Event}}

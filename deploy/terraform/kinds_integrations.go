@@ -138,7 +138,7 @@ var webhookKind = kind{
 			url,
 			text("repositories", &w.Repositories, "One repository or pattern. Defaults to the whole project or registry."),
 			texts("actions", &w.Actions, "The [events](events.md) to send.").or("tag.push"),
-			text("format", &w.Format, "`cloudevents`, `distribution` or `harbor`.").or("cloudevents"),
+			text("format", &w.Format, "`cloudevents`, `distribution`, `harbor`, `slack` or `teams`.").or("cloudevents"),
 			secretLine("secret", &w.Secret, "The key for signing requests."),
 			headers(&w.Headers, "Additional request headers."),
 			texts("tags", &w.Tags, docTags),

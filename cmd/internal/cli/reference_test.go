@@ -199,7 +199,7 @@ func describeActions(t *testing.T, names []string) (actions []referenceAction) {
 			t.Errorf("%s has no description in %sactions.yml or actions-FEATURE.yml", name, referenceSources)
 		}
 		action := referenceAction{Name: name, Description: descriptions[name], Streamed: slices.Contains(meta.ContentActions(), name)}
-		for _, format := range []string{payload.CloudEvents, payload.Distribution, payload.Harbor} {
+		for _, format := range []string{payload.CloudEvents, payload.Distribution, payload.Harbor, payload.Slack, payload.Teams} {
 			if payload.Tells(format, name) {
 				action.Formats = append(action.Formats, format)
 			}

@@ -29,6 +29,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 			"If the URL or a header contains a secret, pass the whole value as @FILE, or as @- to read standard input.",
 		Example: "  pontoon webhook create team/flux https://flux.example.com/hook/bed6d00b --secret-file token\n" +
 			"  pontoon webhook create team/deploy https://ci.example.com/deploy --tag 'v*' --except-tag '*-rc*' --timeout 1m\n" +
+			"  pontoon webhook create team/slack @slack-url.txt --format slack --action tag.push,finding.new\n" +
 			"  pontoon webhook create team/chat @url.txt --repositories team/app --action tag --header @headers.txt",
 		Args: exactArgs(2), PreRunE: nonEmptyFlags("repositories", "action", "format", "secret-file", "header", "tag", "except-tag"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -71,7 +72,7 @@ func addWebhookFlags(cmd *cobra.Command, req *adminv1.CreateWebhookRequest, secr
 	f := cmd.Flags()
 	f.StringVar(&req.Repositories, "repositories", "", "send events only for this repository or `PATTERN` in the project")
 	f.StringSliceVar(&req.Actions, "action", nil, "the actions to send: those of pontoon events, manifest.pull or blob.pull (default tag.push)")
-	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution or harbor")
+	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution, harbor, slack or teams")
 	f.StringVar(secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
 	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")
 	f.StringSliceVar(&req.Options.Tags, "tag", nil, "send events only for tags that match this `PATTERN`")

@@ -1356,7 +1356,7 @@ type WebhookSpec struct {
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	// Actions of the change feed, manifest.pull or blob.pull. Defaults to tag.push.
 	Actions []string `protobuf:"bytes,2,rep,name=actions,proto3" json:"actions,omitempty"`
-	// One of distribution, harbor or cloudevents. Defaults to cloudevents.
+	// One of distribution, harbor, slack, teams or cloudevents. Defaults to cloudevents.
 	Format string `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
 	// The receiver's URL, which may contain a token. If its scheme, host or port changes, a stored secret and stored headers
 	// must be supplied again.

@@ -31,7 +31,7 @@ type CreateWebhookRequest struct {
 	Repositories string `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	// Actions of the change feed, manifest.pull or blob.pull. Defaults to tag.push.
 	Actions []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
-	// One of distribution, harbor or cloudevents. Defaults to cloudevents.
+	// One of distribution, harbor, slack, teams or cloudevents. Defaults to cloudevents.
 	Format string         `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`
 	Target *WebhookTarget `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
 	// Needs command version 10.
