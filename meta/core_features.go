@@ -22,7 +22,7 @@ var features = []feature{
 	// Declarative configuration.
 	objectFeature,
 	// Other systems.
-	webhookFeature, remoteFeature, proxyFeature, upstreamFeature, mirrorFeature, mirrorUploadFeature, adoptionFeature,
+	webhookFeature, ticketFeature, remoteFeature, proxyFeature, upstreamFeature, mirrorFeature, mirrorUploadFeature, adoptionFeature,
 	// Signatures and vulnerabilities.
 	verdictFeature, reportFeature, searchFeature, scanRequestFeature,
 }

@@ -216,6 +216,7 @@ type Command struct {
 	//	*Command_PutReport
 	//	*Command_SetExemption
 	//	*Command_SetProjectPolicy
+	//	*Command_PutTicket
 	//	*Command_RequestScan
 	//	*Command_FinishScan
 	//	*Command_SetDescription
@@ -1316,6 +1317,15 @@ func (x *Command) GetSetProjectPolicy() *SetProjectPolicy {
 	return nil
 }
 
+func (x *Command) GetPutTicket() *PutTicket {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PutTicket); ok {
+			return x.PutTicket
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRequestScan() *RequestScan {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RequestScan); ok {
@@ -1857,6 +1867,10 @@ type Command_SetProjectPolicy struct {
 	SetProjectPolicy *SetProjectPolicy `protobuf:"bytes,320,opt,name=set_project_policy,json=setProjectPolicy,proto3,oneof"` // since version 10
 }
 
+type Command_PutTicket struct {
+	PutTicket *PutTicket `protobuf:"bytes,450,opt,name=put_ticket,json=putTicket,proto3,oneof"` // since version 10
+}
+
 type Command_RequestScan struct {
 	RequestScan *RequestScan `protobuf:"bytes,340,opt,name=request_scan,json=requestScan,proto3,oneof"` // since version 10
 }
@@ -2116,6 +2130,8 @@ func (*Command_PutReport) isCommand_Kind() {}
 func (*Command_SetExemption) isCommand_Kind() {}
 
 func (*Command_SetProjectPolicy) isCommand_Kind() {}
+
+func (*Command_PutTicket) isCommand_Kind() {}
 
 func (*Command_RequestScan) isCommand_Kind() {}
 
@@ -6086,12 +6102,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xe5C\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa3D\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6240,7 +6256,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"put_report\x18\xcd\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
 	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12R\n" +
-	"\x12set_project_policy\x18\xc0\x02 \x01(\v2!.pontoon.meta.v1.SetProjectPolicyH\x00R\x10setProjectPolicy\x12B\n" +
+	"\x12set_project_policy\x18\xc0\x02 \x01(\v2!.pontoon.meta.v1.SetProjectPolicyH\x00R\x10setProjectPolicy\x12<\n" +
+	"\n" +
+	"put_ticket\x18\xc2\x03 \x01(\v2\x1a.pontoon.meta.v1.PutTicketH\x00R\tputTicket\x12B\n" +
 	"\frequest_scan\x18\xd4\x02 \x01(\v2\x1c.pontoon.meta.v1.RequestScanH\x00R\vrequestScan\x12?\n" +
 	"\vfinish_scan\x18\xd5\x02 \x01(\v2\x1b.pontoon.meta.v1.FinishScanH\x00R\n" +
 	"finishScan\x12K\n" +
@@ -6731,29 +6749,30 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*PutReport)(nil),               // 131: pontoon.meta.v1.PutReport
 	(*SetExemption)(nil),            // 132: pontoon.meta.v1.SetExemption
 	(*SetProjectPolicy)(nil),        // 133: pontoon.meta.v1.SetProjectPolicy
-	(*RequestScan)(nil),             // 134: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 135: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 136: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 137: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 138: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 139: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 140: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 141: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 142: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 143: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 144: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 145: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 146: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 147: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 148: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 149: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 150: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 151: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 152: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 153: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 154: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 155: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 156: pontoon.meta.v1.CycleOutcome
+	(*PutTicket)(nil),               // 134: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 135: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 136: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 137: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 138: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 139: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 140: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 141: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 142: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 143: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 144: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 145: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 146: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 147: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 148: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 149: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 150: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 151: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 152: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 153: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 154: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 155: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 156: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 157: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6874,53 +6893,54 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	131, // 115: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
 	132, // 116: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
 	133, // 117: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	134, // 118: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	135, // 119: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	136, // 120: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	137, // 121: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	138, // 122: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 123: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	139, // 124: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 125: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	140, // 126: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 127: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 128: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 129: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	141, // 130: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	142, // 131: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 132: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	143, // 133: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 134: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 135: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 136: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 137: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 138: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	144, // 139: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	145, // 140: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	146, // 141: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	147, // 142: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	148, // 143: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 144: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	148, // 145: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 146: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 147: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	149, // 148: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 149: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	150, // 150: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 151: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	151, // 152: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 153: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	152, // 154: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	153, // 155: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	154, // 156: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	155, // 157: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	156, // 158: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 159: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	160, // [160:160] is the sub-list for method output_type
-	160, // [160:160] is the sub-list for method input_type
-	160, // [160:160] is the sub-list for extension type_name
-	160, // [160:160] is the sub-list for extension extendee
-	0,   // [0:160] is the sub-list for field type_name
+	134, // 118: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	135, // 119: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	136, // 120: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	137, // 121: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	138, // 122: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	139, // 123: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 124: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	140, // 125: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 126: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	141, // 127: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 128: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 129: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 130: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	142, // 131: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	143, // 132: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 133: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	144, // 134: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 135: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 136: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 137: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 138: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 139: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	145, // 140: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	146, // 141: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	147, // 142: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	148, // 143: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	149, // 144: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 145: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	149, // 146: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 147: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 148: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	150, // 149: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 150: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	151, // 151: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 152: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	152, // 153: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 154: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	153, // 155: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	154, // 156: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	155, // 157: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	156, // 158: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	157, // 159: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 160: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	161, // [161:161] is the sub-list for method output_type
+	161, // [161:161] is the sub-list for method input_type
+	161, // [161:161] is the sub-list for extension type_name
+	161, // [161:161] is the sub-list for extension extendee
+	0,   // [0:161] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6951,6 +6971,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_scrub_proto_init()
 	file_pontoon_meta_v1_session_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
+	file_pontoon_meta_v1_ticket_proto_init()
 	file_pontoon_meta_v1_upstream_proto_init()
 	file_pontoon_meta_v1_verdict_proto_init()
 	file_pontoon_meta_v1_webhook_proto_init()
@@ -7071,6 +7092,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_PutReport)(nil),
 		(*Command_SetExemption)(nil),
 		(*Command_SetProjectPolicy)(nil),
+		(*Command_PutTicket)(nil),
 		(*Command_RequestScan)(nil),
 		(*Command_FinishScan)(nil),
 		(*Command_SetDescription)(nil),
