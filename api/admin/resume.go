@@ -76,6 +76,9 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 	for _, s := range scanners {
 		out = append(out, "scans by "+s.GetName()+": it scans the images pushed since then, and rescans the images in use")
 	}
+	if len(scanners) > 0 {
+		out = append(out, "the Jira job, if jira.url is set: it opens issues and adds comments based on the restored scan results")
+	}
 	return append(out, "pull-through caches, if there are any: they evict images again"), cmp.Or(err, readErr, listErr)
 }
 

@@ -36,9 +36,9 @@ func webhookKeys(c *Config) []key {
 		{path: "notifications.retrytimeout", formerly: "notifications.patience", into: duration{&c.Notifications.Patience, time.Second, 30 * day}, def: "10m",
 			doc: "How long any webhook retries a failing event before the event can be dead-lettered."},
 		{path: "egress.allow", into: list{&c.Egress.Allow, prefix},
-			doc: "IP ranges that webhooks, remote registries and scans can connect to. The most specific range in egress.allow and egress.deny applies."},
+			doc: "IP ranges that webhooks, remote registries, scans and the Jira job can connect to. The most specific range in egress.allow and egress.deny applies."},
 		{path: "egress.deny", into: list{&c.Egress.Deny, prefix},
-			doc: "IP ranges that webhooks, remote registries and scans cannot connect to, in addition to loopback, link-local and the cluster's own addresses."},
+			doc: "IP ranges that webhooks, remote registries, scans and the Jira job cannot connect to, in addition to loopback, link-local and the cluster's own addresses."},
 	}
 }
 

@@ -447,6 +447,14 @@ groups:
           summary: "{{ $value }} webhook event(s) are dead-lettered."
           description: "A receiver rejected events, and they are dead-lettered."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/webhook.md
+      - alert: PontoonJiraFails
+        expr: max by (job) (pontoon_jira_failing{job=~"pontoon.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Vulnerabilities do not get Jira issues."
+          description: "Jira is unreachable, or rejects the login or the new issues."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/jira.md#troubleshooting
       - alert: PontoonScannerDown
         expr: max by (job, scanner) (1 - pontoon_scanner_up{job=~"pontoon.*"}) > 0
         for: 15m

@@ -394,6 +394,8 @@ tests:
       - {series: 'pontoon_webhook_halted{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_webhook_set_aside{job="pontoon-bad"}', values: 1x15}
       - {series: 'pontoon_webhook_set_aside{job="pontoon-well"}', values: 0x15}
+      - {series: 'pontoon_jira_failing{job="pontoon-bad"}', values: 1x15}
+      - {series: 'pontoon_jira_failing{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_remotes_locked{job="pontoon-bad"}', values: 1x15}
       - {series: 'pontoon_remotes_locked{job="pontoon-well"}', values: 0x15}
       - {series: 'pontoon_restore_paused{job="pontoon-bad"}', values: 1x15}
@@ -420,6 +422,7 @@ tests:
           - {labels: '{alertname="PontoonIssuerFails", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonWebhookHalted", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonEventsSetAside", severity="warning", job="pontoon-bad"}', value: 1}
+          - {labels: '{alertname="PontoonJiraFails", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonRemoteLocked", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonPausedSinceRestore", severity="warning", job="pontoon-bad"}', value: 1}
 

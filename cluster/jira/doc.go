@@ -1,0 +1,24 @@
+// Package jira opens a Jira issue for each severe vulnerability in a repository, and comments on it when the vulnerability is gone.
+//
+// The leader compares the scan results with the tickets in the metadata store at intervals ([Job.Lead]). Jira has no
+// idempotency key, and its search finds a new issue only after a delay. An issue is therefore created in four steps:
+//
+//  1. Search for the issue's label, which is derived from the repository and the vulnerability.
+//  2. Store a ticket without a key, which records the intent.
+//  3. Create the issue.
+//  4. Store its key.
+//
+// # Guarantees
+//
+//   - JIRA-1: A change of leader, a lost response or a restore creates no second issue, provided that Jira's search finds
+//     an issue within indexDelay. After step 2 or a restore, only step 1 is repeated for that long.
+//   - JIRA-2: At most Config.PerHour issues are created in any hour, the most severe first. The count is in the metadata store.
+//   - JIRA-3: A vulnerability is not reported as gone while a tagged image of the repository is not scanned.
+//   - JIRA-4: Nothing is sent while the cluster is paused after a restore, or before it has command version 10.
+//   - JIRA-5: Text from images and scanners is never interpreted as markup, and the token is never logged.
+//
+// # Non-guarantees
+//
+//   - A new leader can repeat the last comment of its predecessor.
+//   - Issues are never closed or reopened, and their descriptions are not updated.
+package jira

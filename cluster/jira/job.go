@@ -1,0 +1,217 @@
+package jira
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// indexDelay is how long Jira may take to process a request and update its search index (JIRA-1).
+	indexDelay = 10 * time.Minute
+	// taskTimeout limits all requests and proposals for one ticket. It is far below indexDelay, so a deposed leader cannot
+	// create an issue after its successor has stopped searching for it.
+	taskTimeout = time.Minute
+)
+
+// Config configures a Job. All fields except DataCenter, User, Fields and Repositories are required.
+type Config struct {
+	Ledger    meta.Ledger
+	Log       *slog.Logger
+	Transport http.RoundTripper
+	// URL is the base URL of Jira, without a trailing slash. DataCenter selects version 2 of the REST API instead of version 3.
+	URL        string
+	DataCenter bool
+	// Token returns the password of User, or a bearer token if User is empty. It is called for each request.
+	User  string
+	Token func() (string, error)
+	// Project, IssueType, Label and Fields describe new issues. Label is also the prefix of each issue's unique label.
+	Project, IssueType, Label string
+	Fields                    map[string]json.RawMessage
+	// Severity is the lowest severity that gets an issue. Repositories are patterns; none means all repositories.
+	Severity     metav1.Severity
+	Repositories []string
+	// PerHour limits the attempts to create an issue. Interval is the time between two comparisons.
+	PerHour  int
+	Interval time.Duration
+}
+
+// Stats holds the statistics that are exported as metrics.
+type Stats = struct {
+	// Failing is true if the last comparison failed or left an issue unconfirmed. Waiting counts the vulnerabilities that it
+	// left without an issue. Both are zero except on the leader.
+	Failing bool
+	Waiting int
+	// Created, Comments and Failures count this node's issues, its comments, and its failed comparisons and dropped comments.
+	Created, Comments, Failures uint64
+}
+
+// Job keeps Jira up to date with the scan results.
+type Job struct {
+	cfg    Config
+	client client
+
+	mu    sync.Mutex // guards stats
+	stats Stats
+}
+
+// New returns a Job. It starts no goroutines.
+func New(c Config) *Job { return &Job{cfg: c, client: client{c}} }
+
+// Stats returns the current statistics.
+func (j *Job) Stats() Stats {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.stats
+}
+
+func (j *Job) record(update func(*Stats)) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	update(&j.stats)
+}
+
+// Lead is the leader job. It runs until ctx is done. Calls must not overlap.
+func (j *Job) Lead(ctx context.Context) error {
+	defer j.record(func(s *Stats) { s.Failing, s.Waiting = false, 0 })
+	for logged := ""; ; {
+		p, delay := &pass{Job: j}, j.cfg.Interval
+		err := p.run(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		j.record(func(s *Stats) { s.Failing, s.Waiting = err != nil || p.unconfirmed > 0, p.waiting })
+		if failure := new(statusError); errors.As(err, &failure) {
+			delay = max(delay, failure.retryAfter)
+		}
+		if err == nil {
+			logged = ""
+		} else if j.record(func(s *Stats) { s.Failures++ }); err.Error() != logged {
+			logged = err.Error()
+			j.cfg.Log.Warn("cannot update Jira; retrying", "error", err)
+		}
+		if !pace.Sleep(ctx, delay) {
+			return nil
+		}
+	}
+}
+
+// run makes one comparison and performs its tasks.
+func (p *pass) run(ctx context.Context) error {
+	if err := p.plan(ctx); err != nil {
+		return fmt.Errorf("read the scan results: %w", err)
+	}
+	for _, t := range p.tasks {
+		if err := p.perform(ctx, t); err != nil {
+			return fmt.Errorf("%s in %s: %w", t.ticket.GetVulnerability(), t.ticket.GetRepository(), err)
+		}
+	}
+	return nil
+}
+
+func (p *pass) perform(ctx context.Context, t task) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, taskTimeout)
+	defer cancel()
+	if t.exposure != nil && !t.attempted && p.budget <= 0 {
+		return nil
+	}
+	if t.forget {
+		return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket, Delete: true})
+	}
+	if t.ticket.GetKey() == "" {
+		if t.ticket.Key, err = p.client.search(ctx, p.label(t.ticket)); err != nil {
+			return err
+		}
+	}
+	switch {
+	case t.exposure == nil:
+		return p.resolve(ctx, t)
+	case t.ticket.GetKey() != "":
+		return p.link(ctx, t)
+	case t.recent || p.budget <= 0:
+		return nil
+	}
+	return p.create(ctx, t)
+}
+
+func (p *pass) create(ctx context.Context, t task) (err error) {
+	if err := p.put(ctx, &metav1.PutTicket{Ticket: t.ticket}); err != nil {
+		return err
+	}
+	p.budget--
+	summary, lines := describe(t.ticket.GetRepository(), t.exposure)
+	if t.ticket.Key, err = p.client.create(ctx, p.label(t.ticket), summary, lines); err != nil {
+		return err
+	}
+	p.record(func(s *Stats) { s.Created++ })
+	p.cfg.Log.Info("created a Jira issue", "issue", t.ticket.GetKey(), "repository", t.ticket.GetRepository(), "vulnerability", t.exposure.ID)
+	return p.storeKey(ctx, t)
+}
+
+// link stores the key of an issue that the search has found. Unless an attempt has just created the issue, its last comment
+// may say that the vulnerability is gone.
+func (p *pass) link(ctx context.Context, t task) (err error) {
+	if !t.attempted {
+		_, lines := describe(t.ticket.GetRepository(), t.exposure)
+		err = p.comment(ctx, t, append([]string{"This vulnerability is reported again."}, lines...))
+	}
+	if err != nil {
+		return err
+	}
+	return p.storeKey(ctx, t)
+}
+
+func (p *pass) storeKey(ctx context.Context, t task) error {
+	err := p.put(ctx, &metav1.PutTicket{Ticket: t.ticket})
+	if p.waiting--; t.attempted {
+		p.unconfirmed--
+	}
+	return err
+}
+
+// resolve reports that a vulnerability is gone, and deletes the ticket. If the vulnerability is reported again, the
+// search finds the issue.
+func (p *pass) resolve(ctx context.Context, t task) (err error) {
+	if t.ticket.GetKey() != "" {
+		err = p.comment(ctx, t, []string{p.describeGone(t)})
+	}
+	if err != nil {
+		return err
+	}
+	return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket, Delete: true})
+}
+
+// comment adds a comment to an issue. It drops the comment if the issue was deleted or is read-only, because a retry would
+// fail too and block the other tickets.
+func (p *pass) comment(ctx context.Context, t task, lines []string) error {
+	err := p.client.comment(ctx, t.ticket.GetKey(), lines)
+	if failure := new(statusError); errors.As(err, &failure) && failure.rejectsRequest() {
+		p.cfg.Log.Warn("dropped a comment that Jira rejected", "issue", t.ticket.GetKey(), "error", err)
+		p.record(func(s *Stats) { s.Failures++ })
+		return nil
+	}
+	if err == nil {
+		p.record(func(s *Stats) { s.Comments++ })
+	}
+	return err
+}
+
+// put proposes a change, and updates the ticket's revision for the next change.
+func (j *Job) put(ctx context.Context, c *metav1.PutTicket) error {
+	result, err := job.Propose(ctx, j.cfg.Ledger, "system:jira", &metav1.Command{Kind: &metav1.Command_PutTicket{PutTicket: c}})
+	if err != nil {
+		return fmt.Errorf("store the ticket: %w", err)
+	}
+	c.Ticket.Updated = &metav1.Stamp{Index: result.GetIndex()}
+	return nil
+}
