@@ -70,6 +70,7 @@ type Config struct {
 	Notifications NotificationsConfig
 	Egress        EgressConfig
 	Scan          ScanConfig
+	Jira          JiraConfig
 
 	// Limits is not a setting. Fit records in it how the settings were adjusted to the resource limits of the process.
 	Limits Limits

@@ -38,6 +38,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, projectsKeys(c)...)
 	table = append(table, webhookKeys(c)...)
 	table = append(table, scanKeys(&c.Scan)...)
+	table = append(table, jiraKeys(&c.Jira)...)
 	table = append(table, backupKeys(c)...)
 	table = append(table, auditKeys(c)...)
 	return append(table, otherKeys()...)

@@ -151,6 +151,9 @@ func (l *Loaded) Shared() map[string]string {
 		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
 		"notifications", "egress", "scan.scanners", "scan.inuse", "scan.trustvex", "scan.trustcopiedvex",
 	}
+	if l.Jira.URL != "" {
+		shared = append(shared, "jira.url", "jira.project", "jira.label", "jira.severity", "jira.repositories", "jira.perhour")
+	}
 	if l.Replica.Configured() {
 		shared = append(shared, "replica.keepfor", "replica.maxdelete")
 	}

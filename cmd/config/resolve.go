@@ -159,6 +159,7 @@ func (c *Config) check(p *parser) {
 	c.checkAdmin(p)
 	c.checkBootstrap(p)
 	c.Notifications.read(p, c.HTTP)
+	c.Jira.check(p)
 	c.checkAudit(p)
 	c.checkAuth(p)
 }

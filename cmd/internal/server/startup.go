@@ -45,6 +45,7 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		r.openOCI,
 		r.openVerifier,
 		r.openScans,
+		r.openJira,
 		r.openMirrors,
 		r.openComplianceStats,
 		// Monitoring and listeners.
