@@ -3890,7 +3890,7 @@ components:
           items: {type: string}
         format:
           type: string
-          description: One of distribution, harbor or cloudevents. Defaults to cloudevents.
+          description: One of distribution, harbor, slack, teams or cloudevents. Defaults to cloudevents.
         name:
           type: string
           description: PROJECT/NAME, where PROJECT is the project of the repositories, or NAME. The response has the full name.
@@ -8817,7 +8817,7 @@ components:
           items: {type: string}
         format:
           type: string
-          description: One of distribution, harbor or cloudevents. Defaults to cloudevents.
+          description: One of distribution, harbor, slack, teams or cloudevents. Defaults to cloudevents.
         headers:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ObjectSecret'}]
           description: 'Additional request headers, one "Name: value" on each line.'
