@@ -137,12 +137,22 @@ func (c *Cache) Run(ctx context.Context) error {
 // until the first bytes are available. Errors from Open and from the stream are those of the source, or blobs.ErrCorrupt
 // if the content does not match the digest.
 func (c *Cache) Open(ctx context.Context, layer blobs.Layer, offset, length int64) (io.ReadCloser, error) {
+	return c.open(ctx, layer, offset, length, peersFirst)
+}
+
+// OpenWithoutPeers is like Open, but a fill that it starts reads only the source. The source is then read once by each node. It
+// suits a reader that needs the full rate of the node's link, which a peer would share between its own readers and this node.
+func (c *Cache) OpenWithoutPeers(ctx context.Context, layer blobs.Layer, offset, length int64) (io.ReadCloser, error) {
+	return c.open(ctx, layer, offset, length, sourceOnly)
+}
+
+func (c *Cache) open(ctx context.Context, layer blobs.Layer, offset, length int64, from fillSource) (io.ReadCloser, error) {
 	r, err := c.newReader(ctx, layer, offset, length)
 	if err != nil {
 		return nil, err
 	}
 	if length > 0 {
-		e, confirm := c.acquire(layer, offset, length)
+		e, confirm := c.acquire(layer, offset, length, from)
 		if confirm && isLostAtSource(ctx, layer) { // CACHE-6: let the reader see the source's error
 			c.locked(func() { e.readers--; c.drop(e, &c.stats.Purged) })
 		} else if e != nil {
@@ -162,15 +172,15 @@ const (
 
 // acquire returns the entry for a read and registers the caller as its reader, or returns nil if the read must go to the
 // source. If confirm is true, the caller must check that the source still has the layer.
-func (c *Cache) acquire(layer blobs.Layer, offset, length int64) (e *entry, confirm bool) {
+func (c *Cache) acquire(layer blobs.Layer, offset, length int64, from fillSource) (e *entry, confirm bool) {
 	reads, fills := c.disk.usable()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.requests.count(layer.Digest, len(c.entries))
 	e, counter := c.entries[layer.Digest], &c.stats.Joined
 	if e == nil && fills && (length == layer.Size || c.requests.estimate(layer.Digest) >= requestsToFill) {
-		e, counter = c.startFill(layer), &c.stats.Filled
-	} else if e != nil && fills && c.resumeFill(e, layer) {
+		e, counter = c.startFill(layer, from), &c.stats.Filled
+	} else if e != nil && fills && c.resumeFill(e, layer, from) {
 		counter = &c.stats.Filled
 	}
 	if e == nil || !reads || !c.running || e.size != layer.Size || offset/blockSize > e.ready+min(nearBlocks, length/blockSize+1) {

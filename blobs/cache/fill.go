@@ -15,12 +15,21 @@ import (
 // batch, so about twice this amount is dirty. That bounds the delay that the cache adds to an unrelated fsync (CACHE-5).
 const dirtyBytes = 8 << 20
 
+// fillSource selects where a fill gets its bytes.
+type fillSource int
+
+const (
+	peersFirst fillSource = iota
+	sourceOnly
+)
+
 // fill downloads one layer to disk. It is owned by Run, not by a request, and continues after its readers have left
 // (CACHE-4).
 type fill struct {
 	c *Cache
 	*entry
 	layer blobs.Layer
+	from  fillSource
 	// victims are the evicted entries whose files must be removed to make room, and victimBytes is their space.
 	victims     []*entry
 	victimBytes int64
@@ -101,7 +110,7 @@ func (f *fill) write(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	if !f.arrival {
+	if !f.arrival && f.from == peersFirst {
 		f.peers = f.c.newPeerReader(f.layout)
 	}
 	b := new(block) // not pooled, because a hung write would keep using it

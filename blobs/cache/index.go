@@ -148,7 +148,7 @@ func (x *index) findVictims(l layout) (victims []*entry, ok bool) {
 func (c *Cache) canFill() bool { return c.running && c.loaded && c.stats.Fills < int64(c.cfg.Fills) }
 
 // startFill adds an entry for an uncached layer and passes its fill to Run. It returns nil if the layer is not admitted.
-func (c *Cache) startFill(layer blobs.Layer) *entry {
+func (c *Cache) startFill(layer blobs.Layer, from fillSource) *entry {
 	if !c.canFill() || layer.Size <= 0 || layer.Size > c.cfg.Size/2 {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (c *Cache) startFill(layer blobs.Layer) *entry {
 		}
 		return nil
 	}
-	f := &fill{c: c, entry: e, layer: layer, victims: victims}
+	f := &fill{c: c, entry: e, layer: layer, from: from, victims: victims}
 	for _, victim := range victims {
 		c.detach(victim)
 		f.victimBytes += victim.written()
@@ -183,13 +183,13 @@ func (c *Cache) pause(e *entry) {
 }
 
 // resumeFill passes the fill of a paused entry to Run, and reports whether it did.
-func (c *Cache) resumeFill(e *entry, layer blobs.Layer) bool {
+func (c *Cache) resumeFill(e *entry, layer blobs.Layer, from fillSource) bool {
 	if !e.paused || !c.canFill() || e.size != layer.Size {
 		return false
 	}
 	e.paused, e.resumed, e.lastProgress = false, true, time.Now()
 	c.stats.Fills++
-	c.admitted <- &fill{c: c, entry: e, layer: layer, first: e.ready}
+	c.admitted <- &fill{c: c, entry: e, layer: layer, from: from, first: e.ready}
 	return true
 }
 

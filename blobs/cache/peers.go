@@ -127,9 +127,9 @@ func (c *Cache) acquireForPeer(ctx context.Context, q Question) (_ *entry, accep
 		layer, err := c.cfg.Find(ctx, q.Digest)
 		c.mu.Lock()
 		if e := c.entries[layer.Digest]; err == nil && e == nil && fillRequested {
-			c.startFill(layer)
+			c.startFill(layer, peersFirst)
 		} else if err == nil && e != nil {
-			c.resumeFill(e, layer)
+			c.resumeFill(e, layer, peersFirst)
 		}
 	}
 	e := c.entries[q.Digest]
