@@ -35,6 +35,8 @@ type Runtime struct {
 
 	// Received counts the bytes of layers. It may be read during the pull.
 	Received atomic.Int64
+	// FirstByte is when the first byte of a layer arrived.
+	FirstByte time.Time
 	// Fallbacks counts the requests that were repeated without the header, and Resumes the Range requests.
 	Fallbacks, Resumes int
 
@@ -71,10 +73,16 @@ func (r *Runtime) Pull(ctx context.Context, repo, tag string) error {
 	err = r.fetch(ctx, "blobs/", m.Config.Digest, func([]byte) {})
 	for _, layer := range m.Layers {
 		if err == nil {
-			err = r.fetch(ctx, "blobs/", layer.Digest, func(p []byte) { r.Received.Add(int64(len(p))) })
+			err = r.fetch(ctx, "blobs/", layer.Digest, r.count)
 		}
 	}
 	return err
+}
+
+func (r *Runtime) count(p []byte) {
+	if r.Received.Add(int64(len(p))); r.FirstByte.IsZero() {
+		r.FirstByte = time.Now()
+	}
 }
 
 // fetch passes the bytes of a manifest or blob to consume, and verifies them.

@@ -27,8 +27,9 @@ type rollout struct {
 type pull struct {
 	harness.Runtime
 	agent *harness.Agent
-	took  time.Duration
-	err   error
+	// firstByte is when the layer began to arrive, and took is when the pull ended. Both count from the start of the rollout.
+	firstByte, took time.Duration
+	err             error
 }
 
 // startRollout starts the pulls. The clients run in the test process, with their sockets in the hosts' namespaces.
@@ -45,7 +46,7 @@ func (s *site) startRollout(useAgents bool) *rollout {
 			ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 			defer cancel()
 			p.err = p.Pull(ctx, repo, tag)
-			p.took = time.Since(r.began)
+			p.firstByte, p.took = max(0, p.FirstByte.Sub(r.began)), time.Since(r.began)
 		})
 	}
 	s.t.Cleanup(r.group.Wait)
@@ -73,10 +74,10 @@ func (r *rollout) wait() []*pull {
 // logHosts logs a row for each pull.
 func (s *site) logHosts(pulls []*pull) {
 	var table strings.Builder
-	fmt.Fprintf(&table, "\n%-8s %7s %9s %7s %5s %10s %8s %12s %15s\n",
-		"host", "seconds", "fallbacks", "resumes", "depth", "from nodes", "to peers", "peers failed", "tracker failed")
+	fmt.Fprintf(&table, "\n%-8s %10s %7s %9s %7s %5s %10s %8s %12s %15s\n",
+		"host", "first byte", "end", "fallbacks", "resumes", "depth", "from nodes", "to peers", "peers failed", "tracker failed")
 	for _, p := range pulls {
-		fmt.Fprintf(&table, "%-8s %7.1f %9d %7d ", p.agent.Name, p.took.Seconds(), p.Fallbacks, p.Resumes)
+		fmt.Fprintf(&table, "%-8s %9.1fs %6.1fs %9d %7d ", p.agent.Name, p.firstByte.Seconds(), p.took.Seconds(), p.Fallbacks, p.Resumes)
 		if p.agent.Proc.Exited() {
 			table.WriteString("killed\n")
 			continue
