@@ -11,10 +11,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
+// With these defaults, 64 agents use less than half of two cores. At 8 Mbit/s the CPU is the bottleneck.
 var (
 	hostCount = flag.Int("agents", 64, "number of hosts, each with an agent (10 to 230)")
-	layerMiB  = flag.Int64("mib", 8, "size of the layer in MiB (at least 4)")
-	linkMbit  = flag.Int64("mbit", 8, "rate of each link in Mbit/s, in each direction")
+	layerMiB  = flag.Int64("mib", 6, "size of the layer in MiB (at least 4)")
+	linkMbit  = flag.Int64("mbit", 4, "rate of each link in Mbit/s, in each direction")
 	baseline  = flag.Bool("baseline", true, "also pull without agents, to measure the speed-up")
 )
 

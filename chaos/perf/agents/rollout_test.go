@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
@@ -61,8 +62,8 @@ func (r *rollout) wait() []*pull {
 	percent := func(d time.Duration) float64 {
 		return 100 * d.Seconds() / time.Since(r.began).Seconds() / float64(cores)
 	}
-	t.Logf("CPU use in percent of %d cores: %.0f on the whole machine, %.0f by agents, %.0f by nodes",
-		cores, percent(now.machine-r.cpu.machine), percent(now.agents-r.cpu.agents), percent(now.nodes-r.cpu.nodes))
+	t.Logf("CPU use in percent of %d cores: %.0f on the whole machine, %.0f by agents, %.0f by nodes, %.0f by clients",
+		cores, percent(now.machine-r.cpu.machine), percent(now.agents-r.cpu.agents), percent(now.nodes-r.cpu.nodes), percent(now.clients-r.cpu.clients))
 	for _, p := range r.pulls {
 		if p.err != nil {
 			t.Errorf("the pull of %s failed after %v: %v", p.agent.Name, p.took, p.err)
@@ -90,7 +91,7 @@ func (s *site) logHosts(pulls []*pull) {
 }
 
 // cpuSample holds the CPU time used so far.
-type cpuSample struct{ machine, agents, nodes time.Duration }
+type cpuSample struct{ machine, agents, nodes, clients time.Duration }
 
 func (s *site) sampleCPU() (c cpuSample) {
 	stat, err := os.ReadFile("/proc/stat")
@@ -99,6 +100,9 @@ func (s *site) sampleCPU() (c cpuSample) {
 	_, err = fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq)
 	harness.Must(s.t, err)
 	c.machine = time.Duration(user+nice+system+irq+softirq) * 10 * time.Millisecond
+	var own syscall.Rusage
+	harness.Must(s.t, syscall.Getrusage(syscall.RUSAGE_SELF, &own))
+	c.clients = time.Duration(own.Utime.Nano() + own.Stime.Nano())
 	for _, a := range s.agents {
 		c.agents += cpuTime(a.Proc)
 	}
