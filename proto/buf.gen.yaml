@@ -8,6 +8,7 @@ plugins:
   - local: protoc-gen-go-grpc
     out: proto
     types:
+      - pontoon.agent.v1.RosterService
       - pontoon.agent.v1.TrackerService
       - pontoon.audit.v1
       - pontoon.checkup.v1
@@ -20,6 +21,7 @@ plugins:
     out: proto
     types:
       - pontoon.admin.v1
+      - pontoon.agent.v1.FleetService
       - pontoon.agent.v1.SwarmService
     opt:
       - paths=source_relative

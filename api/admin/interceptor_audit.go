@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -81,6 +82,8 @@ func describeCall(r *auditv1.Record, request any) {
 		r.Repository, r.Digest = q.GetRepository(), q.GetDigest()
 	case *adminv1.PromoteRequest:
 		r.Repository, r.Tags = q.GetRepository(), []string{q.GetTag()}
+	case *adminv1.PreheatRequest:
+		r.Repository, r.Digest, r.Tags = q.GetRepository(), q.GetDigest(), strings.Fields(meta.ClientText(q.GetTag()))
 	case *adminv1.DecideOldStoreRequest:
 		r.Action = cmp.Or(map[string]string{"stop": "store.stop", "give-up": "store.giveup", "gone": "store.lose"}[q.GetDecision()], r.Action)
 	case *adminv1.SetFreezeRequest:

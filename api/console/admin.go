@@ -22,6 +22,7 @@ func (c *Console) routeAdmin() {
 	c.adminTab("caches/edit", c.cacheForm)
 	c.adminTab("caches/remove", c.cacheRemoval)
 	c.adminTab("caches/release", c.imageRelease)
+	c.adminTab("agents", c.agents)
 	c.adminTab("quotas", c.quotas)
 	c.adminTab("quotas/edit", c.quotaForm)
 	c.adminTab("gc", c.collection)

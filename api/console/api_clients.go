@@ -12,6 +12,7 @@ import (
 // apiClients holds the admin API clients, the same that the CLI uses (CONSOLE-1).
 type apiClients struct {
 	Access        adminv1connect.AccessServiceClient
+	Agent         adminv1connect.AgentServiceClient
 	Audit         adminv1connect.AuditServiceClient
 	Browse        adminv1connect.BrowseServiceClient
 	Care          adminv1connect.CareServiceClient
@@ -45,6 +46,7 @@ func newAPIClients(operators http.Handler) apiClients {
 	t := inProcess{operators}
 	return apiClients{
 		Access:        newClient(t, adminv1connect.NewAccessServiceClient),
+		Agent:         newClient(t, adminv1connect.NewAgentServiceClient),
 		Audit:         newClient(t, adminv1connect.NewAuditServiceClient),
 		Browse:        newClient(t, adminv1connect.NewBrowseServiceClient),
 		Care:          newClient(t, adminv1connect.NewCareServiceClient),

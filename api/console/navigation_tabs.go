@@ -40,6 +40,7 @@ var (
 		{"remotes", "tab.remotes", policy.Administer},
 		{"caches", "tab.caches", policy.Review},
 		{"replication", "tab.replication", policy.Administer},
+		{"agents", "tab.agents", policy.Review},
 		{"quotas", "tab.quotas", policy.Review},
 		{"gc", "tab.gc", policy.Review},
 		{"backups", "tab.backups", policy.Review},

@@ -67,6 +67,8 @@ type call struct {
 	sent, stale bool
 	// urgentPull is true if the pull must be recorded before the response is sent.
 	urgentPull bool
+	// pullOnly withholds the exemptions of callers who may push.
+	pullOnly bool
 	// cachedDigest is set if a pull-through cache already had the manifest that was requested by digest.
 	cachedDigest bool
 	// proxied describes the repository's upstream. A View sets it, and only for reads through a pull-through cache.

@@ -197,8 +197,10 @@ func (c *call) proxyBlob(d meta.Digest, row *metav1.Blob, lookupErr error) (*met
 			row.Size, err = c.Proxy.Size(ctx, c.proxied, d)
 			return err
 		}
+		deadline := time.Now().Add(agentWait)
 		layer, err := c.Proxy.Layer(ctx, c.proxied, d)
-		row, c.openInFlight = layer.Row, layer.Open
+		c.openInFlight = layer.Open
+		row = c.waitUntilStored(d, layer.Row, layer.Ended, deadline)
 		return err
 	})
 	if kind := meta.KindOf(err); sibling != nil && err != nil && kind != metav1.Kind_KIND_UNKNOWN && kind != metav1.Kind_KIND_DENIED {

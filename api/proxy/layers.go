@@ -91,6 +91,9 @@ type Layer struct {
 	// Open reads the layer during the download, like blobs.Store.Open, and returns a blobs.Checked. It may return before
 	// the range has arrived. It is nil once the layer is stored.
 	Open func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
+	// Ended is closed when the download has ended. It is nil if the layer is stored, or if a client that does not call Open at once
+	// could not read the layer during the download.
+	Ended <-chan struct{}
 }
 
 // Layer starts or joins the download of a layer, and returns as soon as the layer can be read (PROXY-2).
@@ -106,7 +109,11 @@ func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (L
 	if row := dl.source.get().row; row != nil {
 		return Layer{Row: row}, nil
 	}
-	return Layer{Row: &metav1.Blob{Size: dl.size}, Open: dl.open}, nil
+	layer := Layer{Row: &metav1.Blob{Size: dl.size}, Open: dl.open}
+	if dl.relay == nil {
+		layer.Ended = dl.ended
+	}
+	return layer, nil
 }
 
 func (p *Proxy) joinDownload(from *meta.Proxied, d meta.Digest) (*job[*download], error) {

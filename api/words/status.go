@@ -29,6 +29,9 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 	out.add("quorum", "%s", Tolerance(c))
 	out.add("elections", "%s", Elections(c.GetElections(), now))
 	out = append(out, storeStatus(s.GetStore(), formatTime)...)
+	if s.GetAgents() != nil {
+		out.add("agents", "%s", Agents(s.GetAgents()))
+	}
 	for _, m := range s.GetMembers() {
 		if !m.GetReachable() {
 			out.add("missing", "%s (%s): %s", cmp.Or(m.GetName(), "-"), m.GetId(), Silence(m))

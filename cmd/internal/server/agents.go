@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/internal/agentapi"
+	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
 	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -39,6 +40,45 @@ func (r *registry) openAgents(ociConfig *oci.Config) {
 		r.agents.RegisterTracker(host.Registrar())
 	}
 	ociConfig.AgentRedirect = r.agents.Redirect
+}
+
+// openFleet creates the list of agents and the leader jobs for preheating, if agents are enabled.
+func (r *registry) openFleet(context.Context) error {
+	if r.agents == nil {
+		return nil
+	}
+	c := fleet.Config{
+		Ticket: r.agents.Ticket, Pull: r.oci.PullImage, MinSize: r.cfg.Agents.MinSize,
+		Ledger: r.ledger, Audit: r.audit.Record, Draining: r.draining, Log: r.log,
+		Leader: func() string {
+			if id := r.node.LeaderID(); id != r.node.ID() {
+				return id
+			}
+			return ""
+		},
+	}
+	for _, rule := range r.cfg.Agents.Rules {
+		c.Rules = append(c.Rules, fleet.Rule(rule))
+	}
+	host := r.node.Transport()
+	if host != nil {
+		c.Dial = func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) }
+	}
+	if r.fleet = fleet.New(c); host != nil {
+		r.fleet.Register(host.Registrar())
+	}
+	if addLeaderJob(r.node, "agents", r.fleet.Lead); len(c.Rules) > 0 {
+		addLeaderJob(r.node, "preheat", r.fleet.RunRules)
+	}
+	return r.metrics.WatchFleet(r.fleet.Stats)
+}
+
+// runFleet delivers the reports of agents to the leader until ctx is done.
+func (r *registry) runFleet(ctx context.Context) error {
+	if r.fleet == nil {
+		return nil
+	}
+	return r.fleet.Run(ctx)
 }
 
 // grantSecrets returns one key for each cluster secret.

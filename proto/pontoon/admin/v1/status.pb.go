@@ -72,7 +72,9 @@ type GetStatusResponse struct {
 	// Notices for operators about the trash, retention and quotas, one sentence each.
 	Advice []string `protobuf:"bytes,7,rep,name=advice,proto3" json:"advice,omitempty"`
 	// The entries of advice that are about vulnerability scans.
-	ScanAdvice    []string `protobuf:"bytes,8,rep,name=scan_advice,json=scanAdvice,proto3" json:"scan_advice,omitempty"`
+	ScanAdvice []string `protobuf:"bytes,8,rep,name=scan_advice,json=scanAdvice,proto3" json:"scan_advice,omitempty"`
+	// Absent if agents are disabled on the responding node.
+	Agents        *AgentSummary `protobuf:"bytes,460,opt,name=agents,proto3" json:"agents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +161,13 @@ func (x *GetStatusResponse) GetAdvice() []string {
 func (x *GetStatusResponse) GetScanAdvice() []string {
 	if x != nil {
 		return x.ScanAdvice
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetAgents() *AgentSummary {
+	if x != nil {
+		return x.Agents
 	}
 	return nil
 }
@@ -948,8 +957,8 @@ var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xff\x02\n" +
+	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\x1a\x1cpontoon/admin/v1/agent.proto\"\x12\n" +
+	"\x10GetStatusRequest\"\xb8\x03\n" +
 	"\x11GetStatusResponse\x120\n" +
 	"\x04node\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.NodeStatusR\x04node\x129\n" +
 	"\acluster\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ClusterStatusR\acluster\x122\n" +
@@ -959,7 +968,8 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x0eexpiring_count\x18\x06 \x01(\x05R\rexpiringCount\x12\x16\n" +
 	"\x06advice\x18\a \x03(\tR\x06advice\x12\x1f\n" +
 	"\vscan_advice\x18\b \x03(\tR\n" +
-	"scanAdvice\"\xbd\x02\n" +
+	"scanAdvice\x127\n" +
+	"\x06agents\x18\xcc\x03 \x01(\v2\x1e.pontoon.admin.v1.AgentSummaryR\x06agents\"\xbd\x02\n" +
 	"\vStoreStatus\x12\x14\n" +
 	"\x05owned\x18\x01 \x01(\bR\x05owned\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +
@@ -1064,8 +1074,9 @@ var file_pontoon_admin_v1_status_proto_goTypes = []any{
 	(*Disk)(nil),                  // 8: pontoon.admin.v1.Disk
 	nil,                           // 9: pontoon.admin.v1.NodeStatus.DueEntry
 	(*Secret)(nil),                // 10: pontoon.admin.v1.Secret
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
+	(*AgentSummary)(nil),          // 11: pontoon.admin.v1.AgentSummary
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	3,  // 0: pontoon.admin.v1.GetStatusResponse.node:type_name -> pontoon.admin.v1.NodeStatus
@@ -1073,25 +1084,26 @@ var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	7,  // 2: pontoon.admin.v1.GetStatusResponse.members:type_name -> pontoon.admin.v1.Member
 	2,  // 3: pontoon.admin.v1.GetStatusResponse.store:type_name -> pontoon.admin.v1.StoreStatus
 	10, // 4: pontoon.admin.v1.GetStatusResponse.expiring:type_name -> pontoon.admin.v1.Secret
-	11, // 5: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
-	11, // 6: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
-	4,  // 7: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
-	12, // 8: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
-	11, // 9: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	9,  // 10: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
-	6,  // 11: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
-	11, // 12: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
-	12, // 13: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
-	12, // 14: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
-	12, // 15: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
-	8,  // 16: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
-	0,  // 17: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
-	1,  // 18: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
-	18, // [18:19] is the sub-list for method output_type
-	17, // [17:18] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	11, // 5: pontoon.admin.v1.GetStatusResponse.agents:type_name -> pontoon.admin.v1.AgentSummary
+	12, // 6: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
+	12, // 7: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
+	4,  // 8: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
+	13, // 9: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
+	12, // 10: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	9,  // 11: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
+	6,  // 12: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
+	12, // 13: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
+	13, // 14: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
+	13, // 15: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
+	13, // 16: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
+	8,  // 17: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
+	0,  // 18: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
+	1,  // 19: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
+	19, // [19:20] is the sub-list for method output_type
+	18, // [18:19] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_status_proto_init() }
@@ -1100,6 +1112,7 @@ func file_pontoon_admin_v1_status_proto_init() {
 		return
 	}
 	file_pontoon_admin_v1_access_proto_init()
+	file_pontoon_admin_v1_agent_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
