@@ -73,6 +73,9 @@ type Config struct {
 	Fetcher Fetcher
 	// Images completes images in pull-through caches. If nil, a promotion copies only cached content.
 	Images ImageFetcher
+	// Agents is nil if agents are disabled. Preheaters lists the subjects that may preheat, in addition to the admins of **.
+	Agents     Agents
+	Preheaters []string
 	// Signatures verifies signatures. If nil, VerdictService is unimplemented.
 	Signatures *Signatures
 	// Store opens blobs, to read image configurations. If nil, image descriptions report that the configuration is

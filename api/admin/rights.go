@@ -16,6 +16,7 @@ func newServices(c Config) []service {
 	return []service{
 		serve(adminv1connect.NewAccessServiceHandler)(newAccessService(c)),
 		serve(adminv1connect.NewAdoptServiceHandler)(newAdoptService(c)),
+		serve(adminv1connect.NewAgentServiceHandler)(agentService{c.Ledger, c.Agents, c.Preheaters}),
 		serve(adminv1connect.NewAuditServiceHandler)(newAuditService(c)),
 		serve(adminv1connect.NewBrowseServiceHandler)(browseService{history, images}),
 		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly, c.Images, &await.Room{}}),
@@ -177,6 +178,9 @@ var methods = map[string]method{
 	adminv1connect.UsageServiceGetUsageProcedure: onNamed(policy.List),
 
 	adminv1connect.AdoptServiceAdoptProcedure: onCluster(policy.Administer).auditCall("store.adopt"),
+
+	adminv1connect.AgentServiceListAgentsProcedure: onCluster(policy.Review),
+	adminv1connect.AgentServicePreheatProcedure:    onNamed(policy.Pull).auditCall("image.preheat"),
 
 	adminv1connect.ProxyServiceListProxiesProcedure: onNamed(policy.Review),
 	adminv1connect.ProxyServiceSetProxyProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_PROXY),

@@ -10,7 +10,7 @@ import (
 // helpGroups are the headings in the help of the root command, with their commands.
 var helpGroups = []struct{ title, commands string }{
 	{"Getting started", "serve demo setup login logout"},
-	{"Images", "project repo tag manifest promote import events"},
+	{"Images", "project repo tag manifest promote preheat import events"},
 	{"Storage and retention", "du usage quota retention trash pin freeze gc"},
 	{"Access control", "access user robot token audit credential-provider"},
 	{"Signatures and vulnerabilities", "policy signature vulnerability"},

@@ -51,7 +51,7 @@ func newRoot(a *app) *cobra.Command {
 	root.Flags().BoolVarP(&version, "version", "v", false, "show the version")
 	root.AddCommand(
 		newServe(a), newDemo(a), newSetup(a), newLogin(a), newLogout(a),
-		newProject(a), newRepo(a), newTag(a), newManifest(a), newPromote(a), newImport(a), newEvents(a),
+		newProject(a), newRepo(a), newTag(a), newManifest(a), newPromote(a), newPreheat(a), newImport(a), newEvents(a),
 		newDu(a), newUsage(a), newQuota(a), newRetention(a), newTrash(a), newPin(a), newFreeze(a), newGC(a), newGarbageCollect(),
 		newAccess(a), newUser(a), newRobot(a), newToken(a), newAudit(a), newCredentialProvider(a),
 		newPolicy(a), newSignature(a), newVulnerability(a), newVerdict(a),

@@ -32,7 +32,8 @@ func (r *registry) openListeners(ctx context.Context) error {
 	}
 	c.Mounts = map[string]http.Handler{auth.TokenPath: r.auth, auth.LoginPath: r.auth}
 	if r.agents != nil {
-		c.Mounts[api.AgentPathPrefix] = r.agents
+		path, reports := r.fleet.Handler()
+		c.Mounts[api.AgentPathPrefix], c.Mounts[path] = r.agents, r.agents.RequireCredential(reports)
 	}
 	adminAPI, err := r.newAdminAPI(c.Mounts)
 	if err != nil {

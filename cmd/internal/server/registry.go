@@ -32,6 +32,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/denials"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
+	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -70,6 +71,7 @@ type registry struct {
 	denials   *denials.Log
 	doctor    *doctor.Node
 	egress    *egress.Dialer // filters the outbound connections of remotes, webhooks and scanners
+	fleet     *fleet.Fleet   // nil unless agents are enabled
 	gc        *garbageCollection
 	mirrors   *mirror.Mirrors
 	notifier  *notify.Notifier // delivers webhooks

@@ -58,6 +58,7 @@ func (r *registry) run(ctx context.Context) error {
 	background.Go(func() error { return r.departure.stopServingOnRequest(serving, fail) })
 	background.Go(func() error { return r.runReloader(serving) })
 	background.Go(func() error { return r.acme.Run(serving) })
+	background.Go(func() error { return r.runFleet(serving) })
 	background.Go(func() error { return r.auth.Run(serving) })
 	background.Go(func() error { return r.storeIdentity.Run(serving) })
 	background.Go(func() error { return r.legacyStores.Run(serving) })

@@ -43,6 +43,7 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		r.openAuth,
 		r.openWebhooks,
 		r.openOCI,
+		r.openFleet,
 		r.openVerifier,
 		r.openScans,
 		r.openJira,

@@ -42,6 +42,9 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 		}
 		out.Cluster.Elections = append(out.Cluster.Elections, election)
 	}
+	if r.fleet != nil {
+		out.Agents = r.fleet.Summary(ctx)
+	}
 	out.Store = r.gc.status()
 	r.addScrubStatus(ctx, out.Store, s.Version)
 	return out, nil
