@@ -27,13 +27,9 @@ type agentService struct {
 	preheaters []string
 }
 
-func agentsDisabled() error {
-	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "agents are disabled on this node: set agents.enabled on all nodes")
-}
-
 func (s agentService) ListAgents(ctx context.Context, req *adminv1.ListAgentsRequest) (*adminv1.ListAgentsResponse, error) {
 	if s.agents == nil {
-		return nil, agentsDisabled()
+		return &adminv1.ListAgentsResponse{}, nil
 	}
 	size, err := pageSize(req.GetPageSize())
 	if err != nil {
@@ -66,7 +62,7 @@ func (s agentService) Preheat(ctx context.Context, req *adminv1.PreheatRequest, 
 	case err != nil:
 		return err
 	case s.agents == nil:
-		return agentsDisabled()
+		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "agents are disabled on this node: set agents.enabled on all nodes")
 	}
 	resolved := req.GetDigest()
 	defer func() { req.Digest = resolved }() // for the audit record, which the interceptor writes from the request

@@ -1,20 +1,16 @@
 package console
 
-import (
-	"connectrpc.com/connect"
-
-	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-)
+import adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 
 func (c *Console) agents(v *visit, at place) (*page, error) {
 	p := &page{Help: tr("agents.intro")}
 	res, err := invoke(v, c.api.Agent.ListAgents, &adminv1.ListAgentsRequest{PageSize: listRows, PageToken: v.query("page")})
-	if connect.CodeOf(err) == connect.CodeFailedPrecondition {
-		p.Body = []element{note(info, tr("agents.disabled", code("agents.enabled")))}
-		return p, nil
-	}
 	if err != nil {
 		return nil, err
+	}
+	if res.GetSummary() == nil {
+		p.Body = []element{note(info, tr("agents.disabled", code("agents.enabled")))}
+		return p, nil
 	}
 	list := &table{Key: "tab.agents", Empty: "agents.none", Pager: pagerOf(v, "", res.GetNextPageToken()), Columns: []column{
 		{Key: "act.name"}, {Key: "act.state", Text: true}, {Key: "agents.zone", Wide: true}, {Key: "agents.cache", Number: true, Wide: true},

@@ -39,6 +39,10 @@ func newAgentList(a *app) *cobra.Command {
 }
 
 func (a *app) writeAgents(w io.Writer, res *adminv1.ListAgentsResponse) {
+	if res.GetSummary() == nil {
+		verb.Say(w, "agents are disabled on this node: set agents.enabled on all nodes")
+		return
+	}
 	var rows [][]string
 	for _, s := range res.GetAgents() {
 		state, t := "online", s.GetTraffic()

@@ -1,0 +1,1 @@
+deniedCalls: [{method: ListAgents}, {method: Preheat, request: "{'repository':'shop/app','tag':'v1'}"}]
