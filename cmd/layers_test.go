@@ -145,7 +145,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/trust":         {"cluster/trusttest"},
 	"cmd/internal/agent":    {"cmd/internal/agentapi"},
 	"cmd/internal/setup":    {"cluster/trusttest"},
-	"cmd/internal/tracing":  {"blobs/mem"},
+	"cmd/internal/tracing":  {"blobs/mem", "cluster/trusttest"},
 	"cmd/internal/importer": {"api/admin", "api/oci", "blobs/mem", "blobs/remotetest", "meta/kv", "proto/*"},
 	"cluster":               {"cluster/follow", "cluster/trusttest", "blobs", "blobs/*", "meta/policy"},
 	"cluster/gc":            {"blobs/*"},
