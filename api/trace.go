@@ -50,6 +50,7 @@ func (s *Server) startSpan(r *http.Request, state *requestState) context.Context
 	case http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions:
 		method, name = r.Method, r.Method
 	}
+	// The sampler recognizes a client's request by this attribute, and limits how many a traceparent can select.
 	attrs := []attribute.KeyValue{attribute.String("http.request.method", method)}
 	if template != "" {
 		name, attrs = name+" "+template, append(attrs, attribute.String("http.route", template))

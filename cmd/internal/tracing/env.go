@@ -2,8 +2,10 @@ package tracing
 
 import (
 	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -19,29 +21,38 @@ const (
 type target struct {
 	protocol string
 	url      *url.URL
+	// tls is nil if the URL's scheme is http.
+	tls *tls.Config
+}
+
+// exporterVariable returns the name and value of OTEL_EXPORTER_OTLP_TRACES_<suffix> if it is set, and otherwise of
+// OTEL_EXPORTER_OTLP_<suffix>.
+func exporterVariable(getenv func(string) string, suffix string) (name, value string) {
+	name = "OTEL_EXPORTER_OTLP_TRACES_" + suffix
+	if strings.TrimSpace(getenv(name)) == "" {
+		name = "OTEL_EXPORTER_OTLP_" + suffix
+	}
+	return name, strings.TrimSpace(getenv(name))
 }
 
 // targetFromEnv returns the configured collector, or nil if tracing is off. The SDK would fall back to localhost if the
 // endpoint is missing or invalid, so the endpoint is parsed here. Errors never quote it, because it may contain a password.
 func targetFromEnv(getenv func(string) string) (*target, error) {
 	get := func(name string) string { return strings.TrimSpace(getenv(name)) }
-	variable := "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"
-	isBase := get(variable) == ""
-	if isBase {
-		variable = "OTEL_EXPORTER_OTLP_ENDPOINT"
-	}
+	variable, endpoint := exporterVariable(getenv, "ENDPOINT")
 	exporters := strings.Split(strings.ReplaceAll(strings.ToLower(cmp.Or(get("OTEL_TRACES_EXPORTER"), "otlp")), " ", ""), ",")
-	if get(variable) == "" || strings.EqualFold(get("OTEL_SDK_DISABLED"), "true") || slices.Contains(exporters, "none") {
+	if endpoint == "" || strings.EqualFold(get("OTEL_SDK_DISABLED"), "true") || slices.Contains(exporters, "none") {
 		return nil, nil
 	}
 	if !slices.Contains(exporters, "otlp") {
 		return nil, errors.New("OTEL_TRACES_EXPORTER: expected otlp or none")
 	}
-	protocol := strings.ToLower(cmp.Or(get("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), get("OTEL_EXPORTER_OTLP_PROTOCOL"), protocolHTTP))
+	protocolVariable, protocol := exporterVariable(getenv, "PROTOCOL")
+	protocol = strings.ToLower(cmp.Or(protocol, protocolHTTP))
 	if protocol != protocolHTTP && protocol != protocolGRPC {
-		return nil, errors.New("OTEL_EXPORTER_OTLP_PROTOCOL and OTEL_EXPORTER_OTLP_TRACES_PROTOCOL: expected http/protobuf or grpc")
+		return nil, fmt.Errorf("%s: expected http/protobuf or grpc", protocolVariable)
 	}
-	u, err := url.Parse(get(variable))
+	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
 		return nil, fmt.Errorf("%s: expected a URL that begins with http:// or https://, such as http://collector:4318", variable)
 	}
@@ -54,8 +65,15 @@ func targetFromEnv(getenv func(string) string) (*target, error) {
 			return nil, fmt.Errorf("%s: expected a number from 1 to 1000000", name)
 		}
 	}
-	if isBase && protocol == protocolHTTP {
+	if variable == "OTEL_EXPORTER_OTLP_ENDPOINT" && protocol == protocolHTTP {
 		u = u.JoinPath("v1/traces")
 	}
-	return &target{protocol, u}, nil
+	if protocol == protocolGRPC && u.Scheme == "http" && u.Port() == "" {
+		u.Host = net.JoinHostPort(u.Hostname(), "80") // gRPC would use port 443
+	}
+	tlsConfig, err := tlsFromEnv(getenv, u.Scheme)
+	if err != nil {
+		return nil, err
+	}
+	return &target{protocol, u, tlsConfig}, nil
 }

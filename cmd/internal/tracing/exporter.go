@@ -3,11 +3,13 @@ package tracing
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
@@ -30,9 +32,13 @@ type exporter struct {
 func openExporter(ctx context.Context, to *target, log *slog.Logger) (_ *exporter, err error) {
 	e := &exporter{log: log}
 	if to.protocol == protocolGRPC {
-		e.SpanExporter, err = otlptracegrpc.New(ctx, otlptracegrpc.WithEndpointURL(to.url.String()))
+		options := []otlptracegrpc.Option{otlptracegrpc.WithEndpointURL(to.url.String())}
+		if to.tls != nil {
+			options = append(options, otlptracegrpc.WithTLSCredentials(credentials.NewTLS(to.tls)))
+		}
+		e.SpanExporter, err = otlptracegrpc.New(ctx, options...)
 	} else {
-		e.SpanExporter, err = otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.url.String()))
+		e.SpanExporter, err = otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.url.String()), otlptracehttp.WithTLSClientConfig(to.tls))
 	}
 	if err != nil {
 		return nil, err
@@ -50,7 +56,8 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 	defer cancel()
 	defer context.AfterFunc(e.aborted, cancel)()
 	switch err := e.SpanExporter.ExportSpans(ctx, spans); {
-	case err == nil:
+	// The SDK returns an error of an internal type if the collector accepts all spans with a warning.
+	case err == nil, strings.HasSuffix(err.Error(), " (0 spans rejected)"):
 		e.exported.Add(uint64(len(spans)))
 		if e.failing.Swap(false) {
 			e.log.Info("traces are exported again")

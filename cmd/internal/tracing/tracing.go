@@ -5,6 +5,7 @@
 // # Guarantees
 //
 //   - Nothing is exported unless an endpoint is set. Without one, no decorator is installed.
+//   - Clients can add only a limited number of requests per second to the sampling ratio.
 //   - Ending a span never waits for the collector. A full queue drops spans.
 //   - Close waits for the collector for at most half a second, and not at all if the last export failed.
 //   - The decorators record no error messages, object keys or URLs, which may contain upload IDs and signatures.
@@ -19,6 +20,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/go-logr/logr/funcr"
@@ -36,8 +38,8 @@ const flushTimeout = 500 * time.Millisecond
 
 // Config configures tracing. All fields are required.
 type Config struct {
-	// Getenv reads the variables that enable tracing and select the endpoint. The SDK reads the other variables from the
-	// process's environment.
+	// Getenv reads the variables that enable tracing and select the endpoint, TLS files and sampler. The SDK reads the
+	// other variables from the process's environment.
 	Getenv func(string) string
 	// Node is the node's name, and Release the version of the program.
 	Node, Release string
@@ -59,6 +61,10 @@ func Open(ctx context.Context, c Config) (*Tracing, error) {
 	if to == nil {
 		return nil, err
 	}
+	sampler, err := samplerFromEnv(c.Getenv)
+	if err != nil {
+		return nil, err
+	}
 	redirectSDKLog(c.Log)
 	exp, err := openExporter(ctx, to, c.Log)
 	if err != nil {
@@ -68,18 +74,21 @@ func Open(ctx context.Context, c Config) (*Tracing, error) {
 	// and which the provider reports.
 	node, _ := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(attribute.String("service.name", "pontoon"),
 		attribute.String("service.version", c.Release), attribute.String("service.instance.id", c.Node)), resource.WithFromEnv())
-	provider := sdktrace.NewTracerProvider(sdktrace.WithResource(node),
+	provider := sdktrace.NewTracerProvider(sdktrace.WithResource(node), sdktrace.WithSampler(sampler),
 		sdktrace.WithSpanProcessor(countingProcessor{sdktrace.NewBatchSpanProcessor(exp), &exp.ended}))
-	c.Log.Info("exporting traces", "collector", to.url.Host, "protocol", to.protocol)
+	c.Log.Info("exporting traces", "collector", to.url.Host, "protocol", to.protocol, "ratio", sampler.ratio)
 	return &Tracing{provider: provider, tracer: provider.Tracer("github.com/pontoon-registry/pontoon"), exporter: exp}, nil
 }
 
 // redirectSDKLog sends the SDK's errors to log. It omits their arguments, in which the SDK quotes an invalid value of
-// OTEL_EXPORTER_OTLP_HEADERS.
+// OTEL_EXPORTER_OTLP_HEADERS. It also omits errors about TLS files, which tlsFromEnv has loaded in more encodings.
 func redirectSDKLog(log *slog.Logger) {
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("OpenTelemetry SDK error", "error", err) }))
-	otel.SetLogger(funcr.New(func(_, text string) { log.Warn("OpenTelemetry SDK error", "error", text) },
-		funcr.Options{RenderArgsHook: func([]any) []any { return nil }}))
+	otel.SetLogger(funcr.New(func(_, text string) {
+		if !strings.HasPrefix(text, `"msg"="create tls `) {
+			log.Warn("OpenTelemetry SDK error", "error", text)
+		}
+	}, funcr.Options{RenderArgsHook: func([]any) []any { return nil }}))
 }
 
 // Tracer returns the node's tracer, or nil if tracing is off.
