@@ -121,7 +121,7 @@ func (h Host) withEntry(f folder) (string, error) {
 	}
 	text, notes, block := f.text, "", ""
 	if text == "" {
-		if !remote.Loopback(h.url()) { // containerd has other defaults for loopback addresses
+		if !remote.Loopback(h.url()) || settings.server.CA != nil { // by default, containerd needs no CA on loopback
 			settings.server.URL = cmp.Or(settings.server.URL, h.Registry)
 		}
 		text = settings.format()
