@@ -15,7 +15,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-const unitFile = "deploy/pontoon.service"
+const unitFile, agentUnitFile = "deploy/pontoon.service", "deploy/pontoon-agent.service"
 
 // file is a tar entry. A directory's name ends with a slash.
 type file struct {
@@ -34,7 +34,7 @@ func (r *release) writeArchive(p *program) error {
 	}
 	files = slices.Concat(files, p.legalFiles(name+"/"), []file{{name: name + "/pontoon", mode: 0o755, content: p.content}})
 	if p.os == "linux" {
-		unit, err := fromTree(name+"/", 0o644, unitFile)
+		unit, err := fromTree(name+"/", 0o644, unitFile, agentUnitFile)
 		if err != nil {
 			return err
 		}

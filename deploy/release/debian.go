@@ -25,7 +25,7 @@ Description: ` + summary + `
 // writePackage writes a Debian package; see deb(5). The configuration and data directories are created by postinst and
 // are not in the package, so dpkg never removes them.
 func (r *release) writePackage(p *program) error {
-	unit, err := fromTree("./usr/lib/systemd/system/", 0o644, unitFile)
+	unit, err := fromTree("./usr/lib/systemd/system/", 0o644, unitFile, agentUnitFile)
 	if err != nil {
 		return err
 	}
