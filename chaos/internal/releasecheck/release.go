@@ -35,7 +35,7 @@ func CheckDist(t *testing.T, dist string) {
 	t.Run("package", func(t *testing.T) {
 		Bash(t, deb, nil, `md5sum --check DEBIAN/md5sums; for s in DEBIAN/{postinst,prerm,postrm}; do test -x $s; sh -n $s; done`)
 		Bash(t, ".", nil, `cmp "$1" "$2/usr/lib/systemd/system/pontoon.service"`, testnet.ShippedUnit, deb)
-		Bash(t, harness.RepoPath("deploy"), nil, `f=pontoon-agent.service; cmp $f "$1/usr/lib/systemd/system/$f"; cmp $f "$2/$f"`, deb, archive)
+		Bash(t, filepath.Dir(testnet.ShippedUnit), nil, `f=pontoon-agent.service; cmp $f "$1/usr/lib/systemd/system/$f"; cmp $f "$2/$f"`, deb, archive)
 		ExpectPushAndPull(t, filepath.Join(deb, "usr/bin/pontoon"))
 	})
 	Bash(t, promtest.RulesDir, nil, `for f in alerts.yml dashboard.json; do cmp $f "$1/prometheus/$f"; cmp $f "$2/usr/share/pontoon/prometheus/$f"; done`, archive, deb)

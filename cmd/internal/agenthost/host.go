@@ -3,7 +3,7 @@
 //
 // # Guarantees
 //
-//   - The agent's entry is one marked section of hosts.toml. Each edit is atomic, and the section records all that is needed to undo
+//   - The agent's entry is one marked section of hosts.toml. Each edit is atomic, and the section records how to undo
 //     it. Remove therefore restores the folder byte for byte, also after a crash.
 //   - Edits that others make outside of the section are kept.
 //   - The registry keeps the certificates, headers and mirrors that containerd used for it before.

@@ -14,7 +14,7 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// hostsFile is the content of a hosts.toml, as described in containerd's docs/hosts.md. containerd tries the hosts in order, and
+// hostsFile is the content of a hosts.toml. containerd tries the hosts in order, and
 // then the server.
 type hostsFile struct {
 	hosts  []endpoint
