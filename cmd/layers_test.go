@@ -105,7 +105,7 @@ var allowedImports = map[string][]string{
 	"chaos/exhibits":          {},
 	"chaos/kube":              {},
 	"cmd/internal/cli":        {"cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
-	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials", "cmd/internal/fleet", "cmd/internal/tracing", "cmd/internal/agentapi", "cmd/internal/grant"},
+	"cmd/internal/server":     {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials", "cmd/internal/pod", "cmd/internal/fleet", "cmd/internal/tracing", "cmd/internal/agentapi", "cmd/internal/grant"},
 	"cluster/replica":         {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt", "meta/policy"},
 	"blobs/ecr":               {"blobs/remote"},
 	"cluster/scrub":           {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"regexp"
 	"strconv"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/selector"
@@ -33,8 +34,8 @@ func agentsKeys(c *AgentsConfig) []key {
 	return []key{
 		{path: "agents.enabled", into: flag{&c.Enabled}, def: "false",
 			doc: "Accepts agents, and redirects the pulls of hosts that have one."},
-		{path: "agents.enroll", into: list{&c.Enroll, checkSubject},
-			doc: "Accounts that agents may log in with, as robot:NAME. They need no role. Not needed if the registry has no logins."},
+		{path: "agents.enroll", into: list{&c.Enroll, checkEnrollingSubject},
+			doc: "Accounts that agents may log in with, as robot:NAME, or as system:serviceaccount:NAMESPACE:NAME if the nodes run in the same Kubernetes cluster. They need no role. Not needed if the registry has no logins."},
 		{path: "agents.minsize", into: byteSize{&c.MinSize, 1, 1 << 50}, def: "4MiB",
 			doc: "Size from which a layer is pulled through the host's agent. Nodes serve smaller layers themselves."},
 		{path: "agents.preheat", into: list{&c.Preheat, checkSubject},
@@ -77,6 +78,18 @@ func (c *AgentsConfig) readRules(p *parser) {
 		all.merge(p, section, item)
 		c.Rules = append(c.Rules, rule)
 	}
+}
+
+var serviceAccount = regexp.MustCompile(`^system:serviceaccount:[a-z0-9-]+:[a-z0-9.-]+$`)
+
+// IsServiceAccount reports whether an entry of agents.enroll names a Kubernetes service account.
+func IsServiceAccount(subject string) bool { return serviceAccount.MatchString(subject) }
+
+func checkEnrollingSubject(s string) string {
+	if policy.CheckSubject(s) != nil && !IsServiceAccount(s) {
+		return "robot:NAME, user:NAME or system:serviceaccount:NAMESPACE:NAME"
+	}
+	return ""
 }
 
 func checkSubject(s string) string {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 
 	"google.golang.org/grpc"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
 	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -30,7 +28,7 @@ func (r *registry) openAgents(ociConfig *oci.Config) {
 		Nodes: func() (string, []string) { return r.node.ID(), livePeers(r.node) },
 	}
 	if r.cfg.Auth.Login() {
-		c.Login = func(req *http.Request) (policy.Identity, error) { return r.auth.Authorize(req) }
+		c.Login = r.agentLogin()
 	}
 	host := r.node.Transport()
 	if host != nil {
