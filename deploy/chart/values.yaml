@@ -135,6 +135,49 @@ credentialProvider:
   # The issuer in `kubectl get --raw /.well-known/openid-configuration`. Default: https://kubernetes.default.svc.CLUSTERDOMAIN.
   issuer: ""
 
+# Peer-to-peer distribution: an agent on each machine shares large layers with the other machines. It needs containerd.
+# See docs/admin/peer-to-peer-kubernetes.md.
+agent:
+  # Adds the DaemonSet, configures containerd, and restarts the registry's pods one at a time. Turning it off restores the machines.
+  enabled: false
+  # The registry's host as written in image names, with the port if they have one. Default: the only host that other values name.
+  registry: ""
+  # Default: the release's namespace with the suffix -agent. It must allow the Pod Security level privileged.
+  namespace: ""
+  # Creates that namespace, and deletes it with the agents. Set false for an existing namespace.
+  createNamespace: true
+  # containerd's config_path.
+  certsDir: /etc/containerd/certs.d
+  # The registry's CA in PEM, if it is neither public nor in the machines' certsDir or /etc/ssl/certs. Use --set-file.
+  ca: ""
+  # The cache is on the kubelet's disk, and counts towards disk pressure.
+  cacheSize: 10GiB
+  # Ports on each machine: for containerd on loopback, for other agents, and for probes and metrics.
+  localPort: 5002
+  peerPort: 5003
+  metricsPort: 5004
+  # Labels for selecting agents, in addition to those of the Node.
+  labels: {}
+  logLevel: info
+  # Pull secrets in the agents' namespace. Default: copies of the registry's imagePullSecrets.
+  imagePullSecrets: null
+  maxUnavailable: 10%
+  nodeSelector: {}
+  affinity: {}
+  tolerations:
+    - operator: Exists
+  # The kubelet does not evict pods of the system classes, so it could not reclaim their cache.
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+  extraEnvVars: []
+  resources:
+    requests:
+      cpu: 50m
+      memory: 128Mi
+    limits:
+      memory: 512Mi
+
 # A Secret with tls.crt and tls.key. Default: the cluster issues a certificate.
 tlsSecretName: ""
 
@@ -256,8 +299,8 @@ serviceAccount:
   name: ""
   annotations: {}
 rbac:
-  # Lets pods read the StatefulSet's replica count, their only permission. Without it, nodes do not leave the cluster on scale-down.
-  # Also creates the roles for credentialProvider and for the Job that creates Secrets. Without it, that Job uses the pods' account.
+  # Lets pods read the StatefulSet's replica count. Without it, nodes do not leave the cluster on scale-down.
+  # Also creates the roles for credentialProvider, for agent, and for the Job that creates Secrets. Without it, that Job uses the pods' account.
   create: true
 
 securityContext:

@@ -64,6 +64,15 @@
   {{- end }}
   {{- $_ := set $config.auth "oidc" (append ($config.auth.oidc | default list) $issuer) }}
 {{- end }}
+{{- if ($v.agent).enabled }}
+  {{- $agent := include "pontoon.agent" . | fromYaml }}
+  {{- $agents := set ($config.agents | default dict) "enabled" true }}
+  {{- if include "pontoon.login" . }}
+    {{- $enroll := kindIs "string" $agents.enroll | ternary (list $agents.enroll) ($agents.enroll | default list) }}
+    {{- $_ := set $agents "enroll" (append $enroll (printf "system:serviceaccount:%s:%s" $agent.namespace $agent.name) | uniq) }}
+  {{- end }}
+  {{- $_ := set $config "agents" $agents }}
+{{- end }}
 
 {{- $tls := $config.http.tls | default dict }}
 {{- if and (kindIs "map" $tls) (not $tls.certificate) }}

@@ -20,17 +20,17 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{/*
 Renders an object's metadata. Takes a list: the root context, a name suffix, and optionally a dict. Its labels and annotations
-are added, its name replaces the name, and clusterWide omits the namespace.
+are added, its name, namespace and selector replace the defaults, and clusterWide omits the namespace.
 */}}
 {{- define "pontoon.metadata" -}}
 {{- $root := first . }}
 {{- $own := append . dict | rest | rest | first }}
-{{- $labels := merge (include "pontoon.selector" $root | fromYaml) ($own.labels | default dict) ($root.Values.commonLabels | default dict) }}
+{{- $labels := merge dict ($own.selector | default (include "pontoon.selector" $root | fromYaml)) ($own.labels | default dict) ($root.Values.commonLabels | default dict) }}
 {{- $annotations := merge dict ($own.annotations | default dict) ($root.Values.commonAnnotations | default dict) -}}
 metadata:
   name: {{ $own.name | default (print (include "pontoon.fullname" $root) (index . 1)) | quote }}
   {{- if not $own.clusterWide }}
-  namespace: {{ $root.Release.Namespace | quote }}
+  namespace: {{ $own.namespace | default $root.Release.Namespace | quote }}
   {{- end }}
   {{- include "pontoon.given" (list 2 (dict "labels" $labels "annotations" $annotations)) }}
 {{- end }}
