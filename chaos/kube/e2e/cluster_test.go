@@ -63,8 +63,8 @@ func (k *cluster) reset() {
 	k.run(`kubectl delete statefulset,job --all --cascade=orphan
 		kubectl delete pod --all --grace-period=1
 		kubectl -n shop delete pod --all --grace-period=1
-		kubectl delete clusterrole,clusterrolebinding pontoon:pontoon:audience --ignore-not-found
-		kubectl delete namespace pontoon shop --ignore-not-found
+		kubectl delete clusterrole,clusterrolebinding pontoon:pontoon:{audience,agent,review} --ignore-not-found
+		kubectl delete namespace pontoon pontoon-agent shop --ignore-not-found
 		kubectl create namespace pontoon
 		kubectl label namespace pontoon pod-security.kubernetes.io/enforce=restricted`)
 }
@@ -72,7 +72,8 @@ func (k *cluster) reset() {
 func (k *cluster) describeFailure() {
 	if k.t.Failed() {
 		out, err := k.try(nil, `set +e; exec 2>&1; kubectl get pods,pvc -o wide; kubectl get events -A --field-selector type=Warning | tail -20
-			kubectl logs -l app.kubernetes.io/instance=pontoon --prefix --tail 10 | cut -c-300`)
+			kubectl logs -l app.kubernetes.io/instance=pontoon --prefix --tail 10 | cut -c-300
+			kubectl -n pontoon-agent logs -l app.kubernetes.io/instance=pontoon --prefix --tail 10 | cut -c-300`)
 		k.t.Log(out, err)
 	}
 }

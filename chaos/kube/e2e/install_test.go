@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"regexp"
 	"strings"
 	"testing"
@@ -10,6 +9,24 @@ import (
 // nodePortHost is the registry's host in "Run a pod from the registry".
 const nodePortHost = "registry.example.com:30500"
 
+// pushHello adds busybox to an image, and pushes it as the guide does. The port stays forwarded until the test ends.
+func (k *cluster) pushHello(i *image) {
+	k.write("image.tar", string(i.busybox().save("hello", sleeper).content))
+	forward := k.command(k.t.Context(), "exec > forward.log\n"+k.guide("Push an image", 0))
+	k.must(forward.Start())
+	k.t.Cleanup(func() { _ = forward.Wait() }) // it was killed
+	k.await("grep 'Forwarding from 127.0.0.1' forward.log")
+	k.run(k.guide("Push an image", 1))
+}
+
+// trustRegistry lets every machine resolve nodePortHost and trust its certificate.
+func (k *cluster) trustRegistry() {
+	for _, machine := range k.machines {
+		address := k.run("kubectl get node " + machine + ` -o jsonpath='{.status.addresses[?(@.type=="InternalIP")].address}'`)
+		k.onWithFiles(machine, "certs", "echo "+address+" registry.example.com >> /etc/hosts\n"+k.guide("Run a pod from the registry", 0))
+	}
+}
+
 func TestPodsPullWithASecretAndWithTheCredentialProvider(t *testing.T) {
 	k := newCluster(t)
 	withPort := strings.NewReplacer("registry.example.com", nodePortHost).Replace
@@ -17,23 +34,13 @@ func TestPodsPullWithASecretAndWithTheCredentialProvider(t *testing.T) {
 		withPort(k.block("auth/kubelet.md", "With the Helm chart", "yml", 0)))
 	k.expect(`kubectl logs pontoon-0 | grep -c '"level":"WARN".*lowered' || true`, "0")
 
-	k.write("image.tar", string(k.newImage().busybox().save("hello", sleeper).content))
-	ctx, stopForwarding := context.WithCancel(t.Context())
-	defer stopForwarding()
-	forward := k.command(ctx, "exec > forward.log\n"+k.guide("Push an image", 0))
-	k.must(forward.Start())
-	t.Cleanup(func() { _ = forward.Wait() }) // it was killed
-	k.await("grep 'Forwarding from 127.0.0.1' forward.log")
-	k.run(k.guide("Push an image", 1))
+	k.pushHello(k.newImage())
 
 	t.Log("the user admin administers")
 	k.run("pontoon robot create by-admin --role viewer --repositories '**' --registry localhost:5000 --registry-ca certs/ca.crt")
 
 	t.Log("a pull secret")
-	for _, machine := range k.machines {
-		address := k.run("kubectl get node " + machine + ` -o jsonpath='{.status.addresses[?(@.type=="InternalIP")].address}'`)
-		k.onWithFiles(machine, "certs", "echo "+address+" registry.example.com >> /etc/hosts\n"+k.guide("Run a pod from the registry", 0))
-	}
+	k.trustRegistry()
 	k.run(k.guide("Run a pod from the registry", 1))
 
 	t.Log("the credential provider")
