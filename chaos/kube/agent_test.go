@@ -93,6 +93,7 @@ func TestAgentValuesReachTheirObjects(t *testing.T) {
 		"no default toleration":  len(pod.Spec.Tolerations) == 0,
 		"own pull secrets":       slices.Equal(pod.Spec.ImagePullSecrets, []core.LocalObjectReference{{Name: "for-agents"}}),
 		"the machine's own path": own.VolumeMounts[1].MountPath == "/etc/cri/conf.d/hosts" && pod.Spec.Volumes[1].HostPath.Path == "/etc/cri/conf.d/hosts",
+		"no other parent folder": !strings.Contains(fmt.Sprint(own.VolumeMounts), "/etc/cri/conf.d "),
 		"a CA restarts agents":   pod.Annotations["checksum/ca"] != "",
 		"labels":                 slices.Contains(own.Args, "--label=rack=7: a"),
 		"metrics are reachable": selects(&monitor.Spec.Selector, pod.Labels) && slices.Contains(own.Args, "--metrics-listen=[$(HOST_IP)]:6004") &&

@@ -46,9 +46,9 @@ func TestAgentsShareAPrivateLayerAndRestoreTheMachines(t *testing.T) {
 	k.run(k.block(agentsPage, "Turn the agents on", "sh", 0))
 	k.expect("kubectl -n pontoon-agent get secret own-image -o jsonpath='{.type}'", "kubernetes.io/dockerconfigjson")
 	k.expect(`kubectl get namespace pontoon -o jsonpath='{.metadata.labels.pod-security\.kubernetes\.io/enforce}'`, "restricted")
-	if status := k.on(k.machines[0], nil, "curl -fsS http://127.0.0.1:5002/status"); !strings.Contains(status, `"e2e"`) {
-		t.Errorf("the agent lacks the zone of its Node: %s", status)
-	}
+	k.await(strings.TrimSpace(k.block(agentsPage, "Turn the agents on", "sh", 1)) + ` -o json |
+		jq -e '[.agents[] | select(.online and .zone == "e2e" and .labels["kubernetes.io/hostname"] == .name and (.problem // "") == "")] | length == 3'`)
+	k.run("kubectl -n pontoon-agent exec daemonset/pontoon-agent -- pontoon doctor")
 
 	t.Log("pods start on three machines")
 	start := k.sentBytes()

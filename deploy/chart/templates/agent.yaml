@@ -4,6 +4,8 @@
 {{- $agent := include "pontoon.agent" . | fromYaml }}
 {{- $selector := include "pontoon.agentSelector" . | fromYaml }}
 {{- $certs := clean $agent.certsDir }}
+{{- /* Any other parent, such as /etc, would expose unrelated files. */}}
+{{- $hasConfig := eq (dir $certs | base) "containerd" }}
 {{- $pullSecrets := list }}
 {{- range kindIs "invalid" $agent.imagePullSecrets | ternary (include "pontoon.basePod" . | fromYaml).imagePullSecrets $agent.imagePullSecrets }}
   {{- $pullSecrets = append $pullSecrets (kindIs "string" . | ternary (dict "name" .) .) }}
@@ -99,6 +101,10 @@ spec:
             - {name: data, mountPath: /var/lib/pontoon-agent}
             # At the machine's own path, because hosts.toml refers to files in it.
             - {name: containerd, mountPath: {{ quote $certs }}}
+            {{- if $hasConfig }}
+            # Lets the agent report a config.toml without config_path.
+            - {name: containerd-config, mountPath: {{ dir $certs | quote }}, readOnly: true}
+            {{- end }}
             - {name: host-ca, mountPath: /etc/host-ca, readOnly: true}
             {{- if or $agent.ca (include "pontoon.login" .) }}
             - {name: config, mountPath: /etc/pontoon-agent, readOnly: true}
@@ -107,6 +113,9 @@ spec:
         # Not a hostPath: the kubelet deletes an emptyDir with its pod, and can reclaim it when the disk fills.
         - {name: data, emptyDir: {}}
         - {name: containerd, hostPath: {path: {{ quote $certs }}, type: DirectoryOrCreate}}
+        {{- if $hasConfig }}
+        - {name: containerd-config, hostPath: {path: {{ dir $certs | quote }}, type: DirectoryOrCreate}}
+        {{- end }}
         - {name: host-ca, hostPath: {path: /etc/ssl/certs}}
         {{- if or $agent.ca (include "pontoon.login" .) }}
         - name: config
