@@ -44,7 +44,7 @@ spec:
             - agent
             - {{ print "--registry=" (include "pontoon.agentRegistry" .) | quote }}
             {{- if include "pontoon.login" . }}
-            - --secret-file=/etc/pontoon-agent/token
+            - --secret-file=/etc/pontoon/token
             {{- end }}
             - --name=$(NODE_NAME)
             {{- if $v.rbac.create }}
@@ -67,7 +67,7 @@ spec:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             # Adds the machine's CAs and agent.ca to those of the image.
-            - {name: SSL_CERT_DIR, value: "/etc/host-ca:/etc/pontoon-agent/ca"}
+            - {name: SSL_CERT_DIR, value: "/etc/host-ca:/etc/pontoon/ca"}
             {{- with $agent.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: peers, containerPort: {{ int $agent.peerPort }}, protocol: TCP}
@@ -106,9 +106,8 @@ spec:
             - {name: containerd-config, mountPath: {{ dir $certs | quote }}, readOnly: true}
             {{- end }}
             - {name: host-ca, mountPath: /etc/host-ca, readOnly: true}
-            {{- if or $agent.ca (include "pontoon.login" .) }}
-            - {name: config, mountPath: /etc/pontoon-agent, readOnly: true}
-            {{- end }}
+            # Also hides the image's config.yml, for which `pontoon doctor` would expect a node.
+            - {name: config, mountPath: /etc/pontoon, readOnly: true}
       volumes:
         # Not a hostPath: the kubelet deletes an emptyDir with its pod, and can reclaim it when the disk fills.
         - {name: data, emptyDir: {}}
@@ -117,17 +116,13 @@ spec:
         - {name: containerd-config, hostPath: {path: {{ dir $certs | quote }}, type: DirectoryOrCreate}}
         {{- end }}
         - {name: host-ca, hostPath: {path: /etc/ssl/certs}}
-        {{- if or $agent.ca (include "pontoon.login" .) }}
         - name: config
           projected:
             sources:
-              {{- if include "pontoon.login" . }}
               - serviceAccountToken: {path: token, audience: pontoon-agent}
-              {{- end }}
               {{- if $agent.ca }}
               - configMap: {name: {{ quote $agent.name }}, items: [{key: ca.crt, path: ca/ca.crt}]}
               {{- end }}
-        {{- end }}
 {{- with $agent.ca }}
 ---
 apiVersion: v1
