@@ -5,9 +5,11 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -25,23 +27,35 @@ func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.Pee
 
 // byBasicOrCertificate authenticates a token request by its Basic credentials or, if it has none, by its client
 // certificate (AUTH-17).
-func (a *Authenticator) byBasicOrCertificate(r *http.Request) (*login, error) {
+func (a *Authenticator) byBasicOrCertificate(r *http.Request, scopes []policy.Access) (*login, error) {
 	l, err := a.byBasic(r)
 	issuers, ok := a.cfg.Elsewhere.Issuers.(Certificates)
 	if err != nil || l.Subject != policy.Anonymous || !ok || !hasCertificate(r) {
 		return l, err
 	}
-	switch verified, err := issuers.VerifyCertificate(r.TLS.PeerCertificates); {
+	verified, err := issuers.VerifyCertificate(r.TLS.PeerCertificates)
+	switch {
+	case verified == nil && err == nil, a.isPublicPull(l.Identity, scopes) && (err != nil || !a.hasRobot(verified)):
+		return l, nil
 	case err != nil:
 		a.countLogin(loginFailed)
 		return unverifiedLogin(methodWorkload), unauthenticated("%v", err)
-	case verified != nil:
-		name := cmp.Or(verified.subject(), strings.Join(verified.Claims["uri"], " "), strings.Join(verified.Claims["dns"], " "))
-		return &login{idToken: verified, certificateExpires: verified.Expires, Identity: policy.Identity{
-			Method: methodWorkload, Workload: fmt.Sprintf("%.*s", maxWorkload, name),
-		}}, nil
 	}
-	return l, nil
+	name := cmp.Or(verified.subject(), strings.Join(verified.Claims["uri"], " "), strings.Join(verified.Claims["dns"], " "))
+	return &login{idToken: verified, certificateExpires: verified.Expires, Identity: policy.Identity{
+		Method: methodWorkload, Workload: fmt.Sprintf("%.*s", maxWorkload, name),
+	}}, nil
+}
+
+// isPublicPull reports whether a token request is only for pulls, and names a repository that anonymous may pull. One is
+// enough, because containerd also names the upstream repository when it pulls from a mirror.
+func (a *Authenticator) isPublicPull(anonymous policy.Identity, scopes []policy.Access) bool {
+	return !needsWrite(scopes) && slices.ContainsFunc(scopes, func(s policy.Access) bool { return s.Repository != "" && a.Allows(anonymous, s) })
+}
+
+// hasRobot reports whether this node's local state maps a verified certificate to a robot.
+func (a *Authenticator) hasRobot(verified *IDToken) bool {
+	return a.viewLocal(func(v *meta.View) error { return a.mapWorkload(v.Access(), &login{idToken: verified}) }) == nil
 }
 
 // spiffeID returns the token's subject if that is a SPIFFE ID, and otherwise "".

@@ -69,10 +69,24 @@ func TestCertificateLogin(t *testing.T) {
 		wantRejected("web-2") // two robots
 		d.wantResult(from("web-1", newRequest("GET", "/v2/team/app/manifests/v1", "")), []policy.Access{pullApp}, "no credentials")
 
+		wantPublicPull := func(name, actions, subject string) {
+			t.Helper()
+			g, _ := d.requestToken(from(name, newRequest("GET", TokenPath+"?scope=repository:upstream:pull&scope=repository:public/app:"+actions, "")))
+			id, err := d.Authorize(newRequest("GET", "/v2/public/app/manifests/v1", "Bearer "+g.Token), policy.Access{Repository: "public/app", Verb: policy.Pull})
+			if id.Subject != subject || (g.Token == "") != (subject == "") {
+				t.Errorf("%s with %s: got %q, %v, expected %q", name, actions, id.Subject, err, subject)
+			}
+		}
+		wantPublicPull("web-1", "pull", "robot:web")
+		wantPublicPull("db-1", "pull", policy.Anonymous)
+		wantPublicPull("web-2", "pull", policy.Anonymous)
+		wantPublicPull("db-1", "pull,push", "")
+
 		time.Sleep(5*time.Minute - time.Second)
 		d.wantPull("Bearer "+granted.Token, "yes robot:web")
 		time.Sleep(2 * time.Second) // well within Leeway
 		d.wantPull("Bearer "+granted.Token, "client certificate that expired", "invalid_token")
 		wantRejected("web-1")
+		wantPublicPull("web-1", "pull", policy.Anonymous)
 	})
 }

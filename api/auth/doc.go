@@ -52,7 +52,8 @@
 //     bits of a keyed hash of each counted password.
 //   - AUTH-17: A client certificate logs in only at TokenPath, and only without a password, because browsers and clients
 //     present it unasked. It is verified for each such request. Its registry token is rejected as soon as the certificate
-//     expires. No header can take the place of a certificate.
+//     expires. No header can take the place of a certificate. A certificate that is invalid or has no robot is ignored
+//     for pulls of public repositories, and rejected otherwise.
 //
 // # Non-guarantees
 //

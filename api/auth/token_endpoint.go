@@ -76,7 +76,7 @@ func (a *Authenticator) issueToken(r *http.Request) (any, error) {
 	if token := cmp.Or(a.scannerToken(r.Header), scannerPassword(r.PostForm.Get("username"), r.PostForm.Get("password"))); token != "" {
 		return a.grantScanner(r, token)
 	}
-	l, err := a.identifyTokenClient(r)
+	l, err := a.identifyTokenClient(r, scopes)
 	if err == nil {
 		err = a.authorizeLogin(r, l, nil)
 	}
@@ -105,9 +105,9 @@ func (a *Authenticator) issueToken(r *http.Request) (any, error) {
 
 // identifyTokenClient authenticates a token request. It accepts no registry token, because renewing tokens would defeat
 // their expiry.
-func (a *Authenticator) identifyTokenClient(r *http.Request) (*login, error) {
+func (a *Authenticator) identifyTokenClient(r *http.Request, scopes []policy.Access) (*login, error) {
 	if r.Method == http.MethodGet {
-		return a.byBasicOrCertificate(r)
+		return a.byBasicOrCertificate(r, scopes)
 	}
 	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
 	switch kind := r.PostForm.Get("grant_type"); {
@@ -116,7 +116,7 @@ func (a *Authenticator) identifyTokenClient(r *http.Request) (*login, error) {
 	case kind != "password":
 		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
 	case user == "" && password == "":
-		return a.byBasicOrCertificate(r)
+		return a.byBasicOrCertificate(r, scopes)
 	case len(user) > maxUser || len(password) > maxPassword:
 		return unverifiedLogin(methodUnknown), unauthenticated("%v", errLongBasic)
 	}
