@@ -173,6 +173,14 @@ func TestBundleIsReloaded(t *testing.T) {
 	})
 }
 
+func TestBundleEndpointServesAndRevokesKeys(t *testing.T) {
+	ca := newRoot("ca")
+	for bundle, problem := range map[string]string{ca.bundle(ca.key): "", `{"keys": []}`: "signed by no key", `{}`: "pontoon status"} {
+		server, from := serve(t, responding(bundle))
+		wantVerify(t, startIssuers(t, Entry{TrustDomain: "example.org", JWKS: server.URL, CA: from.ca}), jwtSVID(ca.key, object{"iss": issuerURL}), problem)
+	}
+}
+
 func TestInvalidCertificateEntriesAreExplained(t *testing.T) {
 	ca := newRoot("ca")
 	bundle, empty := writeTemp(t, ca.bundle(ca.key)), writeTemp(t, `{"keys": []}`)

@@ -19,7 +19,7 @@ import (
 )
 
 // source describes where and how keys are fetched.
-type source struct{ issuer, jwks, ca, bearerFile string }
+type source struct{ issuer, jwks, ca, bearerFile, trustDomain string }
 
 func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
 	t, err := s.transport()
@@ -39,7 +39,7 @@ func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := keyset.ParseJWKS(body)
+	keys, err := Entry{TrustDomain: s.trustDomain}.parseKeys(body)
 	if err != nil {
 		return nil, fmt.Errorf("%s %w", address, err)
 	}

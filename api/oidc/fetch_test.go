@@ -64,8 +64,8 @@ func TestInvalidIssuerResponsesAreRejected(t *testing.T) {
 	}
 	_, s := serve(t, responding("\ufeff"+a.jwks())) // A file in a bucket may have a byte order mark.
 	wantFetch(t, s, "")
-	wantFetch(t, source{s.issuer + "/", "", s.ca, s.bearerFile}, "expected exactly")
-	wantFetch(t, source{s.issuer, "", "", s.bearerFile}, "set ca in this entry")
+	wantFetch(t, source{issuer: s.issuer + "/", ca: s.ca, bearerFile: s.bearerFile}, "expected exactly")
+	wantFetch(t, source{issuer: s.issuer, bearerFile: s.bearerFile}, "set ca in this entry")
 	wantError(t, os.WriteFile(s.bearerFile, []byte("replaced"), 0o600), "")
 	wantFetch(t, s, "set bearerfile")
 }

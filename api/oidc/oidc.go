@@ -9,7 +9,8 @@
 //     apart.
 //   - OIDC-3: Keys older than 5 minutes are refetched. A token with such a key waits up to a second for that, unless the
 //     last fetch failed.
-//   - OIDC-4: Keys are valid for 24 hours after they were fetched. A response without a usable key does not replace them.
+//   - OIDC-4: Keys are valid for 24 hours after they were fetched. A response without a usable key does not replace them,
+//     unless it is a valid SPIFFE bundle.
 //   - OIDC-5: A token with an unknown key ID waits for the next fetch, because the issuer may have just rotated its keys.
 //     Anyone can send such tokens, so at most 64 wait out the 10 seconds, and the rest are checked against the known
 //     keys.
@@ -107,7 +108,7 @@ func (s *Issuers) findKeys(e *entry, log *slog.Logger) (err error) {
 		}
 		return nil
 	}
-	from := source{e.Issuer, e.JWKS, e.CA, e.BearerFile}
+	from := source{e.Issuer, e.JWKS, e.CA, e.BearerFile, e.TrustDomain}
 	if s.caches[from] == nil {
 		s.caches[from] = &keyCache{fetch: from.fetch, log: log, wanted: make(chan struct{}, 1), waiting: make(chan struct{}, maxWaiting)}
 	}

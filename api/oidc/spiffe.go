@@ -47,8 +47,8 @@ func (e Entry) checkSPIFFEMapping(claims map[string][]string) error {
 	return fmt.Errorf("expected the claim sub with SPIFFE IDs that start with %s", prefix)
 }
 
-// parseKeys parses the file JWKS. A SPIFFE bundle without keys is valid, because that is how a trust domain revokes all
-// its keys (SPIFFE Trust Domain and Bundle, section 4.1.3).
+// parseKeys parses the content of JWKS. A SPIFFE bundle without keys is valid, because that is how a trust domain revokes
+// all its keys (SPIFFE Trust Domain and Bundle, section 4.1.3).
 func (e Entry) parseKeys(body []byte) (*keyset.Set, error) {
 	keys, err := keyset.ParseJWKS(body)
 	if err != nil && e.TrustDomain != "" {
