@@ -66,9 +66,10 @@ func (ev *evaluator) suppressed(platform Digest, scanner string, f *metav1.Findi
 }
 
 // ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the
-// vulnerabilities that its trusted VEX statements suppress in the counts. It is nil if there is no report.
+// vulnerabilities that its trusted VEX statements suppress in the counts. It is nil if there is no report. The
+// report of an encrypted image is unscannable, even if an earlier release scanned it.
 func (v *View) ReportIn(repository string, d Digest, scanner string) (*metav1.Report, error) {
-	report, attachments := v.report(d, scanner), v.attachments(repository, d, scanner)
+	report, attachments := v.effectiveReport(d, scanner), v.attachments(repository, d, scanner)
 	if report == nil || attachments == nil {
 		return report, v.err
 	}

@@ -60,13 +60,16 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 
 // checkReports collects the vulnerabilities that violate the rule, and returns the reports by platform.
 func (sc *scanCheck) checkReports() map[Digest][]scanResult {
-	results := map[Digest][]scanResult{}
+	results, readReport := map[Digest][]scanResult{}, sc.report
+	if sc.strict() {
+		readReport = sc.effectiveReport
+	}
 	for _, s := range sc.scanners() {
 		if !appliesTo(s.GetRepositories(), sc.repository) {
 			continue
 		}
 		for _, platform := range sc.tree(sc.image).leaves {
-			report := sc.report(platform, s.GetName())
+			report := readReport(platform, s.GetName())
 			sc.checkReport(platform, report)
 			sc.truncated = sc.truncated || sc.mayOmit(report)
 			results[platform] = append(results[platform], scanResult{s, report})

@@ -62,7 +62,7 @@ func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResu
 	switch {
 	case len(results) == 0:
 		gaps.missing = "no scanner is configured for this repository"
-	case slices.ContainsFunc(results, func(r scanResult) bool { return isUnscannable(r.report) && r.report.GetTrouble() == ReasonEncrypted }):
+	case slices.ContainsFunc(results, func(r scanResult) bool { return IsEncryptedReport(r.report) }):
 		gaps.missing = "it is " + ReasonEncrypted
 	case !slices.ContainsFunc(results, func(r scanResult) bool { return !isUnscannable(r.report) }):
 		gaps.missing = results[0].scanner.GetName() + " does not support this kind of image"

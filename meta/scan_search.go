@@ -199,7 +199,7 @@ func (s *imageSearch) examine(repository string, d Digest) bool {
 func (s *imageSearch) isUnscanned(repository string, d Digest) bool {
 	var results []scanResult
 	for _, scanner := range s.scannersOf(repository) {
-		results = append(results, scanResult{report: s.v.report(d, scanner)})
+		results = append(results, scanResult{report: s.v.effectiveReport(d, scanner)})
 	}
 	return !isScanned(results) && len(s.v.manifest(repository, d).GetChildren()) == 0 && s.v.natureIn(repository, d).runnable()
 }
