@@ -103,6 +103,7 @@ func scannedImageOf(image meta.FoundImage) *adminv1.ScannedImage {
 	out := &adminv1.ScannedImage{
 		Repository: image.Repository, Digest: image.Digest.String(), Tags: image.Tags, Truncated: image.Truncated, Platform: image.Platform,
 		Outcome: worstOutcome(image.Reports), Findings: map[string]int32{}, More: image.More,
+		Encrypted: slices.ContainsFunc(image.Reports, meta.IsEncryptedReport),
 	}
 	for _, index := range image.Indexes {
 		out.Indexes = append(out.Indexes, index.String())

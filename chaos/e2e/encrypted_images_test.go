@@ -97,6 +97,7 @@ func TestEncryptedImagesPassThroughAndCountAsUnscanned(t *testing.T) {
 
 	const reason = "encrypted, not scannable"
 	source.WaitForOutput("unscannable: "+reason, "policy", "explain", "team/app:secret")
+	source.WaitForOutput(reason, "vulnerability", "search", "--unscanned")
 	source.ApplyPolicy("gates: [{name: closed, repositories: team/**, tags: prod-*, severity: high, unscanned: deny}]")
 	source.MustCLI("promote", "team/app:plain", "team/app:prod-1")
 	for _, tag := range []string{"secret", "mixed"} {

@@ -204,6 +204,8 @@ type ScannedImage struct {
 	// One of done, failed, unscannable, pending, or none if no scanner covers the repository. With several scanners it is
 	// the worst outcome. After a failure, the vulnerabilities are those of the previous scan.
 	Outcome string `protobuf:"bytes,7,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// True if the image cannot be scanned because it has an encrypted layer.
+	Encrypted bool `protobuf:"varint,430,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
 	// The end of the last successful scan.
 	Scanned *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=scanned,proto3" json:"scanned,omitempty"`
 	// Counts of all of the image's vulnerabilities by severity, as in TagVerdict.
@@ -293,6 +295,13 @@ func (x *ScannedImage) GetOutcome() string {
 		return x.Outcome
 	}
 	return ""
+}
+
+func (x *ScannedImage) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
 }
 
 func (x *ScannedImage) GetScanned() *timestamppb.Timestamp {
@@ -789,7 +798,7 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x03 \x01(\bR\n" +
-	"unfinished\"\xe4\x03\n" +
+	"unfinished\"\x83\x04\n" +
 	"\fScannedImage\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -799,7 +808,8 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\aindexes\x18\x04 \x03(\tR\aindexes\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x1a\n" +
 	"\bplatform\x18\x06 \x01(\tR\bplatform\x12\x18\n" +
-	"\aoutcome\x18\a \x01(\tR\aoutcome\x124\n" +
+	"\aoutcome\x18\a \x01(\tR\aoutcome\x12\x1d\n" +
+	"\tencrypted\x18\xae\x03 \x01(\bR\tencrypted\x124\n" +
 	"\ascanned\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\ascanned\x12H\n" +
 	"\bfindings\x18\t \x03(\v2,.pontoon.admin.v1.ScannedImage.FindingsEntryR\bfindings\x12I\n" +
 	"\x0fvulnerabilities\x18\n" +
