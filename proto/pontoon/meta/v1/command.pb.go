@@ -2408,7 +2408,9 @@ type Actor struct {
 	Trust  string   `protobuf:"bytes,10,opt,name=trust,proto3" json:"trust,omitempty"`
 	Grants []*Grant `protobuf:"bytes,11,rep,name=grants,proto3" json:"grants,omitempty"`
 	// Since version 9.
-	Session       string `protobuf:"bytes,12,opt,name=session,proto3" json:"session,omitempty"`
+	Session string `protobuf:"bytes,12,opt,name=session,proto3" json:"session,omitempty"`
+	// Since version 10. Earlier versions ignore it.
+	Workload      string `protobuf:"bytes,430,opt,name=workload,proto3" json:"workload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2523,6 +2525,13 @@ func (x *Actor) GetGrants() []*Grant {
 func (x *Actor) GetSession() string {
 	if x != nil {
 		return x.Session
+	}
+	return ""
+}
+
+func (x *Actor) GetWorkload() string {
+	if x != nil {
+		return x.Workload
 	}
 	return ""
 }
@@ -6293,7 +6302,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06mirror\x18\t \x01(\tR\x06mirror\x126\n" +
 	"\tpush_time\x18\n" +
 	" \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\x12\x10\n" +
-	"\x03job\x18\x14 \x01(\tR\x03job\"\xbb\x02\n" +
+	"\x03job\x18\x14 \x01(\tR\x03job\"\xd8\x02\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
@@ -6307,7 +6316,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x05trust\x18\n" +
 	" \x01(\tR\x05trust\x12.\n" +
 	"\x06grants\x18\v \x03(\v2\x16.pontoon.meta.v1.GrantR\x06grants\x12\x18\n" +
-	"\asession\x18\f \x01(\tR\asession\";\n" +
+	"\asession\x18\f \x01(\tR\asession\x12\x1b\n" +
+	"\bworkload\x18\xae\x03 \x01(\tR\bworkload\";\n" +
 	"\x05Grant\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

@@ -3104,6 +3104,8 @@ type Event struct {
 	// The ID of the secret that the actor logged in with, and the rule that allowed the action. Since version 5.
 	Credential string `protobuf:"bytes,15,opt,name=credential,proto3" json:"credential,omitempty"`
 	Rule       string `protobuf:"bytes,16,opt,name=rule,proto3" json:"rule,omitempty"`
+	// The SPIFFE ID or certificate subject that the actor logged in with. Since version 10.
+	Workload string `protobuf:"bytes,430,opt,name=workload,proto3" json:"workload,omitempty"`
 	// For repository events since version 7: the client's host and user agent, and the media type and size of after. A blob
 	// has no media type.
 	Host      string `protobuf:"bytes,17,opt,name=host,proto3" json:"host,omitempty"`
@@ -3257,6 +3259,13 @@ func (x *Event) GetCredential() string {
 func (x *Event) GetRule() string {
 	if x != nil {
 		return x.Rule
+	}
+	return ""
+}
+
+func (x *Event) GetWorkload() string {
+	if x != nil {
+		return x.Workload
 	}
 	return ""
 }
@@ -5041,7 +5050,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xbe\x05\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xdb\x05\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -5064,7 +5073,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"credential\x18\x0f \x01(\tR\n" +
 	"credential\x12\x12\n" +
-	"\x04rule\x18\x10 \x01(\tR\x04rule\x12\x12\n" +
+	"\x04rule\x18\x10 \x01(\tR\x04rule\x12\x1b\n" +
+	"\bworkload\x18\xae\x03 \x01(\tR\bworkload\x12\x12\n" +
 	"\x04host\x18\x11 \x01(\tR\x04host\x12\x1d\n" +
 	"\n" +
 	"user_agent\x18\x12 \x01(\tR\tuserAgent\x12\x1d\n" +
