@@ -14,7 +14,7 @@ import (
 // ActorOf converts an identity to the form that a command carries, so that Apply can authorize it again.
 func ActorOf(id policy.Identity) *metav1.Actor {
 	a := &metav1.Actor{
-		Name: id.Name, Method: id.Method, Groups: id.Groups, Source: id.Source, Trust: id.Trust, Session: id.Session,
+		Name: id.Name, Method: id.Method, Groups: id.Groups, Source: id.Source, Trust: id.Trust, Session: id.Session, Workload: id.Workload,
 		Subject: id.Subject, Secret: id.Secret, Issued: id.Issued, Address: id.Address.AsSlice(), Time: id.Time,
 	}
 	for _, g := range id.Grants {

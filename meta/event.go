@@ -44,6 +44,9 @@ func (t *change) event(e *metav1.Event) {
 	if t.rights.Subject() != "" {
 		e.Credential, e.Rule = cmp.Or(t.env.GetActor().GetSecret(), t.env.GetActor().GetTrust()), t.grantingRule(e)
 	}
+	if t.system.GetVersion() >= versionOfSafeguards {
+		e.Workload = t.env.GetActor().GetWorkload()
+	}
 	t.addContentDetails(e)
 	t.put(positionKey(t.key[:0], rangeEvent, t.index, t.events), e)
 	t.events++

@@ -102,10 +102,11 @@ func TestThePageAboutSPIFFEIsExecuted(t *testing.T) {
 	})
 	harness.Must(t, shortLived.Check(t.Context(), http.StatusUnauthorized, http.MethodGet, harness.TokenPath, "expired at")) // on the same connection
 
-	for _, subject := range []string{id, "CN=web-1,OU=shop"} {
-		out, err := node.Audit("--action", "manifest.pull", "--subject", subject, "-o", "json")
+	for _, want := range [][2]string{{"tag.push", id}, {"manifest.pull", id}, {"manifest.pull", "CN=web-1,OU=shop"}} {
+		action, subject := want[0], want[1]
+		out, err := node.Audit("--action", action, "--subject", subject, "-o", "json")
 		if harness.Must(t, err); !strings.Contains(string(out), subject) {
-			t.Errorf("the audit log has no pull by %s: %s", subject, out)
+			t.Errorf("the audit log has no %s by %s: %s", action, subject, out)
 		}
 	}
 

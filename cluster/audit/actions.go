@@ -44,6 +44,9 @@ func recordOf(e meta.EventItem) *Record {
 		Subject: strings.TrimSpace(e.GetSubject() + " " + e.GetSecret()), RequestId: e.GetRequestId(), Node: e.GetNodeId(),
 		Revision: e.Index, Step: uint64(e.N),
 	}
+	if e.GetWorkload() != "" {
+		r.Subject = strings.TrimSpace(r.GetSubject() + " " + e.GetWorkload())
+	}
 	if e.GetTag() != "" {
 		r.Tags = []string{e.GetTag()}
 	}
