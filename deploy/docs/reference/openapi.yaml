@@ -18,6 +18,8 @@ tags:
     description: 'AccessService manages access control: rules, robots, tokens and users. A subject is user:NAME or robot:NAME. An admin or auditor of a repository pattern sees only the entries that apply to that pattern.'
   - name: AdoptService
     description: AdoptService imports the images of a distribution bucket or directory in place, without copying layers.
+  - name: AgentService
+    description: AgentService lists the agents of peer-to-peer distribution, and fills their caches. It requires the setting agents.enabled.
   - name: AuditService
     description: AuditService reads the audit logs of all nodes. On the local socket, searching and verifying work without a quorum.
   - name: BrowseService
@@ -464,6 +466,50 @@ paths:
           content:
             application/connect+json:
               schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.AdoptResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.AgentService/ListAgents:
+    post:
+      operationId: AgentService_ListAgents
+      tags: [AgentService]
+      summary: ListAgents
+      description: 'ListAgents lists the agents that have reported to the current leader in the last ten minutes. Permission: `review` on all repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAgentsRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAgentsResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.AgentService/Preheat:
+    post:
+      operationId: AgentService_Preheat
+      tags: [AgentService]
+      summary: Preheat
+      description: 'Preheat downloads an image''s large layers to the selected hosts, and streams the progress. The caller must also be a registry admin or be listed in the setting agents.preheat. If the call is canceled, the hosts start no further layers. Permission: `pull` on the affected repositories. The response is a stream, which needs a Connect or gRPC client.'
+      requestBody:
+        required: true
+        content:
+          application/connect+json:
+            schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.PreheatRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+      responses:
+        "200":
+          description: The stream has started. Its last frame has the error, if any.
+          content:
+            application/connect+json:
+              schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.PreheatResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
         default:
           description: Error
           content:
@@ -3349,6 +3395,79 @@ components:
         search:
           type: boolean
           description: True if layers that this cluster needs may have been deleted. They are checked before ownership is taken.
+    pontoon.admin.v1.AgentStatus:
+      type: object
+      description: AgentStatus is the last report of an agent. The host supplies all of it except online and seen.
+      properties:
+        address:
+          type: string
+          description: The IP address and port at which other agents reach the agent.
+        cacheBytes:
+          type: string
+          format: int64
+          description: The space that cached layers use, and its limit.
+        cacheLimit:
+          type: string
+          format: int64
+        id:
+          type: string
+          description: The fingerprint of the agent's key.
+        labels:
+          type: object
+          additionalProperties: {type: string}
+        name:
+          type: string
+        online:
+          type: boolean
+          description: False if the agent has had no connection to a node for 15 seconds.
+        platform:
+          type: string
+          description: For example, linux/amd64.
+        problem:
+          type: string
+          description: A fault of the agent or of the host's setup. Empty if there is none.
+        release:
+          type: string
+        seen:
+          type: string
+          format: date-time
+        traffic:
+          $ref: '#/components/schemas/pontoon.admin.v1.AgentTraffic'
+        zone:
+          type: string
+    pontoon.admin.v1.AgentSummary:
+      type: object
+      description: AgentSummary holds the totals of several agents.
+      properties:
+        incomplete:
+          type: boolean
+          description: True in the first seconds of a new leader, when agents may be missing.
+        offline:
+          type: integer
+          format: int32
+        online:
+          type: integer
+          format: int32
+        problems:
+          type: integer
+          format: int32
+          description: The number of online agents that report a problem.
+        traffic:
+          $ref: '#/components/schemas/pontoon.admin.v1.AgentTraffic'
+    pontoon.admin.v1.AgentTraffic:
+      type: object
+      description: AgentTraffic counts layer bytes by source, since an agent started.
+      properties:
+        fromCache:
+          type: string
+          format: int64
+          description: Served to the container runtime from a complete copy in the agent's cache.
+        fromPeers:
+          type: string
+          format: int64
+        fromRegistry:
+          type: string
+          format: int64
     pontoon.admin.v1.ApplyObjectsRequest:
       type: object
       description: ApplyObjectsRequest has at most 20,000 objects and deletions, and at most 16 MiB.
@@ -4604,6 +4723,9 @@ components:
           type: array
           description: Notices for operators about the trash, retention and quotas, one sentence each.
           items: {type: string}
+        agents:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.AgentSummary'}]
+          description: Absent if agents are disabled on the responding node.
         cluster:
           $ref: '#/components/schemas/pontoon.admin.v1.ClusterStatus'
         expiring:
@@ -4920,6 +5042,32 @@ components:
           type: string
           format: int64
           description: The numbers of manifests that were visited, and that received links.
+    pontoon.admin.v1.ListAgentsRequest:
+      type: object
+      properties:
+        hosts:
+          type: string
+          description: A host selector, such as zone=a,gpu. Empty selects all hosts.
+        pageSize:
+          type: integer
+          format: int32
+          description: 1 to 1000. The default is 100. A page has at most 500 agents.
+        pageToken:
+          type: string
+          description: The next_page_token of the previous page.
+    pontoon.admin.v1.ListAgentsResponse:
+      type: object
+      properties:
+        agents:
+          type: array
+          description: Ordered by name.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.AgentStatus'}
+        nextPageToken:
+          type: string
+          description: Empty on the last page.
+        summary:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.AgentSummary'}]
+          description: The totals of all selected hosts. Absent if agents are disabled on the responding node.
     pontoon.admin.v1.ListCyclesRequest:
       type: object
       properties:
@@ -6412,6 +6560,73 @@ components:
         warnings:
           type: array
           items: {type: string}
+    pontoon.admin.v1.PreheatHost:
+      type: object
+      description: PreheatHost is the result of preheating one host.
+      properties:
+        doneBytes:
+          type: string
+          format: int64
+        error:
+          type: string
+        id:
+          type: string
+          description: The ID of the agent.
+        name:
+          type: string
+        platform:
+          type: string
+        state:
+          type: string
+          description: One of running, done, failed, and offline for a host that was skipped because it was offline at the start.
+        totalBytes:
+          type: string
+          format: int64
+    pontoon.admin.v1.PreheatRequest:
+      type: object
+      properties:
+        digest:
+          type: string
+        hosts:
+          type: string
+          description: A host selector, such as zone=a,gpu. Empty selects all hosts.
+        platform:
+          type: string
+          description: The platform to download on all selected hosts, as OS/ARCHITECTURE[/VARIANT]. The default is each host's own.
+        repository:
+          type: string
+        tag:
+          type: string
+          description: The tag is ignored if the digest is set.
+    pontoon.admin.v1.PreheatResponse:
+      type: object
+      properties:
+        digest:
+          type: string
+          description: The digest of the image. Empty until it is resolved.
+        doneBytes:
+          type: string
+          format: int64
+        doneHosts:
+          type: integer
+          format: int32
+        failedHosts:
+          type: integer
+          format: int32
+        finished:
+          type: boolean
+          description: True in the last message. Only that message lists the hosts.
+        hosts:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.PreheatHost'}
+        totalBytes:
+          type: string
+          format: int64
+          description: The sizes of the large layers, summed over the hosts, and the part that has arrived or was cached already.
+        totalHosts:
+          type: integer
+          format: int32
+          description: The numbers of selected hosts that are online at the start, that have all layers, and that have failed.
     pontoon.admin.v1.Project:
       type: object
       description: Project is the first component of repository names. Names with a single component belong to the project library.
@@ -7579,6 +7794,9 @@ components:
       properties:
         digest:
           type: string
+        encrypted:
+          type: boolean
+          description: True if the image cannot be scanned because it has an encrypted layer.
         findings:
           type: object
           description: Counts of all of the image's vulnerabilities by severity, as in TagVerdict.
