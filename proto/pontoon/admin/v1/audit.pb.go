@@ -43,7 +43,9 @@ type SearchAuditRequest struct {
 	Since *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=since,proto3" json:"since,omitempty"`
 	Until *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=until,proto3" json:"until,omitempty"`
 	// A word in the record's subject, such as the name of a robot or a lock.
-	Subject       string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
+	Subject string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The ID of the secret that the actor logged in with. Nodes of releases before command version 10 ignore it.
+	Credential    string `protobuf:"bytes,11,opt,name=credential,proto3" json:"credential,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -144,6 +146,13 @@ func (x *SearchAuditRequest) GetUntil() *timestamppb.Timestamp {
 func (x *SearchAuditRequest) GetSubject() string {
 	if x != nil {
 		return x.Subject
+	}
+	return ""
+}
+
+func (x *SearchAuditRequest) GetCredential() string {
+	if x != nil {
+		return x.Credential
 	}
 	return ""
 }
@@ -575,7 +584,7 @@ var File_pontoon_admin_v1_audit_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/admin/v1/audit.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/audit/v1/audit.proto\"\xb2\x02\n" +
+	"\x1cpontoon/admin/v1/audit.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/audit/v1/audit.proto\"\xd2\x02\n" +
 	"\x12SearchAuditRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1e\n" +
 	"\n" +
@@ -589,7 +598,10 @@ const file_pontoon_admin_v1_audit_proto_rawDesc = "" +
 	"\x05since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
 	"\asubject\x18\n" +
-	" \x01(\tR\asubject\"{\n" +
+	" \x01(\tR\asubject\x12\x1e\n" +
+	"\n" +
+	"credential\x18\v \x01(\tR\n" +
+	"credential\"{\n" +
 	"\x13SearchAuditResponse\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.pontoon.audit.v1.RecordR\arecords\x12\x18\n" +
 	"\amissing\x18\x02 \x03(\tR\amissing\x12\x16\n" +

@@ -175,6 +175,7 @@ type Command struct {
 	//	*Command_SwapStores
 	//	*Command_RequestScrub
 	//	*Command_NoteScrub
+	//	*Command_RecordAnomalies
 	//	*Command_SetFreeze
 	//	*Command_PromoteContent
 	//	*Command_CreateWebhook
@@ -948,6 +949,15 @@ func (x *Command) GetNoteScrub() *NoteScrub {
 	return nil
 }
 
+func (x *Command) GetRecordAnomalies() *RecordAnomalies {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordAnomalies); ok {
+			return x.RecordAnomalies
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetFreeze() *SetFreeze {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetFreeze); ok {
@@ -1702,6 +1712,11 @@ type Command_NoteScrub struct {
 	NoteScrub *NoteScrub `protobuf:"bytes,291,opt,name=note_scrub,json=noteScrub,proto3,oneof"`
 }
 
+type Command_RecordAnomalies struct {
+	// Alerts on unusual pulls. Since version 10.
+	RecordAnomalies *RecordAnomalies `protobuf:"bytes,440,opt,name=record_anomalies,json=recordAnomalies,proto3,oneof"`
+}
+
 type Command_SetFreeze struct {
 	SetFreeze *SetFreeze `protobuf:"bytes,140,opt,name=set_freeze,json=setFreeze,proto3,oneof"`
 }
@@ -2048,6 +2063,8 @@ func (*Command_SwapStores) isCommand_Kind() {}
 func (*Command_RequestScrub) isCommand_Kind() {}
 
 func (*Command_NoteScrub) isCommand_Kind() {}
+
+func (*Command_RecordAnomalies) isCommand_Kind() {}
 
 func (*Command_SetFreeze) isCommand_Kind() {}
 
@@ -6111,12 +6128,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xa3D\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xf3D\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6215,7 +6232,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"swapStores\x12E\n" +
 	"\rrequest_scrub\x18\xa2\x02 \x01(\v2\x1d.pontoon.meta.v1.RequestScrubH\x00R\frequestScrub\x12<\n" +
 	"\n" +
-	"note_scrub\x18\xa3\x02 \x01(\v2\x1a.pontoon.meta.v1.NoteScrubH\x00R\tnoteScrub\x12<\n" +
+	"note_scrub\x18\xa3\x02 \x01(\v2\x1a.pontoon.meta.v1.NoteScrubH\x00R\tnoteScrub\x12N\n" +
+	"\x10record_anomalies\x18\xb8\x03 \x01(\v2 .pontoon.meta.v1.RecordAnomaliesH\x00R\x0frecordAnomalies\x12<\n" +
 	"\n" +
 	"set_freeze\x18\x8c\x01 \x01(\v2\x1a.pontoon.meta.v1.SetFreezeH\x00R\tsetFreeze\x12K\n" +
 	"\x0fpromote_content\x18\x8d\x01 \x01(\v2\x1f.pontoon.meta.v1.PromoteContentH\x00R\x0epromoteContent\x12H\n" +
@@ -6718,71 +6736,72 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SwapStores)(nil),              // 90: pontoon.meta.v1.SwapStores
 	(*RequestScrub)(nil),            // 91: pontoon.meta.v1.RequestScrub
 	(*NoteScrub)(nil),               // 92: pontoon.meta.v1.NoteScrub
-	(*SetFreeze)(nil),               // 93: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 94: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 95: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 96: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 97: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 98: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 99: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 100: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 101: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 102: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 103: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 104: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 105: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 106: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 107: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 108: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 109: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 110: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 111: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 112: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 113: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 114: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 115: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 116: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 117: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 118: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 119: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 120: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 121: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 122: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 123: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 124: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 125: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 126: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 127: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 128: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 129: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 130: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 131: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),            // 132: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 133: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 134: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 135: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 136: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 137: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 138: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 139: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 140: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 141: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 142: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 143: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 144: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 145: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 146: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 147: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 148: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 149: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 150: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 151: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 152: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 153: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 154: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 155: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 156: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 157: pontoon.meta.v1.CycleOutcome
+	(*RecordAnomalies)(nil),         // 93: pontoon.meta.v1.RecordAnomalies
+	(*SetFreeze)(nil),               // 94: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 95: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 96: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 97: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 98: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 99: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 100: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 101: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 102: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 103: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 104: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 105: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 106: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 107: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 108: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 109: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 110: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 111: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 112: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 113: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 114: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 115: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 116: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 117: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 118: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 119: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 120: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 121: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 122: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 123: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 124: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 125: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 126: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 127: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 128: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 129: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 130: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 131: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 132: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),            // 133: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 134: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 135: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 136: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 137: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 138: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 139: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 140: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 141: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 142: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 143: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 144: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 145: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 146: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 147: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 148: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 149: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 150: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 151: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 152: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 153: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 154: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 155: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 156: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 157: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 158: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6862,95 +6881,96 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	90,  // 74: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
 	91,  // 75: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
 	92,  // 76: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	93,  // 77: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	94,  // 78: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	95,  // 79: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	96,  // 80: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	97,  // 81: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	98,  // 82: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	99,  // 83: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	100, // 84: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	101, // 85: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	102, // 86: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	103, // 87: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	104, // 88: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	105, // 89: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	106, // 90: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	107, // 91: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	108, // 92: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	109, // 93: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	110, // 94: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	111, // 95: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	112, // 96: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	113, // 97: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	114, // 98: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	115, // 99: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	116, // 100: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	117, // 101: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	118, // 102: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	119, // 103: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	120, // 104: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	121, // 105: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	122, // 106: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	123, // 107: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	124, // 108: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	125, // 109: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	126, // 110: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	127, // 111: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	128, // 112: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	129, // 113: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	130, // 114: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	131, // 115: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	132, // 116: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	133, // 117: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	134, // 118: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	135, // 119: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	136, // 120: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	137, // 121: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	138, // 122: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	139, // 123: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 124: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	140, // 125: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 126: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	141, // 127: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 128: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 129: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 130: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	142, // 131: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	143, // 132: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 133: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	144, // 134: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 135: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 136: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 137: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 138: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 139: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	145, // 140: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	146, // 141: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	147, // 142: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	148, // 143: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	149, // 144: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 145: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	149, // 146: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 147: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 148: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	150, // 149: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 150: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	151, // 151: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 152: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	152, // 153: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 154: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	153, // 155: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	154, // 156: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	155, // 157: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	156, // 158: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	157, // 159: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 160: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	161, // [161:161] is the sub-list for method output_type
-	161, // [161:161] is the sub-list for method input_type
-	161, // [161:161] is the sub-list for extension type_name
-	161, // [161:161] is the sub-list for extension extendee
-	0,   // [0:161] is the sub-list for field type_name
+	93,  // 77: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
+	94,  // 78: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	95,  // 79: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	96,  // 80: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	97,  // 81: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	98,  // 82: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	99,  // 83: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	100, // 84: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	101, // 85: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	102, // 86: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	103, // 87: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	104, // 88: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	105, // 89: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	106, // 90: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	107, // 91: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	108, // 92: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	109, // 93: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	110, // 94: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	111, // 95: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	112, // 96: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	113, // 97: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	114, // 98: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	115, // 99: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	116, // 100: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	117, // 101: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	118, // 102: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	119, // 103: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	120, // 104: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	121, // 105: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	122, // 106: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	123, // 107: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	124, // 108: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	125, // 109: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	126, // 110: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	127, // 111: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	128, // 112: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	129, // 113: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	130, // 114: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	131, // 115: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	132, // 116: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	133, // 117: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	134, // 118: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	135, // 119: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	136, // 120: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	137, // 121: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	138, // 122: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	139, // 123: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	140, // 124: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 125: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	141, // 126: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 127: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	142, // 128: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 129: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 130: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 131: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	143, // 132: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	144, // 133: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 134: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	145, // 135: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 136: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 137: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 138: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 139: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 140: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	146, // 141: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	147, // 142: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	148, // 143: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	149, // 144: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	150, // 145: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 146: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	150, // 147: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 148: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 149: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	151, // 150: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 151: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	152, // 152: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 153: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	153, // 154: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 155: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	154, // 156: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	155, // 157: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	156, // 158: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	157, // 159: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	158, // 160: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 161: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	162, // [162:162] is the sub-list for method output_type
+	162, // [162:162] is the sub-list for method input_type
+	162, // [162:162] is the sub-list for extension type_name
+	162, // [162:162] is the sub-list for extension extendee
+	0,   // [0:162] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6963,6 +6983,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_acme_proto_init()
 	file_pontoon_meta_v1_adopt_content_proto_init()
 	file_pontoon_meta_v1_adopted_proto_init()
+	file_pontoon_meta_v1_anomaly_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_checkpoint_proto_init()
 	file_pontoon_meta_v1_day_proto_init()
@@ -7061,6 +7082,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SwapStores)(nil),
 		(*Command_RequestScrub)(nil),
 		(*Command_NoteScrub)(nil),
+		(*Command_RecordAnomalies)(nil),
 		(*Command_SetFreeze)(nil),
 		(*Command_PromoteContent)(nil),
 		(*Command_CreateWebhook)(nil),

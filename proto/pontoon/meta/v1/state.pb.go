@@ -276,6 +276,7 @@ const (
 	Action_ACTION_DISABLE_SUBJECT     Action = 27
 	Action_ACTION_ENABLE_SUBJECT      Action = 28
 	Action_ACTION_KEEP_AUDIT          Action = 29
+	Action_ACTION_REPORT_ANOMALY      Action = 440
 	Action_ACTION_CREATE_ROBOT        Action = 30
 	Action_ACTION_REMOVE_ROBOT        Action = 31
 	Action_ACTION_RESTORE_REPOSITORY  Action = 32
@@ -370,6 +371,7 @@ var (
 		27:  "ACTION_DISABLE_SUBJECT",
 		28:  "ACTION_ENABLE_SUBJECT",
 		29:  "ACTION_KEEP_AUDIT",
+		440: "ACTION_REPORT_ANOMALY",
 		30:  "ACTION_CREATE_ROBOT",
 		31:  "ACTION_REMOVE_ROBOT",
 		32:  "ACTION_RESTORE_REPOSITORY",
@@ -461,6 +463,7 @@ var (
 		"ACTION_DISABLE_SUBJECT":     27,
 		"ACTION_ENABLE_SUBJECT":      28,
 		"ACTION_KEEP_AUDIT":          29,
+		"ACTION_REPORT_ANOMALY":      440,
 		"ACTION_CREATE_ROBOT":        30,
 		"ACTION_REMOVE_ROBOT":        31,
 		"ACTION_RESTORE_REPOSITORY":  32,
@@ -3115,8 +3118,10 @@ type Event struct {
 	// For a deleted tag, set if wall_time does not fully describe the deletion. Since version 8.
 	Provenance *Provenance `protobuf:"bytes,21,opt,name=provenance,proto3" json:"provenance,omitempty"`
 	// The cause of a content event, if the other fields do not imply it. Read it with meta.EventCause. Since version 10.
-	Cause         string       `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`
-	Findings      *NewFindings `protobuf:"bytes,30,opt,name=findings,proto3" json:"findings,omitempty"`
+	Cause    string       `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`
+	Findings *NewFindings `protobuf:"bytes,30,opt,name=findings,proto3" json:"findings,omitempty"`
+	// Set for ACTION_REPORT_ANOMALY. Since version 10.
+	Anomaly       *AnomalyAlert `protobuf:"bytes,440,opt,name=anomaly,proto3" json:"anomaly,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3315,6 +3320,13 @@ func (x *Event) GetCause() string {
 func (x *Event) GetFindings() *NewFindings {
 	if x != nil {
 		return x.Findings
+	}
+	return nil
+}
+
+func (x *Event) GetAnomaly() *AnomalyAlert {
+	if x != nil {
+		return x.Anomaly
 	}
 	return nil
 }
@@ -4849,7 +4861,7 @@ var File_pontoon_meta_v1_state_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpontoon/meta/v1/state.proto\x12\x0fpontoon.meta.v1\x1a\x1dpontoon/meta/v1/refusal.proto\"s\n" +
+	"\x1bpontoon/meta/v1/state.proto\x12\x0fpontoon.meta.v1\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1dpontoon/meta/v1/refusal.proto\"s\n" +
 	"\x05Stamp\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -5050,7 +5062,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xdb\x05\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\x95\x06\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -5085,7 +5097,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"provenance\x18\x15 \x01(\v2\x1b.pontoon.meta.v1.ProvenanceR\n" +
 	"provenance\x12\x14\n" +
 	"\x05cause\x18\x16 \x01(\tR\x05cause\x128\n" +
-	"\bfindings\x18\x1e \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings\"p\n" +
+	"\bfindings\x18\x1e \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings\x128\n" +
+	"\aanomaly\x18\xb8\x03 \x01(\v2\x1d.pontoon.meta.v1.AnomalyAlertR\aanomaly\"p\n" +
 	"\vNewFindings\x12\x18\n" +
 	"\ascanner\x18\x01 \x01(\tR\ascanner\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x121\n" +
@@ -5238,7 +5251,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xf4\x11\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x90\x12\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5270,7 +5283,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x14ACTION_REVOKE_SECRET\x10\x1a\x12\x1a\n" +
 	"\x16ACTION_DISABLE_SUBJECT\x10\x1b\x12\x19\n" +
 	"\x15ACTION_ENABLE_SUBJECT\x10\x1c\x12\x15\n" +
-	"\x11ACTION_KEEP_AUDIT\x10\x1d\x12\x17\n" +
+	"\x11ACTION_KEEP_AUDIT\x10\x1d\x12\x1a\n" +
+	"\x15ACTION_REPORT_ANOMALY\x10\xb8\x03\x12\x17\n" +
 	"\x13ACTION_CREATE_ROBOT\x10\x1e\x12\x17\n" +
 	"\x13ACTION_REMOVE_ROBOT\x10\x1f\x12\x1d\n" +
 	"\x19ACTION_RESTORE_REPOSITORY\x10 \x12\x16\n" +
@@ -5424,7 +5438,8 @@ var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(*CycleKept)(nil),      // 54: pontoon.meta.v1.CycleKept
 	(*Backup)(nil),         // 55: pontoon.meta.v1.Backup
 	(*Departed)(nil),       // 56: pontoon.meta.v1.Departed
-	(Kind)(0),              // 57: pontoon.meta.v1.Kind
+	(*AnomalyAlert)(nil),   // 57: pontoon.meta.v1.AnomalyAlert
+	(Kind)(0),              // 58: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	12, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
@@ -5456,32 +5471,33 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	4,  // 26: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
 	24, // 27: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
 	38, // 28: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	39, // 29: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	9,  // 30: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	57, // 31: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	51, // 32: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	52, // 33: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	50, // 34: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 35: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 36: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 37: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 38: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 39: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 40: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	53, // 41: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	54, // 42: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 43: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 44: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	51, // 45: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 46: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 47: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 48: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 49: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	57, // 29: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
+	39, // 30: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 31: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	58, // 32: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	51, // 33: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	52, // 34: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	50, // 35: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 36: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 37: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 38: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 39: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 40: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 41: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	53, // 42: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	54, // 43: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 44: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 45: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	51, // 46: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 47: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 48: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 49: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 50: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -5489,6 +5505,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 	if File_pontoon_meta_v1_state_proto != nil {
 		return
 	}
+	file_pontoon_meta_v1_anomaly_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
 	file_pontoon_meta_v1_state_proto_msgTypes[18].OneofWrappers = []any{
 		(*Object_Uploading)(nil),
