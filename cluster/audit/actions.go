@@ -50,6 +50,9 @@ func recordOf(e meta.EventItem) *Record {
 	if e.GetTag() != "" {
 		r.Tags = []string{e.GetTag()}
 	}
+	if a := e.GetAnomaly(); a != nil {
+		r.Reason = a.GetSummary() + ". Evidence: " + a.GetEvidence()
+	}
 	nameAnonymous(r)
 	return r
 }

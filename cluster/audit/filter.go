@@ -58,7 +58,7 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 	case !f.since.Before(f.until):
 		return invalid("since: expected a time before until")
 	}
-	words := []string{withoutKind(q.GetUser()), strings.TrimSuffix(q.GetRepository(), "/**"), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), withoutKind(q.GetSubject())}
+	words := []string{withoutKind(q.GetUser()), strings.TrimSuffix(q.GetRepository(), "/**"), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), withoutKind(q.GetSubject()), q.GetCredential()}
 	if f.network.IsSingleIP() {
 		words = append(words, f.network.Addr().String())
 	}
@@ -70,7 +70,7 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 	return f, nil
 }
 
-var userKinds = []string{"", policy.KindUser, policy.KindRobot, policy.KindScanner, "system:", "uid:"}
+var userKinds = []string{"", policy.KindUser, policy.KindRobot, policy.KindScanner, policy.KindForeign, "system:", "uid:"}
 
 // withoutKind removes the prefix up to the first colon, such as "user:" or "sha256:".
 func withoutKind(user string) string { return user[strings.IndexByte(user, ':')+1:] }
@@ -130,6 +130,7 @@ func (f *filter) matches(r *Record) bool {
 		(f.GetTag() == "" || slices.ContainsFunc(r.GetTags(), isTag)) &&
 		(f.GetOutcome() == "" || f.GetOutcome() == r.GetOutcome()) &&
 		(f.GetSubject() == "" || slices.ContainsFunc(strings.Fields(r.GetSubject()), isSubject)) &&
+		(f.GetCredential() == "" || f.GetCredential() == r.GetCredential()) &&
 		(f.GetIp() == "" || f.network.Contains(ip)) &&
 		(isDigest(r.GetDigest()) || isDigest(r.GetBefore()))
 }

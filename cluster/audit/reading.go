@@ -115,6 +115,8 @@ type Reading struct {
 	missing []string
 	// partial means that the archive may have more segments than were listed.
 	partial bool
+	// onlyPulls limits the reported losses to those that affect the pulls in the time range.
+	onlyPulls bool
 	// byID indexes the sources by node ID, and is nil for ReadFolder. removalChecked holds the nodes whose removal was
 	// checked for lost records.
 	byID           map[string]*source

@@ -144,6 +144,8 @@ func appendCategories(b []byte, r *Record) []byte {
 		category = "package"
 	case "policy", "secret", "account", "robot":
 		category = "iam"
+	case "anomaly":
+		category, kind = "intrusion_detection", "info"
 	case actionLogin:
 		category, kind = "authentication", "start"
 	}

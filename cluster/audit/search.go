@@ -145,12 +145,13 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 	lines.Buffer(nil, 2*bufio.MaxScanTokenSize)
 	next := p.First
 	for ; lines.Scan(); next++ {
-		if r := decodeNoteOrRemoval(p.Stream, lines.Bytes()); r != nil && !r.GetTimestamp().AsTime().Before(s.filter.since) {
+		if r := decodeNoteOrRemoval(p.Stream, lines.Bytes()); r != nil && !r.GetTimestamp().AsTime().Before(s.filter.since) &&
+			(!s.onlyPulls || s.affectsPulls(from, p, r)) {
 			if loss := s.describeLoss(r); loss != "" {
 				s.losses = append(s.losses, "node "+from.name+": "+loss)
 			}
 		}
-		if !s.filter.mayMatch(lines.Bytes()) {
+		if !s.filter.mayMatch(lines.Bytes()) || s.onlyPulls && s.isBeforeRange(lines.Bytes()) {
 			continue
 		}
 		if r := decode(lines.Bytes()); r == nil || !journal.Intact(lines.Bytes()) {

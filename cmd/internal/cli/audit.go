@@ -81,6 +81,7 @@ func newAudit(a *app) *cobra.Command {
 	f.Var(singleValue{&q.Ip}, "ip", "filter by client `ADDRESS`, or by a range such as 10.1.0.0/16")
 	f.Var(singleValue{&q.Digest}, "digest", "filter by the `DIGEST` before or after the action, or by a prefix of it")
 	f.Var(singleValue{&q.Subject}, "subject", "filter by the `NAME` of the affected robot account, user, secret or lock")
+	f.Var(singleValue{&q.Credential}, "credential", "filter by the `ID` of the secret that the actor logged in with")
 	f.Var(timeOrAge{&q.Since}, "since", "show records since this time: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
 	f.Var(timeOrAge{&q.Until}, "until", "show records before this time, in the same formats as --since")
 	f.String("from", "", auditFromUsage)
