@@ -14,7 +14,7 @@ import (
 const scanPath = securityPath + "/scan"
 
 // The values of the parameter "show". Without it, the page lists vulnerable images.
-const showViolations, showUnscanned = "violations", "unscanned"
+const showViolations, showUnscanned, showAlerts = "violations", "unscanned", "alerts"
 
 // violationsInOverview is the number of violations that the first page shows above the vulnerable images.
 const violationsInOverview = 5
@@ -29,12 +29,18 @@ type securityList struct {
 	*visit
 	client                          adminv1connect.SecurityServiceClient
 	show, project, search, severity string
+	// seesAlerts is true for registry-wide admins and auditors.
+	seesAlerts bool
 }
 
 func (c *Console) securityPage(v *visit, _ place) (*page, error) {
 	l := securityList{visit: v, client: c.api.Security, project: strings.ToLower(v.query("project")), search: v.query("q"), severity: v.query("severity")}
 	if show := v.query("show"); l.search == "" && (show == showViolations || show == showUnscanned) {
 		l.show = show
+	}
+	l.seesAlerts = v.mayReview(policy.Everything)
+	if v.query("show") == showAlerts {
+		return c.alertsPage(l)
 	}
 	p := &page{Title: v.text("nav.security"), Help: tr("security.help"), Body: []element{l.tabs(), l.filters()}}
 	status, err := invoke(v, l.client.GetScanStatus, &adminv1.GetScanStatusRequest{Project: l.project})
@@ -49,7 +55,7 @@ func (c *Console) securityPage(v *visit, _ place) (*page, error) {
 		}
 		return nil, err
 	}
-	p.Body = slices.Concat(p.Body, scanNotes(status), lists)
+	p.Body = slices.Concat(p.Body, scanNotes(status), c.recentAlerts(l), lists)
 	p.Actions = []action{{Key: "security.scan", ID: "to-scan", Icon: "shield", Href: link(scanPath, "project", l.project), Hidden: !c.mayScan(v, l.project)}}
 	return p, nil
 }
@@ -67,9 +73,11 @@ func (l securityList) tabs() element {
 	tab := func(key, show, severity string) navItem {
 		return navItem{Key: key, Href: link(securityPath, "show", show, "project", l.project, "severity", severity), Current: show == l.show}
 	}
-	return partOf("security.tabs", []navItem{
-		tab("look.findings", "", l.severity), tab("security.violations", showViolations, l.severity), tab("look.not_scanned", showUnscanned, ""),
-	})
+	all := []navItem{tab("look.findings", "", l.severity), tab("security.violations", showViolations, l.severity), tab("look.not_scanned", showUnscanned, "")}
+	if l.seesAlerts {
+		all = append(all, navItem{Key: "security.alerts", Href: link(securityPath, "show", showAlerts), Current: l.show == showAlerts})
+	}
+	return partOf("security.tabs", all)
 }
 
 func (l securityList) filters() element {

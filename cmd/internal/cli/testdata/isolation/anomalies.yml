@@ -1,0 +1,1 @@
+deniedCalls: [{method: ListAnomalies}, {method: TestAnomalyRules}]

@@ -1,0 +1,43 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/cluster/anomaly"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// openAnomalies registers the leader job and the metrics of the alerts on unusual pulls.
+func (r *registry) openAnomalies(context.Context) error {
+	c, err := r.cfg.ForAnomaly()
+	if err != nil {
+		return err
+	}
+	c.Ledger, c.Audit, c.Log = r.ledger, r.audit, r.log
+	if r.anomalies = anomaly.New(c); c.Enabled {
+		addLeaderJob(r.node, "anomaly", r.anomalies.Run)
+	}
+	return r.metrics.WatchAnomalies(r.anomalyStats)
+}
+
+func (r *registry) anomalyStats() metrics.AnomalyStats {
+	var state *metav1.AnomalyState
+	_ = r.ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) { // Without a state, detection is behind.
+		state, err = v.AnomalyState()
+		return err
+	})
+	out := metrics.AnomalyStats{Behind: r.anomalies.Behind(state)}
+	for _, name := range anomaly.RuleNames() {
+		rule := metrics.AnomalyRuleStats{Name: name}
+		for _, total := range state.GetTotals() {
+			if total.GetRule() == name {
+				rule.Alerts, rule.Last = total.GetCount(), time.Duration(total.GetLast())
+			}
+		}
+		out.Rules = append(out.Rules, rule)
+	}
+	return out
+}
