@@ -161,6 +161,9 @@ func deadLetterTable(at place, h *adminv1.Webhook) *table {
 // webhookForm edits a webhook, or creates one if old is nil. The URL is a secret too, because it often contains a token.
 func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 	actions, o := append(meta.ContentActions(), "manifest.pull", "blob.pull"), old.GetOptions()
+	if at.Project == nil {
+		actions = append(actions, meta.AnomalyAction)
+	}
 	slices.Sort(actions)
 	slices.Reverse(actions) // tag.push first
 	f := &inputForm{ID: "save-webhook", Key: "frame.button.save", Cancel: at.URL, Do: func() error { return c.saveWebhook(v, at, old) }}

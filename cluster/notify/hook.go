@@ -167,6 +167,10 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 	if e.GetFindings() != nil {
 		m.Findings = findings(v, e)
 	}
+	if a := e.GetAnomaly(); a != nil {
+		m.Repository, m.Summary = "", a.GetSummary()
+		m.Anomaly = &payload.Anomaly{Rule: a.GetRule(), Identity: a.GetIdentity(), Address: a.GetAddress(), Time: time.Unix(0, a.GetTime()).UTC(), Evidence: a.GetEvidence()}
+	}
 	if h.References && m.MediaType != "" {
 		m.References = references(v, meta.Digest(e.GetAfter()))
 	}

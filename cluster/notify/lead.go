@@ -141,7 +141,7 @@ func summarizeEvents(v *meta.View, from meta.EventCursor) (eventSummary, error) 
 		return recent, err
 	}
 	more, err := job.ReadEvents(v, &cursor, tailPageSize, tailPages, func(e meta.EventItem) bool {
-		if recent.events++; meta.ContentAction(e.GetAction()) != "" {
+		if recent.events++; meta.WebhookAction(e.GetAction()) != "" {
 			recent.add(e.GetRepository())
 		}
 		return true

@@ -53,7 +53,7 @@ func (s *search) searchEvents(v *meta.View, h *hook) error {
 		if more && i > 0 && i == len(page)-1 { // leave the last event for the next page, where its successor is known
 			break
 		}
-		action := meta.ContentAction(e.GetAction())
+		action := meta.WebhookAction(e.GetAction())
 		if s.end = h.shouldDeliver(action, e.Event) && awaitsRestore(v, e); s.end {
 			return err
 		}

@@ -218,7 +218,7 @@ func expandActions(format string, names []string) (actions []string, err error) 
 	if len(names) == 0 {
 		return []string{"tag.push"}, nil
 	}
-	known := slices.DeleteFunc(append(meta.ContentActions(), "blob.pull", "manifest.pull"), func(a string) bool { return !payload.Tells(format, a) })
+	known := slices.DeleteFunc(append(meta.ContentActions(), meta.AnomalyAction, "blob.pull", "manifest.pull"), func(a string) bool { return !payload.Tells(format, a) })
 	for _, name := range names {
 		before := len(actions)
 		for _, a := range known {

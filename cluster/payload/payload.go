@@ -63,6 +63,8 @@ type Message struct {
 	NoNewImage bool `json:"-"`
 	// Findings is nil unless Action is NewFindings.
 	Findings *Findings `json:"findings,omitempty"`
+	// Anomaly is nil unless the event is an alert on unusual pulls.
+	Anomaly *Anomaly `json:"anomaly,omitempty"`
 	Marks
 	// Address is the client's address. Only the distribution format uses Address, Node and References.
 	Address, Node string          `json:"-"`
@@ -120,7 +122,7 @@ func Tells(format, action string) bool {
 	noun, verb, _ := strings.Cut(action, ".")
 	switch format {
 	case Distribution:
-		return action != NewFindings && (noun != "repository" || verb == "delete")
+		return action != NewFindings && noun != "anomaly" && (noun != "repository" || verb == "delete")
 	case Harbor: // DELETE_ARTIFACT means that the image is gone, so it cannot report a deleted tag
 		return noun == "manifest" || action == "tag.push" || action == NewFindings
 	}

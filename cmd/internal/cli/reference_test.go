@@ -213,9 +213,9 @@ func referenceAuditActions(t *testing.T) any {
 	return describeActions(t, audit.ActionsWith(admin.AuditActions()))
 }
 
-// referenceEvents returns the actions of the event stream, and the pulls that only webhooks report.
+// referenceEvents returns the actions of the event stream, and the alerts and pulls that only webhooks report.
 func referenceEvents(t *testing.T) any {
-	return describeActions(t, append(meta.ContentActions(), "blob.pull", "manifest.pull"))
+	return describeActions(t, append(meta.ContentActions(), meta.AnomalyAction, "blob.pull", "manifest.pull"))
 }
 
 func referenceExitCodes(*testing.T) any {

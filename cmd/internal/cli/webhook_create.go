@@ -71,7 +71,7 @@ func warnOfSingleRepository(w io.Writer, name, repositories string) {
 func addWebhookFlags(cmd *cobra.Command, req *adminv1.CreateWebhookRequest, secretFile *string) {
 	f := cmd.Flags()
 	f.StringVar(&req.Repositories, "repositories", "", "send events only for this repository or `PATTERN` in the project")
-	f.StringSliceVar(&req.Actions, "action", nil, "the actions to send: those of pontoon events, manifest.pull or blob.pull (default tag.push)")
+	f.StringSliceVar(&req.Actions, "action", nil, "the actions to send: those of pontoon events, anomaly.alert, manifest.pull or blob.pull (default tag.push)")
 	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution, harbor, slack or teams")
 	f.StringVar(secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
 	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")
