@@ -18,7 +18,7 @@ var features = []feature{
 	// Lifecycle of content.
 	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature, checkpointFeature,
 	// Access control.
-	accessFeature, accountFeature, sessionFeature, projectFeature,
+	accessFeature, accountFeature, sessionFeature, projectFeature, anomalyFeature,
 	// Declarative configuration.
 	objectFeature,
 	// Other systems.

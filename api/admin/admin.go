@@ -53,6 +53,8 @@ type Config struct {
 	Doctor Doctor
 	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.
 	Audit Audit
+	// Anomalies detects unusual pulls. If nil, detection is reported as disabled and rules cannot be tested.
+	Anomalies Anomalies
 	// Denials holds the recent denials of each user. If nil, DenialService lists none.
 	Denials Denials
 	// Notifier delivers webhooks. If nil, WebhookService is unimplemented.

@@ -17,6 +17,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewAccessServiceHandler)(newAccessService(c)),
 		serve(adminv1connect.NewAdoptServiceHandler)(newAdoptService(c)),
 		serve(adminv1connect.NewAgentServiceHandler)(agentService{c.Ledger, c.Agents, c.Preheaters}),
+		serve(adminv1connect.NewAnomalyServiceHandler)(anomalyService{c.Ledger, c.Anomalies}),
 		serve(adminv1connect.NewAuditServiceHandler)(newAuditService(c)),
 		serve(adminv1connect.NewBrowseServiceHandler)(browseService{history, images}),
 		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly, c.Images, &await.Room{}}),
@@ -70,6 +71,9 @@ var methods = map[string]method{
 	adminv1connect.AuditServiceVerifyAuditProcedure:       onCluster(policy.Review).auditCall("audit.verify"),
 	adminv1connect.AuditServiceGetAuditRetentionProcedure: onNamed(policy.Review),
 	adminv1connect.AuditServiceSetAuditRetentionProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_KEEP_AUDIT),
+
+	adminv1connect.AnomalyServiceListAnomaliesProcedure:    onCluster(policy.Review),
+	adminv1connect.AnomalyServiceTestAnomalyRulesProcedure: onCluster(policy.Review).auditCall("anomaly.test"),
 
 	adminv1connect.TrustServiceGetTrustProcedure: onCluster(policy.Review),
 

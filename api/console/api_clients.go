@@ -13,6 +13,7 @@ import (
 type apiClients struct {
 	Access        adminv1connect.AccessServiceClient
 	Agent         adminv1connect.AgentServiceClient
+	Anomaly       adminv1connect.AnomalyServiceClient
 	Audit         adminv1connect.AuditServiceClient
 	Browse        adminv1connect.BrowseServiceClient
 	Care          adminv1connect.CareServiceClient
@@ -47,6 +48,7 @@ func newAPIClients(operators http.Handler) apiClients {
 	return apiClients{
 		Access:        newClient(t, adminv1connect.NewAccessServiceClient),
 		Agent:         newClient(t, adminv1connect.NewAgentServiceClient),
+		Anomaly:       newClient(t, adminv1connect.NewAnomalyServiceClient),
 		Audit:         newClient(t, adminv1connect.NewAuditServiceClient),
 		Browse:        newClient(t, adminv1connect.NewBrowseServiceClient),
 		Care:          newClient(t, adminv1connect.NewCareServiceClient),

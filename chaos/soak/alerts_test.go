@@ -252,10 +252,11 @@ func (w *monitored) nodesFail() {
 }
 
 // untriggeredAlerts lists the alerts that this test does not trigger, because they need an imported store, another cluster
-// secret, a restore, a scanner, a replica, a standby or a pass of the scrub.
+// secret, a restore, a scanner, a replica, a standby, a pass of the scrub or anomaly detection.
 var untriggeredAlerts = map[string]bool{
 	"PontoonLayersDamaged": true, "PontoonScrubOverdue": true,
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
+	"PontoonUnusualPulls": true, "PontoonPullsNotChecked": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,
 	"PontoonReplicaBehind": true, "PontoonReplicaIncomplete": true, "PontoonReplicaFails": true, "PontoonReplicaDeletionHeld": true,

@@ -43,6 +43,7 @@ type Config struct {
 	// markers holds the sections storage.marker and replica.marker.
 	markers    [2]StorageConfig
 	Scrub      ScrubConfig
+	Anomaly    AnomalyConfig
 	Standby    StandbyConfig
 	Stores     []OldStoreConfig
 	Cache      CacheConfig

@@ -41,6 +41,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, jiraKeys(&c.Jira)...)
 	table = append(table, backupKeys(c)...)
 	table = append(table, auditKeys(c)...)
+	table = append(table, anomalyKeys(&c.Anomaly)...)
 	return append(table, otherKeys()...)
 }
 

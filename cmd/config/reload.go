@@ -147,7 +147,7 @@ func isReloadable(path string) bool {
 // leader. It includes no secrets.
 func (l *Loaded) Shared() map[string]string {
 	shared := []string{
-		"gc", "trash", "pulls", "projects", "validation", "access", "audit.pulls", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
+		"gc", "trash", "pulls", "projects", "validation", "access", "audit.pulls", "anomaly", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
 		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
 		"notifications", "egress", "scan.scanners", "scan.inuse", "scan.trustvex", "scan.trustcopiedvex",
 	}

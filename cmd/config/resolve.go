@@ -161,6 +161,7 @@ func (c *Config) check(p *parser) {
 	c.Notifications.read(p, c.HTTP)
 	c.Jira.check(p)
 	c.checkAudit(p)
+	c.checkAnomaly(p)
 	c.checkAuth(p)
 }
 

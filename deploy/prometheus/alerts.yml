@@ -391,6 +391,21 @@ groups:
           summary: "{{ $labels.instance }} has lost audit records."
           description: "A node lost audit records in the last hour."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/audit-log.md#storage-and-retention
+      - alert: PontoonUnusualPulls
+        expr: time() - max by (job, rule) (pontoon_anomaly_last_alert_timestamp_seconds{job=~"pontoon.*"} > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The anomaly rule {{ $labels.rule }} has raised an alert."
+          description: "Unusual pulls, or a gap in the audit log, were reported in the last hour."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/pull-alerts.md#respond-to-an-alert
+      - alert: PontoonPullsNotChecked
+        expr: max by (job) (pontoon_anomaly_behind{job=~"pontoon.*"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Recent pulls have not been checked for anomalies."
+          description: "anomaly.enabled is set, but the leader has not evaluated the recent pulls."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/pull-alerts.md#troubleshooting
       - alert: PontoonUpstreamFails
         expr: increase(pontoon_proxy_failures_total{job=~"pontoon.*"}[10m]) > 0
         for: 15m

@@ -349,6 +349,23 @@ tests:
           - {labels: '{alertname="PontoonLoginsBraked", severity="warning", job="pontoon-bad"}', value: 1}
           - {labels: '{alertname="PontoonAuditLost", severity="critical", job="pontoon-bad"}', value: 1}
 
+  - name: unusual pulls for an hour, and detection that is behind
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_anomaly_last_alert_timestamp_seconds{job="pontoon-bad", rule="decoy"}', values: 60x70}
+      - {series: 'pontoon_anomaly_last_alert_timestamp_seconds{job="pontoon-bad", rule="gap"}', values: 0x70}
+      - {series: 'pontoon_anomaly_behind{job="pontoon-bad"}', values: 1x20 0x50}
+      - {series: 'pontoon_anomaly_behind{job="pontoon-well"}', values: 0x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="PontoonUnusualPulls", severity="warning", job="pontoon-bad", rule="decoy"}', value: 1}
+          - {labels: '{alertname="PontoonPullsNotChecked", severity="warning", job="pontoon-bad"}', value: 1}
+      - expr: *firing
+        eval_time: 65m
+        exp_samples: []
+
   - name: damaged layers, and an overdue scrub unless it is off
     interval: 1m
     input_series:

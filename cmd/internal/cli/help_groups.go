@@ -12,7 +12,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Getting started", "serve demo setup login logout"},
 	{"Images", "project repo tag manifest promote preheat import events"},
 	{"Storage and retention", "du usage quota retention trash pin freeze gc"},
-	{"Access control", "access user robot token audit credential-provider"},
+	{"Access control", "access user robot token audit anomaly credential-provider"},
 	{"Signatures and vulnerabilities", "policy signature vulnerability"},
 	{"Configuration as code", "apply export"},
 	{"Replication and integration", "remote mirror proxy agent webhook lock"},

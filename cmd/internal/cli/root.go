@@ -53,7 +53,7 @@ func newRoot(a *app) *cobra.Command {
 		newServe(a), newDemo(a), newSetup(a), newLogin(a), newLogout(a),
 		newProject(a), newRepo(a), newTag(a), newManifest(a), newPromote(a), newPreheat(a), newImport(a), newEvents(a),
 		newDu(a), newUsage(a), newQuota(a), newRetention(a), newTrash(a), newPin(a), newFreeze(a), newGC(a), newGarbageCollect(),
-		newAccess(a), newUser(a), newRobot(a), newToken(a), newAudit(a), newCredentialProvider(a),
+		newAccess(a), newUser(a), newRobot(a), newToken(a), newAudit(a), newAnomaly(a), newCredentialProvider(a),
 		newPolicy(a), newSignature(a), newVulnerability(a), newVerdict(a),
 		newApply(a), newExport(a),
 		newRemote(a), newMirror(a), newProxy(a), newAgent(a), newWebhook(a), newLock(a),

@@ -18,6 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/acme"
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
+	"github.com/pontoon-registry/pontoon/cluster/anomaly"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/examine"
@@ -66,6 +67,7 @@ type registry struct {
 	acme      *acme.Keeper
 	agents    *agentapi.API // nil unless agents are enabled
 	audit     *audit.Trail
+	anomalies *anomaly.Job
 	auth      *auth.Authenticator
 	backup    *backups
 	denials   *denials.Log

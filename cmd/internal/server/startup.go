@@ -38,6 +38,7 @@ func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, lo
 		r.openReplica,
 		r.openScrub,
 		r.openAudit,
+		r.openAnomalies,
 		r.openRemotes,
 		// The registry API, and the features that use its authentication, proxy or write path.
 		r.openAuth,
