@@ -27,7 +27,7 @@ var (
 		"manifest.push": "Manifest pushed", "manifest.delete": "Manifest deleted", "manifest.pull": "Manifest pulled",
 		"blob.push": "Blob pushed", "blob.mount": "Blob mounted", "blob.delete": "Blob deleted", "blob.pull": "Blob pulled",
 		"repository.create": "Repository created", "repository.delete": "Repository deleted", "repository.restore": "Repository restored",
-		NewFindings: "New vulnerabilities", Test: "Test message from Pontoon",
+		NewFindings: "New vulnerabilities", "anomaly.alert": "Anomaly alert", Test: "Test message from Pontoon",
 	}
 	// slackEscaper escapes the characters that start mentions and links.
 	slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
@@ -49,6 +49,9 @@ func chatText(m Message) (title string, lines []string) {
 	}
 	add("Previous digest", m.Before)
 	add("Mounted from", m.From)
+	if m.Anomaly != nil {
+		add("Evidence", m.Anomaly.Evidence)
+	}
 	add("User", m.User)
 	add("Cause", m.extension().Cause)
 	if m.Resent {
