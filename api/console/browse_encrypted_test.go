@@ -21,6 +21,7 @@ func TestEncryptedImageIsMarkedAndNeverShownAsClean(t *testing.T) {
 	s.scanned("shop/app", encrypted) // as a scanner could report it in an earlier release
 	s.manifest("shop/app", v1.MediaTypeImageIndex, map[string]any{"manifests": []v1.Descriptor{plain, encrypted}}, "mixed")
 
+	s.get(link(securityPath, "show", showUnscanned)).has("Encrypted, not scannable")
 	for _, tag := range []string{"single", "mixed"} {
 		s.get(shopApp.ImageURL(tag)).has("declares encrypted layers")
 		for _, address := range []string{shopApp.ImageURL(tag), shopApp.SecurityURL(tag), shopApp.URL() + "?q=" + tag} {

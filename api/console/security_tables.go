@@ -71,7 +71,11 @@ func unscannedTable(images []*adminv1.ScannedImage) *table {
 	list := &table{Key: "look.not_scanned", Empty: "security.none.unscanned", Columns: []column{{Key: "security.image"}, {Key: "look.tags"}, {Key: "look.why", Text: true}}}
 	for _, image := range images {
 		name, tags := imageCells(image)
-		list.add(image.GetRepository(), []element{name, tags, tr("security.unscanned." + image.GetOutcome())})
+		why := tr("security.unscanned." + image.GetOutcome())
+		if image.GetEncrypted() {
+			why = tr("look.encrypted_unscannable")
+		}
+		list.add(image.GetRepository(), []element{name, tags, why})
 	}
 	return list
 }
