@@ -7,6 +7,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,14 +28,22 @@ func TestFaults(t *testing.T) {
 	wasLeader := s.cluster.Leader(time.Minute) == tracker
 
 	r := s.startRollout(true)
+	r.waitForProgress(s.layer.Size / 16)
+	killed := r.relaying(r.pulls[liarCandidates+1:], (len(s.agents)+9)/10)
 	r.waitForProgress(s.layer.Size / 3)
 	copies := s.copiesSent(tracker)
-	killed := r.relaying(r.pulls[liarCandidates+1:], (len(s.agents)+9)/10)
-	for _, p := range killed {
-		p.agent.Proc.Kill()
+	unfinished := r.countBelow(s.layer.Size * 3 / 4)
+	t.Logf("killing %d agents and %s (leader: %v) after %.1f s, while %d hosts lack a quarter of the layer or more",
+		len(killed), tracker.Name, wasLeader, time.Since(r.began).Seconds(), unfinished)
+	if unfinished < len(r.pulls)/2 {
+		t.Error("the processes are killed too late to affect most pulls")
 	}
-	tracker.Proc.Kill()
-	t.Logf("killed %d agents and %s (leader: %v) after %.1f s", len(killed), tracker.Name, wasLeader, time.Since(r.began).Seconds())
+	var kills sync.WaitGroup
+	kills.Go(tracker.Proc.Kill)
+	for _, p := range killed {
+		kills.Go(p.agent.Proc.Kill)
+	}
+	kills.Wait()
 	pulls := r.wait()
 	s.logHosts(pulls)
 
@@ -78,12 +87,21 @@ func (s *site) trackerNode() (tracker *harness.Node, id string) {
 // waitForProgress waits until half of the hosts have received the given number of bytes.
 func (r *rollout) waitForProgress(received int64) {
 	harness.Eventually(r.site.t, time.Minute+slowFactor*r.site.lowerBound(), "the pulls to progress", func() error {
-		behind := slices.DeleteFunc(slices.Clone(r.pulls), func(p *pull) bool { return p.Received.Load() >= received })
-		if len(behind) > len(r.pulls)/2 {
-			return fmt.Errorf("%d hosts have less than %d bytes", len(behind), received)
+		if behind := r.countBelow(received); behind > len(r.pulls)/2 {
+			return fmt.Errorf("%d hosts have less than %d bytes", behind, received)
 		}
 		return nil
 	})
+}
+
+// countBelow returns the number of hosts that have received less than the given number of bytes.
+func (r *rollout) countBelow(received int64) (hosts int) {
+	for _, p := range r.pulls {
+		if p.Received.Load() < received {
+			hosts++
+		}
+	}
+	return hosts
 }
 
 // relaying returns count of the pulls that are in the middle of the layer and whose agents have sent chunks to peers.

@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// With these defaults, 64 agents use less than half of two cores. At 8 Mbit/s the CPU is the bottleneck.
+// With these defaults, 64 agents use about one core. At 8 Mbit/s, two cores limit their speed.
 var (
 	hostCount = flag.Int("agents", 64, "number of hosts, each with an agent (10 to 230)")
 	layerMiB  = flag.Int64("mib", 6, "size of the layer in MiB (at least 4)")

@@ -72,7 +72,7 @@ func (r *rollout) wait() []*pull {
 	return slices.SortedFunc(slices.Values(r.pulls), func(a, b *pull) int { return cmp.Compare(a.took, b.took) })
 }
 
-// logHosts logs a row for each pull.
+// logHosts logs a row for each pull. Bytes are in copies of the layer.
 func (s *site) logHosts(pulls []*pull) {
 	var table strings.Builder
 	fmt.Fprintf(&table, "\n%-8s %10s %7s %9s %7s %5s %10s %8s %12s %15s\n",

@@ -66,11 +66,13 @@ func newSite(t *testing.T, configure func(s *site, host int, o *harness.AgentOpt
 	s.startBalancer()
 	s.push()
 	secret := s.cluster.Nodes[0].RotateRobot("agent").Password
+	// The agents need the CPU at the same moments. With equal priority they would delay the nodes' heartbeats and health checks.
+	program := harness.RequireProgram(t, "nice") + " -n 10 " + harness.Binary(t)
 	for i := range *hostCount {
 		name := fmt.Sprint("host", i+1)
 		o := harness.AgentOptions{
 			Name: name, LogDir: s.cluster.LogDir, Registry: s.registry, CAFile: s.caFile, Secret: secret, Dial: s.network.Dialer(name),
-			Binary: s.network.AddLimited(name, firstHost+i, harness.Binary(t), linkRate()),
+			Binary: s.network.AddLimited(name, firstHost+i, program, linkRate()),
 		}
 		if o.PeerAddr = net.JoinHostPort(s.network.Addrs[name], peerPort); configure != nil {
 			configure(s, i, &o)
@@ -156,21 +158,28 @@ func (s *site) push() {
 
 // copiesSent returns how many times the layer's size the nodes have sent to clients and agents.
 func (s *site) copiesSent(nodes ...*harness.Node) float64 {
-	return s.copiesIn("pontoon_blob_bytes_total", `direction="sent"`, nodes)
+	return s.copiesIn(`pontoon_blob_bytes_total{direction="sent"}`, nodes)
 }
 
 // copiesBetweenNodes returns how many times the layer's size the nodes have sent to fill each other's caches.
 func (s *site) copiesBetweenNodes() float64 {
-	return s.copiesIn("pontoon_cache_peer_sent_bytes_total", "", s.cluster.Nodes)
+	return s.copiesIn("pontoon_cache_peer_sent_bytes_total", s.cluster.Nodes)
 }
 
-func (s *site) copiesIn(metric, labels string, nodes []*harness.Node) (copies float64) {
+// copiesIn returns the sum of a series over the nodes, divided by the layer's size. It connects from inside each node's namespace,
+// because the metrics would congest the node's link.
+func (s *site) copiesIn(series string, nodes []*harness.Node) (copies float64) {
 	for _, n := range nodes {
-		harness.Eventually(s.t, 30*time.Second, "the metrics of "+n.Name, func() error {
-			bytes, err := n.MetricWith(metric, labels)
-			copies += bytes / float64(s.layer.Size)
-			return err
-		})
+		client := harness.NewClient("http://" + n.DebugAddr)
+		client.HTTP.Transport = &http.Transport{DialContext: s.network.Dialer(n.Name), DisableKeepAlives: true}
+		res, err := client.Expect(s.t.Context(), http.StatusOK, http.MethodGet, "/metrics", nil, nil)
+		harness.Must(s.t, err)
+		_, value, _ := strings.Cut(string(res.Body), "\n"+series+" ")
+		var bytes float64
+		if _, err := fmt.Sscan(value, &bytes); err != nil {
+			s.t.Fatalf("read %s of %s: %v", series, n.Name, err)
+		}
+		copies += bytes / float64(s.layer.Size)
 	}
 	return copies
 }
