@@ -249,9 +249,10 @@ bench: install-test build faults previous ## run the published benchmarks and co
 bench-million: install-test build ## benchmark each manifest count in MILLION (10000 100000 1000000; PREPARED=folder keeps the generated metadata)
 	for n in $(or $(MILLION),10000 100000 1000000); do $(E2E) -timeout 3h ./chaos/perf/million -million=$$n -prepared=$(abspath $(PREPARED)); done
 
-bench-agent: install-test install-soak build ## as root: distribute a layer to AGENTS (64) hosts with faults, with agents and without; the last line is the result (MIB, MBIT, ONLY=regexp)
+bench-agent: install-test build ## as root: simulate 1,000 agents, then distribute a layer to AGENTS (64) real ones, with and without faults; the last line is the result (MIB, MBIT, ONLY=regexp)
+	run=$$(.ci/marked agent-simulation cmd/internal/tracker); go test -count=1 -v ./cmd/internal/tracker -run "$$run"
 	go test -c -o $(BIN)/agents.test ./chaos/perf/agents
-	@exec $(BIN)/agents.test -test.v -test.timeout 2h -test.run '$(value ONLY)' $(if $(AGENTS),-agents=$(AGENTS)) $(if $(MIB),-mib=$(MIB)) $(if $(MBIT),-mbit=$(MBIT))
+	@$(SCRATCH) exec $(BIN)/agents.test -test.v -test.timeout 2h -test.run '$(value ONLY)' $(if $(AGENTS),-agents=$(AGENTS)) $(if $(MIB),-mib=$(MIB)) $(if $(MBIT),-mbit=$(MBIT))
 
 bench-nodes: install-test build ## benchmark joins, idle cost and pushes with 3 to 50 nodes
 	$(E2E) -timeout 1h ./chaos/perf/nodes
