@@ -65,7 +65,7 @@ func newAgent(a *app) *cobra.Command {
 	f.StringVar(&o.certsDir, certsDirFlag, "", "containerd's config_path `FOLDER`, in which the agent edits hosts.toml (default: edit nothing)")
 	f.BoolVar(&o.cleanupOnExit, "cleanup-on-exit", false, "restore hosts.toml when the agent is stopped")
 	f.StringVar(&o.metricsListen, "metrics-listen", "", "`ADDRESS` for /metrics, /livez and /readyz (default: none)")
-	cmd.AddCommand(newAgentCleanup(a))
+	cmd.AddCommand(newAgentList(a), newAgentCleanup(a))
 	return cmd
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cmd/internal/agent"
 	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
+	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
 	"github.com/pontoon-registry/pontoon/cmd/internal/pod"
 )
 
@@ -60,6 +61,9 @@ func (s agentServices) run(ctx context.Context, local, peers net.Listener) error
 		}
 	})
 	group.Go(func() { s.monitor.RunWatchdog(ctx, s.getenv) })
+	group.Go(func() {
+		fleet.RunReporter(ctx, fleet.ReporterConfig{Agent: s.agent, Labels: s.labels, Version: releaseName(), Problem: s.monitor.Problem, Log: s.monitor.Log})
+	})
 	errs[2] = s.agent.Run(ctx, local, peers)
 	cancel()
 	group.Wait()
