@@ -72,7 +72,14 @@ func (c *call) storedLayers(manifest meta.Digest, listed []ocispec.Descriptor) (
 		}
 	}
 	err = c.view(false, func(v *meta.View) error {
-		seen := map[meta.Digest]bool{}
+		m, err := v.Manifest(c.name, manifest)
+		if err != nil {
+			return err
+		}
+		seen, foreign := map[meta.Digest]bool{}, map[meta.Digest]bool{}
+		for _, d := range m.GetOptionalBlobs() {
+			foreign[meta.Digest(d)] = true
+		}
 		for _, layer := range listed {
 			d, err := meta.ParseDigest(layer.Digest.String())
 			if err != nil {
@@ -84,7 +91,7 @@ func (c *call) storedLayers(manifest meta.Digest, listed []ocispec.Descriptor) (
 			switch row, err := v.Layer(c.name, d); {
 			case err == nil && !seen[d]:
 				seen[d], layers = true, append(layers, Layer{d.String(), row.GetSize()})
-			case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && len(layer.URLs) > 0:
+			case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && foreign[d]:
 			case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && c.proxied != nil:
 				return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY,
 					"blob %s: could not be stored in %s: check the project's quota and the node's log, and try again", d, c.name)
