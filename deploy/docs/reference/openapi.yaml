@@ -20,6 +20,8 @@ tags:
     description: AdoptService imports the images of a distribution bucket or directory in place, without copying layers.
   - name: AgentService
     description: AgentService lists the agents of peer-to-peer distribution, and fills their caches. It requires the setting agents.enabled.
+  - name: AnomalyService
+    description: AnomalyService reports unusual pulls.
   - name: AuditService
     description: AuditService reads the audit logs of all nodes. On the local socket, searching and verifying work without a quorum.
   - name: BrowseService
@@ -477,17 +479,25 @@ paths:
       tags: [AgentService]
       summary: ListAgents
       description: 'ListAgents lists the agents that have reported to the current leader in the last ten minutes. Permission: `review` on all repositories. Read-only.'
+  /pontoon.admin.v1.AnomalyService/ListAnomalies:
+    post:
+      operationId: AnomalyService_ListAnomalies
+      tags: [AnomalyService]
+      summary: ListAnomalies
+      description: 'ListAnomalies lists the most recent alerts, newest first. Permission: `review` on all repositories.'
       requestBody:
         required: true
         content:
           application/json:
             schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAgentsRequest'}
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAnomaliesRequest'}
       responses:
         "200":
           description: Success
           content:
             application/json:
               schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAgentsResponse'}
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAnomaliesResponse'}
         default:
           description: Error
           content:
@@ -499,17 +509,25 @@ paths:
       tags: [AgentService]
       summary: Preheat
       description: 'Preheat downloads an image''s large layers to the selected hosts, and streams the progress. The caller must also be a registry admin or be listed in the setting agents.preheat. If the call is canceled, the hosts start no further layers. Permission: `pull` on the affected repositories. The response is a stream, which needs a Connect or gRPC client.'
+  /pontoon.admin.v1.AnomalyService/TestAnomalyRules:
+    post:
+      operationId: AnomalyService_TestAnomalyRules
+      tags: [AnomalyService]
+      summary: TestAnomalyRules
+      description: 'TestAnomalyRules streams the alerts that the rules would have raised, oldest first. It stores and sends no alert. Permission: `review` on all repositories. The response is a stream, which needs a Connect or gRPC client.'
       requestBody:
         required: true
         content:
           application/connect+json:
             schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.PreheatRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+            schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.TestAnomalyRulesRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
       responses:
         "200":
           description: The stream has started. Its last frame has the error, if any.
           content:
             application/connect+json:
               schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.PreheatResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+              schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.TestAnomalyRulesResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
         default:
           description: Error
           content:
@@ -3468,6 +3486,28 @@ components:
         fromRegistry:
           type: string
           format: int64
+    pontoon.admin.v1.Anomaly:
+      type: object
+      description: Anomaly is an alert on unusual pulls, or on a gap in the audit log.
+      properties:
+        address:
+          type: string
+          description: The client address of the pull.
+        evidence:
+          type: string
+          description: The command that shows the audit records behind the alert.
+        identity:
+          type: string
+          description: The user or robot that pulled. Empty for a gap.
+        rule:
+          type: string
+          description: One of breadth, hours, network, dormant, decoy or gap.
+        summary:
+          type: string
+        time:
+          type: string
+          format: date-time
+          description: The time of the pull that caused the alert, or the time at which a gap was noticed.
     pontoon.admin.v1.ApplyObjectsRequest:
       type: object
       description: ApplyObjectsRequest has at most 20,000 objects and deletions, and at most 16 MiB.
@@ -5068,6 +5108,32 @@ components:
         summary:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.AgentSummary'}]
           description: The totals of all selected hosts. Absent if agents are disabled on the responding node.
+    pontoon.admin.v1.ListAnomaliesRequest:
+      type: object
+      properties:
+        limit:
+          type: integer
+          format: int64
+          description: The maximum number of alerts. 0 means all that are kept, which are the last 1,000.
+    pontoon.admin.v1.ListAnomaliesResponse:
+      type: object
+      properties:
+        alerts:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Anomaly'}
+        behind:
+          type: boolean
+          description: True if detection is enabled, but recent pulls have not been evaluated.
+        enabled:
+          type: boolean
+          description: The setting anomaly.enabled of the node that responds.
+        evaluatedUntil:
+          type: string
+          format: date-time
+          description: Pulls before this time have been evaluated. Absent if detection has never run.
+        more:
+          type: boolean
+          description: True if the limit has omitted older alerts.
     pontoon.admin.v1.ListCyclesRequest:
       type: object
       properties:
@@ -7901,6 +7967,9 @@ components:
         action:
           type: string
           description: A complete action such as tag.push, or only the part before or after the dot.
+        credential:
+          type: string
+          description: The ID of the secret that the actor logged in with. Nodes of releases before command version 10 ignore it.
         digest:
           type: string
           description: A digest before or after the change. A prefix is sufficient.
@@ -8507,6 +8576,47 @@ components:
           items: {type: string}
         tag:
           type: string
+    pontoon.admin.v1.TestAnomalyRulesRequest:
+      type: object
+      description: TestAnomalyRulesRequest selects the period to test. The other fields, if set, replace the node's settings.
+      properties:
+        decoys:
+          type: array
+          items: {type: string}
+        exempt:
+          type: array
+          description: anomaly.exempt, anomaly.decoys and anomaly.hours.allowed.
+          items: {type: string}
+        factor:
+          type: integer
+          format: int64
+        hours:
+          type: array
+          items: {type: string}
+        minimum:
+          type: integer
+          format: int64
+          description: anomaly.breadth.minimum and anomaly.breadth.factor.
+        since:
+          type: string
+          format: date-time
+    pontoon.admin.v1.TestAnomalyRulesResponse:
+      type: object
+      properties:
+        alerts:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Anomaly'}
+        firstPull:
+          type: string
+          format: date-time
+        missing:
+          type: array
+          description: 'Reasons why the result may be incomplete: nodes that did not respond, and files that could not be read.'
+          items: {type: string}
+        pulls:
+          type: string
+          format: uint64
+          description: The number of pulls in the period that have been evaluated so far, and the time of the first.
     pontoon.admin.v1.TestWebhookRequest:
       type: object
       properties:
