@@ -38,7 +38,7 @@ func (m *chatMock) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer m.mu.Unlock()
 	render, status, interval := renderSlack, http.StatusOK, time.Second // https://docs.slack.dev/apis/web-api/rate-limits
 	if m.format == payload.Teams {
-		render, status, interval = renderTeams, http.StatusAccepted, time.Second/4
+		render, status, interval = renderTeams, http.StatusAccepted, 5*time.Minute/25
 	}
 	body, _ := io.ReadAll(r.Body)
 	text, err := render(body)
@@ -70,7 +70,8 @@ func decodeStrictly[T any](body []byte) (value T, err error) {
 var slackEntity = regexp.MustCompile(`&(amp|lt|gt);`)
 
 // renderSlack follows https://docs.slack.dev/reference/block-kit/blocks (header and section blocks, 50 blocks in a message) and
-// https://docs.slack.dev/messaging/formatting-message-text (escapes, and mrkdwn in the top-level text).
+// https://docs.slack.dev/messaging/formatting-message-text (escapes, and mrkdwn in the top-level text). The limits of the
+// texts are also those of HeaderBlock and SectionBlock in https://github.com/slackapi/python-slack-sdk.
 func renderSlack(body []byte) (string, error) {
 	m, err := decodeStrictly[struct {
 		Text        string
@@ -103,9 +104,9 @@ func renderSlack(body []byte) (string, error) {
 	return html.UnescapeString(text), nil
 }
 
-// renderTeams follows https://learn.microsoft.com/connectors/teams/#microsoft-teams---webhook (the envelope),
-// https://learn.microsoft.com/microsoftteams/platform/webhooks-and-connectors/how-to/connectors-using (28 KB, four requests a
-// second), https://adaptivecards.io/schemas/adaptive-card.json (RichTextBlock and TextRun, since version 1.2) and
+// renderTeams follows https://learn.microsoft.com/connectors/teams/#microsoft-teams---webhook (the envelope; the page
+// also has the limits of 28 KB and of 25 cards in five minutes), RichTextBlock and TextRun in
+// https://github.com/microsoft/AdaptiveCards/blob/main/schemas/1.2.0/adaptive-card.json and
 // https://learn.microsoft.com/adaptive-cards/authoring-cards/text-features (Markdown and date functions).
 func renderTeams(body []byte) (string, error) {
 	m, err := decodeStrictly[struct {

@@ -73,7 +73,8 @@ func TestChatsArePacedAndRetryAfterIsRespected(t *testing.T) {
 }
 
 func TestChatsGetNoProbes(t *testing.T) {
-	for status, afterOutage := range map[int]string{400: "v1 v3", 404: "v1", 500: "v1"} {
+	// Slack responds to an unknown URL with 302.
+	for status, afterOutage := range map[int]string{302: "v1", 400: "v1 v3", 404: "v1", 500: "v1"} {
 		withChats(t, func(w *harness, chat *chatMock) {
 			chat.respondWith(func(text string) (int, string) {
 				if strings.Contains(text, ":v2") {

@@ -21,7 +21,7 @@
 //     or another origin. An update that changes the origin must replace them.
 //   - NOTIFY-7: A webhook that subscribes to tag pushes, but not to deletions or manifests, receives only new images
 //     unless it opts out: no restores of deleted tags, and no tags of signatures, attestations or referrers.
-//   - NOTIFY-8: A chat gets about one change a second, and none before the time in its Retry-After header.
+//   - NOTIFY-8: A chat gets changes no faster than its rate limit allows, and none before the time in its Retry-After header.
 //
 // # Non-guarantees
 //

@@ -29,9 +29,11 @@ const (
 	maxRedirects = 5
 	// maxDrainBytes is how much of a response body is read and discarded so that the connection can be reused.
 	maxDrainBytes = 4 << 10
-	// chatInterval is the time between two messages to a chat. Slack accepts one a second, and Teams four.
-	chatInterval = time.Second
 )
+
+// chatIntervals holds the time between two messages to a chat. Slack accepts one message a second. A Teams workflow can post
+// 25 cards in five minutes. It responds before it posts, so a card over the limit would fail unnoticed.
+var chatIntervals = map[string]time.Duration{payload.Slack: time.Second, payload.Teams: 12 * time.Second}
 
 // outcome is the result of a request. status is 0 if there was no response. summary never quotes the receiver (NOTIFY-6).
 type outcome struct {
@@ -78,8 +80,8 @@ func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome
 	if err != nil {
 		o.summary = describeError(err, h.Timeout)
 	}
-	if payload.IsChat(h.row.GetFormat()) {
-		o.pause = max(chatInterval, retryAfter)
+	if interval, isChat := chatIntervals[h.row.GetFormat()]; isChat {
+		o.pause = max(interval, retryAfter)
 	}
 	if o.accepted = status/100 == 2 || status/100 == 3 && isConfigured(h.row); o.accepted { // as in distribution
 		n.delivered.Add(1)

@@ -61,7 +61,7 @@ func chatText(m Message) (title string, lines []string) {
 		add("Note", "this is the tag's current digest, and earlier changes may be missing")
 	}
 	if f := m.Findings; f != nil {
-		all = append(all, fmt.Sprintf("%s found %d new. The most severe:", f.Scanner, f.Count))
+		all = append(all, fmt.Sprintf("New vulnerabilities: %d (scanner: %s). The most severe:", f.Count, f.Scanner))
 		for _, v := range f.Worst {
 			fix := "no fix yet"
 			if v.Fixed != "" {
