@@ -4,11 +4,13 @@
 // It follows these sources, and has not been compared with a real Jira:
 //
 //   - https://developer.atlassian.com/cloud/jira/platform/rest/v3/ ("Create issue", "Add comment", and "Search for issues
-//     using JQL enhanced search"). The older /search of Jira Cloud was removed, and responds with 410.
-//   - https://developer.atlassian.com/cloud/jira/platform/apis/document/structure/ for the Atlassian Document Format.
+//     using JQL enhanced search"), with the schemas IssueUpdateDetails, Comment and SearchAndReconcileRequestBean of its
+//     OpenAPI description. The older /search of Jira Cloud was removed, and responds with 410.
+//   - https://developer.atlassian.com/cloud/jira/platform/apis/document/structure/ for the Atlassian Document Format, and
+//     its schema json-schema/v1/full.json in the npm package @atlaskit/adf-schema.
 //   - https://developer.atlassian.com/cloud/jira/platform/search-and-reconcile/: a search may lack recent issues.
 //   - https://developer.atlassian.com/server/jira/platform/rest/ for Data Center, where rich text is wiki markup.
-//   - https://github.com/prometheus-community/jiralert/issues/123 for the limit of a summary.
+//   - https://github.com/prometheus-community/jiralert/issues/123 for the limit of a summary, and issue 41 for that of rich text.
 //   - https://github.com/MrRefactoring/jira.js/issues/418: a request with an expired token is anonymous.
 package jiramock
 

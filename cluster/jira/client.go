@@ -47,6 +47,11 @@ func (e *statusError) rejectsRequest() bool {
 	return e.reason != "" && slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge}, e.status)
 }
 
+// isThrottled reports whether Jira has asked for a pause.
+func (e *statusError) isThrottled() bool {
+	return e.retryAfter > 0 || e.status == http.StatusTooManyRequests || e.status == http.StatusServiceUnavailable
+}
+
 // issue is the part of an issue that Jira returns for a search or a creation.
 type issue struct{ Key string }
 
@@ -153,6 +158,8 @@ func (c client) post(ctx context.Context, path string, request, response any) er
 	switch {
 	case strings.Contains(login, "FAILED"), strings.Contains(login, "DENIED"), res.StatusCode == http.StatusUnauthorized:
 		return errors.New("the login failed: check jira.user, and whether the token has expired")
+	case res.StatusCode/100 == 3, res.StatusCode == http.StatusNotFound && errorMessages(body) == "":
+		return fmt.Errorf("the server responded with %d %s: check jira.url and jira.deployment", res.StatusCode, http.StatusText(res.StatusCode))
 	case res.StatusCode/100 != 2:
 		_, credentials, _ := strings.Cut(req.Header.Get("Authorization"), " ")
 		reason := strings.NewReplacer(token, "[token]", credentials, "[token]").Replace(errorMessages(body))

@@ -30,7 +30,7 @@ const searchLag = 8 * time.Minute
 // harness is a ledger, a leader and a mock of Jira. It opens no sockets. The leader runs only during lead.
 type harness struct {
 	*meta.Solo
-	t     *testing.T
+	t     testing.TB
 	store *kv.Store
 	jira  *jiramock.Jira
 	cfg   Config

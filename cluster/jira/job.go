@@ -1,6 +1,7 @@
 package jira
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,8 @@ const (
 	// taskTimeout limits all requests and proposals for one ticket. It is far below indexDelay, so a deposed leader cannot
 	// create an issue after its successor has stopped searching for it.
 	taskTimeout = time.Minute
+	// maxFailures is the number of error responses that ends a comparison.
+	maxFailures = 3
 )
 
 // Config configures a Job. All fields except DataCenter, User, Fields and Repositories are required.
@@ -106,17 +109,27 @@ func (j *Job) Lead(ctx context.Context) error {
 	}
 }
 
-// run makes one comparison and performs its tasks.
+// run makes one comparison and performs its tasks. An error response can concern only one issue,
+// for example if a firewall rejects its text, so the other tasks are still tried.
 func (p *pass) run(ctx context.Context) error {
-	if err := p.plan(ctx); err != nil {
+	if err := p.plan(ctx, pace.Rest(ctx)); err != nil {
 		return fmt.Errorf("read the scan results: %w", err)
 	}
+	var failures []error
 	for _, t := range p.tasks {
-		if err := p.perform(ctx, t); err != nil {
-			return fmt.Errorf("%s in %s: %w", t.ticket.GetVulnerability(), t.ticket.GetRepository(), err)
+		err := p.perform(ctx, t)
+		if err == nil {
+			continue
+		}
+		failures = append(failures, fmt.Errorf("%s in %s: %w", t.ticket.GetVulnerability(), t.ticket.GetRepository(), err))
+		if failure := new(statusError); !errors.As(err, &failure) || failure.isThrottled() {
+			return failures[len(failures)-1]
+		}
+		if len(failures) == maxFailures {
+			break
 		}
 	}
-	return nil
+	return cmp.Or(failures...)
 }
 
 func (p *pass) perform(ctx context.Context, t task) (err error) {

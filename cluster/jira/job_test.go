@@ -207,7 +207,8 @@ func TestFailuresAreReportedAndRetried(t *testing.T) {
 		{400, "", `{"errors": {"duedate": "is required", "echo": "` + jiramock.Token + `"}}`, "duedate: is required", 21},
 		{200, "", "<html>log in</html>", "not JSON", 21},
 		{200, "", "{}", "no list of issues", 21},
-		{302, "", "", "302 Found", 21},
+		{302, "", "", "302 Found: check jira.url", 21},
+		{404, "", "<html>dead link</html>", "404 Not Found: check jira.url and jira.deployment", 21},
 	} {
 		withHarness(t, func(w *harness) {
 			w.intercept = func(res http.ResponseWriter, _ *http.Request) bool {
@@ -223,6 +224,45 @@ func TestFailuresAreReportedAndRetried(t *testing.T) {
 			w.intercept = nil
 			w.lead(1)
 			w.want(first)
+		})
+	}
+}
+
+// A firewall in front of Jira rejects the requests for one issue with an error page.
+func TestOneFailingIssueDoesNotBlockTheOthers(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.scanned("a/x", "v", "A", "CVE-1/HIGH")
+		w.lead(15)
+		w.intercept = func(res http.ResponseWriter, r *http.Request) bool {
+			blocked := strings.Contains(r.URL.Path, "/SEC-1/")
+			if blocked {
+				res.WriteHeader(http.StatusForbidden)
+			}
+			return blocked
+		}
+		w.scanned("a/x", "v", "B", "CVE-2/HIGH")
+		if w.lead(5); !w.stats.Failing {
+			t.Errorf("the failure is not reported: %+v", w.stats)
+		}
+		w.want(first, "CVE-2 (high) in a/x")
+		w.intercept = nil
+		w.lead(1)
+		w.want(first+", gone", "CVE-2 (high) in a/x")
+	})
+}
+
+func TestOutageEndsAComparison(t *testing.T) {
+	for status, want := range map[int]int{500: maxFailures, 401: 1, 429: 1} {
+		withHarness(t, func(w *harness) {
+			w.cfg.Interval = time.Hour
+			w.intercept = func(res http.ResponseWriter, _ *http.Request) bool {
+				res.WriteHeader(status)
+				return true
+			}
+			w.scanned("a/x", "v", "A", "CVE-1/HIGH", "CVE-2/HIGH", "CVE-3/HIGH", "CVE-4/HIGH")
+			if w.lead(1); w.requests != want {
+				t.Errorf("%d requests with the status %d, want %d", w.requests, status, want)
+			}
 		})
 	}
 }

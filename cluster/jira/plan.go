@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -46,8 +45,8 @@ func (t task) priority() metav1.Severity {
 	return t.exposure.Severity
 }
 
-// plan finds the tasks. It finds none while the cluster must not contact Jira (JIRA-4).
-func (p *pass) plan(ctx context.Context) error {
+// plan finds the tasks. It finds none while the cluster must not contact Jira (JIRA-4). rest throttles it.
+func (p *pass) plan(ctx context.Context, rest func() error) error {
 	more := false
 	err := p.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		if v.Stale() {
@@ -61,7 +60,6 @@ func (p *pass) plan(ctx context.Context) error {
 		p.budget = p.cfg.PerHour - attempts
 		return cmp.Or(systemErr, err)
 	})
-	rest := pace.Rest(ctx)
 	for repository := ""; more && err == nil; {
 		// One view covers a whole repository. Otherwise a tag that moves between two vulnerable images could be missed in both.
 		err = p.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
