@@ -62,7 +62,15 @@ func (t Tickets) Exposures(repository string, severity metav1.Severity, now int6
 	if v.repository(repository).GetDeleting() {
 		return nil, true, v.err
 	}
-	v.cache = nil // these rows must not evict the rows that pulls need
+	// The rows of images must not evict the rows that pulls need. Only exemptions, which are read repeatedly, use the cache.
+	cached := v.cache
+	v.cache = nil
+	isExempt := func(d Digest, f *metav1.Finding) bool {
+		v.cache = cached
+		exemption, _ := v.Exemption(repository, d, d, f, now) // the error is kept in v.err
+		v.cache = nil
+		return exemption != nil
+	}
 	s := imageSearch{Browser: Browser{v: v}, filter: newFindingFilter("", severity)}
 	all, complete = map[string]*Exposure{}, !v.Restoring(repository)
 	v.scan(prefix, nil, func(k, _ []byte) bool {
@@ -77,10 +85,7 @@ func (t Tickets) Exposures(repository string, severity metav1.Severity, now int6
 		complete = complete && !s.isUnscanned(repository, d)
 		for _, scanner := range s.scannersOf(repository) {
 			for _, f := range s.matching(&FoundImage{Repository: repository, Digest: d}, scanner, 2*MaxFindings) {
-				if v.cache == nil { // a cache is too large to allocate for every repository, but exemptions are read repeatedly
-					v.usePrivateCache()
-				}
-				if exemption, _ := v.Exemption(repository, d, d, f, now); exemption == nil { // the error is kept in v.err
+				if !isExempt(d, f) {
 					addExposure(all, reference, f)
 				}
 			}
