@@ -50,7 +50,7 @@ func chatText(m Message) (title string, lines []string) {
 	add("Previous digest", m.Before)
 	add("Mounted from", m.From)
 	if m.Anomaly != nil {
-		add("Evidence", m.Anomaly.Evidence)
+		all = append(all, evidenceLine(m.Anomaly.Evidence))
 	}
 	add("User", m.User)
 	add("Cause", m.extension().Cause)
@@ -82,6 +82,15 @@ func chatText(m Message) (title string, lines []string) {
 		lines = append(lines, line)
 	}
 	return oneLine(cmp.Or(chatTitles[m.Action], "Event "+m.Action), maxTitle), lines
+}
+
+// evidenceLine returns the line with an alert's evidence command. A command that was shortened or otherwise changed would
+// show other audit records, so such a command is replaced by the one that prints it.
+func evidenceLine(command string) string {
+	if line := "Evidence: " + command; line == oneLine(line, maxLine) && !strings.Contains(line, "{{") {
+		return line
+	}
+	return "Evidence: pontoon anomaly list"
 }
 
 // oneLine replaces line breaks and other unprintable characters, and shortens s to at most n characters.
