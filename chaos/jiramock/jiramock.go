@@ -10,7 +10,8 @@
 //     its schema json-schema/v1/full.json in the npm package @atlaskit/adf-schema.
 //   - https://developer.atlassian.com/cloud/jira/platform/search-and-reconcile/: a search may lack recent issues.
 //   - https://developer.atlassian.com/server/jira/platform/rest/ for Data Center, where rich text is wiki markup.
-//   - https://github.com/prometheus-community/jiralert/issues/123 for the limit of a summary, and issue 41 for that of rich text.
+//   - https://github.com/prometheus-community/jiralert/issues/123 for the limit of a summary.
+//   - https://github.com/prometheus-community/jiralert/issues/41 for the limit of rich text.
 //   - https://github.com/MrRefactoring/jira.js/issues/418: a request with an expired token is anonymous.
 package jiramock
 
