@@ -17,7 +17,8 @@ import (
 const slowFactor = 10
 
 // TestFaults verifies that every pull succeeds although one host has a tenth of the bandwidth, one agent sends wrong bytes, and a
-// tenth of the agents and the tracker's node are killed at the same moment. It also verifies that each fault had an effect.
+// tenth of the agents and the tracker's node, which is also the leader, are killed at the same moment. It also verifies that each
+// fault had an effect.
 func TestFaults(t *testing.T) {
 	var liars liars
 	s := newSite(t, liars.configure)
@@ -25,7 +26,9 @@ func TestFaults(t *testing.T) {
 	slow := s.agents[liarCandidates]
 	s.network.Limit(slow.Name, linkRate()/slowFactor)
 	tracker, trackerID := s.trackerNode()
-	wasLeader := s.cluster.Leader(time.Minute) == tracker
+	if leader := s.cluster.Leader(time.Minute); leader != tracker { // the worst case: clients resume during an election
+		s.cluster.MustTransferLeadership(leader, tracker)
+	}
 
 	r := s.startRollout(true)
 	r.waitForProgress(s.layer.Size / 16)
@@ -33,8 +36,8 @@ func TestFaults(t *testing.T) {
 	r.waitForProgress(s.layer.Size / 3)
 	copies := s.copiesSent(tracker)
 	unfinished := r.countBelow(s.layer.Size * 3 / 4)
-	t.Logf("killing %d agents and %s (leader: %v) after %.1f s, while %d hosts lack a quarter of the layer or more",
-		len(killed), tracker.Name, wasLeader, time.Since(r.began).Seconds(), unfinished)
+	t.Logf("killing %d agents and %s after %.1f s, while %d hosts lack a quarter of the layer or more",
+		len(killed), tracker.Name, time.Since(r.began).Seconds(), unfinished)
 	if unfinished < len(r.pulls)/2 {
 		t.Error("the processes are killed too late to affect most pulls")
 	}
