@@ -479,25 +479,17 @@ paths:
       tags: [AgentService]
       summary: ListAgents
       description: 'ListAgents lists the agents that have reported to the current leader in the last ten minutes. Permission: `review` on all repositories. Read-only.'
-  /pontoon.admin.v1.AnomalyService/ListAnomalies:
-    post:
-      operationId: AnomalyService_ListAnomalies
-      tags: [AnomalyService]
-      summary: ListAnomalies
-      description: 'ListAnomalies lists the most recent alerts, newest first. Permission: `review` on all repositories.'
       requestBody:
         required: true
         content:
           application/json:
             schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAgentsRequest'}
-            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAnomaliesRequest'}
       responses:
         "200":
           description: Success
           content:
             application/json:
               schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAgentsResponse'}
-              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAnomaliesResponse'}
         default:
           description: Error
           content:
@@ -509,6 +501,44 @@ paths:
       tags: [AgentService]
       summary: Preheat
       description: 'Preheat downloads an image''s large layers to the selected hosts, and streams the progress. The caller must also be a registry admin or be listed in the setting agents.preheat. If the call is canceled, the hosts start no further layers. Permission: `pull` on the affected repositories. The response is a stream, which needs a Connect or gRPC client.'
+      requestBody:
+        required: true
+        content:
+          application/connect+json:
+            schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.PreheatRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+      responses:
+        "200":
+          description: The stream has started. Its last frame has the error, if any.
+          content:
+            application/connect+json:
+              schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.PreheatResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.AnomalyService/ListAnomalies:
+    post:
+      operationId: AnomalyService_ListAnomalies
+      tags: [AnomalyService]
+      summary: ListAnomalies
+      description: 'ListAnomalies lists the most recent alerts, newest first. Permission: `review` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAnomaliesRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAnomaliesResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.AnomalyService/TestAnomalyRules:
     post:
       operationId: AnomalyService_TestAnomalyRules
@@ -519,14 +549,12 @@ paths:
         required: true
         content:
           application/connect+json:
-            schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.PreheatRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
             schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.TestAnomalyRulesRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
       responses:
         "200":
           description: The stream has started. Its last frame has the error, if any.
           content:
             application/connect+json:
-              schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.PreheatResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
               schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.TestAnomalyRulesResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
         default:
           description: Error
