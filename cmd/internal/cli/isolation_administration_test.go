@@ -11,7 +11,7 @@ func administrationPages() []isolationPage {
 	for _, path := range []string{
 		"users", "users/state?name=" + shopAuditor + "&form=set-state", "users/group", "users/group/remove", "access", "access/rule", "access/remove",
 		"access/check?subject=everybody&verb=pull&repository=shop/app", "caches", "caches/edit", "caches/remove", "caches/release",
-		"quotas", "quotas/edit?project=shop", "gc", "gc/plan", "backups", "audit",
+		"agents", "quotas", "quotas/edit?project=shop", "gc", "gc/plan", "backups", "audit",
 	} {
 		const denied = "requires the registry-wide admin or auditor role"
 		pages = append(pages, isolationPage{"GET /ui/admin/" + path, denied}, isolationPage{"POST /ui/admin/" + path, denied})
