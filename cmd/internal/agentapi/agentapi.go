@@ -66,6 +66,7 @@ type API struct {
 	trackers *trackers
 	// streams holds a token for each stripe that is being sent.
 	streams chan struct{}
+	corrupt corruptLayers
 }
 
 // New returns an API. It starts no goroutines.
@@ -97,7 +98,7 @@ func (a *API) sign(kind grant.Kind, agentID string, layer grant.Layer) (string, 
 // the layer itself. That includes ranges: a container runtime requests one after a transfer from its agent has failed.
 func (a *API) Redirect(r *http.Request, digest string, size int64) string {
 	id, local, ok := grant.ParseRedirectHeader(r.Header.Get(grant.RedirectHeader))
-	if ranges := r.Header.Get("Range"); !ok || size < max(a.cfg.MinSize, 1) || ranges != "" && ranges != "bytes=0-" {
+	if ranges := r.Header.Get("Range"); !ok || size < max(a.cfg.MinSize, 1) || ranges != "" && ranges != "bytes=0-" || a.corrupt.has(digest) {
 		return ""
 	}
 	ticket, err := a.Ticket(id, grant.Layer{Digest: digest, Size: size})

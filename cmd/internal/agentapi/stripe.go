@@ -48,6 +48,9 @@ func (a *API) serveStripe(w http.ResponseWriter, r *http.Request) {
 		defer in.Close()
 		err = a.sendStripe(w, in, layer, start, first)
 	}
+	if errors.Is(err, blobs.ErrCorrupt) {
+		a.corrupt.add(layer.Digest)
+	}
 	if err != nil && r.Context().Err() == nil { // the agent notices that chunks are missing
 		a.cfg.Log.WarnContext(r.Context(), "cannot read a layer for an agent", "digest", layer.Digest, "error", err)
 	}
