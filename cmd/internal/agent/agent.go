@@ -19,6 +19,7 @@
 // # Non-guarantees
 //
 //   - A layer is relayed only for an hour after its download, and not after a restart.
+//   - The window of an uncached layer stays in memory until its children have read it, in addition to the limit on downloads.
 //   - A layer that is deleted from the registry stays in the cache until it is evicted. No ticket is issued for it.
 package agent
 
@@ -44,8 +45,8 @@ import (
 )
 
 const (
-	// maxDownloads limits concurrent downloads, each of which uses up to windowBytes. The runtime gets further layers from the
-	// registry.
+	// maxDownloads limits concurrent downloads, each of which uses up to windowBytes. A further layer waits for up to
+	// firstByteTimeout, and then the runtime gets it from the registry.
 	maxDownloads = 6
 	// maxConnections limits the connections of each listener.
 	maxConnections = 256
@@ -97,15 +98,17 @@ type Agent struct {
 	transfers map[grant.Layer]*transfer
 	// downloads counts the transfers that have a window.
 	downloads int
-	running   bool
-	stats     Stats
+	// freed is closed and replaced when downloads decreases.
+	freed   chan struct{}
+	running bool
+	stats   Stats
 }
 
 // New returns an Agent. It starts no goroutines.
 func New(cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, id: grant.AgentID(ed25519.PublicKey(cfg.Key[ed25519.SeedSize:])), reenroll: make(chan struct{}, 1),
-		started: make(chan *transfer, maxDownloads), transfers: map[grant.Layer]*transfer{},
+		started: make(chan *transfer, maxDownloads), transfers: map[grant.Layer]*transfer{}, freed: make(chan struct{}),
 	}
 	var err error
 	if a.certificate, err = newCertificate(cfg.Key); err != nil {

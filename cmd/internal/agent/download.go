@@ -220,7 +220,9 @@ func (t *transfer) request(ctx context.Context, from *source, first int64) (io.R
 	}
 	defer res.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(res.Body, 256)) // only for the message
-	if err = fmt.Errorf("status %d: %q", res.StatusCode, text); res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusNotFound {
+	// A 404 in plain text is from a node without the API, and a retry can reach another node.
+	deleted := res.StatusCode == http.StatusNotFound && res.Header.Get("Content-Type") == "application/json"
+	if err = fmt.Errorf("status %d: %q", res.StatusCode, text); res.StatusCode == http.StatusForbidden || deleted {
 		err = fmt.Errorf("%w: %w", errDenied, err)
 	}
 	return nil, err

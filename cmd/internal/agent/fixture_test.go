@@ -36,6 +36,8 @@ type fixture struct {
 	trackerDown atomic.Bool
 	// secondHalf is closed once the store delivers more than half of the layer.
 	secondHalf chan struct{}
+	// open replaces the store if it is set.
+	open func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error)
 }
 
 func newFixture(t *testing.T, size int) *fixture {
@@ -63,7 +65,10 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-func (f *fixture) openLayer(ctx context.Context, _ string, offset int64) (io.ReadCloser, error) {
+func (f *fixture) openLayer(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+	if f.open != nil {
+		return f.open(ctx, digest, offset)
+	}
 	half := max(offset, f.layer.Size/2)
 	gate := readerFunc(func([]byte) (int, error) {
 		select {

@@ -50,17 +50,16 @@ func (a *Agent) source(layer grant.Layer, ticket string) blobs.Layer {
 // openReader returns a reader of the layer's download, and starts the download if there is none.
 func (a *Agent) openReader(ctx context.Context, layer grant.Layer, ticket string, offset, length int64) (io.ReadCloser, error) {
 	first := offset / layer.ChunkSize()
-	cached, _ := a.cache.Has(layer.Digest)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	t := a.transfers[layer]
-	isNew := t == nil || t.readers == 0
-	if isNew && (!a.running || a.downloads == maxDownloads) {
-		return nil, fmt.Errorf("%w: the agent is stopping, or is downloading %d layers already", blobs.ErrUnavailable, maxDownloads)
+	t, err := a.awaitTurn(ctx, layer)
+	if err != nil {
+		return nil, err
 	}
+	isNew := t == nil
 	if isNew {
 		t = &transfer{a: a, layer: layer, ticket: ticket, window: newWindow(layer, first), closed: make(chan struct{}), announceNow: make(chan struct{}, 1)}
-		if cached && first == 0 {
+		if cached, _ := a.cache.Has(layer.Digest); cached && first == 0 {
 			t.signatures = make([]byte, layer.Chunks()*grant.SignatureSize)
 		}
 		for i := range t.stripes {
@@ -77,6 +76,29 @@ func (a *Agent) openReader(ctx context.Context, layer grant.Layer, ticket string
 		a.started <- t
 	}
 	return &reader{t: t, ctx: ctx, cursor: c, pos: offset, end: offset + length}, nil
+}
+
+// awaitTurn returns the running download of a layer, or nil once a new download may start. The caller must hold a.mu, which is
+// released during the wait.
+func (a *Agent) awaitTurn(ctx context.Context, layer grant.Layer) (*transfer, error) {
+	ctx, cancel := context.WithTimeout(ctx, firstByteTimeout)
+	defer cancel()
+	for {
+		switch t := a.transfers[layer]; {
+		case t != nil && t.readers > 0:
+			return t, nil
+		case !a.running:
+			return nil, fmt.Errorf("%w: the agent is stopping", blobs.ErrUnavailable)
+		case a.downloads < maxDownloads:
+			return nil, nil
+		case ctx.Err() != nil:
+			return nil, fmt.Errorf("%w: the agent is downloading %d layers already", blobs.ErrUnavailable, maxDownloads)
+		}
+		freed := a.freed
+		a.mu.Unlock()
+		sleep(ctx, firstByteTimeout, freed)
+		a.mu.Lock()
+	}
 }
 
 // run downloads both stripes and announces the progress. It returns when the local readers have left.
@@ -113,7 +135,8 @@ func (t *transfer) finish() (holds bool) {
 		t.window.update(func() { t.window.frames = nil })
 	}
 	t.a.locked(func() {
-		t.a.downloads--
+		close(t.a.freed)
+		t.a.downloads, t.a.freed = t.a.downloads-1, make(chan struct{})
 		if holds = holds && len(t.a.transfers) <= maxTransfers; holds {
 			t.finished = time.Now()
 		} else if t.a.transfers[t.layer] == t {
