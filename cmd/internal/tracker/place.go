@@ -74,7 +74,10 @@ func (s *swarm) place(m *member, stripe int, now time.Time) {
 			rank[1] = 1
 		}
 		var connected bool
-		if rank[2], connected = s.depth(peer, stripe, m); connected && slices.Compare(rank[:], bestRank[:]) < 0 {
+		rank[2], connected = s.depth(peer, stripe, m)
+		// Of equal complete copies, the latest is the least likely to have been lost by an eviction or a restart.
+		order := slices.Compare(rank[:], bestRank[:])
+		if connected && (order < 0 || order == 0 && peer.isComplete() && best.isComplete()) {
 			best, bestRank = peer, rank
 		}
 	}
@@ -119,9 +122,10 @@ func canServe(peer, m *member, stripe int, now time.Time) bool {
 // depth returns the number of peers between peer and the registry or a complete copy. It returns false if there is no such
 // path, or if the path includes m or a member whose children must move.
 func (s *swarm) depth(peer *member, stripe int, m *member) (int, bool) {
-	for depth := range len(s.members) { // reports can form a cycle
-		if peer == nil || peer == m || peer.silent || peer.corrupt || peer.slow {
-			break
+	var visited *member // reports can form a cycle, which Brent's algorithm finds
+	for depth := 0; peer != nil && peer != m && peer != visited && !peer.silent && !peer.corrupt && !peer.slow; depth++ {
+		if depth&(depth-1) == 0 {
+			visited = peer
 		}
 		f := &peer.feeds[stripe]
 		if f.registry || f.complete {

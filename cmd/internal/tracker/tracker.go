@@ -34,6 +34,8 @@ const (
 	HolderLifetime = time.Hour
 	// maxMembers limits the sum of the members of all swarms, and thereby memory to about 100 MiB.
 	maxMembers = 200_000
+	// fullHolderLifetime replaces HolderLifetime at that limit, so that old copies do not exclude new downloads.
+	fullHolderLifetime = time.Minute
 
 	// New members are placed together, so that those that relay a stripe come before the leaves. One at a time, they would form a
 	// chain. A batch ends when no member has joined for batchQuiet, or after batchLimit.
@@ -81,7 +83,7 @@ func (t *Tracker) record(req *agentv1.TrackRequest) (*swarm, *member, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if now.Sub(t.swept) > time.Minute {
+	if since := now.Sub(t.swept); since > time.Minute || since > time.Second && t.members >= maxMembers {
 		t.sweep(now)
 	}
 	layer := grant.Layer{Digest: req.GetDigest(), Size: req.GetSize()}
@@ -118,8 +120,10 @@ func (t *Tracker) respond(s *swarm, m *member) (*agentv1.AnnounceResponse, time.
 
 // sweep removes expired members and empty swarms.
 func (t *Tracker) sweep(now time.Time) {
+	full := t.members >= maxMembers
 	t.swept, t.members = now, 0
 	maps.DeleteFunc(t.swarms, func(_ grant.Layer, s *swarm) bool {
+		s.remove(func(m *member) bool { return full && m.isComplete() && now.Sub(m.seen) > fullHolderLifetime })
 		s.review(now)
 		t.members += len(s.members)
 		return len(s.members) == 0
