@@ -13,7 +13,7 @@
 //     digest is verified.
 //   - AGENT-3: A download continues at the same chunk from another peer or the registry if its parent fails, hangs or sends wrong
 //     bytes, or if the tracker is unavailable. Otherwise the response fails in a way that makes containerd use the registry.
-//   - AGENT-4: Memory does not depend on the size of a layer, except for 64 bytes for each chunk of a cached layer. A layer that
+//   - AGENT-4: Memory does not depend on the size of a layer, except for 68 bytes for each chunk of a cached layer. A layer that
 //     the cache does not admit is relayed from memory.
 //
 // # Non-guarantees

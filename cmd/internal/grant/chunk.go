@@ -1,16 +1,19 @@
 package grant
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/bits"
+	"slices"
 )
 
 // A layer is transferred as two stripes: its even chunks and its odd chunks. The response for a stripe is a sequence of frames:
 //
-//	MarkChunk │ the chunk's bytes │ a node's signature of the layer, the index and the bytes
+//	MarkChunk │ the chunk's bytes │ the first 4 bytes of the public key │ a node's signature of the layer, the index and the bytes
 //	MarkWaiting
 //
 // Peers relay frames unchanged, so each chunk can be verified on arrival, whichever peer sent it. Agents and nodes of different
@@ -22,8 +25,9 @@ const (
 	MarkWaiting byte = 0
 	// MarkChunk starts the frame of a chunk.
 	MarkChunk byte = 1
-	// SignatureSize is the length of a chunk's signature.
-	SignatureSize = ed25519.SignatureSize
+	// SignatureSize is the length of a chunk's signature, including the prefix of its key.
+	SignatureSize = keyPrefixSize + ed25519.SignatureSize
+	keyPrefixSize = 4
 
 	// Each hop delays a layer by one chunk, so small layers have small chunks.
 	minChunk, maxChunk = 32 << 10, 512 << 10
@@ -68,12 +72,21 @@ func (l Layer) message(i int64, f Frame) []byte {
 
 // SignChunk fills in the signature of chunk i.
 func (s *Signer) SignChunk(l Layer, i int64, f Frame) {
-	copy(f.Signature(), ed25519.Sign(s.keys().private, l.message(i, f)))
+	keys := s.keys()
+	copy(f.Signature(), keys.public[0][:keyPrefixSize])
+	copy(f.Signature()[keyPrefixSize:], ed25519.Sign(keys.private, l.message(i, f)))
 }
 
-// VerifyChunk returns an error that wraps ErrSignature unless f is chunk i of the layer.
+// ErrUnknownKey means that a chunk names another key, as it does after a rotation of the cluster secret.
+var ErrUnknownKey = errors.New("it is signed with a cluster secret that is new or was removed")
+
+// VerifyChunk returns an error that wraps ErrSignature or ErrUnknownKey unless f is chunk i of the layer.
 func (k Keys) VerifyChunk(l Layer, i int64, f Frame) error {
-	if !k.signed(l.message(i, f), f.Signature()) {
+	prefix, signature := f.Signature()[:keyPrefixSize], f.Signature()[keyPrefixSize:]
+	if !slices.ContainsFunc(k, func(key []byte) bool { return bytes.HasPrefix(key, prefix) }) {
+		return fmt.Errorf("verify chunk %d: %w", i, ErrUnknownKey)
+	}
+	if !k.signed(l.message(i, f), signature) {
 		return fmt.Errorf("verify chunk %d: %w", i, ErrSignature)
 	}
 	return nil

@@ -79,6 +79,9 @@ func TestAChunkIsValidOnlyAtItsPosition(t *testing.T) {
 	if err := keys.VerifyChunk(layer, 3, frame); err != nil {
 		t.Fatal(err)
 	}
+	if err := signerOf("two").Keys().VerifyChunk(layer, 3, frame); !errors.Is(err, ErrUnknownKey) {
+		t.Errorf("after a rotation of the secret: got %v", err)
+	}
 	errs := []error{keys.VerifyChunk(layer, 5, frame), keys.VerifyChunk(Layer{"sha256:cd", layer.Size}, 3, frame)}
 	frame.Data()[100] ^= 1
 	for i, err := range append(errs, keys.VerifyChunk(layer, 3, frame)) {
