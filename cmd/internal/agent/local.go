@@ -118,7 +118,7 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 		return fmt.Errorf("%w: it is larger than half of --cache-size", ErrNotCached)
 	}
 	var done int64
-	return a.copyLayer(ctx, writerFunc(func(p []byte) (int, error) {
+	err = a.copyLayer(ctx, writerFunc(func(p []byte) (int, error) {
 		if cached, _ := a.cache.Has(layer.Digest); !cached {
 			return 0, fmt.Errorf("%w: the disk is full or failing", ErrNotCached)
 		}
@@ -126,7 +126,19 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 		progress(done)
 		return len(p), nil
 	}), layer, ticket)
+	if err != nil {
+		return err
+	}
+	for began := time.Now(); time.Since(began) < fillTimeout && ctx.Err() == nil; sleep(ctx, 50*time.Millisecond, nil) {
+		if _, complete := a.cache.Has(layer.Digest); complete {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: the disk is too slow", ErrNotCached)
 }
+
+// fillTimeout is how long the cache may take to write the end of a layer after a reader has bypassed it.
+const fillTimeout = 10 * time.Second
 
 type writerFunc func([]byte) (int, error)
 
