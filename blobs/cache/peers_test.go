@@ -33,6 +33,24 @@ func TestAClusterReadsEachColdLayerOnce(t *testing.T) {
 	})
 }
 
+func TestOpenWithoutPeersFillsFromTheSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSource(1, layerSize)
+		order := newMesh(t, 2, s).order(s)
+		order[0].pull(s)
+		in, err := order[1].OpenWithoutPeers(t.Context(), s.layer(), 0, layerSize)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n, _ := io.Copy(io.Discard, in)
+		in.Close()
+		equal(t, "bytes", n, layerSize)
+		order[1].pull(s)
+		equal(t, "reads of the source", s.opens.Load(), 2)
+		equal(t, "bytes from peers", order[1].Figures().FromPeers, 0)
+	})
+}
+
 func TestNextPeerReplacesUnavailablePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSource(1, layerSize)
