@@ -1,6 +1,7 @@
 package anomaly
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/fnv"
@@ -122,7 +123,10 @@ func (r *reading) collect(part *adminv1.SearchAuditResponse) {
 
 func (t *term) nextReading() *reading {
 	now := time.Now()
-	cursor := min(max(t.progress.GetCursor(), now.Add(-t.Rules.History).UnixNano()), now.UnixNano())
+	cursor := cmp.Or(t.progress.GetCursor(), now.Add(-t.Rules.History).UnixNano())
+	if cursor > now.UnixNano() { // The clock was set back. Windows that end in the future would not count new pulls.
+		cursor, t.rebuild = now.UnixNano(), true
+	}
 	r := &reading{since: time.Unix(0, cursor).Add(-overlap), until: now}
 	if t.rebuild {
 		r.since, t.detector.windows = r.since.Add(-window), windows{}
