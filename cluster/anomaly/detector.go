@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -123,12 +124,18 @@ func dayOf(t time.Time) int64 { return t.UnixNano() / int64(day) }
 
 func (d *detector) learning(p pull) bool { return p.at.Before(d.reportFrom) }
 
+func (d *detector) inCooldown(p pull, rule string) bool {
+	return slices.ContainsFunc(p.profile.GetAlerts(), func(t *metav1.AlertTally) bool {
+		return t.GetRule() == rule && p.at.Sub(time.Unix(0, t.GetLast())) < d.rules.Cooldown
+	})
+}
+
 // startCooldown reports whether a rule may raise an alert for the pull, and if so records that it did (ANOMALY-1).
 func (d *detector) startCooldown(p pull, rule string) bool {
-	i := slices.IndexFunc(p.profile.GetAlerts(), func(t *metav1.AlertTally) bool { return t.GetRule() == rule })
-	if d.learning(p) || i >= 0 && p.at.Sub(time.Unix(0, p.profile.Alerts[i].GetLast())) < d.rules.Cooldown {
+	if d.learning(p) || d.inCooldown(p, rule) {
 		return false
 	}
+	i := slices.IndexFunc(p.profile.GetAlerts(), func(t *metav1.AlertTally) bool { return t.GetRule() == rule })
 	if i < 0 {
 		i, p.profile.Alerts = len(p.profile.Alerts), append(p.profile.Alerts, &metav1.AlertTally{Rule: rule})
 	}
@@ -143,7 +150,7 @@ func (d *detector) raise(p pull, rule, text string, since time.Time, filter ...s
 	if d.learning(p) {
 		return
 	}
-	if !strings.Contains(p.identity(), "*") { // a token server's subject may contain *, which --actor rejects
+	if isSearchable(p.identity()) {
 		filter = append([]string{"--actor", p.identity()}, filter...)
 	}
 	filter = append(filter, "--action", pullAction, "--outcome", "accepted", "--since", formatTime(since), "--until", formatTime(p.at.Add(window)))
@@ -152,6 +159,12 @@ func (d *detector) raise(p pull, rule, text string, since time.Time, filter ...s
 		Rule: rule, Identity: p.identity(), Time: p.at.UnixNano(), Address: p.GetIp(),
 		Summary: units.Escape(p.identity() + " " + text), Evidence: auditCommand(filter...),
 	})
+}
+
+// isSearchable reports whether an identity can be pasted as the value of --actor. That flag rejects * and trims spaces, and the
+// outputs of an alert replace unprintable characters.
+func isSearchable(identity string) bool {
+	return identity == strings.TrimSpace(identity) && !strings.ContainsFunc(identity, func(r rune) bool { return r == '*' || !unicode.IsPrint(r) })
 }
 
 // update is a profile to save, with the alerts that it records.
@@ -196,5 +209,5 @@ func gapAlert(text string, reasons []string, since, now time.Time) *metav1.Anoma
 	if len(reasons) > 1 {
 		text += fmt.Sprintf(" (and %d more)", len(reasons)-1)
 	}
-	return &metav1.AnomalyAlert{Rule: ruleGap, Time: now.UnixNano(), Summary: text, Evidence: auditCommand("--action", "audit", "--since", formatTime(since))}
+	return &metav1.AnomalyAlert{Rule: ruleGap, Time: now.UnixNano(), Summary: text, Evidence: auditCommand("--actor", "system:audit", "--since", formatTime(since))}
 }

@@ -112,8 +112,10 @@ func (d *detector) checkWindow(p pull) {
 		}
 		d.raise(p, ruleBreadth, fmt.Sprintf("pulled more than %d distinct repositories within an hour; %s", limit, usual), p.at.Add(-window))
 	}
-	if !d.learning(p) { // A theft must not become the baseline that hides the next one.
-		count = min(count, limit)
+	// A theft must not become the baseline that hides the next one. The pulls up to the limit are already recorded, and raise the
+	// limit at midnight, so the rest of the theft must not be recorded against the new limit.
+	if !d.learning(p) && d.inCooldown(p, ruleBreadth) {
+		count = min(count, max(d.rules.Minimum, peak))
 	}
 	d.recordPeak(p, count)
 

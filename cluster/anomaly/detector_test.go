@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	_ "time/tzdata" // for hosts without a time zone database
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -42,6 +43,7 @@ func TestRules(t *testing.T) {
 		"above the peak":      {slices.Concat(ci.sweep(old, 20, time.Second), ci.sweep(monday, 61, time.Second)), "more than 60 distinct repositories within an hour; its peak in the previous 28 days was 20"},
 		"an expired peak":     {slices.Concat(ci.sweep(monday.Add(-29*day), 20, time.Second), ci.sweep(monday, 31, time.Second)), "more than 30"},
 		"a second theft":      {slices.Concat(ci.sweep(monday, 500, time.Second), ci.sweep(monday.Add(day), 500, time.Second)), "more than 30|more than 90"},
+		"a theft at midnight": {slices.Concat(ci.sweep(monday.Add(12*time.Hour-time.Minute), 500, time.Second), ci.sweep(monday.Add(3*day), 500, time.Second)), "more than 30|more than 90"},
 		"exempt":              {append(client{"robot:trivy", "s", ""}.sweep(monday, 99, time.Second), client{"robot:trivy", "s", ""}.pull(monday, "decoys/a")), ""},
 		"not the exempt kind": {client{"trivy", "s", ""}.sweep(monday, 99, time.Second), "user:trivy pulled more"},
 		"decoy":               {records{ci.pull(monday, "decoys/a"), ci.pull(monday.Add(time.Hour), "decoys/a"), ci.pull(monday.Add(day), "decoys/b")}, "decoy repository decoys/a|decoys/b"},
@@ -96,6 +98,35 @@ func TestEvidenceQuotesNames(t *testing.T) {
 	const want = `pontoon audit --actor 'foreign:o'\''x; $(id)' --repository a/b --action manifest.pull --outcome accepted --since 2026-03-02T12:00:00Z --until 2026-03-02T13:00:00Z`
 	if got := d.takeAlerts()[0].GetEvidence(); got != want {
 		t.Errorf("got %s", got)
+	}
+}
+
+func TestEvidenceOmitsNamesThatCannotBePasted(t *testing.T) {
+	for user, named := range map[string]bool{
+		`user:CORP\Zoë Li`: true, "foreign:repo:*": false, "foreign:ann ": false, "user:a\u200cb": false, "user:a\u3000b": false,
+	} {
+		d := newDetector(Rules{Decoys: []string{"**"}, Minimum: 9}, monday, nil)
+		d.observe(client{user: user}.pull(monday, "a/b"))
+		if got := d.takeAlerts()[0].GetEvidence(); strings.Contains(got, "--actor") != named {
+			t.Errorf("%q: got %q", user, got)
+		}
+	}
+}
+
+func TestHoursFollowDaylightSavingTime(t *testing.T) {
+	rules, err := defaultRules(), error(nil)
+	rules.Zone, err = time.LoadLocation("Europe/Berlin")
+	must(t, err)
+	rules.Hours, err = ParseAllHours([]string{"Mon-Fri 07:00-20:00", "Sat 22:00-03:00"})
+	must(t, err)
+	for text, outside := range map[string]bool{
+		"2026-03-27T05:30:00Z": true, "2026-03-30T05:30:00Z": false, // 06:30 before the change, and 07:30 after it
+		"2026-10-25T00:30:00Z": false, "2026-10-25T01:30:00Z": false, "2026-10-25T02:00:00Z": true, // 02:30 twice, then 03:00
+	} {
+		at, err := time.Parse(time.RFC3339, text)
+		if must(t, err); rules.outsideHours("user:ann", at) != outside {
+			t.Errorf("%s: want outside the hours = %v", text, outside)
+		}
 	}
 }
 
