@@ -156,11 +156,26 @@ func TestAMonthOfOrdinaryTrafficRaisesAtMostOneAlert(t *testing.T) {
 	}
 }
 
+// Without a previous month, each busy identity is reported until its limit has grown, and the alerts then stop.
+func TestTheFirstMonthOfANewRegistryRaisesFewAlerts(t *testing.T) {
+	for seed := range seeds(8, 1) {
+		withFixture(t, func(f *fixture) {
+			start := time.Now().Add(-30 * day)
+			f.log.add(generate(seed, start, 0, 29)...)
+			alerts, _, err := f.replay(&adminv1.TestAnomalyRulesRequest{Since: timestamppb.New(start)})
+			must(f.T, err)
+			if f.Logf("seed %d: %d alerts", seed, len(alerts)); len(alerts) < 2 || len(alerts) > 15 {
+				f.Errorf("seed %d: got %v", seed, alerts)
+			}
+		})
+	}
+}
+
 func TestEachPlantedTheftIsReportedWithinFiveMinutes(t *testing.T) {
 	for seed := range seeds(3, 1) {
 		withFixture(t, func(f *fixture) {
 			start, g := time.Now(), &traffic{Rand: rand.New(rand.NewPCG(seed, 1))}
-			f.Rules.Decoys, f.Rules.Exempt = []string{"prod/signing-keys"}, []string{"robot:scanner", "robot:mirror"}
+			f.Rules.Decoys = []string{"prod/signing-keys"}
 			f.Rules.Hours, _ = ParseAllHours([]string{"Mon-Fri 07:00-20:00"})
 			records, began := generate(seed, start, -30, 29), map[string]time.Time{}
 			plant := func(alert string, pulls ...*auditv1.Record) {
@@ -172,6 +187,7 @@ func TestEachPlantedTheftIsReportedWithinFiveMinutes(t *testing.T) {
 			records = append(records, retired.pull(start.Add(-70*day), "apps/r1"))
 			plant("breadth robot:ci-3", client{"robot:ci-3", "stolen", "10.1.0.1"}.sweep(on(3), repositories, time.Second)...)
 			plant("breadth robot:ci-0", client{"robot:ci-0", "ci0-20", "198.51.100.1"}.sweep(on(5), repositories, time.Second)...)
+			plant("breadth robot:ci-5", client{"robot:ci-5", "ci5-20", "10.1.0.1"}.sweep(on(6), repositories, time.Second)...) // the largest team
 			plant("breadth user:p40", client{"user:p40", "p40", "10.3.0.9"}.sweep(on(10), 200, 2*time.Second)...)
 			plant("breadth robot:new", client{"robot:new", "new", "10.1.0.1"}.sweep(on(12), 100, 5*time.Second)...)
 			plant("hours user:p50", client{"user:p50", "p50", "10.3.0.9"}.sweep(on(17).Add(10*time.Hour), 12, 20*time.Second)...)
