@@ -47,9 +47,11 @@ func (r *release) writeArchive(p *program) error {
 	return errors.Join(r.write(name+".tar.gz", archive), r.write(name+".cdx.json", p.sbom))
 }
 
-// monitoring returns the alert rules and the dashboard as entries under dir.
+// monitoring returns the alert rules, the dashboard and the Falco rules as entries under dir.
 func monitoring(dir string) ([]file, error) {
-	return fromTree(dir+"prometheus/", 0o644, "deploy/prometheus/alerts.yml", "deploy/prometheus/dashboard.json")
+	prometheus, prometheusErr := fromTree(dir+"prometheus/", 0o644, "deploy/prometheus/alerts.yml", "deploy/prometheus/dashboard.json")
+	falco, falcoErr := fromTree(dir+"falco/", 0o644, "deploy/falco/pontoon_rules.yaml")
+	return append(prometheus, falco...), errors.Join(prometheusErr, falcoErr)
 }
 
 // fromTree returns files from the source tree as entries under dir. It ignores their modes, which depend on the umask.
