@@ -106,8 +106,9 @@ spec:
             - {name: containerd-config, mountPath: {{ dir $certs | quote }}, readOnly: true}
             {{- end }}
             - {name: host-ca, mountPath: /etc/host-ca, readOnly: true}
-            # Also hides the image's config.yml, for which `pontoon doctor` would expect a node.
+            # These hide the image's config.yml and data folder, for which `pontoon doctor` would expect a node.
             - {name: config, mountPath: /etc/pontoon, readOnly: true}
+            - {name: empty, mountPath: /var/lib/pontoon, readOnly: true}
       volumes:
         # Not a hostPath: the kubelet deletes an emptyDir with its pod, and can reclaim it when the disk fills.
         - {name: data, emptyDir: {}}
@@ -116,6 +117,7 @@ spec:
         - {name: containerd-config, hostPath: {path: {{ dir $certs | quote }}, type: DirectoryOrCreate}}
         {{- end }}
         - {name: host-ca, hostPath: {path: /etc/ssl/certs}}
+        - {name: empty, emptyDir: {}}
         - name: config
           projected:
             sources:
