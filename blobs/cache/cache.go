@@ -103,7 +103,7 @@ func New(cfg Config) (*Cache, error) {
 		disk: disk{hook: cfg.Disk, log: cfg.Log, slots: make(chan struct{}, cfg.Fills+readSlots)},
 	}
 	c.entries, c.requests.seed, c.limit, c.maxFiles = map[string]*entry{}, maphash.MakeSeed(), cfg.Size, maxEntries
-	c.arrivals, c.ignoreRequests = map[*entry]string{}, cfg.LRU
+	c.arrivals, c.plainLRU = map[*entry]string{}, cfg.LRU
 	c.buffers.New = func() any { return new(block) }
 	return c, nil
 }

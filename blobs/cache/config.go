@@ -65,8 +65,8 @@ type Config struct {
 	Keep int64
 	// Fills limits concurrent fills. Each uses two file descriptors and about 1.5 MiB. Default and maximum: 64.
 	Fills int
-	// LRU evicts the least recently used layers, however often they were requested. It suits a host, which requests each layer
-	// once. By default, a layer replaces only layers that were not requested more often.
+	// LRU evicts the least recently used layers, whatever their size and number of requests. It suits a host, which requests
+	// each layer once. By default, a layer replaces only layers that were not requested more often, and small layers are protected.
 	LRU bool
 
 	// Peers connects to the other nodes. It is nil if there are none.

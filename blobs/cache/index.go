@@ -16,8 +16,8 @@ type index struct {
 	// recent lists the entries, most recently used first.
 	recent   list.List
 	requests frequency
-	// ignoreRequests is Config.LRU.
-	ignoreRequests bool
+	// plainLRU is Config.LRU.
+	plainLRU bool
 	// toRemove holds dropped entries whose files have yet to be removed.
 	toRemove []*entry
 	// used is the space of entries and toRemove, in bytes. unwritten is the part of it that fills have yet to write.
@@ -94,9 +94,9 @@ const maxSkipped = 128
 // isLarge reports whether a file takes more than a sixteenth of the cache.
 func (x *index) isLarge(l layout) bool { return l.size > x.limit/16 }
 
-// isProtected reports whether e is small and was used recently.
+// isProtected reports whether e is small and was used recently. Config.LRU protects nothing.
 func (x *index) isProtected(e *entry) bool {
-	return !x.isLarge(e.layout) && time.Since(e.lastUsed) < keepSmall
+	return !x.plainLRU && !x.isLarge(e.layout) && time.Since(e.lastUsed) < keepSmall
 }
 
 // evictableSmall returns how many bytes of protected entries a new file may evict. A large layer leaves them half of the
@@ -132,7 +132,7 @@ func (x *index) findVictims(l layout) (victims []*entry, ok bool) {
 		if isSmall && small <= 0 && bytes > 0 {
 			continue
 		}
-		if e.readers > 0 || !e.isComplete() && !e.paused || !x.ignoreRequests && x.requests.estimate(e.digest) > popularity {
+		if e.readers > 0 || !e.isComplete() && !e.paused || !x.plainLRU && x.requests.estimate(e.digest) > popularity {
 			skipped++
 			continue
 		}

@@ -111,8 +111,13 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 		return err
 	}
 	if _, complete := a.cache.Has(layer.Digest); complete {
+		// A read marks the layer as recently used, so that the image's other layers do not evict it.
+		in, err := a.cache.Open(ctx, a.source(layer, ticket), 0, 1)
+		if err != nil {
+			return err
+		}
 		progress(layer.Size)
-		return nil
+		return in.Close()
 	}
 	if layer.Size > a.cfg.Cache.Size/2 {
 		return fmt.Errorf("%w: it is larger than half of --cache-size", ErrNotCached)
