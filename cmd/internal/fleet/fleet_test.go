@@ -19,9 +19,11 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // simulation has three nodes and simulated agents, in simulated time. chaos/e2e tests the same with real processes.
@@ -34,13 +36,22 @@ type simulation struct {
 	goroutine sync.WaitGroup
 }
 
-// images has an index with a manifest of five large layers and a small one.
+// images has a sparse index with a manifest of five large layers and a small one.
 var images = map[string]oci.Image{
 	"v1": {Digest: "index", IsIndex: true, Manifests: []ocispec.Descriptor{
 		{Digest: "attestation", Platform: &ocispec.Platform{OS: "unknown", Architecture: "unknown"}},
 		{Digest: "arm", Platform: &ocispec.Platform{OS: "linux", Architecture: "arm64", Variant: "v8"}},
+		{Digest: "missing", Platform: &ocispec.Platform{OS: "linux", Architecture: "s390x"}},
 	}},
 	"arm": {Layers: []oci.Layer{{Digest: "a", Size: 100}, {Digest: "small", Size: 9}, {Digest: "b", Size: 100}, {Digest: "c", Size: 100}, {Digest: "d", Size: 100}, {Digest: "e", Size: 100}}},
+}
+
+func pullImage(_ context.Context, _ policy.Identity, _, reference string) (oci.Image, error) {
+	image, ok := images[reference]
+	if !ok {
+		return image, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_MANIFEST, "manifest %s: not found", reference)
+	}
+	return image, nil
 }
 
 func simulate(t *testing.T, test func(*simulation)) {
@@ -55,10 +66,9 @@ func simulate(t *testing.T, test func(*simulation)) {
 					}
 					return "other"
 				},
-				Dial:    func(string) (grpc.ClientConnInterface, error) { return s, nil },
-				Ticket:  func(id string, layer grant.Layer) (string, error) { return id + layer.Digest, nil },
-				Pull:    func(_ context.Context, _ policy.Identity, _, ref string) (oci.Image, error) { return images[ref], nil },
-				MinSize: 10, Log: slog.New(slog.DiscardHandler),
+				Dial:   func(string) (grpc.ClientConnInterface, error) { return s, nil },
+				Ticket: func(id string, layer grant.Layer) (string, error) { return id + layer.Digest, nil },
+				Pull:   pullImage, MinSize: 10, Log: slog.New(slog.DiscardHandler),
 			})
 			s.goroutine.Go(func() { _ = s.nodes[i].Run(t.Context()) })
 		}
@@ -169,6 +179,7 @@ func TestPreheatReportsTheResultOfEachHost(t *testing.T) {
 		s.startAgent("2", "flaky", arm(), fail(maxAttempts-1, false))
 		s.startAgent("3", "full", arm(), fail(1, true))
 		s.startAgent("4", "intel", &adminv1.AgentStatus{Platform: "linux/amd64"}, succeed)
+		s.startAgent("10", "mainframe", &adminv1.AgentStatus{Platform: "linux/s390x"}, succeed)
 		kill := s.startAgent("5", "killed", arm(), succeed)
 		s.startAgent("6", "small", &adminv1.AgentStatus{Platform: "linux/arm64", CacheLimit: 499}, succeed)
 		stop, replace := s.startAgent("7", "stopped", arm(), succeed), s.startAgent("8", "upgraded", arm(), succeed)
@@ -184,12 +195,23 @@ func TestPreheatReportsTheResultOfEachHost(t *testing.T) {
 		}
 		want := []string{
 			"broken failed 400 layer b (100 B): no [2J", "flaky done 500 ", "full failed 400 layer b (100 B): no [2J",
-			"intel failed 0 the image has no platform linux/amd64; it has linux/arm64", "killed failed 0 the agent went offline",
+			"intel failed 0 the image has no platform linux/amd64; it has linux/arm64, linux/s390x", "killed failed 0 the agent went offline",
+			"mainframe failed 0 platform linux/s390x: manifest missing: not found",
 			"small failed 0 the image needs 500 B, but the agent's cache holds 499 B: raise --cache-size or free disk space",
 			"stopped offline 0 ", "upgraded done 500 ",
 		}
 		if !slices.Equal(got, want) {
 			s.Errorf("got %q\nwant %q", got, want)
+		}
+	})
+}
+
+func TestAPreheatAfterAnOutageIncludesTheAgentsThatAreWaitingToRetry(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		s.startAgent("1", "early", arm(), func(*agentv1.Task) {})
+		time.AfterFunc(maxReportDelay, func() { s.startAgent("2", "late", arm(), func(*agentv1.Task) {}) })
+		if got := s.preheat(func(*adminv1.PreheatResponse) {}).GetDoneHosts(); got != 2 {
+			s.Errorf("preheated %d of 2 hosts", got)
 		}
 	})
 }

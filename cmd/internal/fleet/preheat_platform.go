@@ -9,6 +9,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // maxIndexDepth limits the nesting of indexes.
@@ -29,7 +31,11 @@ func (p *preheat) layersOf(ctx context.Context, image oci.Image, platform string
 		if i < 0 {
 			break
 		}
-		if image, err = p.cfg.Pull(ctx, p.caller, p.req.GetRepository(), image.Manifests[i].Digest.String()); err != nil {
+		image, err = p.cfg.Pull(ctx, p.caller, p.req.GetRepository(), image.Manifests[i].Digest.String())
+		if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN { // a sparse index; the other platforms can be complete
+			return nil, cleanText(fmt.Sprintf("platform %s: %v", platform, err), maxTextBytes), nil
+		}
+		if err != nil {
 			return nil, "", fmt.Errorf("platform %s: %w", platform, err)
 		}
 	}

@@ -27,8 +27,8 @@ const (
 	offlineAfter, forgetAfter = 15 * time.Second, 10 * time.Minute
 	// replacedAfter applies instead of forgetAfter while another agent has the same name. A replaced pod has a new key.
 	replacedAfter = 3 * time.Second
-	// rebuildTime is how long a new leader considers its roster incomplete.
-	rebuildTime = 3 * time.Second
+	// rebuildTime is how long a new leader considers its roster incomplete. After an outage, agents are waiting to retry.
+	rebuildTime = maxReportDelay + time.Second
 )
 
 var errNoLeader = status.Error(codes.Unavailable, "the cluster has no leader, or is changing its leader")
