@@ -87,7 +87,8 @@ func (p *preheat) prepare(ctx context.Context, selectors ...string) error {
 		}
 	}
 	if len(p.groups) == 0 {
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_NODE, "no selected host has an agent that is online: see `pontoon agent list`")
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_NODE,
+			"no selected host has an agent that is online: see `pontoon agent list`; to select hosts by name, write 'name=host-1|host-2'")
 	}
 	image, err := p.cfg.Pull(ctx, p.caller, p.req.GetRepository(), cmp.Or(p.req.GetDigest(), p.req.GetTag()))
 	if err != nil {
