@@ -82,6 +82,9 @@ func (h Host) activeFolder() (folder, error) {
 func (h Host) shadowedFolder() string {
 	dirs := []string{filepath.Join(h.CertsDir, "_default")}
 	roots := h.readConfig().roots
+	if len(roots) == 0 { // the default of nerdctl and of recent releases of containerd 2
+		roots = []string{h.CertsDir, filepath.Join(h.CertsDir, "../../docker/certs.d")}
+	}
 	if i := slices.IndexFunc(roots, h.isCertsDir); i >= 0 {
 		for _, root := range roots[i+1:] {
 			dirs = append(append(dirs, h.folders(root)...), filepath.Join(root, "_default"))
@@ -137,6 +140,13 @@ func (h Host) CheckEntry() error {
 	if err != nil {
 		return fmt.Errorf("parse %s: %w", f.file(), err)
 	}
+	for _, e := range append(settings.hosts, settings.server) {
+		for _, name := range e.Capabilities {
+			if !slices.Contains([]string{"pull", "resolve", "push", "referrers"}, strings.ToLower(name)) {
+				return fmt.Errorf("containerd ignores %s because of the unknown capability %q: write pull, resolve or push", f.file(), name)
+			}
+		}
+	}
 	isAgent := func(e endpoint) bool { return slices.Contains(e.Header[grant.RedirectHeader], h.Header) }
 	if !slices.ContainsFunc(settings.hosts, isAgent) {
 		return fmt.Errorf("%s is missing or has no entry for this agent: restart the agent, and stop other programs from replacing the file", f.file())
@@ -175,7 +185,7 @@ func (h Host) ConfigureTLS(conf *tls.Config, withCA bool) error {
 		errs = append(errs, err)
 	}
 	for _, files := range e.Client {
-		if pair, err := pemfile.LoadKeyPair(files[0], cmp.Or(files[1], files[0])); err != nil {
+		if pair, err := pemfile.LoadKeyPair(files[0], files[1]); err != nil {
 			errs = append(errs, fmt.Errorf("read the client certificate %s: %w", files[0], err))
 		} else {
 			conf.Certificates = append(conf.Certificates, pair)

@@ -69,8 +69,9 @@ func installed(t *testing.T, h Host) hostsFile {
 
 func TestEntryKeepsSettingsAndRemoveRestoresEveryByte(t *testing.T) {
 	tls := "ca = \"ca.pem\"\nclient = [[\"c.pem\", \"c.key\"], \"both.pem\"]\nskip_verify = true\n"
-	withTLS := endpoint{CA: stringList{"ca.pem"}, Client: keyPairs{{"c.pem", "c.key"}, {"both.pem", ""}}, SkipVerify: true}
+	withTLS := endpoint{CA: stringList{"ca.pem"}, Client: keyPairs{{"c.pem", "c.key"}, {"both.pem", "both.pem"}}, SkipVerify: true}
 	docker := endpoint{CA: stringList{"ca.crt"}, Client: keyPairs{{"c.cert", "c.key"}}}
+	oneFile := endpoint{CA: stringList{"ca.crt"}, Client: keyPairs{{"c.cert", "c.cert"}}}
 	inherited := endpoint{CA: stringList{"../_default/ca.crt"}}
 	for name, c := range map[string]struct {
 		files tree
@@ -83,6 +84,9 @@ func TestEntryKeepsSettingsAndRemoveRestoresEveryByte(t *testing.T) {
 		"empty file":   {tree{own + "hosts.toml": "", own + "ca.crt": "", own + "c.cert": "", own + "c.key": ""}, docker, docker, 0},
 		"Docker":       {tree{own + "ca.crt": "", own + "c.cert": "", own + "c.key": ""}, docker, docker, 0},
 		"no hosts":     {tree{own + "hosts.toml": "# mine", own + "ca.crt": "", own + "c.cert": "", own + "c.key": ""}, docker, docker, 0},
+		"key in cert":  {tree{own + "ca.crt": "", own + "c.cert": ""}, oneFile, oneFile, 0},
+		"only client":  {tree{own + "hosts.toml": "client = 'c.cert'", own + "ca.crt": ""}, oneFile, oneFile, 0},
+		"only CA":      {tree{own + "hosts.toml": "ca = 'ca.crt'", own + "c.cert": "", own + "c.key": ""}, docker, docker, 0},
 		"server":       {tree{own + "hosts.toml": "# mine\n" + tls + "\n" + mirror}, withTLS, withTLS, 1},
 		"Windows":      {tree{own + "hosts.toml": "\ufeff" + strings.ReplaceAll(strings.TrimSpace(tls), "\n", "\r\n")}, withTLS, withTLS, 0},
 		"only a BOM":   {files: tree{own + "hosts.toml": "\ufeff"}},
@@ -124,6 +128,36 @@ func TestNewFolderInheritsFromLaterConfigPath(t *testing.T) {
 	want := filepath.Join(h.CertsDir, "../docker/r.example:5000/ca.crt")
 	if got := installed(t, h); !slices.Contains(got.server.CA, want) || !slices.Contains(got.hosts[0].CA, want) {
 		t.Errorf("got %+v, want the CA %s", got, want)
+	}
+}
+
+func TestNewFolderInheritsFromDockersFolderByDefault(t *testing.T) {
+	h := newHost(t, tree{"docker/certs.d/r.example:5000/ca.crt": "", "containerd/config.toml": "version = 3"})
+	want := filepath.Join(h.CertsDir, "../docker/certs.d/r.example:5000/ca.crt")
+	h.CertsDir = filepath.Join(h.CertsDir, "../containerd/certs.d")
+	must(t, h.Install())
+	if got := installed(t, h); !slices.Contains(got.server.CA, want) {
+		t.Errorf("got %+v, want the CA %s", got, want)
+	}
+}
+
+// A container does not see the targets of links that leave its mounts.
+func TestLinkWithoutTargetIsNotReplacedOrHidden(t *testing.T) {
+	for _, name := range []string{own + "hosts.toml", "certs.d/_default/hosts.toml", "certs.d/_default"} {
+		h := newHost(t, tree{filepath.Dir(name) + "/": ""})
+		must(t, os.Symlink("/not/mounted", filepath.Join(h.CertsDir, "..", name)))
+		before := snapshot(t, h)
+		if err := h.Install(); err == nil || !strings.Contains(err.Error(), "symbolic link") || !maps.Equal(snapshot(t, h), before) {
+			t.Errorf("%s: got %v and %q, want an error and no change", name, err, snapshot(t, h))
+		}
+	}
+}
+
+func TestUnknownCapabilityIsReported(t *testing.T) {
+	h := newHost(t, tree{own + "hosts.toml": "[host.'http://mirror']\ncapabilities = ['Pull', 'resolv']"})
+	must(t, h.Install())
+	if err := h.CheckEntry(); err == nil || !strings.Contains(err.Error(), `"resolv"`) {
+		t.Errorf("got %v, want the capability's name", err)
 	}
 }
 

@@ -60,6 +60,11 @@ func readFolder(dir string) (folder, error) {
 	f := folder{dir: dir, hasFolder: exists(dir)}
 	content, err := os.ReadFile(f.file())
 	if errors.Is(err, fs.ErrNotExist) {
+		for _, path := range []string{dir, f.file()} { // containerd may see a target that the agent's container does not mount
+			if _, err := os.Stat(path); err != nil && exists(path) {
+				return f, fmt.Errorf("%s is a symbolic link whose target the agent cannot read: replace it with a copy of the target", path)
+			}
+		}
 		return f, nil
 	} else if err != nil {
 		return f, err
@@ -126,10 +131,16 @@ func (h Host) withEntry(f folder) (string, error) {
 		}
 		text = settings.format()
 		notes = " " + generatedNote(text) + noteIf(!f.hasFile, addedFile) + noteIf(!f.hasFolder, addedFolder)
-	} else if s := &settings.server; len(settings.hosts) == 0 && s.CA == nil && s.Client == nil {
+	} else if s := &settings.server; len(settings.hosts) == 0 {
 		// containerd 1.6 ignores a file without hosts, and uses the certificates next to it.
 		files := certificateFiles(f.dir)
-		s.CA, s.Client, block = files.CA, files.Client, files.settings("")
+		if s.CA != nil {
+			files.CA = nil
+		}
+		if s.Client != nil {
+			files.Client = nil
+		}
+		s.CA, s.Client, block = append(s.CA, files.CA...), append(s.Client, files.Client...), files.settings("")
 	}
 	newline := "\n"
 	if strings.Contains(text, "\r\n") {
@@ -242,7 +253,8 @@ func replaceFile(path, text string) error {
 	return errors.Join(os.Rename(temporary, path), disk.SyncFolder(filepath.Dir(path)))
 }
 
+// exists reports whether path exists. It does not follow a symbolic link.
 func exists(path string) bool {
-	_, err := os.Stat(path)
+	_, err := os.Lstat(path)
 	return err == nil
 }

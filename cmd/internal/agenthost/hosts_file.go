@@ -1,6 +1,7 @@
 package agenthost
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,7 +49,8 @@ func (l *stringList) UnmarshalTOML(value any) error {
 	return nil
 }
 
-// keyPairs lists client certificates, each with the file of its key. That name is empty if the key is in the certificate's file.
+// keyPairs lists client certificates, each with the file of its key. A file with both is named twice, because containerd
+// resolves an empty name to the folder, and then fails every pull.
 type keyPairs [][2]string
 
 // UnmarshalTOML implements toml.Unmarshaler.
@@ -58,7 +60,7 @@ func (p *keyPairs) UnmarshalTOML(value any) error {
 		if err := files.UnmarshalTOML(item); err != nil || len(files) == 0 || len(files) > 2 {
 			return errors.New("expected files, or pairs of a certificate and a key")
 		}
-		*p = append(*p, [2]string(append(files, "")))
+		*p = append(*p, [2]string{files[0], cmp.Or(files[len(files)-1], files[0])})
 	}
 	return nil
 }
@@ -97,7 +99,7 @@ func certificateFiles(dir string) (e endpoint) {
 		if name, ok := strings.CutSuffix(file.Name(), ".cert"); ok && !file.IsDir() {
 			pair := [2]string{file.Name(), name + ".key"}
 			if !exists(filepath.Join(dir, pair[1])) {
-				pair[1] = ""
+				pair[1] = pair[0]
 			}
 			e.Client = append(e.Client, pair)
 		} else if strings.HasSuffix(name, ".crt") && !file.IsDir() {
@@ -132,7 +134,7 @@ func withScheme(address string) string {
 // relativeTo returns e with dir in front of its relative paths.
 func (e endpoint) relativeTo(dir string) endpoint {
 	join := func(path string) string {
-		if path == "" || filepath.IsAbs(path) {
+		if filepath.IsAbs(path) {
 			return path
 		}
 		return filepath.Join(dir, path)
