@@ -46,6 +46,9 @@ func newAgent(a *app) *cobra.Command {
 			if o.cleanupOnExit && o.certsDir == "" {
 				return usageErrorf(cmd, "--cleanup-on-exit needs --containerd-certs-dir")
 			}
+			if strings.Contains(o.certsDir, ":") {
+				return usageErrorf(cmd, "--%s: got %q, expected one folder: the first in config_path, without a registry's name", certsDirFlag, o.certsDir)
+			}
 			return a.withQueuedOutput(func() error { return a.runAgent(cmd.Context(), o) })
 		},
 	}
