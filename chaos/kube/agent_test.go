@@ -52,7 +52,10 @@ func TestOneValueAddsAgentsWithFewPrivileges(t *testing.T) {
 		"two permissions":        fmt.Sprint(grants) == "map[pontoon-agent/pontoon-agent:[get] [nodes] pontoon/pontoon:[create] [tokenreviews]]",
 		"no capabilities":        own.Privileged == nil && !*own.AllowPrivilegeEscalation && slices.Contains(own.Capabilities.Drop, "ALL") && !pod.HostPID,
 		"probes on loopback":     pod.Containers[0].LivenessProbe.HTTPGet.Host == "127.0.0.1" && slices.Contains(pod.Containers[0].Args, "--metrics-listen=127.0.0.1:5004"),
-		"no Secret":              len(ofKind[*core.Secret](r)) == 0,
+		"Docker's certificates": slices.ContainsFunc(pod.Containers[0].VolumeMounts, func(m core.VolumeMount) bool {
+			return m.MountPath == "/etc/docker/certs.d" && m.ReadOnly
+		}),
+		"no Secret": len(ofKind[*core.Secret](r)) == 0,
 	} {
 		if !holds {
 			t.Errorf("it does not hold: %s", claim)

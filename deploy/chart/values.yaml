@@ -146,7 +146,7 @@ agent:
   namespace: ""
   # Creates that namespace, and deletes it with the agents. Set false for an existing namespace.
   createNamespace: true
-  # containerd's config_path.
+  # containerd's config_path, or its first folder if it has several.
   certsDir: /etc/containerd/certs.d
   # The registry's CA in PEM, if it is neither public nor in the machines' certsDir or /etc/ssl/certs. Use --set-file.
   ca: ""

@@ -6,6 +6,7 @@
 {{- $certs := clean $agent.certsDir }}
 {{- /* Any other parent, such as /etc, would expose unrelated files. */}}
 {{- $hasConfig := eq (dir $certs | base) "containerd" }}
+{{- $hasDocker := eq $certs "/etc/containerd/certs.d" }}
 {{- $pullSecrets := list }}
 {{- range kindIs "invalid" $agent.imagePullSecrets | ternary (include "pontoon.basePod" . | fromYaml).imagePullSecrets $agent.imagePullSecrets }}
   {{- $pullSecrets = append $pullSecrets (kindIs "string" . | ternary (dict "name" .) .) }}
@@ -105,6 +106,10 @@ spec:
             # Lets the agent report a config.toml without config_path.
             - {name: containerd-config, mountPath: {{ dir $certs | quote }}, readOnly: true}
             {{- end }}
+            {{- if $hasDocker }}
+            # Often second in config_path. A new folder in the first hides the registry's certificates here, so the agent must name them.
+            - {name: docker, mountPath: /etc/docker/certs.d, readOnly: true}
+            {{- end }}
             - {name: host-ca, mountPath: /etc/host-ca, readOnly: true}
             # These hide the image's config.yml and data folder, for which `pontoon doctor` would expect a node.
             - {name: config, mountPath: /etc/pontoon, readOnly: true}
@@ -115,6 +120,9 @@ spec:
         - {name: containerd, hostPath: {path: {{ quote $certs }}, type: DirectoryOrCreate}}
         {{- if $hasConfig }}
         - {name: containerd-config, hostPath: {path: {{ dir $certs | quote }}, type: DirectoryOrCreate}}
+        {{- end }}
+        {{- if $hasDocker }}
+        - {name: docker, hostPath: {path: /etc/docker/certs.d, type: DirectoryOrCreate}}
         {{- end }}
         - {name: host-ca, hostPath: {path: /etc/ssl/certs}}
         - {name: empty, emptyDir: {}}
