@@ -80,10 +80,10 @@ func (c *AgentsConfig) readRules(p *parser) {
 	}
 }
 
-var serviceAccount = regexp.MustCompile(`^system:serviceaccount:[a-z0-9-]+:[a-z0-9.-]+$`)
+var serviceAccountSubject = regexp.MustCompile(`^system:serviceaccount:[a-z0-9-]+:[a-z0-9.-]+$`)
 
 // IsServiceAccount reports whether an entry of agents.enroll names a Kubernetes service account.
-func IsServiceAccount(subject string) bool { return serviceAccount.MatchString(subject) }
+func IsServiceAccount(subject string) bool { return serviceAccountSubject.MatchString(subject) }
 
 func checkEnrollingSubject(s string) string {
 	if policy.CheckSubject(s) != nil && !IsServiceAccount(s) {
