@@ -117,7 +117,7 @@ func (f *preheatFleet) expectSelectedHostsGetTheirPlatform() {
 	}
 	harness.Must(f.T, f.admin.PutManifest(f.Context(), "team/app", "v1", harness.MediaIndex, index.Encode()))
 	var res struct{ Digest string }
-	f.follower.DecodeCLI(&res, "preheat", "team/app:v1", "--hosts", "zone=a")
+	f.follower.DecodeCLI(&res, "preheat", "team/app:v1", "--hosts", "zone=a", "--hosts", "name=*")
 	if a1, a2, b1 := downloadedBy(f.a1), downloadedBy(f.a2), downloadedBy(f.b1); a1 != preheatLayerSize || a2 != a1 || b1 != 0 || res.Digest != harness.DigestOf(index.Encode()) {
 		f.Fatalf("the agents downloaded %d, %d and %d bytes of %s", a1, a2, b1, res.Digest)
 	}

@@ -74,8 +74,8 @@ func newAgent(a *app) *cobra.Command {
 
 func (a *app) runAgent(ctx context.Context, o agentOptions) error {
 	size, ok := units.ParseBytes(o.cacheSize)
-	if !ok {
-		return &usageError{text: fmt.Sprintf("--cache-size: got %q, expected a size such as 20GiB", o.cacheSize)}
+	if !ok || size != 0 && size < 1<<20 {
+		return &usageError{text: fmt.Sprintf("--cache-size: got %q, expected 0 or at least 1MiB, with a unit as in 20GiB", o.cacheSize)}
 	}
 	if local, err := netip.ParseAddrPort(o.listen); err != nil || !local.Addr().IsLoopback() {
 		return &usageError{text: fmt.Sprintf("--listen: got %q, expected a loopback address such as 127.0.0.1:5002", o.listen)}

@@ -16,7 +16,17 @@ type agentClient = adminv1connect.AgentServiceClient
 
 var agentService = newService(adminv1connect.NewAgentServiceClient)
 
-const hostsFlagUsage = "only hosts that match this `SELECTOR` of name, zone, platform and labels, such as 'name=gpu-*,zone=a|b' (default: all)"
+// addHostsFlag adds --hosts. If it is repeated, a host must match all selectors.
+func addHostsFlag(cmd *cobra.Command, into *string) {
+	const usage = "only hosts that match this `SELECTOR` of name, zone, platform and labels, such as 'name=gpu-*,zone=a|b' (default: all)"
+	cmd.Flags().Func("hosts", usage, func(selector string) error {
+		if *into != "" {
+			*into += ","
+		}
+		*into += selector
+		return nil
+	})
+}
 
 func newAgentList(a *app) *cobra.Command {
 	req := &adminv1.ListAgentsRequest{PageSize: 500}
@@ -34,7 +44,7 @@ func newAgentList(a *app) *cobra.Command {
 			return a.show(res, func(w io.Writer) { a.writeAgents(w, res) })
 		},
 	}
-	cmd.Flags().StringVar(&req.Hosts, "hosts", "", hostsFlagUsage)
+	addHostsFlag(cmd, &req.Hosts)
 	return cmd
 }
 

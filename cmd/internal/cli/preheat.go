@@ -44,7 +44,7 @@ func newPreheat(a *app) *cobra.Command {
 			return &exitError{exitFailure, fmt.Errorf("the preheat failed on %s", verb.Count(res.GetFailedHosts(), "host"))}
 		},
 	}
-	cmd.Flags().StringVar(&req.Hosts, "hosts", "", hostsFlagUsage)
+	addHostsFlag(cmd, &req.Hosts)
 	cmd.Flags().StringVar(&req.Platform, "platform", "", "download this `OS/ARCH[/VARIANT]` on all selected hosts (default: each host's own)")
 	return cmd
 }
