@@ -193,8 +193,8 @@ func TestAPullReadsFewRows(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	d := c.scan(c.release("one"), vulnerabilities(3000)...)
 	for policy, most := range map[string]int{
-		// Each count includes the row of the project's rules.
-		"": 1, strings.Replace(cleanProd, "a/**", "b/**", 1): 1, signedProd: 6, cleanWith("grace_days: 1"): 4, cleanProd: 11,
+		// Each count includes the row of the project's rules. A vulnerability rule also reads the manifest, to find encrypted layers.
+		"": 1, strings.Replace(cleanProd, "a/**", "b/**", 1): 1, signedProd: 6, cleanWith("grace_days: 1"): 5, cleanProd: 12,
 	} {
 		c.policy(policy)
 		n, v := 0, c.view()
