@@ -25,7 +25,7 @@ import (
 
 // fixture is a node's real API for agents, with one layer in memory.
 type fixture struct {
-	t       *testing.T
+	t       testing.TB
 	signer  *grant.Signer
 	api     *agentapi.API
 	url     string
@@ -40,7 +40,7 @@ type fixture struct {
 	open func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error)
 }
 
-func newFixture(t *testing.T, size int) *fixture {
+func newFixture(t testing.TB, size int) *fixture {
 	f := &fixture{t: t, content: make([]byte, size), secondHalf: make(chan struct{})}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(f.content)
 	f.layer = grant.Layer{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(f.content)), Size: int64(size)}
