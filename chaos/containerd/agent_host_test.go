@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -201,7 +202,7 @@ func (h *agentHost) expectDoctor(verdict, words string) {
 		}
 		if json.Unmarshal(out, &report) != nil || (err == nil) != (verdict == "ok") || report.Verdict != verdict ||
 			len(report.Findings) != 1 || !strings.Contains(report.Findings[0].Text, words) {
-			return fmt.Errorf("got %v: %s", err, out)
+			return errors.Join(fmt.Errorf("got %s", out), err)
 		}
 		return nil
 	})

@@ -44,7 +44,7 @@ func TestPullsSurviveAgentFailures(t *testing.T) {
 		h.agent.Pause()
 		harness.Eventually(t, time.Minute, "the watchdog to expire", func() error {
 			if got, err := receive(2 * time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
-				return fmt.Errorf("got %q, %v", got, err)
+				return errors.Join(fmt.Errorf("got %q", got), err)
 			}
 			return nil
 		})

@@ -70,9 +70,12 @@ func TestVariablesSelectTheCollector(t *testing.T) {
 
 func TestNothingIsInstalledWithoutAnEndpoint(t *testing.T) {
 	off, err := Open(t.Context(), Config{Getenv: func(string) string { return "" }})
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer off.Close()
-	if store := mem.New(1 << 20); err != nil || off.Tracer() != nil || off.Store(store) != store || off.Ledger(nil) != nil {
-		t.Errorf("tracing is on: %v", err)
+	if store := mem.New(1 << 20); off.Tracer() != nil || off.Store(store) != store || off.Ledger(nil) != nil {
+		t.Error("tracing is on")
 	}
 }
 
