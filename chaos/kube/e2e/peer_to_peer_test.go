@@ -57,7 +57,8 @@ func TestAgentsShareAPrivateLayerAndRestoreTheMachines(t *testing.T) {
 	copies := (sent - start) / size
 	t.Logf("the registry sent %.3f copies of %.0f bytes", copies, size)
 	if copies < 1 || copies > 1.1 {
-		t.Error("want one copy")
+		t.Errorf("want one copy:\n%s", k.run(`kubectl -n pontoon-agent get pod -o name | xargs -n 1 kubectl -n pontoon-agent logs
+			for n in 0 1 2; do kubectl -n pontoon logs pontoon-$n | grep -E 'tracker|hello/blobs' || true; done`))
 	}
 
 	t.Log("a layer that the agents hold needs the pull secret")

@@ -47,7 +47,7 @@ func newFixture(t testing.TB, size int) *fixture {
 	f.signer = grant.NewSigner(func() [][]byte { return [][]byte{[]byte("secret")} })
 	f.api = agentapi.New(agentapi.Config{
 		Signer: f.signer, OpenLayer: f.openLayer, Sent: func(n int64) { f.sent.Add(n) },
-		Nodes: func() (string, []string) { return "node", nil }, Log: slog.New(slog.DiscardHandler),
+		Nodes: func(context.Context) (string, []string) { return "node", nil }, Log: slog.New(slog.DiscardHandler),
 	})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f.trackerDown.Load() && strings.HasSuffix(r.URL.Path, "/Announce") {

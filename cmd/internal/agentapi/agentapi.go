@@ -52,8 +52,8 @@ type Config struct {
 	OpenLayer func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error)
 	// Sent counts the layer bytes that are sent to agents.
 	Sent func(bytes int64)
-	// Nodes returns the ID of this node and those of the other nodes that appear to be alive.
-	Nodes func() (self string, others []string)
+	// Nodes returns the ID of this node and those of the other members, whether or not they are alive.
+	Nodes func(context.Context) (self string, others []string)
 	// Dial returns the connection to another node. It may be nil if there are none.
 	Dial func(node string) (grpc.ClientConnInterface, error)
 	Log  *slog.Logger

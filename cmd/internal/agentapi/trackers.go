@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -50,7 +51,7 @@ func (t *trackers) Track(ctx context.Context, req *agentv1.TrackRequest) (*agent
 }
 
 func (t *trackers) track(ctx context.Context, req *agentv1.TrackRequest) (*agentv1.AnnounceResponse, error) {
-	for _, node := range t.preferredNodes(req.GetDigest()) {
+	for _, node := range t.preferredNodes(ctx, req.GetDigest()) {
 		res, err := t.forward(ctx, node, req)
 		if err == nil || ctx.Err() != nil {
 			return res, err
@@ -67,12 +68,12 @@ func (t *trackers) track(ctx context.Context, req *agentv1.TrackRequest) (*agent
 }
 
 // preferredNodes returns the nodes that rank before this one for a layer and have not failed recently, in order.
-func (t *trackers) preferredNodes(digest string) []string {
+func (t *trackers) preferredNodes(ctx context.Context, digest string) []string {
 	compare := func(a, b string) int {
 		x, y := sha256.Sum256([]byte(a+" "+digest)), sha256.Sum256([]byte(b+" "+digest))
 		return bytes.Compare(x[:], y[:])
 	}
-	self, others := t.cfg.Nodes()
+	self, others := t.cfg.Nodes(ctx)
 	t.mu.Lock()
 	maps.DeleteFunc(t.failed, func(_ string, at time.Time) bool { return time.Since(at) > forwardBackoff })
 	nodes := slices.DeleteFunc(slices.Clone(others), func(node string) bool { return !t.failed[node].IsZero() || compare(node, self) > 0 })
@@ -82,6 +83,9 @@ func (t *trackers) preferredNodes(digest string) []string {
 }
 
 func (t *trackers) forward(ctx context.Context, node string, req *agentv1.TrackRequest) (*agentv1.AnnounceResponse, error) {
+	if t.cfg.Dial == nil {
+		return nil, errors.New("this node has no cluster listener")
+	}
 	conn, err := t.cfg.Dial(node)
 	if err != nil {
 		return nil, err

@@ -25,7 +25,7 @@ func (r *registry) openAgents(ociConfig *oci.Config) {
 	c := agentapi.Config{
 		Signer: grant.NewSigner(r.grantSecrets), MinSize: r.cfg.Agents.MinSize, Enroll: r.cfg.Agents.Enroll,
 		OpenLayer: r.openLayerForAgent, Sent: r.metrics.Sent, Log: r.log,
-		Nodes: func() (string, []string) { return r.node.ID(), livePeers(r.node) },
+		Nodes: r.trackerNodes,
 	}
 	if r.cfg.Auth.Login() {
 		c.Login = r.agentLogin()
@@ -77,6 +77,22 @@ func (r *registry) runFleet(ctx context.Context) error {
 		return nil
 	}
 	return r.fleet.Run(ctx)
+}
+
+// trackerNodes returns the IDs of this node and the other members. It does not use gossip, in which nodes disagree for a while
+// after one of them has restarted with another address. They would then choose different trackers, and each would fetch a copy.
+func (r *registry) trackerNodes(ctx context.Context) (self string, others []string) {
+	self = r.node.ID()
+	_ = r.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // after an error, this node is the tracker
+		nodes, err := v.Nodes()
+		for _, n := range nodes {
+			if n.GetId() != self {
+				others = append(others, n.GetId())
+			}
+		}
+		return err
+	})
+	return self, others
 }
 
 // grantSecrets returns one key for each cluster secret.
