@@ -26,6 +26,11 @@ var releasedCommands = []string{
 		steer_mirror advance_mirror put_remote remove_remote reseal_remote set_proxy remove_proxy follow_tag evict_image
 		set_verdict_policy put_verdict want_examinations set_revocation set_scanners put_report set_exemption`,
 	9: `open_session end_session measure_day`,
+	10: `swap_failed_binds create_project create_personal_project update_project delete_project set_project_member
+		set_project_robot set_project_protection set_replica note_replica approve_replica_deletions swap_stores request_scrub
+		note_scrub record_anomalies update_webhook admit_image release_image note_upstream_tag save_mirror_upload update_mirror
+		set_project_policy put_ticket request_scan finish_scan set_description record_upstream change_objects
+		save_layer_checkpoint`,
 }
 
 // TestCommandsKeepTheirVersions checks META-7: a node of an older release stops at a command that it does not know.
