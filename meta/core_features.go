@@ -28,7 +28,7 @@ var features = []feature{
 }
 
 // NewestVersion is the newest cluster version that this code supports (META-7).
-const NewestVersion = 10
+const NewestVersion = 11
 
 // Cluster versions (META-7). The behavior of Apply depends on the version in the state, never on the binary. A leader
 // proposes no command that is newer than the cluster version.
@@ -49,6 +49,7 @@ const NewestVersion = 10
 //	   deletion of whole images, and Tidy finishing interrupted repository deletions
 //	10 push times of tags, retention of replaced images, restores into a reused name, except_tags,
 //	   fail-closed policies, attachments by repository, failed LDAP binds
+//	11 revocations outlive their robot; corrections to projects, pull-through caches and duplicate layers
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2
@@ -60,4 +61,5 @@ const (
 	versionOfRemotes      = 8
 	versionOfConsole      = 9
 	versionOfSafeguards   = 10
+	versionOfRevocations  = 11
 )
