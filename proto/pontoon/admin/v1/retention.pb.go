@@ -84,8 +84,10 @@ type GetRetentionResponse struct {
 	RegistryPolicy *v1.RetentionPolicy `protobuf:"bytes,7,opt,name=registry_policy,json=registryPolicy,proto3" json:"registry_policy,omitempty"`
 	// The rules, as PROJECT/NAME, that SetRetention without a project keeps if the caller omits them.
 	SelfServiceRules []string `protobuf:"bytes,8,rep,name=self_service_rules,json=selfServiceRules,proto3" json:"self_service_rules,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The listed rules, as PROJECT/NAME or NAME, that the caller may not change or remove.
+	ReadOnlyRules []string `protobuf:"bytes,9,rep,name=read_only_rules,json=readOnlyRules,proto3" json:"read_only_rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetRetentionResponse) Reset() {
@@ -170,6 +172,13 @@ func (x *GetRetentionResponse) GetRegistryPolicy() *v1.RetentionPolicy {
 func (x *GetRetentionResponse) GetSelfServiceRules() []string {
 	if x != nil {
 		return x.SelfServiceRules
+	}
+	return nil
+}
+
+func (x *GetRetentionResponse) GetReadOnlyRules() []string {
+	if x != nil {
+		return x.ReadOnlyRules
 	}
 	return nil
 }
@@ -1466,7 +1475,7 @@ const file_pontoon_admin_v1_retention_proto_rawDesc = "" +
 	"\n" +
 	" pontoon/admin/v1/retention.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\"/\n" +
 	"\x13GetRetentionRequest\x12\x18\n" +
-	"\aproject\x18\x01 \x01(\tR\aproject\"\xf6\x02\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\"\x9e\x03\n" +
 	"\x14GetRetentionResponse\x128\n" +
 	"\x06policy\x18\x01 \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x06policy\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12'\n" +
@@ -1475,7 +1484,8 @@ const file_pontoon_admin_v1_retention_proto_rawDesc = "" +
 	"\x04runs\x18\x05 \x03(\v2\x1e.pontoon.admin.v1.RetentionRunR\x04runs\x12\x18\n" +
 	"\aproject\x18\x06 \x01(\tR\aproject\x12I\n" +
 	"\x0fregistry_policy\x18\a \x01(\v2 .pontoon.meta.v1.RetentionPolicyR\x0eregistryPolicy\x12,\n" +
-	"\x12self_service_rules\x18\b \x03(\tR\x10selfServiceRules\"\xd5\x01\n" +
+	"\x12self_service_rules\x18\b \x03(\tR\x10selfServiceRules\x12&\n" +
+	"\x0fread_only_rules\x18\t \x03(\tR\rreadOnlyRules\"\xd5\x01\n" +
 	"\fRetentionRun\x12+\n" +
 	"\x05begun\x18\x01 \x01(\v2\x15.pontoon.admin.v1.ActR\x05begun\x12+\n" +
 	"\x05ended\x18\x02 \x01(\v2\x15.pontoon.admin.v1.ActR\x05ended\x12-\n" +

@@ -1061,9 +1061,11 @@ type RetentionState struct {
 	// How many of the registry's latest revisions changed only projects. Since version 10.
 	ProjectChanges uint64 `protobuf:"varint,10,opt,name=project_changes,json=projectChanges,proto3" json:"project_changes,omitempty"`
 	// The IDs of a project's stored runs, oldest first.
-	RunIds        []uint64 `protobuf:"varint,11,rep,packed,name=run_ids,json=runIds,proto3" json:"run_ids,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RunIds []uint64 `protobuf:"varint,11,rep,packed,name=run_ids,json=runIds,proto3" json:"run_ids,omitempty"`
+	// The sorted full names of the rules in the registry's policy that an admin of less than ** has set. Since version 11.
+	DelegatedRules []string `protobuf:"bytes,12,rep,name=delegated_rules,json=delegatedRules,proto3" json:"delegated_rules,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RetentionState) Reset() {
@@ -1169,6 +1171,13 @@ func (x *RetentionState) GetProjectChanges() uint64 {
 func (x *RetentionState) GetRunIds() []uint64 {
 	if x != nil {
 		return x.RunIds
+	}
+	return nil
+}
+
+func (x *RetentionState) GetDelegatedRules() []string {
+	if x != nil {
+		return x.DelegatedRules
 	}
 	return nil
 }
@@ -2097,7 +2106,7 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\fdelete_after\x18\f \x01(\x03H\x00R\vdeleteAfter\x88\x01\x01\x12,\n" +
 	"\x0fdelete_replaced\x18\r \x01(\x03H\x01R\x0edeleteReplaced\x88\x01\x01B\x0f\n" +
 	"\r_delete_afterB\x12\n" +
-	"\x10_delete_replaced\"\xa3\x03\n" +
+	"\x10_delete_replaced\"\xcc\x03\n" +
 	"\x0eRetentionState\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12(\n" +
 	"\x03set\x18\x02 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x120\n" +
@@ -2111,7 +2120,8 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\bschedule\x18\t \x01(\tR\bschedule\x12'\n" +
 	"\x0fproject_changes\x18\n" +
 	" \x01(\x04R\x0eprojectChanges\x12\x17\n" +
-	"\arun_ids\x18\v \x03(\x04R\x06runIds\"J\n" +
+	"\arun_ids\x18\v \x03(\x04R\x06runIds\x12'\n" +
+	"\x0fdelegated_rules\x18\f \x03(\tR\x0edelegatedRules\"J\n" +
 	"\x03Era\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12!\n" +
 	"\fclock_offset\x18\x02 \x01(\x03R\vclockOffset\"\x81\x02\n" +

@@ -350,7 +350,11 @@ func (x *ProjectRobot) GetTags() []string {
 type ProjectStart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Audit records before this wall time belong to an earlier use of the name.
-	WallTime      int64 `protobuf:"varint,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	WallTime int64 `protobuf:"varint,1,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	// Events before this log index belong to an earlier use of the name. Since version 11.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The user who created and deleted the project, and may create it again. Since version 11.
+	ReusableBy    string `protobuf:"bytes,3,opt,name=reusable_by,json=reusableBy,proto3" json:"reusable_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +394,20 @@ func (x *ProjectStart) GetWallTime() int64 {
 		return x.WallTime
 	}
 	return 0
+}
+
+func (x *ProjectStart) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ProjectStart) GetReusableBy() string {
+	if x != nil {
+		return x.ReusableBy
+	}
+	return ""
 }
 
 // PersonalProject is the row of a user who has been given a personal project. It outlives the project.
@@ -896,9 +914,12 @@ const file_pontoon_meta_v1_project_proto_rawDesc = "" +
 	"\x04from\x18\x03 \x03(\tR\x04from\x12\x12\n" +
 	"\x04role\x18\x04 \x01(\tR\x04role\x12\"\n" +
 	"\frepositories\x18\x05 \x03(\tR\frepositories\x12\x12\n" +
-	"\x04tags\x18\x06 \x03(\tR\x04tags\"+\n" +
+	"\x04tags\x18\x06 \x03(\tR\x04tags\"b\n" +
 	"\fProjectStart\x12\x1b\n" +
-	"\twall_time\x18\x01 \x01(\x03R\bwallTime\"%\n" +
+	"\twall_time\x18\x01 \x01(\x03R\bwallTime\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1f\n" +
+	"\vreusable_by\x18\x03 \x01(\tR\n" +
+	"reusableBy\"%\n" +
 	"\x0fPersonalProject\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xa6\x01\n" +
 	"\rCreateProject\x12\x18\n" +

@@ -1115,9 +1115,13 @@ type Settings struct {
 	EventCount int64 `protobuf:"varint,6,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
 	EventAge   int64 `protobuf:"varint,7,opt,name=event_age,json=eventAge,proto3" json:"event_age,omitempty"`
 	// If absent, the trash is disabled. Ignored before version 6.
-	Trash         *Trash `protobuf:"bytes,8,opt,name=trash,proto3" json:"trash,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Trash *Trash `protobuf:"bytes,8,opt,name=trash,proto3" json:"trash,omitempty"`
+	// If true, rules for anonymous grant nothing, and no project is public. Ignored before version 11.
+	ForbidPublic bool `protobuf:"varint,9,opt,name=forbid_public,json=forbidPublic,proto3" json:"forbid_public,omitempty"`
+	// If true, rules for anonymous grant no pushes or deletions. Ignored before version 11.
+	ForbidAnonymousPush bool `protobuf:"varint,10,opt,name=forbid_anonymous_push,json=forbidAnonymousPush,proto3" json:"forbid_anonymous_push,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -1204,6 +1208,20 @@ func (x *Settings) GetTrash() *Trash {
 		return x.Trash
 	}
 	return nil
+}
+
+func (x *Settings) GetForbidPublic() bool {
+	if x != nil {
+		return x.ForbidPublic
+	}
+	return false
+}
+
+func (x *Settings) GetForbidAnonymousPush() bool {
+	if x != nil {
+		return x.ForbidAnonymousPush
+	}
+	return false
 }
 
 // Trash defines how long deleted or replaced content can be restored. The period is fixed when a value enters the trash.
@@ -4893,7 +4911,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x1b\n" +
 	"\twall_time\x18\x05 \x01(\x03R\bwallTime\x12,\n" +
 	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\x12\x16\n" +
-	"\x06paused\x18\a \x01(\bR\x06paused\"\xa4\x02\n" +
+	"\x06paused\x18\a \x01(\bR\x06paused\"\xfd\x02\n" +
 	"\bSettings\x12\x14\n" +
 	"\x05grace\x18\x01 \x01(\x03R\x05grace\x12'\n" +
 	"\x0fupload_lifetime\x18\x02 \x01(\x03R\x0euploadLifetime\x12#\n" +
@@ -4903,7 +4921,10 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\vevent_count\x18\x06 \x01(\x03R\n" +
 	"eventCount\x12\x1b\n" +
 	"\tevent_age\x18\a \x01(\x03R\beventAge\x12,\n" +
-	"\x05trash\x18\b \x01(\v2\x16.pontoon.meta.v1.TrashR\x05trash\"m\n" +
+	"\x05trash\x18\b \x01(\v2\x16.pontoon.meta.v1.TrashR\x05trash\x12#\n" +
+	"\rforbid_public\x18\t \x01(\bR\fforbidPublic\x122\n" +
+	"\x15forbid_anonymous_push\x18\n" +
+	" \x01(\bR\x13forbidAnonymousPush\"m\n" +
 	"\x05Trash\x12\x12\n" +
 	"\x04keep\x18\x01 \x01(\x03R\x04keep\x12\x1d\n" +
 	"\n" +
