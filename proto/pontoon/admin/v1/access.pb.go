@@ -1004,7 +1004,12 @@ func (x *ListVerbsRequest) GetRepositories() string {
 type ListVerbsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A subset of list, pull, push, delete, pin, review and administer.
-	Verbs         []string `protobuf:"bytes,1,rep,name=verbs,proto3" json:"verbs,omitempty"`
+	Verbs []string `protobuf:"bytes,1,rep,name=verbs,proto3" json:"verbs,omitempty"`
+	// True if a pull-through cache covers the repositories, so they accept no pushes. Set only if the caller has a permission on
+	// the repositories, or the cache covers the whole registry.
+	Proxied bool `protobuf:"varint,2,opt,name=proxied,proto3" json:"proxied,omitempty"`
+	// True if this node is read-only, so it accepts no pushes.
+	ReadOnly      bool `protobuf:"varint,3,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1044,6 +1049,20 @@ func (x *ListVerbsResponse) GetVerbs() []string {
 		return x.Verbs
 	}
 	return nil
+}
+
+func (x *ListVerbsResponse) GetProxied() bool {
+	if x != nil {
+		return x.Proxied
+	}
+	return false
+}
+
+func (x *ListVerbsResponse) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
 }
 
 type ListGrantsRequest struct {
@@ -2864,9 +2883,11 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\achanged\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\achanged\x12\x18\n" +
 	"\adecides\x18\x04 \x01(\bR\adecides\"6\n" +
 	"\x10ListVerbsRequest\x12\"\n" +
-	"\frepositories\x18\x01 \x01(\tR\frepositories\")\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\"`\n" +
 	"\x11ListVerbsResponse\x12\x14\n" +
-	"\x05verbs\x18\x01 \x03(\tR\x05verbs\"E\n" +
+	"\x05verbs\x18\x01 \x03(\tR\x05verbs\x12\x18\n" +
+	"\aproxied\x18\x02 \x01(\bR\aproxied\x12\x1b\n" +
+	"\tread_only\x18\x03 \x01(\bR\breadOnly\"E\n" +
 	"\x11ListGrantsRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

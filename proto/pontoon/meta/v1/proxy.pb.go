@@ -545,7 +545,9 @@ type UpstreamTag struct {
 	// The wall time of the last NoteUpstreamTag.
 	Confirmed int64 `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	// The deadline after which the row is deleted.
-	Expires       int64 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	Expires int64 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The digest that clients got for the tag although the tag could not be cached. Since version 11.
+	Served        []byte `protobuf:"bytes,6,opt,name=served,proto3" json:"served,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,6 +617,13 @@ func (x *UpstreamTag) GetExpires() int64 {
 	return 0
 }
 
+func (x *UpstreamTag) GetServed() []byte {
+	if x != nil {
+		return x.Served
+	}
+	return nil
+}
+
 // NoteUpstreamTag records the upstream's current digest of a tag, without changing the cached tag. Since version 10.
 type NoteUpstreamTag struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -626,7 +635,9 @@ type NoteUpstreamTag struct {
 	MediaType string `protobuf:"bytes,4,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64  `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
 	// An earlier digest of the tag that the upstream no longer serves.
-	Withdrawn     []byte `protobuf:"bytes,6,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`
+	Withdrawn []byte `protobuf:"bytes,6,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`
+	// True if clients get the digest, a manifest of the repository, although the tag could not be cached. Since version 11.
+	Served        bool `protobuf:"varint,7,opt,name=served,proto3" json:"served,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -701,6 +712,13 @@ func (x *NoteUpstreamTag) GetWithdrawn() []byte {
 		return x.Withdrawn
 	}
 	return nil
+}
+
+func (x *NoteUpstreamTag) GetServed() bool {
+	if x != nil {
+		return x.Served
+	}
+	return false
 }
 
 // AdmitImage allows a cached manifest to be served, if it has reached the minimum age. Since version 10.
@@ -857,14 +875,15 @@ const file_pontoon_meta_v1_proxy_proto_rawDesc = "" +
 	"\twall_time\x18\x02 \x01(\x03R\bwallTime\x12\x1a\n" +
 	"\badmitted\x18\x03 \x01(\bR\badmitted\x12\x18\n" +
 	"\aevicted\x18\x04 \x01(\bR\aevicted\x12\x18\n" +
-	"\aexpires\x18\x05 \x01(\x03R\aexpires\"\x92\x01\n" +
+	"\aexpires\x18\x05 \x01(\x03R\aexpires\"\xaa\x01\n" +
 	"\vUpstreamTag\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\fR\adigests\x12\x1d\n" +
 	"\n" +
 	"media_type\x18\x02 \x01(\tR\tmediaType\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x1c\n" +
 	"\tconfirmed\x18\x04 \x01(\x03R\tconfirmed\x12\x18\n" +
-	"\aexpires\x18\x05 \x01(\x03R\aexpires\"\xac\x01\n" +
+	"\aexpires\x18\x05 \x01(\x03R\aexpires\x12\x16\n" +
+	"\x06served\x18\x06 \x01(\fR\x06served\"\xc4\x01\n" +
 	"\x0fNoteUpstreamTag\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -874,7 +893,8 @@ const file_pontoon_meta_v1_proxy_proto_rawDesc = "" +
 	"\n" +
 	"media_type\x18\x04 \x01(\tR\tmediaType\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x03R\x04size\x12\x1c\n" +
-	"\twithdrawn\x18\x06 \x01(\fR\twithdrawn\"D\n" +
+	"\twithdrawn\x18\x06 \x01(\fR\twithdrawn\x12\x16\n" +
+	"\x06served\x18\a \x01(\bR\x06served\"D\n" +
 	"\n" +
 	"AdmitImage\x12\x1e\n" +
 	"\n" +
