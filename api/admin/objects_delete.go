@@ -33,6 +33,7 @@ func planDeletions(ctx context.Context, p *objectPlan) error {
 		if p.unwanted[c.objectRef] = true; c.kind == metav1.ObjectKind_OBJECT_KIND_PROJECT {
 			if _, err := p.before.try(ctx, deleteProjectCommand(c.name)); meta.KindOf(err) == metav1.Kind_KIND_PRECONDITION {
 				keep(c, err.Error())
+				p.markUnconditional(c)
 			}
 		}
 	}

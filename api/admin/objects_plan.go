@@ -196,6 +196,7 @@ func normalizeObjects(_ context.Context, p *objectPlan) error {
 		}
 		if err != nil {
 			p.reject(c, asInvalid(err))
+			p.markUnconditional(c)
 		}
 		p.input[c.objectRef] = c
 	}

@@ -25,6 +25,8 @@ type objectProblem struct {
 	change *objectChange
 	reason adminv1.ObjectProblemReason
 	cause  *meta.Error
+	// unconditional is the value of ObjectProblem.unconditional.
+	unconditional bool
 }
 
 // asInvalid converts an error of a validation function to KIND_INVALID, unless it has a kind.
@@ -53,7 +55,14 @@ func (p *objectPlan) report(c *objectChange, reason adminv1.ObjectProblemReason,
 	}
 	whole := *cause
 	whole.Message = err.Error()
-	p.problems = append(p.problems, objectProblem{c, reason, &whole})
+	p.problems = append(p.problems, objectProblem{change: c, reason: reason, cause: &whole})
+}
+
+// markUnconditional marks the problems that were just reported for a change as independent of all other objects.
+func (p *objectPlan) markUnconditional(c *objectChange) {
+	for i := len(p.problems) - 1; i >= 0 && p.problems[i].change == c; i-- {
+		p.problems[i].unconditional = true
+	}
 }
 
 // rejectOneOf reports a problem for the change whose name the error quotes, or else for the first.
@@ -99,6 +108,7 @@ func (p *objectPlan) problemsError() error {
 func (p objectProblem) proto() *adminv1.ObjectProblem {
 	c, message := p.change, redact.Text(p.cause.Message)
 	out := &adminv1.ObjectProblem{Object: &adminv1.ObjectRef{Kind: c.kind, Name: fmt.Sprintf("%.*s", maxObjectName, redact.Text(c.name))}, Message: message, Reason: p.reason}
+	out.Unconditional = p.unconditional
 	if c.index != noIndex {
 		out.Index = new(int32(c.index))
 	}

@@ -11,6 +11,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -152,6 +153,11 @@ type Object struct {
 	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	// Output only: the project that the object belongs to, or empty if it is registry-wide.
 	InProject string `protobuf:"bytes,3,opt,name=in_project,json=inProject,proto3" json:"in_project,omitempty"`
+	// Only for immutable tags, tag protections and robots of the access policy: the repository patterns whose admins control
+	// the object. By default, a protection belongs to the admins of the caller's pattern. A robot keeps its owner, which is at
+	// first the patterns of its permissions. Any other value needs a registry-wide admin, and command version 11. A response
+	// omits the value that the object would get if a registry-wide admin created it.
+	Owner []string `protobuf:"bytes,4,rep,name=owner,proto3" json:"owner,omitempty"`
 	// The kind and the complete settings. An omitted field gets its default, except where noted. Lists keep their order. The
 	// fields name, owner, id and since within these messages are ignored, and are returned empty.
 	//
@@ -231,6 +237,13 @@ func (x *Object) GetInProject() string {
 		return x.InProject
 	}
 	return ""
+}
+
+func (x *Object) GetOwner() []string {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
 }
 
 func (x *Object) GetSpec() isObject_Spec {
@@ -807,13 +820,19 @@ type RobotSpec struct {
 	// The ID tokens that the robot may log in with. Only for a robot of the access policy.
 	Trust []*v1.Trust `protobuf:"bytes,6,rep,name=trust,proto3" json:"trust,omitempty"`
 	// The robot's secret: "pontoonrobot", followed by 32 random bytes and their big-endian CRC-32 (IEEE) in base32 without
-	// padding. Other values are rejected. A new secret revokes the robot's other secrets, and does not expire. A revoked or
-	// expired secret cannot be used again.
+	// padding. Other values are rejected. A new secret revokes the robot's other secrets. A revoked or expired secret cannot
+	// be used again.
 	Secret *ObjectSecret `protobuf:"bytes,7,opt,name=secret,proto3" json:"secret,omitempty"`
 	// If absent, the robot stays disabled or enabled. A response has it only if it is true.
-	Disabled      *bool `protobuf:"varint,8,opt,name=disabled,proto3,oneof" json:"disabled,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Disabled *bool `protobuf:"varint,8,opt,name=disabled,proto3,oneof" json:"disabled,omitempty"`
+	// When the secret expires, in whole seconds. It is ignored unless the request has the secret's value. If it is absent, a
+	// stored secret keeps its expiry, and a new one does not expire. A secret that has already expired is not stored.
+	SecretExpires *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=secret_expires,json=secretExpires,proto3" json:"secret_expires,omitempty"`
+	// Whether the admins who own a disabled robot may enable it. It is ignored unless disabled is true. If it is absent, they
+	// may unless a registry-wide admin disabled the robot. A response has it only if it is true.
+	OwnerMayEnable *bool `protobuf:"varint,10,opt,name=owner_may_enable,json=ownerMayEnable,proto3,oneof" json:"owner_may_enable,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RobotSpec) Reset() {
@@ -898,6 +917,20 @@ func (x *RobotSpec) GetSecret() *ObjectSecret {
 func (x *RobotSpec) GetDisabled() bool {
 	if x != nil && x.Disabled != nil {
 		return *x.Disabled
+	}
+	return false
+}
+
+func (x *RobotSpec) GetSecretExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SecretExpires
+	}
+	return nil
+}
+
+func (x *RobotSpec) GetOwnerMayEnable() bool {
+	if x != nil && x.OwnerMayEnable != nil {
+		return *x.OwnerMayEnable
 	}
 	return false
 }
@@ -1644,7 +1677,14 @@ type ApplyObjectsRequest struct {
 	Force bool `protobuf:"varint,9,opt,name=force,proto3" json:"force,omitempty"`
 	// Also create and manage the robots that the request's groups, access rules and tag protections name, if they do not
 	// exist. An access file without a robots section has this meaning. Otherwise an unknown robot is an error.
-	ImplyRobots   bool `protobuf:"varint,10,opt,name=imply_robots,json=implyRobots,proto3" json:"imply_robots,omitempty"`
+	ImplyRobots bool `protobuf:"varint,10,opt,name=imply_robots,json=implyRobots,proto3" json:"imply_robots,omitempty"`
+	// Skip the changes that conflict with changes by hand, such as a rotated secret or an object that was created again, and
+	// make the others. See ApplyObjectsResponse.skipped. Any other problem still rejects the whole request, and so does a
+	// conflict while the source manages no objects yet.
+	SkipConflicts bool `protobuf:"varint,11,opt,name=skip_conflicts,json=skipConflicts,proto3" json:"skip_conflicts,omitempty"`
+	// With dry_run: if the caller may review the objects but does not administer them, return the changes that their admin
+	// would make. Supplied secrets are then not compared with stored ones.
+	Review        bool `protobuf:"varint,12,opt,name=review,proto3" json:"review,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1749,6 +1789,20 @@ func (x *ApplyObjectsRequest) GetImplyRobots() bool {
 	return false
 }
 
+func (x *ApplyObjectsRequest) GetSkipConflicts() bool {
+	if x != nil {
+		return x.SkipConflicts
+	}
+	return false
+}
+
+func (x *ApplyObjectsRequest) GetReview() bool {
+	if x != nil {
+		return x.Review
+	}
+	return false
+}
+
 type ApplyObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The changes that were made, or that a dry run would make, ordered by kind and name. Empty if there is no drift.
@@ -1760,7 +1814,11 @@ type ApplyObjectsResponse struct {
 	// One sentence for each likely mistake.
 	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Identifies the changes, for ApplyObjectsRequest.plan.
-	Plan          string `protobuf:"bytes,5,opt,name=plan,proto3" json:"plan,omitempty"`
+	Plan string `protobuf:"bytes,5,opt,name=plan,proto3" json:"plan,omitempty"`
+	// With skip_conflicts: the changes that are not made, and why. Absent if there are none.
+	Skipped *ObjectProblems `protobuf:"bytes,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// The error code that the call would have returned without skip_conflicts, such as failed_precondition.
+	SkippedCode   string `protobuf:"bytes,7,opt,name=skipped_code,json=skippedCode,proto3" json:"skipped_code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1826,6 +1884,20 @@ func (x *ApplyObjectsResponse) GetWarnings() []string {
 func (x *ApplyObjectsResponse) GetPlan() string {
 	if x != nil {
 		return x.Plan
+	}
+	return ""
+}
+
+func (x *ApplyObjectsResponse) GetSkipped() *ObjectProblems {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
+func (x *ApplyObjectsResponse) GetSkippedCode() string {
+	if x != nil {
+		return x.SkippedCode
 	}
 	return ""
 }
@@ -1914,7 +1986,9 @@ type KeptObject struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Object *ObjectRef             `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
 	// A human-readable reason, such as the objects that still use it.
-	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// True for a member, an access rule, a group with members, and a robot that is not disabled.
+	GrantsAccess  bool `protobuf:"varint,3,opt,name=grants_access,json=grantsAccess,proto3" json:"grants_access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1961,6 +2035,13 @@ func (x *KeptObject) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *KeptObject) GetGrantsAccess() bool {
+	if x != nil {
+		return x.GrantsAccess
+	}
+	return false
 }
 
 // ObjectProblems is the error detail of a rejected ApplyObjects call. The error's code is that of the first problem.
@@ -2027,8 +2108,11 @@ type ObjectProblem struct {
 	// "name", a field of the spec such as "role" or "rule.remote", or empty if the problem is not in one field.
 	Field string `protobuf:"bytes,3,opt,name=field,proto3" json:"field,omitempty"`
 	// What is wrong and what to do, without the object's kind and name.
-	Message       string              `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	Reason        ObjectProblemReason `protobuf:"varint,5,opt,name=reason,proto3,enum=pontoon.admin.v1.ObjectProblemReason" json:"reason,omitempty"`
+	Message string              `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Reason  ObjectProblemReason `protobuf:"varint,5,opt,name=reason,proto3,enum=pontoon.admin.v1.ObjectProblemReason" json:"reason,omitempty"`
+	// True if no change of other objects can resolve the problem: the object is invalid on its own, or is a project that has
+	// images.
+	Unconditional bool `protobuf:"varint,6,opt,name=unconditional,proto3" json:"unconditional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2098,16 +2182,24 @@ func (x *ObjectProblem) GetReason() ObjectProblemReason {
 	return ObjectProblemReason_OBJECT_PROBLEM_REASON_UNSPECIFIED
 }
 
+func (x *ObjectProblem) GetUnconditional() bool {
+	if x != nil {
+		return x.Unconditional
+	}
+	return false
+}
+
 var File_pontoon_admin_v1_object_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xbb\t\n" +
+	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xd1\t\n" +
 	"\x06Object\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1d\n" +
 	"\n" +
-	"in_project\x18\x03 \x01(\tR\tinProject\x129\n" +
+	"in_project\x18\x03 \x01(\tR\tinProject\x12\x14\n" +
+	"\x05owner\x18\x04 \x03(\tR\x05owner\x129\n" +
 	"\aproject\x18\v \x01(\v2\x1d.pontoon.admin.v1.ProjectSpecH\x00R\aproject\x126\n" +
 	"\x06member\x18\f \x01(\v2\x1c.pontoon.admin.v1.MemberSpecH\x00R\x06member\x12.\n" +
 	"\x05group\x18\r \x01(\v2\x16.pontoon.meta.v1.GroupH\x00R\x05group\x128\n" +
@@ -2144,7 +2236,7 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"MemberSpec\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\"+\n" +
 	"\x0fInitialRuleSpec\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\bR\aremoved\"\xa1\x02\n" +
+	"\aremoved\x18\x01 \x01(\bR\aremoved\"\xa8\x03\n" +
 	"\tRobotSpec\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x12\n" +
 	"\x04from\x18\x02 \x03(\tR\x04from\x12\x12\n" +
@@ -2153,8 +2245,12 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\x04tags\x18\x05 \x03(\tR\x04tags\x12,\n" +
 	"\x05trust\x18\x06 \x03(\v2\x16.pontoon.meta.v1.TrustR\x05trust\x126\n" +
 	"\x06secret\x18\a \x01(\v2\x1e.pontoon.admin.v1.ObjectSecretR\x06secret\x12\x1f\n" +
-	"\bdisabled\x18\b \x01(\bH\x00R\bdisabled\x88\x01\x01B\v\n" +
-	"\t_disabled\"\x83\x01\n" +
+	"\bdisabled\x18\b \x01(\bH\x00R\bdisabled\x88\x01\x01\x12A\n" +
+	"\x0esecret_expires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\rsecretExpires\x12-\n" +
+	"\x10owner_may_enable\x18\n" +
+	" \x01(\bH\x01R\x0eownerMayEnable\x88\x01\x01B\v\n" +
+	"\t_disabledB\x13\n" +
+	"\x11_owner_may_enable\"\x83\x01\n" +
 	"\x11RetentionRuleSpec\x122\n" +
 	"\x04rule\x18\x01 \x01(\v2\x1e.pontoon.meta.v1.RetentionRuleR\x04rule\x12(\n" +
 	"\rregistry_file\x18\x02 \x01(\bH\x00R\fregistryFile\x88\x01\x01B\x10\n" +
@@ -2223,7 +2319,7 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"page_token\x18\x06 \x01(\tR\tpageToken\"q\n" +
 	"\x13ListObjectsResponse\x122\n" +
 	"\aobjects\x18\x01 \x03(\v2\x18.pontoon.admin.v1.ObjectR\aobjects\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd6\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x95\x03\n" +
 	"\x13ApplyObjectsRequest\x122\n" +
 	"\aobjects\x18\x01 \x03(\v2\x18.pontoon.admin.v1.ObjectR\aobjects\x129\n" +
 	"\tdeletions\x18\x02 \x03(\v2\x1b.pontoon.admin.v1.ObjectRefR\tdeletions\x12\x16\n" +
@@ -2236,32 +2332,38 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\x04plan\x18\b \x01(\tR\x04plan\x12\x14\n" +
 	"\x05force\x18\t \x01(\bR\x05force\x12!\n" +
 	"\fimply_robots\x18\n" +
-	" \x01(\bR\vimplyRobots\"\xd0\x01\n" +
+	" \x01(\bR\vimplyRobots\x12%\n" +
+	"\x0eskip_conflicts\x18\v \x01(\bR\rskipConflicts\x12\x16\n" +
+	"\x06review\x18\f \x01(\bR\x06review\"\xaf\x02\n" +
 	"\x14ApplyObjectsResponse\x128\n" +
 	"\achanges\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.ObjectChangeR\achanges\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\x05R\tunchanged\x120\n" +
 	"\x04kept\x18\x03 \x03(\v2\x1c.pontoon.admin.v1.KeptObjectR\x04kept\x12\x1a\n" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12\x12\n" +
-	"\x04plan\x18\x05 \x01(\tR\x04plan\"\xf5\x01\n" +
+	"\x04plan\x18\x05 \x01(\tR\x04plan\x12:\n" +
+	"\askipped\x18\x06 \x01(\v2 .pontoon.admin.v1.ObjectProblemsR\askipped\x12!\n" +
+	"\fskipped_code\x18\a \x01(\tR\vskippedCode\"\xf5\x01\n" +
 	"\fObjectChange\x123\n" +
 	"\x06object\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ObjectRefR\x06object\x126\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1e.pontoon.admin.v1.ObjectActionR\x06action\x120\n" +
 	"\x06before\x18\x03 \x01(\v2\x18.pontoon.admin.v1.ObjectR\x06before\x12.\n" +
 	"\x05after\x18\x04 \x01(\v2\x18.pontoon.admin.v1.ObjectR\x05after\x12\x16\n" +
-	"\x06fields\x18\x05 \x03(\tR\x06fields\"Y\n" +
+	"\x06fields\x18\x05 \x03(\tR\x06fields\"~\n" +
 	"\n" +
 	"KeptObject\x123\n" +
 	"\x06object\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ObjectRefR\x06object\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"g\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
+	"\rgrants_access\x18\x03 \x01(\bR\fgrantsAccess\"g\n" +
 	"\x0eObjectProblems\x12;\n" +
 	"\bproblems\x18\x01 \x03(\v2\x1f.pontoon.admin.v1.ObjectProblemR\bproblems\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\x05R\aomitted\"\xd8\x01\n" +
+	"\aomitted\x18\x02 \x01(\x05R\aomitted\"\xfe\x01\n" +
 	"\rObjectProblem\x12\x19\n" +
 	"\x05index\x18\x01 \x01(\x05H\x00R\x05index\x88\x01\x01\x123\n" +
 	"\x06object\x18\x02 \x01(\v2\x1b.pontoon.admin.v1.ObjectRefR\x06object\x12\x14\n" +
 	"\x05field\x18\x03 \x01(\tR\x05field\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12=\n" +
-	"\x06reason\x18\x05 \x01(\x0e2%.pontoon.admin.v1.ObjectProblemReasonR\x06reasonB\b\n" +
+	"\x06reason\x18\x05 \x01(\x0e2%.pontoon.admin.v1.ObjectProblemReasonR\x06reason\x12$\n" +
+	"\runconditional\x18\x06 \x01(\bR\runconditionalB\b\n" +
 	"\x06_index*\x98\x01\n" +
 	"\fObjectAction\x12\x1d\n" +
 	"\x19OBJECT_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -2327,9 +2429,10 @@ var file_pontoon_admin_v1_object_proto_goTypes = []any{
 	(*v1.Quota)(nil),              // 29: pontoon.meta.v1.Quota
 	(v1.ObjectKind)(0),            // 30: pontoon.meta.v1.ObjectKind
 	(*v1.Trust)(nil),              // 31: pontoon.meta.v1.Trust
-	(*v1.RetentionRule)(nil),      // 32: pontoon.meta.v1.RetentionRule
-	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
-	(*v1.MirrorRule)(nil),         // 34: pontoon.meta.v1.MirrorRule
+	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
+	(*v1.RetentionRule)(nil),      // 33: pontoon.meta.v1.RetentionRule
+	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
+	(*v1.MirrorRule)(nil),         // 35: pontoon.meta.v1.MirrorRule
 }
 var file_pontoon_admin_v1_object_proto_depIdxs = []int32{
 	5,  // 0: pontoon.admin.v1.Object.project:type_name -> pontoon.admin.v1.ProjectSpec
@@ -2353,42 +2456,44 @@ var file_pontoon_admin_v1_object_proto_depIdxs = []int32{
 	30, // 18: pontoon.admin.v1.ObjectRef.kind:type_name -> pontoon.meta.v1.ObjectKind
 	31, // 19: pontoon.admin.v1.RobotSpec.trust:type_name -> pontoon.meta.v1.Trust
 	4,  // 20: pontoon.admin.v1.RobotSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
-	32, // 21: pontoon.admin.v1.RetentionRuleSpec.rule:type_name -> pontoon.meta.v1.RetentionRule
-	4,  // 22: pontoon.admin.v1.RemoteSpec.password:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 23: pontoon.admin.v1.RemoteSpec.aws_external_id:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 24: pontoon.admin.v1.RemoteSpec.client_key:type_name -> pontoon.admin.v1.ObjectSecret
-	33, // 25: pontoon.admin.v1.CacheSpec.fresh:type_name -> google.protobuf.Duration
-	33, // 26: pontoon.admin.v1.CacheSpec.stale:type_name -> google.protobuf.Duration
-	33, // 27: pontoon.admin.v1.CacheSpec.keep:type_name -> google.protobuf.Duration
-	33, // 28: pontoon.admin.v1.CacheSpec.min_age:type_name -> google.protobuf.Duration
-	34, // 29: pontoon.admin.v1.MirrorSpec.rule:type_name -> pontoon.meta.v1.MirrorRule
-	4,  // 30: pontoon.admin.v1.WebhookSpec.url:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 31: pontoon.admin.v1.WebhookSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 32: pontoon.admin.v1.WebhookSpec.headers:type_name -> pontoon.admin.v1.ObjectSecret
-	33, // 33: pontoon.admin.v1.WebhookSpec.timeout:type_name -> google.protobuf.Duration
-	30, // 34: pontoon.admin.v1.ListObjectsRequest.kinds:type_name -> pontoon.meta.v1.ObjectKind
-	2,  // 35: pontoon.admin.v1.ListObjectsResponse.objects:type_name -> pontoon.admin.v1.Object
-	2,  // 36: pontoon.admin.v1.ApplyObjectsRequest.objects:type_name -> pontoon.admin.v1.Object
-	3,  // 37: pontoon.admin.v1.ApplyObjectsRequest.deletions:type_name -> pontoon.admin.v1.ObjectRef
-	19, // 38: pontoon.admin.v1.ApplyObjectsResponse.changes:type_name -> pontoon.admin.v1.ObjectChange
-	20, // 39: pontoon.admin.v1.ApplyObjectsResponse.kept:type_name -> pontoon.admin.v1.KeptObject
-	3,  // 40: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
-	0,  // 41: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
-	2,  // 42: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
-	2,  // 43: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
-	3,  // 44: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
-	22, // 45: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
-	3,  // 46: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
-	1,  // 47: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
-	15, // 48: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
-	17, // 49: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
-	16, // 50: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
-	18, // 51: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
-	50, // [50:52] is the sub-list for method output_type
-	48, // [48:50] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	32, // 21: pontoon.admin.v1.RobotSpec.secret_expires:type_name -> google.protobuf.Timestamp
+	33, // 22: pontoon.admin.v1.RetentionRuleSpec.rule:type_name -> pontoon.meta.v1.RetentionRule
+	4,  // 23: pontoon.admin.v1.RemoteSpec.password:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 24: pontoon.admin.v1.RemoteSpec.aws_external_id:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 25: pontoon.admin.v1.RemoteSpec.client_key:type_name -> pontoon.admin.v1.ObjectSecret
+	34, // 26: pontoon.admin.v1.CacheSpec.fresh:type_name -> google.protobuf.Duration
+	34, // 27: pontoon.admin.v1.CacheSpec.stale:type_name -> google.protobuf.Duration
+	34, // 28: pontoon.admin.v1.CacheSpec.keep:type_name -> google.protobuf.Duration
+	34, // 29: pontoon.admin.v1.CacheSpec.min_age:type_name -> google.protobuf.Duration
+	35, // 30: pontoon.admin.v1.MirrorSpec.rule:type_name -> pontoon.meta.v1.MirrorRule
+	4,  // 31: pontoon.admin.v1.WebhookSpec.url:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 32: pontoon.admin.v1.WebhookSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 33: pontoon.admin.v1.WebhookSpec.headers:type_name -> pontoon.admin.v1.ObjectSecret
+	34, // 34: pontoon.admin.v1.WebhookSpec.timeout:type_name -> google.protobuf.Duration
+	30, // 35: pontoon.admin.v1.ListObjectsRequest.kinds:type_name -> pontoon.meta.v1.ObjectKind
+	2,  // 36: pontoon.admin.v1.ListObjectsResponse.objects:type_name -> pontoon.admin.v1.Object
+	2,  // 37: pontoon.admin.v1.ApplyObjectsRequest.objects:type_name -> pontoon.admin.v1.Object
+	3,  // 38: pontoon.admin.v1.ApplyObjectsRequest.deletions:type_name -> pontoon.admin.v1.ObjectRef
+	19, // 39: pontoon.admin.v1.ApplyObjectsResponse.changes:type_name -> pontoon.admin.v1.ObjectChange
+	20, // 40: pontoon.admin.v1.ApplyObjectsResponse.kept:type_name -> pontoon.admin.v1.KeptObject
+	21, // 41: pontoon.admin.v1.ApplyObjectsResponse.skipped:type_name -> pontoon.admin.v1.ObjectProblems
+	3,  // 42: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
+	0,  // 43: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
+	2,  // 44: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
+	2,  // 45: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
+	3,  // 46: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
+	22, // 47: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
+	3,  // 48: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
+	1,  // 49: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
+	15, // 50: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
+	17, // 51: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
+	16, // 52: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
+	18, // 53: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
+	52, // [52:54] is the sub-list for method output_type
+	50, // [50:52] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_object_proto_init() }

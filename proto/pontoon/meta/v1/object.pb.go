@@ -195,7 +195,9 @@ type ObjectClaim struct {
 	// Empty if the change deletes the object.
 	Source string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
 	// Set if the source takes over an existing object. The actor must be an admin of all these patterns.
-	TakeOver      []string `protobuf:"bytes,6,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	TakeOver []string `protobuf:"bytes,6,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	// Applied after the step's commands. Since version 11.
+	Control       *ObjectControl `protobuf:"bytes,7,opt,name=control,proto3" json:"control,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -272,6 +274,85 @@ func (x *ObjectClaim) GetTakeOver() []string {
 	return nil
 }
 
+func (x *ObjectClaim) GetControl() *ObjectControl {
+	if x != nil {
+		return x.Control
+	}
+	return nil
+}
+
+// ObjectControl replaces values that other commands derive from their actor, or set only once.
+type ObjectControl struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If not empty, the new Protection.owner or Robot.owner. The actor must be an admin of **.
+	Owner []string `protobuf:"bytes,1,rep,name=owner,proto3" json:"owner,omitempty"`
+	// The new Disabled.from_above of a disabled robot. The actor must be an admin of **.
+	DisabledFromAbove *bool `protobuf:"varint,2,opt,name=disabled_from_above,json=disabledFromAbove,proto3,oneof" json:"disabled_from_above,omitempty"`
+	// The ID of a robot's valid secret, and its new Secret.expires. The actor must be allowed to issue the robot's secrets.
+	Secret        string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	SecretExpires int64  `protobuf:"varint,4,opt,name=secret_expires,json=secretExpires,proto3" json:"secret_expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectControl) Reset() {
+	*x = ObjectControl{}
+	mi := &file_pontoon_meta_v1_object_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectControl) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectControl) ProtoMessage() {}
+
+func (x *ObjectControl) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_object_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectControl.ProtoReflect.Descriptor instead.
+func (*ObjectControl) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_object_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ObjectControl) GetOwner() []string {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *ObjectControl) GetDisabledFromAbove() bool {
+	if x != nil && x.DisabledFromAbove != nil {
+		return *x.DisabledFromAbove
+	}
+	return false
+}
+
+func (x *ObjectControl) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *ObjectControl) GetSecretExpires() int64 {
+	if x != nil {
+		return x.SecretExpires
+	}
+	return 0
+}
+
 // DelegatedEntry is the row of a rule, protection or robot that an admin of less than ** added to the access policy. It is
 // deleted with the entry.
 type DelegatedEntry struct {
@@ -284,7 +365,7 @@ type DelegatedEntry struct {
 
 func (x *DelegatedEntry) Reset() {
 	*x = DelegatedEntry{}
-	mi := &file_pontoon_meta_v1_object_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_object_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -296,7 +377,7 @@ func (x *DelegatedEntry) String() string {
 func (*DelegatedEntry) ProtoMessage() {}
 
 func (x *DelegatedEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_object_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_object_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -309,7 +390,7 @@ func (x *DelegatedEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegatedEntry.ProtoReflect.Descriptor instead.
 func (*DelegatedEntry) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_object_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_meta_v1_object_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DelegatedEntry) GetRevision() uint64 {
@@ -325,14 +406,21 @@ const file_pontoon_meta_v1_object_proto_rawDesc = "" +
 	"\n" +
 	"\x1cpontoon/meta/v1/object.proto\x12\x0fpontoon.meta.v1\"&\n" +
 	"\fObjectSource\x12\x16\n" +
-	"\x06source\x18\x01 \x01(\tR\x06source\"\xca\x01\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\"\x84\x02\n" +
 	"\vObjectClaim\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.meta.v1.ObjectKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aexisted\x18\x03 \x01(\bR\aexisted\x12'\n" +
 	"\x0fprevious_source\x18\x04 \x01(\tR\x0epreviousSource\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\tR\x06source\x12\x1b\n" +
-	"\ttake_over\x18\x06 \x03(\tR\btakeOver\",\n" +
+	"\ttake_over\x18\x06 \x03(\tR\btakeOver\x128\n" +
+	"\acontrol\x18\a \x01(\v2\x1e.pontoon.meta.v1.ObjectControlR\acontrol\"\xb1\x01\n" +
+	"\rObjectControl\x12\x14\n" +
+	"\x05owner\x18\x01 \x03(\tR\x05owner\x123\n" +
+	"\x13disabled_from_above\x18\x02 \x01(\bH\x00R\x11disabledFromAbove\x88\x01\x01\x12\x16\n" +
+	"\x06secret\x18\x03 \x01(\tR\x06secret\x12%\n" +
+	"\x0esecret_expires\x18\x04 \x01(\x03R\rsecretExpiresB\x16\n" +
+	"\x14_disabled_from_above\",\n" +
 	"\x0eDelegatedEntry\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision*\x9a\x04\n" +
 	"\n" +
@@ -371,20 +459,22 @@ func file_pontoon_meta_v1_object_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_object_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pontoon_meta_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_pontoon_meta_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_pontoon_meta_v1_object_proto_goTypes = []any{
 	(ObjectKind)(0),        // 0: pontoon.meta.v1.ObjectKind
 	(*ObjectSource)(nil),   // 1: pontoon.meta.v1.ObjectSource
 	(*ObjectClaim)(nil),    // 2: pontoon.meta.v1.ObjectClaim
-	(*DelegatedEntry)(nil), // 3: pontoon.meta.v1.DelegatedEntry
+	(*ObjectControl)(nil),  // 3: pontoon.meta.v1.ObjectControl
+	(*DelegatedEntry)(nil), // 4: pontoon.meta.v1.DelegatedEntry
 }
 var file_pontoon_meta_v1_object_proto_depIdxs = []int32{
 	0, // 0: pontoon.meta.v1.ObjectClaim.kind:type_name -> pontoon.meta.v1.ObjectKind
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 1: pontoon.meta.v1.ObjectClaim.control:type_name -> pontoon.meta.v1.ObjectControl
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_object_proto_init() }
@@ -392,13 +482,14 @@ func file_pontoon_meta_v1_object_proto_init() {
 	if File_pontoon_meta_v1_object_proto != nil {
 		return
 	}
+	file_pontoon_meta_v1_object_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_object_proto_rawDesc), len(file_pontoon_meta_v1_object_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -47,6 +47,7 @@ type ObjectServiceClient interface {
 	ListObjects(context.Context, *v1.ListObjectsRequest) (*v1.ListObjectsResponse, error)
 	// ApplyObjects creates, replaces and deletes objects. The caller must be an admin of at least one repository, or be
 	// allowed to create projects. Each change needs the same permissions as with the other calls, and command version 10.
+	// Auditors can make dry runs: see ApplyObjectsRequest.review.
 	//
 	// The whole request is validated first. If it is rejected, nothing has changed, and the error has an ObjectProblems
 	// detail. A large request is written in several steps. If it is interrupted, repeating it completes it. The server
@@ -111,6 +112,7 @@ type ObjectServiceHandler interface {
 	ListObjects(context.Context, *v1.ListObjectsRequest) (*v1.ListObjectsResponse, error)
 	// ApplyObjects creates, replaces and deletes objects. The caller must be an admin of at least one repository, or be
 	// allowed to create projects. Each change needs the same permissions as with the other calls, and command version 10.
+	// Auditors can make dry runs: see ApplyObjectsRequest.review.
 	//
 	// The whole request is validated first. If it is rejected, nothing has changed, and the error has an ObjectProblems
 	// detail. A large request is written in several steps. If it is interrupted, repeating it completes it. The server
