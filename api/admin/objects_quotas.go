@@ -12,7 +12,16 @@ import (
 func quotaObjects() objectFeature {
 	write := func(_ context.Context, p *objectPlan) error {
 		for _, c := range p.changesOf(metav1.ObjectKind_OBJECT_KIND_QUOTA) {
-			p.runOne(c, &metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: c.name, Quota: c.want.GetQuota()}}})
+			set := &metav1.SetQuota{Project: c.name, Quota: c.want.GetQuota()}
+			p.runOne(c, &metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: set}})
+			quota, err := describeNewQuota(p.view.View, set)
+			if err != nil {
+				return err
+			}
+			isEmptyProject := quota.GetUsed() == 0 && p.view.rules().Project(c.name) != nil // its name is not misspelled
+			if quota.GetWarning() != "" && !isEmptyProject {
+				p.warn(quota.GetWarning())
+			}
 		}
 		return nil
 	}

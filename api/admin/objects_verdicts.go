@@ -229,6 +229,7 @@ func (s verdictService) checkChangedEntries(p *objectPlan, project string, next 
 		if signer := c.want.GetSigner(); signer != nil {
 			if err := s.checkSigner(project, signer); err != nil {
 				p.reject(c, invalid(metav1.Noun_NOUN_VERDICT, "%v", err))
+				p.markUnconditional(c)
 			}
 		}
 		for _, name := range c.want.GetSignatureRule().GetSigners() {

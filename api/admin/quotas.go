@@ -50,13 +50,21 @@ func (q quotaService) SetQuota(ctx context.Context, req *adminv1.SetQuotaRequest
 	}
 	out := &adminv1.SetQuotaResponse{}
 	return out, q.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		s, err := v.Quotas().Of(req.GetProject())
-		matches, matchErr := v.Matches(s.Project + "/**")
-		if out.Project = projectQuotaOf(s); !matches && s.Stored == 0 && s.Project != meta.EachProject && set.GetQuota() != nil {
-			out.Project.Warning = "project " + s.Project + " has no repository now, so the quota only limits new ones: is it spelled right?"
-		}
-		return cmp.Or(err, matchErr)
+		var err error
+		out.Project, err = describeNewQuota(v, set)
+		return err
 	})
+}
+
+// describeNewQuota returns a project's quota and its warning, in a view in which the quota has been set.
+func describeNewQuota(v *meta.View, set *metav1.SetQuota) (*adminv1.ProjectQuota, error) {
+	s, err := v.Quotas().Of(set.GetProject())
+	matches, matchErr := v.Matches(s.Project + "/**")
+	out := projectQuotaOf(s)
+	if !matches && s.Stored == 0 && s.Project != meta.EachProject && set.GetQuota() != nil {
+		out.Warning = "project " + s.Project + " has no repository now, so the quota only limits new ones: is it spelled right?"
+	}
+	return out, cmp.Or(err, matchErr)
 }
 
 // projectPattern returns the narrowest pattern that matches all repositories of a project. The project "library" includes the

@@ -20,13 +20,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// planCall is the state of one PlanRetention call.
+// planCall is the state of one evaluation of retention rules, for PlanRetention or ApplyObjects.
 type planCall struct {
 	*adminv1.PlanRetentionRequest
 	pattern  repoPattern
 	throttle func() error
 	summary  *adminv1.PlanSummary
 	system   *metav1.System
+	// unsaved is true if the rules are previewed before they are set.
+	unsaved bool
 	// rules has the counts of each rule whose repositories are all within the plan, and labels the names for warnings. The keys
 	// are full names.
 	rules  map[string]*ruleCount
@@ -61,18 +63,32 @@ type repositoryException struct {
 
 func (r retentionService) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionRequest, to *connect.ServerStream[adminv1.PlanRetentionResponse]) error {
 	in, err := parsePattern(cmp.Or(req.GetRepositories(), retention.Scope(req.GetProject())))
-	p := &planCall{PlanRetentionRequest: req, pattern: in, throttle: r.throttle(ctx), rules: map[string]*ruleCount{}}
+	if err != nil {
+		return err
+	}
+	view := func(fn func(callerView) error) error { return viewAsCaller(ctx, r.ledger, string(in), fn) }
+	return newPlanCall(req, in, r.throttle(ctx)).run(view, to.Send)
+}
+
+func newPlanCall(req *adminv1.PlanRetentionRequest, in repoPattern, throttle func() error) *planCall {
+	return &planCall{
+		PlanRetentionRequest: req, pattern: in, throttle: throttle, unsaved: req.GetPolicy() != nil, rules: map[string]*ruleCount{},
+	}
+}
+
+// run evaluates the rules, with one call of view for each page. It sends the verdicts, and then the summary.
+func (p *planCall) run(view viewFunc, send func(*adminv1.PlanRetentionResponse) error) (err error) {
 	for after, more := "", true; more && err == nil; more = after != "" {
 		var page []meta.Judgement
-		err = viewAsCaller(ctx, r.ledger, string(in), func(v callerView) error {
+		err = view(func(v callerView) error {
 			now, err := p.rulesFor(v)
 			if err == nil {
-				page, after, err = now.JudgeSome(string(in), after, p.throttle)
+				page, after, err = now.JudgeSome(string(p.pattern), after, p.throttle)
 			}
 			return err
 		})
 		for i := 0; i < len(page) && err == nil; i++ {
-			err = p.sendVerdicts(page[i], to.Send)
+			err = p.sendVerdicts(page[i], send)
 		}
 	}
 	if err != nil {
@@ -85,7 +101,7 @@ func (r retentionService) PlanRetention(ctx context.Context, req *adminv1.PlanRe
 		p.warnf("frozen tags are kept: %v", p.frozen)
 	}
 	p.addWarnings()
-	return to.Send(&adminv1.PlanRetentionResponse{Summary: p.summary})
+	return send(&adminv1.PlanRetentionResponse{Summary: p.summary})
 }
 
 // rulesFor returns the rules to evaluate in a view. The first call also initializes the plan's summary from that view.
@@ -109,7 +125,7 @@ func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 	}
 	p.system, err = v.System()
 	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.pattern), Era: current.Era(), Once: p.GetOnce()}
-	if missing := p.pattern.checkMatches(v.View); p.GetPolicy() != nil && meta.KindOf(missing) == metav1.Kind_KIND_UNKNOWN {
+	if missing := p.pattern.checkMatches(v.View); p.unsaved && meta.KindOf(missing) == metav1.Kind_KIND_UNKNOWN {
 		p.warnf("%v", missing) // rules may be set before their repositories exist
 	} else {
 		err = cmp.Or(err, missing)

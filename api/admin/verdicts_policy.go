@@ -72,7 +72,10 @@ func (s verdictService) setPolicy(ctx context.Context, project string, req polic
 	switch {
 	case err != nil:
 	case req.GetPreview():
-		err = (&policyPreview{verdictService: s, project: project, rules: verdictRules(p), command: c, out: out, now: time.Now().UnixNano()}).run(ctx)
+		preview := s.newPreview(project, p, out)
+		preview.view = func(fn func(callerView) error) error { return viewAsCaller(ctx, s.ledger, policyScope(project), fn) }
+		preview.commands = []*metav1.Command{c}
+		err = preview.run(ctx)
 	default:
 		result, err = propose(ctx, s.ledger, c)
 	}

@@ -24,10 +24,12 @@ const (
 // policies.
 type policyPreview struct {
 	verdictService
-	// project is empty for the registry-wide policy. command sets the policy, which has the given rules.
+	// project is empty for the registry-wide policy.
 	project string
-	command *metav1.Command
 	rules   []verdictRule
+	// view provides a state, and commands set the policy in it, unless it already has the policy.
+	view     viewFunc
+	commands []*metav1.Command
 	// signers are the signers of the policy, as the command stores them.
 	signers []*metav1.Signer
 	out     *adminv1.SetVerdictPolicyResponse
@@ -36,7 +38,15 @@ type policyPreview struct {
 	verifyTime time.Duration
 }
 
-// run opens a View for each page, so that none is held for long or while the blob store is read.
+// viewFunc calls fn with the state that a preview evaluates: the current one, or the draft of a plan.
+type viewFunc func(fn func(callerView) error) error
+
+// newPreview returns a preview that adds its results to out. The caller must set its view.
+func (s verdictService) newPreview(project string, p *metav1.VerdictPolicy, out *adminv1.SetVerdictPolicyResponse) *policyPreview {
+	return &policyPreview{verdictService: s, project: project, rules: verdictRules(p), out: out, now: time.Now().UnixNano()}
+}
+
+// run calls view for each page, so that no View has to be held for long or while the blob store is read.
 func (p *policyPreview) run(ctx context.Context) (err error) {
 	var patterns []string
 	for _, rule := range p.rules {
@@ -46,7 +56,7 @@ func (p *policyPreview) run(ctx context.Context) (err error) {
 	var at meta.TagCursor
 	for done := len(patterns) == 0; !done && err == nil; {
 		var unverified []*adminv1.TagVerdict
-		err = p.viewWithPolicy(ctx, nil, func(v *meta.View) (err error) {
+		err = p.viewWithPolicy(nil, func(v *meta.View) (err error) {
 			if p.signers = v.VerdictPolicy().GetSigners(); p.project != "" {
 				if p.signers, err = v.ProjectSigners(p.project); err != nil {
 					return err
@@ -72,9 +82,9 @@ func (p *policyPreview) run(ctx context.Context) (err error) {
 }
 
 // viewWithPolicy calls fn with the state as it would be after the new policy and the given verification results.
-func (p *policyPreview) viewWithPolicy(ctx context.Context, verdicts []*metav1.Command, fn func(*meta.View) error) error {
-	return viewAsCaller(ctx, p.ledger, policyScope(p.project), func(v callerView) error {
-		after, err := v.Suppose(append([]*metav1.Command{p.command}, verdicts...)...)
+func (p *policyPreview) viewWithPolicy(verdicts []*metav1.Command, fn func(*meta.View) error) error {
+	return p.view(func(v callerView) error {
+		after, err := v.Suppose(slices.Concat(p.commands, verdicts)...)
 		if err != nil {
 			return err
 		}
@@ -113,7 +123,7 @@ func (p *policyPreview) verifyAndEvaluate(ctx context.Context, lines []*adminv1.
 		}
 	}
 	p.verifyTime += time.Since(began)
-	return p.viewWithPolicy(ctx, verdicts, func(v *meta.View) error {
+	return p.viewWithPolicy(verdicts, func(v *meta.View) error {
 		for _, line := range lines {
 			if err := p.evaluate(v, line); err != nil {
 				return err
