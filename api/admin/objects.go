@@ -39,6 +39,7 @@ const (
 // objectService implements ObjectService.
 type objectService struct {
 	projects projectService
+	verdicts verdictService
 	kinds    map[metav1.ObjectKind]objectKind
 	stages   []objectStage
 	// retryLock serializes this node's retries after a conflict. First attempts do not take it, so that a slow request does not
@@ -49,6 +50,7 @@ type objectService struct {
 
 func newObjectService(c Config) *objectService {
 	s := &objectService{projects: newProjectService(c), kinds: map[metav1.ObjectKind]objectKind{}, retryLock: semaphore.NewWeighted(1), objectsPerCommand: objectsPerCommand}
+	s.verdicts = verdictService{historyService{c.Ledger, c.NoDelete, c.Lifecycle}, c.Signatures}
 	for _, f := range []objectFeature{
 		policyObjects(s.projects),
 		projectObjects(s.projects),
@@ -194,6 +196,8 @@ type objectCall struct {
 	confirmed map[string]bool
 	// written holds the changes that earlier attempts have written, in whole or in part.
 	written map[objectRef]*adminv1.ObjectChange
+	// consequences is nil until a plan is complete.
+	consequences *consequences
 }
 
 // attempt plans the request and writes the changes. retry is true if a concurrent change made the plan obsolete.

@@ -106,7 +106,7 @@ func (p *objectPlan) build(ctx context.Context) (*adminv1.ApplyObjectsResponse, 
 	for _, stage := range p.stages {
 		phases = append(phases, stage.run)
 	}
-	for _, phase := range append(phases, reviewAccess, describeChanges) {
+	for _, phase := range append(phases, reviewAccess, describeChanges, previewConsequences) {
 		if err := cmp.Or(phase(ctx, p), p.reader.err, p.err, ctx.Err(), p.problemsError()); err != nil {
 			return nil, err
 		}

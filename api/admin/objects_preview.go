@@ -1,0 +1,165 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// previewTimeout limits the evaluation of a plan's policies, and that of its retention rules. The plan's View stays open meanwhile.
+const previewTimeout = 30 * time.Second
+
+// consequences holds the warnings about the effect of a plan on existing tags.
+type consequences struct {
+	// severe are about denied pulls, deleted tags and incomplete evaluations. They are listed before minor.
+	severe, minor []string
+}
+
+// previewConsequences evaluates the existing tags in the state that the plan leaves. It uses policyPreview and planCall, like the
+// calls that set one policy. A retry reuses the result, because a long evaluation would cause the next conflict.
+func previewConsequences(ctx context.Context, p *objectPlan) error {
+	if p.consequences == nil {
+		p.consequences = &consequences{}
+		projects := slices.Sorted(maps.Keys(groupByProject(p.changesOf(verdictKinds...))))
+		err := p.previewEach(ctx, projects, p.previewPolicy, "more pulls may be denied: see `pontoon policy apply --dry-run FILE`")
+		if err != nil {
+			return err
+		}
+		err = p.previewEach(ctx, p.retentionPatterns(), p.previewRetention, "more tags may be deleted: see `pontoon retention plan --rules FILE`")
+		if err != nil {
+			return err
+		}
+	}
+	all := slices.Concat(p.consequences.severe, p.consequences.minor)
+	if more := len(all) - maxProblems; more > 0 {
+		all = append(all[:maxProblems], fmt.Sprintf("%d more warnings about policies and retention are not shown", more))
+	}
+	p.out.Warnings = slices.Concat(all, p.out.GetWarnings())
+	return nil
+}
+
+// previewEach calls preview for each scope. After a timeout, it adds a warning that ends with risk.
+func (p *objectPlan) previewEach(ctx context.Context, scopes []string, preview func(context.Context, string) error, risk string) error {
+	timeout := previewTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/3)
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for _, scope := range scopes {
+		err := preview(limited, scope)
+		if errors.Is(err, context.DeadlineExceeded) {
+			p.consequences.severe = slices.Insert(p.consequences.severe, 0, "there are too many tags to evaluate in time, so "+risk)
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// previewPolicy reports the tags that violate the policy of a project, or of the registry if project is empty. If the evaluation
+// fails, it reports the tags so far.
+func (p *objectPlan) previewPolicy(ctx context.Context, project string) error {
+	next, err := verdictPolicyOf(p.view.View, project)
+	if err != nil {
+		return err
+	}
+	effect := &adminv1.SetVerdictPolicyResponse{}
+	preview := p.verdicts.newPreview(project, next, effect)
+	preview.view = func(fn func(callerView) error) error { return fn(p.view) }
+	err = preview.run(ctx)
+
+	text := fmt.Sprintf("policy of %s: %d of %d existing tags would not pass", policyScope(project), effect.GetUnmet(), effect.GetTags())
+	var examples []string
+	for _, tag := range effect.GetExamples() {
+		examples = append(examples, tag.GetRepository()+":"+tag.GetTag())
+	}
+	text += formatExamples(examples, effect.GetUnmet())
+	if effect.GetPending() > 0 {
+		text += fmt.Sprintf("; %d must be verified or scanned first", effect.GetPending())
+	}
+	switch {
+	case effect.GetPullsRefused() > 0:
+		text += fmt.Sprintf(". PULLS OF %d OF THEM WOULD BE DENIED, including pulls for running workloads", effect.GetPullsRefused())
+		p.consequences.severe = append(p.consequences.severe, text)
+	case effect.GetUnmet()+effect.GetPending() > 0:
+		p.consequences.minor = append(p.consequences.minor, text)
+	}
+	return err
+}
+
+// retentionPatterns returns disjoint patterns of the repositories whose retention changes, and that the caller may review. They
+// cover whole projects or the registry if possible, because only a rule within one pattern can be reported as matching nothing.
+func (p *objectPlan) retentionPatterns() (outermost []string) {
+	var patterns []string
+	for _, c := range p.changesOf(metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE) {
+		project, _ := splitObjectName(c.name)
+		patterns = append(patterns, retention.Scope(project))
+		patterns = append(patterns, c.stored.GetRetentionRule().GetRule().GetRepositories()...)
+		patterns = append(patterns, c.want.GetRetentionRule().GetRule().GetRepositories()...)
+	}
+	for _, c := range p.changesOf(metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE) {
+		patterns = append(patterns, retention.Scope(strings.TrimPrefix(c.name, meta.EachProject)))
+	}
+	slices.Sort(patterns) // a pattern directly precedes those that it covers
+	for _, pattern := range patterns {
+		last := outermost[max(len(outermost)-1, 0):]
+		if !policy.Covers(last, pattern) && p.view.rights.Allows(policy.Review, pattern) {
+			outermost = append(outermost, pattern)
+		}
+	}
+	return outermost
+}
+
+// previewRetention reports the tags that a run would delete in the matching repositories, and likely mistakes in their rules. If
+// the evaluation fails, it reports the tags so far.
+func (p *objectPlan) previewRetention(ctx context.Context, pattern string) error {
+	plan := newPlanCall(&adminv1.PlanRetentionRequest{OnlyRemoved: true}, repoPattern(pattern), p.verdicts.throttle(ctx))
+	plan.unsaved = true
+	var examples []string
+	err := plan.run(func(fn func(callerView) error) error { return fn(p.view) }, func(part *adminv1.PlanRetentionResponse) error {
+		for _, v := range part.GetVerdicts()[:min(len(part.GetVerdicts()), maxExamples-len(examples))] {
+			examples = append(examples, v.GetRepository()+":"+v.GetTag())
+		}
+		return nil
+	})
+	if len(plan.labels) == 0 { // no rule remains
+		return err
+	}
+	prefix, summary := "retention in "+pattern+": ", plan.summary
+	if summary.GetRemoved() > 0 {
+		text := fmt.Sprintf("a run would delete %d of %d tags", plan.removedTags(), summary.GetTags())
+		if summary.GetReplacedImages() > 0 {
+			text += fmt.Sprintf(" and %d of the replaced images", summary.GetReplacedImages())
+		}
+		p.consequences.severe = append(p.consequences.severe, prefix+text+formatExamples(examples, summary.GetRemoved()))
+	}
+	for _, warning := range summary.GetWarnings() {
+		p.consequences.minor = append(p.consequences.minor, prefix+warning)
+	}
+	return err
+}
+
+// formatExamples returns the first of total names in parentheses, after a space. It returns "" if total is 0.
+func formatExamples(names []string, total int64) string {
+	if total == 0 {
+		return ""
+	}
+	text := strings.Join(names, ", ")
+	if more := total - int64(len(names)); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return " (" + text + ")"
+}
