@@ -34,10 +34,10 @@ func (c uploader) putUpload() error {
 	if err := checkOpen(u); err != nil {
 		return err
 	}
-	if err := s.checkOffset(u); err != nil {
+	if err := s.seekToOffset(u); err != nil {
 		return err
 	}
-	a := c.repo.Attempt(u, c.r.ContentLength)
+	a := c.repo.Attempt(u, s.unreadLength())
 	a.HashFor(d)
 	if !s.ranged && c.r.ContentLength != 0 && a.Holds(d) {
 		// An earlier, identical PUT saved these bytes but did not commit them.

@@ -75,10 +75,10 @@ func (c uploader) patchUpload() error {
 	if err := checkOpen(u); err != nil {
 		return err
 	}
-	a := c.repo.Attempt(u, c.r.ContentLength)
-	if err := s.checkOffset(u); err != nil {
+	if err := s.seekToOffset(u); err != nil {
 		return err
 	}
+	a := c.repo.Attempt(u, s.unreadLength())
 	if err := a.Admit(c.r.Context(), ""); err != nil {
 		return err
 	}
@@ -100,21 +100,44 @@ func (c uploader) patchUpload() error {
 	return c.writeEmpty(http.StatusAccepted)
 }
 
-// checkOffset returns a 416 error if the chunk does not start at the upload's offset.
-func (s *uploadSession) checkOffset(u *push.Upload) error {
+// seekToOffset skips the start of a repeated chunk, which an interrupted request has saved. Saved bytes are never replaced: if
+// they differ from the skipped bytes, the commit's digest does not match. A chunk that is out of order gets a 416 error.
+func (s *uploadSession) seekToOffset(u *push.Upload) error {
 	if !s.ranged || s.chunk.offset == u.GetOffset() {
 		return nil
 	}
-	s.setUploadHeaders(u.ID, u.GetOffset())
-	return outOfOrder("Content-Range: got a chunk that begins at %d, expected %d", s.chunk.offset, u.GetOffset())
+	saved := u.GetOffset() - s.chunk.offset
+	interrupted := saved > 0 && saved < s.chunk.length
+	// The conformance suite requires 416 for the repetition of a complete chunk, but Ollama cannot recover from that.
+	responseLost := saved == s.chunk.length && s.isOllama()
+	if !interrupted && !responseLost {
+		s.setUploadHeaders(u.ID, u.GetOffset())
+		return outOfOrder("Content-Range: got a chunk that begins at %d, expected %d", s.chunk.offset, u.GetOffset())
+	}
+	_, err := io.CopyN(io.Discard, s.body, saved)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, io.EOF):
+		return s.checkChunk()
+	}
+	return s.readError(err)
 }
 
-// limitedBody returns the body, limited to its Content-Range in case there is no Content-Length.
+// unreadLength returns the number of bytes that remain in the body, or -1 if it is unknown.
+func (s *uploadSession) unreadLength() int64 {
+	if s.r.ContentLength < 0 {
+		return -1
+	}
+	return s.r.ContentLength - s.body.bytesRead
+}
+
+// limitedBody returns the rest of the body, limited to its Content-Range in case there is no Content-Length.
 func (s *uploadSession) limitedBody() io.Reader {
 	if !s.ranged {
 		return s.body
 	}
-	return io.LimitReader(s.body, s.chunk.length)
+	return io.LimitReader(s.body, s.chunk.length-s.body.bytesRead)
 }
 
 // checkChunk returns an error if the body was shorter or longer than its range.
@@ -152,11 +175,19 @@ func (s *uploadSession) abort(a *push.Attempt, err error, keep bool) error {
 			s.Log.InfoContext(ctx, "upload not saved after its client disconnected", "upload", s.ref, "error", serr)
 		}
 	}
-	switch {
-	case !readFailed:
+	if !readFailed {
 		return err
-	case errors.Is(readErr.Err, errStalled):
+	}
+	return s.readError(readErr.Err)
+}
+
+// readError returns the response for an error from reading the body.
+func (s *uploadSession) readError(err error) error {
+	switch {
+	case errors.Is(err, errTakenOver):
+		return takenOver()
+	case errors.Is(err, errStalled):
 		return stalled(fmt.Errorf("upload %s: %w", s.ref, errStalled))
 	}
-	return s.bodyError(readErr.Err)
+	return s.bodyError(err)
 }

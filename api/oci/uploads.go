@@ -65,6 +65,9 @@ func (c uploader) startUpload(algorithm byte) (id string, err error) {
 // distribution's URLs, which have one.
 func (c uploader) setUploadHeaders(id string, offset int64) {
 	c.setLocation("/v2/"+c.name+"/blobs/uploads/"+id, url.Values{"_state": {"path"}})
+	if c.LocationBase == "" && c.isOllama() {
+		c.w.Header().Set("Location", requestOrigin(c.r)+c.w.Header().Get("Location"))
+	}
 	c.w.Header().Set("Docker-Upload-UUID", id)
 	c.w.Header().Set("Range", "0-"+strconv.FormatInt(max(offset-1, 0), 10))
 }
