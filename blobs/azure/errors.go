@@ -124,7 +124,7 @@ func connectionHint(err error) string {
 
 const (
 	hintRole      = "access is denied: assign the role " + contributorRole + " to the identity; a new assignment can take 10 minutes to apply"
-	hintImmutable = "the container has an immutability policy or a legal hold: remove it, or use another container"
+	hintImmutable = "the blob, container or account has an immutability policy or a legal hold: remove it, or use another container"
 	hintToken     = "the identity's token was rejected: check that the identity and the storage account are in the same tenant"
 )
 

@@ -23,7 +23,9 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]s3.Findin
 		err = s.addAccountSettings(ctx, &settings)
 	}
 	if err == nil { // an account with a hierarchical namespace has no versions
-		sample, err = s.listPage(ctx, pageRequest{limit: pageSize, include: container.ListBlobsInclude{Deleted: true, Versions: !settings.hierarchical}})
+		sample, err = s.listPage(ctx, pageRequest{limit: pageSize, include: container.ListBlobsInclude{
+			Deleted: true, Versions: !settings.hierarchical, ImmutabilityPolicy: settings.versioned, LegalHold: settings.versioned,
+		}})
 	}
 	if isNoResponse(err) {
 		return nil, fmt.Errorf("inspect container %s: %w", s.config.Container, err)
@@ -38,8 +40,12 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]s3.Findin
 	addIf(err != nil, "unread", false, fmt.Sprintf("the container's settings could not be read: %v", err))
 	addIf(uploads >= BlockLifetime, "uploads", true, fmt.Sprintf("Azure discards an upload 7 days after its last block, but an upload may be idle "+
 		"for %v and then resume: such pushes fail. Set gc.uploads to less than 168h", uploads))
-	addIf(settings.immutable, "objectlock", true, "the container has an immutability policy or a legal hold, so layers cannot be deleted and "+
-		"the ownership marker cannot be updated. Remove it, or use another container")
+	// A policy that the container inherits from the account, or that is set on single blobs, shows only on the blobs.
+	locked := settings.immutable || sampled(isImmutable)
+	addIf(locked && !settings.versioned, "objectlock", true, "the container has an immutability policy or a legal hold, so layers "+
+		"cannot be deleted and the ownership marker cannot be updated. Remove it, or use another container")
+	addIf(locked && settings.versioned, "objectlock", true, "a version-level immutability policy or a legal hold applies, so layers "+
+		"cannot be deleted. Remove it from the account, the container and the blobs, or use another container")
 	addIf(settings.public, "public", false, "the container allows anonymous access, so layers and backups can be read without logging in. "+
 		"Set its access level to private")
 	addIf(settings.hierarchical, "hierarchical", false, "the storage account has a hierarchical namespace (Data Lake Storage), so deleted layers "+
@@ -48,7 +54,8 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]s3.Findin
 		"Rehydrate them, and remove the lifecycle rule that archives them")
 	addIf(sampled(expires), "expiration", true, "some blobs have an expiry time: layers that are in use will be LOST. Remove the expiry")
 	primary := !s.replica.Load()
-	addIf(primary && (settings.versioned || sampled(isVersion)), "versioning", false, "the storage account keeps blob versions, so deleting layers "+
+	versioned := settings.versioned || sampled(isVersion)
+	addIf(primary && versioned && !locked, "versioning", false, "the storage account keeps blob versions, so deleting layers "+
 		"frees no space unless a lifecycle rule deletes previous versions. Add such a rule, or disable versioning")
 	addIf(primary && (settings.softDelete || sampled(isDeleted)), "softdelete", false, "the storage account has soft delete for blobs, so deleted "+
 		"layers and temporary blobs are billed until its retention ends. Keep the retention short, or disable soft delete")
@@ -58,6 +65,11 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]s3.Findin
 func isArchived(b *container.BlobItem) bool {
 	isCurrent := !isDeleted(b) && (!isVersion(b) || value(b.IsCurrentVersion))
 	return isCurrent && value(value(b.Properties).AccessTier) == container.AccessTierArchive
+}
+
+func isImmutable(b *container.BlobItem) bool {
+	properties := value(b.Properties)
+	return value(properties.LegalHold) || value(properties.ImmutabilityPolicyExpiresOn).After(time.Now())
 }
 
 func expires(b *container.BlobItem) bool   { return value(b.Properties).ExpiresOn != nil }
@@ -78,8 +90,6 @@ func (s *Store) containerSettings(ctx context.Context) (settings containerSettin
 			immutable: value(out.HasImmutabilityPolicy) || value(out.HasLegalHold),
 			versioned: value(out.IsImmutableStorageWithVersioningEnabled), public: out.BlobPublicAccess != nil,
 		}
-		// A policy for versions allows replacing and deleting blobs, and keeps their previous versions.
-		settings.immutable = settings.immutable && !settings.versioned
 		return err
 	})
 	return settings, err

@@ -40,6 +40,23 @@ func denying(text string) func(http.ResponseWriter, *http.Request) bool {
 	}
 }
 
+// withVersionLevelPolicy responds like a container with version-level immutability and a default policy. See
+// https://learn.microsoft.com/rest/api/storageservices/get-container-properties.
+func withVersionLevelPolicy(w http.ResponseWriter, r *http.Request) bool {
+	return withHeader("restype=container", "x-ms-immutable-storage-with-versioning-enabled", "true")(w, r) &&
+		withHeader("restype=container", "x-ms-has-immutability-policy", "true")(w, r)
+}
+
+// withImmutableBlob responds like a container with version-level immutability but no policy of its own. A blob's property is
+// listed only on request. See https://learn.microsoft.com/rest/api/storageservices/list-blobs.
+func withImmutableBlob(include, property string) func(http.ResponseWriter, *http.Request) bool {
+	list := withBody(include, "<EnumerationResults><Blobs><Blob><Name>a</Name><Properties>"+property+
+		"</Properties></Blob></Blobs></EnumerationResults>")
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		return withHeader("restype=container", "x-ms-immutable-storage-with-versioning-enabled", "true")(w, r) || list(w, r)
+	}
+}
+
 func testTry(t *testing.T, c Config) {
 	m := newCloud(t, c)
 	for _, test := range []struct {
@@ -50,6 +67,7 @@ func testTry(t *testing.T, c Config) {
 		{intercept: denying("PUT"), failed: "Put Blob, Put Block"},
 		{intercept: denying("DELETE"), failed: "Delete Blob", untried: "could not be deleted"},
 		{intercept: withHeader("restype=container", "x-ms-has-legal-hold", "true"), untried: "immutability"},
+		{intercept: withVersionLevelPolicy, untried: "immutability"},
 		{intercept: denying("userdelegationkey"), untried: "Storage Blob Delegator"},
 	} {
 		s := open(t, m.as(servicePrincipal))
@@ -106,6 +124,12 @@ func testInspect(t *testing.T, c Config) {
 		{denying("comp=list"), "unread", "unread"},
 		{withHeader("restype=container", "x-ms-has-immutability-policy", "true"), "objectlock", "objectlock"},
 		{withHeader("restype=container", "x-ms-immutable-storage-with-versioning-enabled", "true"), "versioning", ""},
+		{withVersionLevelPolicy, "objectlock", "objectlock"},
+		{withImmutableBlob("legalhold", "<LegalHold>true</LegalHold>"), "objectlock", "objectlock"},
+		{withImmutableBlob("immutabilitypolicy", "<ImmutabilityPolicyUntilDate>Fri, 01 Jan 2100 00:00:00 GMT</ImmutabilityPolicyUntilDate>"),
+			"objectlock", "objectlock"},
+		{withImmutableBlob("immutabilitypolicy", "<ImmutabilityPolicyUntilDate>Sat, 01 Jan 2000 00:00:00 GMT</ImmutabilityPolicyUntilDate>"),
+			"versioning", ""},
 		{withHeader("restype=container", "x-ms-blob-public-access", "blob"), "public", "public"},
 		{withHeader("comp=properties&restype=account", "x-ms-is-hns-enabled", "true"), "hierarchical", "hierarchical"},
 		{withBody("restype=service", "<StorageServiceProperties><DeleteRetentionPolicy><Enabled>true</Enabled></DeleteRetentionPolicy></StorageServiceProperties>"),

@@ -87,7 +87,8 @@ func (t *trial) write(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s3.TidyTime)
 	defer cancel()
-	if t.s.Delete(ctx, trialPlain, trialBlocks) != nil {
+	if err := t.s.Delete(ctx, trialPlain, trialBlocks); err != nil {
 		t.Left = t.s.prefix
+		t.try("Delete Blob", func() error { return err }) // an immutability policy of the account rejects it only for existing blobs
 	}
 }
