@@ -124,7 +124,7 @@ func sentinelFor(code string, status int) error {
 	case "EntityTooLarge", "QuotaExceeded", "XMinioStorageFull", "InsufficientStorage":
 		return blobs.ErrNoRoom
 	case "SlowDown", "RequestTimeout", "RequestTimeTooSkewed", "ServiceUnavailable", "InternalError", "Throttling",
-		"ThrottlingException", "ConditionalRequestConflict", "OperationAborted":
+		"ThrottlingException", "ConditionalRequestConflict", "OperationAborted", "IncompleteBody":
 		return blobs.ErrUnavailable
 	case "NotImplemented":
 		return blobs.ErrUnsupported

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -94,7 +95,7 @@ func addContentMD5(ctx context.Context, in middleware.BuildInput, next middlewar
 	return next.HandleBuild(ctx, in)
 }
 
-// withChecksumFallback runs call with checksum headers, and again without them if the server may have rejected them.
+// withChecksumFallback runs call with checksum headers, and again without them if the server rejects them twice.
 // Services report this differently: Backblaze B2 as unsupported, and Google Cloud Storage as a signature mismatch. The
 // retry is safe because a rejected request has no effect. If it succeeds, later calls omit the headers.
 func (b *bucket) withChecksumFallback(call func(withChecksum bool) error) error {
@@ -102,13 +103,26 @@ func (b *bucket) withChecksumFallback(call func(withChecksum bool) error) error 
 		return call(false)
 	}
 	err := call(true)
+	if mayRejectChecksums(err) {
+		err = call(true) // a transient error must not disable checksums
+	}
 	if !mayRejectChecksums(err) {
 		return err
 	}
-	if err = call(false); err == nil {
-		b.noChecksums.Store(true)
+	if err := call(false); err != nil {
+		return err
 	}
-	return err
+	b.disableChecksums(err)
+	return nil
+}
+
+// disableChecksums makes later calls send Content-MD5 instead of checksum headers, and logs that once.
+func (b *bucket) disableChecksums(rejection error) {
+	if b.noChecksums.CompareAndSwap(false, true) {
+		code, status := codeOf(rejection)
+		log.Printf("bucket %s rejects CRC-32C checksums (%d %q), so uploads use Content-MD5; set checksums: required to skip this detection",
+			b.config.Bucket, status, code)
+	}
 }
 
 // mayRejectChecksums reports whether err may have been caused by checksum headers, because it indicates no other cause.

@@ -11,11 +11,14 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
 )
 
-// Finish implements blobs.Store. It copies at most the tail. The exception is an interrupted upload on Ceph RGW; see
-// finishRejected.
+// Finish implements blobs.Store. It copies at most the tail. The exception is an interrupted upload on Amazon S3 or
+// Ceph RGW; see finishWithGaps and finishRejected.
 func (s *Store) Finish(ctx context.Context, attempt blobs.Name, p blobs.Progress) (blobs.Finished, error) {
 	f, err := s.uploader().Finish(ctx, attempt, p, s.join)
-	if errors.Is(err, blobs.ErrCorrupt) && len(p.Parts) > 0 {
+	switch {
+	case errors.Is(err, errPartGaps):
+		f, err = s.finishWithGaps(ctx, attempt, p, err)
+	case errors.Is(err, blobs.ErrCorrupt) && len(p.Parts) > 0:
 		f, err = s.finishRejected(ctx, attempt, p, err)
 	}
 	if err != nil {

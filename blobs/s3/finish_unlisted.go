@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
@@ -43,6 +45,38 @@ func (s *Store) finishRejected(ctx context.Context, attempt blobs.Name, p blobs.
 	return extracted, s.verifyLength(ctx, extracted.Key, p.Size)
 }
 
+// finishWithGaps finishes an upload on a server that requires consecutive part numbers. It fills the gaps with padding, and
+// extracts the layer from the result. It returns rejection if the server lacks a part of p.
+func (s *Store) finishWithGaps(ctx context.Context, attempt blobs.Name, p blobs.Progress, rejection error) (blobs.Finished, error) {
+	stored, err := s.listParts(ctx, p.MultipartKey, p.MultipartID)
+	if errors.Is(err, blobs.ErrUnavailable) {
+		return blobs.Finished{}, err
+	}
+	listed, _ := matchParts(stored, p)
+	if err != nil || len(listed) != len(p.Parts) {
+		return blobs.Finished{}, rejection
+	}
+	// The tail is included, so that the padded object is always longer than the layer and joinParts cannot mistake it for the layer.
+	last := p.Parts[len(p.Parts)-1].Number
+	if len(p.Pieces) > 0 {
+		last = p.Next
+	}
+	all := make([]blobs.Part, last)
+	for i := range all {
+		all[i].Number = int32(i + 1)
+	}
+	for _, part := range slices.Concat(stored, p.Parts) {
+		if part.Number >= 1 && part.Number <= last {
+			all[part.Number-1] = part
+		}
+	}
+	extracted := blobs.Finished{Key: attempt.Key(extractedObject), Size: p.Size}
+	if err := s.extractParts(ctx, p, all, listed, extracted.Key); err != nil {
+		return blobs.Finished{}, fmt.Errorf("complete %s with padding between its parts: %w", p.MultipartKey, err)
+	}
+	return extracted, s.verifyLength(ctx, extracted.Key, p.Size)
+}
+
 // matchParts returns the numbers of the parts of p that are unchanged in all, and the number of other parts except the tail.
 func matchParts(all []blobs.Part, p blobs.Progress) (listed map[int32]bool, unlisted int) {
 	recorded := make(map[int32]blobs.Part, len(p.Parts))
@@ -63,26 +97,40 @@ func matchParts(all []blobs.Part, p blobs.Progress) (listed map[int32]bool, unli
 // extractParts completes the upload with all its parts, and lets the server copy the listed ones and the tail to key. The
 // completed object is left to garbage collection, because a concurrent Finish that lists all parts may commit it.
 func (s *Store) extractParts(ctx context.Context, p blobs.Progress, all []blobs.Part, listed map[int32]bool, key string) error {
+	if err := s.padParts(ctx, p, all, listed); err != nil {
+		return err
+	}
 	var ranges []byteRange
 	var offset int64
-	for i, part := range all {
+	for _, part := range all {
 		switch last := len(ranges) - 1; {
 		case listed[part.Number] && last >= 0 && ranges[last].offset+ranges[last].size == offset && ranges[last].size < copyPartSize:
 			ranges[last].size += part.Size
 		case listed[part.Number]:
 			ranges = append(ranges, byteRange{offset, part.Size})
-		case part.Size < objstore.MinPart && i < len(all)-1: // Only the last part may be short.
-			var err error
-			if all[i], err = s.uploadPart(ctx, p.MultipartKey, p.MultipartID, part.Number, objstore.BytesContent(padding[:])); err != nil {
-				return err
-			}
 		}
-		offset += all[i].Size
+		offset += part.Size
 	}
 	if err := s.completeMultipart(ctx, p.MultipartKey, p.MultipartID, all); err != nil {
 		return err
 	}
 	return s.copyRanges(ctx, s.copySource(s.prefix+p.MultipartKey), ranges, p.Pieces, key)
+}
+
+// padParts replaces the unlisted parts in all that are missing or short. Only the last part may be short.
+func (s *Store) padParts(ctx context.Context, p blobs.Progress, all []blobs.Part, listed map[int32]bool) error {
+	const parallel = 8
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallel)
+	for i, part := range all[:len(all)-1] {
+		if !listed[part.Number] && part.Size < objstore.MinPart {
+			group.Go(func() (err error) {
+				all[i], err = s.uploadPart(ctx, p.MultipartKey, p.MultipartID, part.Number, objstore.BytesContent(padding[:]))
+				return err
+			})
+		}
+	}
+	return group.Wait()
 }
 
 // padding is never written, so it occupies no memory.

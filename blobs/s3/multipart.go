@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -85,11 +86,30 @@ func (b *bucket) completeMultipart(ctx context.Context, key, id string, parts []
 	withChecksums := !b.noChecksums.Load()
 	err := b.sendCompletion(ctx, key, id, parts, withChecksums)
 	if withChecksums && hasCode(err, "MalformedXML") { // Swift ignores the checksums of parts, but rejects them in this list.
-		if err = b.sendCompletion(ctx, key, id, parts, false); err == nil {
-			b.noChecksums.Store(true)
+		if err := b.sendCompletion(ctx, key, id, parts, false); err != nil {
+			return err
 		}
+		b.disableChecksums(err)
+		return nil
 	}
-	return err
+	if !rejectsGaps(err, parts) {
+		return err
+	}
+	// The server has verified each part's checksum already. If it accepts a list without them, no copy is needed.
+	if withChecksums && b.sendCompletion(ctx, key, id, parts, false) == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", errPartGaps, err)
+}
+
+// errPartGaps means that the server rejects the gaps that an interrupted writer leaves in the part numbers (BLOB-6).
+var errPartGaps = errors.New("the part numbers are not consecutive")
+
+// rejectsGaps reports whether a completion may have failed because parts has gaps, which Amazon S3 forbids with checksums. Its
+// API reference (CompletedPart) specifies InvalidPartOrder for that, and its user guide an internal error.
+func rejectsGaps(err error, parts []blobs.Part) bool {
+	hasGaps := len(parts) > 0 && int(parts[len(parts)-1].Number) > len(parts)
+	return hasGaps && (hasCode(err, "InvalidPartOrder") || hasCode(err, "InternalError"))
 }
 
 func (b *bucket) sendCompletion(ctx context.Context, key, id string, parts []blobs.Part, withChecksums bool) error {
