@@ -13,6 +13,8 @@ import (
 	"time"
 
 	goldap "github.com/go-ldap/ldap/v3"
+
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 // maxResponse limits the bytes that a server may send for one operation. 2,000 groups take a tenth of it.
@@ -42,7 +44,7 @@ func (s *socket) Read(p []byte) (int, error) {
 // dial connects to the server and sets up TLS. ctx must have a deadline.
 func (s *server) dial(ctx context.Context) (*conn, error) {
 	tlsConfig := &tls.Config{ServerName: s.url.Hostname(), RootCAs: s.cfg.roots.Value(), MinVersion: tls.VersionTLS12}
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", s.url.Host)
+	raw, err := outbound.Dial(ctx, "tcp", s.url.Host)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/keyset"
 	"github.com/pontoon-registry/pontoon/api/reread"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 // source describes where and how keys are fetched.
@@ -86,9 +87,9 @@ func (s source) transport() (*transport, error) {
 		return nil, fmt.Errorf("issuer: %w", err)
 	}
 	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12}
-	t := &transport{configured: configured, next: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: fetchTimeout, MaxResponseHeaderBytes: 64 << 10,
-	}}
+	t := &transport{configured: configured, next: outbound.Transport(nil)}
+	t.next.Proxy, t.next.MaxResponseHeaderBytes = http.ProxyFromEnvironment, 64<<10
+	t.next.TLSClientConfig, t.next.TLSHandshakeTimeout = tlsConfig, fetchTimeout
 	if s.ca != "" {
 		pem, err := reread.Text(s.ca)
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"time"
@@ -13,12 +12,13 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/service"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
 // dial opens all connections. It has a timeout because a host that is down does not respond at all. Tests restrict it to
 // loopback addresses.
-var dial = (&net.Dialer{Timeout: 5 * time.Second, KeepAlive: 30 * time.Second}).DialContext
+var dial = outbound.Dialer(5 * time.Second).DialContext
 
 // transports holds the HTTP clients of a Store.
 type transports struct {
@@ -29,11 +29,10 @@ type transports struct {
 }
 
 func newTransports(c Config) (transports, error) {
-	login := &http.Transport{
-		DialContext: dial, Proxy: http.ProxyFromEnvironment, DisableCompression: true,
-		TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}, TLSHandshakeTimeout: 10 * time.Second,
-		MaxIdleConnsPerHost: min(c.MaxCalls, 128), IdleConnTimeout: 90 * time.Second,
-	}
+	login := outbound.Transport(dial)
+	login.Proxy, login.DisableCompression = http.ProxyFromEnvironment, true
+	login.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+	login.MaxIdleConnsPerHost = min(c.MaxCalls, 128)
 	if c.Proxy != "" {
 		login.Proxy = http.ProxyURL(parseURL(c.Proxy))
 	}

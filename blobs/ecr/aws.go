@@ -22,6 +22,7 @@ import (
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/logging"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 )
 
@@ -39,7 +40,7 @@ func (c Config) fetch(ctx context.Context, timeout time.Duration) (token, error)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// Calls are hours apart, so connections are not kept.
-	client := awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.DisableKeepAlives = true })
+	client := awshttp.NewBuildableClient().WithTransportOptions(outbound.Configure, func(t *http.Transport) { t.DisableKeepAlives = true })
 	shared, err := config.LoadDefaultConfig(ctx, config.WithRegion(c.Region), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}))
 	if err != nil {
 		return token{}, explain("read the AWS configuration", remote.ErrDenied, err, aws.Credentials{})

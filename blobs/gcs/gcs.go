@@ -34,6 +34,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 )
 
@@ -58,7 +59,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, err
 	}
 	c.MaxAttempts, c.CallTimeout = cmp.Or(c.MaxAttempts, 4), cmp.Or(c.CallTimeout, 15*time.Second)
-	s := &Store{config: c, transport: &transport{direct: &http.Transport{DisableKeepAlives: true}}}
+	direct := outbound.Transport(nil)
+	direct.DisableKeepAlives = true
+	s := &Store{config: c, transport: &transport{direct: direct}}
 	s.replica.Store(c.Replica)
 	if err := s.Renew(ctx, c); err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", c.Bucket, err)

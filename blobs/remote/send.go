@@ -8,10 +8,14 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"path"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 const (
@@ -172,9 +176,29 @@ func sameOrigin(a, b *url.URL) bool {
 	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && cmp.Or(a.Port(), port) == cmp.Or(b.Port(), port)
 }
 
-// roundTrip sends one HTTP request. It is the only user of the transport (REMOTE-1).
+// roundTrip sends an HTTP request. A reused connection may be dead, so a read that gets no response on one within
+// outbound.ResponseTimeout is repeated once, with the full timeout. Other dead connections have left the pool by then.
 func (c *Client) roundTrip(ctx context.Context, r *request, to *url.URL, creds credentials) (*response, error) {
 	watched, w := newWatchdog(ctx, c.cfg.Patience)
+	var shortened atomic.Bool
+	if r.isRead() && w.timeout > outbound.ResponseTimeout {
+		watched = httptrace.WithClientTrace(watched, &httptrace.ClientTrace{GotConn: func(conn httptrace.GotConnInfo) {
+			if conn.Reused {
+				shortened.Store(true)
+				w.timer.Reset(outbound.ResponseTimeout)
+			}
+		}})
+	}
+	resp, err := c.roundTripOnce(watched, w, r, to, creds)
+	if err == nil || !shortened.Load() || !errors.Is(w.cause(), errIdleTimeout) {
+		return resp, err
+	}
+	watched, retry := newWatchdog(ctx, c.cfg.Patience)
+	return c.roundTripOnce(watched, retry, r, to, creds)
+}
+
+// roundTripOnce sends one HTTP request with the context of w. It is the only user of the transport (REMOTE-1).
+func (c *Client) roundTripOnce(watched context.Context, w *watchdog, r *request, to *url.URL, creds credentials) (*response, error) {
 	req, err := http.NewRequestWithContext(watched, r.method, to.String(), bytes.NewReader(r.body))
 	if err != nil {
 		w.close()

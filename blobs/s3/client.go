@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -20,6 +19,7 @@ import (
 	smithy "github.com/aws/smithy-go/middleware"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
@@ -57,6 +57,7 @@ func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) 
 		o.Retryer = countingRetryer{Standard: retry.NewStandard(func(so *retry.StandardOptions) {
 			so.MaxAttempts = c.MaxAttempts
 			so.MaxBackoff = 3 * time.Second
+			so.Retryables = append(so.Retryables, retry.RetryableErrorCode{Codes: map[string]struct{}{"IncompleteBody": {}}})
 			so.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(skipPermanentErrors), retry.IsErrorRetryableFunc(retryForbiddenHead)}, so.Retryables...)
 		}), onRetry: c.Repeated}
 		o.DisableLogOutputChecksumValidationSkipped = true
@@ -116,11 +117,12 @@ func retryForbiddenHead(err error) aws.Ternary {
 func noRetries(o *s3.Options) { o.Retryer = aws.NopRetryer{} }
 
 func newTransport(c Config) (*http.Transport, error) {
-	transport := awshttp.NewBuildableClient().WithDialerOptions(func(d *net.Dialer) { d.Timeout = dialTimeout }).GetTransport()
+	transport := outbound.Transport(outbound.Dialer(dialTimeout).DialContext)
+	transport.ForceAttemptHTTP2 = true
+	transport.ExpectContinueTimeout = time.Second // see awaitContinueOnRetry
 	// MaxCalls limits calls. A stream read by a slow client holds a connection but no call slot, so a limit on
 	// connections would let slow clients block everyone else.
 	transport.MaxConnsPerHost = 0
-	transport.MaxIdleConns = 0 // limited per host below
 	transport.MaxIdleConnsPerHost = min(c.MaxCalls, 128)
 	transport.TLSClientConfig = &tls.Config{
 		MinVersion:         tls.VersionTLS12,

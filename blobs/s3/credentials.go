@@ -11,10 +11,14 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/logging"
+
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 // Keys holds S3 credentials that can be replaced while the store is in use. A request in progress keeps the credentials
@@ -91,7 +95,11 @@ var errNoCredentials = errors.New("no credentials are available")
 
 // loadAWSConfig loads the SDK's shared configuration: the region and credentials.
 func loadAWSConfig(ctx context.Context, c Config) (aws.Config, error) {
+	// The SDK renews credentials without the caller's deadline, and all calls wait for that one request.
+	client := awshttp.NewBuildableClient().WithTransportOptions(outbound.Configure).WithTimeout(outbound.ResponseTimeout)
 	options := []func(*config.LoadOptions) error{
+		config.WithHTTPClient(client),
+		config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) { o.HTTPClient = client }), // ignores WithHTTPClient
 		config.WithRegion(c.Region),
 		config.WithLogger(logging.StandardLogger{Logger: log.Default()}), // the SDK's own logger would block on a stalled standard error
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	protocol "golang.org/x/crypto/acme"
+
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 const (
@@ -32,10 +34,10 @@ func (c Config) client(accountKey []byte) (*protocol.Client, error) {
 }
 
 func (c Config) httpClient() *http.Client {
-	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxResponseBytes,
-		TLSClientConfig: &tls.Config{RootCAs: c.Roots(), MinVersion: tls.VersionTLS12},
-	}
+	transport := outbound.Transport(nil)
+	transport.Proxy, transport.DisableKeepAlives = http.ProxyFromEnvironment, true
+	transport.MaxResponseHeaderBytes = maxResponseBytes
+	transport.TLSClientConfig = &tls.Config{RootCAs: c.Roots(), MinVersion: tls.VersionTLS12}
 	return &http.Client{Transport: limitedTransport{transport}, Timeout: requestTimeout}
 }
 

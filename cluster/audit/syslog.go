@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
@@ -85,7 +86,7 @@ func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 }
 
 func (s *Syslog) dial(ctx context.Context) (net.Conn, error) {
-	d := &net.Dialer{Timeout: syslogTimeout}
+	d := outbound.Dialer(syslogTimeout)
 	if s.scheme == "tls" {
 		return (&tls.Dialer{NetDialer: d, Config: s.tls}).DialContext(ctx, "tcp", s.address)
 	}

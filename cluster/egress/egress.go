@@ -22,6 +22,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 // ErrForbidden means that all addresses of a host are blocked. It names none of them, because that would reveal what the
@@ -70,7 +72,7 @@ func New(c Config) *Dialer {
 		c.Resolve = net.DefaultResolver.LookupNetIP
 	}
 	if c.Dial == nil {
-		c.Dial = (&net.Dialer{Timeout: 30 * time.Second}).DialContext
+		c.Dial = outbound.Dial
 	}
 	if c.Interfaces == nil {
 		c.Interfaces = net.InterfaceAddrs
@@ -93,10 +95,9 @@ func New(c Config) *Dialer {
 // Transport returns an HTTP transport that connects only through d. It uses no proxy, because a proxy would resolve names
 // without the check.
 func (d *Dialer) Transport() *http.Transport {
-	return &http.Transport{
-		DialContext: d.DialContext, MaxIdleConns: 100, IdleConnTimeout: time.Minute,
-		TLSHandshakeTimeout: 10 * time.Second, MaxResponseHeaderBytes: 64 << 10,
-	}
+	t := outbound.Transport(d.DialContext)
+	t.MaxIdleConns, t.MaxResponseHeaderBytes = 100, 64<<10
+	return t
 }
 
 // DialContext connects to the first allowed address of host:port that accepts the connection.

@@ -147,6 +147,7 @@ func (c client) post(ctx context.Context, path string, request, response any) er
 	if c.User != "" {
 		req.SetBasicAuth(c.User, token)
 	}
+	req.Close = true // a dead connection would delay the next request for the whole taskTimeout
 	res, err := c.Transport.RoundTrip(req)
 	if err != nil {
 		return err

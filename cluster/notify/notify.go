@@ -34,13 +34,13 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"net"
 	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
@@ -124,7 +124,7 @@ type Notifier struct {
 // this moment on.
 func New(c Config) *Notifier {
 	direct := c.Dialer.Transport()
-	direct.DialContext, direct.Proxy = (&net.Dialer{Timeout: 30 * time.Second}).DialContext, http.ProxyFromEnvironment
+	direct.DialContext, direct.Proxy = outbound.Dial, http.ProxyFromEnvironment
 	n := &Notifier{
 		cfg: c, started: time.Now(), requests: make(chan struct{}, maxRequests),
 		filtered: &http.Client{Transport: c.Dialer.Transport(), CheckRedirect: checkRedirect},

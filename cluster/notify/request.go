@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
@@ -112,6 +113,7 @@ func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status
 	if err != nil {
 		return 0, 0, err
 	}
+	req.Close = h.Timeout > outbound.ResponseTimeout // a dead connection would delay the next delivery for the whole timeout
 	req.Header = header
 	for name, values := range endpoint.Headers {
 		req.Header[http.CanonicalHeaderKey(name)] = values

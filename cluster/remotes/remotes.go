@@ -41,6 +41,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pontoon-registry/pontoon/blobs/ecr"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
@@ -99,7 +100,7 @@ type cachedClient struct {
 // New returns a Remotes. It starts no goroutines.
 func New(c Config) *Remotes {
 	if c.Direct == nil {
-		c.Direct = (&net.Dialer{Timeout: 30 * time.Second}).DialContext
+		c.Direct = outbound.Dial
 	}
 	if c.Leader == nil {
 		c.Leader = func() grpc.ClientConnInterface { return nil }

@@ -205,6 +205,7 @@ func (a *adapter) call(ctx context.Context, path, accept string, request []byte,
 }
 
 func roundTrip(transport *http.Transport, req *http.Request, limit int) (response, error) {
+	req.Close = true // a dead connection would delay the next request for the whole requestTimeout
 	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return response{}, err

@@ -26,6 +26,8 @@ import (
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
+
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 // Config identifies a registry and the certificates to trust.
@@ -86,7 +88,8 @@ func Reach(ctx context.Context, c Config) (*Client, error) {
 			base.Scheme = "http"
 		}
 	}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport := outbound.Transport(nil)
+	transport.Proxy = http.ProxyFromEnvironment
 	transport.TLSClientConfig, transport.DisableKeepAlives = tlsConfig, true
 	transport.Protocols = new(http.Protocols)
 	transport.Protocols.SetHTTP1(true) // with HTTP/2, a node resets a stream that is silent for http.idlebody
@@ -121,7 +124,8 @@ func Loopback(u *url.URL) bool {
 func isPlainHTTP(ctx context.Context, host string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	c, err := new(tls.Dialer).DialContext(ctx, "tcp", host)
+	dialer := tls.Dialer{NetDialer: outbound.Dialer(probeTimeout)}
+	c, err := dialer.DialContext(ctx, "tcp", host)
 	if err == nil {
 		_ = c.Close() // only a probe
 	}

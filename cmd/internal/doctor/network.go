@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cluster/gossip"
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
@@ -23,7 +24,7 @@ const dialTimeout = 2500 * time.Millisecond
 // probeTCP opens a new connection to addr and returns why that failed, or "". Existing connections prove nothing, because
 // they survive a new firewall rule until the next restart.
 func probeTCP(ctx context.Context, addr string) string {
-	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
+	conn, err := outbound.Dialer(dialTimeout).DialContext(ctx, "tcp", addr)
 	var netErr net.Error
 	switch {
 	case err == nil:

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
@@ -119,7 +120,12 @@ func parseSecureURL(text string, local bool) (*url.URL, error) {
 }
 
 func issuerClient() *http.Client {
-	return &http.Client{Timeout: requestTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	transport := outbound.Transport(nil)
+	transport.Proxy, transport.ForceAttemptHTTP2, transport.DisableKeepAlives = http.ProxyFromEnvironment, true, true
+	return &http.Client{
+		Transport: transport, Timeout: requestTimeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
 func getJSON(ctx context.Context, address string, header http.Header, response any) error {

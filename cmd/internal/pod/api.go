@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
@@ -50,9 +51,11 @@ func openAPI(account string, getenv func(string) string) (*apiServer, error) {
 	if err := pemfile.AddTo(roots, []byte(files["ca.crt"])); err != nil {
 		return nil, fmt.Errorf("read the service account: ca.crt %w", err)
 	}
+	transport := outbound.Transport(nil)
+	transport.TLSClientConfig, transport.DisableKeepAlives = &tls.Config{RootCAs: roots}, true
 	return &apiServer{
 		base: "https://" + net.JoinHostPort(host, port), namespace: files["namespace"], token: files["token"],
-		transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
+		transport: transport,
 	}, nil
 }
 
@@ -70,6 +73,9 @@ func (a *apiServer) send(ctx context.Context, method, path string, body []byte, 
 	req.Header.Set("Authorization", "Bearer "+a.token)
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("Content-Type", "application/json")
+	if method == http.MethodPatch {
+		req.Header.Set("Content-Type", "application/merge-patch+json")
+	}
 	res, err := a.transport.RoundTrip(req)
 	if err == nil {
 		defer res.Body.Close()

@@ -10,11 +10,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 const (
 	protocolHTTP = "http/protobuf"
 	protocolGRPC = "grpc"
+	// defaultTimeout is the default of OTEL_EXPORTER_OTLP_TIMEOUT.
+	defaultTimeout = 10 * time.Second
 )
 
 // target is where spans are sent.
@@ -23,6 +26,8 @@ type target struct {
 	url      *url.URL
 	// tls is nil if the URL's scheme is http.
 	tls *tls.Config
+	// timeout limits one HTTP request.
+	timeout time.Duration
 }
 
 // exporterVariable returns the name and value of OTEL_EXPORTER_OTLP_TRACES_<suffix> if it is set, and otherwise of
@@ -75,5 +80,15 @@ func targetFromEnv(getenv func(string) string) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &target{protocol, u, tlsConfig}, nil
+	return &target{protocol, u, tlsConfig, timeoutFromEnv(getenv)}, nil
+}
+
+// timeoutFromEnv returns the export timeout, which the SDK applies only to its own HTTP client. The SDK reports an invalid value.
+func timeoutFromEnv(getenv func(string) string) time.Duration {
+	_, value := exporterVariable(getenv, "TIMEOUT")
+	milliseconds, err := strconv.Atoi(value)
+	if err != nil {
+		return defaultTimeout
+	}
+	return time.Duration(milliseconds) * time.Millisecond
 }

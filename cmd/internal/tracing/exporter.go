@@ -3,14 +3,18 @@ package tracing
 import (
 	"context"
 	"log/slog"
+	"net/http"
 	"strings"
 	"sync/atomic"
 
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/keepalive"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
@@ -32,13 +36,19 @@ type exporter struct {
 func openExporter(ctx context.Context, to *target, log *slog.Logger) (_ *exporter, err error) {
 	e := &exporter{log: log}
 	if to.protocol == protocolGRPC {
-		options := []otlptracegrpc.Option{otlptracegrpc.WithEndpointURL(to.url.String())}
+		// Pings are sent only during an export, because a collector disconnects idle clients that send them.
+		pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: outbound.PingInterval, Timeout: outbound.PingInterval / 2})
+		options := []otlptracegrpc.Option{otlptracegrpc.WithEndpointURL(to.url.String()), otlptracegrpc.WithDialOption(pings)}
 		if to.tls != nil {
 			options = append(options, otlptracegrpc.WithTLSCredentials(credentials.NewTLS(to.tls)))
 		}
 		e.SpanExporter, err = otlptracegrpc.New(ctx, options...)
 	} else {
-		e.SpanExporter, err = otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.url.String()), otlptracehttp.WithTLSClientConfig(to.tls))
+		transport := outbound.Transport(nil)
+		transport.Proxy, transport.ForceAttemptHTTP2, transport.TLSClientConfig = http.ProxyFromEnvironment, true, to.tls
+		client := &http.Client{Transport: transport, Timeout: to.timeout}
+		e.SpanExporter, err = otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.url.String()), otlptracehttp.WithHTTPClient(client),
+			otlptracehttp.WithTLSClientConfig(to.tls)) // overrides TLS variables, which the SDK rejects for an http:// endpoint
 	}
 	if err != nil {
 		return nil, err
