@@ -50,6 +50,7 @@ func (a Access) Secret(subject, id string) (*metav1.Secret, error) {
 	if row == nil {
 		row = lookup[metav1.Secret](a.r, jobKey(a.r.key[:0], subject, id))
 	}
+	row = a.r.withRevocation(SecretItem{subject, id, row})
 	return row, a.r.err
 }
 
@@ -68,7 +69,11 @@ func (a Access) eachSecret(kind byte, subject string, fn func(SecretItem) bool) 
 		subject, rest := cutName(k[1:])
 		id, _ := cutName(rest)
 		it := SecretItem{subject, id, &metav1.Secret{}}
-		return a.r.decode(k, value, it.Secret) && fn(it)
+		if !a.r.decode(k, value, it.Secret) {
+			return false
+		}
+		it.Secret = a.r.withRevocation(it)
+		return fn(it)
 	})
 	return a.r.err
 }
@@ -206,6 +211,9 @@ func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.
 	if t.has(secretKey(nil, subject, id)) {
 		return nil, conflict(metav1.Noun_NOUN_SECRET, "secret %s: was issued before", id)
 	}
+	if t.access().SecretRetired(id) {
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "secret: was revoked or has expired, and cannot be used again: supply a new secret")
+	}
 	others := slices.DeleteFunc(t.secretsOf(subject), SecretItem.Password)
 	if err := t.checkNoNewerSecret(others, c.Newest); err != nil {
 		return nil, err
@@ -216,6 +224,9 @@ func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.
 		} else if until := c.GetOthersExpire(); until > 0 && !other.Ended(until) {
 			other.Expires = until
 			t.put(secretKey(nil, subject, other.ID), other.Secret)
+		}
+		if c.GetOthersExpire() > 0 {
+			t.retire(other)
 		}
 	}
 	if len(others) >= MaxSecrets {
@@ -263,6 +274,7 @@ func (t accounts) revoke(secrets ...SecretItem) (n int64) {
 		default:
 			s.Revoked = t.stamp()
 			t.put(key, s.Secret)
+			t.retire(s)
 		}
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET, Subject: s.Subject, Secret: s.ID})
 		n++
@@ -306,6 +318,9 @@ func (t accounts) purgeSubject(subject string) {
 }
 
 func (t accounts) dropSecret(s SecretItem) {
+	if s.Ended(t.wall) {
+		t.retire(s)
+	}
 	t.del(secretKey(nil, s.Subject, s.ID))
 	if _, _, ok := policy.ProjectRobot(s.Subject); ok {
 		t.del(nameKey(nil, rangeProjectSecret, s.ID))

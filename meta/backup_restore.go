@@ -228,7 +228,9 @@ func (r *restorer) copyNewestRanges() {
 		r.fail(fmt.Errorf("the access rules belong to cluster %q, and the state to %s", id, r.system.GetClusterId()))
 		return
 	}
-	needsSafeguards := newest.hasPrefix(prefixKey(nil, rangeProjectRules)) // a lower version would not enforce them
+	// A lower version would not enforce these rows and settings.
+	needsRevocations := newest.hasPrefix(prefixKey(nil, rangeRetiredSecret)) || anonymousLimit(m.system) != policy.AnonymousUnlimited
+	needsSafeguards := needsRevocations || newest.hasPrefix(prefixKey(nil, rangeProjectRules))
 	for _, prefix := range prefixesRestoredBy(restoreNewest) {
 		r.drop(prefix)
 		if (prefix == rangeAccessSource || prefix == rangeDelegated) && !needsSafeguards && r.system.GetVersion() < versionOfSafeguards {
@@ -242,6 +244,9 @@ func (r *restorer) copyNewestRanges() {
 	}
 	if needsSafeguards {
 		r.version = versionOfSafeguards
+	}
+	if needsRevocations {
+		r.version = versionOfRevocations
 	}
 	r.rewriteTombstones(newest, m.rules)
 }

@@ -100,7 +100,7 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
 	if hasFirst {
 		accounts(t).storePolicy(first)
-		t.rules = policy.Compile(first)
+		t.rules = t.rules.WithPolicy(first)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: "1"})
 	}
 	return nil, nil
@@ -163,7 +163,19 @@ func (t *change) checkInitialized() error {
 	return nil
 }
 
+// anonymousLimit returns the limit that the cluster's settings put on access without a login.
+func anonymousLimit(system *metav1.System) policy.AnonymousLimit {
+	switch {
+	case system.GetVersion() < versionOfRevocations:
+	case system.GetSettings().GetForbidPublic():
+		return policy.AnonymousNoAccess
+	case system.GetSettings().GetForbidAnonymousPush():
+		return policy.AnonymousNoPush
+	}
+	return policy.AnonymousUnlimited
+}
+
 func (t *change) putSystem(row *metav1.System) {
-	t.system = row
+	t.system, t.rules = row, t.rules.WithAnonymousLimit(anonymousLimit(row))
 	t.put(prefixKey(t.key[:0], rangeSystem), row)
 }

@@ -44,6 +44,9 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	if current < versionOfSafeguards && next >= versionOfSafeguards {
 		t.startActivityBackfill()
 	}
+	if current < versionOfRevocations && next >= versionOfRevocations {
+		accounts(t).retireEarlierSecrets()
+	}
 	t.markPullsLost() // earlier versions did not count all pulls
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.system.GetClusterId()})
 	return nil, nil

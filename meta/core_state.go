@@ -85,6 +85,7 @@ func load(backing *backingStore) (*readSnapshot, *metav1.Witness, error) {
 	r.read(prefixKey(nil, rangeChain), &chain)
 	r.read(prefixKey(nil, rangeWitness), w)
 	m.rules, m.verdicts = loadRules(&r), lookup[metav1.VerdictPolicy](&r, prefixKey(nil, rangeVerdictPolicy))
+	m.rules = m.rules.WithAnonymousLimit(anonymousLimit(m.system))
 	m.index, m.term = applied.GetIndex(), applied.GetTerm()
 	copy(m.head[:], chain.GetSha256())
 	if r.has(prefixKey(nil, rangeRestoring)) {

@@ -165,6 +165,9 @@ func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := t.mayChangeMirror(m); err != nil {
+		return nil, err
+	}
 	t.drop(m)
 	return nil, nil
 }
@@ -200,6 +203,9 @@ func (t mirrors) disableCreatedBy(subject string) {
 func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
 	m, err := t.ownMirror(t.rights, c.GetName())
 	if err != nil {
+		return nil, err
+	}
+	if err := t.mayChangeMirror(m); err != nil && c.GetSteering() != metav1.Steering_STEERING_RUN {
 		return nil, err
 	}
 	had := m.GetSetbacks()

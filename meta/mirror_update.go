@@ -30,7 +30,7 @@ func (t mirrors) update(c *metav1.UpdateMirror) (*metav1.Result, error) {
 	case rule.GetPull() != m.GetRule().GetPull():
 		return nil, badMirror("mirror %s: cannot change between push and pull: create another mirror", name)
 	}
-	if err := t.check(name, rule, false); err != nil {
+	if err := cmp.Or(t.mayChangeMirror(m), t.check(name, rule, false)); err != nil {
 		return nil, err
 	}
 	old := m.GetRule()

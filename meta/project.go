@@ -35,6 +35,7 @@ var projectFeature = feature{
 		{rangeProjectSecret, "project secret", restoreNewest},
 		{rangeProjectStart, "project start", restoreNewest},
 		{rangePersonalProject, "personal project", restoreNewest},
+		{rangeRetiredSecret, "retired secret", restoreNewest},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_CREATE_PROJECT:    "project.create",
@@ -94,10 +95,23 @@ func (a Access) ProjectExists(name string) bool {
 
 // ProjectNameTaken reports whether only a registry-wide admin may create a project of this name, because the project exists
 // or has existed, or because a setting refers to it.
+// MayRecreateProject is the exception.
 func (a Access) ProjectNameTaken(name string) bool {
 	r := a.r
-	return name == defaultProject || a.ProjectExists(name) || r.has(nameKey(nil, rangeProjectStart, name)) ||
-		r.hasProjectPolicy(name) || r.hasProjectAutomation(name) || r.hasPrefix(keysUnder(rangeLife, name)) || r.hasPrefix(keysUnder(rangeTombstone, name)) ||
+	return a.projectNameInUse(name) || r.projectStart(name) != nil ||
+		r.hasPrefix(keysUnder(rangeLife, name)) || r.hasPrefix(keysUnder(rangeTombstone, name))
+}
+
+// MayRecreateProject reports whether a user created and deleted the last project of this name, and nothing uses the name now.
+func (a Access) MayRecreateProject(name, subject string) bool {
+	return a.system.GetVersion() >= versionOfRevocations && subject != "" &&
+		a.r.projectStart(name).GetReusableBy() == subject && !a.projectNameInUse(name)
+}
+
+// projectNameInUse reports whether a project exists, or a setting refers to it.
+func (a Access) projectNameInUse(name string) bool {
+	r := a.r
+	return name == defaultProject || a.ProjectExists(name) || r.hasProjectPolicy(name) || r.hasProjectAutomation(name) ||
 		slices.ContainsFunc(r.freezes(name), func(f *metav1.Freeze) bool { return policy.InProject(name, f.GetRepositories()) }) ||
 		slices.ContainsFunc(a.rules.Policy().GetRobots(), func(robot *metav1.Robot) bool {
 			return slices.ContainsFunc(robot.GetOwner(), func(pattern string) bool { return policy.InProject(name, pattern) })
@@ -109,8 +123,32 @@ func (a Access) ProjectNameTaken(name string) bool {
 func (a Access) CachesAllNames() bool { return a.r.proxyAt("") != nil }
 
 // ProjectStart returns the wall time before which the audit records of a name belong to an earlier project, or 0.
-func (a Access) ProjectStart(name string) int64 {
-	return lookup[metav1.ProjectStart](a.r, nameKey(a.r.key[:0], rangeProjectStart, name)).GetWallTime()
+func (a Access) ProjectStart(name string) int64 { return a.r.projectStart(name).GetWallTime() }
+
+// PrecedesProject reports whether an event belongs to an earlier use of its project's name.
+func (a Access) PrecedesProject(e EventItem) bool {
+	name, _, nested := strings.Cut(e.GetRepository(), "/")
+	if !nested {
+		return false
+	}
+	start := a.r.projectStart(name)
+	if start.GetIndex() == 0 {
+		return e.GetWallTime() < start.GetWallTime()
+	}
+	return e.Index < start.GetIndex()
+}
+
+func (r *rows) projectStart(name string) *metav1.ProjectStart {
+	return lookup[metav1.ProjectStart](r, nameKey(r.key[:0], rangeProjectStart, name))
+}
+
+// putProjectStart records that the earlier use of a name has ended.
+func (t *txn) putProjectStart(name string, wall int64, reusableBy string) {
+	row := &metav1.ProjectStart{WallTime: wall - wall%startStep}
+	if t.system.GetVersion() >= versionOfRevocations {
+		row.Index, row.ReusableBy = t.index, reusableBy
+	}
+	t.put(nameKey(nil, rangeProjectStart, name), row)
 }
 
 // PersonalProject returns the name of the personal project that a user was given, which may have been deleted since.
@@ -142,7 +180,7 @@ func (t *txn) createProject(c *metav1.CreateProject) (*metav1.Result, error) {
 	case t.access().CachesAllNames():
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT, "project %s: a pull-through cache covers all repositories (**), "+
 			"so no name is free and no new repository accepts pushes: ask a registry-wide admin to move the cache under a prefix", name)
-	case t.access().ProjectNameTaken(name):
+	case t.access().ProjectNameTaken(name) && !t.access().MayRecreateProject(name, subject):
 		return nil, ProjectNameError(name)
 	case t.rules.CountCreatedBy(subject) >= maxProjectsOfCreator:
 		return nil, tooLarge(metav1.Noun_NOUN_PROJECT, "%s has created the maximum of %d projects: delete one, or ask a registry-wide admin", subject, maxProjectsOfCreator)
@@ -159,7 +197,7 @@ func (t *txn) addProject(row *metav1.Project, admin string) error {
 		row.Members = []*metav1.ProjectMember{{Subject: admin, Role: "admin", Added: t.stamp()}}
 	}
 	if !t.access().ProjectExists(name) {
-		t.put(nameKey(nil, rangeProjectStart, name), &metav1.ProjectStart{WallTime: t.wall - t.wall%startStep})
+		t.putProjectStart(name, t.wall, "")
 	}
 	row.Created = t.stamp()
 	t.projectEvent(metav1.Action_ACTION_CREATE_PROJECT, name, name+" "+visibilityOf(row))
@@ -213,6 +251,10 @@ func (t *txn) editProject(name string) (*metav1.Project, error) {
 func (t *txn) saveProject(row *metav1.Project) error {
 	if err := policy.CheckProjectSize(row); err != nil {
 		return tooLarge(metav1.Noun_NOUN_PROJECT, "project %s: %v", row.GetName(), err)
+	}
+	if row.GetPublic() && !t.rules.Project(row.GetName()).GetPublic() && t.rules.AnonymousLimit() == policy.AnonymousNoAccess {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROJECT,
+			"project %s: the setting projects.forbidpublic forbids public projects: add the member everybody as a viewer instead", row.GetName())
 	}
 	if t.rules.Project(row.GetName()) == nil && t.rules.CountProjects() >= maxProjects {
 		return tooLarge(metav1.Noun_NOUN_PROJECT, "the registry has the maximum of %d projects: delete one", maxProjects)

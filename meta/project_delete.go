@@ -22,9 +22,13 @@ func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 	if err != nil {
 		return nil, fromPolicyError(t.rights, err)
 	}
+	if err := t.mayDropProjectAutomation(name); err != nil {
+		return nil, err
+	}
 	if t.dropTombstones(name) {
 		return countResult(0, true), nil
 	}
+	reusableBy := t.reusableBy(name)
 	for _, p := range t.proxiesUnder(name + "/") { // before the remotes that they use
 		if _, err := (proxies{&t.change}).remove(&metav1.RemoveProxy{Repositories: p.GetRepositories()}); err != nil {
 			return nil, err
@@ -40,9 +44,20 @@ func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 		}
 	}
 	t.dropProjectAccess(name, next, robots)
-	t.put(nameKey(nil, rangeProjectStart, name), &metav1.ProjectStart{WallTime: t.wall - t.wall%startStep + startStep})
+	t.putProjectStart(name, t.wall+startStep, reusableBy)
 	t.projectEvent(metav1.Action_ACTION_DELETE_PROJECT, name, name)
 	return countResult(1, false), nil
+}
+
+// reusableBy returns the user who may create a project again after the actor has deleted it, or "". That is a creator who deletes the
+// project, unless creating it again would evade a registry-wide admin's quota, freeze or retention rule.
+func (t *txn) reusableBy(project string) string {
+	creator := t.rules.Project(project).GetCreator()
+	frozen := slices.ContainsFunc(t.freezes(project), func(f *metav1.Freeze) bool { return f.GetAuthority() == policy.Everything })
+	if creator != t.rights.Subject() || frozen || t.has(nameKey(nil, rangeQuota, project)) || len(t.reservedRulesLostWith(project)) > 0 {
+		return ""
+	}
+	return creator
 }
 
 func (t *txn) checkProjectEmpty(name string) error {

@@ -223,7 +223,7 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	case c.GetRevision() != current:
 		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
 	}
-	if err := t.mayChange(old, p); err != nil {
+	if err := cmp.Or(t.mayChange(old, p), t.mayChangeProxyAt(p.GetRepositories())); err != nil {
 		return nil, err
 	}
 	if old == nil {
@@ -304,7 +304,7 @@ func (t proxies) remove(c *metav1.RemoveProxy) (*metav1.Result, error) {
 	if old == nil || old.GetRepositories() != c.GetRepositories() {
 		return nil, unknown(metav1.Noun_NOUN_PROXY, "no proxy has the pattern %q: see `pontoon proxy list`", clip(c.GetRepositories()))
 	}
-	if err := t.mayChange(old, nil); err != nil {
+	if err := cmp.Or(t.mayChange(old, nil), t.mayChangeProxyAt(old.GetRepositories())); err != nil {
 		return nil, err
 	}
 	t.deleteRows(old)

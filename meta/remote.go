@@ -208,6 +208,9 @@ func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 	if users := t.remoteUsers(name); len(users) > 0 {
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE, "remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
 	}
+	if err := t.mayDropRemoteLogin(t.remote(name)); err != nil {
+		return nil, err
+	}
 	t.drop(name)
 	return nil, nil
 }

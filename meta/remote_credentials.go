@@ -19,7 +19,7 @@ func (v *View) CheckRemoteVersion(row *metav1.Remote) error {
 
 // mayUseNodeCredentials authorizes the replacement of old, which may be nil, by row. The nodes' AWS credentials belong to
 // the cluster, so only an admin of ** decides where their tokens are sent. Other owners of such a remote may change its
-// rate limits, or turn the ECR login off.
+// rate limits.
 func (t remotes) mayUseNodeCredentials(old, row *metav1.Remote) error {
 	if t.system.GetVersion() < versionOfSafeguards || t.rights.Allows(policy.Administer, policy.Everything) {
 		return nil
@@ -31,6 +31,8 @@ func (t remotes) mayUseNodeCredentials(old, row *metav1.Remote) error {
 	case old.GetEcr() != nil && old.GetUrl() != row.GetUrl(), row.GetEcr() != nil && !proto.Equal(restrictedFields(old), restrictedFields(row)):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REMOTE,
 			"remote %s: uses the nodes' AWS credentials, so only an admin of ** can change more than --requests and --bandwidth", row.GetName())
+	case row.GetEcr() == nil:
+		return t.mayDropRemoteLogin(old)
 	}
 	return nil
 }

@@ -143,7 +143,7 @@ func (t runs) setPolicies(c *metav1.SetRetention) (*metav1.Result, error) {
 	if registryFile {
 		stale = checkRulesRevision(s.GetRevision(), c.GetRevision())
 	}
-	after, err := before.Replace(project, c.GetPolicy(), t.rights)
+	after, err := t.replacePolicies(t.system, t.rights, before, c)
 	if err := cmp.Or(stale, fromPolicyError(t.rights, err)); err != nil {
 		return nil, err
 	}
@@ -152,6 +152,7 @@ func (t runs) setPolicies(c *metav1.SetRetention) (*metav1.Result, error) {
 		return countResult(0, false), nil
 	}
 	rules := changedRules(before.Rules(), after.Rules())
+	s.DelegatedRules = t.delegatedRules(s, before[""], after[""])
 	t.storePolicies(s, after, changed, rules, registryFile)
 	settingsChanged := before[project].GetSchedule() != after[project].GetSchedule() || before[project].GetApproveAbove() != after[project].GetApproveAbove()
 	for _, pattern := range changedPatterns(retention.Scope(project), rules, settingsChanged) {

@@ -131,7 +131,7 @@ func (r Retention) WithProject(project string, given *metav1.RetentionPolicy, ri
 	if err != nil {
 		return r, err
 	}
-	policies, err = policies.Replace(project, given, rights)
+	policies, err = r.v.replacePolicies(r.v.system, rights, policies, &metav1.SetRetention{Project: project, Policy: given})
 	r.Policy, r.projects = policies[""], &policies
 	delete(policies, "")
 	return r, cmp.Or(r.v.err, fromPolicyError(rights, err))

@@ -53,7 +53,7 @@ func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 			return nil, err
 		}
 	}
-	return e.next, checkSize(e.next)
+	return e.next, cmp.Or(checkSize(e.next), r.rules.checkAnonymous(e.next))
 }
 
 func checkSize(p *metav1.Policy) error {

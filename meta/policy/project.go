@@ -194,10 +194,10 @@ func (x *projectIndex) tally(c compiledProject, n int) {
 	}
 }
 
-// WithPolicy is like Compile, but keeps the projects of r.
+// WithPolicy is like Compile, but keeps the projects and the AnonymousLimit of r.
 func (r *Rules) WithPolicy(p *metav1.Policy) *Rules {
 	next := Compile(p)
-	next.projects = r.projects
+	next.projects, next.anonymous = r.projects, r.anonymous
 	return next
 }
 

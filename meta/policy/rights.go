@@ -37,9 +37,15 @@ type DeniedError struct {
 
 func (e *DeniedError) Error() string { return e.Message }
 
+// KindPreview marks a subject that exists only in a dry run. Like a KindForeign subject, it has only Identity.Grants.
+const KindPreview = "preview:"
+
 // For returns the permissions of an identity, restricted by the limit of its secret. A nil limit means no restriction.
 func (r *Rules) For(id Identity, limit *metav1.Limit) Rights {
-	if strings.HasPrefix(id.Subject, KindForeign) {
+	if id.Subject == KindForeign+Anonymous {
+		id.Grants = r.anonymous.limitGrants(id.Grants)
+	}
+	if strings.HasPrefix(id.Subject, KindForeign) || strings.HasPrefix(id.Subject, KindPreview) {
 		return Rights{rules: r, subject: id.Subject, foreign: true, grants: id.Grants}
 	}
 	principals := append(make([]string, 0, 4+len(r.groups[id.Subject])), Anonymous)
@@ -63,32 +69,40 @@ func (r *Rules) For(id Identity, limit *metav1.Limit) Rights {
 func (r Rights) Subject() string { return r.subject }
 
 // Rules yields the caller's rules that match repository, or all of them if repository is empty. It may yield a rule
-// twice.
+// twice. The AnonymousLimit is applied to the rules.
 func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
 	return func(yield func(*metav1.Rule) bool) {
-		if !r.projectRules(repository, yield) {
-			return
-		}
-		callerRules, byProject := 0, [...][]scopedRule{r.rules.byProject[project(repository)], r.rules.byProject[Everything]}
+		r.storedRules(repository, func(rule *metav1.Rule) bool {
+			rule = r.effectiveRule(rule)
+			return rule == nil || yield(rule)
+		})
+	}
+}
+
+// storedRules is like Rules, but ignores the AnonymousLimit.
+func (r Rights) storedRules(repository string, yield func(*metav1.Rule) bool) {
+	if !r.projectRules(repository, yield) {
+		return
+	}
+	callerRules, byProject := 0, [...][]scopedRule{r.rules.byProject[project(repository)], r.rules.byProject[Everything]}
+	for _, principal := range r.principals {
+		callerRules += len(r.rules.byPrincipal[principal])
+	}
+	if repository == "" || callerRules <= len(byProject[0])+len(byProject[1]) { // both indexes contain the rules; scan the smaller
 		for _, principal := range r.principals {
-			callerRules += len(r.rules.byPrincipal[principal])
-		}
-		if repository == "" || callerRules <= len(byProject[0])+len(byProject[1]) { // both indexes contain the rules; scan the smaller
-			for _, principal := range r.principals {
-				for _, rule := range r.rules.byPrincipal[principal] {
-					if (repository == "" || Covers(rule.GetRepositories(), repository)) && !yield(rule) {
-						return
-					}
-				}
-			}
-			return
-		}
-		for _, rules := range byProject {
-			for _, rule := range rules {
-				matches := slices.ContainsFunc(r.principals, func(principal string) bool { return rule.principals[principal] })
-				if matches && Covers(rule.GetRepositories(), repository) && !yield(rule.Rule) {
+			for _, rule := range r.rules.byPrincipal[principal] {
+				if (repository == "" || Covers(rule.GetRepositories(), repository)) && !yield(rule) {
 					return
 				}
+			}
+		}
+		return
+	}
+	for _, rules := range byProject {
+		for _, rule := range rules {
+			matches := slices.ContainsFunc(r.principals, func(principal string) bool { return rule.principals[principal] })
+			if matches && Covers(rule.GetRepositories(), repository) && !yield(rule.Rule) {
+				return
 			}
 		}
 	}

@@ -34,7 +34,8 @@ type Rules struct {
 	byIssuer map[string][]Trusted
 	trusts   map[[2]string]*metav1.Trust
 	// projects holds the entries of projects. The fields above index only the policy.
-	projects *projectIndex
+	projects  *projectIndex
+	anonymous AnonymousLimit
 }
 
 // scopedRule is a rule with its principals as a set.

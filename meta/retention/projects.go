@@ -34,6 +34,12 @@ func (ps Policies) Rules() (rules []*metav1.RetentionRule) {
 //
 // The replicated state depends on the result, so changing it requires a new command version.
 func (ps Policies) Replace(project string, given *metav1.RetentionPolicy, rights policy.Rights) (Policies, error) {
+	return ps.ReplaceExcept(project, given, rights, nil)
+}
+
+// ReplaceExcept is like Replace, but keeps the rules whose full names are in locked. given may omit or repeat them.
+func (ps Policies) ReplaceExcept(project string, given *metav1.RetentionPolicy, rights policy.Rights, locked map[string]bool,
+) (Policies, error) {
 	registryFile := project == "" && rights.Allows(policy.Administer, policy.Everything)
 	next, stored, home := Policies{}, map[string]*metav1.RetentionRule{}, map[string]string{}
 	for key, p := range ps { // the order has no effect
@@ -46,6 +52,10 @@ func (ps Policies) Replace(project string, given *metav1.RetentionPolicy, rights
 		return nil, err
 	}
 	for _, r := range given.GetRules() {
+		if locked[FullName(r)] && !proto.Equal(r, stored[FullName(r)]) {
+			return nil, &policy.DeniedError{Message: "rule " + FullName(r) +
+				": is in the registry-wide file, so only a registry-wide admin can change it: give your rule another name"}
+		}
 		key, exists := home[FullName(r)]
 		if !exists && !registryFile {
 			key = Project(r)
@@ -54,7 +64,8 @@ func (ps Policies) Replace(project string, given *metav1.RetentionPolicy, rights
 		delete(stored, FullName(r))
 	}
 	for name, r := range stored { // sorted below
-		if project != "" && Project(r) != project || registryFile && home[name] != "" || !rights.Allows(policy.Administer, r.GetRepositories()...) {
+		outOfScope := (project != "" && Project(r) != project) || (registryFile && home[name] != "")
+		if outOfScope || locked[name] || !rights.Allows(policy.Administer, r.GetRepositories()...) {
 			next[home[name]].Rules = append(next[home[name]].Rules, r)
 		}
 	}
