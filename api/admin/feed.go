@@ -192,7 +192,7 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 		if e.GetAction() == metav1.Action_ACTION_RESTORE_CLUSTER && i == 0 && from.Index > 0 {
 			out.Gap = cmp.Or(out.GetGap(), &adminv1.Gap{Cause: "restored", Time: timestampOf(e.GetWallTime())})
 		}
-		if name := e.GetRepository(); w.actions[meta.ContentAction(e.GetAction())] && v.rights.Allows(policy.Pull, name) &&
+		if name := e.GetRepository(); w.actions[meta.ContentAction(e.GetAction())] && v.mayReadEvent(e) &&
 			(len(w.GetRepositories()) == 0 || policy.Covers(w.GetRepositories(), name)) {
 			out.Events = append(out.Events, changeOf(e, v.rights))
 		}
@@ -201,6 +201,15 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 		out.Gap = cmp.Or(out.GetGap(), &adminv1.Gap{Cause: "restored", Time: timestampOf(v.WallTime())})
 	}
 	return more, err
+}
+
+// mayReadEvent reports whether the caller may see a content event. A permission within a project does not extend to an earlier project
+// of the same name.
+func (v callerView) mayReadEvent(e meta.EventItem) bool {
+	if v.Access().PrecedesProject(e) {
+		return v.rights.Allows(policy.Pull, policy.Everything)
+	}
+	return v.rights.Allows(policy.Pull, e.GetRepository())
 }
 
 func changeOf(e meta.EventItem, rights policy.Rights) *adminv1.Change {

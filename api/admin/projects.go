@@ -23,7 +23,7 @@ type projectService struct {
 }
 
 func newProjectService(c Config) projectService {
-	return projectService{newAccessService(c), newNameHistory(c.Audit), c.ProjectCreators}
+	return projectService{newAccessService(c), newNameHistory(c), c.ProjectCreators}
 }
 
 // Values of Project.Visibility.
@@ -130,15 +130,18 @@ func (s projectService) CreateProject(ctx context.Context, req *adminv1.CreatePr
 // nameHistory looks up names in the audit log, which may be nil. It runs one search at a time, because a node rejects searches
 // above a small limit.
 type nameHistory struct {
-	log  Audit
-	turn *semaphore.Weighted
+	ledger meta.Ledger
+	log    Audit
+	turn   *semaphore.Weighted
 }
 
-func newNameHistory(log Audit) *nameHistory { return &nameHistory{log, semaphore.NewWeighted(1)} }
+func newNameHistory(c Config) *nameHistory {
+	return &nameHistory{c.Ledger, c.Audit, semaphore.NewWeighted(1)}
+}
 
 // hadRepositories reports whether the audit log records a repository of the project. Every node records
 // such changes, so nodes that do not respond are ignored. Denied requests do not count, because anybody could reserve a name
-// with one; a new project's admins do not see them.
+// with one; a new project's admins do not see them. Nor do the repositories of a project that the caller may create again.
 func (h *nameHistory) hadRepositories(ctx context.Context, project string) (bool, error) {
 	if h.log == nil {
 		return false, nil
@@ -149,7 +152,17 @@ func (h *nameHistory) hadRepositories(ctx context.Context, project string) (bool
 	defer h.turn.Release(1)
 	found := errors.New("found")
 	q := &adminv1.SearchAuditRequest{Repository: policy.ProjectPattern(project), Action: "repository", Outcome: "accepted"}
-	err := h.log.Search(ctx, q, func(res *adminv1.SearchAuditResponse) error {
+	id, _ := identityOf(ctx)
+	err := h.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+		if v.Access().MayRecreateProject(project, id.Subject) {
+			q.Since = timestampOf(v.Access().ProjectStart(project))
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	err = h.log.Search(ctx, q, func(res *adminv1.SearchAuditResponse) error {
 		if len(res.GetRecords()) > 0 {
 			return found
 		}
@@ -212,8 +225,13 @@ func (s projectService) exposureWarnings(v callerView, name string) []string {
 		warnings = append(warnings, "no project is private while the rule initial exists: every user of the htpasswd file may pull, push and delete everywhere. "+
 			"A registry-wide admin removes it by applying the access rules with --remove-rule initial: see `pontoon access apply --help`")
 	}
+	mayBePublic := v.rules().AnonymousLimit() != policy.AnonymousNoAccess
+	if !mayBePublic && v.rules().Project(name).GetPublic() {
+		warnings = append(warnings, "the project is private only because of the setting projects.forbidpublic: set its visibility to private")
+	}
 	if open := namesOf(v.policyRulesOn(name), func(r *metav1.Rule) bool {
-		return policy.RoleHas(r.GetRole(), policy.Pull) && (slices.Contains(r.GetWho(), policy.Anonymous) || slices.Contains(r.GetWho(), policy.Everybody))
+		public := mayBePublic && slices.Contains(r.GetWho(), policy.Anonymous)
+		return policy.RoleHas(r.GetRole(), policy.Pull) && (public || slices.Contains(r.GetWho(), policy.Everybody))
 	}); len(open) > 0 && !v.rules().Project(name).GetPublic() {
 		warnings = append(warnings, "the project is not private, because these access rules let anonymous or everybody pull: "+joinFirst(open))
 	}
@@ -251,8 +269,11 @@ func (s projectService) DeleteProject(ctx context.Context, req *adminv1.DeletePr
 	command := func() *metav1.Command {
 		return &metav1.Command{Kind: &metav1.Command_DeleteProject{DeleteProject: &metav1.DeleteProject{Project: name}}}
 	}
-	err := s.changeProject(ctx, projectChange{project: name, dryRun: true, command: command(), inspect: func(v callerView, _ *meta.View) error {
+	err := s.changeProject(ctx, projectChange{project: name, dryRun: true, command: command(), inspect: func(v callerView, after *meta.View) error {
 		out.Deleted, out.Warnings = v.deletedWith(name)
+		if !after.Access().MayRecreateProject(name, v.id.Subject) {
+			out.Warnings = append(out.Warnings, "afterwards, only a registry-wide admin can create a project of this name")
+		}
 		return nil
 	}})
 	for more := err == nil && !req.GetDryRun(); more; {
@@ -286,7 +307,7 @@ func (v callerView) deletedWith(project string) (deleted, warnings []string) {
 	if len(inFile)+len(robots) > 0 {
 		warnings = append(warnings, "if you keep the access rules in a file, remove the project from it too, or the next apply restores them")
 	}
-	return deleted, append(warnings, "afterwards, only a registry-wide admin can create a project of this name")
+	return deleted, warnings
 }
 
 func allNames[T namedEntry](entries []T) []string {

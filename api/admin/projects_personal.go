@@ -36,7 +36,7 @@ type PersonalProjects struct {
 
 // NewPersonalProjects returns a PersonalProjects that uses the Ledger, the Users and the optional Audit of c.
 func NewPersonalProjects(c Config) *PersonalProjects {
-	return &PersonalProjects{ledger: c.Ledger, history: newNameHistory(c.Audit), users: c.Users}
+	return &PersonalProjects{ledger: c.Ledger, history: newNameHistory(c), users: c.Users}
 }
 
 // Ensure creates the personal project of an authenticated user, unless the user has been given one before. It reports whether

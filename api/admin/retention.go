@@ -44,6 +44,12 @@ func (r retentionService) GetRetention(ctx context.Context, req *adminv1.GetRete
 		out.Policy = &metav1.RetentionPolicy{
 			Schedule: current.Policy.GetSchedule(), ApproveAbove: current.Policy.GetApproveAbove(), Rules: mapped(rules, reviewed.showRetentionRule),
 		}
+		locked := current.Locked(v.rights)
+		for _, rule := range rules {
+			if locked[retention.FullName(rule)] || !v.rights.Allows(policy.Administer, rule.GetRepositories()...) {
+				out.ReadOnlyRules = append(out.ReadOnlyRules, retention.FullName(rule))
+			}
+		}
 		if req.GetProject() == "" {
 			describeRegistryRetention(v, current, out)
 		} else {

@@ -25,13 +25,13 @@ func TestOnlyRelevantChangesConflictWithAProjectsRevision(t *testing.T) {
 	f.want("lead", "GetRetention", "{'project':'pay'}", "'revision':'1'", "pay/a", "!hidden")
 	f.want("root", "SetRetention", setProjectRules("hidden", 1, deleteAllRule("dev", "hidden/x")), "'revision':'2'")
 	f.want("lead", "GetRetention", "{'project':'pay'}", "'revision':'1'")
-	f.want("lead", "SetRetention", setProjectRules("pay", 1, deleteAllRule("dev", "pay/b"), deleteAllRule("own", "pay/**")), "'revision':'3'")
+	f.want("lead", "SetRetention", setProjectRules("pay", 1, deleteAllRule("dev", "pay/a"), deleteAllRule("own", "pay/**")), "'revision':'3'")
 	f.want("lead", "SetRetention", setProjectRules("pay", 1), "aborted")
 	f.want("lead", "SetRetention", setProjectRules("", 1), "aborted")
 	f.want("lead", "SetRetention", setProjectRules("pay", 4), "aborted")
 	f.want("root", "SetRetention", setProjectRules("", 2), "aborted")
 
-	// The registry-wide file owns the rules that it created, even after a project has edited them.
+	// The registry-wide file owns the rules that it created, even after a project has repeated them.
 	f.want("root", "GetRetention", "", "'selfServiceRules':['pay/own']")
 	f.want("root", "SetRetention", setProjectRules("", 3))
 	f.want("root", "GetRetention", "", "'own'", "!'dev'")

@@ -49,6 +49,9 @@ func (c *Console) renderRetention(v *visit, pageScope scope, at place) error {
 	rules := slices.DeleteFunc(slices.Concat(current.GetRegistryPolicy().GetRules(), current.GetPolicy().GetRules()),
 		func(r *metav1.RetentionRule) bool { return !pageScope.touches(r.GetRepositories()) })
 	views := ruleViews(rules...)
+	for i := range views {
+		views[i].ReadOnly = slices.Contains(current.GetReadOnlyRules(), views[i].FullName())
+	}
 	scheduleSource := v.addSources(views, objectRef{retentionScheduleKind, cmp.Or(current.GetProject(), meta.EachProject)})
 	return v.render("action_retention", struct {
 		At          place

@@ -32,6 +32,8 @@ type ruleView struct {
 	Pushed, Pulled, After, ReplacedAfter time.Duration
 	Deletes, DeletesReplaced             bool
 	Source                               source
+	// ReadOnly is true if the visitor may not change the rule.
+	ReadOnly bool
 }
 
 // FullName returns the name that identifies the rule in links.

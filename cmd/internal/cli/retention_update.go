@@ -104,8 +104,12 @@ func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) er
 	if err != nil {
 		return err
 	}
-	if kept := d.keptRules(next); len(kept) > 0 {
+	if kept := d.keptRules(next, d.current.GetSelfServiceRules()); len(kept) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the file omits rules that projects have created (%d), such as %s. They are kept: to change them, use --project",
+			len(kept), retention.FullName(kept[0])))
+	}
+	if kept := d.keptRules(next, d.current.GetReadOnlyRules()); len(kept) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the file omits rules that you may not remove (%d), such as %s. They are kept",
 			len(kept), retention.FullName(kept[0])))
 	}
 	if verb.Warn(cmd.ErrOrStderr(), warnings); tried.GetRevision() == revision {
@@ -140,10 +144,10 @@ func (d retentionDraft) wouldChange(ctx context.Context, next *metav1.RetentionP
 	return res.GetRevision() != d.current.GetRevision(), err
 }
 
-// keptRules returns the self-service rules that next omits, and that setting it does not remove.
-func (d retentionDraft) keptRules(next *metav1.RetentionPolicy) []*metav1.RetentionRule {
+// keptRules returns the rules that next omits, among the named rules that setting it does not remove.
+func (d retentionDraft) keptRules(next *metav1.RetentionPolicy, names []string) []*metav1.RetentionRule {
 	kept := map[string]bool{}
-	for _, name := range d.current.GetSelfServiceRules() {
+	for _, name := range names {
 		kept[name] = true
 	}
 	for _, rule := range next.GetRules() {
@@ -156,7 +160,7 @@ func (d retentionDraft) keptRules(next *metav1.RetentionPolicy) []*metav1.Retent
 // the caller may not remove: the schedule, self-service rules, and rules that the caller may only read.
 func (d retentionDraft) effectivePolicy(ctx context.Context, next *metav1.RetentionPolicy) (*metav1.RetentionPolicy, error) {
 	current, out := d.current.GetPolicy(), proto.CloneOf(next)
-	out.Rules = append(out.Rules, d.keptRules(next)...)
+	out.Rules = append(out.Rules, d.keptRules(next, slices.Concat(d.current.GetSelfServiceRules(), d.current.GetReadOnlyRules()))...)
 	ownsSchedule, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: current.GetRules()})
 	if err != nil || ownsSchedule {
 		return out, err

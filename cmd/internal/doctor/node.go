@@ -113,7 +113,7 @@ func (n *Node) checkHealth(ctx context.Context) findings {
 	if err != nil {
 		return problem("node", "cannot report its status (%v): check its log", err)
 	}
-	out := diagnoseStatus(s)
+	out := append(diagnoseStatus(s), n.checkAnonymous(ctx)...)
 	if n.Remotes != nil {
 		for _, text := range n.Remotes() {
 			out = append(out, warning("remote", "%s", text)...)

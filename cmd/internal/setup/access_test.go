@@ -19,6 +19,9 @@ func TestAccessFlagsNeedNoLaterEdit(t *testing.T) {
 	p.OIDC = OIDC{Issuer: "https://id.example.com", ClientID: "id: #1", Allow: []string{"groups=staff", "groups=ops"}}
 	c, report := runPlan(t, p)
 
+	if s := c.ForCluster(nil, nil, nil).Settings; !s.GetForbidAnonymousPush() || s.GetForbidPublic() {
+		t.Errorf("the settings are %v, want to forbid only anonymous pushes", s)
+	}
 	rules := c.ForCluster(nil, nil, nil).FirstPolicy.GetRules()
 	if len(rules) != 1 || fmt.Sprint(rules[0].GetWho()) != "[user:ann group:ops]" {
 		t.Errorf("the first access rules are %v, want only the admins", rules)

@@ -81,8 +81,9 @@ bootstrap: # applied once, when the cluster is created
   admins: {{list .}}
   keepinitial: false
 {{- end}}
-{{- with .ProjectCreators}}
 projects:
+  forbidanonymouspush: true
+{{- with .ProjectCreators}}
   creators: {{list .}}
 {{- end}}
 {{- with .AdminAllow}}
