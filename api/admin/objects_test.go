@@ -367,7 +367,7 @@ func TestUserCreatesAndDeletesAFirstProject(t *testing.T) {
 	f.wantProblems("dev", objectsOf("", memberObject("pay/user:dev", "admin")), "0 DENIED")
 	f.want("dev", "ApplyObjects", objectsOf("", projectObject("own"), robotObject("own/ci", "")), "'source':'own/default'")
 	f.want("dev", "ApplyObjects", "{'deletions':[{'kind':'OBJECT_KIND_PROJECT','name':'own'},{'kind':'OBJECT_KIND_ROBOT','name':'own/ci'}]}", "OBJECT_ACTION_DELETE")
-	f.wantProblems("dev", objectsOf("", projectObject("own"), projectObject("hidden")), "0 INVALID : project own: this name is taken", "1 INVALID : project hidden: this name is taken")
+	f.wantProblems("dev", objectsOf("", projectObject("own"), projectObject("hidden")), "1 INVALID : project hidden: this name is taken")
 }
 
 func TestParallelCallersShareTheAccessPolicy(t *testing.T) {

@@ -115,6 +115,8 @@ func TestProjectAdminCannotApplyOverARuleOfTheRegistryWideFile(t *testing.T) {
 	f.want("root", "SetRetention", setProjectRules("", 0, keepReleases))
 	f.want("lead", "ApplyObjects", objectsOf(takingOver, rule("none")), "permission_denied", "registry-wide file")
 	f.want("lead", "ApplyObjects", objectsOf(takingOver, rule("v*")), noChanges)
+	deletion := "{" + takingOver + "'deletions':[{'kind':'OBJECT_KIND_RETENTION_RULE','name':'pay/releases'}]}"
+	f.want("lead", "ApplyObjects", deletion, "permission_denied")
 	f.want("root", "ListObjects", "", "pay/releases", "!pay/default")
 }
 
