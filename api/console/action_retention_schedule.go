@@ -33,6 +33,16 @@ func (c *Console) scheduleForm(v *visit, at place) (*page, error) {
 	if next.GetApproveAbove() != 0 {
 		percent = strconv.Itoa(int(next.GetApproveAbove()))
 	}
+	set := func(preview bool) error {
+		limit, err := formNumber(v, "approve_above", 100)
+		if err != nil || limit != math.Trunc(limit) || (limit == 0 && v.form("approve_above") != "") {
+			return badRequest("retention.bad.percent", v.form("approve_above"))
+		}
+		next.Schedule, next.ApproveAbove = v.form("schedule"), int32(limit)
+		req := &adminv1.SetRetentionRequest{Project: at.Name(), Policy: next, Revision: current.GetRevision(), Preview: preview}
+		_, err = invoke(v, c.api.Retention.SetRetention, req)
+		return err
+	}
 	schedule := objectRef{retentionScheduleKind, at.Name()}
 	return &page{Title: v.text("retention.schedule.title"), Help: tr("retention.schedule.intro"), Object: schedule, Body: []element{&inputForm{
 		ID: "save-schedule", Key: "frame.button.save", Cancel: at.URL, Seen: fingerprint(next.GetSchedule(), percent),
@@ -40,14 +50,15 @@ func (c *Console) scheduleForm(v *visit, at place) (*page, error) {
 			{Name: "schedule", Key: "retention.schedule", Value: next.GetSchedule()},
 			{Name: "approve_above", Key: "retention.approve_above", Kind: numberField, Value: percent},
 		},
-		Do: func() error {
-			limit, err := formNumber(v, "approve_above", 100)
-			if err != nil || limit != math.Trunc(limit) || limit == 0 && v.form("approve_above") != "" {
-				return badRequest("retention.bad.percent", v.form("approve_above"))
+		Preview: func() (element, error) {
+			if err := set(true); err != nil {
+				return nil, err
 			}
-			next.Schedule, next.ApproveAbove = v.form("schedule"), int32(limit)
-			req := &adminv1.SetRetentionRequest{Project: at.Name(), Policy: next, Revision: current.GetRevision()}
-			if _, err := invoke(v, c.api.Retention.SetRetention, req); err != nil {
+			effect, err := c.makePlan(v, &adminv1.PlanRetentionRequest{Project: at.Name(), Policy: next}, effectRows)
+			return when(err == nil, partOf("retention.effect", effect)), err
+		},
+		Do: func() error {
+			if err := set(false); err != nil {
 				return err
 			}
 			return v.done(at.URL, "retention.schedule.saved")

@@ -56,3 +56,14 @@ func TestNarrowingARegistryWideRuleDoesNotOverwriteAProjectsRule(t *testing.T) {
 	d.submit(d.previewRule("patterns", "**").form("save"))
 	d.submit(d.get("/ui/retention/rule?rule=dev").form("preview", "patterns", "shop/**")).has("another rule has this name")
 }
+
+func TestThePreviewOfAScheduleListsTheTagsToDelete(t *testing.T) {
+	d := newActionFixture(t)
+	for i := range 3 {
+		d.plain("shop/app", fmt.Sprint(i), fmt.Sprint("build-", i))
+	}
+	rule := d.submit(d.click(d.get(retentionTab), "New rule").form("preview", "name", "dev", "newest", "2"))
+	form := d.click(d.submit(rule.form("save")), "Set the schedule")
+	d.submit(form.form("save-schedule-preview", "schedule", "@daily")).lists("shop/app:build-0")
+	d.get(retentionTab).has("No schedule is set")
+}
