@@ -77,7 +77,8 @@ resource "pontoon_robot" "ci" {
 	w.write("main.tf", config+`resource "pontoon_webhook" "deploy" { name = "shop/deploy" }`)
 	w.expectFailure("plan", "url: must not be empty")
 	w.write("main.tf", replace(t, config, `"auditor"`, `"boss"`))
-	w.expectFailure("apply -auto-approve", "Cannot update pontoon_member shop/user:bob", `role = "boss"`)
+	w.expectFailure("plan", "Cannot update pontoon_member shop/user:bob", `role = "boss"`)
+	w.write("main.tf", config)
 	w.must("destroy", "-auto-approve")
 }
 

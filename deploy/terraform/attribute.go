@@ -30,6 +30,8 @@ type attribute struct {
 	isRequiredUnlessImported bool
 	// identifies is true if the attribute is a part of the object's name.
 	identifies bool
+	// renames is true for the name of a rule, which can change in place.
+	renames bool
 	// replaces, if not nil, reports whether a change needs a new object.
 	replaces func(before, after tftypes.Value) bool
 	// fallback is used in place of an empty value, unless it is null.

@@ -27,36 +27,43 @@ var attributeOfField = map[string]string{
 const inUseHint = ". If the plan also changes the objects that use it: to rename it, add lifecycle { create_before_destroy = true }; " +
 	"to delete it, apply their changes first"
 
-// report adds an error about an object. If the error concerns one attribute, Terraform shows that attribute's line.
-func (r *objectResource) report(diags *diag.Diagnostics, action, name string, err error) {
+// addError adds an error about an object. If the error concerns one attribute, Terraform shows that attribute's line.
+func (r *objectResource) addError(diags *diag.Diagnostics, action, name, field, detail string) {
 	summary := units.Escape(strings.TrimSpace(fmt.Sprintf("Cannot %s %s %s", action, r.typeName(), name)))
-	add := func(name, detail string) {
-		if slices.ContainsFunc(r.kind.attributes(), func(a attribute) bool { return a.name == name }) {
-			diags.AddAttributeError(path.Root(name), summary, units.Escape(detail))
-		} else {
-			diags.AddError(summary, units.Escape(detail))
-		}
+	if slices.ContainsFunc(r.kind.attributes(), func(a attribute) bool { return a.name == field }) {
+		diags.AddAttributeError(path.Root(field), summary, units.Escape(detail))
+	} else {
+		diags.AddError(summary, units.Escape(detail))
 	}
+}
+
+// report adds the diagnostics for a failed action.
+func (r *objectResource) report(diags *diag.Diagnostics, action, name string, err error) {
 	problems := problemsOf(err)
 	exists := slices.ContainsFunc(problems, func(p *adminv1.ObjectProblem) bool {
 		return p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_EXISTS || p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_NOT_MANAGED
 	})
 	switch invalid, _ := errors.AsType[*attributeError](err); {
 	case exists || errors.Is(err, errExists):
-		add("", r.describeExisting(name))
+		r.addError(diags, action, name, "", r.describeExisting(name))
 	case invalid != nil:
-		add(invalid.name, invalid.Error())
+		r.addError(diags, action, name, invalid.name, invalid.Error())
 	case len(problems) == 0:
-		add("", err.Error())
+		r.addError(diags, action, name, "", err.Error())
 	default:
-		for _, p := range problems {
-			field, message := strings.TrimPrefix(p.GetField(), "rule."), p.GetMessage()
-			field = cmp.Or(attributeOfField[field], field)
-			if p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_IN_USE && r.kind.id != projectKind.id {
-				message += inUseHint
-			}
-			add(field, strings.TrimPrefix(field+": "+message, ": "))
+		r.reportProblems(diags, action, name, problems)
+	}
+}
+
+// reportProblems adds an error for each problem that the registry has found.
+func (r *objectResource) reportProblems(diags *diag.Diagnostics, action, name string, problems []*adminv1.ObjectProblem) {
+	for _, p := range problems {
+		field, message := strings.TrimPrefix(p.GetField(), "rule."), p.GetMessage()
+		field = cmp.Or(attributeOfField[field], field)
+		if p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_IN_USE && r.kind.id != projectKind.id {
+			message += inUseHint
 		}
+		r.addError(diags, action, name, field, strings.TrimPrefix(field+": "+message, ": "))
 	}
 }
 

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"slices"
+
+	"github.com/hashicorp/terraform-plugin-go/tftypes"
 	"google.golang.org/protobuf/proto"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -56,4 +59,20 @@ const (
 
 func objectName(o *adminv1.Object, doc string) attribute {
 	return text("name", &o.Name, doc).identity()
+}
+
+// ruleName returns the name of a rule that applies to existing tags. Within a project, one request renames the rule. A replacement
+// would leave the tags without the rule for a moment, or permanently if the new rule is rejected.
+func ruleName(o *adminv1.Object, doc string) attribute {
+	a := objectName(o, doc)
+	a.renames = true
+	a.replaces = func(before, after tftypes.Value) bool {
+		return !after.IsKnown() || projectOf(textOf(before)) != projectOf(textOf(after))
+	}
+	return a
+}
+
+// isRule reports whether the kind's name is a ruleName.
+func (k kind) isRule() bool {
+	return slices.ContainsFunc(k.attributes(), func(a attribute) bool { return a.renames })
 }

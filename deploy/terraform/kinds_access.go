@@ -109,7 +109,7 @@ var immutableTagsKind = kind{
 		p := orNew(o.GetImmutableTags())
 		o.Spec = &adminv1.Object_ImmutableTags{ImmutableTags: p}
 		return []attribute{
-			objectName(o, docProjectName),
+			ruleName(o, docProjectName),
 			texts("repositories", &p.Repositories, "Repository patterns. Defaults to the whole project."),
 			texts("tags", &p.Tags, "Tag patterns.").required(),
 			texts("except_tags", &p.ExceptTags, docExceptTags),
@@ -175,7 +175,7 @@ var tagProtectionKind = kind{
 		p := orNew(o.GetTagProtection())
 		o.Spec = &adminv1.Object_TagProtection{TagProtection: p}
 		return []attribute{
-			objectName(o, "Any name. A project's admin must use `PROJECT/NAME`."),
+			ruleName(o, "Any name. A project's admin must use `PROJECT/NAME`."),
 			texts("repositories", &p.Repositories, docRepositories).required(),
 			texts("tags", &p.Tags, "Tag patterns.").required(),
 			texts("except_tags", &p.ExceptTags, docExceptTags),

@@ -115,7 +115,7 @@ var signatureRuleKind = kind{
 		r := orNew(o.GetSignatureRule())
 		o.Spec = &adminv1.Object_SignatureRule{SignatureRule: r}
 		return []attribute{
-			objectName(o, docAnyName),
+			ruleName(o, docAnyName),
 			texts("repositories", &r.Repositories, docRepositories).required(),
 			texts("tags", &r.Tags, docTags),
 			signers("signed_by", o, false, "Names of signers in the same project, or of registry-wide signers for a registry-wide rule. One of them must have signed."),
@@ -160,7 +160,7 @@ var vulnerabilityRuleKind = kind{
 		g := orNew(o.GetVulnerabilityRule())
 		o.Spec = &adminv1.Object_VulnerabilityRule{VulnerabilityRule: g}
 		return []attribute{
-			objectName(o, docAnyName),
+			ruleName(o, docAnyName),
 			texts("repositories", &g.Repositories, docRepositories).required(),
 			texts("tags", &g.Tags, docTags),
 			choice("severity", &g.Severity, []string{"", "negligible", "low", "medium", "high", "critical"},

@@ -34,7 +34,7 @@ var retentionRuleKind = kind{
 		o.Spec = &adminv1.Object_RetentionRule{RetentionRule: &adminv1.RetentionRuleSpec{Rule: r}}
 		keeps := r.GetKeepAlways() || r.GetKeepNewest() > 0 || r.GetKeepLastPulled() > 0 || r.GetKeepPushed() > 0 || r.GetKeepPulled() > 0
 		return []attribute{
-			objectName(o, "`PROJECT/NAME` if all its repositories are in one project, and otherwise `NAME`."),
+			ruleName(o, "`PROJECT/NAME` if all its repositories are in one project, and otherwise `NAME`."),
 			texts("repositories", &r.Repositories, docRepositories).required(),
 			texts("except_repositories", &r.ExceptRepositories, "Patterns of repositories to exclude."),
 			texts("tags", &r.Tags, "Tag patterns; `*` matches all tags.").required(),

@@ -98,7 +98,7 @@ func (r *objectResource) isStored(ctx context.Context, stored *adminv1.Object, a
 	if err != nil {
 		return false, nil
 	}
-	res, err := r.client.apply(ctx, &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, DryRun: true, TakeOver: true})
+	res, err := r.client.apply(ctx, &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, DryRun: true, Review: a.secret == nil, TakeOver: true})
 	switch change := r.changeIn(res); {
 	case len(problemsOf(err)) > 0 || connect.CodeOf(err) == connect.CodePermissionDenied || connect.CodeOf(err) == connect.CodeInvalidArgument:
 		return false, nil
@@ -113,14 +113,29 @@ func (r *objectResource) isStored(ctx context.Context, stored *adminv1.Object, a
 	}
 }
 
-// ModifyPlan computes the whole plan. An attribute keeps its value in the state if the configuration means the same.
+// ModifyPlan computes the plan, and has the registry validate and preview its change.
+func (r *objectResource) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, res *resource.ModifyPlanResponse) {
+	destroys := req.Plan.Raw.IsNull()
+	if !destroys {
+		r.planValues(ctx, req, res)
+	}
+	if r.client == nil || res.Diagnostics.HasError() || res.Plan.Raw.Equal(req.State.Raw) {
+		return
+	}
+	previous, replaces := textOf(valuesOf(req.State.Raw)[idAttribute]), len(res.RequiresReplace) > 0
+	if destroys || replaces {
+		r.previewDeletion(ctx, previous, &res.Diagnostics)
+	}
+	if !destroys && !res.Diagnostics.HasError() {
+		r.previewWrite(ctx, valuesOf(req.Config.Raw), valuesOf(res.Plan.Raw), previous, replaces, &res.Diagnostics)
+	}
+}
+
+// planValues computes the whole plan. An attribute keeps its value in the state if the configuration means the same.
 //
 // Terraform plans again during the apply, when all values are known, and rejects a different result for a value that was
 // known before. Each attribute is therefore planned independently of the others.
-func (r *objectResource) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, res *resource.ModifyPlanResponse) {
-	if req.Plan.Raw.IsNull() { // destroy
-		return
-	}
+func (r *objectResource) planValues(ctx context.Context, req resource.ModifyPlanRequest, res *resource.ModifyPlanResponse) {
 	config, prior, known := valuesOf(req.Config.Raw), valuesOf(req.State.Raw), req.Config.Raw.IsFullyKnown()
 	plan, err := r.plan(ctx, config, prior, known)
 	if err != nil {
@@ -141,6 +156,9 @@ func (r *objectResource) ModifyPlan(ctx context.Context, req resource.ModifyPlan
 		unchanged := true
 		for _, a := range r.kind.attributes() {
 			unchanged = unchanged && plan[a.name].Equal(prior[a.name])
+			if a.renames {
+				plan[idAttribute] = plan[a.name]
+			}
 			if a.replaces != nil && a.replaces(prior[a.name], plan[a.name]) {
 				res.RequiresReplace.Append(path.Root(a.name))
 			}

@@ -101,8 +101,9 @@ func missingSetting(name string) error {
 }
 
 func (pontoonProvider) Resources(context.Context) (all []func() resource.Resource) {
+	run := newRunState()
 	for _, k := range kinds {
-		all = append(all, func() resource.Resource { return &objectResource{kind: k} })
+		all = append(all, func() resource.Resource { return &objectResource{kind: k, run: run} })
 	}
 	return all
 }

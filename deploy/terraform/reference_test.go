@@ -57,7 +57,9 @@ func writeRows(page *strings.Builder, prefix string, attributes []attribute) {
 		if a.secret != nil {
 			kind += ", sensitive"
 		}
-		if a.identifies {
+		if a.renames {
+			doc += " Changing its project replaces the object."
+		} else if a.identifies {
 			doc += " Changing it replaces the object."
 		}
 		fmt.Fprintf(page, "| `%s` | %s | %s |\n", prefix+a.name, kind, doc)

@@ -27,6 +27,7 @@ type objectResource struct {
 	kind kind
 	// client is nil while the provider's settings are unknown.
 	client *client
+	run    *runState
 }
 
 var _ interface {
@@ -71,15 +72,8 @@ func (r *objectResource) ValidateConfig(_ context.Context, req resource.Validate
 
 func (r *objectResource) Create(ctx context.Context, req resource.CreateRequest, res *resource.CreateResponse) {
 	o, state, err := r.desired(valuesOf(req.Config.Raw), valuesOf(req.Plan.Raw))
-	var existing *adminv1.Object
-	if err == nil { // create_only is not enough, because a retry omits it
-		existing, err = r.client.find(ctx, r.kind, o.GetName())
-	}
-	if connect.CodeOf(err) == connect.CodePermissionDenied { // the server decides whether the caller may create it
-		err = nil
-	}
-	if existing != nil {
-		err = errExists
+	if err == nil {
+		err = r.checkNameIsFree(ctx, o.GetName())
 	}
 	if err == nil {
 		err = r.write(ctx, &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, CreateOnly: true}, state, res.Private, &res.Diagnostics)
@@ -91,6 +85,26 @@ func (r *objectResource) Create(ctx context.Context, req resource.CreateRequest,
 	res.State.Raw = state.as(req.Plan.Raw.Type())
 }
 
+// checkNameIsFree returns errExists if an object exists. create_only is not enough, because a retry omits it.
+func (r *objectResource) checkNameIsFree(ctx context.Context, name string) error {
+	existing, err := r.client.find(ctx, r.kind, name)
+	switch {
+	case existing != nil:
+		return errExists
+	case connect.CodeOf(err) == connect.CodePermissionDenied: // the server decides whether the caller may create it
+		return nil
+	}
+	return err
+}
+
+// renamedFrom returns the deletion that completes a renaming, or nil if the name is new or unchanged.
+func (r *objectResource) renamedFrom(previous, name string) []*adminv1.ObjectRef {
+	if previous == "" || previous == name {
+		return nil
+	}
+	return []*adminv1.ObjectRef{{Kind: r.kind.id, Name: previous}}
+}
+
 // Update takes the object over. The plan has shown that as a change of managed_by.
 func (r *objectResource) Update(ctx context.Context, req resource.UpdateRequest, res *resource.UpdateResponse) {
 	config, prior, state := valuesOf(req.Config.Raw), valuesOf(req.State.Raw), valuesOf(req.Plan.Raw)
@@ -99,11 +113,18 @@ func (r *objectResource) Update(ctx context.Context, req resource.UpdateRequest,
 	if err == nil {
 		o, state, err = r.desired(config, state)
 	}
+	name := textOf(valuesOf(req.Plan.Raw)[idAttribute])
+	update := &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, TakeOver: true}
+	update.Deletions = r.renamedFrom(textOf(prior[idAttribute]), name)
+	if err == nil && len(update.GetDeletions()) > 0 {
+		update.CreateOnly = true
+		err = r.checkNameIsFree(ctx, name)
+	}
 	if err == nil {
-		err = r.write(ctx, &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, TakeOver: true}, state, res.Private, &res.Diagnostics)
+		err = r.write(ctx, update, state, res.Private, &res.Diagnostics)
 	}
 	if err != nil {
-		r.report(&res.Diagnostics, "update", textOf(prior[idAttribute]), err)
+		r.report(&res.Diagnostics, "update", name, err)
 		return
 	}
 	res.State.Raw = state.as(req.Plan.Raw.Type())
@@ -112,16 +133,22 @@ func (r *objectResource) Update(ctx context.Context, req resource.UpdateRequest,
 func (r *objectResource) Delete(ctx context.Context, req resource.DeleteRequest, res *resource.DeleteResponse) {
 	state := valuesOf(req.State.Raw)
 	name := textOf(state[idAttribute])
-	// A project's last admin is destroyed before the project. Force would also allow losing the last registry-wide admin, so it
-	// is limited to the objects that can only be admins of a project.
-	force := r.kind.id == memberKind.id || r.kind.id == robotKind.id && strings.Contains(name, "/")
-	deleted, err := r.client.apply(ctx, &adminv1.ApplyObjectsRequest{Deletions: []*adminv1.ObjectRef{{Kind: r.kind.id, Name: name}}, TakeOver: true, Force: force})
+	defer r.run.forget(r.kind, name)
+	deleted, err := r.client.apply(ctx, r.deletionRequest(name))
+	r.warn(&res.Diagnostics, name, deleted.GetWarnings()...)
 	if err == nil && r.changeIn(deleted) == nil {
 		err = r.checkAbsent(ctx, state)
 	}
 	if err != nil {
 		r.report(&res.Diagnostics, "delete", name, err)
 	}
+}
+
+func (r *objectResource) deletionRequest(name string) *adminv1.ApplyObjectsRequest {
+	// A project's last admin is destroyed before the project. Force would also allow losing the last registry-wide admin, so it
+	// is limited to the objects that can only be admins of a project.
+	force := r.kind.id == memberKind.id || (r.kind.id == robotKind.id && strings.Contains(name, "/"))
+	return &adminv1.ApplyObjectsRequest{Deletions: []*adminv1.ObjectRef{{Kind: r.kind.id, Name: name}}, TakeOver: true, Force: force}
 }
 
 // checkAbsent follows a deletion that changed nothing. The server also ignores the deletion of an object that the caller may not
@@ -174,15 +201,14 @@ func (r *objectResource) desired(send, state values) (*adminv1.Object, values, e
 
 // write applies the request's object, and sets the computed attributes in state.
 func (r *objectResource) write(ctx context.Context, req *adminv1.ApplyObjectsRequest, state values, private privateState, diags *diag.Diagnostics) error {
+	written := req.GetObjects()[0]
+	defer r.run.forget(r.kind, written.GetName())
 	res, err := r.client.apply(ctx, req)
 	if err != nil {
 		return err
 	}
-	for _, warning := range res.GetWarnings() {
-		diags.AddWarning("Warning from Pontoon", units.Escape(warning))
-	}
-	written := req.GetObjects()[0]
-	if change := r.changeIn(res); change != nil {
+	r.warn(diags, written.GetName(), res.GetWarnings()...)
+	if change := r.changeIn(res); change.GetAfter() != nil { // not the deletion of a renamed rule
 		written = change.GetAfter()
 	}
 	if !state[idAttribute].IsKnown() {
