@@ -34,7 +34,9 @@ type planCall struct {
 	rules  map[string]*ruleCount
 	labels map[string]string
 	// unmatched holds the repository exceptions that have matched no repository so far.
-	unmatched []repositoryException
+	unmatched []rulePattern
+	// absent holds, for unsaved rules, the repository patterns that have matched no repository so far.
+	absent []rulePattern
 	// emptied lists the repositories that lose all tags. permanent counts the deletions that bypass the trash.
 	emptied   []string
 	permanent int
@@ -55,8 +57,8 @@ type ruleCount struct {
 	unmatched []string
 }
 
-// repositoryException is one pattern of a rule's except_repositories.
-type repositoryException struct {
+// rulePattern is one pattern of a rule's repositories or except_repositories.
+type rulePattern struct {
 	rule string
 	repoPattern
 }
@@ -167,9 +169,14 @@ func (p *planCall) trackRule(rule *metav1.RetentionRule) {
 	if within {
 		p.rules[retention.FullName(rule)] = &ruleCount{unmatched: slices.Clone(rule.GetExceptTags())}
 	}
+	for _, pattern := range rule.GetRepositories() {
+		if p.unsaved && p.pattern.covers(pattern) && repoPattern(pattern) != p.pattern { // rulesFor checks the plan's own pattern
+			p.absent = append(p.absent, rulePattern{p.labels[retention.FullName(rule)], repoPattern(pattern)})
+		}
+	}
 	for _, pattern := range rule.GetExceptRepositories() {
 		if within || p.pattern.covers(pattern) {
-			p.unmatched = append(p.unmatched, repositoryException{p.labels[retention.FullName(rule)], repoPattern(pattern)})
+			p.unmatched = append(p.unmatched, rulePattern{p.labels[retention.FullName(rule)], repoPattern(pattern)})
 		}
 	}
 }
@@ -180,7 +187,8 @@ func (p *planCall) warnf(format string, args ...any) {
 
 // sendVerdicts counts and sends the verdicts for one repository.
 func (p *planCall) sendVerdicts(j meta.Judgement, send func(*adminv1.PlanRetentionResponse) error) error {
-	p.unmatched = slices.DeleteFunc(p.unmatched, func(e repositoryException) bool { return e.covers(j.Repository) })
+	matches := func(e rulePattern) bool { return e.covers(j.Repository) }
+	p.unmatched, p.absent = slices.DeleteFunc(p.unmatched, matches), slices.DeleteFunc(p.absent, matches)
 	before := p.removedTags()
 	out := &adminv1.PlanRetentionResponse{}
 	for chunk := range slices.Chunk(j.Verdicts, maxPageSize/4) {
@@ -251,6 +259,9 @@ func (p *planCall) addWarnings() {
 				p.warnf("rule %s: its exception %s matches no tag", name, pattern)
 			}
 		}
+	}
+	for _, e := range p.absent {
+		p.warnf("rule %s: %s matches no repository", e.rule, e.repoPattern)
 	}
 	for _, e := range p.unmatched {
 		p.warnf("rule %s: its exception %s matches no repository in %s", e.rule, e.repoPattern, p.pattern)

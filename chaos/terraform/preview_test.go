@@ -63,7 +63,7 @@ func TestAllFrontEndsShowTheSameConsequences(t *testing.T) {
 				`signed_by = [pontoon_signer.release.name]`)
 		expectText(t, w.plan(config), denied...)
 	}
-	r.run("policy apply --yes --project team " + r.file(signers))
+	r.run("policy apply --yes --project team " + r.file(signers+"require: []\n"))
 	form := url.Values{
 		"form": {"save-signature-rule"}, "preview": {"1"}, "seen": {seenOf(t, console, ui+"projects/team/policies/signature-rule")},
 		"name": {"signed"}, "repositories": {"team/**"}, "signers": {"release"}, "deny_pulls": {"on"},
@@ -80,20 +80,22 @@ func TestAllFrontEndsShowTheSameConsequences(t *testing.T) {
 	}
 
 	t.Log("a keep rule matches nothing")
-	const keepRule = "rules:\n- {name: releases, repositories: team/web, tags: V*, keep: always}\n"
+	const keepRule = "rules:\n- {name: releases, repositories: [team/web, team/wbe], tags: V*, keep: always}\n"
 	rules := r.file(keepRule + "- {name: rest, repositories: team/web, tags: '*', delete: now}\n")
-	keep := block("retention_rule", "releases", `name = "team/releases"`, `repositories = ["team/web"]`, `tags = ["V*"]`,
+	keep := block("retention_rule", "releases", `name = "team/releases"`, `repositories = ["team/web", "team/wbe"]`, `tags = ["V*"]`,
 		`keep = { always = true }`)
 	rest := block("retention_rule", "rest", `name = "team/rest"`, `repositories = ["team/web"]`, `tags = ["*"]`,
 		`delete = { after = "now" }`, "# order")
-	deleted := []string{"team/web:v1", "team/web:v2", "no tag remains in team/web", "rule releases matches no tag"}
+	deleted := []string{
+		"team/web:v1", "team/web:v2", "no tag remains in", "rule releases matches no tag", "team/wbe matches no repository",
+	}
 	expectText(t, r.run("retention update --dry-run --project team "+rules), deleted...)
 	expectText(t, r.run("apply --dry-run -f "+rules), deleted...)
 	expectText(t, w.plan(keep+rest), deleted...)
 	w.write("main.tf", keep)
 	w.must("apply", "-auto-approve")
 	for _, text := range deleted {
-		harness.Must(t, console.CheckPage(ui+"retention/rule?preview=1&name=rest&patterns=team/web&tags=*&after=0", nil, text))
+		harness.Must(t, console.CheckPage(ui+"retention/rule?preview=1&name=rest&patterns=team/**&tags=*&after=0", nil, text))
 	}
 
 	t.Log("a keep rule of the same plan keeps the tags, until it is removed")
