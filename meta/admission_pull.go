@@ -48,14 +48,7 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 	}
 	ev := v.evaluatorWith(effective, repository, now)
 	ev.pulling, ev.pulled, ev.pulledBody = true, d, body
-	if SubjectOfTag(tag) != "" && ev.disguised(d) {
-		tag = ""
-	}
-	tags, cut := []string{tag}, false
-	if tag == "" && slices.ContainsFunc(rules, func(r admissionRule) bool { return len(r.GetTags()) > 0 }) {
-		tags, cut = ev.inheritedTags(d)
-		tags = append(tags, "")
-	}
+	tags, cut := ev.tagsOfPull(rules, tag, d)
 	var p Pull
 	var failed []Ruling
 	projectBudget := maxFindingsRead
@@ -83,6 +76,34 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 	return p, v.err
 }
 
+// RulingsByDigest is like Rulings, but evaluates only the rules that apply to a pull of the manifest by digest.
+func (v *View) RulingsByDigest(repository string, d Digest, now int64) (all []Ruling, err error) {
+	ev := v.evaluator(repository, now)
+	rules := admissionRules(ev.policy, v.system, repository)
+	if len(rules) == 0 || ev.isAttachment(d) {
+		return nil, v.err
+	}
+	tags, cut := ev.tagsOfPull(rules, "", d)
+	for _, rule := range rules {
+		if cut || appliesToAnyTag(rule, tags) {
+			all = append(all, ev.ruling(rule, d))
+		}
+	}
+	return all, v.err
+}
+
+// tagsOfPull returns the tags that select the rules for a pull. tag is empty for a pull by digest. cut is true if there may be more
+// tags, so that all rules apply.
+func (ev *evaluator) tagsOfPull(rules []admissionRule, tag string, d Digest) (tags []string, cut bool) {
+	if SubjectOfTag(tag) != "" && ev.disguised(d) {
+		tag = ""
+	}
+	if tag == "" && slices.ContainsFunc(rules, func(r admissionRule) bool { return len(r.GetTags()) > 0 }) {
+		tags, cut = ev.inheritedTags(d)
+	}
+	return append(tags, tag), cut
+}
+
 // rulingAtPull evaluates one rule of a pull. The rules of a project that deny pulls share projectBudget, so that a project
 // admin cannot multiply the cost of a pull by adding rules.
 func (ev *evaluator) rulingAtPull(rule admissionRule, d Digest, projectBudget *int) Ruling {
@@ -98,11 +119,17 @@ func (ev *evaluator) rulingAtPull(rule admissionRule, d Digest, projectBudget *i
 	return ev.ruling(rule, d)
 }
 
-// inheritedTags returns the tags of a manifest and of the indexes that contain it. cut is true if there may be more.
+// inheritedTags returns the tags of a manifest and of the indexes that contain it, including the tags that a pull-through cache has
+// served without caching them. cut is true if there may be more.
 func (ev *evaluator) inheritedTags(d Digest) (tags []string, cut bool) {
-	lineage := ev.lineage(d)
+	lineage, cached := ev.lineage(d), isCached(ev.rows.repository(ev.repository))
 	for _, each := range lineage.all {
-		if tags = append(tags, ev.tagsOf(ev.repository, each, 1+tagsAtPull-len(tags))...); len(tags) > tagsAtPull {
+		limit := 1 + tagsAtPull - len(tags)
+		tags = append(tags, ev.tagsOf(ev.repository, each, limit)...)
+		if cached {
+			tags = append(tags, ev.describedTags(ev.repository, each, limit)...)
+		}
+		if len(tags) > tagsAtPull {
 			return tags, true
 		}
 	}

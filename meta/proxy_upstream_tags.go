@@ -12,6 +12,9 @@ import (
 // A row in rangeUpstreamTag holds what a cache knows about an upstream's tag beyond the cached tag. With a minimum age,
 // that is the sequence of digests through which the tag will advance. Otherwise it is the response to a HEAD request for
 // a tag whose manifest no client has requested yet. The row does not depend on its repository, so it survives eviction.
+//
+// The row also records a tag that is served but not cached, such as over a full tag quota. Runtimes resolve a tag and then pull by
+// digest, perhaps from another node, and the rules of the tag must apply to that pull.
 
 const (
 	// maxUpstreamDigests limits the digests of one tag. Beyond it the newest is replaced, so that the tag still advances.
@@ -29,7 +32,26 @@ func upstreamTagKey(repository, tag string) []byte {
 }
 
 func describedKey(repository, tag string, row *metav1.UpstreamTag) []byte {
-	return addName(inRepository(nil, rangeDescribed, repository, LatestDigest(row)), tag)
+	return addName(inRepository(nil, rangeDescribed, repository, describedDigest(row)), tag)
+}
+
+// describedDigest returns the digest that clients got for an uncached tag, or "" if there is none.
+func describedDigest(row *metav1.UpstreamTag) Digest {
+	if row.GetMediaType() != "" {
+		return LatestDigest(row)
+	}
+	return Digest(row.GetServed())
+}
+
+// describedTags returns at most n uncached tags for which clients got the digest d. n must be positive.
+func (r *rows) describedTags(repository string, d Digest, n int) (tags []string) {
+	prefix := inRepository(nil, rangeDescribed, repository, d)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		tag, _ := cutName(k[len(prefix):])
+		tags = append(tags, tag)
+		return len(tags) < n
+	})
+	return tags
 }
 
 // LatestDigest returns the digest that the upstream last gave for a tag. It is empty if row is nil.
@@ -54,7 +76,7 @@ func (r *rows) upstreamTag(repository, tag string) *metav1.UpstreamTag {
 // replaceUpstreamTag writes a row with its index entry. A row without digests is deleted.
 func (t *change) replaceUpstreamTag(repository, tag string, row *metav1.UpstreamTag) {
 	old := t.upstreamTag(repository, tag)
-	if old.GetMediaType() != "" {
+	if describedDigest(old) != "" {
 		t.del(describedKey(repository, tag, old))
 	}
 	if len(row.GetDigests()) == 0 {
@@ -63,7 +85,7 @@ func (t *change) replaceUpstreamTag(repository, tag string, row *metav1.Upstream
 		}
 		return
 	}
-	if row.GetMediaType() != "" {
+	if describedDigest(row) != "" {
 		t.putEmpty(describedKey(repository, tag, row))
 	}
 	if old == nil {
@@ -86,6 +108,9 @@ func (t *txn) noteUpstreamTag(c *metav1.NoteUpstreamTag) (*metav1.Result, error)
 	if err != nil {
 		return nil, err
 	}
+	if c.GetServed() && t.system.GetVersion() >= versionOfRevocations {
+		return nil, t.noteServedTag(repository, tag, d)
+	}
 	if len(c.GetMediaType()) > maxName {
 		return nil, tooLarge(metav1.Noun_NOUN_MANIFEST, "media type: got %d bytes, at most %d are accepted", len(c.GetMediaType()), maxName)
 	}
@@ -94,6 +119,7 @@ func (t *txn) noteUpstreamTag(c *metav1.NoteUpstreamTag) (*metav1.Result, error)
 		row.MediaType, row.Size, row.Expires = c.GetMediaType(), c.GetSize(), t.now()+cmp.Or(proxy.GetKeep(), descriptionLifetime)
 	} else {
 		row.Digests, row.Expires = t.upstreamTag(repository, tag).GetDigests(), t.now()+sightingLifetime
+		row.Served = t.upstreamTag(repository, tag).GetServed()
 		if cached := t.tag(repository, tag); len(row.Digests) == 0 && cached != nil {
 			row.Digests = [][]byte{bytes.Clone(cached.GetDigest())}
 		}
@@ -107,14 +133,35 @@ func (t *txn) noteUpstreamTag(c *metav1.NoteUpstreamTag) (*metav1.Result, error)
 	return nil, nil
 }
 
+// noteServedTag records that clients get the manifest d for a tag that could not be cached. An immutable tag gets a tombstone, so it
+// can never have other content (META-10).
+func (t *txn) noteServedTag(repository, tag string, d Digest) error {
+	if t.manifest(repository, d) == nil {
+		return noManifest(repository, d)
+	}
+	if err := t.guard(repository).SetTag(tag, d); err != nil {
+		return err
+	}
+	if t.tag(repository, tag) == nil && SubjectOfTag(tag) == "" { // a tombstone would block further signatures
+		t.putTombstone(repository, tag, d)
+	}
+	row := &metav1.UpstreamTag{Digests: [][]byte{d.Bytes()}, Served: d.Bytes(), Confirmed: t.wall, Expires: t.now() + descriptionLifetime}
+	if old := t.upstreamTag(repository, tag); old != nil && t.ages(repository).minAge > 0 {
+		row.Digests = old.GetDigests()[max(indexOfDigest(old.GetDigests(), d), 0):] // the newer digests keep waiting
+		row.Expires = t.now() + sightingLifetime
+	}
+	t.replaceUpstreamTag(repository, tag, row)
+	return nil
+}
+
 // advanceUpstreamTag drops the digests that a cached tag has passed on its way to d.
 func (t *change) advanceUpstreamTag(repository, tag string, d Digest) {
 	row := t.upstreamTag(repository, tag)
 	switch i := indexOfDigest(row.GetDigests(), d); {
 	case t.ages(repository).minAge == 0:
 		t.replaceUpstreamTag(repository, tag, nil)
-	case i > 0:
-		row.Digests = row.Digests[i:]
+	case i > 0 || len(row.GetServed()) > 0:
+		row.Digests, row.Served = row.Digests[max(i, 0):], nil
 		t.replaceUpstreamTag(repository, tag, row)
 	}
 }
@@ -194,13 +241,14 @@ func (p Proxies) DueDigests(from *Proxied, tag string, wall int64) (due []Digest
 // DescribesTags reports whether the cluster version supports NoteUpstreamTag.
 func (p Proxies) DescribesTags() bool { return p.v.system.GetVersion() >= versionOfSafeguards }
 
-// DescribedTags returns the uncached tags for which a HEAD request returned d, and when the upstream confirmed each.
+// RecordsServedTags reports whether the cluster version supports NoteUpstreamTag.served.
+func (p Proxies) RecordsServedTags() bool { return p.v.system.GetVersion() >= versionOfRevocations }
+
+// DescribedTags returns the uncached tags for which clients got the digest d, and when the upstream confirmed each.
 func (p Proxies) DescribedTags(repository string, d Digest) (confirmed map[string]int64, err error) {
-	prefix, confirmed := inRepository(nil, rangeDescribed, repository, d), map[string]int64{}
-	p.v.scan(prefix, nil, func(k, _ []byte) bool {
-		tag, _ := cutName(k[len(prefix):])
+	confirmed = map[string]int64{}
+	for _, tag := range p.v.describedTags(repository, d, maxDescribedTags) {
 		confirmed[tag] = p.v.upstreamTag(repository, tag).GetConfirmed()
-		return len(confirmed) < maxDescribedTags
-	})
+	}
 	return confirmed, p.v.err
 }

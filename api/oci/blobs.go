@@ -57,10 +57,7 @@ func (c *call) getBlob() error {
 // lookupBlob returns a blob's location and whether a pusher's HEAD must renew its garbage collection grace period (GC-8).
 func (c *call) lookupBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool, err error) {
 	err = c.view(true, func(v *meta.View) error {
-		if err := v.Proxies().CheckLayerAge(c.proxied, d); err != nil {
-			return err
-		}
-		if b, err = v.Layer(c.name, d); err != nil {
+		if b, err = c.admittedLayer(v, d); err != nil {
 			return err
 		}
 		if head && c.mayPush() {

@@ -15,6 +15,7 @@
 //   - Content whose existence was confirmed to a caller who may push is kept for the grace period (GC-8).
 //   - Every pull is recorded in the metadata, or else the loss of pulls is (see Handler.Run).
 //   - An upload that exceeds a quota is cancelled, before its body is read if its length is known.
+//   - The same rules apply to a pull whether its content is stored, cached or passed through, and to a preheat (see admission.go).
 //   - Signature and vulnerability policies never deny a HEAD or a scanner. They exempt callers who may push to the
 //     repository, except for fail-closed rules in a pull-through cache.
 //   - Every error response is an OCI error body that says what was expected and what was received.

@@ -37,10 +37,9 @@ type manifestInfo struct {
 	renew bool
 	// writable is true if the caller is a mirror that may correct the tag's push time.
 	writable bool
-	// policy is the result of the repository's signature and vulnerability policies.
-	policy meta.Pull
-	// wait is the result of a pull-through cache's minimum age.
-	wait meta.Wait
+	// hit is true if a pull-through cache already had the manifest.
+	hit bool
+	admission
 }
 
 // getManifest handles GET and HEAD of a manifest (end-3). It serves the stored media type regardless of Accept, so
@@ -51,16 +50,8 @@ func (c *call) getManifest() error {
 		return err
 	}
 	head := c.r.Method == http.MethodHead
-	info, err := c.lookupManifest(tag, d, head)
-	if c.mayFetch() {
-		info, err = c.proxyManifest(tag, info, err)
-	} else if err == nil {
-		err = info.wait.Denial // A standby cannot admit an image.
-	}
+	info, err := c.admittedManifest(tag, d, head)
 	if err != nil {
-		return err
-	}
-	if err := c.enforcePolicy(info); err != nil {
 		return err
 	}
 	if info.renew {
@@ -123,10 +114,7 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 				return cmp.Or[error](err, unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: one of its layers is lost; push the image again", info.digest))
 			}
 		}
-		if info.policy, err = c.evaluatePolicy(v, info.digest, nil); err != nil {
-			return err
-		}
-		if info.wait, err = c.evaluateMinAge(v, info.digest); err != nil {
+		if err := c.evaluateAdmission(v, info); err != nil {
 			return err
 		}
 		if tag == "" && (!head || !c.mayPush()) && c.reporting.Load() {

@@ -17,11 +17,12 @@ func (c *call) evaluatePolicy(v *meta.View, d meta.Digest, body []byte) (meta.Pu
 	if !v.HasVerdictRules(c.name) || c.isScanner() {
 		return meta.Pull{}, nil
 	}
-	tag, _, err := parseReference(c.ref) // use the request's tag: a pull-through cache looks up its manifest by digest
-	if err != nil || tag == "" && c.r.Method == http.MethodHead {
-		return meta.Pull{}, err
+	tag := c.requestedTag()
+	if tag == "" && c.r.Method == http.MethodHead {
+		return meta.Pull{}, nil
 	}
 	if body == nil {
+		var err error
 		if body, err = v.ManifestBody(d); err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // a large body is in the store
 			return meta.Pull{}, err
 		}

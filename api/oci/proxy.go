@@ -70,21 +70,21 @@ func (c *call) setStaleHeaders(d proxy.Doubt) {
 }
 
 func (c *call) countProxied(hit bool, size int64) {
+	if c.isSystem() {
+		return
+	}
 	if c.r.Method == http.MethodHead {
 		size = 0
 	}
 	c.Proxy.Count(c.target == targetBlob, hit, size)
 }
 
-// proxyManifest takes the result of lookupManifest, revalidates the tag if there is one, and fetches a missing manifest.
+// proxyManifest takes the result of lookupManifest, revalidates the tag if there is one, and fetches a missing manifest. lookupErr must
+// be nil or a cache miss.
 func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*manifestInfo, error) {
-	if lookupErr != nil && !c.shouldFetch(lookupErr) {
-		return nil, lookupErr
-	}
 	d, head := info.digest, c.r.Method == http.MethodHead
 	if head && lookupErr != nil && info.row == nil {
 		if described, err := c.describeUpstream(tag, d); described != nil || err != nil {
-			c.countProxied(false, 0)
 			return described, err
 		}
 	}
@@ -94,8 +94,8 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 			d, doubt, err = c.Proxy.ResolveTag(ctx, c.proxied, tag, info.tag)
 			return err
 		})
-		if c.setStaleHeaders(doubt); err != nil {
-			c.countProxied(false, 0)
+		c.setStaleHeaders(doubt)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -106,7 +106,6 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 	}
 	if c.shouldFetch(lookupErr) {
 		if err := c.timeUpstream(func(ctx context.Context) error { return c.Proxy.Manifest(ctx, c.proxied, d) }); err != nil {
-			c.countProxied(false, 0)
 			return nil, err
 		}
 		info, lookupErr = c.lookupManifest("", d, head)
@@ -114,13 +113,7 @@ func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*
 	if lookupErr == nil && (info.policy.Warning != "" || info.policy.Refusal != nil) && !c.stale {
 		info, lookupErr = c.proxySignatures(info)
 	}
-	if lookupErr == nil && info.wait.Denial != nil {
-		if err := c.admit(info); err != nil {
-			c.countProxied(false, 0)
-			return nil, err
-		}
-	}
-	c.countProxied(hit, info.row.GetSize())
+	info.hit = hit
 	return info, notFoundAsUnavailable(lookupErr)
 }
 
@@ -138,26 +131,6 @@ func (c *call) describeUpstream(tag string, d meta.Digest) (info *manifestInfo, 
 		return err
 	})
 	return info, err
-}
-
-// evaluateMinAge evaluates the minimum age for the pull of a manifest by the request's tag or digest.
-func (c *call) evaluateMinAge(v *meta.View, d meta.Digest) (meta.Wait, error) {
-	if c.proxied == nil {
-		return meta.Wait{}, nil
-	}
-	tag := c.ref
-	if strings.Contains(tag, ":") {
-		tag = ""
-	}
-	return v.Proxies().Wait(c.proxied, tag, d, time.Now().UnixNano())
-}
-
-// admit returns nil if a manifest that was waiting has now reached the minimum age.
-func (c *call) admit(info *manifestInfo) error {
-	if !info.wait.Due {
-		return info.wait.Denial
-	}
-	return c.timeUpstream(func(ctx context.Context) error { return c.Proxy.Admit(ctx, c.proxied, info.digest) })
 }
 
 // proxySignatures fetches the upstream's signatures and evaluates the policies again. If the fetch fails, a denied pull

@@ -34,7 +34,8 @@ type Layer struct {
 }
 
 // PullImage pulls a manifest on behalf of an authenticated caller, for preheating. It applies the same permissions and policies as
-// a GET by a client that may only pull, and records the pull. In a pull-through cache, it waits until the layers are stored.
+// a GET by a client that may only pull. It records the pull, unless the caller is the system, as for a preheat rule. In a
+// pull-through cache, it waits until the layers are stored.
 func (h *Handler) PullImage(ctx context.Context, id policy.Identity, repository, reference string) (Image, error) {
 	if err := meta.ParseRepository(repository); err != nil {
 		return Image{}, err
@@ -85,10 +86,7 @@ func (c *call) storedLayers(manifest meta.Digest, listed []ocispec.Descriptor) (
 			if err != nil {
 				return err
 			}
-			if err := v.Proxies().CheckLayerAge(c.proxied, d); err != nil {
-				return err
-			}
-			switch row, err := v.Layer(c.name, d); {
+			switch row, err := c.admittedLayer(v, d); {
 			case err == nil && !seen[d]:
 				seen[d], layers = true, append(layers, Layer{d.String(), row.GetSize()})
 			case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && foreign[d]:

@@ -76,8 +76,11 @@ func (c *call) notePull(d meta.Digest) {
 	}
 }
 
-// isJob reports whether the caller is a mirror or an import. A pull-through cache is not a job: it pulls for its clients.
-func (c *call) isJob() bool { return len(c.r.Header[meta.HeaderJob]) > 0 }
+// isJob reports whether the caller is a mirror, an import or a preheat rule. A pull-through cache is not a job: it pulls for its clients.
+func (c *call) isJob() bool { return len(c.r.Header[meta.HeaderJob]) > 0 || c.isSystem() }
+
+// isSystem reports whether this cluster made the call without a client, as for a preheat rule.
+func (c *call) isSystem() bool { return c.identity.Method == "system" }
 
 // countPull records the result of a manifest or blob GET in the metrics.
 func (c *call) countPull(err error) {

@@ -26,8 +26,10 @@
 //   - PROXY-9: With a minimum age, a tag advances to the newest of its digests that is old enough and that the upstream
 //     still serves. The state machine measures the age (META-21). Fetches do not wait, so scans and verification run
 //     meanwhile. The caller checks meta.Wait before it serves a manifest.
-//   - PROXY-10: A HEAD request for an uncached manifest costs the upstream no GET, unless a minimum age or a policy
-//     applies. Its tag is cached as soon as any node fetches the manifest. A container runtime's HEAD is a pull (PROXY-7).
+//   - PROXY-10: A HEAD request for an uncached manifest costs the upstream no GET, unless a minimum age, a policy or a tag
+//     protection applies. Its tag is cached as soon as any node fetches the manifest. A container runtime's HEAD is a pull (PROXY-7).
+//   - PROXY-11: A tag that cannot be cached is still served, under the same rules. If the tag is immutable, or a policy that denies
+//     pulls selects it, its digest is recorded for all nodes first. If that fails too, the request fails.
 //   - Errors tell clients the kind of upstream failure and quote the upstream's error message, but never its address.
 //
 // # Non-guarantees

@@ -65,6 +65,7 @@ type node struct {
 	id     string
 	cache  *cache.Cache
 	proxy  *proxy.Proxy
+	oci    *oci.Handler
 	client *http.Client
 	// dead is true if the node neither responds nor renews or releases locks.
 	dead atomic.Bool
@@ -135,9 +136,13 @@ func (w *testCluster) start(id string, configured *metav1.Proxy) *node {
 		}
 		return nil
 	}
+	c.AgentRedirect = func(r *http.Request, _ string, _ int64) string { return r.Header.Get("Agent") }
 	handler, err := oci.New(c)
 	w.must(err)
-	n.client = &http.Client{Transport: remotetest.Transport(handler)}
+	n.oci, n.client = handler, &http.Client{
+		Transport:     remotetest.Transport(handler),
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	n.ctx, n.stop = ctx, func() { cancel(); n.runs.Wait() }
 	for _, part := range []func(context.Context) error{n.cache.Run, n.proxy.Run, handler.Run} {
@@ -263,7 +268,9 @@ func (w *testCluster) setProxy(change func(*metav1.Proxy)) error {
 }
 
 func (w *testCluster) applyPolicy(p *metav1.Policy) {
-	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules", "protect"}, EndInitial: true}}}))
+	apply := &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules", "protect"}, EndInitial: true}
+	w.view(func(v *meta.View) { apply.Revision = v.Access().Rules().Policy().GetRevision() })
+	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: apply}}))
 }
 
 // has reports whether hub/app has the manifest.

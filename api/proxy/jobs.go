@@ -34,6 +34,8 @@ type job[T any] struct {
 	ready, done chan struct{}
 	result      T
 	err         error
+	// forget is set by the work if its error must not be cached.
+	forget bool
 	// markReady closes ready.
 	markReady func()
 	// progress is the time, since started, at which the job last received a page of a list.
@@ -134,7 +136,7 @@ func (js *jobs[T]) end(j *job[T], from *meta.Proxied) {
 	switch j.weight = jobWeight; {
 	case isUnknown(j.err):
 		j.until = now.Add(notFoundTTL)
-	case j.err != nil:
+	case j.err != nil && !j.forget:
 		j.until = now.Add(errorTTL)
 	case js.weigh != nil:
 		j.until, j.weight = now.Add(cmp.Or(js.ttl, listTTL(from))), j.weight+js.weigh(j.result)

@@ -91,18 +91,14 @@ type Layer struct {
 	// Open reads the layer during the download, like blobs.Store.Open, and returns a blobs.Checked. It may return before
 	// the range has arrived. It is nil once the layer is stored.
 	Open func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
-	// Ended is closed when the download has ended. It is nil if the layer is stored, or if a client that does not call Open at once
-	// could not read the layer during the download.
+	// Ended is closed when the download has ended, or as soon as it is known that the layer will not be stored. It is nil if the
+	// layer is stored, or if a client that does not call Open at once could not read the layer during the download.
 	Ended <-chan struct{}
 }
 
 // Layer starts or joins the download of a layer, and returns as soon as the layer can be read (PROXY-2).
 func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (Layer, error) {
-	j, err := p.joinDownload(from, d)
-	if err != nil {
-		return Layer{}, err
-	}
-	dl, err := j.wait(ctx)
+	dl, err := p.readableDownload(ctx, from, d)
 	if err != nil {
 		return Layer{}, err
 	}
@@ -111,19 +107,36 @@ func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (L
 	}
 	layer := Layer{Row: &metav1.Blob{Size: dl.size}, Open: dl.open}
 	if dl.relay == nil {
-		layer.Ended = dl.ended
+		layer.Ended = dl.decided
 	}
 	return layer, nil
 }
 
+// readableDownload starts or joins the download of a layer, and waits until it can be opened.
+func (p *Proxy) readableDownload(ctx context.Context, from *meta.Proxied, d meta.Digest) (*download, error) {
+	j, err := p.joinDownload(from, d)
+	if err != nil {
+		return nil, err
+	}
+	dl, err := j.wait(ctx)
+	if err != nil && (dl == nil || !dl.passedThrough) {
+		return nil, err
+	}
+	return dl, nil
+}
+
 func (p *Proxy) joinDownload(from *meta.Proxied, d meta.Digest) (*job[*download], error) {
 	return p.layers.join(p, from, string(d), func(ctx context.Context, f *fetcher, j *job[*download]) error {
-		started := make(chan struct{})
+		started, decided := make(chan struct{}), make(chan struct{})
 		j.result = &download{
 			fetcher: f, digest: d, lock: lockName(from.Proxy.GetRepositories(), d),
 			started: started, ended: j.done, markStarted: sync.OnceFunc(func() { close(started) }),
+			decided: decided, markDecided: sync.OnceFunc(func() { close(decided) }),
 		}
-		return j.result.run(ctx, j.markReady)
+		defer j.result.markDecided()
+		err := j.result.run(ctx, j.markReady)
+		j.forget = j.result.passedThrough
+		return err
 	})
 }
 
@@ -136,6 +149,12 @@ type download struct {
 	// started is closed by markStarted when the first bytes have arrived. ended is closed when the job is done.
 	started, ended <-chan struct{}
 	markStarted    func()
+	// decided is closed by markDecided when the layer is stored, or is not expected to be.
+	decided     <-chan struct{}
+	markDecided func()
+	// passedThrough is true if clients could read the layer although it was not stored. The job's error then does not apply to later
+	// clients, which download the layer again. It is set before ended is closed.
+	passedThrough bool
 	// source is where the bytes currently come from.
 	source sourceState
 
@@ -163,6 +182,9 @@ func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 	if !found && err == nil {
 		if dl.arrival = dl.cfg.Cache.Arrive(dl.layer(dl.newArrivalReader)); dl.repo.Resumes(dl.size) && !dl.arrival.Alive() {
 			dl.relay = &relay{}
+		}
+		if dl.exceedsQuota(ctx, dl.digest, dl.size) { // a node that does not hold the lock would find out only after lingerTime
+			dl.markDecided()
 		}
 		if dl.size > 0 {
 			markReady()
@@ -218,10 +240,17 @@ func (dl *download) fetch(ctx context.Context) error {
 	// The store or the quota is full. Clients are still served, and other nodes read from this one while it holds the
 	// lock.
 	dl.reportNotStored(ctx, "blob "+dl.digest.String(), err)
-	if dl.arrival.Wait(ctx); dl.arrival.Alive() {
-		sleep(ctx, lingerTime)
+	dl.markDecided()
+	dl.arrival.Wait(ctx)
+	if dl.arrival.Alive() {
+		dl.passedThrough = sleep(ctx, lingerTime) // a node that is stopping starts no other download
 	}
 	return err
+}
+
+// exceedsQuota reports whether the project's quota would reject a layer.
+func (f *fetcher) exceedsQuota(ctx context.Context, d meta.Digest, size int64) bool {
+	return push.OverQuota(f.viewLocal(ctx, func(v *meta.View) error { return v.Quotas().AdmitUpload(f.from.Repository, d, size, size) }))
 }
 
 // lingerTime is how long a layer that could not be stored stays available to concurrent requests.

@@ -49,8 +49,25 @@ func (dl *download) openArrived(ctx context.Context, f *follower, offset, length
 		if f != nil && f.offset == offset { // an attempt that timed out may have consumed bytes
 			return &followerReader{follower: f, dl: dl, ctx: ctx}, nil
 		}
-		return dl.openWhenStored(ctx, offset, length)
+		return dl.openAfterEnd(ctx, offset, length)
 	}), offset, length)
+}
+
+// openAfterEnd is like openWhenStored. If the layer was only passed through and its temporary copy is gone, it downloads the layer
+// again, once.
+func (dl *download) openAfterEnd(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	in, err := dl.openWhenStored(ctx, offset, length)
+	if err == nil || ctx.Err() != nil || !dl.passedThrough {
+		return in, err
+	}
+	next, err := dl.readableDownload(ctx, dl.from, dl.digest)
+	if err != nil {
+		return nil, err
+	}
+	if next.arrival == nil { // the layer was stored meanwhile
+		return next.openWhenStored(ctx, offset, length)
+	}
+	return next.arrival.Open(ctx, next.layer(next.openWhenStored), offset, length)
 }
 
 // openWhenStored waits for the job to finish, and opens a range in the store.

@@ -228,7 +228,7 @@ func (f *fetcher) forgetTag(ctx context.Context, tag string) {
 }
 
 // followTag sets a cached tag, or deletes it if the digest is empty. It returns an error only if a local rule blocks the
-// change or the tag has moved. After other failures the client is still served.
+// change, the tag has moved, or the tag may not be served uncached.
 func (f *fetcher) followTag(ctx context.Context, follow *metav1.FollowTag) error {
 	follow.Repository = f.from.Repository
 	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_FollowTag{FollowTag: follow}})
@@ -239,7 +239,32 @@ func (f *fetcher) followTag(ctx context.Context, follow *metav1.FollowTag) error
 		return errMoved
 	}
 	f.reportNotStored(ctx, "tag "+follow.GetTag(), err)
-	return nil
+	d := meta.Digest(follow.GetDigest())
+	if d == "" || d == meta.Digest(follow.GetBefore()) {
+		return nil
+	}
+	return f.serveUncached(ctx, follow.GetTag(), d, err)
+}
+
+// serveUncached returns nil if clients may get the digest d for a tag that could not be cached because of cause. If rules apply to the
+// tag, it first records the digest outside the quota (PROXY-11).
+func (f *fetcher) serveUncached(ctx context.Context, tag string, d meta.Digest, cause error) error {
+	var required, record bool
+	err := f.viewLocal(ctx, func(v *meta.View) error {
+		required = v.Proxies().NeedsTagRecord(f.from.Repository, tag)
+		record = v.Proxies().RecordsServedTags() && (required || v.Gated(f.from.Repository, tag))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if record {
+		cause = f.noteTag(ctx, &metav1.NoteUpstreamTag{Tag: tag, Digest: d.Bytes(), Served: true})
+	}
+	if !required { // without the record, a pull by digest lacks at most a warning
+		return nil
+	}
+	return cause
 }
 
 func (f *fetcher) reportNotStored(ctx context.Context, item string, cause error) {

@@ -15,7 +15,7 @@ import (
 // another node, and the tag must then be cached for later outages.
 
 // Describe returns the descriptor of a tag or digest that the repository lacks, without fetching the manifest. It returns
-// a zero descriptor if the manifest must be fetched, because a minimum age or a policy applies to it, or it is a signature.
+// a zero descriptor if the manifest must be fetched, because it is a signature, or a minimum age, a policy or a tag protection applies.
 func (p *Proxy) Describe(ctx context.Context, from *meta.Proxied, tag string, d meta.Digest) (described ocispec.Descriptor, _ Doubt, err error) {
 	if meta.SubjectOfTag(tag) != "" { // ResolveTag records the absence of such a tag
 		return described, Doubt{}, nil
@@ -23,7 +23,9 @@ func (p *Proxy) Describe(ctx context.Context, from *meta.Proxied, tag string, d 
 	var known *metav1.UpstreamTag
 	var possible bool
 	err = p.viewLocal(ctx, func(v *meta.View) (err error) {
-		if possible = from.Proxy.GetMinAge() == 0 && !v.HasVerdictRules(from.Repository) && v.Proxies().DescribesTags(); tag != "" {
+		possible = from.Proxy.GetMinAge() == 0 && !v.HasVerdictRules(from.Repository) && v.Proxies().DescribesTags()
+		if tag != "" {
+			possible = possible && !v.Proxies().NeedsTagRecord(from.Repository, tag)
 			known, err = v.Proxies().UpstreamTag(from.Repository, tag)
 		}
 		return err

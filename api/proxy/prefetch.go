@@ -12,7 +12,6 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -48,8 +47,7 @@ func (f *fetcher) prefetchLayers(ctx context.Context, manifest meta.Digest) erro
 		return err
 	}
 	return f.downloadLayers(ctx, from, slices.DeleteFunc(absent, func(d meta.Digest) bool {
-		size := f.knownSize(ctx, d)
-		return push.OverQuota(f.viewLocal(ctx, func(v *meta.View) error { return v.Quotas().AdmitUpload(from.Repository, d, size, size) }))
+		return f.exceedsQuota(ctx, d, f.knownSize(ctx, d))
 	}))
 }
 

@@ -35,11 +35,13 @@ func (w *testCluster) setVerdictPolicy(p *metav1.VerdictPolicy) {
 
 // requireSignatures denies pulls of unsigned images. In place of cluster/examine, which this package may not import, it accepts
 // every signature whose verification is requested.
-func (w *testCluster) requireSignatures() {
+func (w *testCluster) requireSignatures(tags ...string) {
 	signer := &metav1.Signer{Name: "vendor", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
 	w.setVerdictPolicy(&metav1.VerdictPolicy{
-		Signers:      []*metav1.Signer{signer},
-		Requirements: []*metav1.Requirement{{Name: "signed", Repositories: []string{"hub/**"}, Signers: []string{"vendor"}, RefusePulls: true}},
+		Signers: []*metav1.Signer{signer},
+		Requirements: []*metav1.Requirement{
+			{Name: "signed", Repositories: []string{"hub/**"}, Tags: tags, Signers: []string{"vendor"}, RefusePulls: true},
+		},
 	})
 	verify := func(c *metav1.Command) error {
 		for _, wanted := range c.GetWantExaminations().GetWanted() {
