@@ -25,6 +25,8 @@ type accessService struct {
 	// noRules and noDelete are Config.NoRules and Config.NoDelete.
 	noRules  error
 	noDelete bool
+	// readOnly is true if Config.ReadOnly is set.
+	readOnly bool
 	// editLock serializes this node's policy changes, so that they do not conflict on the revision.
 	editLock *semaphore.Weighted
 	// reviewTimeout limits the search for warnings, during which editLock is held.
@@ -32,7 +34,10 @@ type accessService struct {
 }
 
 func newAccessService(c Config) *accessService {
-	return &accessService{ledger: c.Ledger, logins: c.loginMethods, noRules: c.NoRules, noDelete: c.NoDelete, editLock: semaphore.NewWeighted(1), reviewTimeout: 5 * time.Second}
+	return &accessService{
+		ledger: c.Ledger, logins: c.loginMethods, noRules: c.NoRules, noDelete: c.NoDelete, readOnly: c.ReadOnly != nil,
+		editLock: semaphore.NewWeighted(1), reviewTimeout: 5 * time.Second,
+	}
 }
 
 const (

@@ -207,10 +207,15 @@ func (a *accessService) ListVerbs(ctx context.Context, req *adminv1.ListVerbsReq
 			return nil, err
 		}
 	}
-	out := &adminv1.ListVerbsResponse{}
-	return out, viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
-		out.Verbs = historyService{noDelete: a.noDelete}.allowedVerbs(v, req.GetRepositories())
-		return nil
+	out := &adminv1.ListVerbsResponse{ReadOnly: a.readOnly}
+	return out, viewAsCaller(ctx, a.ledger, "", func(v callerView) (err error) {
+		repositories := req.GetRepositories()
+		out.Verbs = historyService{noDelete: a.noDelete}.allowedVerbs(v, repositories)
+		if len(out.GetVerbs()) == 0 { // the caches of other projects are not revealed
+			repositories = policy.Everything
+		}
+		out.Proxied, err = v.Proxies().Covers(repositories)
+		return err
 	})
 }
 

@@ -75,7 +75,7 @@ func (b browseService) describe(ctx context.Context, v callerView, repository, r
 		out.Tag = v.describeTag(repository, meta.TagItem{Name: reference, Tag: tag})
 		out.Tag.Undeletable = v.tagDeleteDenial(repository, reference, out.GetVerbs())
 	}
-	if out.Outline.Verdict, err = tagVerdict(v.View, repository, out.GetTag().GetName(), d, time.Now().UnixNano()); err != nil {
+	if out.Outline.Verdict, err = imageVerdict(v.View, repository, out.GetTag().GetName(), d, time.Now().UnixNano()); err != nil {
 		return nil, err
 	}
 	if out.Manifest, err = v.describeManifest(repository, d); err != nil {
@@ -87,6 +87,17 @@ func (b browseService) describe(ctx context.Context, v callerView, repository, r
 		out.Indexes, err = append(out.Indexes, index), cmp.Or(err, readErr)
 	}
 	return out, err
+}
+
+// imageVerdict is like tagVerdict. If tag is empty, it evaluates only the rules that apply to a pull by digest.
+func imageVerdict(v *meta.View, repository, tag string, d meta.Digest, now int64) (*adminv1.TagVerdict, error) {
+	if tag != "" {
+		return tagVerdict(v, repository, tag, d, now)
+	}
+	out, readErr := tagSummary(v, repository, tag, d, now)
+	rulings, err := v.RulingsByDigest(repository, d, now)
+	out.Rulings = rulingsOf(rulings)
+	return out, cmp.Or(readErr, err)
 }
 
 func (v callerView) describeManifest(repository string, d meta.Digest) (*adminv1.Manifest, error) {

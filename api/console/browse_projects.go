@@ -1,12 +1,14 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -20,10 +22,10 @@ type projectsPage struct {
 	Projects []*adminv1.Project
 	Pager    pager
 	// Results is nil without a search.
-	Results     *repositoryList
-	PushCommand string
-	MayCreate   bool
-	Sources     map[string]source
+	Results   *repositoryList
+	Advice    imageAdvice
+	MayCreate bool
+	Sources   map[string]source
 }
 
 func (c *Console) projects(v *visit) error {
@@ -41,7 +43,11 @@ func (c *Console) projects(v *visit) error {
 	if len(page.Projects) == 0 && page.Results == nil && v.user.CanLogIn && v.user.Name == "" {
 		return v.redirect(v.loginLink())
 	}
-	page.PushCommand, page.MayCreate = c.pushCommand(v, "PROJECT/NAME"), c.projectOptions(v).GetMayCreate()
+	page.MayCreate = c.projectOptions(v).GetMayCreate()
+	if len(page.Projects) == 0 {
+		freezes, _ := c.coveringFreezes(v, policy.Everything) // an error only affects the advice
+		page.Advice = c.imageAdvice(v, policy.Everything, "PROJECT/NAME", len(freezes) > 0)
+	}
 	if page.Results == nil {
 		page.Sources = sourcesByName(v, projectKind, page.Projects)
 	}
@@ -70,10 +76,40 @@ func projectSize(p *adminv1.Project) int64 {
 	return p.GetBytes()
 }
 
-// pushCommand returns the command that an empty page suggests.
-func (c *Console) pushCommand(v *visit, repository string) string {
+// imageAdvice says how to add an image to an empty page. At most one of the commands is set.
+type imageAdvice struct {
+	// Cache is true in a pull-through cache.
+	Cache      bool
+	Push, Pull string
+}
+
+// Key returns the key of the advice's text, whose argument is the command.
+func (a imageAdvice) Key() string {
+	switch {
+	case a.Push != "":
+		return "look.none.push_help"
+	case a.Pull != "":
+		return "look.none.pull_help"
+	}
+	return "look.none.closed_help"
+}
+
+// Command returns the suggested command, or "" if no image can be added.
+func (a imageAdvice) Command() string { return cmp.Or(a.Push, a.Pull) }
+
+// imageAdvice returns the advice for a repository or pattern. example is the repository in the suggested command.
+func (c *Console) imageAdvice(v *visit, repositories, example string, frozen bool) imageAdvice {
+	// After an error, the advice is to push.
+	res, _ := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{Repositories: repositories})
 	host, _ := c.registry(v)
-	return "docker push " + suggest.ShellWord(host+"/"+repository+":TAG")
+	image := suggest.ShellWord(host + "/" + example + ":TAG")
+	switch {
+	case frozen || res.GetReadOnly():
+		return imageAdvice{Cache: res.GetProxied()}
+	case res.GetProxied():
+		return imageAdvice{Cache: true, Pull: "docker pull " + image}
+	}
+	return imageAdvice{Push: "docker push " + image}
 }
 
 type projectPage struct {
@@ -84,7 +120,7 @@ type projectPage struct {
 	List          *repositoryList
 	Freezes       []*adminv1.Freeze
 	FreezeProblem *problem
-	PushCommand   string
+	Advice        imageAdvice
 	Charts        *charts
 }
 
@@ -98,9 +134,10 @@ func (c *Console) project(v *visit) error {
 	}
 	page := projectPage{
 		Project: at.Project, At: at, Size: projectSize(at.Project), Search: v.search("look.search.repositories", "order"),
-		List: c.repositories(v, name), PushCommand: c.pushCommand(v, name+"/NAME"),
+		List: c.repositories(v, name),
 	}
 	page.Freezes, page.FreezeProblem = c.coveringFreezes(v, at.Pattern())
+	page.Advice = c.imageAdvice(v, at.Pattern(), name+"/NAME", len(page.Freezes) > 0)
 	if page.GetQuota() != nil { // set only if the visitor may list the whole project
 		page.Charts = c.charts(v, name)
 	}

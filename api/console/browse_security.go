@@ -130,6 +130,8 @@ func (c *Console) verdict(v *visit) error {
 	if err != nil {
 		return err
 	}
+	// For a digest, ExplainVerdict also evaluates the rules of tags that the image does not have.
+	page.Image.Rulings = page.outline.GetVerdict().GetRulings()
 	page.Security, page.ScanPending = badgesOf(page.GetImage()).withOutline(page.outline), c.scanPending(v, page.Head.Repository, page.Head.Digest)
 	for _, name := range []string{"", "medium", "high", "critical"} {
 		page.Severities = append(page.Severities, choice{Name: cmp.Or(name, "all"), URL: v.with("severity", name, "page", "") + "#findings", Selected: name == v.query("severity")})

@@ -53,7 +53,7 @@ type tagsPage struct {
 	Incomplete, OrderIncomplete, OrderUnavailable bool
 	// Lexicographic is true if there are too many tags to sort by version, so they are sorted lexicographically.
 	Lexicographic bool
-	PushCommand   string
+	Advice        imageAdvice
 }
 
 // choice is a link that changes how a list is shown.
@@ -100,7 +100,13 @@ func (c *Console) tags(v *visit) error {
 	if page.Digests, err = c.digests(v, name, page.Query); err != nil {
 		return err
 	}
-	page.Head, page.PushCommand = c.repositoryHead(v, "tags", res), c.pushCommand(v, name)
+	page.Head = c.repositoryHead(v, "tags", res)
+	if len(res.GetTags()) == 0 {
+		page.Advice = c.imageAdvice(v, name, name, len(page.Head.Freezes) > 0)
+	}
+	if res.GetRepository().GetProxied() { // such a repository denies pushes even after its cache was deleted
+		page.Advice.Push = ""
+	}
 	c.fillTags(v, &page, res)
 	return v.render("browse_tags", page)
 }

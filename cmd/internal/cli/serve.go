@@ -67,7 +67,8 @@ func (a *app) announceReady(c *config.Loaded, url string) {
 	if c.Log.Formatter == "text" && c.Console.Enabled {
 		text += fmt.Sprintf("web console: %s/ui/\n", url)
 	}
-	if c.Log.Formatter == "text" && c.HTTP.TLS.Mode == "none" && !c.Auth.Login() {
+	acceptsPushes := c.ReadOnly() == nil && !c.Standby.Enabled && c.ForProxy().GetRepositories() != "**"
+	if c.Log.Formatter == "text" && c.HTTP.TLS.Mode == "none" && !c.Auth.Login() && acceptsPushes {
 		text += fmt.Sprintf("try: docker tag alpine %s/hello && docker push %s/hello\n", host, host)
 	}
 	if c.Log.Formatter == "text" && c.HTTP.TLS.Mode == "issued" {
