@@ -164,7 +164,7 @@ type Config struct {
 	// commitTimeout is Raft's CommitTimeout (default 1 s), and notifyDelay the commitNotifier's delay (default 25 ms).
 	// Tests lengthen both.
 	commitTimeout, notifyDelay time.Duration
-	// compareInterval is how often state hashes are compared. Default 30 s; tests shorten it.
+	// compareInterval is how often state hashes are compared. Default 20 s; tests shorten it.
 	compareInterval time.Duration
 	// intervalScale multiplies the intervals of background work in tests, by at most 1. Default: TimeScale, if that is
 	// below 1.
@@ -216,7 +216,7 @@ func (c *Config) setDefaults() {
 		c.LogBytes = 512 << 20
 	}
 	if c.compareInterval == 0 {
-		c.compareInterval = 30 * time.Second
+		c.compareInterval = 20 * time.Second
 	}
 	if c.TimeScale == 0 {
 		c.TimeScale = 1

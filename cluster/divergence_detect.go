@@ -3,8 +3,11 @@ package cluster
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,8 +22,9 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// Divergence detection (META-9). Every node records the hash of its state at every 1,000th index, and the nodes compare
-// these hashes. If a majority of the voters agrees on another hash, this node's state is wrong, for example because of a
+// Divergence detection (META-9). Every node knows the hash of its state at its latest indexes and at every 1,000th, and the
+// nodes compare these hashes.
+// If a majority of the voters agrees on another hash, this node's state is wrong, for example because of a
 // corrupt row or faulty hardware. Its log is still correct, because Raft agreed on every entry. The node then takes these
 // steps:
 //
@@ -30,8 +34,11 @@ import (
 const (
 	// maxHashIndexes limits the number of indexes in one Hashes request.
 	maxHashIndexes = 64
-	// initialCompareInterval applies until the first comparison succeeds, because a diverged state survives a restart.
+	// initialCompareInterval is short, because a diverged state survives a restart. It doubles until a comparison succeeds.
 	initialCompareInterval = time.Second
+	// reportDivergenceFor is how long CheckState reports a divergence that has ended. A repair may take only seconds.
+	reportDivergenceFor = 24 * time.Hour
+	divergenceGuide     = `see "A node's state diverged" in deploy/docs/admin/failures.md`
 )
 
 // divergence describes how this node's state differs from the majority's.
@@ -49,6 +56,51 @@ type divergence struct {
 type integrity struct {
 	id       string
 	diverged atomic.Pointer[divergence]
+	// difference is the last comparison that found different hashes.
+	difference atomic.Pointer[difference]
+}
+
+// difference is a comparison that found different hashes. ended is when the hashes agreed again, or zero.
+type difference struct {
+	comparison
+	ended time.Time
+}
+
+// record keeps the result of a comparison for CheckState.
+func (i *integrity) record(c comparison) {
+	last := i.difference.Load()
+	switch {
+	case len(c.differing) > 0:
+		i.difference.Store(&difference{comparison: c})
+	case c.result == hashesAgree && last != nil && last.ended.IsZero():
+		i.difference.Store(&difference{last.comparison, time.Now()})
+	}
+}
+
+// CheckState is a health check. It fails if this node has found that the states of the nodes differ, and for a day afterwards.
+func (n *Node) CheckState(context.Context) error {
+	d := n.integrity.difference.Load()
+	if d == nil {
+		return nil
+	}
+	others := strings.Join(d.differing, ", ")
+	var found string
+	switch d.result {
+	case selfDiverged:
+		found = "the state of this node diverged from the majority"
+	case othersDiverged:
+		found = "the state of node " + others + " diverged from the majority"
+	default:
+		found = "the states of this node and of node " + others + " diverged, without a majority for either,"
+	}
+	switch {
+	case d.ended.IsZero():
+		return fmt.Errorf("%s at or before index %d: %s", found, d.index, divergenceGuide)
+	case time.Since(d.ended) < reportDivergenceFor:
+		return fmt.Errorf("%s at or before index %d. The reachable nodes have agreed since %s: %s",
+			found, d.index, d.ended.UTC().Format(time.RFC3339), divergenceGuide)
+	}
+	return nil
 }
 
 // checkNotDiverged returns an error while this node's state is known to have diverged.
@@ -88,6 +140,8 @@ func (r *stateRepair) run(ctx context.Context) error {
 	for {
 		if r.compare(ctx) {
 			wait = r.cfg.compareInterval
+		} else {
+			wait = min(2*wait, r.cfg.compareInterval)
 		}
 		if r.integrity.diverged.Load() != nil {
 			wait = min(initialCompareInterval, r.cfg.compareInterval)
@@ -104,23 +158,13 @@ func (r *stateRepair) compare(ctx context.Context) bool {
 	if r.integrity.diverged.Load() != nil {
 		return false
 	}
-	localHashes := map[uint64]string{}
-	indexes := r.state.NotedIndexes(maxHashIndexes)
-	for _, index := range indexes {
-		if sum, err := r.state.HashAt(index); err == nil {
-			localHashes[index] = string(sum)
-		}
-	}
-	if len(localHashes) == 0 {
-		return false
-	}
-	voters := voters(r.raft.configuration())
-	v := compareHashes(r.id, localHashes, voters, r.fetchHashes(ctx, voters, indexes))
+	v := r.compareWithVoters(ctx, r.id, r.state, 0)
+	r.integrity.record(v)
 	switch v.result {
 	case noMajority:
 		r.cfg.Metrics.Diverged(false)
-		r.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. Compare the states when all voters are reachable; see "+
-			"deploy/docs/admin/failures.md, \"A node's state diverged\"", "index", v.index, "hashes", v.shortHashes())
+		r.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. Compare the states when all voters are reachable; "+
+			divergenceGuide, "index", v.index, "hashes", v.shortHashes())
 	case othersDiverged:
 		r.cfg.Metrics.Diverged(false)
 		r.log.Warn("the state of another voter diverged from the majority; that node replaces its state automatically", "index", v.index, "odd", v.differing)
@@ -130,6 +174,32 @@ func (r *stateRepair) compare(ctx context.Context) bool {
 		r.integrity.diverged.Store(&divergence{index: v.index, majorityHash: v.majorityHash, applied: r.applied()})
 	}
 	return v.result != hashesMissing && v.result != noMajority
+}
+
+// compareWithVoters compares the hashes of a state, from the index oldest on, with those of the other voters. The state counts as
+// the vote of the node with the given ID.
+func (r *stateRepair) compareWithVoters(ctx context.Context, id string, s *meta.State, oldest uint64) comparison {
+	hashes := map[uint64]string{}
+	for _, index := range indexesToCompare(s) {
+		if sum, err := s.HashAt(index); err == nil && index >= oldest {
+			hashes[index] = string(sum)
+		}
+	}
+	if len(hashes) == 0 {
+		return comparison{result: hashesMissing}
+	}
+	voters := voters(r.raft.configuration())
+	return compareHashes(id, hashes, voters, r.fetchHashes(ctx, voters, slices.Collect(maps.Keys(hashes))))
+}
+
+// indexesToCompare returns the applied index and increasingly older ones, for nodes that are behind.
+func indexesToCompare(s *meta.State) (indexes []uint64) {
+	const maxDistance = 1000 // between two recorded hashes
+	applied, _ := s.Applied()
+	for distance := uint64(0); distance < min(applied, maxDistance); distance = 2*distance + 1 {
+		indexes = append(indexes, applied-distance)
+	}
+	return append(indexes, s.NotedIndexes(maxHashIndexes-len(indexes))...)
 }
 
 // fetchHashes returns the other voters' hashes by node ID and index. It omits voters that do not respond.
@@ -198,7 +268,8 @@ func (c comparison) shortHashes() map[string]string {
 }
 
 // compareHashes evaluates the newest index at which a majority of the voters agrees. The hash is a chain, so a difference
-// persists at all later indexes. Only voters count, and a voter that did not respond counts as not agreeing.
+// persists at all later indexes. Only voters count, and a voter that did not respond counts as not agreeing. A voter
+// that lacks this index is compared at the older ones.
 func compareHashes(self string, localHashes map[uint64]string, voters []string, responses map[string]map[uint64]string) comparison {
 	indexes := make([]uint64, 0, len(localHashes))
 	for index := range localHashes {
@@ -206,28 +277,28 @@ func compareHashes(self string, localHashes map[uint64]string, voters []string, 
 	}
 	slices.Sort(indexes)
 	slices.Reverse(indexes)
-	tie := comparison{result: hashesMissing}
+	newest := comparison{result: hashesMissing}
 	for _, index := range indexes {
 		v := tallyHashes(self, localHashes[index], index, voters, responses)
 		switch {
-		case v.majorityHash == "" && len(v.differing) > 0 && tie.result == hashesMissing:
+		case v.majorityHash == "" && len(v.differing) > 0 && newest.result == hashesMissing:
 			v.result = noMajority
-			tie = v
+			newest = v
 		case v.majorityHash == "": // too few voters have reached this index
 		case v.majorityHash != localHashes[index]:
 			v.result = selfDiverged
 			return v
-		case tie.result == noMajority:
-			return tie // the states agreed here, but differ at a later index
+		case newest.result == noMajority:
+			return newest // the states agreed here, but differ at a later index
 		case len(v.differing) > 0:
 			v.result = othersDiverged
 			return v
-		default:
+		case newest.result == hashesMissing:
 			v.result = hashesAgree
-			return v
+			newest = v
 		}
 	}
-	return tie
+	return newest
 }
 
 // tallyHashes counts the hashes at one index. In the result, majorityHash is empty if no hash has a majority, and

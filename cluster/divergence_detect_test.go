@@ -46,6 +46,8 @@ func TestDivergenceRequiresMajority(t *testing.T) {
 		{"this one is odd", abc, notes(1000, "x", 2000, "z"), responses{"b": notes(2000, "y"), "c": notes(2000, "y")}, selfDiverged, 2000},
 		{"odd at an older index", abc, notes(1000, "z", 2000, "q"), responses{"b": notes(1000, "x", 2000, "y"), "c": notes(1000, "x")}, selfDiverged, 1000},
 		{"another is odd", abc, notes(1000, "x"), responses{"b": notes(1000, "x"), "c": notes(1000, "z")}, othersDiverged, 1000},
+		{"another is odd, and knows only recorded hashes", abc, notes(1000, "x", 1007, "y"),
+			responses{"b": notes(1000, "x", 1007, "y"), "c": notes(1000, "z")}, othersDiverged, 1000},
 		{"one against one, one silent", abc, notes(1000, "x"), responses{"b": notes(1000, "z")}, noMajority, 1000},
 		{"three ways", abc, notes(1000, "x"), responses{"b": notes(1000, "y"), "c": notes(1000, "z")}, noMajority, 1000},
 		{"a tie of two", abc[:2], notes(1000, "x"), responses{"b": notes(1000, "y")}, noMajority, 1000},
@@ -209,6 +211,50 @@ func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 					if !bytes.Equal(a, b) {
 						t.Errorf("the notes at %d differ", index)
 					}
+				}
+			})
+		})
+	}
+}
+
+func TestADivergenceIsReportedWithinAMinuteOfOneWrite(t *testing.T) {
+	t.Parallel()
+	for _, writesContinue := range []bool{false, true} {
+		t.Run(fmt.Sprintf("writes continue=%v", writesContinue), func(t *testing.T) {
+			t.Parallel()
+			simulated(t, func(t testing.TB) {
+				nodes, _ := formWith(t, 3, &testMark{}, func(int, *Config) {}, func(*Node) {})
+				leader, followers := leaderOf(t, nodes)
+				time.Sleep(time.Minute)
+				diverged := followers[1]
+				if err := diverged.CheckState(t.Context()); err != nil {
+					t.Fatalf("equal states: %v", err)
+				}
+				cfg := diverged.cfg
+				cfg.Listen, cfg.GossipListen = diverged.advertise, diverged.gossip.Addr().String()
+				_, gossip := leader.Addresses()
+				cfg.Join = []string{gossip}
+				diverged.halt(t)
+				corruptClock(t, cfg.DataDir)
+				mustWrite(t, leader, putNode("first", "host:1"))
+				diverged, err := startWith(t, cfg, func(*Node) {})
+				if err != nil {
+					t.Fatal(err)
+				}
+				for range 200 {
+					time.Sleep(300 * time.Millisecond)
+					if writesContinue {
+						mustWrite(t, leader, putNode("next", "host:2"))
+					}
+				}
+				if err := diverged.CheckState(t.Context()); err == nil || !strings.Contains(err.Error(), "this node diverged") {
+					t.Fatalf("after a minute: got %v, want the divergence", err)
+				}
+				eventually(t, "it serves again", func() error { return diverged.Ready(t.Context()) })
+				awaitSameState(t, leader, followers[0], diverged)
+				time.Sleep(time.Minute)
+				if err := diverged.CheckState(t.Context()); err == nil || !strings.Contains(err.Error(), "have agreed since") {
+					t.Errorf("after the repair: got %v, want the past divergence", err)
 				}
 			})
 		})

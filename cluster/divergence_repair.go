@@ -71,7 +71,7 @@ func (r *stateRepair) replaceState(ctx context.Context, d *divergence) error {
 		return err
 	}
 	snapshot.isRepair = true
-	if err := r.verifyHash(snapshot, d); err != nil {
+	if err := r.verifyHash(ctx, snapshot, d); err != nil {
 		return errors.Join(err, snapshot.store.Close(), os.RemoveAll(snapshot.path))
 	}
 	resp, err := r.installer.replace(ctx, snapshot, func() (*raft.InstallSnapshotResponse, error) { return r.rejectIfOutdated(snapshot) })
@@ -87,19 +87,19 @@ func (r *stateRepair) replaceState(ctx context.Context, d *divergence) error {
 	return nil
 }
 
-// verifyHash checks that a snapshot has the majority's hash at the index where this node diverged.
-func (r *stateRepair) verifyHash(snapshot *stagedSnapshot, d *divergence) (err error) {
+// verifyHash checks that a snapshot has the majority's hash at the index where this node diverged, or at a later one.
+func (r *stateRepair) verifyHash(ctx context.Context, snapshot *stagedSnapshot, d *divergence) (err error) {
 	state, err := meta.Open(snapshot.store)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, state.Close()) }()
-	sum, err := state.HashAt(d.index)
-	if err != nil {
-		return err
+	if sum, err := state.HashAt(d.index); err == nil && string(sum) == d.majorityHash {
+		return nil
 	}
-	if string(sum) != d.majorityHash {
-		return fmt.Errorf("the received state also differs from the majority at index %d", d.index)
+	// A snapshot has only its last hash and the recorded ones. It has no vote, because it is a copy of the leader's state.
+	if result := r.compareWithVoters(ctx, "", state, d.index).result; result != hashesAgree && result != othersDiverged {
+		return fmt.Errorf("no majority confirms the received state at index %d or later", d.index)
 	}
 	return nil
 }

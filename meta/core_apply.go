@@ -104,6 +104,7 @@ func (b *applyBatch) applyEntry(e LogEntry) ([]*metav1.Result, error) {
 		return nil, err
 	}
 	b.index, b.term = e.Index, e.Term
+	b.state.backing.recent.add(b.index, b.head)
 	if passed && at == e.Index {
 		return results, b.recordHash(at)
 	}

@@ -3,6 +3,7 @@ package meta
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"sync"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -20,9 +21,33 @@ const (
 	hashRecordInterval = 1000
 	// hashRecordsKept limits the recorded hashes.
 	hashRecordsKept = 1000
+	// recentHashesKept is the number of latest indexes whose hashes are kept in memory. It reaches back to a recorded hash.
+	recentHashesKept = 2 * hashRecordInterval
 )
 
 type chainHash [sha256.Size]byte
+
+// recentHashes holds the heads of the chain at the latest indexes, so that nodes need not wait for the next recorded hash to
+// compare their states. It is safe for concurrent use.
+type recentHashes struct {
+	mu      sync.Mutex
+	indexes [recentHashesKept]uint64
+	heads   [recentHashesKept]chainHash
+}
+
+func (r *recentHashes) add(index uint64, head chainHash) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	slot := index % recentHashesKept
+	r.indexes[slot], r.heads[slot] = index, head
+}
+
+func (r *recentHashes) get(index uint64) (head chainHash, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	slot := index % recentHashesKept
+	return r.heads[slot], index > 0 && r.indexes[slot] == index
+}
 
 // write sets or deletes one row.
 type write struct {
@@ -78,11 +103,15 @@ func (s *State) Hash() (index uint64, sum []byte) {
 	return m.index, append([]byte(nil), m.head[:]...)
 }
 
-// HashAt returns the hash that was recorded at index, which must be a multiple of 1,000 within the last million indexes.
-// Otherwise it returns KIND_UNKNOWN. Nodes compare these hashes to detect divergence (META-9).
+// HashAt returns the hash at index, which must be a multiple of 1,000 within the last million indexes, or one of the last
+// 2,000 indexes at which the state has been since it was opened. Otherwise it returns KIND_UNKNOWN. Nodes compare these hashes
+// to detect divergence (META-9).
 func (s *State) HashAt(index uint64) ([]byte, error) {
 	v := s.View()
 	defer v.Close()
+	if head, ok := v.backing.recent.get(index); ok && index <= v.Index() {
+		return head[:], nil
+	}
 	var row metav1.Chain
 	found := v.read(indexKey(nil, rangeHashRecord, index), &row)
 	return lookupResult(v, row.GetSha256(), found, metav1.Noun_NOUN_CURSOR,

@@ -40,8 +40,9 @@ type State struct {
 
 // backingStore is the store that holds the state, or held it before a Swap.
 type backingStore struct {
-	store *kv.Store
-	cache rowCache
+	store  *kv.Store
+	cache  rowCache
+	recent recentHashes
 	// openSnapshots counts the open readSnapshot values. It is guarded by State.mu.
 	openSnapshots int
 	// retired is called when the last snapshot of a replaced store is closed. It is nil for the current store.
@@ -88,6 +89,7 @@ func load(backing *backingStore) (*readSnapshot, *metav1.Witness, error) {
 	m.rules = m.rules.WithAnonymousLimit(anonymousLimit(m.system))
 	m.index, m.term = applied.GetIndex(), applied.GetTerm()
 	copy(m.head[:], chain.GetSha256())
+	backing.recent.add(m.index, m.head)
 	if r.has(prefixKey(nil, rangeRestoring)) {
 		r.fail(ErrUnrestored)
 	}

@@ -25,6 +25,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 		{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.checkPrimaryStore},
 		{Name: "same-store", Run: r.checkSameStore},
 		{Name: "stores", Advisory: true, Run: r.legacyStores.Check},
+		{Name: "state", Advisory: true, Run: r.node.CheckState},
 		{Name: "address", Advisory: true, Run: r.node.Placed},
 		{Name: "certificate", Advisory: true, Run: r.checkCertificates},
 		{Name: "files", Advisory: true, Timeout: storeCheckTimeout, Run: r.checkFiles},
