@@ -65,7 +65,24 @@ func (t *contents) putLive(store, key string, d Digest) {
 // condemn marks a storage key for deletion. It is deleted only after the deletion delay, and when no backup references it
 // (GC-6). multipart is the ID of a multipart upload to abort under the key, or "".
 func (t *contents) condemn(store, key string, size int64, multipart string) {
-	row := &metav1.Condemned{Index: t.index, NotBefore: t.clock + t.settings().GetDeleteDelay(), Size: size}
+	t.condemnAt(t.index, store, key, size, multipart)
+}
+
+// discard is condemn for a key that never was a layer's key. A restore drops all uploads, so no backup needs the key. From
+// version 11 on, its deletion waits only for the delay.
+func (t *contents) discard(store, key string, size int64, multipart string) {
+	index := t.index
+	if t.system.GetVersion() >= versionOfRevocations {
+		index = 0
+	}
+	t.condemnAt(index, store, key, size, multipart)
+}
+
+// wasNeverLive reports whether a key was marked for deletion without an index, because no backup needs it.
+func wasNeverLive(c *metav1.Condemned) bool { return c.GetIndex() == 0 }
+
+func (t *contents) condemnAt(index uint64, store, key string, size int64, multipart string) {
+	row := &metav1.Condemned{Index: index, NotBefore: t.clock + t.settings().GetDeleteDelay(), Size: size}
 	if old := t.object(store, key).GetCondemned(); old != nil {
 		row.Size = max(size, old.GetSize())
 		row.MultipartIds = old.GetMultipartIds()

@@ -128,7 +128,8 @@
 //   - GC-6: A key that is marked for deletion may be deleted only after its delay, and only if no backup can restore an
 //     index at or before the marking. Until then its row cannot be deleted. Code that deletes objects must consult
 //     View.Condemned or View.Superseded. From version 10 on, a superseded piece is exempt: its upload has the same bytes
-//     in another object or part, and it never was a layer's key, so it may be deleted at once.
+//     in another object or part, and it never was a layer's key, so it may be deleted at once. From version 11 on, so
+//     is the duplicate of a stored layer, and the keys of a canceled or expired upload wait only for the delay.
 //   - GC-8: Content whose existence was confirmed to a pusher stays live for the grace period, counted from the
 //     confirmation or from the last renewal, which is at most a quarter of the period old. Explicit deletions do not wait
 //     for the grace period. If indexes may be sparse, retention does wait, and so does the cleanup after the deletion of

@@ -37,10 +37,7 @@ func (r *rows) newDeletionCheck(clock int64) (s deletionCheck) {
 }
 
 func (s deletionCheck) stay(c *metav1.Condemned) (out Stay) {
-	if isSuperseded(c) {
-		return Stay{}
-	}
-	if s.oldest != nil && c.GetIndex() >= s.index {
+	if s.oldest != nil && !wasNeverLive(c) && c.GetIndex() >= s.index {
 		out.Backup = s.oldest.ID
 	}
 	if s.clock < c.GetNotBefore() {
@@ -72,7 +69,7 @@ func (t cycles) forgetKeys(c *metav1.ForgetKeys) (*metav1.Result, error) {
 			return nil, err
 		}
 		t.del(objectKey(nil, c.GetStore(), key))
-		if isSuperseded(row.GetCondemned()) {
+		if wasNeverLive(row.GetCondemned()) {
 			t.del(supersededKey(c.GetStore(), key))
 		}
 		result.GetCount().Rows++

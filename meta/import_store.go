@@ -335,7 +335,7 @@ func (t imports) commitCopies(c *metav1.CommitCopies) (*metav1.Result, error) {
 		}
 		old := t.blob(d)
 		if old == nil || old.GetStore() != c.GetFrom() || old.GetSize() != copied.GetSize() {
-			t.condemn(u.GetStore(), copied.GetKey(), copied.GetSize(), "") // pushed, collected or copied in the meantime
+			t.discard(u.GetStore(), copied.GetKey(), copied.GetSize(), "") // pushed, collected or copied in the meantime
 			continue
 		}
 		t.relocate(d, old, &metav1.Blob{Size: old.GetSize(), Store: u.GetStore(), Key: copied.GetKey()})

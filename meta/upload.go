@@ -262,7 +262,7 @@ func (t uploads) endUpload(id string, u *metav1.Upload, outcome metav1.UploadOut
 		case end.key != "" && p.GetKey() != end.key:
 			t.supersede(u.GetStore(), p)
 		case !isKept(p.GetKey()):
-			t.condemn(u.GetStore(), p.GetKey(), p.GetSize(), "")
+			t.discard(u.GetStore(), p.GetKey(), p.GetSize(), "")
 		}
 	}
 	t.dropPartPages(id, u)
@@ -271,7 +271,7 @@ func (t uploads) endUpload(id string, u *metav1.Upload, outcome metav1.UploadOut
 		if end.completed && key == end.key {
 			multipart = ""
 		}
-		t.condemn(u.GetStore(), key, partsSize(u.GetParts()), multipart)
+		t.discard(u.GetStore(), key, partsSize(u.GetParts()), multipart)
 	}
 	if outcome == metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED {
 		quotas(t).refund(u.GetRepository(), u.GetOffset())

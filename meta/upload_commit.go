@@ -44,9 +44,8 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 		end.kept = true
 	}
 	t.endUpload(c.GetId(), u.Upload, metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED, end)
-	if !end.kept && t.object(u.GetStore(), c.GetKey()).GetCondemned() == nil {
-		// Another push stored this digest first. The key that was written for this commit was never live.
-		t.condemn(u.GetStore(), c.GetKey(), c.GetSize(), "")
+	if !end.kept {
+		t.discardDuplicate(u.GetStore(), c.GetKey(), c.GetSize())
 	}
 	t.ensureRepository(c.GetRepository())
 	t.link(c.GetRepository(), d, c.GetSize())

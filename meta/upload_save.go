@@ -118,7 +118,7 @@ func (t uploads) saveMultipart(u uploadStep, c *metav1.SaveUpload) error {
 // replaceMultipart switches an upload that has no parts to another multipart upload.
 func (t uploads) replaceMultipart(u uploadStep, c *metav1.SaveUpload) error {
 	if key := u.GetMultipartKey(); key != "" && key != c.GetMultipartKey() {
-		t.condemn(u.GetStore(), key, 0, u.GetMultipartId())
+		t.discard(u.GetStore(), key, 0, u.GetMultipartId())
 	} else if key != "" {
 		// The same attempt opened a second multipart upload under its key. Nothing else records the first.
 		return invalid(metav1.Noun_NOUN_UPLOAD, "upload %s: storage key %s has another multipart upload already", c.GetId(), clip(key))

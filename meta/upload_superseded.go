@@ -24,7 +24,15 @@ func (t uploads) supersede(store string, p *metav1.Piece) {
 	t.putEmpty(supersededKey(store, p.GetKey()))
 }
 
-func isSuperseded(c *metav1.Condemned) bool { return c.GetIndex() == 0 }
+// discardDuplicate marks the key of a commit for deletion, because another push stored the same digest first.
+func (t uploads) discardDuplicate(store, key string, size int64) {
+	switch {
+	case t.system.GetVersion() >= versionOfRevocations:
+		t.supersede(store, &metav1.Piece{Key: key, Size: size})
+	case t.object(store, key).GetCondemned() == nil:
+		t.condemn(store, key, size, "")
+	}
+}
 
 // supersedeUnsaved records the pieces that only the committing attempt knows. They would otherwise wait for the orphan
 // sweep.
