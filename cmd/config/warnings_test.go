@@ -24,7 +24,10 @@ func TestEveryDurationSettingAcceptsDaysAndWeeks(t *testing.T) {
 
 func TestMinutesInRetentionSettingsCauseAWarning(t *testing.T) {
 	settings := []string{"REGISTRY_TRASH_PATTERNS=a/**=1d,team/**=6m", "REGISTRY_TRASH_PATTERNS_0=team/**=6m", "REGISTRY_TRASH_KEEP=6M"}
-	for _, path := range retentionKeys {
+	for _, path := range []string{
+		"trash.keep", "backup.keepfor", "proxy.ttl", "proxy.maxstale", "proxy.minage", "scan.inuse", "scrub.interval", "cluster.dead.remove",
+		"gc.grace", "gc.delay", "gc.uploads", "gc.orphans", "standby.maxage",
+	} {
 		settings = append(settings, envName(path)[1:]+"=1440m")
 	}
 	for _, setting := range settings {
@@ -52,5 +55,17 @@ func TestTheBandwidthOfAStoreIsARate(t *testing.T) {
 		if got := c.Stores[0].Bandwidth; got != want.bytes || len(c.Warnings) != want.warnings {
 			t.Errorf("%s: got %d and %q, want %+v", text, got, c.Warnings, want)
 		}
+	}
+}
+
+func TestMinutesCauseAWarningInSectionsButNotInNames(t *testing.T) {
+	c := mustParse(t, `version: 0.1
+cluster: {name: 6m}
+replica: {keepfor: 6m, filesystem: {rootdirectory: /replica}}
+scan: {trustvex: [6m], scanners: [{name: 6m, trivy: trivy, timeout: 6m, databaseage: 60m}]}
+`)
+	got := strings.Join(c.Warnings, "\n")
+	if strings.Count(got, "months") != 2 || !strings.Contains(got, "replica.keepfor") || !strings.Contains(got, "databaseage") {
+		t.Errorf("got %s", got)
 	}
 }
