@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,12 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -76,7 +77,7 @@ type lockGrant struct {
 	until time.Time
 }
 
-// lockPollInterval is the time between attempts with --wait.
+// lockPollInterval is the time between attempts with --wait, and between failed renewals.
 const lockPollInterval = 500 * time.Millisecond
 
 // waitForLock tries to acquire the lock until it succeeds or the time of --wait has passed.
@@ -113,11 +114,20 @@ func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, co
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	renewCtx, stopRenewing := context.WithCancel(ctx)
-	group := errgroup.Group{}
-	group.Go(func() error { a.keepLock(renewCtx, opts, g, cancel); return nil })
+	var group sync.WaitGroup
+	renew := func(ctx context.Context) error {
+		_, err := call(ctx, a, lockService.withTimeout(noTimeout), lockClient.RenewLock,
+			&adminv1.RenewLockRequest{Name: opts.name, Token: g.token, Ttl: durationpb.New(opts.ttl)})
+		return err
+	}
+	group.Go(func() {
+		if err := keepLock(renewCtx, opts.ttl, g.until, renew); err != nil {
+			cancel(err)
+		}
+	})
 	runErr := a.runChild(ctx, opts, g, command)
 	stopRenewing()
-	_ = group.Wait() // keepLock reports a failure by canceling ctx
+	group.Wait()
 	lost := errors.Is(context.Cause(ctx), errLockLost)
 	if lost {
 		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", opts.name, context.Cause(ctx))}
@@ -133,29 +143,34 @@ func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, co
 	return nil
 }
 
-// keepLock renews the lock three times per TTL. It calls onLost when the lock is lost or may have expired.
-func (a *app) keepLock(ctx context.Context, opts lockOptions, g lockGrant, onLost context.CancelCauseFunc) {
-	tick := time.NewTicker(opts.ttl / 3)
-	defer tick.Stop()
+// keepLock renews a lock that is valid until the given time, whenever a third of its TTL has passed. It returns an error as soon
+// as the lock is lost or may have expired, and nil when ctx is canceled.
+func keepLock(ctx context.Context, ttl time.Duration, until time.Time, renew func(context.Context) error) error {
+	var err error
 	for {
+		wait := time.Until(until) - 2*ttl/3
+		if err != nil {
+			wait = min(lockPollInterval, ttl/6, time.Until(until))
+		}
 		select {
 		case <-ctx.Done():
-			return
-		case <-tick.C:
+			return nil
+		case <-time.After(wait):
 		}
 		sent := time.Now()
-		renewCtx, cancel := context.WithDeadline(ctx, g.until)
-		_, err := call(renewCtx, a, lockService.withTimeout(noTimeout), lockClient.RenewLock,
-			&adminv1.RenewLockRequest{Name: opts.name, Token: g.token, Ttl: durationpb.New(opts.ttl)})
+		if !sent.Before(until) {
+			return fmt.Errorf("%w: %s", errLockLost, errorMessage(cmp.Or(err, errors.New("it expired before it was renewed"))))
+		}
+		renewCtx, cancel := context.WithDeadline(ctx, until)
+		err = renew(renewCtx)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
-			return
+			return nil
 		case err == nil:
-			g.until = sent.Add(opts.ttl)
-		case connect.CodeOf(err) == connect.CodeAborted, connect.CodeOf(err) == connect.CodeNotFound, !time.Now().Before(g.until):
-			onLost(fmt.Errorf("%w: %s", errLockLost, errorMessage(err)))
-			return
+			until = sent.Add(ttl)
+		case connect.CodeOf(err) == connect.CodeAborted, connect.CodeOf(err) == connect.CodeNotFound:
+			return fmt.Errorf("%w: %s", errLockLost, errorMessage(err))
 		}
 	}
 }
