@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
 // forwardedKey is the context key for the client address that a trusted HTTP proxy reported. The address is zero if the
@@ -16,7 +18,11 @@ type forwardedKey struct{}
 // which logs and events use, to the client's address without a port. If the client is unknown, RemoteAddr remains the
 // proxy's address.
 func (s *Server) withForwardedClient(r *http.Request) *http.Request {
-	if len(s.cfg.ForwardedTrusted) == 0 || !inRanges(s.cfg.ForwardedTrusted, peerAddress(r)) {
+	if len(s.cfg.ForwardedTrusted) == 0 {
+		return r
+	}
+	r = s.withoutProxyCertificate(r)
+	if !inRanges(s.cfg.ForwardedTrusted, peerAddress(r)) {
 		return r
 	}
 	var client netip.Addr
@@ -28,6 +34,29 @@ func (s *Server) withForwardedClient(r *http.Request) *http.Request {
 		r.RemoteAddr = client.String()
 	}
 	return r
+}
+
+// withoutProxyCertificate removes the TLS client certificate from the request of a trusted HTTP proxy. The certificate
+// identifies the proxy, and would otherwise log in all its clients.
+func (s *Server) withoutProxyCertificate(r *http.Request) *http.Request {
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || !s.isFromHTTPProxy(r) {
+		return r
+	}
+	state := *r.TLS
+	state.PeerCertificates, state.VerifiedChains = nil, nil
+	r = r.WithContext(r.Context())
+	r.TLS = &state
+	return r
+}
+
+// isFromHTTPProxy reports whether a trusted HTTP proxy is the TLS client of a request.
+func (s *Server) isFromHTTPProxy(r *http.Request) bool {
+	if inRanges(s.cfg.ForwardedTrusted, parseAddr(r.RemoteAddr)) {
+		return true
+	}
+	// An HTTP proxy can name its client in a PROXY header too. Only its HTTP headers distinguish it from a TCP load balancer.
+	conn, ok := r.Context().Value(trustedConnKey{}).(*trustedConn)
+	return ok && auth.Forwarded(r.Header) && inRanges(s.cfg.ForwardedTrusted, parseAddr(conn.Raw().RemoteAddr().String()))
 }
 
 // forwardedFor returns the rightmost X-Forwarded-For entry that is not a trusted proxy. Each proxy appends its peer, so
