@@ -55,6 +55,8 @@ type target struct {
 	registry                           *url.URL
 	repository, mediaType, user, token string
 	digest                             meta.Digest
+	// loopback is true if registry is the port of serveOnLoopback.
+	loopback bool
 }
 
 // reference returns the image reference. It starts with a host, so no program can mistake it for an option.

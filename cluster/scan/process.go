@@ -227,6 +227,13 @@ func (p *pipeline) scan(ctx context.Context, info scannerInfo, t *target) (found
 	if t.token, err = p.Token(p.Name, t.repository, t.digest, p.Timeout); err != nil {
 		return found, err
 	}
+	if p.Loopback != nil && p.URL == "" {
+		stop, err := serveOnLoopback(ctx, p.Loopback, t)
+		if err != nil {
+			return found, err
+		}
+		defer stop()
+	}
 	if found, err = p.driver.scan(ctx, info, *t); err != nil {
 		return found, cmp.Or(context.Cause(ctx), err)
 	}

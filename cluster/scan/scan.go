@@ -52,7 +52,7 @@ type Scanner struct {
 	Timeout, Check, DatabaseAge time.Duration
 }
 
-// Config configures Scans. All fields except Scanners, HonourVEX, HonourCopiedVEX, Bearer and Cache are required.
+// Config configures Scans. All fields except Scanners, HonourVEX, HonourCopiedVEX, Loopback, Bearer and Cache are required.
 type Config struct {
 	Scanners []Scanner
 	// InUse is how long after its last push or pull an image keeps being rescanned.
@@ -72,6 +72,8 @@ type Config struct {
 	// certificates that programs need to trust that URL, or nil.
 	Registry  func() string
 	Authority func() []byte
+	// Loopback is the registry's handler. If it is set, scanner programs pull from a loopback port instead of from Registry.
+	Loopback http.Handler
 	// Token issues a token that can pull one image. It works as a bearer token and, unless Bearer is set, as the password
 	// of User.
 	Token  func(scanner, repository string, image meta.Digest, lifetime time.Duration) (string, error)

@@ -147,7 +147,8 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 	if y.env["TRIVY_JAVA_DB_REPOSITORY"] != "" {
 		argv = append(argv, "--skip-java-db-update")
 	}
-	if t.registry.Scheme == "http" {
+	// Trivy uses HTTP on loopback without --insecure, which also turns off the verification of a Trivy server.
+	if t.registry.Scheme == "http" && !t.loopback {
 		argv = append(argv, "--insecure")
 	}
 	r := y.runner

@@ -145,6 +145,31 @@ func (s *scanner) resolve(p *parser, section string) {
 	}
 }
 
+// ScansNeedCertificate reports whether the default of scan.registry applies, and the nodes require a client certificate.
+func (c *Config) ScansNeedCertificate() bool {
+	return c.Scan.Registry == "" && c.requiresClientCertificates()
+}
+
+func (c *Config) requiresClientCertificates() bool {
+	return len(c.HTTP.TLS.ClientCAs) > 0 && c.HTTP.TLS.ClientAuth != "verify-client-cert-if-given"
+}
+
+// checkScanners adds a notice for each scanner that pulls over the network, if the nodes require a client certificate.
+func (v *validator) checkScanners() {
+	if !v.requiresClientCertificates() {
+		return
+	}
+	for _, s := range v.Scan.Scanners {
+		const problem = "requires a client certificate, so the scanner %s cannot pull unless it or a proxy at scan.registry presents one: "
+		switch {
+		case s.URL != "":
+			v.notice("http.tls.clientcas", problem+"otherwise set http.tls.clientauth to verify-client-cert-if-given", s.Name)
+		case v.Scan.Registry != "":
+			v.notice("http.tls.clientcas", problem+"otherwise remove scan.registry", s.Name)
+		}
+	}
+}
+
 // ForScan returns the part of package scan's configuration that comes from settings.
 func (c *Config) ForScan() (scan.Config, error) {
 	directory, err := filepath.Abs(cmp.Or(c.Scan.Directory, filepath.Join(c.Cluster.DataDir, "scan")))

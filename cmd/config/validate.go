@@ -57,6 +57,7 @@ func (l *Loaded) Examine(ctx context.Context, h Host, occasion Occasion) error {
 	v.checkIssuers()
 	v.checkTokenServer()
 	v.checkBackupKeys()
+	v.checkScanners()
 	v.checkListener()
 	v.checkNodes(ctx)
 	if occasion != Elsewhere && len(l.keys.problems) == 0 {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
@@ -19,6 +20,11 @@ func (r *registry) openScans(context.Context) error {
 	c.Ledger, c.Log, c.Transport, c.Open, c.Scanned = r.ledger, r.log, r.egress.Transport, r.blobReader(r.clientStore), r.metrics.ScanCounter()
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
 	c.Cache = r.proxy
+	if r.cfg.ScansNeedCertificate() {
+		c.Loopback = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			r.server.ServeHTTP(w, req) // The server is created later.
+		})
+	}
 	c.Registry = func() string {
 		if r.registryURL() == "" { // not listening yet
 			return ""
