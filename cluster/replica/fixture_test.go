@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -196,6 +197,8 @@ type testCluster struct {
 	clock                int64
 	// checkpointBytes is Config.CheckpointBytes.
 	checkpointBytes int64
+	// standbyMaxAge is Config.StandbyMaxAge. backupInterval defaults to testBackupInterval.
+	standbyMaxAge, backupInterval time.Duration
 
 	mu  sync.Mutex // guards log, and serializes proposals
 	log []meta.LogEntry
@@ -256,14 +259,14 @@ func (c *testCluster) lead() {
 		}
 	}
 	keeper, err := backup.New(backup.Config{Ledger: c, Archive: c.primary.archive, Log: c, Owns: failIf(&c.notOwner), Keep: 1,
-		Schedule: "@every " + testBackupInterval.String(), Logger: discard, Metrics: noMetrics{}})
+		Schedule: "@every " + cmp.Or(c.backupInterval, testBackupInterval).String(), Logger: discard, Metrics: noMetrics{}})
 	check(c.t, err)
 	node := New(Config{
 		Ledger: c, Primary: c.primary.adapter(), Replica: c.replica.adapter(), PrimaryName: primaryName,
 		Imported: func(string) (blobs.Source, error) { return c.imported, nil },
 		Admit:    failIf(&c.wrongStore), Owns: failIf(&c.notOwner), Archived: keeper.Archived,
 		MayBeLost: func(ctx context.Context, _, _ string, _ int64) error { return failIf(&c.notOwner)(ctx) },
-		KeepFor:   testKeepFor, MaxDeletePercent: 25, Log: discard, CheckpointBytes: c.checkpointBytes,
+		KeepFor:   max(testKeepFor, c.backupInterval), MaxDeletePercent: 25, Log: discard, CheckpointBytes: c.checkpointBytes, StandbyMaxAge: c.standbyMaxAge,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	var jobs sync.WaitGroup

@@ -20,9 +20,13 @@ import (
 const MarkerName = "pontoon-replica.json"
 
 const (
-	// heartbeatInterval is how often the marker is written while nothing changes. It shows readers that the replica is still
-	// current, and shows the leader that it still owns the replica (REPLICA-4).
+	// heartbeatInterval is how often the leader writes or reads the marker while nothing changes. Both show that it still owns
+	// the replica (REPLICA-4). A write also shows readers that the replica is still current.
 	heartbeatInterval = 30 * time.Second
+	// maxHeartbeatInterval limits the time between two writes of an idle cluster, which is below the alert on a standby's lag.
+	maxHeartbeatInterval = 290 * time.Second
+	// versionOfIdleMarker is the command version from which all nodes and standbys know Marker.Idle.
+	versionOfIdleMarker = 11
 	// takeoverAfter is the age of the marker at which a restored cluster assumes that its predecessor has stopped.
 	takeoverAfter = heartbeatInterval + callTimeout + 5*time.Second
 	// staleAfter is the age at which the marker is reported as a problem, and the replica is compared again.
@@ -40,8 +44,11 @@ type Marker struct {
 	Predecessors []owner.Ownership `json:"predecessors,omitempty"`
 	// ID is a random value. A new ID makes the cluster compare the replica with the metadata before Complete advances.
 	ID string `json:"id"`
-	// Written is when the owner last wrote the marker, which it does at least every heartbeatInterval.
+	// Written is when the owner last wrote the marker, which it does at least every heartbeatInterval plus Idle.
 	Written time.Time `json:"written"`
+	// Idle is the time by which the owner postpones its next heartbeat, because nothing has changed for a while. Each write costs
+	// money, and a version in a versioned bucket.
+	Idle time.Duration `json:"idle,omitempty"`
 	// Backups is the progress of copying the backups. The log may be ahead of the layers.
 	Backups backup.CopyPosition `json:"backups"`
 	// Log is the moment up to which the metadata has been copied. Complete is the moment up to which the layers have been
@@ -142,16 +149,16 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 	}
 	age, ours := time.Since(m.Written), m.Owner.Same(self)
 	switch {
-	case ours && age < staleAfter:
+	case ours && age < staleAfter+m.Idle:
 		return m, version, nil
 	case ours: // The store may be an older copy of the replica, so the new ID starts a comparison.
 	case version == "", m.Owner.Precedes(self):
 		m = Marker{Predecessors: m.Predecessors, Origin: m.Origin} // The progress refers to another log.
 	case m.Owner.Cluster != system.GetRestored().GetClusterId():
 		return m, "", foreignError(m)
-	case age < takeoverAfter:
+	case age < takeoverAfter+m.Idle:
 		return m, "", fmt.Errorf("cluster %s, from which this one was restored, still uses the replica: replication starts %v after it has stopped",
-			m.Owner.Cluster, takeoverAfter)
+			m.Owner.Cluster, takeoverAfter+m.Idle)
 	default:
 		all := append(m.Predecessors, owner.Ownership{Cluster: m.Owner.Cluster, Epoch: m.Owner.Epoch})
 		m = Marker{Predecessors: all[max(0, len(all)-maxPredecessors):], Origin: m.Origin}
@@ -163,6 +170,7 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 		}
 	}
 	m.Owner, m.ID, m.Written = self, job.NewID(), time.Now()
+	m.Idle = 0
 	version, err = m.Write(ctx, r.cfg.Replica.Objects, version)
 	return m, version, explainUnsupported(err)
 }

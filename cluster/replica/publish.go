@@ -15,36 +15,20 @@ import (
 // publish writes the marker whenever the progress has changed, and as a heartbeat. It outlasts a short outage of the replica,
 // so that the copies of large layers are not canceled. It returns any other error.
 func (t *term) publish(ctx context.Context, last Marker, version string) error {
-	checked := time.Now()
+	p := publisher{term: t, last: last, version: version, changed: time.Now(), confirmed: time.Now(), checked: time.Now()}
 	for delay := time.Duration(0); pace.Wait(ctx, max(delay, pollInterval)); {
-		next, err := t.nextMarker(ctx, last)
+		next, err := t.nextMarker(ctx, p.last, time.Since(p.changed))
 		if err != nil {
 			return err
 		}
-		if time.Since(last.Written).Abs() < heartbeatInterval && next.sameProgress(last) {
-			continue
-		}
-		next.Written = time.Now()
-		writeCtx, cancel := context.WithTimeout(ctx, callTimeout)
-		if time.Since(checked) >= heartbeatInterval {
-			if err = t.checkNotPrimary(writeCtx); err == nil {
-				checked = time.Now()
-			}
-		}
-		var written string
-		if err == nil {
-			written, err = next.Write(writeCtx, t.cfg.Replica.Objects, version)
-		}
-		outage := errors.Is(err, blobs.ErrUnavailable) || writeCtx.Err() != nil
+		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		err = p.update(callCtx, next)
+		outage := errors.Is(err, blobs.ErrUnavailable) || callCtx.Err() != nil
 		cancel()
 		switch {
 		case err == nil:
-			last, version, delay = next, written, 0
-			t.recordMarker(next, nil)
-			t.mu.Lock()
-			t.complete = next.Complete
-			t.mu.Unlock()
-		case outage && time.Since(last.Written) < 2*heartbeatInterval:
+			delay = 0
+		case outage && time.Since(p.confirmed) < 2*heartbeatInterval:
 			delay = 2 * time.Second
 		default:
 			return err
@@ -53,8 +37,73 @@ func (t *term) publish(ctx context.Context, last Marker, version string) error {
 	return nil
 }
 
-// nextMarker returns last with the current progress.
-func (t *term) nextMarker(ctx context.Context, last Marker) (Marker, error) {
+// publisher is the state of publish.
+type publisher struct {
+	*term
+	// last is the marker in the replica, and version is its version.
+	last    Marker
+	version string
+	// changed is when the progress last changed, confirmed is when the marker was last written or found unchanged, and checked is
+	// when the replica was last found not to be a primary store.
+	changed, confirmed, checked time.Time
+}
+
+// update writes next if the progress has changed or a heartbeat is due. Otherwise it reads the marker every heartbeatInterval.
+func (p *publisher) update(ctx context.Context, next Marker) error {
+	changed := !next.sameProgress(p.last)
+	if changed {
+		p.changed, next.Idle = time.Now(), 0
+	}
+	writeIsDue := changed || time.Since(p.last.Written).Abs() >= heartbeatInterval+p.last.Idle
+	if !writeIsDue && time.Since(p.confirmed) < heartbeatInterval {
+		return nil
+	}
+	if time.Since(p.checked) >= heartbeatInterval {
+		if err := p.checkNotPrimary(ctx); err != nil {
+			return err
+		}
+		p.checked = time.Now()
+	}
+	if writeIsDue {
+		return p.write(ctx, next)
+	}
+	_, version, err := ReadMarker(ctx, p.cfg.Replica.Objects)
+	if err != nil {
+		return err
+	}
+	if version != p.version {
+		return errors.New("the replica's ownership marker was changed by another node or cluster")
+	}
+	p.confirmed = time.Now()
+	return nil
+}
+
+func (p *publisher) write(ctx context.Context, next Marker) error {
+	next.Written = time.Now()
+	version, err := next.Write(ctx, p.cfg.Replica.Objects, p.version)
+	if err != nil {
+		return err
+	}
+	p.last, p.version, p.confirmed = next, version, next.Written
+	p.recordMarker(next, nil)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.complete = next.Complete
+	return nil
+}
+
+// idleTime returns Marker.Idle for a cluster whose progress has been unchanged for the given time. The interval between
+// heartbeats therefore doubles, up to its limit.
+func (t *term) idleTime(v *meta.View, unchanged time.Duration) time.Duration {
+	if system, err := v.System(); err != nil || system.GetVersion() < versionOfIdleMarker {
+		return 0
+	}
+	interval := min(unchanged, maxHeartbeatInterval, t.cfg.StandbyMaxAge/2).Truncate(time.Second)
+	return max(0, interval-heartbeatInterval)
+}
+
+// nextMarker returns last with the current progress. unchanged is the time since the progress last changed.
+func (t *term) nextMarker(ctx context.Context, last Marker, unchanged time.Duration) (Marker, error) {
 	next := last
 	if t.cfg.SecretID != nil {
 		next.Secret = t.cfg.SecretID()
@@ -64,6 +113,7 @@ func (t *term) nextMarker(ctx context.Context, last Marker) (Marker, error) {
 	t.mu.Unlock()
 	// The local state is sufficient: it includes next.Log, and a copy leaves the queue only when it is done.
 	err := t.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		next.Idle = t.idleTime(v, unchanged)
 		next.Complete, err = t.completeMoment(v, next)
 		return err
 	})
@@ -73,7 +123,7 @@ func (t *term) nextMarker(ctx context.Context, last Marker) (Marker, error) {
 // sameProgress reports whether two markers differ only in their times.
 func (m Marker) sameProgress(o Marker) bool {
 	return m.Backups == o.Backups && m.Log.Index == o.Log.Index && m.Complete.Index == o.Complete.Index && m.Held == o.Held &&
-		len(m.Problems) == len(o.Problems)
+		m.Secret == o.Secret && len(m.Problems) == len(o.Problems)
 }
 
 // completeMoment returns the moment up to which both the log and the layers have been copied (REPLICA-1). m has the current

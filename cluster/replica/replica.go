@@ -59,6 +59,9 @@ type Config struct {
 	CheckpointBytes int64
 	// KeepFor is how far back the replica can be restored.
 	KeepFor time.Duration
+	// StandbyMaxAge is how old a standby's state may be. An idle cluster writes the marker at least twice in that time. By
+	// default it writes the marker every 30 s.
+	StandbyMaxAge time.Duration
 	// MaxDeletePercent is the share of the layers, by number or size, above which a deletion needs approval.
 	MaxDeletePercent int64
 	Log              *slog.Logger

@@ -153,7 +153,7 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			return foreignError(marker)
 		}
 		s.Complete, s.Held, s.Problems = marker.Complete, marker.Held, slices.Clone(marker.Problems)
-		if age := time.Since(marker.Written); markerErr == nil && age > staleAfter {
+		if age := time.Since(marker.Written); markerErr == nil && age > staleAfter+marker.Idle {
 			return fmt.Errorf("the leader has not updated the replica for %v: %s", age.Round(time.Second), checkLeader)
 		}
 		if markerErr == nil && s.Complete.Index == v.Index() {

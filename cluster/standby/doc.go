@@ -8,7 +8,8 @@
 //
 //   - STANDBY-1: the log is applied without waiting for layers, so revocations and deletions take effect at once. A tag keeps
 //     its previous digest until the layers of the new one have arrived.
-//   - STANDBY-2: nothing is served from a state that is older than [Config.MaxAge].
+//   - STANDBY-2: nothing is served from a state that is older than [Config.MaxAge]. If the primary site is idle and has a
+//     higher setting, a limit below six minutes is extended until its next heartbeat.
 //   - STANDBY-3: nothing is written to the replica before a failover. A preview writes nothing.
 //   - STANDBY-4: of several failovers, one succeeds, unless another is forced. It copies no layer, and checks only the layers
 //     that were waiting to be copied.

@@ -74,6 +74,8 @@ type Standby struct {
 	current  *loadedState
 	arrivals *meta.Arrivals
 	asOf     time.Time
+	// maxAge is the current limit of the time since asOf (STANDBY-2).
+	maxAge time.Duration
 	// problem is the error of the last update. secretProblem is set while the node lacks the cluster's secret.
 	problem, secretProblem error
 }
@@ -113,7 +115,7 @@ func Open(c Config) (*Standby, error) {
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		return nil, fmt.Errorf("empty the directory of the standby state: %w", err)
 	}
-	return &Standby{cfg: c, replaced: make(chan struct{})}, nil
+	return &Standby{cfg: c, maxAge: c.MaxAge, replaced: make(chan struct{})}, nil
 }
 
 // Close deletes the state. Call it after Run has returned.
@@ -240,7 +242,26 @@ func (s *Standby) publishAt(l *loadedState, m replica.Marker) error {
 	if m.Log.Time.After(asOf) { // The heartbeat shows that nothing has changed since.
 		asOf = m.Log.Time
 	}
+	s.allowForHeartbeat(m)
 	return s.publish(l, arrivals, asOf)
+}
+
+// maxExtendedAge limits the extension of allowForHeartbeat.
+const maxExtendedAge = 6 * time.Minute
+
+// allowForHeartbeat extends a maximum age that would end before the next heartbeat of an idle primary site.
+func (s *Standby) allowForHeartbeat(m replica.Marker) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	wasExtended := s.maxAge > s.cfg.MaxAge
+	s.maxAge = s.cfg.MaxAge
+	if m.Idle > 0 {
+		s.maxAge = max(s.maxAge, min(time.Minute+m.Idle, maxExtendedAge))
+	}
+	if s.maxAge > s.cfg.MaxAge && !wasExtended {
+		s.cfg.Log.Warn("the idle primary site updates the replica less often than standby.maxage, so this node allows up to six minutes: " +
+			"set the same standby.maxage at the primary site")
+	}
 }
 
 // publish replaces the served state, and deletes the previous one if it is another.
@@ -274,7 +295,7 @@ func (s *Standby) openView() (*meta.View, error) {
 	if s.current == nil {
 		return nil, unavailable("the standby site has not loaded the registry's state")
 	}
-	if age := time.Since(s.asOf); age > s.cfg.MaxAge {
+	if age := time.Since(s.asOf); age > s.maxAge {
 		return nil, unavailable("the standby site is %v behind the primary site, which is more than standby.maxage", age.Round(time.Second))
 	}
 	v := s.current.View()

@@ -167,3 +167,21 @@ func TestAnUnfinishedFailoverMustBeForced(t *testing.T) {
 		expectTags(t, openFounded(t, s), tags{"v1": im.digest})
 	})
 }
+
+func TestAStandbyWaitsForTheAnnouncedHeartbeatButNoLonger(t *testing.T) {
+	withSites(t, func(t *testing.T, p *primarySite, s *Standby) {
+		time.Sleep(untilFollowed)
+		p.stop()
+		m, version, err := replica.ReadMarker(t.Context(), s.cfg.Objects)
+		check(t, err)
+		m.Idle = time.Hour
+		_, err = m.Write(t.Context(), s.cfg.Objects, version)
+		check(t, err)
+		time.Sleep(maxExtendedAge - time.Minute)
+		check(t, s.Ready(t.Context()))
+		time.Sleep(time.Minute + time.Second)
+		if err := s.Ready(t.Context()); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
+			t.Errorf("an outdated standby returns %v", err)
+		}
+	})
+}

@@ -14,7 +14,8 @@ func standbyKeys(c *StandbyConfig) []key {
 			doc: "Runs a node with an empty data directory as a read-only standby. The section storage must name the replica of the primary site."},
 		// The minimum is twice the interval of the replica's heartbeat.
 		{path: "standby.maxage", into: duration{&c.MaxAge, time.Minute, 365 * day}, def: "1h",
-			doc: "How far a standby may be behind the primary site and still serve pulls. It limits how long a revoked login can work there."},
+			doc: "How far a standby may be behind the primary site and still serve pulls. It limits how long a revoked login can work there. " +
+				"Set a value below six minutes at the primary site too."},
 	}
 }
 

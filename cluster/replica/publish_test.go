@@ -1,0 +1,70 @@
+package replica
+
+import (
+	"testing"
+	"time"
+)
+
+// leadIdle starts a leader at the given version, and leaves the cluster idle until its heartbeat has slowed down.
+func (c *testCluster) leadIdle(version uint32, standbyMaxAge time.Duration) {
+	if version > c.system().GetVersion() {
+		c.must(`raise_version {version: %d}`, version)
+	}
+	c.standbyMaxAge, c.backupInterval = standbyMaxAge, 24*time.Hour
+	c.lead()
+	c.expectComplete(10 * time.Minute)
+}
+
+func TestAnIdleClusterRarelyWritesTheMarker(t *testing.T) {
+	for name, test := range map[string]struct {
+		version       uint32
+		standbyMaxAge time.Duration
+		writesPerHour int
+	}{
+		"default":                {versionOfIdleMarker, time.Hour, 12},
+		"a short standby.maxage": {versionOfIdleMarker, 2 * time.Minute, 60},
+		"older nodes may run":    {versionOfIdleMarker - 1, time.Hour, 120},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *testCluster) {
+				c.leadIdle(test.version, test.standbyMaxAge)
+				versions := map[string]bool{}
+				for range time.Hour / untilCopied {
+					time.Sleep(untilCopied)
+					_, version, err := ReadMarker(t.Context(), c.replica)
+					check(t, err)
+					check(t, c.node.Check(t.Context()))
+					versions[version] = true
+				}
+				if got := len(versions); got < test.writesPerHour || got > test.writesPerHour+2 {
+					t.Errorf("the marker had %d versions in an hour, want about %d", got, test.writesPerHour)
+				}
+				c.push(10)
+				c.expectComplete(untilCopied)
+			})
+		})
+	}
+}
+
+func TestAnIdleClusterRefillsAnEmptiedReplicaWithinAMinute(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		l := c.push(10)
+		c.leadIdle(versionOfIdleMarker, time.Hour)
+		c.replica.empty(t)
+		c.expectComplete(time.Minute)
+		c.expectCopies(true, l)
+	})
+}
+
+// REPLICA-4
+func TestADrillDoesNotTakeTheReplicaOfAnIdleCluster(t *testing.T) {
+	withCluster(t, func(_ *testing.T, c *testCluster) {
+		c.leadIdle(versionOfIdleMarker, time.Hour)
+		drill := c.restore("drill", c.status().Complete.Index)
+		drill.primary = newTestStore()
+		drill.must(`resume_webhooks {}`)
+		drill.lead()
+		time.Sleep(2 * maxHeartbeatInterval)
+		drill.expectProblem("still uses the replica")
+	})
+}
