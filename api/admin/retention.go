@@ -46,7 +46,7 @@ func (r retentionService) GetRetention(ctx context.Context, req *adminv1.GetRete
 		}
 		locked := current.Locked(v.rights)
 		for _, rule := range rules {
-			if locked[retention.FullName(rule)] || !v.rights.Allows(policy.Administer, rule.GetRepositories()...) {
+			if locked[retention.FullName(rule)] && v.rights.Allows(policy.Administer, rule.GetRepositories()...) {
 				out.ReadOnlyRules = append(out.ReadOnlyRules, retention.FullName(rule))
 			}
 		}

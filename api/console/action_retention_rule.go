@@ -32,7 +32,7 @@ type ruleView struct {
 	Pushed, Pulled, After, ReplacedAfter time.Duration
 	Deletes, DeletesReplaced             bool
 	Source                               source
-	// ReadOnly is true if the visitor may not change the rule.
+	// ReadOnly is true if the visitor may not change the rule, even as an admin of its repositories.
 	ReadOnly bool
 }
 

@@ -84,7 +84,7 @@ type GetRetentionResponse struct {
 	RegistryPolicy *v1.RetentionPolicy `protobuf:"bytes,7,opt,name=registry_policy,json=registryPolicy,proto3" json:"registry_policy,omitempty"`
 	// The rules, as PROJECT/NAME, that SetRetention without a project keeps if the caller omits them.
 	SelfServiceRules []string `protobuf:"bytes,8,rep,name=self_service_rules,json=selfServiceRules,proto3" json:"self_service_rules,omitempty"`
-	// The listed rules, as PROJECT/NAME or NAME, that the caller may not change or remove.
+	// The listed rules, as PROJECT/NAME or NAME, whose repositories the caller administers, but that only an admin of ** may change.
 	ReadOnlyRules []string `protobuf:"bytes,9,rep,name=read_only_rules,json=readOnlyRules,proto3" json:"read_only_rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
