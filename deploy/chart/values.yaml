@@ -146,7 +146,7 @@ agent:
   namespace: ""
   # Creates that namespace, and deletes it with the agents. Set false for an existing namespace.
   createNamespace: true
-  # containerd's config_path, or its first folder if it has several.
+  # containerd's config_path, which should be one folder: since containerd 2.1, the kubelet's pulls ignore a list.
   certsDir: /etc/containerd/certs.d
   # The registry's CA in PEM, if it is neither public nor in the machines' certsDir or /etc/ssl/certs. Use --set-file.
   ca: ""

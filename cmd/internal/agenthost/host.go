@@ -7,6 +7,7 @@
 //     it. Remove therefore restores the folder byte for byte, also after a crash.
 //   - Edits that others make outside of the section are kept.
 //   - The registry keeps the certificates, headers and mirrors that containerd used for it before.
+//   - Another registry's file is edited only if containerd already asks this registry first for its layers.
 //   - A file that cannot be parsed is not changed.
 //
 // # Non-guarantees
@@ -100,14 +101,18 @@ func firstExisting(paths []string) string {
 	return ""
 }
 
-// Install adds the agent's entry to hosts.toml, or updates it.
-func (h Host) Install() error { return h.edit(true) }
+// Install adds the agent's entry to the registry's hosts.toml and to those that use it as a mirror, or updates it.
+func (h Host) Install() error { return errors.Join(h.edit(true), h.editMirrors()) }
 
 func (h Host) edit(add bool) error {
 	f, err := h.activeFolder()
 	if err != nil || !add && !f.marked {
 		return err
 	}
+	return h.writeEntry(f)
+}
+
+func (h Host) writeEntry(f folder) error {
 	text, err := h.withEntry(f)
 	if err != nil || text == f.current {
 		return err
@@ -127,7 +132,13 @@ func (h Host) Remove() (removed bool, _ error) {
 		}
 		removed = removed || f.marked
 	}
-	return removed, nil
+	var errs []error
+	for f := range h.otherFolders {
+		if h.hasMirrorEntry(f) {
+			removed, errs = true, append(errs, f.restore())
+		}
+	}
+	return removed, errors.Join(errs...)
 }
 
 // CheckEntry returns an error unless the first host from which containerd pulls layers has the agent's header.
@@ -147,16 +158,19 @@ func (h Host) CheckEntry() error {
 			}
 		}
 	}
-	isAgent := func(e endpoint) bool { return slices.Contains(e.Header[grant.RedirectHeader], h.Header) }
-	if !slices.ContainsFunc(settings.hosts, isAgent) {
+	if !slices.ContainsFunc(settings.hosts, h.isAgent) {
 		return fmt.Errorf("%s is missing or has no entry for this agent: restart the agent, and stop other programs from replacing the file", f.file())
 	}
-	for _, e := range settings.hosts[:slices.IndexFunc(settings.hosts, isAgent)] {
-		if len(e.Capabilities) == 0 || slices.Contains(e.Capabilities, "pull") {
+	for _, e := range settings.hosts[:slices.IndexFunc(settings.hosts, h.isAgent)] {
+		if e.canPull() {
 			return fmt.Errorf("%s lists another host before the agent's entry: restart the agent", f.file())
 		}
 	}
 	return nil
+}
+
+func (h Host) isAgent(e endpoint) bool {
+	return slices.Contains(e.Header[grant.RedirectHeader], h.Header)
 }
 
 // ConfigureTLS adds the client certificates that containerd uses for the registry to conf, and its CAs too if withCA is true.

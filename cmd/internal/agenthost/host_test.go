@@ -220,10 +220,13 @@ func TestMonitorFollowsCertificatesAndReportsReplacedFile(t *testing.T) {
 
 func TestConfigPathIsReportedOnlyIfKnownToBeWrong(t *testing.T) {
 	const set = "[plugins.'io.containerd.grpc.v1.cri'.registry]\nconfig_path = "
+	const several = "[plugins.'io.containerd.cri.v1.images']\nregistry.config_path = 'ROOT/certs.d:/other'\n"
 	for config, want := range map[string]string{
 		"version = 2": "does not set", set + "''": "does not set", set + "'/other'": "sets config_path to /other",
-		set + "'ROOT/certs.d/'": "", set + "'/other:ROOT/certs.d'": "", "imports = ['conf.d/*.toml', 'config.toml']": "",
-		"version = 3": "", "disabled_plugins = ['cri']": "", "unreadable = ": "",
+		set + "'ROOT/certs.d/'": "", set + "'/other:ROOT/certs.d'": "several folders", "imports = ['conf.d/*.toml', 'config.toml']": "",
+		several: "several folders", several + "use_local_image_pull = true": "", several + "containerd.discard_unpacked_layers = true": "",
+		several + "max_concurrent_downloads = 3\ndisable_snapshot_annotations = true": "several folders",
+		"version = 3": "io.containerd.cri.v1.images", "disabled_plugins = ['cri']": "", "unreadable = ": "",
 		"version = 2\n[plugins.other]\nsize = 1\n[plugins.'io.containerd.grpc.v1.cri'.cni]\nbin_dir = 'x'": "does not set",
 	} {
 		err := newHost(t, tree{"config.toml": config, "conf.d/a.toml": set + "'ROOT/certs.d'"}).CheckConfigPath()
@@ -232,4 +235,7 @@ func TestConfigPathIsReportedOnlyIfKnownToBeWrong(t *testing.T) {
 		}
 	}
 	must(t, newHost(t, nil).CheckConfigPath())
+	if (Host{CertsDir: t.TempDir() + "/etc/containerd/certs.d"}).CheckConfigPath() == nil {
+		t.Error("containerd's defaults were accepted")
+	}
 }

@@ -45,6 +45,8 @@ type folder struct {
 	// current is the content of hosts.toml. marked is true if it has the agent's entry.
 	current string
 	marked  bool
+	// notes holds the words after beginMarker.
+	notes []string
 	// The remaining fields describe the folder as it would be without the agent.
 	text               string
 	hasFile, hasFolder bool
@@ -76,7 +78,7 @@ func readFolder(dir string) (folder, error) {
 		if after == "" && slices.Contains(notes, addedNewline) {
 			before = strings.TrimSuffix(strings.TrimSuffix(before, "\n"), "\r")
 		}
-		f.marked, f.text = true, before+found[1]+after
+		f.marked, f.notes, f.text = true, notes, before+found[1]+after
 		if slices.Contains(notes, generatedNote(f.text)) {
 			files, _ := os.ReadDir(dir) // after an error, the folder is kept
 			files = slices.DeleteFunc(files, func(e fs.DirEntry) bool { return e.Name() == temporaryName })
@@ -154,6 +156,7 @@ func (h Host) withEntry(f folder) (string, error) {
 	if strings.TrimPrefix(before, byteOrderMark) != "" && !strings.HasSuffix(before, "\n") {
 		before, notes = before+newline, notes+" "+addedNewline
 	}
+	notes += noteIf(!h.isOwnFolder(f.dir), h.mirrorNote())
 	block = beginMarker + notes + "\n# The agent rewrites this section. `pontoon agent cleanup` removes it.\n" +
 		block + h.entry(settings).table() + endMarker + "\n"
 	text = before + strings.ReplaceAll(block, "\n", newline) + after

@@ -113,11 +113,25 @@ func (f hostsFile) hasHost(name string) bool {
 	return slices.ContainsFunc(f.hosts, func(e endpoint) bool { return e.URL == name })
 }
 
-// endpointOf returns the first entry that addresses the registry itself, or else the server.
+// pullOrder returns the entries from which containerd requests layers, in order.
+func (f hostsFile) pullOrder() []endpoint {
+	return slices.DeleteFunc(append(slices.Clone(f.hosts), f.server), func(e endpoint) bool { return !e.canPull() })
+}
+
+func (e endpoint) canPull() bool {
+	return len(e.Capabilities) == 0 || slices.ContainsFunc(e.Capabilities, func(name string) bool { return strings.EqualFold(name, "pull") })
+}
+
+// addresses reports whether the URL of e has the given host and port.
+func (e endpoint) addresses(registry string) bool {
+	u, err := url.Parse(withScheme(e.URL))
+	return err == nil && strings.EqualFold(strings.TrimSuffix(u.Host, ":443"), strings.TrimSuffix(registry, ":443"))
+}
+
+// endpointOf returns the first entry that addresses the registry itself, or else the server. It prefers entries for pulls.
 func (f hostsFile) endpointOf(registry string) endpoint {
-	for _, e := range f.hosts {
-		u, err := url.Parse(withScheme(e.URL))
-		if err == nil && strings.EqualFold(strings.TrimSuffix(u.Host, ":443"), strings.TrimSuffix(registry, ":443")) {
+	for _, e := range append(f.pullOrder(), f.hosts...) {
+		if e.addresses(registry) {
 			return e
 		}
 	}

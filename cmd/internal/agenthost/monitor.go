@@ -1,6 +1,7 @@
 package agenthost
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cmd/internal/agent"
 	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
 )
@@ -35,7 +37,8 @@ func (h Host) Probe(ctx context.Context) (status agent.Status, _ error) {
 	if err != nil {
 		return status, err
 	}
-	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	req.Close = true
+	res, err := outbound.Transport(nil).RoundTrip(req)
 	if err != nil {
 		return status, fmt.Errorf("the agent does not respond at %s: %w", local, err)
 	}
@@ -76,6 +79,7 @@ func (m *Monitor) Check(ctx context.Context) {
 	if err == nil {
 		m.installed, err = true, m.Host.CheckEntry()
 	}
+	err = cmp.Or(err, m.Host.editMirrors())
 	if err == nil && m.Status().Served == 0 { // nerdctl and ctr can use the agent without config_path
 		err = m.Host.CheckConfigPath()
 	}

@@ -48,7 +48,12 @@ func (d Diagnosis) checkAgent(ctx context.Context) findings {
 	if err := host.CheckEntry(); err != nil {
 		out = append(out, warning("agent", "containerd does not use the agent: %v", err)...)
 	}
-	if err := host.CheckConfigPath(); err != nil && status.Served == 0 { // nerdctl and ctr need no config_path
+	for _, err := range host.CheckMirrors() {
+		out = append(out, warning("agent", "containerd does not use the agent for a mirror: %v", err)...)
+	}
+	// nerdctl and ctr need no config_path, and containerd 1 accepts several folders.
+	mayBeUnused := status.Served == 0 || host.HasContainerd2()
+	if err := host.CheckConfigPath(); err != nil && mayBeUnused {
 		out = append(out, warning("agent", "%v", err)...)
 	}
 	return out
