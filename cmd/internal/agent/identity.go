@@ -35,6 +35,26 @@ func LoadKey(path string) (ed25519.PrivateKey, error) {
 	return ed25519.NewKeyFromSeed(seed), nil
 }
 
+// RemoveCopiedKey removes the key at path if a host with another name has used it, as in a cloned disk image, and then returns
+// that name. It records the name of this host next to the key. Call it before LoadKey.
+func RemoveCopiedKey(path, name string) (previous string, _ error) {
+	record := path + ".host"
+	owner, err := os.ReadFile(record)
+	if err == nil && string(owner) == name {
+		return "", nil
+	}
+	if err == nil {
+		err = os.Remove(path)
+	}
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = disk.WriteFile(record, []byte(name))
+	}
+	if err != nil {
+		return "", fmt.Errorf("record the host of the agent's key: %w", err)
+	}
+	return string(owner), nil
+}
+
 func newCertificate(key ed25519.PrivateKey) (tls.Certificate, error) {
 	template := &x509.Certificate{NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"net/url"
@@ -112,10 +114,8 @@ func (a *app) runAgent(ctx context.Context, o agentOptions) error {
 			return fmt.Errorf("find the host name: %w: set --name", err)
 		}
 	}
-	if err := os.MkdirAll(o.dataDir, 0o700); err != nil {
-		return fmt.Errorf("create --data-dir: %w", err)
-	}
-	if c.Key, err = agent.LoadKey(filepath.Join(o.dataDir, "agent.key")); err != nil {
+	c.Key, err = o.loadKey(ctx, c.Name, log)
+	if err != nil {
 		return err
 	}
 	local, err := new(net.ListenConfig).Listen(ctx, "tcp", o.listen)
@@ -144,6 +144,22 @@ func (a *app) runAgent(ctx context.Context, o agentOptions) error {
 		options: o, agent: running, labels: labels, getenv: a.getenv, monitor: &agenthost.Monitor{Host: host, Status: running.Status, Log: log},
 	}
 	return services.run(ctx, local, peers)
+}
+
+// loadKey returns the key of the host with the given name, and creates the data folder if necessary.
+func (o agentOptions) loadKey(ctx context.Context, name string, log *slog.Logger) (ed25519.PrivateKey, error) {
+	if err := os.MkdirAll(o.dataDir, 0o700); err != nil {
+		return nil, fmt.Errorf("create --data-dir: %w", err)
+	}
+	path := filepath.Join(o.dataDir, "agent.key")
+	previous, err := agent.RemoveCopiedKey(path, name)
+	if err != nil {
+		return nil, err
+	}
+	if previous != "" {
+		log.WarnContext(ctx, "this host was cloned or renamed; the agent gets a new key and ID", "file", path, "previous", previous)
+	}
+	return agent.LoadKey(path)
 }
 
 func (o agentOptions) readSecret() (string, error) {

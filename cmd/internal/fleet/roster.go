@@ -53,6 +53,11 @@ type host struct {
 	// report is replaced but never modified.
 	report *agentv1.ReportRequest
 	seen   time.Time
+	clones cloneDetector
+}
+
+func (h *host) problem(now time.Time) string {
+	return cmp.Or(h.clones.problem(now), h.report.GetStatus().GetProblem())
 }
 
 func (h *host) isOnline(now time.Time) bool { return now.Sub(h.seen) < offlineAfter }
@@ -148,7 +153,10 @@ func (r *roster) Sync(_ context.Context, req *agentv1.SyncRequest) (*agentv1.Syn
 // record stores a report, unless it is of a new agent and the roster is full.
 func (r *roster) record(report *agentv1.ReportRequest) {
 	id := report.GetStatus().GetId()
+	h := &host{report: report}
 	if old := r.hosts[id]; old != nil {
+		h.clones = old.clones
+		h.clones.observe(old.report.GetStatus(), report.GetStatus(), time.Now())
 		before, after := old.report.GetStatus().GetTraffic(), report.GetStatus().GetTraffic()
 		r.fromPeers += float64(max(0, after.GetFromPeers()-before.GetFromPeers()))
 		r.fromRegistry += float64(max(0, after.GetFromRegistry()-before.GetFromRegistry()))
@@ -156,7 +164,7 @@ func (r *roster) record(report *agentv1.ReportRequest) {
 	} else if len(r.hosts) >= maxAgents {
 		return
 	}
-	r.hosts[id] = &host{report: report}
+	r.hosts[id] = h
 	for _, f := range r.fills {
 		if p := f.hosts[id]; p != nil {
 			p.update(f.id, report.GetTasks())
@@ -183,7 +191,7 @@ func (r *roster) List(_ context.Context, wrapped *agentv1.ListRequest) (*agentv1
 	}
 	for _, h := range hosts {
 		s := proto.CloneOf(h.report.GetStatus())
-		s.Online, s.Seen = h.isOnline(now), timestamppb.New(h.seen)
+		s.Online, s.Seen, s.Problem = h.isOnline(now), timestamppb.New(h.seen), h.problem(now)
 		out.Agents = append(out.Agents, s)
 	}
 	return &agentv1.ListResponse{Response: out}, nil
@@ -208,7 +216,10 @@ func (r *roster) selectHosts(selected selector.Selector) (hosts []host, sum *adm
 		sum.Traffic.FromCache += s.GetTraffic().GetFromCache()
 		if !h.isOnline(now) {
 			sum.Offline++
-		} else if sum.Online++; s.GetProblem() != "" {
+			continue
+		}
+		sum.Online++
+		if h.problem(now) != "" {
 			sum.Problems++
 		}
 	}

@@ -93,6 +93,9 @@ func (r *roster) Fill(_ context.Context, req *agentv1.FillRequest) (*agentv1.Fil
 			if lost := h != nil && !h.isOnline(now) || h == nil && now.Sub(f.started) > offlineAfter; lost && !p.isFinished() {
 				p.queued, p.active, p.problem = nil, nil, "the agent went offline"
 			}
+			if h != nil { // only one of the hosts that share a key gets each layer
+				p.problem = cmp.Or(p.problem, h.clones.problem(now))
+			}
 			res.Hosts = append(res.Hosts, p.result(id))
 		}
 	}
