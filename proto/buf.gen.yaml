@@ -8,6 +8,7 @@ plugins:
   - local: protoc-gen-go-grpc
     out: proto
     types:
+      - pontoon.agent.v1.HolderService
       - pontoon.agent.v1.RosterService
       - pontoon.agent.v1.TrackerService
       - pontoon.audit.v1
@@ -22,6 +23,7 @@ plugins:
     types:
       - pontoon.admin.v1
       - pontoon.agent.v1.FleetService
+      - pontoon.agent.v1.HolderService
       - pontoon.agent.v1.SwarmService
     opt:
       - paths=source_relative

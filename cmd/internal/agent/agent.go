@@ -14,11 +14,13 @@
 //   - AGENT-3: A download continues at the same chunk from another peer or the registry if its parent fails, hangs or sends wrong
 //     bytes, or if the tracker is unavailable. Otherwise the response fails in a way that makes containerd use the registry.
 //   - AGENT-4: Memory does not depend on the size of a layer, except for 68 bytes for each chunk of a cached layer. A layer that
-//     the cache does not admit is relayed from memory.
+//     the cache does not admit is relayed from memory, and from a ring buffer in the cache's space.
+//   - AGENT-5: A cached layer is offered to peers for an hour after its latest pull or preheat, also after a restart of the agent
+//     or the tracker. An agent that stops withdraws its offers.
 //
 // # Non-guarantees
 //
-//   - A layer is relayed only for an hour after its download, and not after a restart.
+//   - A cached layer is not relayed if its download was resumed, or if the cluster secret that signed its chunks was removed.
 //   - The window of an uncached layer stays in memory until its children have read it, in addition to the limit on downloads.
 //   - A layer that is deleted from the registry stays in the cache until it is evicted. No ticket is issued for it.
 package agent
@@ -61,7 +63,7 @@ const (
 type Config struct {
 	// Registry is the URL of the registry, without a path.
 	Registry string
-	// Transport connects to the registry. It should use HTTP/1.1, so that the two stripes can come from different nodes.
+	// Transport connects to the registry. It should use HTTP/1.1, so that each download can come from another node.
 	Transport http.RoundTripper
 	// Robot is the name of the account that the agent logs in with.
 	Robot string
@@ -73,7 +75,7 @@ type Config struct {
 	Name, Zone string
 	// Address is the IP address and port at which peers reach the agent.
 	Address string
-	// Cache configures the layer cache. Only Dir, Size and Keep are needed.
+	// Cache configures the layer cache. Only Dir, Size and Keep are needed. The agent also creates the folder Dir-signatures.
 	Cache cache.Config
 	Log   *slog.Logger
 }
@@ -85,6 +87,7 @@ type Agent struct {
 	certificate tls.Certificate
 	cache       *cache.Cache
 	swarm       agentv1connect.SwarmServiceClient
+	holders     agentv1connect.HolderServiceClient
 	// enrollment is nil until the first login has succeeded. enrollError is the error of the last login, or nil.
 	enrollment  atomic.Pointer[enrollment]
 	enrollError atomic.Pointer[error]
@@ -92,6 +95,9 @@ type Agent struct {
 	reenroll chan struct{}
 	// started passes new transfers to Run. Its capacity is maxDownloads, so sends never block.
 	started chan *transfer
+	// uses passes the pulls and preheats of cached layers to offerLayers. renewNow triggers a renewal.
+	uses     chan holding
+	renewNow chan struct{}
 
 	mu sync.Mutex // guards the fields below
 	// transfers holds the downloads in progress and the completed ones that can be relayed.
@@ -109,6 +115,7 @@ func New(cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, id: grant.AgentID(ed25519.PublicKey(cfg.Key[ed25519.SeedSize:])), reenroll: make(chan struct{}, 1),
 		started: make(chan *transfer, maxDownloads), transfers: map[grant.Layer]*transfer{}, freed: make(chan struct{}),
+		uses: make(chan holding, maxTransfers), renewNow: make(chan struct{}, 1),
 	}
 	var err error
 	if a.certificate, err = newCertificate(cfg.Key); err != nil {
@@ -119,6 +126,7 @@ func New(cfg Config) (*Agent, error) {
 		return nil, err
 	}
 	a.swarm = agentv1connect.NewSwarmServiceClient(a.Client(), cfg.Registry)
+	a.holders = agentv1connect.NewHolderServiceClient(a.Client(), cfg.Registry)
 	return a, nil
 }
 
@@ -134,6 +142,7 @@ func (a *Agent) Run(ctx context.Context, local, peers net.Listener) error {
 	a.locked(func() { a.running = true })
 	group.Go(func() { errs[0] = a.cache.Run(ctx) })
 	group.Go(func() { a.awaitCache(ctx); a.stayEnrolled(ctx) })
+	group.Go(func() { a.awaitCache(ctx); a.offerLayers(ctx) })
 	group.Go(func() { defer cancel(); errs[1] = a.serve(ctx, local, nil, a.localHandler()) })
 	group.Go(func() { defer cancel(); errs[2] = a.serve(ctx, peers, a.serverTLS(), a.peerHandler()) })
 	tick := time.NewTicker(diskCheckInterval)

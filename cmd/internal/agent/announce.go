@@ -111,7 +111,7 @@ func (t *transfer) announceUntilDone(ctx context.Context) {
 }
 
 func (t *transfer) progress(elapsed time.Duration) *agentv1.Progress {
-	p := &agentv1.Progress{Uncached: t.signatures == nil}
+	p := &agentv1.Progress{Uncached: t.signatures == nil, KeepsStart: t.keepsStart()}
 	for i := range t.stripes {
 		p.Stripes = append(p.Stripes, t.stripes[i].report(t.window.nextOf(i), elapsed))
 	}

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
 )
 
@@ -36,6 +36,33 @@ var (
 	// errDenied means that repeating a request is futile.
 	errDenied = errors.New("the request was rejected")
 )
+
+// downloadBoth receives both stripes in one response if the registry is the source of both, so that a node reads the layer from the
+// store only once. It returns nil when the layer is complete, or when the stripes must continue separately.
+func (t *transfer) downloadBoth(ctx context.Context) error {
+	if t.window.first+1 >= t.layer.Chunks() { // one stripe is empty, and gets no source
+		return nil
+	}
+	for i := range t.stripes {
+		from, err := t.stripes[i].awaitSource(ctx, nil)
+		if err != nil || from.peer != nil {
+			return err
+		}
+	}
+	for !t.isComplete() {
+		first := t.nextChunk()
+		attempt, interrupt := context.WithCancelCause(ctx)
+		err := t.receive(attempt, interrupt, &source{}, first, 1)
+		interrupt(nil)
+		if errors.Is(err, errDenied) {
+			return fmt.Errorf("%w: from the registry: %w", blobs.ErrUnavailable, err)
+		}
+		if t.nextChunk() == first { // the node is failing or is older; download retries and reports the error
+			break
+		}
+	}
+	return nil
+}
 
 // download receives one stripe, from as many sources as it takes (AGENT-3).
 func (t *transfer) download(ctx context.Context, index int) error {
@@ -99,17 +126,30 @@ func (t *transfer) recordPeerFailure(ctx context.Context, s *stripe, from *sourc
 
 // receiveFromSource waits until the stripe has a source, and receives chunks from it until the stripe is complete.
 func (t *transfer) receiveFromSource(ctx context.Context, index int) (from *source, err error) {
-	s := &t.stripes[index]
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
+	from, err = t.stripes[index].awaitSource(ctx, interrupt)
+	if err != nil {
+		return nil, err
+	}
+	err = t.receive(ctx, interrupt, from, t.window.nextOf(index), grant.Stripes)
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return from, err
+}
+
+// awaitSource waits until the stripe has a source. interrupt is called when that source is replaced, and may be nil.
+func (s *stripe) awaitSource(ctx context.Context, interrupt context.CancelCauseFunc) (from *source, _ error) {
 	for {
 		s.locked(func() {
-			if from, s.interrupt = s.source, nil; from != nil {
+			from, s.interrupt = s.source, nil
+			if from != nil {
 				s.interrupt = interrupt
 			}
 		})
 		if from != nil {
-			break
+			return from, nil
 		}
 		select {
 		case <-s.assigned:
@@ -117,13 +157,10 @@ func (t *transfer) receiveFromSource(ctx context.Context, index int) (from *sour
 			return nil, context.Cause(ctx)
 		}
 	}
-	if err = t.receive(ctx, interrupt, index, from); err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
-	return from, err
 }
 
-func (t *transfer) receive(ctx context.Context, interrupt context.CancelCauseFunc, index int, from *source) error {
+// receive downloads the chunks first, first+step and so on. step is grant.Stripes, or 1 for both stripes from the registry.
+func (t *transfer) receive(ctx context.Context, interrupt context.CancelCauseFunc, from *source, first, step int64) error {
 	in := &timedReader{timeout: silenceTimeout}
 	if from.peer == nil {
 		in.timeout = registryTimeout
@@ -132,14 +169,13 @@ func (t *transfer) receive(ctx context.Context, interrupt context.CancelCauseFun
 	defer in.timer.Stop()
 	starved := time.AfterFunc(chunkTimeout, func() { interrupt(errStarved) })
 	defer starved.Stop()
-	first := t.window.nextOf(index)
-	body, err := t.request(ctx, from, first)
+	body, err := t.request(ctx, from, first, step)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
 	in.Reader = body
-	for i := first; i < t.layer.Chunks(); i += grant.Stripes {
+	for i := first; i < t.layer.Chunks(); i += step {
 		starved.Reset(chunkTimeout)
 		frame, arriving, err := t.readChunk(in, i)
 		if err != nil {
@@ -149,11 +185,12 @@ func (t *transfer) receive(ctx context.Context, interrupt context.CancelCauseFun
 		if t.signatures != nil {
 			copy(t.signatures[i*grant.SignatureSize:], frame.Signature())
 		}
+		t.spoolChunk(ctx, i-t.window.size)
 		consuming, err := t.window.put(ctx, i, frame)
 		if err != nil {
 			return err
 		}
-		t.count(&t.stripes[index], from, int64(len(frame.Data())), arriving+consuming)
+		t.count(&t.stripes[i%grant.Stripes], from, int64(len(frame.Data())), arriving+consuming)
 	}
 	return nil
 }
@@ -190,13 +227,17 @@ func (t *transfer) count(s *stripe, from *source, bytes int64, arriving time.Dur
 	})
 }
 
-// request returns the frames of a stripe, starting at the chunk first.
-func (t *transfer) request(ctx context.Context, from *source, first int64) (io.ReadCloser, error) {
+// request returns the frames of the chunks first, first+step and so on.
+func (t *transfer) request(ctx context.Context, from *source, first, step int64) (io.ReadCloser, error) {
 	base := t.a.cfg.Registry
 	if from.peer != nil {
 		base = (&url.URL{Scheme: "https", Host: from.peer.GetAddress()}).String()
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+grant.StripePath+"?"+grant.FirstParameter+"="+strconv.FormatInt(first, 10), nil)
+	parameter := grant.FirstParameter
+	if step == 1 {
+		parameter = grant.BothParameter
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+grant.StripePath+"?"+parameter+"="+strconv.FormatInt(first, 10), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -207,10 +248,10 @@ func (t *transfer) request(ctx context.Context, from *source, first int64) (io.R
 		res, err = t.a.Client().Do(req)
 	} else {
 		req.Header.Set("Authorization", "Bearer "+from.pass)
-		res, err = (&http.Transport{
-			DialContext: new(net.Dialer).DialContext, TLSClientConfig: t.a.clientTLS(from.peer.GetId()), TLSHandshakeTimeout: silenceTimeout,
-			DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 16 << 10,
-		}).RoundTrip(req)
+		transport := outbound.Transport(nil)
+		transport.TLSClientConfig, transport.TLSHandshakeTimeout = t.a.clientTLS(from.peer.GetId()), silenceTimeout
+		transport.DisableKeepAlives, transport.DisableCompression, transport.MaxResponseHeaderBytes = true, true, 16<<10
+		res, err = transport.RoundTrip(req)
 	}
 	if err != nil {
 		return nil, err

@@ -71,7 +71,7 @@ func (a *Agent) enroll(ctx context.Context) error {
 		if secret != "" {
 			r.SetBasicAuth(a.cfg.Robot, secret)
 		}
-		return a.cfg.Transport.RoundTrip(r)
+		return a.roundTrip(r)
 	}), a.cfg.Registry)
 	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
@@ -86,6 +86,7 @@ func (a *Agent) enroll(ctx context.Context) error {
 		a.cfg.Log.InfoContext(ctx, "enrolled", "registry", a.cfg.Registry, "id", a.id, "address", a.cfg.Address)
 	}
 	a.enrollment.Store(&enrollment{res.GetCredential(), res.GetPublicKeys(), time.Unix(res.GetNow(), 0), time.Now()})
+	signal(a.renewNow)
 	return nil
 }
 
@@ -120,12 +121,22 @@ func (a *Agent) Client() connect.HTTPClient {
 			return nil, errNotEnrolled
 		}
 		r.Header.Set("Authorization", "Bearer "+e.credential)
-		res, err := a.cfg.Transport.RoundTrip(r)
+		res, err := a.roundTrip(r)
 		if err == nil && res.StatusCode == http.StatusUnauthorized {
 			a.requestEnrollment()
 		}
 		return res, err
 	})
+}
+
+// roundTrip sends a request to the registry. After a timeout it closes the idle connections, which are probably dead too. Otherwise
+// the next request would wait for another timeout.
+func (a *Agent) roundTrip(r *http.Request) (*http.Response, error) {
+	res, err := a.cfg.Transport.RoundTrip(r)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errSilent) {
+		(&http.Client{Transport: a.cfg.Transport}).CloseIdleConnections()
+	}
+	return res, err
 }
 
 type clientFunc func(*http.Request) (*http.Response, error)

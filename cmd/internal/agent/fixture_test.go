@@ -34,6 +34,8 @@ type fixture struct {
 	// sent counts the bytes that the node has sent. trackerDown makes announcements fail.
 	sent        atomic.Int64
 	trackerDown atomic.Bool
+	// opened counts the reads of the store.
+	opened atomic.Int64
 	// secondHalf is closed once the store delivers more than half of the layer.
 	secondHalf chan struct{}
 	// open replaces the store if it is set.
@@ -45,10 +47,7 @@ func newFixture(t testing.TB, size int) *fixture {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(f.content)
 	f.layer = grant.Layer{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(f.content)), Size: int64(size)}
 	f.signer = grant.NewSigner(func() [][]byte { return [][]byte{[]byte("secret")} })
-	f.api = agentapi.New(agentapi.Config{
-		Signer: f.signer, OpenLayer: f.openLayer, Sent: func(n int64) { f.sent.Add(n) },
-		Nodes: func(context.Context) (string, []string) { return "node", nil }, Log: slog.New(slog.DiscardHandler),
-	})
+	f.api = f.newAPI()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f.trackerDown.Load() && strings.HasSuffix(r.URL.Path, "/Announce") {
 			w.WriteHeader(http.StatusBadGateway)
@@ -61,11 +60,26 @@ func newFixture(t testing.TB, size int) *fixture {
 	return f
 }
 
+func (f *fixture) newAPI() *agentapi.API {
+	return agentapi.New(agentapi.Config{
+		Signer: f.signer, OpenLayer: f.openLayer, Sent: func(n int64) { f.sent.Add(n) },
+		Nodes: func(context.Context) (string, []string) { return "node", nil }, Log: slog.New(slog.DiscardHandler),
+	})
+}
+
+// serveWith makes handler the registry of the hosts that start later.
+func (f *fixture) serveWith(handler http.HandlerFunc) {
+	server := httptest.NewServer(handler)
+	f.t.Cleanup(server.Close)
+	f.url = server.URL
+}
+
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func (f *fixture) openLayer(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+	f.opened.Add(1)
 	if f.open != nil {
 		return f.open(ctx, digest, offset)
 	}
@@ -97,7 +111,11 @@ func (f *fixture) listen() net.Listener {
 }
 
 func (f *fixture) startHost(cacheSize int64) *host {
-	dir, local, peers := f.t.TempDir(), f.listen(), f.listen()
+	return f.startHostIn(f.t.TempDir(), cacheSize)
+}
+
+func (f *fixture) startHostIn(dir string, cacheSize int64) *host {
+	local, peers := f.listen(), f.listen()
 	key, err := LoadKey(filepath.Join(dir, "key"))
 	if err != nil {
 		f.t.Fatal(err)

@@ -43,6 +43,9 @@ func (a *Agent) serveLayer(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_, cached := a.cache.Has(layer.Digest)
+	if cached {
+		a.recordUse(layer, ticket)
+	}
 	out := &layerWriter{w: w, ctl: http.NewResponseController(w), size: layer.Size}
 	err = a.copyLayer(r.Context(), out, layer, ticket)
 	a.locked(func() {
@@ -116,6 +119,7 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 		if err != nil {
 			return err
 		}
+		a.recordUse(layer, ticket)
 		progress(layer.Size)
 		return in.Close()
 	}

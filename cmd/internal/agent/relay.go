@@ -45,11 +45,19 @@ func (a *Agent) peerHandler() http.Handler {
 func (a *Agent) relay(ctx context.Context, w http.ResponseWriter, layer grant.Layer, first int64) {
 	c := child{}
 	a.locked(func() { c.t = a.transfers[layer] })
-	if c.t != nil && c.t.signatures == nil {
+	found := c.t != nil
+	if found && c.t.signatures == nil {
 		c.cursor = c.t.window.addCursor(first, false)
-		defer c.t.window.removeCursor(c.cursor)
+		switch {
+		case c.cursor != nil:
+			defer c.t.window.removeCursor(c.cursor)
+		case c.t.spool.acquire():
+			defer c.t.spool.release()
+		default:
+			found = false
+		}
 	}
-	if c.t == nil || c.t.signatures == nil && c.cursor == nil {
+	if !found {
 		http.Error(w, "the agent does not have this part of the layer", http.StatusNotFound)
 		return
 	}
@@ -79,21 +87,24 @@ func (a *Agent) relay(ctx context.Context, w http.ResponseWriter, layer grant.La
 // child reads the chunks for one peer. It is not safe for concurrent use.
 type child struct {
 	t *transfer
-	// cursor makes the download wait for the child. It is nil if the child can catch up from the cache.
+	// cursor makes the download wait for the child. It is nil if the child can catch up from the cache or the spool.
 	cursor *cursor
 	// piece holds the bytes that were last read from the cache, starting at pieceOffset.
 	piece       []byte
 	pieceOffset int64
 }
 
-// frame returns chunk i from the window or the cache. It returns errNotYet if timeout fires first.
+// frame returns chunk i from the window, the spool or the cache. It returns errNotYet if timeout fires first.
 func (c *child) frame(ctx context.Context, i int64, timeout <-chan time.Time) (grant.Frame, error) {
 	frame, err := c.t.window.get(ctx, c.cursor, i, timeout)
-	if !errors.Is(err, errNotInWindow) || c.t.signatures == nil {
+	if !errors.Is(err, errNotInWindow) {
 		return frame, err
 	}
 	layer := c.t.layer
 	frame = layer.NewFrame(i)
+	if c.t.signatures == nil {
+		return frame, c.t.spool.read(i, frame)
+	}
 	copy(frame.Signature(), c.t.signatures[i*grant.SignatureSize:])
 	for offset, data := i*layer.ChunkSize(), frame.Data(); len(data) > 0; {
 		if offset >= c.pieceOffset+int64(len(c.piece)) {

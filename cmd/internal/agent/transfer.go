@@ -27,8 +27,9 @@ type transfer struct {
 	ticket string
 	window *window
 	// signatures holds the signature of each chunk that the window has had. It is nil if the layer is not being cached from its
-	// start, so that it can be relayed only from the window.
+	// start, so that it can be relayed only from the window and the spool.
 	signatures []byte
+	spool      spool
 	// closed is closed when the last local reader leaves.
 	closed chan struct{}
 	// announceNow triggers an announcement.
@@ -106,13 +107,21 @@ func (t *transfer) run(ctx context.Context) {
 	downloadCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var group sync.WaitGroup
-	for stripe := range t.stripes {
-		group.Go(func() {
-			if err := t.download(downloadCtx, stripe); err != nil {
-				cancel(err)
-			}
-		})
-	}
+	t.openSpool()
+	defer t.spool.release()
+	group.Go(func() {
+		if err := t.downloadBoth(downloadCtx); err != nil {
+			cancel(err)
+			return
+		}
+		for stripe := range t.stripes {
+			group.Go(func() {
+				if err := t.download(downloadCtx, stripe); err != nil {
+					cancel(err)
+				}
+			})
+		}
+	})
 	group.Go(func() { t.announceUntilDone(downloadCtx) })
 	select {
 	case <-t.closed:
@@ -125,7 +134,11 @@ func (t *transfer) run(ctx context.Context) {
 	case <-t.closed:
 	case <-ctx.Done():
 	}
-	t.announceEnd(ctx, t.finish())
+	holds := t.finish()
+	t.announceEnd(ctx, holds)
+	if holds {
+		t.a.recordUse(t.layer, t.ticket)
+	}
 }
 
 // finish releases the window. It reports whether the agent continues to relay the layer from its cache.
@@ -146,9 +159,10 @@ func (t *transfer) finish() (holds bool) {
 	return holds
 }
 
-func (t *transfer) isComplete() bool {
-	return min(t.window.nextOf(0), t.window.nextOf(1)) >= t.layer.Chunks()
-}
+// nextChunk returns the first chunk that has not arrived.
+func (t *transfer) nextChunk() int64 { return min(t.window.nextOf(0), t.window.nextOf(1)) }
+
+func (t *transfer) isComplete() bool { return t.nextChunk() >= t.layer.Chunks() }
 
 // forgetTransfers stops relaying the layers that the tracker no longer offers or the cache has evicted.
 func (a *Agent) forgetTransfers() {

@@ -75,6 +75,8 @@ func New(cfg Config) *API {
 	_, service := agentv1connect.NewSwarmServiceHandler(swarmService{a}, connect.WithReadMaxBytes(maxRequestBytes), connect.WithCompressMinBytes(maxRequestBytes))
 	a.mux.Handle(agentv1connect.SwarmServiceEnrollProcedure, a.requireLogin(service))
 	a.mux.Handle(agentv1connect.SwarmServiceAnnounceProcedure, a.RequireCredential(service))
+	path, holders := agentv1connect.NewHolderServiceHandler(holderService{a}, connect.WithReadMaxBytes(maxRenewBytes))
+	a.mux.Handle(path, a.RequireCredential(holders))
 	a.mux.Handle("GET "+grant.StripePath, a.RequireCredential(http.HandlerFunc(a.serveStripe)))
 	return a
 }
@@ -153,6 +155,9 @@ type swarmService struct{ *API }
 func (s swarmService) Announce(ctx context.Context, req *agentv1.AnnounceRequest) (*agentv1.AnnounceResponse, error) {
 	layer, err := s.authorizeDownload(ctx, req.GetTicket())
 	if err != nil {
+		if held, ok := s.authorizeHolder(ctx, req); ok {
+			return &agentv1.AnnounceResponse{}, s.addHolder(ctx, held)
+		}
 		return nil, connect.NewError(connect.CodePermissionDenied, err)
 	}
 	if n := len(req.GetProgress().GetStripes()); n != grant.Stripes {

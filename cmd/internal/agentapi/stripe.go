@@ -16,14 +16,18 @@ import (
 // sendTimeout is how long an agent may take to receive one chunk.
 const sendTimeout = 30 * time.Second
 
-// serveStripe sends every second chunk of a layer, with signatures.
+// serveStripe sends one stripe of a layer or both, with signatures.
 func (a *API) serveStripe(w http.ResponseWriter, r *http.Request) {
 	layer, err := a.authorizeDownload(r.Context(), r.Header.Get(grant.TicketHeader))
 	if err != nil {
 		writeError(w, r, connect.CodePermissionDenied, err)
 		return
 	}
-	first, err := layer.ParseFirst(r.URL.Query().Get(grant.FirstParameter))
+	query, parameter, step := r.URL.Query(), grant.FirstParameter, int64(grant.Stripes)
+	if query.Has(grant.BothParameter) {
+		parameter, step = grant.BothParameter, 1
+	}
+	first, err := layer.ParseFirst(query.Get(parameter))
 	if err != nil {
 		writeError(w, r, connect.CodeInvalidArgument, err)
 		return
@@ -35,8 +39,8 @@ func (a *API) serveStripe(w http.ResponseWriter, r *http.Request) {
 		writeError(w, r, connect.CodeResourceExhausted, fmt.Errorf("this node is sending %d streams to agents already", maxStreams))
 		return
 	}
-	// Both stripes read the whole layer, so that they share one fill of the node's cache.
-	start := first - first%grant.Stripes
+	// A single stripe also reads the whole layer, so that the stripes share one fill of the node's cache.
+	start := first - first%step
 	in, err := a.cfg.OpenLayer(r.Context(), layer.Digest, start*layer.ChunkSize())
 	switch {
 	case errors.Is(err, blobs.ErrNotFound):
@@ -46,7 +50,7 @@ func (a *API) serveStripe(w http.ResponseWriter, r *http.Request) {
 		writeError(w, r, connect.CodeUnavailable, errors.New("the store is unavailable"))
 	default:
 		defer in.Close()
-		err = a.sendStripe(w, in, layer, start, first)
+		err = a.sendStripe(w, in, layer, start, first, step)
 	}
 	if errors.Is(err, blobs.ErrCorrupt) {
 		a.corrupt.add(layer.Digest)
@@ -56,8 +60,8 @@ func (a *API) serveStripe(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// sendStripe reads the chunks from start on, and sends those of the stripe of first. It returns only errors of the store.
-func (a *API) sendStripe(w http.ResponseWriter, in io.Reader, layer grant.Layer, start, first int64) error {
+// sendStripe reads the chunks from start on, and sends first, first+step and so on. It returns only errors of the store.
+func (a *API) sendStripe(w http.ResponseWriter, in io.Reader, layer grant.Layer, start, first, step int64) error {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	ctl := http.NewResponseController(w)
 	defer func() { _ = ctl.SetWriteDeadline(time.Time{}) }() // the connection may be reused
@@ -69,7 +73,7 @@ func (a *API) sendStripe(w http.ResponseWriter, in io.Reader, layer grant.Layer,
 		if _, err := io.ReadFull(in, frame.Data()); err != nil {
 			return fmt.Errorf("read chunk %d: %w", i, err)
 		}
-		if (i-first)%grant.Stripes != 0 {
+		if (i-first)%step != 0 {
 			continue
 		}
 		a.cfg.Signer.SignChunk(layer, i, frame)

@@ -26,6 +26,7 @@ const (
 // (rendezvous hashing), and use the first that responds.
 type trackers struct {
 	agentv1.UnimplementedTrackerServiceServer
+	agentv1.UnimplementedHolderServiceServer
 	cfg   Config
 	local tracker.Tracker
 
@@ -39,6 +40,7 @@ func newTrackers(cfg Config) *trackers { return &trackers{cfg: cfg, failed: map[
 // RegisterTracker serves this node's tracker to the other nodes.
 func (a *API) RegisterTracker(registrar grpc.ServiceRegistrar) {
 	agentv1.RegisterTrackerServiceServer(registrar, a.trackers)
+	agentv1.RegisterHolderServiceServer(registrar, a.trackers)
 }
 
 // Tracked returns the number of agents in this node's tracker, counting an agent once for each layer.
@@ -51,29 +53,33 @@ func (t *trackers) Track(ctx context.Context, req *agentv1.TrackRequest) (*agent
 }
 
 func (t *trackers) track(ctx context.Context, req *agentv1.TrackRequest) (*agentv1.AnnounceResponse, error) {
-	for _, node := range t.preferredNodes(ctx, req.GetDigest()) {
+	self, others := t.cfg.Nodes(ctx)
+	for _, node := range t.preferredNodes(self, others, req.GetDigest()) {
 		res, err := t.forward(ctx, node, req)
 		if err == nil || ctx.Err() != nil {
 			return res, err
 		}
-		t.mu.Lock()
-		_, known := t.failed[node]
-		t.failed[node] = time.Now()
-		t.mu.Unlock()
-		if !known {
-			t.cfg.Log.InfoContext(ctx, "a node's tracker is unavailable; using the next node", "node", node, "error", err)
-		}
+		t.recordFailure(ctx, node, err)
 	}
 	return t.local.Track(ctx, req)
 }
 
+func (t *trackers) recordFailure(ctx context.Context, node string, err error) {
+	t.mu.Lock()
+	_, known := t.failed[node]
+	t.failed[node] = time.Now()
+	t.mu.Unlock()
+	if !known {
+		t.cfg.Log.InfoContext(ctx, "a node's tracker is unavailable; using the next node", "node", node, "error", err)
+	}
+}
+
 // preferredNodes returns the nodes that rank before this one for a layer and have not failed recently, in order.
-func (t *trackers) preferredNodes(ctx context.Context, digest string) []string {
+func (t *trackers) preferredNodes(self string, others []string, digest string) []string {
 	compare := func(a, b string) int {
 		x, y := sha256.Sum256([]byte(a+" "+digest)), sha256.Sum256([]byte(b+" "+digest))
 		return bytes.Compare(x[:], y[:])
 	}
-	self, others := t.cfg.Nodes(ctx)
 	t.mu.Lock()
 	maps.DeleteFunc(t.failed, func(_ string, at time.Time) bool { return time.Since(at) > forwardBackoff })
 	nodes := slices.DeleteFunc(slices.Clone(others), func(node string) bool { return !t.failed[node].IsZero() || compare(node, self) > 0 })
@@ -83,10 +89,7 @@ func (t *trackers) preferredNodes(ctx context.Context, digest string) []string {
 }
 
 func (t *trackers) forward(ctx context.Context, node string, req *agentv1.TrackRequest) (*agentv1.AnnounceResponse, error) {
-	if t.cfg.Dial == nil {
-		return nil, errors.New("this node has no cluster listener")
-	}
-	conn, err := t.cfg.Dial(node)
+	conn, err := t.dial(node)
 	if err != nil {
 		return nil, err
 	}
@@ -94,4 +97,11 @@ func (t *trackers) forward(ctx context.Context, node string, req *agentv1.TrackR
 	defer cancel()
 	res, err := agentv1.NewTrackerServiceClient(conn).Track(ctx, req)
 	return res.GetResponse(), err
+}
+
+func (t *trackers) dial(node string) (grpc.ClientConnInterface, error) {
+	if t.cfg.Dial == nil {
+		return nil, errors.New("this node has no cluster listener")
+	}
+	return t.cfg.Dial(node)
 }

@@ -80,13 +80,17 @@ func (s *Signer) SignChunk(l Layer, i int64, f Frame) {
 // ErrUnknownKey means that a chunk names another key, as it does after a rotation of the cluster secret.
 var ErrUnknownKey = errors.New("it is signed with a cluster secret that is new or was removed")
 
+// HasKeyOf reports whether a chunk's signature names one of the keys.
+func (k Keys) HasKeyOf(signature []byte) bool {
+	return slices.ContainsFunc(k, func(key []byte) bool { return bytes.HasPrefix(key, signature[:keyPrefixSize]) })
+}
+
 // VerifyChunk returns an error that wraps ErrSignature or ErrUnknownKey unless f is chunk i of the layer.
 func (k Keys) VerifyChunk(l Layer, i int64, f Frame) error {
-	prefix, signature := f.Signature()[:keyPrefixSize], f.Signature()[keyPrefixSize:]
-	if !slices.ContainsFunc(k, func(key []byte) bool { return bytes.HasPrefix(key, prefix) }) {
+	if !k.HasKeyOf(f.Signature()) {
 		return fmt.Errorf("verify chunk %d: %w", i, ErrUnknownKey)
 	}
-	if !k.signed(l.message(i, f), signature) {
+	if !k.signed(l.message(i, f), f.Signature()[keyPrefixSize:]) {
 		return fmt.Errorf("verify chunk %d: %w", i, ErrSignature)
 	}
 	return nil

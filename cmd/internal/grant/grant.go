@@ -147,6 +147,12 @@ func (k Keys) VerifyDownload(ticket string, now time.Time) (*agentv1.Grant, erro
 	return k.verify(Ticket, ticket, now, DownloadLifetime)
 }
 
+// VerifyHolder is like VerifyDownload, but also accepts the ticket for the time during which the layer is relayed afterwards.
+// The result must not authorize a read.
+func (k Keys) VerifyHolder(ticket string, now time.Time, relayed time.Duration) (*agentv1.Grant, error) {
+	return k.verify(Ticket, ticket, now, func(size int64) time.Duration { return DownloadLifetime(size) + relayed })
+}
+
 func (k Keys) verify(kind Kind, token string, now time.Time, lifetime func(size int64) time.Duration) (*agentv1.Grant, error) {
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(token[:min(len(token), maxTokenLength)])
 	if err != nil || len(raw) < ed25519.SignatureSize || len(token) > maxTokenLength {

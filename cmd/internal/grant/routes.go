@@ -22,6 +22,8 @@ const (
 	StripePath     = "/pontoon.agent.v1.Stripe"
 	FirstParameter = "first"
 	TicketHeader   = "Pontoon-Ticket"
+	// BothParameter replaces FirstParameter to get both stripes from a node in one response. Older nodes respond with status 400.
+	BothParameter = "both"
 
 	// Registry is the value of Stripe.source while an agent downloads from a node.
 	Registry = "registry"
@@ -38,7 +40,7 @@ func ParseRedirectHeader(value string) (id string, local netip.AddrPort, ok bool
 	return id, local, err == nil && IsAgentID(id) && local.Addr().IsLoopback() && local.Addr().Zone() == "" && local.Port() != 0
 }
 
-// ParseFirst parses the value of FirstParameter.
+// ParseFirst parses the value of FirstParameter or BothParameter.
 func (l Layer) ParseFirst(value string) (int64, error) {
 	i, err := strconv.ParseInt(value, 10, 64)
 	if err != nil || i < 0 || i >= l.Chunks() {

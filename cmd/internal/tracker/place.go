@@ -32,11 +32,15 @@ const (
 // placeBatch assigns the sources of the waiting members: first for the stripe that each will relay, then for the other.
 func (s *swarm) placeBatch(now time.Time) {
 	surplus := map[string]int{} // for each zone, the members that relay stripe 0 minus those that relay stripe 1
+	zones := map[string]bool{}
 	for _, m := range s.members {
+		zones[m.agent.GetZone()] = true
 		if !m.waiting && !m.isComplete() {
 			surplus[m.agent.GetZone()] += 1 - 2*m.relays
 		}
 	}
+	// A node reads the layer only once if it sends both stripes to one member. That member has no capacity for other zones.
+	getsBoth := func(m *member) bool { return m.feeds[m.relays].registry && len(zones) <= registryCopies }
 	batch := s.batch
 	s.batch = nil
 	for _, m := range batch {
@@ -47,9 +51,14 @@ func (s *swarm) placeBatch(now time.Time) {
 		surplus[m.agent.GetZone()] += 1 - 2*m.relays
 		m.waiting = false
 		s.place(m, m.relays, now)
+		if getsBoth(m) {
+			s.place(m, 1-m.relays, now)
+		}
 	}
 	for _, m := range batch {
-		s.place(m, 1-m.relays, now)
+		if !getsBoth(m) {
+			s.place(m, 1-m.relays, now)
+		}
 	}
 }
 
@@ -114,7 +123,8 @@ func canServe(peer, m *member, stripe int, now time.Time) bool {
 	case peer.agent == nil || peer.failed || peer.corrupt || peer.slow:
 		return false
 	case peer.uncached:
-		return next < grant.Stripes && !m.slow && peer.holdUntil.Sub(now) >= connectTime
+		hasStart := peer.keepsStart || peer.holdUntil.Sub(now) >= connectTime
+		return next < grant.Stripes && !m.slow && hasStart
 	}
 	return peer.feeds[stripe].next >= next || peer.joined.Sub(m.joined) <= sameStart
 }

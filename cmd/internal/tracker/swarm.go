@@ -37,13 +37,15 @@ type member struct {
 	joined, seen time.Time
 	feeds        [grant.Stripes]feed
 	children     []*feed
+	// renewed is when the agent last confirmed its complete copy. It is zero if it never has.
+	renewed time.Time
 	// relays is the stripe that the member relays by preference.
 	relays int
 	// waiting is true while the member is in swarm.batch.
 	waiting bool
-	// An uncached member accepts children only until holdUntil.
-	uncached  bool
-	holdUntil time.Time
+	// An uncached member accepts children until holdUntil, and while keepsStart is true.
+	uncached, keepsStart bool
+	holdUntil            time.Time
 
 	// A member that is failed, corrupt or slow gets no new children. It is silent from a reported failure to its next announcement.
 	failed, corrupt, slow, silent bool
@@ -81,6 +83,7 @@ func (s *swarm) record(agent *agentv1.Agent, p *agentv1.Progress, now time.Time,
 	m = s.member(agent.GetId(), now)
 	isNew := m.agent == nil
 	m.agent, m.seen, m.silent, m.uncached = agent, now, false, p.GetUncached()
+	m.keepsStart = p.GetKeepsStart()
 	if p.GetLeaving() {
 		s.remove(func(other *member) bool { return other == m })
 		return m
@@ -204,12 +207,7 @@ func (s *swarm) response(m *member, now time.Time) *agentv1.AnnounceResponse {
 // review removes the members that have stopped announcing, and updates the swarm's statistics.
 func (s *swarm) review(now time.Time) {
 	timeout := 5 * s.interval()
-	s.remove(func(m *member) bool {
-		if m.isComplete() {
-			return now.Sub(m.seen) > HolderLifetime
-		}
-		return now.Sub(m.seen) > timeout
-	})
+	s.remove(func(m *member) bool { return m.isExpired(now, timeout) })
 	s.reviewed, s.active, s.slow = now, 0, 0
 	for _, m := range s.members {
 		if !m.isComplete() {

@@ -10,11 +10,12 @@
 //   - A peer that has failed, has sent a corrupt chunk or is much slower than the others gets no new children. The children
 //     of a corrupt or slow peer are moved.
 //   - Each announcement contains the agent's whole state, so a new tracker rebuilds the trees within one interval.
+//   - An agent that renews its complete copies is not offered after it has left, or has not renewed them for 15 seconds.
 //
 // # Non-guarantees
 //
 //   - Reports are not verified. An enrolled agent that lies can send other agents to the registry.
-//   - A new tracker does not know the agents that completed the layer earlier.
+//   - Older agents do not renew their copies. They are offered for HolderLifetime, and a new tracker does not know them.
 //   - A slow peer is recognized only if the layer has at least five agents, and most of them are faster.
 package tracker
 

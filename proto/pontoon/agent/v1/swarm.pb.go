@@ -328,10 +328,12 @@ type Progress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The state of the even chunks, then that of the odd chunks.
 	Stripes []*Stripe `protobuf:"bytes,1,rep,name=stripes,proto3" json:"stripes,omitempty"`
-	// True if the agent can relay only the chunks that it still has in memory.
+	// True if the agent can relay only its latest chunks.
 	Uncached bool `protobuf:"varint,2,opt,name=uncached,proto3" json:"uncached,omitempty"`
 	// True if the agent will no longer relay the layer.
-	Leaving       bool `protobuf:"varint,3,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Leaving bool `protobuf:"varint,3,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// True if an uncached download can still be relayed from its first chunk.
+	KeepsStart    bool `protobuf:"varint,4,opt,name=keeps_start,json=keepsStart,proto3" json:"keeps_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +385,13 @@ func (x *Progress) GetUncached() bool {
 func (x *Progress) GetLeaving() bool {
 	if x != nil {
 		return x.Leaving
+	}
+	return false
+}
+
+func (x *Progress) GetKeepsStart() bool {
+	if x != nil {
+		return x.KeepsStart
 	}
 	return false
 }
@@ -726,6 +735,166 @@ func (x *TrackResponse) GetResponse() *AnnounceResponse {
 	return nil
 }
 
+type RenewRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set by the node that forwards the call.
+	Agent  *Agent       `protobuf:"bytes,1,opt,name=agent,proto3" json:"agent,omitempty"`
+	Layers []*HeldLayer `protobuf:"bytes,2,rep,name=layers,proto3" json:"layers,omitempty"`
+	// True if the agent is stopping, and will no longer relay the layers.
+	Leaving       bool `protobuf:"varint,3,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewRequest) Reset() {
+	*x = RenewRequest{}
+	mi := &file_pontoon_agent_v1_swarm_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewRequest) ProtoMessage() {}
+
+func (x *RenewRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_agent_v1_swarm_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
+func (*RenewRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_agent_v1_swarm_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RenewRequest) GetAgent() *Agent {
+	if x != nil {
+		return x.Agent
+	}
+	return nil
+}
+
+func (x *RenewRequest) GetLayers() []*HeldLayer {
+	if x != nil {
+		return x.Layers
+	}
+	return nil
+}
+
+func (x *RenewRequest) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
+type RenewResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The layers that the agent must announce again, for example because their tracker has restarted.
+	Unknown       []*HeldLayer `protobuf:"bytes,1,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewResponse) Reset() {
+	*x = RenewResponse{}
+	mi := &file_pontoon_agent_v1_swarm_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewResponse) ProtoMessage() {}
+
+func (x *RenewResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_agent_v1_swarm_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
+func (*RenewResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_agent_v1_swarm_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RenewResponse) GetUnknown() []*HeldLayer {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+// HeldLayer is a layer that an agent relays.
+type HeldLayer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	Size          int64                  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldLayer) Reset() {
+	*x = HeldLayer{}
+	mi := &file_pontoon_agent_v1_swarm_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldLayer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldLayer) ProtoMessage() {}
+
+func (x *HeldLayer) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_agent_v1_swarm_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldLayer.ProtoReflect.Descriptor instead.
+func (*HeldLayer) Descriptor() ([]byte, []int) {
+	return file_pontoon_agent_v1_swarm_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *HeldLayer) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *HeldLayer) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 var File_pontoon_agent_v1_swarm_proto protoreflect.FileDescriptor
 
 const file_pontoon_agent_v1_swarm_proto_rawDesc = "" +
@@ -752,11 +921,13 @@ const file_pontoon_agent_v1_swarm_proto_rawDesc = "" +
 	"\x03now\x18\x03 \x01(\x03R\x03now\"a\n" +
 	"\x0fAnnounceRequest\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\tR\x06ticket\x126\n" +
-	"\bprogress\x18\x02 \x01(\v2\x1a.pontoon.agent.v1.ProgressR\bprogress\"t\n" +
+	"\bprogress\x18\x02 \x01(\v2\x1a.pontoon.agent.v1.ProgressR\bprogress\"\x95\x01\n" +
 	"\bProgress\x122\n" +
 	"\astripes\x18\x01 \x03(\v2\x18.pontoon.agent.v1.StripeR\astripes\x12\x1a\n" +
 	"\buncached\x18\x02 \x01(\bR\buncached\x12\x18\n" +
-	"\aleaving\x18\x03 \x01(\bR\aleaving\"\x9a\x01\n" +
+	"\aleaving\x18\x03 \x01(\bR\aleaving\x12\x1f\n" +
+	"\vkeeps_start\x18\x04 \x01(\bR\n" +
+	"keepsStart\"\x9a\x01\n" +
 	"\x06Stripe\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x03R\x04next\x12\x14\n" +
@@ -781,12 +952,23 @@ const file_pontoon_agent_v1_swarm_proto_rawDesc = "" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x126\n" +
 	"\bprogress\x18\x04 \x01(\v2\x1a.pontoon.agent.v1.ProgressR\bprogress\"O\n" +
 	"\rTrackResponse\x12>\n" +
-	"\bresponse\x18\x01 \x01(\v2\".pontoon.agent.v1.AnnounceResponseR\bresponse2\xae\x01\n" +
+	"\bresponse\x18\x01 \x01(\v2\".pontoon.agent.v1.AnnounceResponseR\bresponse\"\x8c\x01\n" +
+	"\fRenewRequest\x12-\n" +
+	"\x05agent\x18\x01 \x01(\v2\x17.pontoon.agent.v1.AgentR\x05agent\x123\n" +
+	"\x06layers\x18\x02 \x03(\v2\x1b.pontoon.agent.v1.HeldLayerR\x06layers\x12\x18\n" +
+	"\aleaving\x18\x03 \x01(\bR\aleaving\"F\n" +
+	"\rRenewResponse\x125\n" +
+	"\aunknown\x18\x01 \x03(\v2\x1b.pontoon.agent.v1.HeldLayerR\aunknown\"7\n" +
+	"\tHeldLayer\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x03R\x04size2\xae\x01\n" +
 	"\fSwarmService\x12K\n" +
 	"\x06Enroll\x12\x1f.pontoon.agent.v1.EnrollRequest\x1a .pontoon.agent.v1.EnrollResponse\x12Q\n" +
 	"\bAnnounce\x12!.pontoon.agent.v1.AnnounceRequest\x1a\".pontoon.agent.v1.AnnounceResponse2Z\n" +
 	"\x0eTrackerService\x12H\n" +
-	"\x05Track\x12\x1e.pontoon.agent.v1.TrackRequest\x1a\x1f.pontoon.agent.v1.TrackResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/agent/v1;agentv1b\x06proto3"
+	"\x05Track\x12\x1e.pontoon.agent.v1.TrackRequest\x1a\x1f.pontoon.agent.v1.TrackResponse2Y\n" +
+	"\rHolderService\x12H\n" +
+	"\x05Renew\x12\x1e.pontoon.agent.v1.RenewRequest\x1a\x1f.pontoon.agent.v1.RenewResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/agent/v1;agentv1b\x06proto3"
 
 var (
 	file_pontoon_agent_v1_swarm_proto_rawDescOnce sync.Once
@@ -800,7 +982,7 @@ func file_pontoon_agent_v1_swarm_proto_rawDescGZIP() []byte {
 	return file_pontoon_agent_v1_swarm_proto_rawDescData
 }
 
-var file_pontoon_agent_v1_swarm_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_pontoon_agent_v1_swarm_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_pontoon_agent_v1_swarm_proto_goTypes = []any{
 	(*Agent)(nil),            // 0: pontoon.agent.v1.Agent
 	(*Grant)(nil),            // 1: pontoon.agent.v1.Grant
@@ -813,6 +995,9 @@ var file_pontoon_agent_v1_swarm_proto_goTypes = []any{
 	(*Assignment)(nil),       // 8: pontoon.agent.v1.Assignment
 	(*TrackRequest)(nil),     // 9: pontoon.agent.v1.TrackRequest
 	(*TrackResponse)(nil),    // 10: pontoon.agent.v1.TrackResponse
+	(*RenewRequest)(nil),     // 11: pontoon.agent.v1.RenewRequest
+	(*RenewResponse)(nil),    // 12: pontoon.agent.v1.RenewResponse
+	(*HeldLayer)(nil),        // 13: pontoon.agent.v1.HeldLayer
 }
 var file_pontoon_agent_v1_swarm_proto_depIdxs = []int32{
 	0,  // 0: pontoon.agent.v1.Grant.agent:type_name -> pontoon.agent.v1.Agent
@@ -824,17 +1009,22 @@ var file_pontoon_agent_v1_swarm_proto_depIdxs = []int32{
 	0,  // 6: pontoon.agent.v1.TrackRequest.agent:type_name -> pontoon.agent.v1.Agent
 	5,  // 7: pontoon.agent.v1.TrackRequest.progress:type_name -> pontoon.agent.v1.Progress
 	7,  // 8: pontoon.agent.v1.TrackResponse.response:type_name -> pontoon.agent.v1.AnnounceResponse
-	2,  // 9: pontoon.agent.v1.SwarmService.Enroll:input_type -> pontoon.agent.v1.EnrollRequest
-	4,  // 10: pontoon.agent.v1.SwarmService.Announce:input_type -> pontoon.agent.v1.AnnounceRequest
-	9,  // 11: pontoon.agent.v1.TrackerService.Track:input_type -> pontoon.agent.v1.TrackRequest
-	3,  // 12: pontoon.agent.v1.SwarmService.Enroll:output_type -> pontoon.agent.v1.EnrollResponse
-	7,  // 13: pontoon.agent.v1.SwarmService.Announce:output_type -> pontoon.agent.v1.AnnounceResponse
-	10, // 14: pontoon.agent.v1.TrackerService.Track:output_type -> pontoon.agent.v1.TrackResponse
-	12, // [12:15] is the sub-list for method output_type
-	9,  // [9:12] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	0,  // 9: pontoon.agent.v1.RenewRequest.agent:type_name -> pontoon.agent.v1.Agent
+	13, // 10: pontoon.agent.v1.RenewRequest.layers:type_name -> pontoon.agent.v1.HeldLayer
+	13, // 11: pontoon.agent.v1.RenewResponse.unknown:type_name -> pontoon.agent.v1.HeldLayer
+	2,  // 12: pontoon.agent.v1.SwarmService.Enroll:input_type -> pontoon.agent.v1.EnrollRequest
+	4,  // 13: pontoon.agent.v1.SwarmService.Announce:input_type -> pontoon.agent.v1.AnnounceRequest
+	9,  // 14: pontoon.agent.v1.TrackerService.Track:input_type -> pontoon.agent.v1.TrackRequest
+	11, // 15: pontoon.agent.v1.HolderService.Renew:input_type -> pontoon.agent.v1.RenewRequest
+	3,  // 16: pontoon.agent.v1.SwarmService.Enroll:output_type -> pontoon.agent.v1.EnrollResponse
+	7,  // 17: pontoon.agent.v1.SwarmService.Announce:output_type -> pontoon.agent.v1.AnnounceResponse
+	10, // 18: pontoon.agent.v1.TrackerService.Track:output_type -> pontoon.agent.v1.TrackResponse
+	12, // 19: pontoon.agent.v1.HolderService.Renew:output_type -> pontoon.agent.v1.RenewResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_agent_v1_swarm_proto_init() }
@@ -848,9 +1038,9 @@ func file_pontoon_agent_v1_swarm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_agent_v1_swarm_proto_rawDesc), len(file_pontoon_agent_v1_swarm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   3,
 		},
 		GoTypes:           file_pontoon_agent_v1_swarm_proto_goTypes,
 		DependencyIndexes: file_pontoon_agent_v1_swarm_proto_depIdxs,

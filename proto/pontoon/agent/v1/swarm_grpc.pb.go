@@ -125,3 +125,113 @@ var TrackerService_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "pontoon/agent/v1/swarm.proto",
 }
+
+const (
+	HolderService_Renew_FullMethodName = "/pontoon.agent.v1.HolderService/Renew"
+)
+
+// HolderServiceClient is the client API for HolderService service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// HolderService keeps the trackers' lists of complete copies up to date. Agents call it with a credential (Bearer), and nodes
+// forward the call to the tracker of each layer.
+type HolderServiceClient interface {
+	// Renew confirms that an agent still relays the layers that it has announced. It adds no layer to a tracker.
+	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
+}
+
+type holderServiceClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewHolderServiceClient(cc grpc.ClientConnInterface) HolderServiceClient {
+	return &holderServiceClient{cc}
+}
+
+func (c *holderServiceClient) Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RenewResponse)
+	err := c.cc.Invoke(ctx, HolderService_Renew_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// HolderServiceServer is the server API for HolderService service.
+// All implementations must embed UnimplementedHolderServiceServer
+// for forward compatibility.
+//
+// HolderService keeps the trackers' lists of complete copies up to date. Agents call it with a credential (Bearer), and nodes
+// forward the call to the tracker of each layer.
+type HolderServiceServer interface {
+	// Renew confirms that an agent still relays the layers that it has announced. It adds no layer to a tracker.
+	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
+	mustEmbedUnimplementedHolderServiceServer()
+}
+
+// UnimplementedHolderServiceServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedHolderServiceServer struct{}
+
+func (UnimplementedHolderServiceServer) Renew(context.Context, *RenewRequest) (*RenewResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Renew not implemented")
+}
+func (UnimplementedHolderServiceServer) mustEmbedUnimplementedHolderServiceServer() {}
+func (UnimplementedHolderServiceServer) testEmbeddedByValue()                       {}
+
+// UnsafeHolderServiceServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to HolderServiceServer will
+// result in compilation errors.
+type UnsafeHolderServiceServer interface {
+	mustEmbedUnimplementedHolderServiceServer()
+}
+
+func RegisterHolderServiceServer(s grpc.ServiceRegistrar, srv HolderServiceServer) {
+	// If the following call panics, it indicates UnimplementedHolderServiceServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&HolderService_ServiceDesc, srv)
+}
+
+func _HolderService_Renew_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HolderServiceServer).Renew(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HolderService_Renew_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HolderServiceServer).Renew(ctx, req.(*RenewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// HolderService_ServiceDesc is the grpc.ServiceDesc for HolderService service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var HolderService_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "pontoon.agent.v1.HolderService",
+	HandlerType: (*HolderServiceServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Renew",
+			Handler:    _HolderService_Renew_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "pontoon/agent/v1/swarm.proto",
+}

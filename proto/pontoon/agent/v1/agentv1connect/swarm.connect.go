@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// SwarmServiceName is the fully-qualified name of the SwarmService service.
 	SwarmServiceName = "pontoon.agent.v1.SwarmService"
+	// HolderServiceName is the fully-qualified name of the HolderService service.
+	HolderServiceName = "pontoon.agent.v1.HolderService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -37,6 +39,8 @@ const (
 	SwarmServiceEnrollProcedure = "/pontoon.agent.v1.SwarmService/Enroll"
 	// SwarmServiceAnnounceProcedure is the fully-qualified name of the SwarmService's Announce RPC.
 	SwarmServiceAnnounceProcedure = "/pontoon.agent.v1.SwarmService/Announce"
+	// HolderServiceRenewProcedure is the fully-qualified name of the HolderService's Renew RPC.
+	HolderServiceRenewProcedure = "/pontoon.agent.v1.HolderService/Renew"
 )
 
 // SwarmServiceClient is a client for the pontoon.agent.v1.SwarmService service.
@@ -145,4 +149,80 @@ func (UnimplementedSwarmServiceHandler) Enroll(context.Context, *v1.EnrollReques
 
 func (UnimplementedSwarmServiceHandler) Announce(context.Context, *v1.AnnounceRequest) (*v1.AnnounceResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.agent.v1.SwarmService.Announce is not implemented"))
+}
+
+// HolderServiceClient is a client for the pontoon.agent.v1.HolderService service.
+type HolderServiceClient interface {
+	// Renew confirms that an agent still relays the layers that it has announced. It adds no layer to a tracker.
+	Renew(context.Context, *v1.RenewRequest) (*v1.RenewResponse, error)
+}
+
+// NewHolderServiceClient constructs a client for the pontoon.agent.v1.HolderService service. By
+// default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses,
+// and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewHolderServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) HolderServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	holderServiceMethods := v1.File_pontoon_agent_v1_swarm_proto.Services().ByName("HolderService").Methods()
+	return &holderServiceClient{
+		renew: connect.NewClient[v1.RenewRequest, v1.RenewResponse](
+			httpClient,
+			baseURL+HolderServiceRenewProcedure,
+			connect.WithSchema(holderServiceMethods.ByName("Renew")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// holderServiceClient implements HolderServiceClient.
+type holderServiceClient struct {
+	renew *connect.Client[v1.RenewRequest, v1.RenewResponse]
+}
+
+// Renew calls pontoon.agent.v1.HolderService.Renew.
+func (c *holderServiceClient) Renew(ctx context.Context, req *v1.RenewRequest) (*v1.RenewResponse, error) {
+	response, err := c.renew.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// HolderServiceHandler is an implementation of the pontoon.agent.v1.HolderService service.
+type HolderServiceHandler interface {
+	// Renew confirms that an agent still relays the layers that it has announced. It adds no layer to a tracker.
+	Renew(context.Context, *v1.RenewRequest) (*v1.RenewResponse, error)
+}
+
+// NewHolderServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewHolderServiceHandler(svc HolderServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	holderServiceMethods := v1.File_pontoon_agent_v1_swarm_proto.Services().ByName("HolderService").Methods()
+	holderServiceRenewHandler := connect.NewUnaryHandlerSimple(
+		HolderServiceRenewProcedure,
+		svc.Renew,
+		connect.WithSchema(holderServiceMethods.ByName("Renew")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/pontoon.agent.v1.HolderService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case HolderServiceRenewProcedure:
+			holderServiceRenewHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedHolderServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedHolderServiceHandler struct{}
+
+func (UnimplementedHolderServiceHandler) Renew(context.Context, *v1.RenewRequest) (*v1.RenewResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.agent.v1.HolderService.Renew is not implemented"))
 }
