@@ -21,6 +21,11 @@ const (
 	hashPrefix   = 4
 )
 
+// releasedLogsOfVersion10 has the same format, with the hashes of release be82395c. It was recorded from that release's tests
+// of meta, api/admin, api/proxy and cluster/lifecycle. It holds the logs that reach command version 10 and add statement
+// coverage to all shorter logs. Never rewrite it.
+const releasedLogsOfVersion10 = "testdata/release-be82395.log.gz"
+
 type recordedEntry struct {
 	LogEntry
 	hash []byte
@@ -30,9 +35,14 @@ type recordedEntry struct {
 // in Apply is not guarded by the cluster's command version, and this build would diverge from a released node in the same
 // cluster.
 func TestReleasedLogsReplayToTheSameHashes(t *testing.T) {
-	logs := readRecordedLogs(t, releasedLogs)
+	t.Run("18b9dbf", func(t *testing.T) { replayRecordedLogs(t, releasedLogs) })
+	t.Run("be82395", func(t *testing.T) { replayRecordedLogs(t, releasedLogsOfVersion10) })
+}
+
+func replayRecordedLogs(t *testing.T, file string) {
+	logs := readRecordedLogs(t, file)
 	if len(logs) == 0 {
-		t.Fatalf("%s has no logs", releasedLogs)
+		t.Fatalf("%s has no logs", file)
 	}
 	for n, log := range logs {
 		t.Run("", func(t *testing.T) {
