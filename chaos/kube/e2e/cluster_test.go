@@ -181,9 +181,18 @@ const (
 	secrets   = `kubectl get secret pontoon-cluster pontoon-users -o jsonpath='{.items[*].data}'; kubectl exec pontoon-0 -- pontoon cluster ca`
 )
 
-// usePreviousRelease sets the image of the latest release, and returns the path of its chart.
+// useRelease sets the image of a release, given by its short hash, and returns the path of its chart.
+func (k *cluster) useRelease(commit string) string {
+	k.useImage("pontoon-" + commit)
+	return k.run(k.listReleases()+" | sed -n 's/^"+commit+" //p'") + "/deploy/chart"
+}
+
+// usePreviousRelease calls useRelease for the latest release.
 func (k *cluster) usePreviousRelease() string {
-	k.useImage("pontoon-previous")
-	tree := k.run(`cd -P deploy/..; XDG_CACHE_HOME=` + quote(k.dir) + ` .ci/releases | tail -1 | cut -d' ' -f2-`)
-	return tree + "/deploy/chart"
+	return k.useRelease(k.run(k.listReleases() + " | tail -1 | cut -d' ' -f1"))
+}
+
+// listReleases returns a script that prints the short hash and the source directory of each release.
+func (k *cluster) listReleases() string {
+	return `cd -P deploy/..; XDG_CACHE_HOME=` + quote(k.dir) + ` .ci/releases`
 }

@@ -87,22 +87,37 @@ func TestApplyingTheRenderedChartKeepsSecrets(t *testing.T) {
 	k.expect(secrets, before)
 	k.expect(podIDs, pods)
 
-	t.Log("a deleted cluster secret is not replaced while nodes run")
-	k.run("kubectl delete secret pontoon-cluster; kubectl delete job --all\n" + apply)
+	t.Log("a deleted cluster secret is not replaced, even if no pod is ready")
+	k.run("kubectl delete secret pontoon-cluster; kubectl delete job --all; kubectl scale statefulset pontoon --replicas 0")
+	k.run("kubectl wait pod --for delete --timeout 15m" + nodePods)
+	k.run(apply)
 	k.await("kubectl logs -l app.kubernetes.io/component=secrets | grep 'restore the Secret'")
 	k.expect("kubectl get secret pontoon-cluster --ignore-not-found", "")
 }
 
 func TestRenderedChartKeepsTheSecretsOfThePreviousRelease(t *testing.T) {
 	k := newCluster(t)
+	k.upgradeRenderedChart(k.usePreviousRelease())
+}
+
+// The chart of 18b9dbf rendered the generated Secrets, so kubectl has applied them.
+func TestPruningKeepsTheSecretsThatAnEarlierChartRendered(t *testing.T) {
+	k := newCluster(t)
+	k.upgradeRenderedChart(k.useRelease("18b9dbf"))
+}
+
+// upgradeRenderedChart applies an earlier chart and then the current chart, and prunes. The Secrets must not change.
+func (k *cluster) upgradeRenderedChart(earlier string) {
 	apply := k.guide("Argo CD and helm template", 0)
-	k.run(strings.Replace(apply, "deploy/chart", k.usePreviousRelease(), 1))
+	k.run(strings.Replace(apply, "deploy/chart", earlier, 1))
 	k.awaitVoters(3)
 	before := k.run(secrets)
 	k.useImage("pontoon")
 	k.withoutFailures("apply the new chart", func() {
 		k.run(apply + "kubectl wait job --all --for condition=Complete --timeout 15m; kubectl rollout status statefulset/pontoon")
 	})
+	const prune = "kubectl apply --prune --prune-allowlist core/v1/Secret -l app.kubernetes.io/instance=pontoon"
+	k.run(strings.Replace(apply, "kubectl apply", prune, 1))
 	k.expect(secrets, before)
 }
 

@@ -16,8 +16,11 @@ func newClusterInitSecrets(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "init-secrets STATEFULSET", Short: "Kubernetes Job: create the missing Secrets of an installation",
 		Long: "Run in a Kubernetes Job. The command creates the named Secrets in its namespace with random values. It never changes\n" +
-			"an existing Secret. If the cluster secret is missing while the StatefulSet has ready pods, it fails and creates nothing.\n" +
-			"The pod's service account needs permission to create Secrets and to get the StatefulSet.",
+			"the data of a Secret. If the cluster secret is missing while the StatefulSet has ready pods, it fails and creates nothing.\n" +
+			"The pod's service account needs permission to create Secrets and to get the StatefulSet.\n\n" +
+			"The chart sets PONTOON_INIT_CONFIGMAP to the name of a ConfigMap that is applied with the Job. The command then also\n" +
+			"protects existing Secrets from pruning, and recognizes an installation without ready pods. This needs permission to\n" +
+			"patch the Secrets, to get and patch the ConfigMap, and to get the volume claims of the first three pods.",
 		Example: "  pontoon cluster init-secrets pontoon --cluster-secret pontoon-cluster --users pontoon-users",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || args[0] == "" {
@@ -27,6 +30,7 @@ func newClusterInitSecrets(a *app) *cobra.Command {
 				return usageErrorf(cmd, "expected --cluster-secret, --users or both")
 			}
 			secrets.StatefulSet, secrets.ClusterSecret = args[0], cluster.GenerateSecret()
+			secrets.ConfigMap = a.getenv("PONTOON_INIT_CONFIGMAP")
 			created, err := pod.InitSecrets(cmd.Context(), secrets, a.getenv)
 			if err != nil {
 				return err

@@ -8,7 +8,7 @@
 //
 //   - The hook ends in bounded time. Until then, it keeps a node running whose vote the quorum needs.
 //   - Only a node beyond the replica count of its StatefulSet leaves or is removed, and never one of the first three.
-//   - InitSecrets never reads or changes an existing Secret.
+//   - InitSecrets never changes the data of an existing Secret.
 //
 // # Non-guarantees
 //

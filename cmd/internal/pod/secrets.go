@@ -16,8 +16,17 @@ import (
 const (
 	// initTimeout limits InitSecrets. The Job that runs it retries.
 	initTimeout = time.Minute
-	// maxObjectSize is the maximum number of bytes that are read of a StatefulSet. etcd stores no larger objects.
-	maxObjectSize = 2 << 20
+	// protectionPatch keeps Argo CD, Flux and both modes of `kubectl apply --prune` from deleting a Secret that they have
+	// applied and that the chart no longer renders.
+	protectionPatch = `{"metadata": {
+		"annotations": {
+			"argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+			"argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+			"kustomize.toolkit.fluxcd.io/prune": "disabled",
+			"kubectl.kubernetes.io/last-applied-configuration": null
+		},
+		"labels": {"applyset.kubernetes.io/part-of": null}
+	}}`
 )
 
 // Secrets names the Kubernetes Secrets of an installation. A Secret with an empty name is not created.
@@ -28,9 +37,13 @@ type Secrets struct {
 	Cluster, ClusterSecret string
 	// Users is the name of the Secret with the htpasswd file and the password of the user admin.
 	Users string
+	// ConfigMap is the name of the ConfigMap that is applied with the Job. If it is empty, the Job needs fewer permissions:
+	// it protects no Secrets, and recognizes an existing installation only by its ready pods.
+	ConfigMap string
 }
 
-// InitSecrets creates the missing Secrets in the pod's namespace, and returns the names of those that it created.
+// InitSecrets protects the existing Secrets in the pod's namespace from pruning, and creates the missing Secrets. It returns
+// the names of the created Secrets.
 func InitSecrets(ctx context.Context, s Secrets, getenv func(string) string) ([]string, error) {
 	api, err := openAPI(accountDir, getenv)
 	if err != nil {
@@ -38,22 +51,45 @@ func InitSecrets(ctx context.Context, s Secrets, getenv func(string) string) ([]
 	}
 	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
-	return s.create(ctx, api)
+	return s.initialize(ctx, api)
+}
+
+func (s Secrets) initialize(ctx context.Context, api *apiServer) ([]string, error) {
+	if s.ConfigMap == "" {
+		return s.create(ctx, api)
+	}
+	for _, name := range []string{s.Cluster, s.Users} {
+		if name == "" {
+			continue
+		}
+		err := api.patch(ctx, api.corePath("secrets", name), protectionPatch)
+		if err != nil && !hasStatus(err, http.StatusNotFound) {
+			return nil, fmt.Errorf("protect the Secret %s from pruning: %w", name, err)
+		}
+	}
+	created, err := s.create(ctx, api)
+	if err != nil {
+		return nil, err
+	}
+	return created, api.patch(ctx, api.corePath("configmaps", s.ConfigMap), initializedPatch)
 }
 
 func (s Secrets) create(ctx context.Context, api *apiServer) ([]string, error) {
 	created := []string{}
 	if s.Cluster != "" {
-		// A new cluster secret would disconnect running nodes and change their CA, so a dry run only checks that it exists.
-		running, err := api.hasReadyPods(ctx, s.StatefulSet)
+		evidence, err := s.findInstallation(ctx, api)
 		if err != nil {
 			return nil, err
 		}
-		switch missing, err := api.createSecret(ctx, s.Cluster, map[string]string{"haSharedSecret": s.ClusterSecret + "\n"}, running); {
+		installed := evidence != ""
+		// For an existing installation, a dry run only checks that the Secret exists.
+		missing, err := api.createSecret(ctx, s.Cluster, map[string]string{"haSharedSecret": s.ClusterSecret + "\n"}, installed)
+		switch {
 		case err != nil:
 			return nil, err
-		case missing && running:
-			return nil, fmt.Errorf("create the Secret %s: the pods of %s are running with a cluster secret, and a new one would disconnect them: restore the Secret", s.Cluster, s.StatefulSet)
+		case missing && installed:
+			return nil, fmt.Errorf("create the Secret %s: %s, and a new cluster secret would disconnect its nodes and change their CA: "+
+				`restore the Secret, or see "If the cluster secret is missing" in docs/admin/kubernetes.md`, s.Cluster, evidence)
 		case missing:
 			created = append(created, s.Cluster)
 		}
@@ -71,17 +107,6 @@ func (s Secrets) create(ctx context.Context, api *apiServer) ([]string, error) {
 		created = append(created, s.Users)
 	}
 	return created, err
-}
-
-// hasReadyPods reports whether the StatefulSet exists and has a ready pod.
-func (a *apiServer) hasReadyPods(ctx context.Context, name string) (bool, error) {
-	var set struct{ Status struct{ ReadyReplicas int } }
-	path := fmt.Sprintf("/apis/apps/v1/namespaces/%s/statefulsets/%s", url.PathEscape(a.namespace), url.PathEscape(name))
-	err := a.get(ctx, path, func(body io.Reader) error { return json.NewDecoder(io.LimitReader(body, maxObjectSize)).Decode(&set) })
-	if hasStatus(err, http.StatusNotFound) {
-		return false, nil
-	}
-	return set.Status.ReadyReplicas > 0, err
 }
 
 // createSecret creates a Secret unless it exists, and reports whether it was missing. It needs no permission to read

@@ -41,4 +41,10 @@ spec:
         {{- if $byJob.users }}
         - --users={{ $name }}-users
         {{- end }}
+      {{- if .Values.rbac.create }}
+      {{- /* Unlike a flag, a variable is ignored by older images, so the image can be rolled back. */}}
+      env:
+        - name: PONTOON_INIT_CONFIGMAP
+          value: {{ print $name "-secrets" | quote }}
+      {{- end }}
 {{- end }}
