@@ -116,6 +116,9 @@ func (t *txn) changeObjects(c *metav1.ChangeObjects) (result *metav1.Result, err
 		if result, err = t.executeStep(step); err != nil {
 			return nil, err
 		}
+		if err := t.applyControls(step.GetClaims()); err != nil {
+			return nil, err
+		}
 		if err := t.recordClaims(step.GetClaims()); err != nil {
 			return nil, err
 		}

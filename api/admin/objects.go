@@ -54,6 +54,7 @@ func newObjectService(c Config) *objectService {
 	for _, f := range []objectFeature{
 		policyObjects(s.projects),
 		projectObjects(s.projects),
+		{stages: []objectStage{{orderAccess, writeControls}}},
 		verdictObjects(c), // before caches and mirrors can bring in images
 		quotaObjects(),
 		retentionObjects(c),
@@ -81,7 +82,7 @@ func checkSource(source string) error {
 
 // recordedSource returns the source under which the caller's source manages an object.
 func (v callerView) recordedSource(source string, scope objectScope) string {
-	if strings.Contains(source, "/") || v.rights.Allows(policy.Administer, policy.Everything) {
+	if isProjectSource(source) || v.rights.Allows(policy.Administer, policy.Everything) {
 		return source
 	}
 	project := scope.project
@@ -145,6 +146,9 @@ func (s *objectService) ApplyObjects(ctx context.Context, req *adminv1.ApplyObje
 	if err := checkSource(req.GetSource()); err != nil {
 		return nil, err
 	}
+	if !asksForReview(req) {
+		ctx = withoutReviewers(ctx)
+	}
 	call := &objectCall{objectService: s, req: req, written: map[objectRef]*adminv1.ObjectChange{}}
 	out, err := call.run(ctx)
 	if err != nil && len(call.written) > 0 {
@@ -207,11 +211,11 @@ func (c *objectCall) attempt(ctx context.Context) (out *adminv1.ApplyObjectsResp
 		if err := v.SupportsObjects(); err != nil {
 			return err
 		}
-		p = newObjectPlan(ctx, c, v)
-		out, err = p.build(ctx)
+		p, err = c.plan(ctx, v)
 		return err
 	})
 	if err == nil {
+		out = p.out
 		err = c.checkConfirmed(p, out.GetPlan())
 	}
 	if err != nil || c.req.GetDryRun() {

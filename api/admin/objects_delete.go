@@ -23,7 +23,7 @@ func planDeletions(ctx context.Context, p *objectPlan) error {
 	}
 	keep := func(c *objectChange, reason string) {
 		if delete(p.deleted, c.objectRef); requested[c.objectRef] == nil {
-			p.out.Kept = append(p.out.Kept, &adminv1.KeptObject{Object: c.proto(), Reason: reason})
+			p.addKept(c, reason)
 			p.warnOfKeptAccess(c)
 			return
 		}
@@ -51,10 +51,26 @@ func planDeletions(ctx context.Context, p *objectPlan) error {
 	return nil
 }
 
+// addKept records that pruning keeps an object.
+func (p *objectPlan) addKept(c *objectChange, reason string) {
+	p.out.Kept = append(p.out.Kept, &adminv1.KeptObject{Object: c.proto(), Reason: reason, GrantsAccess: grantsAccess(c.stored)})
+}
+
+// grantsAccess reports whether deleting a stored object would end the access of a user or robot.
+func grantsAccess(o *adminv1.Object) bool {
+	if robot := o.GetRobot(); robot != nil {
+		return !robot.GetDisabled()
+	}
+	return o.GetMember() != nil || o.GetAccessRule() != nil || len(o.GetGroup().GetMembers()) > 0
+}
+
 // warnOfKeptAccess warns if an object that pruning keeps still gives access, which its removal from the input was meant to end.
 func (p *objectPlan) warnOfKeptAccess(c *objectChange) {
 	if robot := c.stored.GetRobot(); robot != nil && !robot.GetDisabled() {
 		p.warn("the robot " + c.name + " is kept, and can still log in: `pontoon robot disable " + c.name + "` prevents that")
+	}
+	if len(c.stored.GetGroup().GetMembers()) > 0 {
+		p.warn("the group " + c.name + " is kept, and its members keep their access: to end it, apply the group without members")
 	}
 	if c.stored.GetProject().GetPublic() {
 		p.warn("the project " + c.name + " is kept, and stays public: `pontoon project update " + c.name + " --visibility private` changes that")
@@ -82,7 +98,7 @@ func (p *objectPlan) planDeletion(c *objectChange) {
 		return
 	}
 	switch scope := p.reader.scope(c.stored); {
-	case !scope.visibleTo(p.view.rights):
+	case !scope.visibleTo(p.view.rights), p.skips(c.objectRef):
 	case !scope.changeableBy(p.view.rights):
 		p.deny(c, scope)
 	case p.checkManaged(c, p.view.recordedSource(p.req.GetSource(), scope)):
@@ -90,12 +106,18 @@ func (p *objectPlan) planDeletion(c *objectChange) {
 	}
 }
 
-// planPrune adds the objects that the request omits, and that have the source of one of its objects.
-func (p *objectPlan) planPrune() error {
-	own, skipped := map[string]bool{}, map[string]bool{}
+// ownSources returns the recorded sources of the request's objects.
+func (p *objectPlan) ownSources() map[string]bool {
+	own := map[string]bool{}
 	for _, c := range p.input {
 		own[c.source] = true
 	}
+	return own
+}
+
+// planPrune adds the objects that the request omits, and that have the source of one of its objects.
+func (p *objectPlan) planPrune() error {
+	own, skipped := p.ownSources(), map[string]bool{}
 	for _, kind := range slices.Sorted(maps.Keys(p.kinds)) {
 		sources, err := p.before.ObjectSources(kind, "")
 		if err != nil {
@@ -106,7 +128,7 @@ func (p *objectPlan) planPrune() error {
 			if !own[sources[name]] {
 				skipped[sources[name]] = true
 			}
-			if !own[sources[name]] || p.input[c.objectRef] != nil {
+			if !own[sources[name]] || p.input[c.objectRef] != nil || p.skips(c.objectRef) {
 				continue
 			}
 			if c.stored = p.reader.get(c.objectRef); c.stored == nil {
@@ -115,7 +137,7 @@ func (p *objectPlan) planPrune() error {
 			if scope := p.reader.scope(c.stored); scope.changeableBy(p.view.rights) {
 				p.deleted[c.objectRef] = c
 			} else if scope.visibleTo(p.view.rights) {
-				p.out.Kept = append(p.out.Kept, &adminv1.KeptObject{Object: c.proto(), Reason: p.view.id.Subject + " may no longer change it"})
+				p.addKept(c, p.view.id.Subject+" may no longer change it")
 			}
 		}
 	}
@@ -160,13 +182,15 @@ func (p *objectPlan) findUsers() map[objectRef][]*adminv1.Object {
 	}
 	for kind := range p.kinds {
 		for name, o := range p.reader.load(kind, "") {
-			if p.input[objectRef{kind, name}] == nil && !p.isOwnMembership(o) {
+			if !p.applies(objectRef{kind, name}) && !p.isOwnMembership(o) {
 				add(o)
 			}
 		}
 	}
 	for _, c := range p.input {
-		add(c.want)
+		if p.applies(c.objectRef) {
+			add(c.want)
+		}
 	}
 	return users
 }
@@ -185,7 +209,7 @@ func (p *objectPlan) describeUsers(c *objectChange, users []*adminv1.Object) str
 	for _, o := range users {
 		switch ref := refOf(o); {
 		case p.deleted[ref] != nil, p.input[ref] != nil && c.kind == metav1.ObjectKind_OBJECT_KIND_GROUP:
-		case p.input[ref] != nil && c.kind != metav1.ObjectKind_OBJECT_KIND_PROJECT:
+		case p.applies(ref) && c.kind != metav1.ObjectKind_OBJECT_KIND_PROJECT:
 			p.reject(p.input[ref], invalid(metav1.Noun_NOUN_NAME, "uses the %s, which would be deleted: add that to the input, or remove the reference", c.objectRef))
 			delete(p.deleted, c.objectRef)
 		case p.reader.scope(o).visibleTo(p.view.rights):

@@ -57,7 +57,7 @@ func checkProjectOrDefault(name string) error {
 // feedScope returns the scope of a mirror or webhook.
 func feedScope(name, repositories string) objectScope {
 	project, _ := splitObjectName(name)
-	return objectScope{project: project, review: []string{repositories}, adminOnly: true, change: []string{repositories}}
+	return objectScope{project: project, review: []string{repositories}, change: []string{repositories}}
 }
 
 // supplied returns the value of a secret, or nil if the stored one is kept.

@@ -45,9 +45,8 @@ type secretKind interface {
 type objectScope struct {
 	// project is empty for a registry-wide object.
 	project string
-	// Listing the object needs the review permission on review, or the admin permission if adminOnly is set.
-	review    []string
-	adminOnly bool
+	// Listing the object needs the review permission on review.
+	review []string
 	// Changing the object needs an admin of change. Using a name that the caller does not see also needs an admin of create.
 	change, create []string
 }
@@ -62,7 +61,7 @@ func projectScope(project string) objectScope {
 }
 
 func (s objectScope) visibleTo(rights policy.Rights) bool {
-	return len(s.review) > 0 && (rights.Allows(policy.Administer, s.review...) || !s.adminOnly && rights.Allows(policy.Review, s.review...))
+	return len(s.review) > 0 && (rights.Allows(policy.Administer, s.review...) || rights.Allows(policy.Review, s.review...))
 }
 
 // changeableBy includes visibleTo, because the response to a change shows the object.
@@ -159,7 +158,7 @@ func secretsOf(o *adminv1.Object) (secrets []*adminv1.ObjectSecret) {
 
 // changedFields returns the fields of a normalized object that differ from the stored one, which is nil for a new object. An
 // absent secret or optional bool means no change.
-func changedFields(v *meta.View, kind objectKind, stored, want *adminv1.Object) (names []string, err error) {
+func changedFields(stored, want *adminv1.Object, sameSecret func(field, value string) (bool, error)) (names []string, err error) {
 	next := specOf(want)
 	was, fields := next.Type().Zero(), next.Descriptor().Fields()
 	if stored != nil {
@@ -171,12 +170,13 @@ func changedFields(v *meta.View, kind objectKind, stored, want *adminv1.Object) 
 		switch secret, isSecret := secretIn(next, field); {
 		case isSecret && (secret == nil || secret.Value == nil):
 			if same = true; secret.GetStored() && !was.Has(field) {
-				return nil, invalid(metav1.Noun_NOUN_SECRET, "%s: this registry does not have the secret: supply its value", name)
+				missing := invalid(metav1.Noun_NOUN_SECRET, "%s: this registry does not have the secret: supply its value", name)
+				return nil, &conflictError{error: missing, onlySecret: want.GetRobot() != nil}
 			}
 		case isSecret && (secret.GetValue() == "" || !was.Has(field)):
 			same = secret.GetValue() == "" && !was.Has(field)
 		case isSecret:
-			if same, err = kind.(secretKind).sameSecret(v, want.GetName(), name, secret.GetValue()); err != nil {
+			if same, err = sameSecret(name, secret.GetValue()); err != nil {
 				return nil, err
 			}
 		case field.Kind() == protoreflect.BoolKind && field.HasPresence():

@@ -31,6 +31,8 @@ type objectChange struct {
 	// source is the object's source afterwards, and admins are the patterns that a take-over needs.
 	source string
 	admins []string
+	// control is added to the claim of the next step. It is usually nil.
+	control *metav1.ObjectControl
 	// shown and digest are set once the plan is complete.
 	shown  *adminv1.ObjectChange
 	digest string
@@ -49,6 +51,9 @@ func (c *objectChange) action() adminv1.ObjectAction {
 	}
 	return adminv1.ObjectAction_OBJECT_ACTION_UPDATE
 }
+
+// object returns the wanted object, or the stored one for a deletion.
+func (c *objectChange) object() *adminv1.Object { return cmp.Or(c.want, c.stored) }
 
 // changes reports whether one of the fields changes.
 func (c *objectChange) changes(fields ...string) bool {
@@ -79,6 +84,10 @@ type objectPlan struct {
 	envelope *metav1.Envelope
 	// canceled returns the error of the call's context.
 	canceled func() error
+	// skipped holds the conflicts that earlier rounds have found.
+	skipped map[objectRef]*conflictError
+	// isReview is true for an auditor's dry run. before and view then have the identity and rights of an admin.
+	isReview bool
 
 	// input holds every object of the request, whether or not it changes, and deleted the objects that are deleted.
 	input, deleted map[objectRef]*objectChange
@@ -101,17 +110,25 @@ func newObjectPlan(ctx context.Context, call *objectCall, v callerView) *objectP
 }
 
 // build computes the plan. It stops after the first phase with a problem, because later problems may be only its consequences.
-func (p *objectPlan) build(ctx context.Context) (*adminv1.ApplyObjectsResponse, error) {
-	phases := []func(context.Context, *objectPlan) error{normalizeObjects, compareObjects, planDeletions, takeOverObjects}
+// It returns only the errors that belong to no object.
+func (p *objectPlan) build(ctx context.Context) error {
+	if p.isReview {
+		p.warn(reviewWarning)
+	}
+	phases := []func(context.Context, *objectPlan) error{
+		normalizeObjects, compareObjects, planDeletions, guardLockedRules, skipDependents, takeOverObjects,
+	}
 	for _, stage := range p.stages {
 		phases = append(phases, stage.run)
 	}
 	for _, phase := range append(phases, reviewAccess, describeChanges, previewConsequences) {
-		if err := cmp.Or(phase(ctx, p), p.reader.err, p.err, ctx.Err(), p.problemsError()); err != nil {
-			return nil, err
+		err := phase(ctx, p)
+		err = cmp.Or(err, p.reader.err, p.err, ctx.Err())
+		if err != nil || len(p.problems) > 0 {
+			return err
 		}
 	}
-	return p.out, nil
+	return nil
 }
 
 // upserts returns the changes that create or update objects of the kinds, and deletions those that delete them. Both are sorted.
@@ -145,7 +162,8 @@ func (p *objectPlan) run(changes []*objectChange, commands ...*metav1.Command) (
 	step := &metav1.ObjectStep{Commands: commands}
 	for _, c := range changes {
 		if c.kind != metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE {
-			step.Claims = append(step.Claims, &metav1.ObjectClaim{Kind: c.kind, Name: c.name, Source: c.source, TakeOver: c.admins})
+			claim := &metav1.ObjectClaim{Kind: c.kind, Name: c.name, Source: c.source, TakeOver: c.admins, Control: c.control}
+			step.Claims = append(step.Claims, claim)
 		}
 	}
 	err := p.draft.Observe(step.GetClaims())
@@ -163,10 +181,12 @@ func (p *objectPlan) run(changes []*objectChange, commands ...*metav1.Command) (
 		result, err = p.draft.Apply(command)
 	}
 	if e, ok := errors.AsType[*meta.Error](err); ok && e.Kind == metav1.Kind_KIND_UNKNOWN && e.Noun == metav1.Noun_NOUN_PROJECT && changes[0].want != nil {
-		err = meta.Refuse(e.Kind, e.Noun, "project %s: not found: add it to the input", firstComponent(changes[0].name))
+		project := firstComponent(changes[0].name)
+		wasDeleted := p.before.Access().ProjectStart(project) != 0
+		err = conflictIf(wasDeleted, meta.Refuse(e.Kind, e.Noun, "project %s: not found: add it to the input", project))
 	}
 	if err != nil {
-		p.rejectOneOf(changes, err)
+		p.rejectStep(changes, err)
 		return nil, false
 	}
 	p.steps = append(p.steps, objectStep{step: step, changes: changes, policyRevision: revision, changesPolicy: revision != p.view.rules().Policy().GetRevision()})
@@ -185,14 +205,11 @@ const maxObjectName = 1024
 // normalizeObjects validates each object of the request on its own.
 func normalizeObjects(_ context.Context, p *objectPlan) error {
 	for i, o := range p.req.GetObjects() {
-		c := &objectChange{objectRef: refOf(o), index: i, want: &adminv1.Object{Name: o.GetName(), Spec: proto.CloneOf(o).GetSpec()}}
-		err := p.checkRef(c.objectRef)
+		want := &adminv1.Object{Name: o.GetName(), Owner: o.GetOwner(), Spec: proto.CloneOf(o).GetSpec()}
+		c := &objectChange{objectRef: refOf(o), index: i, want: want}
+		err := p.normalize(want)
 		if err == nil && p.input[c.objectRef] != nil {
 			err = invalid(metav1.Noun_NOUN_NAME, "name: an earlier object of this kind has the same name")
-		}
-		if err == nil {
-			specOf(c.want) // allocates an absent message
-			err = p.kinds[c.kind].normalize(c.want)
 		}
 		if err != nil {
 			p.reject(c, asInvalid(err))
@@ -203,11 +220,21 @@ func normalizeObjects(_ context.Context, p *objectPlan) error {
 	return nil
 }
 
-func (p *objectPlan) checkRef(ref objectRef) error {
+// normalize is objectKind.normalize for an object of any kind.
+func (s *objectService) normalize(o *adminv1.Object) error {
+	ref := refOf(o)
+	if err := s.checkRef(ref); err != nil {
+		return err
+	}
+	specOf(o) // allocates an absent message
+	return cmp.Or(s.kinds[ref.kind].normalize(o), normalizeOwner(o))
+}
+
+func (s *objectService) checkRef(ref objectRef) error {
 	switch {
 	case ref.kind == metav1.ObjectKind_OBJECT_KIND_UNSPECIFIED:
 		return invalid(metav1.Noun_NOUN_NAME, "has no kind, or one that this release does not know")
-	case p.kinds[ref.kind] == nil:
+	case s.kinds[ref.kind] == nil:
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NAME, "this node does not support objects of this kind")
 	case ref.name == "" || len(ref.name) > maxObjectName || strings.ContainsFunc(ref.name, func(r rune) bool { return r < ' ' }):
 		return invalid(metav1.Noun_NOUN_NAME, "name: expected a name without control characters, of at most %d bytes", maxObjectName)
@@ -250,6 +277,9 @@ func (p *objectPlan) compare(c *objectChange) {
 	rights, scope, stored := p.view.rights, p.reader.scope(c.want), p.reader.get(c.objectRef)
 	allowed, visible := scope.changeableBy(rights), false
 	c.source, c.admins = p.view.recordedSource(p.req.GetSource(), scope), scope.change
+	if p.skips(c.objectRef) {
+		return
+	}
 	if stored != nil {
 		was := p.reader.scope(stored)
 		allowed, visible, c.admins = allowed && was.changeableBy(rights), was.visibleTo(rights), was.change
@@ -261,9 +291,8 @@ func (p *objectPlan) compare(c *objectChange) {
 		p.deny(c, scope)
 		return
 	}
-	var err error
 	c.stored = stored
-	if c.fields, err = changedFields(p.before.View, p.kinds[c.kind], stored, c.want); err != nil {
+	if err := p.findChangedFields(c); err != nil {
 		p.reject(c, err)
 		return
 	}
@@ -282,6 +311,18 @@ func (p *objectPlan) compare(c *objectChange) {
 	}
 }
 
+// findChangedFields sets the fields of a change.
+func (p *objectPlan) findChangedFields(c *objectChange) (err error) {
+	if c.kind == metav1.ObjectKind_OBJECT_KIND_ROBOT {
+		if err := p.resolveRobotSecret(c); err != nil {
+			return err
+		}
+	}
+	c.fields, err = changedFields(c.stored, c.want, func(field, value string) (bool, error) { return p.sameSecret(c, field, value) })
+	p.compareOwner(c)
+	return err
+}
+
 // checkManaged reports whether a source may change a stored object. If not, it reports the problem.
 func (p *objectPlan) checkManaged(c *objectChange, source string) bool {
 	if c.stored.GetSource() == source || p.req.GetTakeOver() {
@@ -291,8 +332,11 @@ func (p *objectPlan) checkManaged(c *objectChange, source string) bool {
 	if c.stored.GetSource() != "" {
 		state = "is managed by the source " + c.stored.GetSource()
 	}
-	p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_NOT_MANAGED,
-		meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME, "%s: use --take-over to let the source %s manage it", state, source))
+	// If another source of the same admins manages the object, the request probably names the wrong source, and must not prune.
+	byTeam := isProjectSource(c.stored.GetSource()) && !isProjectSource(source)
+	err := meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME,
+		"%s: use --take-over to let the source %s manage it", state, source)
+	p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_NOT_MANAGED, conflictIf(byTeam || c.stored.GetSource() == "", err))
 	return false
 }
 
@@ -310,7 +354,7 @@ func describeChanges(_ context.Context, p *objectPlan) error {
 	slices.SortFunc(p.changes, func(a, b *objectChange) int { return a.compare(b.objectRef) })
 	after, whole := p.newReader(p.view.View), sha256.New()
 	for _, c := range p.changes {
-		c.shown = &adminv1.ObjectChange{Object: c.proto(), Action: c.action(), Before: p.reader.show(c.stored, p.view.rights)}
+		c.shown = &adminv1.ObjectChange{Object: c.proto(), Action: c.action(), Before: p.show(p.reader, c.stored)}
 		if c.stored != nil {
 			c.shown.Fields = c.fields
 		}
@@ -324,7 +368,7 @@ func describeChanges(_ context.Context, p *objectPlan) error {
 		sum := sha256.Sum256(encoded)
 		whole.Write(sum[:])
 		if c.digest = string(sum[:]); c.want != nil {
-			c.shown.After = after.show(after.get(c.objectRef), p.view.rights)
+			c.shown.After = p.show(after, after.get(c.objectRef))
 		}
 		p.out.Changes = append(p.out.Changes, c.shown)
 	}

@@ -164,8 +164,7 @@ func (tagProtectionKind) list(v *meta.View, _ string) (out []*adminv1.Object, _ 
 
 func (tagProtectionKind) scope(v *meta.View, o *adminv1.Object) objectScope {
 	s := policyEntryScope(o.GetName(), o.GetTagProtection().GetRepositories())
-	stored, _ := findByName(v.Access().Rules().Policy().GetProtections(), o.GetName())
-	s.change = slices.Concat(s.change, stored.GetOwner())
+	s.change = slices.Concat(s.change, storedOwner(v.Access().Rules(), refOf(o)))
 	return s
 }
 
@@ -300,6 +299,9 @@ func reviewAccess(_ context.Context, p *objectPlan) error {
 	if r.hasAdmin(before) && !r.hasAdmin(after) && !p.req.GetForce() {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY,
 			"no admin of ** would remain who can log in: add one, or use --force to leave administration to the admin sockets of the nodes")
+	}
+	for _, loss := range r.losses() {
+		p.warn("without the rule initial, these users lose " + strings.Join(loss.GetVerbs(), ", ") + " on **: " + joinFirst(loss.GetUsers()))
 	}
 	for _, warning := range r.warnings() {
 		p.warn(strings.Replace(warning, "with --remove-rule initial", "with an object of the kind InitialRule", 1))

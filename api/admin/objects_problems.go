@@ -27,6 +27,8 @@ type objectProblem struct {
 	cause  *meta.Error
 	// unconditional is the value of ObjectProblem.unconditional.
 	unconditional bool
+	// conflict is nil unless a change by hand may have caused the problem.
+	conflict *conflictError
 }
 
 // asInvalid converts an error of a validation function to KIND_INVALID, unless it has a kind.
@@ -55,7 +57,8 @@ func (p *objectPlan) report(c *objectChange, reason adminv1.ObjectProblemReason,
 	}
 	whole := *cause
 	whole.Message = err.Error()
-	p.problems = append(p.problems, objectProblem{change: c, reason: reason, cause: &whole})
+	conflict, _ := errors.AsType[*conflictError](err)
+	p.problems = append(p.problems, objectProblem{change: c, reason: reason, cause: &whole, conflict: conflict})
 }
 
 // markUnconditional marks the problems that were just reported for a change as independent of all other objects.
@@ -83,23 +86,29 @@ func (p *objectPlan) deny(c *objectChange, scope objectScope) {
 	p.reject(c, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "%s", message))
 }
 
-// problemsError returns the error with the ObjectProblems detail, or nil if there is no problem.
-func (p *objectPlan) problemsError() error {
-	if len(p.problems) == 0 {
-		return nil
-	}
-	slices.SortStableFunc(p.problems, func(a, b objectProblem) int { return cmp.Compare(uint(a.change.index), uint(b.change.index)) }) // noIndex is last
-	shown := p.problems[:min(len(p.problems), maxProblems)]
-	details := &adminv1.ObjectProblems{Omitted: int32(len(p.problems) - len(shown))}
+// sortProblems sorts problems in the order of the request. Those with noIndex are last.
+func sortProblems(problems []objectProblem) {
+	slices.SortStableFunc(problems, func(a, b objectProblem) int { return cmp.Compare(uint(a.change.index), uint(b.change.index)) })
+}
+
+func describeProblems(problems []objectProblem) *adminv1.ObjectProblems {
+	shown := problems[:min(len(problems), maxProblems)]
+	details := &adminv1.ObjectProblems{Omitted: int32(len(problems) - len(shown))}
 	for _, problem := range shown {
 		details.Problems = append(details.Problems, problem.proto())
 	}
-	first := *shown[0].cause
-	if first.Message = shown[0].change.String() + ": " + first.Message; len(p.problems) > 1 {
-		first.Message += fmt.Sprintf(" (the first of %d problems)", len(p.problems))
+	return details
+}
+
+// problemsError returns the error with the ObjectProblems detail for one or more problems.
+func problemsError(problems []objectProblem) error {
+	first := *problems[0].cause
+	first.Message = problems[0].change.String() + ": " + first.Message
+	if len(problems) > 1 {
+		first.Message += fmt.Sprintf(" (the first of %d problems)", len(problems))
 	}
 	err, _ := errors.AsType[*connect.Error](toConnectError(&first))
-	if detail, encodeErr := connect.NewErrorDetail(details); encodeErr == nil {
+	if detail, encodeErr := connect.NewErrorDetail(describeProblems(problems)); encodeErr == nil {
 		err.AddDetail(detail)
 	}
 	return err
@@ -114,7 +123,7 @@ func (p objectProblem) proto() *adminv1.ObjectProblem {
 	}
 	if field, rest, ok := strings.Cut(message, ": "); ok && c.want.GetSpec() != nil {
 		outer, _, _ := strings.Cut(field, ".")
-		if field == "name" || specOf(c.want).Descriptor().Fields().ByName(protoreflect.Name(outer)) != nil {
+		if field == "name" || field == ownerField || specOf(c.want).Descriptor().Fields().ByName(protoreflect.Name(outer)) != nil {
 			out.Field, out.Message = field, rest
 		}
 	}

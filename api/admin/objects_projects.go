@@ -220,10 +220,9 @@ func (immutableTagsKind) list(v *meta.View, first string) (out []*adminv1.Object
 }
 
 func (immutableTagsKind) scope(v *meta.View, o *adminv1.Object) objectScope {
-	project, name := splitObjectName(o.GetName())
+	project, _ := splitObjectName(o.GetName())
 	s := projectScope(project)
-	stored, _ := findByName(v.Access().Rules().Project(project).GetProtections(), name)
-	s.change = slices.Concat(s.change, stored.GetOwner())
+	s.change = slices.Concat(s.change, storedOwner(v.Access().Rules(), refOf(o)))
 	return s
 }
 
@@ -294,9 +293,12 @@ func (s projectService) deleteFromProjects(_ context.Context, p *objectPlan) err
 	}
 	p.runMembers(remaining)
 	known := accounts{loginMethods: s.logins(), state: p.view.Access()}
+	skipped := p.skippedInput()
 	for _, project := range slices.Sorted(maps.Keys(lastChange)) {
 		if !p.req.GetForce() && !p.unwanted[objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, project}] && known.losesLastAdmin(p.before.rules(), p.view.rules(), project) {
-			p.reject(lastChange[project], meta.LastAdminError(project, strings.TrimPrefix(lastChange[project].name, project+"/")))
+			err := meta.LastAdminError(project, strings.TrimPrefix(lastChange[project].name, project+"/"))
+			skipsMember := skipped[projectKindKey{project, metav1.ObjectKind_OBJECT_KIND_MEMBER}] != nil // who may be the next admin
+			p.reject(lastChange[project], conflictIf(skipsMember, err))
 		}
 	}
 	for _, c := range p.deletions(metav1.ObjectKind_OBJECT_KIND_PROJECT) {

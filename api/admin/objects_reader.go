@@ -74,7 +74,7 @@ func (r *objectReader) show(o *adminv1.Object, rights policy.Rights) *adminv1.Ob
 		return nil
 	}
 	o, scope := proto.CloneOf(o), r.scope(o)
-	o.InProject = scope.project
+	o.InProject, o.Owner = scope.project, r.shownOwner(refOf(o))
 	for _, secret := range secretsOf(o) {
 		if secret.Value = nil; !scope.changeableBy(rights) {
 			secret.Fingerprint = ""

@@ -59,9 +59,7 @@ func (k remoteObjectKind) list(v *meta.View, first string) (out []*adminv1.Objec
 
 func (remoteObjectKind) scope(_ *meta.View, o *adminv1.Object) objectScope {
 	project, _ := splitObjectName(o.GetName())
-	s := projectScope(project)
-	s.adminOnly = true
-	return s
+	return projectScope(project)
 }
 
 func (remoteObjectKind) uses(*meta.View, *adminv1.Object) []objectRef { return nil }
@@ -82,8 +80,8 @@ func (k remoteObjectKind) write(ctx context.Context, p *objectPlan) (err error) 
 	}
 	p.prepareAndRun(changes, func(c *objectChange) (*metav1.Command, error) {
 		settings, err := remoteSettings(c)
-		if err != nil {
-			return nil, err
+		if err != nil { // a stored secret cannot be kept
+			return nil, conflictIf(c.stored != nil, err)
 		}
 		row, err := k.remotes.Prepare(ctx, rows[c.name], settings)
 		return &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: row, Revision: rows[c.name].GetChanged().GetIndex()}}}, err

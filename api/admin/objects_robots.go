@@ -5,11 +5,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -53,6 +55,15 @@ func (robotKind) normalize(o *adminv1.Object) error {
 			return errors.New("secret: expected a random secret in Pontoon's own format, which starts with pontoonrobot. Passwords are not accepted")
 		}
 	}
+	if !r.GetDisabled() {
+		r.OwnerMayEnable = nil
+	}
+	if expires := r.GetSecretExpires(); expires != nil {
+		expires.Nanos = 0
+		if expires.GetSeconds() <= 0 || expires.GetSeconds() > math.MaxInt64/int64(time.Second) {
+			return errors.New("secret_expires: expected a time between the years 1970 and 2262")
+		}
+	}
 	switch project, _ := splitObjectName(o.GetName()); {
 	case project != "" && len(r.GetTrust()) > 0:
 		return errors.New("trust: only a robot of the access policy can log in with ID tokens: name the robot without a project")
@@ -82,24 +93,67 @@ func (robotKind) list(v *meta.View, first string) (out []*adminv1.Object, err er
 		if v.Access().IsDisabled(subject) {
 			r.Disabled = new(true)
 		}
-		id, readErr := newestSecret(v, subject)
-		if err = cmp.Or(err, readErr); id != "" {
-			r.Secret = &adminv1.ObjectSecret{Stored: true, Fingerprint: id}
+		if v.Access().OwnerMayEnable(subject) {
+			r.OwnerMayEnable = new(true)
+		}
+		secret, err := newestSecret(v, subject)
+		if err != nil {
+			return nil, err
+		}
+		if secret.ID != "" {
+			r.Secret = &adminv1.ObjectSecret{Stored: true, Fingerprint: secret.ID}
+		}
+		if secret.GetExpires() != 0 {
+			r.SecretExpires = &timestamppb.Timestamp{Seconds: secret.GetExpires() / int64(time.Second)}
 		}
 	}
-	return out, err
+	return out, nil
 }
 
-// newestSecret returns the ID of a subject's newest valid secret, or "".
-func newestSecret(v *meta.View, subject string) (id string, err error) {
-	now, newest := time.Now().UnixNano(), uint64(0)
+// newestSecret returns a subject's newest valid secret. Its ID is empty if there is none.
+func newestSecret(v *meta.View, subject string) (newest meta.SecretItem, err error) {
+	now := time.Now().UnixNano()
 	err = v.Access().EachSecret(subject, func(s meta.SecretItem) bool {
-		if !s.Password() && !s.Ended(now) && s.GetCreated().GetIndex() >= newest {
-			id, newest = s.ID, s.GetCreated().GetIndex()
+		if !s.Password() && !s.Ended(now) && s.GetCreated().GetIndex() >= newest.GetCreated().GetIndex() {
+			newest = s
 		}
 		return true
 	})
-	return id, err
+	return newest, err
+}
+
+// secretExpiry returns the value of Secret.expires for a robot's secret.
+func secretExpiry(r *adminv1.RobotSpec) int64 {
+	return r.GetSecretExpires().GetSeconds() * int64(time.Second)
+}
+
+// resolveRobotSecret changes the wanted secret and its expiry to those that the plan applies.
+func (p *objectPlan) resolveRobotSecret(c *objectChange) error {
+	want, stored := c.want.GetRobot(), c.stored.GetRobot()
+	value := want.GetSecret().GetValue()
+	isMissing := want.GetSecret().GetStored() && stored.GetSecret() == nil
+	hasExpired := want.GetSecretExpires() != nil && secretExpiry(want) <= time.Now().UnixNano()
+	switch {
+	case p.skipped[c.objectRef] != nil:
+		want.Secret = nil
+	case value == "" && !isMissing:
+	case hasExpired && stored.GetSecret() != nil:
+		return secretConflict("secret_expires: is in the past, but the robot has a valid secret: correct the time")
+	case hasExpired:
+		p.warn("the secret of the robot " + c.name + " has expired, and is not stored: supply a new secret and a later secret_expires")
+		want.Secret = nil
+	case p.isReview:
+		want.Secret = reviewSecret(c.name, value)
+	}
+	if want.GetSecret().GetValue() == "" {
+		want.SecretExpires = stored.GetSecretExpires()
+		return nil
+	}
+	same, err := p.sameSecret(c, "secret", value)
+	if same && want.GetSecretExpires() == nil {
+		want.SecretExpires = stored.GetSecretExpires()
+	}
+	return err
 }
 
 func secretID(value string) string { return meta.SecretID(sha256.Sum256([]byte(value))) }
@@ -121,13 +175,14 @@ func (robotKind) uses(v *meta.View, o *adminv1.Object) []objectRef {
 
 // sameSecret is false for a secret that a rotation has replaced, even while it is still valid.
 func (robotKind) sameSecret(v *meta.View, name, _, value string) (bool, error) {
-	id, err := newestSecret(v, policy.KindRobot+name)
-	return id == secretID(value), err
+	newest, err := newestSecret(v, policy.KindRobot+name)
+	return newest.ID == secretID(value), err
 }
 
 // changesRobotSettings reports whether a change is to more than a robot's secret and state.
 func changesRobotSettings(c *objectChange) bool {
-	return c.stored == nil || c.want == nil || len(without(c.fields, []string{"secret", "disabled"})) > 0
+	state := []string{"secret", "secret_expires", "disabled", "owner_may_enable"}
+	return c.stored == nil || c.want == nil || len(without(c.fields, state)) > 0
 }
 
 // addImpliedRobots adds the robots that the input names but does not list, unless they exist with another source or none.
@@ -218,6 +273,8 @@ func (p *objectPlan) deleteProjectRobot(c *objectChange) {
 	p.runOne(c, robotChange(project, &metav1.ProjectRobot{Name: name}, metav1.EntryEdit_ENTRY_EDIT_DELETE).command)
 }
 
+const endedSecretMessage = "secret: was revoked or has expired, and cannot be used again: supply a new secret"
+
 // secretCommands returns the commands that give a robot the wanted secret, and revoke its others.
 func secretCommands(v *meta.View, c *objectChange) ([]*metav1.Command, error) {
 	subject, value := policy.KindRobot+c.name, c.want.GetRobot().GetSecret().GetValue()
@@ -231,14 +288,18 @@ func secretCommands(v *meta.View, c *objectChange) ([]*metav1.Command, error) {
 	case err != nil:
 		return nil, err
 	case known != nil && (meta.SecretItem{Secret: known}).Ended(time.Now().UnixNano()):
-		return nil, invalid(metav1.Noun_NOUN_SECRET, "secret: was revoked or has expired, and cannot be used again: supply a new secret")
+		return nil, secretConflict(endedSecretMessage)
 	case known != nil && c.stored == nil: // the robot was retired
 		return nil, nil
 	case known != nil:
-		return nil, invalid(metav1.Noun_NOUN_SECRET, "secret: was replaced by a rotation: supply the robot's newest secret, or a new one")
+		return nil, secretConflict("secret: was replaced by a rotation: supply the robot's newest secret, or a new one")
+	case v.Access().SecretRetired(secretID(value)): // its robot may have been deleted since
+		return nil, secretConflict(endedSecretMessage)
 	case strings.Contains(c.name, "/") && v.Access().IsProjectSecret(secretID(value)):
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "secret: another robot has or had this secret: give each robot its own")
 	}
 	sum := sha256.Sum256([]byte(value))
-	return []*metav1.Command{{Kind: &metav1.Command_IssueSecret{IssueSecret: &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Sha256: sum[:]}, RevokeOthers: true}}}}, nil
+	secret := &metav1.Secret{Sha256: sum[:], Expires: secretExpiry(c.want.GetRobot())}
+	issue := &metav1.IssueSecret{Subject: subject, Secret: secret, RevokeOthers: true}
+	return []*metav1.Command{{Kind: &metav1.Command_IssueSecret{IssueSecret: issue}}}, nil
 }

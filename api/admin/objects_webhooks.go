@@ -91,6 +91,10 @@ func (k webhookObjectKind) write(ctx context.Context, p *objectPlan) error {
 			command, err := k.command(ctx, c, rows[c.name])
 			if meta.KindOf(err) == metav1.Kind_KIND_INVALID { // the other fields have been validated
 				err = invalid(metav1.Noun_NOUN_WEBHOOK, "url: %s", webhookFlagsAsFields.Replace(strings.TrimPrefix(err.Error(), "webhook "+c.name+": ")))
+				if c.stored != nil { // if it is valid as a new webhook, only the stored secrets cannot be kept
+					_, errIfNew := k.command(ctx, c, nil)
+					err = conflictIf(errIfNew == nil, err)
+				}
 			}
 			return command, err
 		})

@@ -99,8 +99,9 @@ var methods = map[string]method{
 	adminv1connect.RemoteServiceCheckRemoteProcedure:  onNamed(policy.Administer).auditCall("remote.check"),
 	adminv1connect.RemoteServiceRemoveRemoteProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_REMOTE),
 
-	adminv1connect.ObjectServiceListObjectsProcedure:  onNamed(policy.Review).orProjectCreator(),
-	adminv1connect.ObjectServiceApplyObjectsProcedure: onNamed(policy.Administer).orProjectCreator().auditCall("object.apply").accepting(maxObjectBytes),
+	adminv1connect.ObjectServiceListObjectsProcedure: onNamed(policy.Review).orProjectCreator(),
+	adminv1connect.ObjectServiceApplyObjectsProcedure: onNamed(policy.Administer).orProjectCreator().orReviewer().
+		auditCall("object.apply").accepting(maxObjectBytes),
 
 	adminv1connect.ObjectSourceServiceGetObjectSourcesProcedure: onOwn(),
 

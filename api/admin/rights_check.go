@@ -18,6 +18,13 @@ func methodOf(ctx context.Context) method {
 	return m
 }
 
+// withoutReviewers returns a context whose method does not admit auditors.
+func withoutReviewers(ctx context.Context) context.Context {
+	m := methodOf(ctx)
+	m.forReviewers = false
+	return context.WithValue(ctx, methodKey{}, m)
+}
+
 // authorizeMethod runs the permission checks that do not depend on the request. It reads no state for the admin socket,
 // which therefore works without a quorum.
 func authorizeMethod(ctx context.Context, ledger meta.Ledger) error {
@@ -59,7 +66,10 @@ func viewAsCaller(ctx context.Context, ledger meta.Ledger, repository string, fn
 		if s.rights, err = v.Access().Rights(id); err != nil {
 			return err
 		}
-		if m := methodOf(ctx); m.verb != "" && (!m.forCreators || repository != "" || !s.rights.MayCreateProject(m.creators)) {
+		m := methodOf(ctx)
+		asCreator := m.forCreators && repository == "" && s.rights.MayCreateProject(m.creators)
+		asReviewer := m.forReviewers && s.rights.Allows(policy.Review, repository)
+		if m.verb != "" && !asCreator && !asReviewer {
 			if err := s.authorize(m.verb, repository); err != nil {
 				return err
 			}

@@ -21,6 +21,8 @@ type method struct {
 	worksDuringOutage       bool
 	// maxBytes replaces maxRequestBytes if it is not zero.
 	maxBytes int
+	// forReviewers also admits auditors. The handler must use withoutReviewers for every request that is not meant for them.
+	forReviewers bool
 	// forCreators also admits the users who may create projects. The interceptor sets creators to Config.ProjectCreators.
 	forCreators bool
 	creators    []string
@@ -72,6 +74,11 @@ func (m method) duringOutage() method {
 // permission.
 func (m method) orProjectCreator() method {
 	m.forCreators = true
+	return m
+}
+
+func (m method) orReviewer() method {
+	m.forReviewers = true
 	return m
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -45,6 +46,29 @@ func TestTheExamplesOfApplyAreApplied(t *testing.T) {
 		}
 		if diff, _, _ := strings.Cut(strings.Replace(string(out), "warning: ", "dry run: ", 1), "dry run: "); i == 0 && !strings.Contains(all[page], "```text\n"+diff+"plan: ") {
 			t.Errorf("%s does not show\n%s", page, diff)
+		}
+	}
+}
+
+// TestTheStepsOfConfigurationFromGitWorkInOrder runs the page's commands that read or write files, on a node.
+func TestTheStepsOfConfigurationFromGitWorkInOrder(t *testing.T) {
+	t.Parallel()
+	options := harness.Options{InitialNodes: 1, NoBalancer: true, DrainDelay: "0s"}
+	node, dir := harness.NewAuthCluster(t, harness.NewDirectory(t), options, "ann").Nodes[0], t.TempDir()
+	page, secret := pages(t)[applyPages[0]], node.MustCLI("robot", "generate-secret")
+	harness.Must(t, os.Mkdir(filepath.Join(dir, "registry"), 0o700))
+	harness.ReplaceFile(t, filepath.Join(dir, "registry", "payments.yml"), docpage.YAMLBlock.FindStringSubmatch(page)[1])
+	steps := regexp.MustCompile("pontoon (export >|apply [^`\n]*-f registry/)[^`\n]*").FindAllString(page, -1)
+	if len(steps) < 4 {
+		t.Fatalf("found only the steps %q", steps)
+	}
+	local := strings.NewReplacer("pontoon ", `"$0" --config "$1" `, "--registry registry.example.com ", "")
+	for _, step := range steps {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", local.Replace(step), harness.Binary(t), node.ConfigFile)
+		cmd.Env = append(cmd.Environ(), "MODE=--yes", "PAYMENTS_ROBOT_SECRET="+secret)
+		cmd.Dir, cmd.Stdin = dir, strings.NewReader("y\n")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", step, err, out)
 		}
 	}
 }

@@ -205,9 +205,11 @@ func (s *exportSetup) configure(n *harness.Node) {
 	for line := range strings.Lines(exportedCommands) {
 		n.MustCLI(strings.Fields(fill.Replace(line))...)
 	}
+	s.apply(n, "robots: [{name: paused, owner: team/**, disabled: true, owner_may_enable: true}]\n", "--yes", "--source", "team")
 	s.robots = map[string]harness.Account{
 		"deploy": n.RotateRobot("deploy"), "old": n.RotateRobot("old"),
-		"team/ci": n.IssueCredential("team/ci", "robot", "create", "team/ci", "--role", "developer", "--repositories", "team/app", "--tags", "v*"),
+		"team/ci": n.IssueCredential("team/ci", "robot", "create", "team/ci", "--role", "developer", "--repositories", "team/app", "--tags", "v*",
+			"--expires", "30d"),
 	}
 	s.secrets = []string{
 		"PONTOON_ROBOT_DEPLOY_SECRET=" + s.robots["deploy"].Password, "PONTOON_ROBOT_OLD_SECRET=" + s.robots["old"].Password,

@@ -143,6 +143,20 @@ func (e editor) assignOwner(robot *metav1.Robot, after *Rules) error {
 	return nil
 }
 
+// DefaultOwner returns the owner that a robot would get if an admin of ** created the whole access policy.
+func (r *Rules) DefaultOwner(subject string) []string {
+	var patterns []string
+	for _, principal := range append([]string{subject}, r.groups[subject]...) {
+		for _, rule := range r.byPrincipal[principal] {
+			patterns = append(patterns, rule.GetRepositories()...)
+		}
+		if len(r.exempting[principal]) > 0 { // that admin would own the protections
+			patterns = append(patterns, Everything)
+		}
+	}
+	return generalize(sortedSet(patterns))
+}
+
 // generalize replaces a long list of patterns with their projects, or with Everything, because each robot stores a copy.
 // It may modify its argument.
 func generalize(patterns []string) []string {

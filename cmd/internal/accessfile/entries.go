@@ -29,8 +29,9 @@ func ParseRule(r *yamlfile.Reader, n *yaml.Node) *metav1.Rule {
 }
 
 // ParseProtection parses an entry of the section protect, or of another section with the same keys.
-func ParseProtection(r *yamlfile.Reader, section string, n *yaml.Node) *metav1.Protection {
-	return parseOne(r, section, n, protectionFields, nil)
+// It skips the keys in extra, which the caller parses.
+func ParseProtection(r *yamlfile.Reader, section string, n *yaml.Node, extra ...string) *metav1.Protection {
+	return parseOne(r, section, n, protectionFields, extra)
 }
 
 // ParseRobot parses an entry of the section robots. It skips the keys in extra, which the caller parses.

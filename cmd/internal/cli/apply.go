@@ -38,7 +38,7 @@ type applyFlags struct {
 }
 
 func newApply(a *app) *cobra.Command {
-	flags := &applyFlags{req: &adminv1.ApplyObjectsRequest{}}
+	flags := &applyFlags{req: &adminv1.ApplyObjectsRequest{SkipConflicts: true}}
 	cmd := &cobra.Command{
 		Use: "apply -f FILE|DIR|-", Short: "Apply projects, access rules, policies and other settings from YAML files",
 		Long: "Apply settings from YAML files: projects, members, groups, access rules, robot accounts, immutable tags, retention,\n" +
@@ -51,6 +51,8 @@ func newApply(a *app) *cobra.Command {
 			"The command validates everything, shows the changes, and asks for confirmation. If it is interrupted, run it again.\n" +
 			"Each object records the --source that manages it. Objects that the files omit are deleted only with --prune, and only if\n" +
 			"they have that source. Images are never deleted.\n\n" +
+			"An object that conflicts with a change by hand, such as a rotated secret, is skipped: the other changes are made, and the\n" +
+			"command fails. Invalid files change nothing. An auditor can use --dry-run and --check.\n\n" +
 			"Exit code 7 means that --check found drift. Exit code 4 means that an object needs --take-over, or that the registry\n" +
 			"changed after the preview.",
 		Example: "  pontoon apply -f registry/ --dry-run\n  pontoon apply -f registry/ --source platform --prune --yes\n" +
@@ -74,7 +76,7 @@ func newApply(a *app) *cobra.Command {
 	flags.Flags(cmd)
 	f := cmd.Flags()
 	f.StringArrayVarP(&flags.paths, "file", "f", nil, "read this file, the .yml, .yaml and .json files below this directory, or - for standard input; repeat it for each `PATH`")
-	f.BoolVar(&flags.check, "check", false, "like --dry-run, but exit with code 7 if anything would change")
+	f.BoolVar(&flags.check, "check", false, "like --dry-run, but exit with code 7 if anything would change, or removed access remains")
 	f.StringVar(&flags.req.Source, "source", "default", "the `NAME` of the source that manages these objects, such as a git repository")
 	f.BoolVar(&flags.req.Prune, "prune", false, "also delete the objects of this source that the files omit")
 	f.BoolVar(&flags.req.TakeOver, "take-over", false, "also manage existing objects that have another source or none")
@@ -90,6 +92,7 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 	flags.load.Stdin, flags.load.Getenv = cmd.InOrStdin(), a.getenv
 	set := objectfile.Load(flags.paths, flags.load)
 	req.Objects, req.ImplyRobots = set.Objects, set.ImplyRobots
+	req.Review = flags.Dry || flags.check
 	if len(set.Problems) > 0 {
 		return a.reportInvalidInput(ctx, set, req)
 	}
@@ -97,8 +100,8 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 		return usageErrorf(cmd, "the input has no objects, so --prune would delete everything of the source %s: nothing was changed", req.GetSource())
 	}
 	if req.GetPrune() && len(set.Empty) > 0 {
-		return usageErrorf(cmd, "%s is empty, so --prune would delete the objects that it should contain: nothing was changed. If it is not needed, remove it",
-			set.Empty[0])
+		return usageErrorf(cmd, "%s is empty or missing, so --prune would delete the objects that it should contain: "+
+			"nothing was changed. If it is not needed, remove it", set.Empty[0])
 	}
 	verb.Warn(cmd.ErrOrStderr(), set.Warnings)
 	req.DryRun = flags.Dry || flags.check || !flags.Yes
@@ -111,27 +114,58 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 			res.Warnings = append(res.Warnings, path+" has no final newline: check that it is not truncated")
 		}
 	}
+	res, err = a.finishApply(cmd, flags, set, res)
 	switch {
-	case len(res.GetChanges()) == 0:
-		return a.showApplied(res, true, "nothing to change")
-	case flags.check:
-		if err := a.showApplied(res, true, "drift found"); err != nil {
-			return err
-		}
+	case err != nil:
+		return err
+	case res.GetSkipped() != nil:
+		return skippedError(set, res)
+	case flags.check && hasDrift(res):
 		return &exitError{code: exitDrift}
+	}
+	return nil
+}
+
+// hasDrift reports whether the registry differs from the files, including by access that pruning cannot end.
+func hasDrift(res *adminv1.ApplyObjectsResponse) bool {
+	return len(res.GetChanges()) > 0 || res.GetSkipped() != nil || slices.ContainsFunc(res.GetKept(), (*adminv1.KeptObject).GetGrantsAccess)
+}
+
+// finishApply shows the first response, and applies it after a confirmation if it is a preview for one. It returns the last response.
+func (a *app) finishApply(
+	cmd *cobra.Command, flags *applyFlags, set *objectfile.Set, res *adminv1.ApplyObjectsResponse,
+) (*adminv1.ApplyObjectsResponse, error) {
+	switch {
+	case flags.check && hasDrift(res):
+		return res, a.showApplied(res, true, "drift found")
+	case len(res.GetChanges()) == 0 && res.GetSkipped() != nil:
+		return res, a.showApplied(res, true, "nothing was changed")
+	case len(res.GetChanges()) == 0:
+		return res, a.showApplied(res, true, "nothing to change")
 	case flags.Dry:
-		return a.showApplied(res, true, "dry run")
+		return res, a.showApplied(res, true, "dry run")
 	case flags.Yes:
-		return a.showApplied(res, true, "applied")
+		return res, a.showApplied(res, true, "applied")
 	}
 	if err := a.confirmApply(cmd, flags, res); err != nil {
-		return err
+		return nil, err
 	}
-	req.DryRun, req.Plan = false, res.GetPlan()
-	if res, err = a.applyObjects(ctx, set, req); err != nil {
-		return err
+	flags.req.DryRun, flags.req.Plan = false, res.GetPlan()
+	res, err := a.applyObjects(cmd.Context(), set, flags.req)
+	if err != nil {
+		return nil, err
 	}
-	return a.showApplied(res, false, "applied")
+	return res, a.showApplied(res, false, "applied")
+}
+
+// skippedError returns the conflicts of a response, with the exit code that their rejection would have.
+func skippedError(set *objectfile.Set, res *adminv1.ApplyObjectsResponse) error {
+	var code connect.Code
+	if err := code.UnmarshalText([]byte(res.GetSkippedCode())); err != nil {
+		code = connect.CodeUnknown
+	}
+	problems, omitted := set.Locate(res.GetSkipped().GetProblems()), int(res.GetSkipped().GetOmitted())
+	return problemsError(exitCodeOfStatus(code), "only these changes are skipped", problems, omitted)
 }
 
 // confirmApply shows a preview and asks for confirmation. If the input came from standard input, it asks at the terminal.
@@ -155,7 +189,7 @@ func (a *app) confirmApply(cmd *cobra.Command, flags *applyFlags, preview *admin
 func (a *app) applyObjects(ctx context.Context, set *objectfile.Set, req *adminv1.ApplyObjectsRequest) (*adminv1.ApplyObjectsResponse, error) {
 	res, err := call(ctx, a, objectService.withTimeout(bulkTimeout), objectClient.ApplyObjects, req)
 	if details := objectProblems(err); len(details.GetProblems()) > 0 {
-		return nil, problemsError(exitCode(err), set.Locate(details.GetProblems()), int(details.GetOmitted()))
+		return nil, problemsError(exitCode(err), "nothing was changed", set.Locate(details.GetProblems()), int(details.GetOmitted()))
 	}
 	if err == nil || req.GetDryRun() || isDialError(err) {
 		return res, err
@@ -178,7 +212,7 @@ func (a *app) reportInvalidInput(ctx context.Context, set *objectfile.Set, req *
 		_, err := call(ctx, a, objectService, objectClient.ApplyObjects, req)
 		details = objectProblems(err) // any other error appears once the input is corrected
 	}
-	return problemsError(exitUsage, slices.Concat(set.Problems, set.Locate(details.GetProblems())), 0)
+	return problemsError(exitUsage, "nothing was changed", slices.Concat(set.Problems, set.Locate(details.GetProblems())), 0)
 }
 
 // objectProblems returns the detail of an error of ApplyObjects, or nil.
@@ -197,9 +231,9 @@ func objectProblems(err error) *adminv1.ObjectProblems {
 }
 
 // problemsError lists problems on a line each. omitted is the number of further problems.
-func problemsError(code int, problems []config.Problem, omitted int) error {
+func problemsError(code int, outcome string, problems []config.Problem, omitted int) error {
 	total := len(problems) + omitted
-	text := verb.Count(total, "problem") + ", nothing was changed:"
+	text := verb.Count(total, "problem") + ", " + outcome + ":"
 	shown := problems[:min(len(problems), maxShownProblems)]
 	for _, p := range shown {
 		text += "\n  " + units.Escape(p.String())
@@ -226,6 +260,10 @@ func writeObjectChanges(w io.Writer, res *adminv1.ApplyObjectsResponse) {
 	}
 	for _, kept := range res.GetKept() {
 		verb.Say(w, "not pruned: %s: %s", objectfile.Label(kept.GetObject().GetKind(), kept.GetObject().GetName()), kept.GetReason())
+	}
+	for _, p := range res.GetSkipped().GetProblems() {
+		label := objectfile.Label(p.GetObject().GetKind(), p.GetObject().GetName())
+		verb.Say(w, "skipped: %s", strings.TrimSuffix(label+": "+p.GetField(), ": "))
 	}
 	verb.Warn(w, res.GetWarnings())
 }

@@ -25,6 +25,12 @@ func newExport(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if len(all.GetObjects()) == 0 && req.GetProject() != "" { // the name may be misspelled
+				_, err := call(cmd.Context(), a, projectService, projectClient.GetProject, &adminv1.GetProjectRequest{Project: req.GetProject()})
+				if err != nil {
+					return err
+				}
+			}
 			exported, err := objectfile.Export(all.GetObjects())
 			if err != nil {
 				return err

@@ -68,6 +68,7 @@ func formatObject(o *adminv1.Object) mapping {
 	if k := findKind(kindOf(o)); k.format != nil {
 		k.format(m, o)
 	}
+	m.list("owner", o.GetOwner())
 	return m
 }
 

@@ -21,7 +21,9 @@ type finder struct {
 	seen map[string]bool
 	// overlapping holds the given directories that contain a file or directory that was visited before.
 	overlapping map[string]bool
-	visits      int
+	// missing holds the empty subdirectories and the dangling links.
+	missing []string
+	visits  int
 }
 
 // findFiles finds the files at and below paths. A file that is reached twice, such as through a link, is listed once.
@@ -72,6 +74,9 @@ func (f *finder) walk(dir string) error {
 		return fmt.Errorf("%s: found more than %d files: specify a directory that contains only the registry's configuration", dir, maxDirectoryEntries)
 	}
 	origin := f.paths[len(f.paths)-1]
+	if dir != origin && !slices.ContainsFunc(entries, isContent) {
+		f.missing = append(f.missing, dir)
+	}
 	for _, entry := range entries {
 		if strings.HasPrefix(entry.Name(), ".") {
 			continue
@@ -80,7 +85,8 @@ func (f *finder) walk(dir string) error {
 		switch info, err := os.Stat(path); {
 		case err != nil && (isObjectFile(path) || !errors.Is(err, os.ErrNotExist)):
 			return err
-		case err != nil: // a dangling link to something else, such as a secret
+		case err != nil: // a dangling link to a directory or a secret
+			f.missing = append(f.missing, path)
 		case !info.IsDir() && (!info.Mode().IsRegular() || !isObjectFile(path)):
 		case !f.isNew(path):
 			f.overlapping[origin] = true
@@ -95,13 +101,31 @@ func (f *finder) walk(dir string) error {
 	return nil
 }
 
-// empty returns the value of Set.Empty, once the files have been read.
-func (f *finder) empty(files []*file) []string {
+// isContent is false for the entries that git leaves in a submodule without files, and Kubernetes in an empty ConfigMap.
+func isContent(entry os.DirEntry) bool {
+	return entry.Name() != ".git" && !strings.HasPrefix(entry.Name(), "..")
+}
+
+// isReferenced reports whether one of the referenced files is at or below path.
+func isReferenced(path string, referenced map[string]bool) bool {
+	const separator = string(filepath.Separator)
+	prefix := realPath(path) + separator
+	for file := range referenced {
+		if strings.HasPrefix(file+separator, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// empty returns the value of Set.Empty, once the files have been read. It omits the paths of referenced files, because
+// Options.KeepSecrets does not need them.
+func (f *finder) empty(files []*file, referenced map[string]bool) []string {
 	var blank []string
 	hasDocuments := map[string]bool{}
 	for _, file := range files {
 		hasDocuments[file.origin] = hasDocuments[file.origin] || len(file.docs) > 0
-		if file.blank && !file.named {
+		if file.blank && (!file.named || len(file.docs) > 0) {
 			blank = append(blank, file.path)
 		}
 	}
@@ -109,7 +133,8 @@ func (f *finder) empty(files []*file) []string {
 	if i := slices.Index(given, Stdin); i >= 0 {
 		given[i] = stdinName
 	}
-	return append(given, blank...)
+	missing := slices.DeleteFunc(f.missing, func(path string) bool { return isReferenced(path, referenced) })
+	return slices.Concat(given, blank, missing)
 }
 
 // folderOf returns the directory of a file. For /dev/stdin and a shell's <(COMMAND), it returns the working directory.

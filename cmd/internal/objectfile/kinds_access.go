@@ -3,8 +3,10 @@ package objectfile
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/accessfile"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
@@ -65,20 +67,40 @@ func parseInitialRule(e *entry) []*adminv1.Object {
 }
 
 func parseRobot(e *entry) []*adminv1.Object {
-	robot := accessfile.ParseRobot(e.Reader, e.node, "role", "repositories", "tags", "secret", "disabled")
+	robot := accessfile.ParseRobot(e.Reader, e.node,
+		"role", "repositories", "tags", "secret", "secret_expires", "disabled", "owner", "owner_may_enable")
 	e.peek()
 	e.require("name")
 	spec := &adminv1.RobotSpec{
 		Description: trimBlock(robot.GetDescription()), From: robot.GetFrom(), Trust: robot.GetTrust(),
 		Role: e.word("role"), Repositories: e.list("repositories"), Tags: e.list("tags"), Disabled: e.optionalFlag("disabled"),
-		Secret: e.secretOrKeep("secret", PlainText),
+		Secret: e.secretOrKeep("secret", PlainText), SecretExpires: e.timestamp("secret_expires"),
+		OwnerMayEnable: e.optionalFlag("owner_may_enable"),
+	}
+	if spec.GetSecretExpires() != nil && e.keys["secret"] == nil {
+		e.warn("secret_expires", "has no effect without the key secret")
 	}
 	if secret := spec.GetSecret().GetValue(); secret != "" {
 		if owner, _, ok := policy.ParseSecret(secret); !ok || owner != policy.KindRobot {
 			e.Fail(e.keys["secret"].Line, "secret", "is not in the format of a robot's secret: create one with `pontoon robot generate-secret`")
 		}
 	}
-	return one(robot.GetName(), &adminv1.Object{Spec: &adminv1.Object_Robot{Robot: spec}})
+	return one(robot.GetName(), &adminv1.Object{Owner: e.list("owner"), Spec: &adminv1.Object_Robot{Robot: spec}})
+}
+
+// timestamp reads a time with its zone, or a date in UTC. It returns nil for an absent key.
+func (e *entry) timestamp(key string) *timestamppb.Timestamp {
+	n := e.keys[key]
+	if n == nil {
+		return nil
+	}
+	for _, layout := range []string{time.RFC3339, time.DateOnly} {
+		if at, err := time.Parse(layout, n.Value); err == nil {
+			return timestamppb.New(at)
+		}
+	}
+	e.Unexpected(n, key, "a date such as 2030-01-31, or a time such as 2030-01-31T12:00:00Z")
+	return nil
 }
 
 func formatRobot(m mapping, o *adminv1.Object) {
@@ -88,14 +110,18 @@ func formatRobot(m mapping, o *adminv1.Object) {
 	m.list("repositories", spec.GetRepositories())
 	m.list("tags", spec.GetTags())
 	m.secret("secret", spec.GetSecret())
+	if expires := spec.GetSecretExpires(); expires != nil {
+		m.word("secret_expires", expires.AsTime().Format(time.RFC3339Nano))
+	}
 	m.flag("disabled", spec.GetDisabled())
+	m.flag("owner_may_enable", spec.GetOwnerMayEnable())
 }
 
 func parseProtection(e *entry) []*adminv1.Object {
-	p := accessfile.ParseProtection(e.Reader, policy.SectionProtect, e.node)
+	p := accessfile.ParseProtection(e.Reader, policy.SectionProtect, e.node, "owner")
 	e.peek()
 	e.require("name")
-	return one(p.GetName(), &adminv1.Object{Spec: &adminv1.Object_TagProtection{TagProtection: p}})
+	return one(p.GetName(), &adminv1.Object{Owner: e.list("owner"), Spec: &adminv1.Object_TagProtection{TagProtection: p}})
 }
 
 func formatProtection(m mapping, o *adminv1.Object) {
@@ -106,7 +132,7 @@ func formatProtection(m mapping, o *adminv1.Object) {
 
 // parseImmutableTags has the defaults of `pontoon project immutable add`: nobody may move or delete the tags.
 func parseImmutableTags(e *entry) []*adminv1.Object {
-	p := accessfile.ParseProtection(e.Reader, "immutable_tags", e.node)
+	p := accessfile.ParseProtection(e.Reader, "immutable_tags", e.node, "owner")
 	e.peek()
 	e.require("name", "tags")
 	if p.GetName() != "" && !strings.Contains(p.GetName(), "/") {
@@ -114,7 +140,7 @@ func parseImmutableTags(e *entry) []*adminv1.Object {
 	}
 	replaceExempt(p, nil, []string{policy.Nobody})
 	replaceExempt(p, []string{Unrestricted}, nil)
-	return one(p.GetName(), &adminv1.Object{Spec: &adminv1.Object_ImmutableTags{ImmutableTags: p}})
+	return one(p.GetName(), &adminv1.Object{Owner: e.list("owner"), Spec: &adminv1.Object_ImmutableTags{ImmutableTags: p}})
 }
 
 func formatImmutableTags(m mapping, o *adminv1.Object) {

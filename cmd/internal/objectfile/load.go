@@ -71,8 +71,9 @@ type Set struct {
 	ImplyRobots bool
 	// Unterminated lists the files that do not end with a newline, which suggests truncation.
 	Unterminated []string
-	// Empty lists the given paths that supplied no document, and the blank files in directories. A failed command whose
-	// output is redirected leaves such a file.
+	// Empty lists the input that is evidently missing: given paths that supplied no document, blank files, empty directories and
+	// dangling links. A failed command whose output is redirected leaves a blank file, and a submodule that is not checked
+	// out leaves an empty directory.
 	Empty []string
 
 	// places has the entry of each of Objects.
@@ -96,7 +97,7 @@ type file struct {
 	path, origin string
 	// named is true if the file was given by name, rather than found in a directory.
 	named bool
-	// blank is true if the file has only white space.
+	// blank is true if the file has neither a document nor a comment, or if one of its documents is {}.
 	blank bool
 	// folder is the base of the relative paths in the file.
 	folder string
@@ -137,7 +138,7 @@ func Load(paths []string, o Options) *Set {
 	// A file such as trustpolicy.json looks like input, but belongs to the entry that refers to it.
 	files = slices.DeleteFunc(files, func(f *file) bool { return !f.named && len(f.Objects) == 0 && l.referenced[realPath(f.path)] })
 	all := merge(files)
-	all.Empty = found.empty(files)
+	all.Empty = found.empty(files, l.referenced)
 	if len(all.Problems) == 0 && !slices.ContainsFunc(files, func(f *file) bool { return len(f.docs) > 0 }) {
 		all.Problems = []config.Problem{{Text: "the input is empty: expected sections such as projects, in files that end in .yml, .yaml or .json"}}
 	}
@@ -162,7 +163,7 @@ func (f *file) read() int {
 	if f.failAll(f.reader.Err()) {
 		return len(body)
 	}
-	f.blank = len(roots) == 0 && isBlank(body)
+	f.blank = (len(roots) == 0 && !hasComment(body)) || slices.ContainsFunc(roots, isEmptyMapping)
 	if f.reader.OpenLine > 0 {
 		f.Unterminated = []string{f.path}
 	}
@@ -174,11 +175,10 @@ func (f *file) read() int {
 	return len(body)
 }
 
-// isBlank reports whether a file has only white space, after any byte order mark.
-func isBlank(body []byte) bool {
-	text, err := io.ReadAll(yamlfile.UTF8(bytes.NewReader(body)))
-	return err == nil && len(bytes.TrimSpace(text)) == 0
-}
+// hasComment reports whether a file without documents has a comment. Its encoding may be UTF-8 or UTF-16.
+func hasComment(body []byte) bool { return bytes.ContainsRune(body, '#') }
+
+func isEmptyMapping(n *yaml.Node) bool { return n.Kind == yaml.MappingNode && len(n.Content) == 0 }
 
 // fail records the problems in err, and reports whether there are any.
 func (f *file) fail(err error) bool {

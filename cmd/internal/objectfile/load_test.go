@@ -146,6 +146,26 @@ func TestEmptyInputIsListed(t *testing.T) {
 	}
 }
 
+func TestMissingInputIsListed(t *testing.T) {
+	inDirectory(t, map[string]string{
+		"git/a.yml":      "remotes: [{name: r, url: u, password: {file: token}, client_key: {file: mount/key}}]\n",
+		"git/export.yml": exportText(t, nil), "git/joined.yml": "projects: [{name: a}]\n---\n{}\n",
+		"git/marker.yml": "---\n", "git/null.json": "null\n",
+		"git/link": "->absent", "git/map/..data": "->absent", "git/teams/module/.git": "gitdir: x",
+		// These are intended.
+		"git/token": "->absent", "git/mount": "->absent", "git/later/.gitkeep": "", "git/keys/a.pub": "", "git/none.yml": "projects: []\n",
+	})
+	must(t, os.Mkdir("git/bare", 0o700))
+	for path, want := range map[string]string{
+		"git":            "git/export.yml git/joined.yml git/marker.yml git/null.json git/bare git/link git/map git/teams/module",
+		"git/export.yml": "git/export.yml",
+	} {
+		if got := strings.Join(Load([]string{path}, Options{KeepSecrets: true}).Empty, " "); got != want {
+			t.Errorf("%s: got %q, expected %q", path, got, want)
+		}
+	}
+}
+
 // Otherwise --prune would delete the objects of the file.
 func TestAReferenceDoesNotHideAFileWithObjects(t *testing.T) {
 	inDirectory(t, map[string]string{"a.yml": "projects: [{name: a}]\n", "r.yml": "remotes: [{name: r, url: u, password: {file: a.yml}}]\n"})

@@ -16,12 +16,14 @@ robots:
     from: 10.0.0.0/8
     trust: [{issuer: github, claims: {repository_id: "42"}}]
     disabled: true
-  - {name: team/ci, role: developer, repositories: team/app, tags: dev-*, secret: {env: ROBOT}}
+    owner_may_enable: true
+    owner: team/**
+  - {name: team/ci, role: developer, repositories: team/app, tags: dev-*, secret: {env: ROBOT}, secret_expires: "2100-01-31T12:00:00.5Z"}
 protect:
   - {name: releases, repositories: "**", tags: v*, except_tags: "*-rc*", move: nobody, delete: group:sre}
 immutable_tags:
   - {name: team/stable, repositories: team/app, tags: stable*, except_tags: stable-rc, move: anyone, delete: robot:ci}
-  - {name: team/default, tags: v*}
+  - {name: team/default, tags: v*, owner: team/**}
 retention:
   schedule: "@daily"
   approve_above: 20%

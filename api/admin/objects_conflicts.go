@@ -1,0 +1,221 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A conflict is a problem that a change by hand causes for valid input. With skip_conflicts, a plan whose problems are all
+// conflicts is built again without the affected changes, so the remaining changes are validated as a whole.
+
+// maxPlanRounds limits how often one attempt builds its plan. A round finds the conflicts of only one phase.
+const maxPlanRounds = 20
+
+// conflictError marks a *meta.Error as a conflict.
+type conflictError struct {
+	error
+	// onlySecret means that only a robot's secret conflicts. Its other settings, which may end its access, are still applied.
+	onlySecret bool
+}
+
+func (e *conflictError) Unwrap() error { return e.error }
+
+// conflictIf marks err, which may be nil, as a conflict if byHand is true.
+func conflictIf(byHand bool, err error) error {
+	if !byHand || err == nil {
+		return err
+	}
+	return &conflictError{error: err}
+}
+
+// secretConflict returns a conflict of a robot's secret.
+func secretConflict(message string) error {
+	return &conflictError{error: invalid(metav1.Noun_NOUN_SECRET, "%s", message), onlySecret: true}
+}
+
+// isProjectSource reports whether a recorded source belongs to the admins of a project.
+func isProjectSource(source string) bool { return strings.Contains(source, "/") }
+
+// plan builds the plan of one attempt.
+func (c *objectCall) plan(ctx context.Context, caller callerView) (*objectPlan, error) {
+	v, isReview := c.planner(caller)
+	ctx = withIdentity(ctx, v.id)
+	var conflicts []objectProblem
+	skipped := map[objectRef]*conflictError{}
+	for round := 1; ; round++ {
+		p := newObjectPlan(ctx, c, v)
+		p.skipped, p.isReview = skipped, isReview
+		err := p.build(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if len(p.problems) == 0 {
+			p.describeSkipped(conflicts)
+			return p, nil
+		}
+		maySkip, err := p.maySkipProblems()
+		if err != nil {
+			return nil, err
+		}
+		sortProblems(p.problems)
+		if !maySkip || round == maxPlanRounds {
+			return nil, problemsError(p.problems)
+		}
+		for _, problem := range p.problems {
+			skipped[problem.change.objectRef] = problem.conflict
+		}
+		conflicts = append(conflicts, p.problems...)
+	}
+}
+
+// maySkipProblems reports whether all problems are conflicts that the request allows to skip. A source that manages nothing yet
+// has no conflicts: its name is probably wrong, or the request lacks take_over.
+func (p *objectPlan) maySkipProblems() (bool, error) {
+	if !p.req.GetSkipConflicts() || slices.ContainsFunc(p.problems, func(problem objectProblem) bool { return problem.conflict == nil }) {
+		return false, nil
+	}
+	own := p.ownSources()
+	for kind := range p.kinds {
+		sources, err := p.before.ObjectSources(kind, "")
+		if err != nil {
+			return false, err
+		}
+		for _, source := range sources {
+			if own[source] {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
+
+func (p *objectPlan) describeSkipped(conflicts []objectProblem) {
+	if len(conflicts) > 0 {
+		p.out.Skipped, p.out.SkippedCode = describeProblems(conflicts), codeOfKind(conflicts[0].cause.Kind).String()
+	}
+}
+
+// skips reports whether an object is left as it is because of a conflict.
+func (p *objectPlan) skips(ref objectRef) bool {
+	conflict := p.skipped[ref]
+	return conflict != nil && !conflict.onlySecret
+}
+
+// applies reports whether an object will have the settings of the request.
+func (p *objectPlan) applies(ref objectRef) bool { return p.input[ref] != nil && !p.skips(ref) }
+
+// projectKindKey identifies the objects of one kind in one project, or those that are registry-wide.
+type projectKindKey struct {
+	project string
+	kind    metav1.ObjectKind
+}
+
+// skippedInput returns one skipped object of the request for each project and kind that has any.
+func (p *objectPlan) skippedInput() map[projectKindKey]*objectChange {
+	out := map[projectKindKey]*objectChange{}
+	for _, ref := range slices.SortedFunc(maps.Keys(p.skipped), objectRef.compare) {
+		if c := p.input[ref]; c != nil && p.skips(ref) {
+			out[projectKindKey{p.reader.scope(c.want).project, ref.kind}] = c
+		}
+	}
+	return out
+}
+
+// skipDependents reports the changes that are unsafe without a skipped one.
+func skipDependents(_ context.Context, p *objectPlan) error {
+	skipped := p.skippedInput()
+	if len(skipped) == 0 {
+		return nil
+	}
+	for _, c := range p.changes {
+		if needed := p.skippedDependency(c, skipped); needed != nil {
+			err := meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME, "depends on the skipped %s", needed.objectRef)
+			p.reject(c, &conflictError{error: err})
+		}
+	}
+	return nil
+}
+
+// skippedDependency returns a skipped object that a change depends on, or nil.
+func (p *objectPlan) skippedDependency(c *objectChange, skipped map[projectKindKey]*objectChange) *objectChange {
+	project := p.reader.scope(c.object()).project
+	if c.kind == metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE || c.kind == metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE {
+		return skippedRetentionRule(project, skipped)
+	}
+	if c.want == nil && grantsAccess(c.stored) {
+		return nil
+	}
+	if c.want == nil { // the skipped object may be its replacement
+		return skipped[projectKindKey{project, c.kind}]
+	}
+	var usedBefore []objectRef
+	if c.stored != nil {
+		usedBefore = p.kinds[c.kind].uses(p.before.View, c.stored)
+	}
+	for _, ref := range p.kinds[c.kind].uses(p.before.View, c.want) {
+		if p.skips(ref) && ref.kind != metav1.ObjectKind_OBJECT_KIND_PROJECT && !slices.Contains(usedBefore, ref) {
+			return p.input[ref]
+		}
+	}
+	return nil
+}
+
+// skippedRetentionRule returns a skipped rule that may keep tags which a project's other rules would delete, or nil. An empty
+// project stands for the registry-wide rules.
+func skippedRetentionRule(project string, skipped map[projectKindKey]*objectChange) (first *objectChange) {
+	for key, c := range skipped {
+		overlaps := key.project == project || key.project == "" || project == ""
+		if key.kind == metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE && overlaps && (first == nil || c.name < first.name) {
+			first = c
+		}
+	}
+	return first
+}
+
+// rejectStep reports that the draft has rejected the step of the changes.
+func (p *objectPlan) rejectStep(changes []*objectChange, err error) {
+	c := changes[0]
+	if c.want == nil {
+		p.rejectOneOf(changes, err)
+		return
+	}
+	byHand := false
+	switch kind := meta.KindOf(err); {
+	case kind == metav1.Kind_KIND_TOO_LARGE: // other objects may have used up the project's limit
+		byHand = c.stored == nil && p.hasUnlisted(c.kind, c.want)
+	case kind == metav1.Kind_KIND_CONFLICT && c.kind == metav1.ObjectKind_OBJECT_KIND_MIRROR: // a cache has its repositories
+		byHand = p.hasUnlisted(metav1.ObjectKind_OBJECT_KIND_CACHE, c.want)
+	case kind == metav1.Kind_KIND_CONFLICT && c.kind == metav1.ObjectKind_OBJECT_KIND_CACHE: // its prefix or namespace is in use
+		byHand = !p.repeatsNamespace(c)
+	}
+	p.rejectOneOf(changes, conflictIf(byHand, err))
+}
+
+// hasUnlisted reports whether the project of o keeps an object of a kind that the request does not list.
+func (p *objectPlan) hasUnlisted(kind metav1.ObjectKind, o *adminv1.Object) bool {
+	project := p.reader.scope(o).project
+	for name, stored := range p.reader.load(kind, project) {
+		ref := objectRef{kind, name}
+		if p.input[ref] == nil && p.deleted[ref] == nil && p.reader.scope(stored).project == project {
+			return true
+		}
+	}
+	return false
+}
+
+// repeatsNamespace reports whether another cache of the request has one of a cache's namespaces.
+func (p *objectPlan) repeatsNamespace(c *objectChange) bool {
+	own := c.want.GetCache().GetNamespaces()
+	for _, other := range p.input {
+		if other != c && len(without(own, other.want.GetCache().GetNamespaces())) < len(own) {
+			return true
+		}
+	}
+	return false
+}
