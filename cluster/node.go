@@ -206,6 +206,10 @@ func (n *Node) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, 
 	if err := n.integrity.checkNotDiverged(); err != nil {
 		return nil, err
 	}
+	// The leader cannot check this, because its release may be older.
+	if err := meta.CheckOptions(c, n.roster.version()); err != nil {
+		return nil, err
+	}
 	return n.ledger.Propose(ctx, c)
 }
 

@@ -11,8 +11,6 @@ func TestAProtectionDoesNotApplyToItsExceptTags(t *testing.T) {
 		protections {name: "fixed" repositories: "a/**" tags: "*" except_tags: ["latest", "cache-*"] move: "nobody" delete: "nobody"}
 		protections {name: "other" repositories: "a/**" tags: "cache-kept" move: "nobody"}}}`
 	l := newTimeline(t)
-	l.do(`raise_version {version: 9}`)
-	l.expect(metav1.Kind_KIND_UNSUPPORTED, rules)
 	l.do(`raise_version {version: 10}`, rules)
 	for _, tag := range []string{"v1", "latest", "cache-1", "cache-kept"} {
 		l.do(l.push("ann", tag, "first"))

@@ -248,6 +248,7 @@ func (r *restorer) copyNewestRanges() {
 	if needsRevocations {
 		r.version = versionOfRevocations
 	}
+	r.version = max(r.version, optionsVersion(m.rules.Policy()), optionsVersion(m.verdicts)) // a lower version would ignore them
 	r.rewriteTombstones(newest, m.rules)
 }
 

@@ -178,4 +178,7 @@ func anonymousLimit(system *metav1.System) policy.AnonymousLimit {
 func (t *change) putSystem(row *metav1.System) {
 	t.system, t.rules = row, t.rules.WithAnonymousLimit(anonymousLimit(row))
 	t.put(prefixKey(t.key[:0], rangeSystem), row)
+	if row.GetVersion() > t.decoder.Version {
+		t.system, t.rules, t.verdicts = t.decodeAt(row.GetVersion())
+	}
 }

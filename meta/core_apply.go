@@ -43,6 +43,8 @@ type applyBatch struct {
 	// events counts the events of the current log entry.
 	events uint32
 	panics uint64
+	// minDecoded is a version whose fields are decoded even if the cluster version is lower. It is 0 except for Replayer.
+	minDecoded uint32
 }
 
 // Apply applies log entries in order and commits their writes atomically with the applied index. It returns one result
@@ -51,29 +53,18 @@ type applyBatch struct {
 // An error means that this node must stop (META-2): either the store failed (kv.IsError), or the log contains something
 // that this release does not support (ErrFormat). No write of the call is then visible. The writes may still be durable,
 // and are not applied twice.
-func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
+func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) { return s.apply(entries, 0) }
+
+func (s *State) apply(entries []LogEntry, minDecoded uint32) ([][]*metav1.Result, error) {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	if s.isClosed() {
 		return nil, ErrClosed
 	}
-	at := s.latest.Load()
-	b := &applyBatch{
-		state: s, batch: s.backing.store.Batch(), index: at.index, term: at.term, head: at.head,
-		clock: proto.CloneOf(at.clock), system: at.system, rules: at.rules, verdicts: at.verdicts,
-	}
-	b.txn.buf = writeBuffer{base: b.batch, writes: make(map[string]write)}
-	b.txn.src = &b.txn.buf
-	results := make([][]*metav1.Result, len(entries))
-	for i, e := range entries {
-		if e.Index <= b.index {
-			continue
-		}
-		r, err := b.applyEntry(e)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("apply log entry %d: %w", e.Index, err), b.batch.Discard())
-		}
-		results[i] = r
+	at, b := s.latest.Load(), s.newBatch()
+	results, err := b.applyEntries(entries, minDecoded)
+	if err != nil {
+		return nil, errors.Join(err, b.batch.Discard())
 	}
 	w, err := s.addWitness(entries, b.batch)
 	if err != nil {
@@ -89,6 +80,37 @@ func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
 		s.witness.Store(proto.CloneOf(w))
 	}
 	return results, nil
+}
+
+// newBatch starts a batch at the latest state. The caller must hold s.applying.
+func (s *State) newBatch() *applyBatch {
+	at := s.latest.Load()
+	b := &applyBatch{
+		state: s, batch: s.backing.store.Batch(), index: at.index, term: at.term, head: at.head,
+		clock: proto.CloneOf(at.clock), system: at.system, rules: at.rules, verdicts: at.verdicts,
+	}
+	b.txn.buf = writeBuffer{base: b.batch, writes: make(map[string]write)}
+	b.txn.src = &b.txn.buf
+	return b
+}
+
+// applyEntries applies the entries that follow the batch's index.
+func (b *applyBatch) applyEntries(entries []LogEntry, minDecoded uint32) ([][]*metav1.Result, error) {
+	if err := b.setMinDecoded(minDecoded); err != nil {
+		return nil, err
+	}
+	results := make([][]*metav1.Result, len(entries))
+	for i, e := range entries {
+		if e.Index <= b.index {
+			continue
+		}
+		r, err := b.applyEntry(e)
+		if err != nil {
+			return nil, fmt.Errorf("apply log entry %d: %w", e.Index, err)
+		}
+		results[i] = r
+	}
+	return results, b.setMinDecoded(0)
 }
 
 // applyEntry applies one log entry.
@@ -116,7 +138,8 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 		return nil, nil
 	}
 	var entry metav1.Entry
-	if err := proto.Unmarshal(e.Data, &entry); err != nil {
+	decoder := b.decoder()
+	if err := decoder.Unmarshal(e.Data, &entry); err != nil {
 		return nil, fmt.Errorf("decode: %w: %w", err, ErrFormat)
 	}
 	if f := entry.GetFormat(); f != entryFormat {
@@ -127,8 +150,14 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 		return nil, err
 	}
 	results := make([]*metav1.Result, len(entry.GetCommands()))
-	for i, c := range entry.GetCommands() {
-		r, err := b.applyCommand(e.Index, uint32(i), c)
+	for i := range results {
+		if decoder != b.decoder() { // the previous command changed the cluster version
+			decoder = b.decoder()
+			if err := decoder.Unmarshal(e.Data, &entry); err != nil {
+				return nil, fmt.Errorf("decode: %w: %w", err, ErrFormat)
+			}
+		}
+		r, err := b.applyCommand(e.Index, uint32(i), entry.GetCommands()[i])
 		if err != nil {
 			return nil, fmt.Errorf("command %d: %w", i, err)
 		}
@@ -210,6 +239,9 @@ func (b *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1
 // flushWrites moves the command's writes from the buffer into the batch and the hash chain.
 func (b *applyBatch) flushWrites() error {
 	t := &b.txn
+	if t.system.GetVersion() != b.system.GetVersion() {
+		b.state.backing.cache.invalidateAll(b.index + 1)
+	}
 	b.events, b.system, b.rules, b.verdicts = t.events, t.system, t.rules, t.verdicts
 	if len(t.buf.writes) == 0 {
 		return nil

@@ -66,7 +66,7 @@ func (t *txn) finish(pushed string) (err error) {
 		return err
 	}
 	t.runCleanup()
-	before, q := &rows{src: kvSource{t.buf.base}}, quotas{&t.contents}
+	before, q := &rows{src: kvSource{t.buf.base}, decoder: t.decoder}, quotas{&t.contents}
 	if q.meterWrites(before); pushed != "" {
 		err = q.enforce(before, pushed)
 	}
@@ -94,8 +94,11 @@ func (v *View) try(commands []*metav1.Command) (t *txn, result *metav1.Result, e
 		t.buf.earlier = draft.earlier
 	}
 	t.src, t.index, t.clock, t.wall, t.system, t.rules = &t.buf, v.index+1, v.ClusterTime(), v.WallTime(), v.system, v.rules
-	t.verdicts = v.verdicts
+	t.verdicts, t.decoder.Version = v.verdicts, v.system.GetVersion()
 	for i := 0; i < len(commands) && err == nil; i++ {
+		if err := CheckOptions(commands[i], t.system.GetVersion()); err != nil {
+			return t, nil, err
+		}
 		t.env = commands[i].GetEnvelope()
 		result, err = t.execute(commands[i])
 	}

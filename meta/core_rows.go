@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/proto/compat"
 )
 
 // rowSource is where rows are read from: a store snapshot, or the pending writes of Apply.
@@ -46,6 +47,8 @@ func (s kvSource) scan(low, high []byte, fn func(key, value []byte) bool) (err e
 type rows struct {
 	src rowSource
 	err error
+	// decoder hides the fields that are newer than the cluster version.
+	decoder compat.Decoder
 	// key and val are reused buffers. A key built in key is valid until the next lookup.
 	key, val []byte
 	// cache serves lookup with the rows at cacheIndex. It is nil except in Views.
@@ -115,7 +118,7 @@ func (r *rows) hasPrefix(prefix []byte) bool {
 
 // decode decodes a value into m. A corrupt row is a failure of this node's store, not of the command (META-2).
 func (r *rows) decode(key, value []byte, m proto.Message) bool {
-	if err := proto.Unmarshal(value, m); err != nil {
+	if err := r.decoder.Unmarshal(value, m); err != nil {
 		r.fail(&kv.Error{Op: "decode", Err: fmt.Errorf("row %x: %w", key, err)})
 		return false
 	}

@@ -85,8 +85,7 @@ func load(backing *backingStore) (*readSnapshot, *metav1.Witness, error) {
 	r.read(prefixKey(nil, rangeSystem), m.system)
 	r.read(prefixKey(nil, rangeChain), &chain)
 	r.read(prefixKey(nil, rangeWitness), w)
-	m.rules, m.verdicts = loadRules(&r), lookup[metav1.VerdictPolicy](&r, prefixKey(nil, rangeVerdictPolicy))
-	m.rules = m.rules.WithAnonymousLimit(anonymousLimit(m.system))
+	m.system, m.rules, m.verdicts = r.decodeAt(m.system.GetVersion())
 	m.index, m.term = applied.GetIndex(), applied.GetTerm()
 	copy(m.head[:], chain.GetSha256())
 	backing.recent.add(m.index, m.head)
@@ -151,6 +150,7 @@ func (s *State) View() *View {
 	s.current.refs++
 	v := &View{readSnapshot: s.current, state: s}
 	v.rows = rows{src: kvSource{s.current.snap}, key: v.keys[:0], cache: &s.current.backing.cache, cacheIndex: s.current.index}
+	v.decoder = viewDecoder(v.system)
 	return v
 }
 

@@ -123,7 +123,7 @@ func (t *change) del(key []byte) {
 // reset discards the command's changes.
 func (t *change) reset(b *applyBatch) {
 	t.buf.reset()
-	t.events = b.events
+	t.events, t.decoder = b.events, b.decoder()
 	t.system, t.rules, t.verdicts = b.system, b.rules, b.verdicts
 }
 

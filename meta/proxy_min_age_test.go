@@ -8,16 +8,6 @@ import (
 
 const minAgeProxy = `set_proxy {proxy {repositories: "hub/**" remote: "hub" allow: "**" min_age: 3600000000000}}`
 
-func TestProxyOptionsNeedVersion10(t *testing.T) {
-	s := newStoryRunner(t)
-	s.must("init version=9\nterm n=1\nremote name=hub")
-	for _, line := range []string{minAgeProxy, strings.Replace(minAgeProxy, "min_age: 3600000000000", "keep_removed_tags: true", 1)} {
-		if got := s.runEntry([]string{line}); !strings.Contains(got, "finalize the upgrade") {
-			t.Errorf("%s: got %s", line, got)
-		}
-	}
-}
-
 func TestSightingsAndUpstreamTagsExpire(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=10\nterm n=1\nremote name=hub\n" + minAgeProxy + "\nput repo=hub/a digest=@kept fetched\nput repo=hub/a digest=@gone fetched")

@@ -7,14 +7,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// CheckRemoteVersion returns KIND_UNSUPPORTED if a remote has an option that needs a newer cluster version. Callers check
-// it before they propose the remote. Apply cannot, because at version 9 it must agree with older releases, which store
-// unknown fields.
+// CheckRemoteVersion calls CheckOptions for a remote.
 func (v *View) CheckRemoteVersion(row *metav1.Remote) error {
-	if row.GetEcr() == nil && row.GetClientCertificate() == nil {
-		return nil
-	}
-	return needsVersion(versionOfSafeguards, v.system)
+	return CheckOptions(row, v.system.GetVersion())
 }
 
 // mayUseNodeCredentials authorizes the replacement of old, which may be nil, by row. The nodes' AWS credentials belong to

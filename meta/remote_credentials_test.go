@@ -54,13 +54,16 @@ func TestRemoteCredentialsNeedVersion10(t *testing.T) {
 		s.must(fmt.Sprintf("init version=%d\nterm n=1\n", version) + `put_remote {remote {name: "hub" client_certificate {sealed_key: "old"}}}` + "\n" +
 			`reseal_remote {name: "hub" revision: 3 sealed_client_key: "new"}`)
 		v := s.state.View()
-		if sealed, err := v.Sealed(); len(sealed) != 1 || string(sealed[0]) != want {
-			t.Errorf("version %d: got %q, %v, expected %s", version, sealed, err, want)
-		}
-		for _, row := range []*metav1.Remote{{Ecr: &metav1.RemoteECR{}}, v.remote("hub")} {
+		for _, row := range []*metav1.Remote{{Ecr: &metav1.RemoteECR{}}, {ClientCertificate: &metav1.RemoteCertificate{}}} {
 			if err := v.CheckRemoteVersion(row); (err == nil) != (version == 10) || v.CheckRemoteVersion(&metav1.Remote{}) != nil {
 				t.Errorf("version %d, %v: %v", version, row, err)
 			}
+		}
+		v.Close()
+		s.must("raise-version to=11")
+		v = s.state.View()
+		if sealed, err := v.Sealed(); len(sealed) != 1 || string(sealed[0]) != want {
+			t.Errorf("version %d: got %q, %v, expected %s", version, sealed, err, want)
 		}
 		v.Close()
 	}

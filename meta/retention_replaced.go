@@ -24,13 +24,9 @@ func deletesReplaced(rule *metav1.RetentionRule) bool {
 	return rule != nil && rule.DeleteReplaced != nil
 }
 
-// CheckRuleVersion returns an error if a rule needs a newer cluster version. Apply does not check this, because releases
-// from before delete_replaced (cluster version 9) accept and store such a rule, and all nodes must have the same result.
+// CheckRuleVersion calls CheckOptions for retention rules.
 func (v *View) CheckRuleVersion(rules ...*metav1.RetentionRule) error {
-	if slices.ContainsFunc(rules, deletesReplaced) {
-		return needsVersion(versionOfSafeguards, v.system)
-	}
-	return nil
+	return CheckOptions(&metav1.RetentionPolicy{Rules: rules}, v.system.GetVersion())
 }
 
 // replacedImage is a replaced image with its history.

@@ -96,12 +96,7 @@ func (sc *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Dig
 	gaps.wanted = append(gaps.wanted, want)
 }
 
-// SupportsVerdictPolicy returns KIND_UNSUPPORTED if a policy has an option that needs a newer cluster version. Callers
-// check it before they propose the policy. Apply cannot, because at version 9 it must agree with older releases, which
-// store unknown fields.
+// SupportsVerdictPolicy calls CheckOptions for a policy.
 func (v *View) SupportsVerdictPolicy(p *metav1.VerdictPolicy) error {
-	if slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyUnscanned) || slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyProjectExemptions) {
-		return needsVersion(versionOfSafeguards, v.system)
-	}
-	return nil
+	return CheckOptions(p, v.system.GetVersion())
 }

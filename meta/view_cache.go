@@ -57,6 +57,13 @@ func (c *rowCache) invalidate(writes []write, index uint64) {
 	}
 }
 
+// invalidateAll is like invalidate, for a command that changes how all rows are decoded.
+func (c *rowCache) invalidateAll(index uint64) {
+	for i := range c.slots {
+		c.slots[i].written.Store(index)
+	}
+}
+
 // get returns the row that key has at index, if it is cached.
 func (c *rowCache) get(key []byte, index uint64) (proto.Message, bool) {
 	slot := &c.slots[slotOf(key)]

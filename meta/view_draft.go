@@ -12,7 +12,8 @@ type Draft struct {
 // Draft returns a draft that starts with the state of v.
 func (v *View) Draft() *Draft {
 	d := &Draft{writes: &draftWrites{rows: map[string]write{}}}
-	d.view = &View{rawView: rawView{rows{src: &writeBuffer{base: v.snap, earlier: d.writes}}}, stale: v.stale, ahead: v.ahead, readSnapshot: &readSnapshot{
+	draft := rows{src: &writeBuffer{base: v.snap, earlier: d.writes}, decoder: v.decoder}
+	d.view = &View{rawView: rawView{draft}, stale: v.stale, ahead: v.ahead, readSnapshot: &readSnapshot{
 		snap: v.snap, index: v.index, term: v.term, clock: v.clock, system: v.system, rules: v.rules, verdicts: v.verdicts,
 	}}
 	return d

@@ -12,5 +12,5 @@ func (v *View) Suppose(commands ...*metav1.Command) (*View, error) {
 		return nil, err
 	}
 	after := &readSnapshot{snap: v.snap, index: t.index, term: v.term, clock: v.clock, system: t.system, rules: t.rules, verdicts: t.verdicts}
-	return &View{rawView: rawView{rows{src: &t.buf}}, readSnapshot: after, stale: v.stale, ahead: v.ahead}, nil
+	return &View{rawView: rawView{rows{src: &t.buf, decoder: viewDecoder(t.system)}}, readSnapshot: after, stale: v.stale, ahead: v.ahead}, nil
 }

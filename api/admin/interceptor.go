@@ -56,6 +56,9 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		var res connect.AnyResponse
 		err := i.runCall(ctx, req.Spec().Procedure, requestTimeout, func(ctx context.Context) (err error) {
+			if err := i.prepareRequest(ctx, req.Any()); err != nil {
+				return err
+			}
 			if res, err = next(ctx, req); err != nil || !isAnonymous(ctx) {
 				return err
 			}
@@ -77,7 +80,7 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 		}
 		stream := &recordingStream{StreamingHandlerConn: conn}
 		err := i.runCall(ctx, conn.Spec().Procedure, streamTimeout, func(ctx context.Context) error {
-			return next(ctx, stream)
+			return next(ctx, preparedStream{stream, func(request any) error { return i.prepareRequest(ctx, request) }})
 		})
 		i.recordCall(ctx, conn.Spec().Procedure, stream.request, err)
 		return err

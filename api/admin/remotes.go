@@ -61,9 +61,6 @@ func (r remoteService) put(ctx context.Context, previous *metav1.Remote, s *admi
 	if err != nil {
 		return nil, err
 	}
-	if err := r.viewAsOwner(ctx, row.GetName(), func(v callerView) error { return v.CheckRemoteVersion(row) }); err != nil {
-		return nil, err
-	}
 	out := r.describe(row)
 	c := &metav1.PutRemote{Remote: row, Revision: previous.GetChanged().GetIndex()}
 	_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: c}})

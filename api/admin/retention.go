@@ -135,7 +135,7 @@ func (r retentionService) SetRetention(ctx context.Context, req *adminv1.SetRete
 		}
 		v.restoreHiddenExceptions(req.GetPolicy(), now)
 		result, err = v.try(ctx, c)
-		return cmp.Or(checkDeleteEnabled(r.noDelete, v.rights), v.CheckRuleVersion(req.GetPolicy().GetRules()...), err,
+		return cmp.Or(checkDeleteEnabled(r.noDelete, v.rights), err,
 			v.CheckScheduleVersion(req.GetPolicy().GetSchedule()))
 	})
 	if err == nil && !req.GetPreview() {

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -21,6 +23,8 @@ const (
 	// replayEntries and replayBytes limit the size of one batch of applied entries.
 	replayEntries = 256
 	replayBytes   = 4 << 20
+	// lookAheadBytes limits the entries that are held while the log is searched for the next recorded hash.
+	lookAheadBytes = 4 * segmentBytes
 )
 
 // Target is the point in time to restore. At most one field is set. The zero value means the end of the archive.
@@ -102,6 +106,8 @@ type loader struct {
 	progress func(Progress)
 	status   Progress
 	state    *meta.State
+	// replayer applies entries to state. See chooseReplayers.
+	replayer func([]meta.LogEntry) ([][]*metav1.Result, error)
 	// pending holds the entries that were read but not yet applied, and pendingBytes is their size.
 	pending      []meta.LogEntry
 	pendingBytes int
@@ -186,7 +192,8 @@ func (l *loader) replay() error {
 
 // replayFrom applies the entries after the index from, up to the target.
 func (l *loader) replayFrom(log *Log, from uint64) error {
-	for e, err := range log.Entries(l.ctx, from, 0) {
+	l.replayer = l.state.Apply
+	for e, err := range l.chooseReplayers(log.Entries(l.ctx, from, 0)) {
 		if err != nil {
 			return l.handleReadError(err)
 		}
@@ -213,6 +220,37 @@ func (l *loader) replayFrom(log *Log, from uint64) error {
 		}
 	}
 	return l.apply()
+}
+
+// chooseReplayers yields entries unchanged. Before it yields the entries up to a recorded hash, it sets l.replayer for them. A
+// target between two hashes thus also gets the state that the cluster had.
+func (l *loader) chooseReplayers(entries iter.Seq2[Entry, error]) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		var held []meta.LogEntry
+		var size int
+		flush := func() bool {
+			for _, e := range held {
+				if !yield(Entry{LogEntry: e}, nil) {
+					return false
+				}
+			}
+			held, size = nil, 0
+			return true
+		}
+		for e, err := range entries {
+			if err == nil && e.Chain == nil && size < lookAheadBytes {
+				held, size = append(held, e.LogEntry), size+len(e.Data)
+				continue
+			}
+			if e.Chain != nil {
+				l.replayer = l.state.Replayer(slices.Concat(l.pending, held, []meta.LogEntry{e.LogEntry}), e.Chain)
+			}
+			if !flush() || !yield(e, err) {
+				return
+			}
+		}
+		flush()
+	}
 }
 
 // handleReadError applies the entries read so far, to find the last index that can be restored despite err.
@@ -246,7 +284,7 @@ func (l *loader) apply() error {
 	if l.ctx.Err() != nil {
 		return context.Cause(l.ctx)
 	}
-	if _, err := l.state.Apply(l.pending); err != nil {
+	if _, err := l.replayer(l.pending); err != nil {
 		return fmt.Errorf("replay log: %w", err)
 	}
 	l.status.Entries += int64(len(l.pending))
