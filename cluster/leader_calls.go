@@ -108,6 +108,9 @@ func (n *Node) Finalize(ctx context.Context, by *metav1.Envelope) (before, versi
 		func(ctx context.Context, leader clusterv1.NodeServiceClient) (*clusterv1.FinalizeResponse, error) {
 			return leader.Finalize(ctx, &clusterv1.FinalizeRequest{Envelope: by})
 		})
+	if err == nil && a.GetBefore() == a.GetVersion() {
+		err = n.upgrade.checkFinalized(a.GetVersion()) // an older leader considers only its own release
+	}
 	return a.GetBefore(), a.GetVersion(), err
 }
 

@@ -72,7 +72,7 @@ func (u *upgrade) commonVersion() (version uint32, behind string) {
 		book[m.GetId()] = m
 	}
 	version = u.cfg.maxVersion
-	behind = "this release"
+	behind = fmt.Sprintf("this release (node %s)", u.id)
 	for _, s := range u.raft.configuration().Servers {
 		m := book[string(s.ID)]
 		if m.GetMaxVersion() < version {
@@ -144,16 +144,29 @@ func (u *upgrade) finalizeOnLeader(ctx context.Context, by *metav1.Envelope) (*c
 		return nil, refusal.Unavailable("node %s is not the leader, or was only just elected", u.id)
 	}
 	current := u.roster.version()
-	common, behind := u.commonVersion()
-	switch {
-	case common < u.cfg.maxVersion && common <= current:
-		return nil, meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "the command version stays at %d: %s does not support a newer one; upgrade it, "+
-			"or remove it if it is permanently gone", current, behind)
-	case common <= current:
+	common, _ := u.commonVersion()
+	if common <= current {
+		if err := u.checkFinalized(current); err != nil {
+			return nil, err
+		}
 		return &clusterv1.FinalizeResponse{Before: current, Version: current}, nil
 	}
 	if err := u.raise(ctx, current, common, by); err != nil {
 		return nil, err
 	}
 	return &clusterv1.FinalizeResponse{Before: current, Version: common}, nil
+}
+
+// checkFinalized returns an error if this node or another member supports a newer version than the one at which the cluster stays.
+func (u *upgrade) checkFinalized(version uint32) error {
+	newest := u.cfg.maxVersion
+	for _, m := range u.roster.nodes() {
+		newest = max(newest, m.GetMaxVersion())
+	}
+	if newest <= version {
+		return nil
+	}
+	_, behind := u.commonVersion()
+	return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER,
+		"the command version stays at %d: %s does not support a newer one; upgrade it, or remove it if it is permanently gone", version, behind)
 }

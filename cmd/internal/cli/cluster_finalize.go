@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"slices"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -19,6 +22,9 @@ func newClusterFinalize(a *app) *cobra.Command {
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), a, memberService, memberClient.FinalizeUpgrade, &adminv1.FinalizeUpgradeRequest{})
+			if err == nil && res.GetBefore() == res.GetVersion() {
+				err = a.checkFinalized(cmd.Context(), res.GetVersion())
+			}
 			if err != nil {
 				return err
 			}
@@ -31,4 +37,22 @@ func newClusterFinalize(a *app) *cobra.Command {
 			})
 		},
 	}
+}
+
+// checkFinalized fails if only some members support a version above the cluster's. A node of an older release does not report
+// this while it has a leader of the same release.
+func (a *app) checkFinalized(ctx context.Context, version uint32) error {
+	res, err := call(ctx, a, memberService, memberClient.ListMembers, &adminv1.ListMembersRequest{})
+	upgraded := func(m *adminv1.Member) bool { return m.GetMaxVersion() > version }
+	if err != nil || !slices.ContainsFunc(res.GetMembers(), upgraded) {
+		return err
+	}
+	for _, m := range res.GetMembers() {
+		if !upgraded(m) {
+			return connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("the command version stays at %d: "+
+				"node %s (%s, release %q, up to %d) does not support a newer one; upgrade it, or remove it if it is permanently gone",
+				version, m.GetId(), m.GetName(), m.GetRelease(), m.GetMaxVersion()))
+		}
+	}
+	return nil
 }
