@@ -78,7 +78,7 @@ func newClient(ctx context.Context, config clientConfig) (*client, error) {
 	c := &client{clientConfig: config, http: &http.Client{
 		Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
-	c.objects = adminv1connect.NewObjectServiceClient(c, registry.URL(), connect.WithReadMaxBytes(maxResponse))
+	c.objects = adminv1connect.NewObjectServiceClient(remote.CheckNodeVersion(c), registry.URL(), connect.WithReadMaxBytes(maxResponse))
 	return c, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
@@ -37,7 +38,7 @@ type service[C any] struct {
 
 // newService describes a service by its generated client constructor.
 func newService[C any](newClient func(connect.HTTPClient, string, ...connect.ClientOption) C, options ...connect.ClientOption) service[C] {
-	return service[C]{newClient: newClient, options: append(options, connect.WithInterceptors(connect.UnaryInterceptorFunc(checkNodeVersion)))}
+	return service[C]{newClient: newClient, options: options}
 }
 
 // withTimeout returns a copy of s with a different timeout, which may be noTimeout.
@@ -55,7 +56,7 @@ func (s service[C]) dial(ctx context.Context, a *app) (client C, err error) {
 	if client, ok := conn.client.(C); ok {
 		return client, nil
 	}
-	return s.newClient(conn.http, conn.url, s.options...), nil
+	return s.newClient(remote.CheckNodeVersion(conn.http), conn.url, s.options...), nil
 }
 
 // dialError marks an error that occurred before a request was sent.

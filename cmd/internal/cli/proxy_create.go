@@ -118,12 +118,8 @@ func (a *app) saveProxy(cmd *cobra.Command, flags *proxyFlags, entry *adminv1.Pr
 	if err := flags.applyTo(cmd, entry); err != nil {
 		return usageErrorf(cmd, "%v", err)
 	}
-	if entry.GetMinAge().AsDuration() > 0 || entry.GetKeepRemovedTags() {
-		// An older node would silently drop these options. It does not have this service either.
-		probe := &adminv1.ListWaitingImagesRequest{Repositories: entry.GetRepositories()}
-		if _, err := call(cmd.Context(), a, minAgeService, minAgeClient.ListWaitingImages, probe); err != nil {
-			return err
-		}
+	if entry.GetMinAge().AsDuration() == 0 {
+		entry.MinAge = nil // the default, which every release supports
 	}
 	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: entry})
 	if err != nil {

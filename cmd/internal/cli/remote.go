@@ -199,7 +199,7 @@ func newRemoteCreate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showSavedRemote(cmd, res, "added", s, res.GetRemote())
+			return a.showSavedRemote(cmd, res, "added", res.GetRemote())
 		},
 	}
 	f.addTo(cmd)
@@ -229,7 +229,7 @@ func newRemoteUpdate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showSavedRemote(cmd, res, "changed", s, res.GetRemote())
+			return a.showSavedRemote(cmd, res, "changed", res.GetRemote())
 		},
 	}
 	f.addTo(cmd)
@@ -241,12 +241,7 @@ func newRemoteUpdate(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, action string, s *adminv1.RemoteSettings, r *adminv1.Remote) error {
-	needsECR := s.GetEcr() || s.GetAwsRegion()+s.GetAwsRole()+s.GetAwsExternalId() != ""
-	if needsECR && r.GetEcr() == nil || s.GetClientCertificate() != "" && r.GetClientCertificate() == nil {
-		return fmt.Errorf("%s remote %s, but without the ECR login or client certificate, which the node's release does not support: "+
-			"upgrade all nodes, then set them with `pontoon remote update %[2]s`", action, r.GetName())
-	}
+func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, action string, r *adminv1.Remote) error {
 	if strings.HasPrefix(r.GetUrl(), "http://") && (r.GetUser() != "" || r.GetEcr() != nil) {
 		verb.Warn(cmd.ErrOrStderr(), []string{"with http://, the password is sent unencrypted"})
 	}

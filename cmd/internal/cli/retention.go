@@ -1,12 +1,10 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cmd/retentionfile"
@@ -64,9 +62,6 @@ func newRetentionShow(a *app) *cobra.Command {
 // getRetention returns the retention rules and runs of a project, or all if project is empty. It prints a warning if scheduled runs are waiting for approval.
 func (a *app) getRetention(cmd *cobra.Command, project string) (*adminv1.GetRetentionResponse, error) {
 	current, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{Project: project})
-	if err == nil && current.GetProject() != project {
-		return nil, connect.NewError(connect.CodeFailedPrecondition, errors.New("the node's release does not support --project: upgrade the cluster first"))
-	}
 	if current.GetWaiting() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{current.GetWaiting()})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -45,12 +46,13 @@ func newWebhookCreate(a *app) *cobra.Command {
 				req.Options = nil
 			}
 			res, err := call(cmd.Context(), a, webhookService, webhookClient.CreateWebhook, req)
+			if errors.Is(err, remote.ErrOptionIgnored) {
+				return a.undoWebhookWithoutOptions(cmd.Context(), req.GetName())
+			}
 			if err != nil {
 				return err
 			}
-			if req.Name = cmp.Or(res.GetName(), req.GetName()); req.GetOptions() != nil && res.GetOptions() == nil {
-				return a.undoWebhookWithoutOptions(cmd.Context(), req.GetName())
-			}
+			req.Name = cmp.Or(res.GetName(), req.GetName())
 			warnOfSingleRepository(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories())
 			return a.showf(res, "created webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())
 		},
