@@ -37,7 +37,7 @@ func (c uploader) putUpload() error {
 	if err := s.seekToOffset(u); err != nil {
 		return err
 	}
-	a := c.repo.Attempt(u, s.unreadLength())
+	a := s.newAttempt(u)
 	a.HashFor(d)
 	if !s.ranged && c.r.ContentLength != 0 && a.Holds(d) {
 		// An earlier, identical PUT saved these bytes but did not commit them.

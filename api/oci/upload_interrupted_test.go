@@ -30,12 +30,15 @@ func (b *breakingReader) Read(p []byte) (int, error) {
 }
 
 // cutAfter sends data in a request of unknown length and then breaks the connection.
-func (r *rig) cutAfter(method, url string, data []byte) {
+func (r *rig) cutAfter(method, url string, data []byte, header ...string) {
 	r.t.Helper()
 	body := &breakingReader{bytes.NewReader(data), func() error { return io.ErrClosedPipe }}
 	req, err := http.NewRequestWithContext(r.t.Context(), method, r.url+url, body)
 	if err != nil {
 		r.t.Fatal(err)
+	}
+	for i := 0; i < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
 	}
 	if res, err := r.client.Do(req); err == nil {
 		_ = res.Body.Close()

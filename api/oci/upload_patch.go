@@ -78,7 +78,7 @@ func (c uploader) patchUpload() error {
 	if err := s.seekToOffset(u); err != nil {
 		return err
 	}
-	a := c.repo.Attempt(u, s.unreadLength())
+	a := s.newAttempt(u)
 	if err := a.Admit(c.r.Context(), ""); err != nil {
 		return err
 	}
@@ -107,10 +107,10 @@ func (s *uploadSession) seekToOffset(u *push.Upload) error {
 		return nil
 	}
 	saved := u.GetOffset() - s.chunk.offset
-	interrupted := saved > 0 && saved < s.chunk.length
-	// The conformance suite requires 416 for the repetition of a complete chunk, but Ollama cannot recover from that.
-	responseLost := saved == s.chunk.length && s.isOllama()
-	if !interrupted && !responseLost {
+	interrupted := saved > 0 && saved < s.chunk.length && u.LastRangeWas(s.chunk.offset, s.chunk.length)
+	// The specification requires 416 for every other overlap, such as a repeated complete chunk, but Ollama cannot recover from that.
+	tolerated := saved > 0 && saved <= s.chunk.length && s.isOllama()
+	if !interrupted && !tolerated {
 		s.setUploadHeaders(u.ID, u.GetOffset())
 		return outOfOrder("Content-Range: got a chunk that begins at %d, expected %d", s.chunk.offset, u.GetOffset())
 	}
@@ -122,6 +122,15 @@ func (s *uploadSession) seekToOffset(u *push.Upload) error {
 		return s.checkChunk()
 	}
 	return s.readError(err)
+}
+
+// newAttempt prepares to write the rest of the body.
+func (s *uploadSession) newAttempt(u *push.Upload) *push.Attempt {
+	a := s.repo.Attempt(u, s.unreadLength())
+	if s.ranged {
+		a.SetRange(s.chunk.offset, s.chunk.length)
+	}
+	return a
 }
 
 // unreadLength returns the number of bytes that remain in the body, or -1 if it is unknown.

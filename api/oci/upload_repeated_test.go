@@ -2,6 +2,7 @@ package oci
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -17,7 +18,7 @@ func (r *rig) interruptSecondChunk(data []byte) (location string) {
 	r.t.Helper()
 	location = r.begin("a")
 	r.want(r.do("PATCH", location, bytes.NewReader(data[:3000]), "Content-Range", "0-2999"), http.StatusAccepted)
-	r.cutAfter("PATCH", location, data[3000:5000])
+	r.cutAfter("PATCH", location, data[3000:5000], "Content-Range", "3000-8999")
 	r.waitOffset(location, 5000)
 	return location
 }
@@ -45,6 +46,30 @@ func TestARepeatedChunkContinuesOnAnotherNode(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAChunkThatOverlapsAcknowledgedBytesIsOutOfOrder(t *testing.T) {
+	r := newRig(t, nil)
+	data := content("overlap", 9000)
+	complete := r.begin("a")
+	r.want(r.do("PATCH", complete, bytes.NewReader(data[:3000]), "Content-Range", "0-2999"), http.StatusAccepted)
+	for _, loc := range []string{complete, r.interruptSecondChunk(data)} {
+		for _, first := range []int{0, 1500, 2999} {
+			for method, query := range map[string]string{"PATCH": "", "PUT": "?digest=" + sha(data)} {
+				p := r.do(method, loc+query, bytes.NewReader(data[first:]), "Content-Range", fmt.Sprintf("%d-8999", first))
+				r.want(p, http.StatusRequestedRangeNotSatisfiable)
+			}
+		}
+	}
+}
+
+func TestARepeatedChunkCanBeInterruptedAgain(t *testing.T) {
+	r := newRig(t, nil)
+	data := content("twice", 9000)
+	loc := r.interruptSecondChunk(data)
+	r.cutAfter("PATCH", loc, data[3000:7000], "Content-Range", "3000-8999")
+	r.waitOffset(loc, 7000)
+	r.want(r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data[3000:]), "Content-Range", "3000-8999"), http.StatusCreated)
 }
 
 func TestARepeatedChunkWithOtherBytesIsNotCommitted(t *testing.T) {

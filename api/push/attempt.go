@@ -5,7 +5,9 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"hash/crc32"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -91,6 +93,22 @@ func randomName() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // crypto/rand never fails
 	return hex.EncodeToString(b[:])
+}
+
+// SetRange records the range of the client's chunk for LastRangeWas. Call it before the first byte. A checksum of the range becomes
+// the end of the attempt's name, which every release saves with the upload.
+func (a *Attempt) SetRange(offset, length int64) {
+	suffix := rangeSuffix(offset, length)
+	a.keys.Attempt = a.keys.Attempt[len(suffix):] + suffix
+}
+
+// LastRangeWas reports whether the upload's latest writer passed this range to SetRange.
+func (u *Upload) LastRangeWas(offset, length int64) bool {
+	return strings.HasSuffix(u.GetAttempt(), rangeSuffix(offset, length))
+}
+
+func rangeSuffix(offset, length int64) string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Appendf(nil, "%d+%d", offset, length)))
 }
 
 // briefChunk is the size up to which a chunk that needs no part numbers is written without TakeUpload. That halves its
