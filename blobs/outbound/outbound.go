@@ -12,10 +12,13 @@
 //
 // HTTP/1.1 has no pings. Behind a proxy that acknowledges packets, a dead connection looks like a slow server, and only the
 // caller's timeout ends the request. A caller that waits longer than ResponseTimeout should not reuse connections.
+//
+// Linux also ends a connection whose peer acknowledges packets but reads nothing for 25 s. StreamDialer avoids that.
 package outbound
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"net/http"
 	"time"
@@ -66,4 +69,31 @@ func Dialer(timeout time.Duration) *net.Dialer {
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: PingInterval, Interval: keepAliveInterval, Count: keepAliveCount},
 		Control:         setAckTimeout,
 	}
+}
+
+// StreamDialer is like Dialer, for a protocol without responses, whose sender cannot repeat lost data. The kernel keeps the queued
+// data while the peer does not read. The caller must check IsDead before each write.
+func StreamDialer(timeout time.Duration) *net.Dialer {
+	d := Dialer(timeout)
+	d.Control = nil
+	return d
+}
+
+// IsDead reports whether a TCP connection is retransmitting, and has had no acknowledgment for 25 s. It is false outside Linux.
+func IsDead(conn net.Conn) bool { return unacknowledgedFor(conn) >= ackTimeout }
+
+// unacknowledgedFor returns the time since the last acknowledgment if conn is retransmitting, and otherwise 0.
+func unacknowledgedFor(conn net.Conn) time.Duration {
+	if secure, ok := conn.(*tls.Conn); ok {
+		conn = secure.NetConn()
+	}
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return 0
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	return readAckDelay(raw)
 }

@@ -2,6 +2,7 @@ package outbound
 
 import (
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -12,4 +13,15 @@ func setAckTimeout(_, _ string, conn syscall.RawConn) error {
 		// UDP, Unix sockets and some sandboxes lack the option, and work without it.
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
 	})
+}
+
+// readAckDelay implements unacknowledgedFor. The probes of a full receive window do not count as retransmissions.
+func readAckDelay(conn syscall.RawConn) (delay time.Duration) {
+	_ = conn.Control(func(fd uintptr) { // The next write reports a closed connection.
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err == nil && info.Retransmits > 0 {
+			delay = time.Duration(info.Last_ack_recv) * time.Millisecond
+		}
+	})
+	return delay
 }

@@ -1,9 +1,11 @@
 package outbound
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,8 +26,47 @@ func TestDialLimitsRetransmissions(t *testing.T) {
 		t.Fatal(err)
 	}
 	var milliseconds int
-	controlErr := raw.Control(func(fd uintptr) { milliseconds, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
+	controlErr := raw.Control(func(fd uintptr) {
+		milliseconds, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+	})
 	if err := errors.Join(err, controlErr); err != nil || milliseconds != 25_000 {
 		t.Errorf("TCP_USER_TIMEOUT = %d, %v, want 25000", milliseconds, err)
+	}
+}
+
+func TestDroppedPacketsOfAStreamAreDetected(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	check(err)
+	defer listener.Close()
+	conn, err := StreamDialer(time.Minute).DialContext(t.Context(), "tcp", listener.Addr().String())
+	check(err)
+	defer conn.Close()
+	server, err := listener.AcceptTCP()
+	check(err)
+	defer server.Close()
+	raw, err := server.SyscallConn()
+	check(err)
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	check(raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
+	}))
+	check(err)
+	if got := unacknowledgedFor(conn); got != 0 {
+		t.Errorf("an idle connection is unacknowledged for %v", got)
+	}
+	_, err = conn.Write([]byte("line"))
+	check(err)
+	secure := tls.Client(conn, nil)
+	deadline := time.Now().Add(time.Minute)
+	for unacknowledgedFor(secure) == 0 {
+		if time.Now().After(deadline) {
+			t.Fatal("the retransmissions were not detected")
+		}
 	}
 }

@@ -63,6 +63,9 @@ func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 		}
 	default:
 	}
+	if s.conn != nil && outbound.IsDead(s.conn) {
+		return errors.Join(fmt.Errorf("%s no longer acknowledges packets", s.address), s.Close())
+	}
 	if s.conn == nil {
 		if s.conn, err = s.dial(ctx); err != nil {
 			return err
@@ -86,7 +89,7 @@ func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 }
 
 func (s *Syslog) dial(ctx context.Context) (net.Conn, error) {
-	d := outbound.Dialer(syslogTimeout)
+	d := outbound.StreamDialer(syslogTimeout)
 	if s.scheme == "tls" {
 		return (&tls.Dialer{NetDialer: d, Config: s.tls}).DialContext(ctx, "tcp", s.address)
 	}
