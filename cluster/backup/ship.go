@@ -159,6 +159,21 @@ func (s *shipper) shipOne(ctx context.Context) (more bool, err error) {
 	return chain == nil, nil
 }
 
+// OnlyTicksAfter reports whether this node has applied entries after index, and all of them are clock ticks. It works on every
+// node. It is false if there are too many entries to check, or if they were compacted.
+func (k *Keeper) OnlyTicksAfter(index uint64) bool {
+	if k.cfg.Log == nil {
+		return false
+	}
+	const maxBytes = 16 << 10
+	entries, chain, err := k.cfg.Log.Entries(index, maxBytes)
+	if err != nil || chain == nil || len(entries) == 0 {
+		return false
+	}
+	_, idle := summarizeEntries(entries)
+	return idle
+}
+
 // summarizeEntries returns the latest wall time in entries, and whether all of them are clock ticks or internal to Raft.
 func summarizeEntries(entries []meta.LogEntry) (wall int64, idle bool) {
 	idle = true

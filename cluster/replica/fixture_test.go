@@ -264,7 +264,7 @@ func (c *testCluster) lead() {
 	node := New(Config{
 		Ledger: c, Primary: c.primary.adapter(), Replica: c.replica.adapter(), PrimaryName: primaryName,
 		Imported: func(string) (blobs.Source, error) { return c.imported, nil },
-		Admit:    failIf(&c.wrongStore), Owns: failIf(&c.notOwner), Archived: keeper.Archived,
+		Admit:    failIf(&c.wrongStore), Owns: failIf(&c.notOwner), Archived: keeper.Archived, OnlyTicksAfter: keeper.OnlyTicksAfter,
 		MayBeLost: func(ctx context.Context, _, _ string, _ int64) error { return failIf(&c.notOwner)(ctx) },
 		KeepFor:   max(testKeepFor, c.backupInterval), MaxDeletePercent: 25, Log: discard, CheckpointBytes: c.checkpointBytes, StandbyMaxAge: c.standbyMaxAge,
 	})

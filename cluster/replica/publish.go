@@ -50,11 +50,13 @@ type publisher struct {
 
 // update writes next if the progress has changed or a heartbeat is due. Otherwise it reads the marker every heartbeatInterval.
 func (p *publisher) update(ctx context.Context, next Marker) error {
-	changed := !next.sameProgress(p.last)
+	differs := !next.sameProgress(p.last)
+	changed := differs && !p.differsOnlyByTicks(next)
 	if changed {
 		p.changed, next.Idle = time.Now(), 0
 	}
-	writeIsDue := changed || time.Since(p.last.Written).Abs() >= heartbeatInterval+p.last.Idle
+	// Older nodes need each tick in the marker to report the replica as current. Idle is 0 while they may run.
+	writeIsDue := changed || (differs && p.last.Idle == 0) || time.Since(p.last.Written).Abs() >= heartbeatInterval+p.last.Idle
 	if !writeIsDue && time.Since(p.confirmed) < heartbeatInterval {
 		return nil
 	}
@@ -76,6 +78,15 @@ func (p *publisher) update(ctx context.Context, next Marker) error {
 	}
 	p.confirmed = time.Now()
 	return nil
+}
+
+// differsOnlyByTicks reports whether clock ticks are the only progress since the last write. An idle cluster has one about every 45 s.
+func (p *publisher) differsOnlyByTicks(next Marker) bool {
+	if next.Complete.Index < p.last.Complete.Index || next.Backups.Snapshot != p.last.Backups.Snapshot {
+		return false
+	}
+	next.Backups, next.Log, next.Complete = p.last.Backups, p.last.Log, p.last.Complete
+	return next.sameProgress(p.last) && p.onlyTicksAfter(p.last.Complete)
 }
 
 func (p *publisher) write(ctx context.Context, next Marker) error {

@@ -46,6 +46,35 @@ func TestAnIdleClusterRarelyWritesTheMarker(t *testing.T) {
 	}
 }
 
+func TestClockTicksDoNotRewriteTheMarker(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		const tickInterval = 45 * time.Second
+		c.leadIdle(versionOfIdleMarker, time.Hour)
+		c.push(10)
+		c.expectComplete(untilCopied)
+		versions := map[string]bool{}
+		for range time.Hour / tickInterval {
+			tick := c.must(`trim_events {limit: 1}`)
+			time.Sleep(tickInterval)
+			if s := c.status(); s.Complete.Index < tick || len(s.Problems) > 0 {
+				t.Fatalf("status = %+v, want complete up to %d", s, tick)
+			}
+			_, version, err := ReadMarker(t.Context(), c.replica)
+			check(t, err)
+			versions[version] = true
+		}
+		if got := len(versions); got > 17 {
+			t.Errorf("the marker had %d versions in an hour, want at most 17", got)
+		}
+		last := c.status().Complete
+		c.push(20)
+		if c.node.onlyTicksAfter(last) {
+			t.Error("a push counts as a clock tick")
+		}
+		c.expectComplete(untilCopied)
+	})
+}
+
 func TestAnIdleClusterRefillsAnEmptiedReplicaWithinAMinute(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		l := c.push(10)

@@ -49,6 +49,8 @@ type Config struct {
 	MayBeLost func(ctx context.Context, store, key string, size int64) error
 	// Archived returns how far the log has been written to Primary.Archive.
 	Archived func() backup.Archived
+	// OnlyTicksAfter is the method of backup.Keeper. If it is nil, each clock tick counts as a change and is written to the marker.
+	OnlyTicksAfter func(index uint64) bool
 	// BackupKeys decrypt the backups, which are verified before they are copied. The zero value reads plain backups.
 	BackupKeys crypt.Keys
 	// SecretID returns the ID of the cluster secret that is in use. It may be nil.

@@ -156,6 +156,9 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 		if age := time.Since(marker.Written); markerErr == nil && age > staleAfter+marker.Idle {
 			return fmt.Errorf("the leader has not updated the replica for %v: %s", age.Round(time.Second), checkLeader)
 		}
+		if s.Complete.Index < v.Index() && r.onlyTicksAfter(s.Complete) {
+			s.Complete.Index = v.Index() // The marker of an idle cluster includes the ticks only with the next heartbeat.
+		}
 		if markerErr == nil && s.Complete.Index == v.Index() {
 			s.Complete.Time = time.Now() // Nothing has changed since.
 		}
@@ -165,4 +168,9 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 		s.Problems = slices.Insert(s.Problems, 0, err.Error())
 	}
 	return s
+}
+
+// onlyTicksAfter reports whether the log has grown since m, but only by clock ticks, which a restore does not need.
+func (r *Replica) onlyTicksAfter(m Moment) bool {
+	return m.Index > 0 && r.cfg.OnlyTicksAfter != nil && r.cfg.OnlyTicksAfter(m.Index)
 }
