@@ -29,7 +29,7 @@ STEPS    = $(MAKE) --output-sync=target SHELL=$(CURDIR)/.ci/timed
 # SCRATCH puts temporary files in memory, if there is enough.
 SCRATCH  = export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$(.ci/scratch);
 # UNIT lists the product's packages. The slowest come first, so that they do not run alone at the end.
-UNIT     = ./cmd/internal/cli ./cluster ./blobs/s3 ./blobs/azure ./cmd/... ./cluster/... ./blobs/... ./meta/... ./api/... ./deploy/...
+UNIT     = ./cmd/internal/cli ./cluster ./blobs/s3 ./blobs/azure ./cmd/... ./cluster/... ./blobs/... ./meta/... ./api/... ./proto/... ./deploy/...
 # E2E runs one package at a time. Tests that start nodes mostly wait, so PARALLEL of them run at once.
 E2E      = go test -count=1 -vet=off -v -p 1
 PARALLEL := 4

@@ -303,7 +303,7 @@ func entryFor(table map[string][]string, dir string) ([]string, bool) {
 
 // isSharedLeaf reports whether sharedLeaves allows the package in dir to import imported.
 func isSharedLeaf(dir, imported string) bool {
-	for prefix, leaf := range sharedLeaves {
+	for leaf, prefix := range sharedLeaves {
 		if strings.HasPrefix(dir, prefix) && imported == leaf {
 			return !slices.Contains(deterministic, dir)
 		}

@@ -10,6 +10,7 @@ var allowedImports = map[string][]string{
 	"meta/policy":             {"proto/*"},
 	"blobs":                   {},
 	"blobs/pemfile":           {},
+	"blobs/outbound":          {},
 	"meta/units":              {},
 	"meta/retention":          {"meta/policy", "meta/units", "proto/*"},
 	"meta":                    {"meta/kv", "meta/policy", "meta/retention", "meta/units", "proto/*"},
@@ -76,7 +77,7 @@ var allowedImports = map[string][]string{
 	"cmd/yamlfile":            {"cmd/config", "meta/units"},
 	"cmd/retentionfile":       {"cmd/config", "cmd/yamlfile", "cluster/schedule", "meta/policy", "meta/retention", "meta/units", "proto/*"},
 	"cmd/internal/setup":      {"cmd/config", "cluster", "meta/policy"},
-	"cmd/internal/doctor":     {"api/ldap", "cmd/config", "cluster", "cluster/*", "blobs", "blobs/*", "proto/*", "cmd/internal/agenthost"},
+	"cmd/internal/doctor":     {"api/ldap", "cmd/config", "cluster", "cluster/*", "blobs", "blobs/*", "meta", "meta/policy", "proto/*", "cmd/internal/agenthost"},
 	"cmd/internal/tracing":    {"api/metrics", "blobs", "meta", "meta/units", "proto/*"},
 	"cmd/internal/pod":        {"proto/*", "cmd/verb"},
 	"cmd/internal/grant":      {"proto/*"},
@@ -87,7 +88,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/fleet":      {"api/metrics", "api/oci", "cmd/internal/agent", "cmd/internal/agentapi", "cmd/internal/grant", "cmd/internal/selector", "meta", "meta/policy", "meta/units", "proto/*"},
 	"cmd/internal/selector":   {"meta/policy"},
 	"cmd/config":              {"cmd/internal/selector", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
-	"cmd/remote":              {},
+	"cmd/remote":              {"proto/*"},
 	"cmd/internal/login":      {"api/auth", "cmd/config", "cmd/remote", "cmd/verb", "cmd/yamlfile", "meta/policy"},
 	"cmd/*":                   {"api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd":                     {},
@@ -123,8 +124,8 @@ var allowedImports = map[string][]string{
 	"api/internal/uploadid":   {"meta", "meta/policy"},
 }
 
-// sharedLeaves maps a path prefix to a package that every package with that prefix may import, unless it is deterministic.
-var sharedLeaves = map[string]string{"": "blobs/pemfile", "cluster": "cluster/internal/job", "cmd": "cmd/internal/bucket"}
+// sharedLeaves maps a package to the path prefix of the packages that may import it, unless they are deterministic.
+var sharedLeaves = map[string]string{"blobs/pemfile": "", "blobs/outbound": "", "cluster/internal/job": "cluster", "cmd/internal/bucket": "cmd"}
 
 // allowedTestImports lists the additional imports of each package's tests: real components of lower layers (meta.Solo,
 // blobs/mem) and shared test suites.

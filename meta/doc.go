@@ -81,6 +81,7 @@
 //   - META-5: A command with an origin takes effect once, however often it is retried.
 //   - META-6: A tag write or deletion may carry a precondition.
 //   - META-7: Keys, rows, entries and exports are versioned. The old logs in testdata must replay to the same hash.
+//     Commands and rows are decoded without the fields that are newer than the cluster version.
 //   - META-8: Permissions are checked against the state that is read or changed: by the View for reads, and by Apply
 //     after deduplication (META-5) and before any other check. Both use Access. A change of rules or secrets takes effect
 //     with the next command.
