@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -28,18 +27,27 @@ var uncoveredRanges = map[string]string{
 	"rangeWanted":     "is a queue that the leader empties",
 	"rangeUnverified": "is a queue that the leader empties",
 	"rangeAcme":       "needs an ACME server and DNS in network namespaces",
+
+	"rangeHashRecord":       "needs 1,000 log entries",
+	"rangePendingDeletion":  "is a queue that the leader empties",
+	"rangeReplicaCopy":      "is a queue that the leader empties",
+	"rangeScanRequest":      "is a queue that the leader empties",
+	"rangeSuperseded":       "is a queue that the leader empties",
+	"rangeActivityBackfill": "exists only for a moment after an upgrade to command version 10",
+	"rangeCheckpoint":       "exists only while a job reads or copies a very large layer",
+	"rangeMirrorUpload":     "exists only while a mirror uploads a large layer",
+	"rangePartPage":         "exists only during a chunked upload of more than 32 parts to a bucket",
 }
 
-// coversEveryRange fails if a key range of the latest release has no rows. After a release that adds a range, the test must
+// coversEveryRange fails if a key range of the release has no rows. After a release that adds a range, the test must
 // therefore store such state.
 func (c *filledCluster) coversEveryRange() {
-	ranges := releasedRanges(c.t)
 	harness.Eventually(c.t, 20*time.Second, "rows in every key range", func() error {
 		c.run(c.Nodes[0], "snapshot save")
 		var snapshot struct{ Rows map[string]int64 }
 		harness.Must(c.t, json.Unmarshal([]byte(c.run(c.Nodes[0], "snapshot inspect latest -o json")), &snapshot))
 		var empty []string
-		for constant, name := range ranges {
+		for constant, name := range c.ranges {
 			if snapshot.Rows[name] == 0 && uncoveredRanges[constant] == "" {
 				empty = append(empty, constant)
 			}
@@ -52,15 +60,9 @@ func (c *filledCluster) coversEveryRange() {
 	})
 }
 
-// releasedRanges reads the source of the latest release. It maps the constant of each key range to the range's name in a
+// releasedRanges reads the source of the release. It maps the constant of each key range to the range's name in a
 // snapshot.
-func releasedRanges(t *testing.T) map[string]string {
-	out, err := exec.CommandContext(t.Context(), harness.RepoPath(".ci/releases")).CombinedOutput()
-	if err != nil {
-		t.Fatalf("list the releases: %v\n%s", err, out)
-	}
-	releases := strings.Split(strings.TrimSpace(string(out)), "\n")
-	_, tree, _ := strings.Cut(releases[len(releases)-1], " ")
+func releasedRanges(t *testing.T, tree string) map[string]string {
 	files, err := filepath.Glob(filepath.Join(tree, "meta", "*.go"))
 	harness.Must(t, err)
 	var source strings.Builder

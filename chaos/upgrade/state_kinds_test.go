@@ -20,11 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// accessRules, like each method in this file, stores one kind of state through a node of the latest release. It returns a
-// function that checks that the state still takes effect, and that writes to it again where that is possible.
-func (c *filledCluster) accessRules(n *harness.Node) func(*harness.Node) {
-	t := c.t
-	c.run(n, "access apply --yes --end initial "+c.file(`
+const accessFile = `
 robots:
   - {name: ci}
   - {name: job, trust: [{issuer: github, claims: {repository_id: "74"}}]}
@@ -33,7 +29,13 @@ rules:
   - {name: team, who: ["user:ben", "user:eve", "robot:ci", "robot:job", "group:staff"], role: viewer, repositories: [team/**]}
 protect:
   - {name: releases, repositories: [team/**], tags: [v*], move: nobody, delete: ["user:ann"]}
-`))
+`
+
+// accessRules, like each method in this file, stores one kind of state through a node of the release. It returns a
+// function that checks that the state still takes effect, and that writes to it again where that is possible.
+func (c *filledCluster) accessRules(n *harness.Node) func(*harness.Node) {
+	t := c.t
+	c.run(n, "access apply --yes --end initial "+c.file(accessFile))
 	image, deleted := c.ann(n).PushTiny(t, harness.TeamRepo, "v1"), c.ann(n).PushTiny(t, harness.TeamRepo, "v0")
 	private := c.ann(n).PushTiny(t, "private/app", "v1")
 	harness.Must(t, c.ann(n).Check(t.Context(), http.StatusAccepted, http.MethodDelete, deleted.TagPath()))

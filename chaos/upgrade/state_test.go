@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,24 +16,26 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/fakes"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
+	"github.com/pontoon-registry/pontoon/chaos/jiramock"
 )
 
-// TestEveryKindOfStateSurvivesUpgradeAndRollback fills a cluster of the latest release with every kind of stored state. It
+// TestEveryKindOfStateSurvivesUpgradeAndRollback fills a cluster of a release with every kind of stored state. It
 // upgrades the nodes one by one, rolls them back, upgrades them again and finalizes. While both builds run, the state must
 // still take effect and writes must give the same hash on all nodes, whichever build leads.
 func TestEveryKindOfStateSurvivesUpgradeAndRollback(t *testing.T) {
-	if harness.PreviousRelease == "" {
-		t.Log("NOT RUN: it needs pontoon-previous in PONTOON_TEST_BIN, which make previous builds")
-		return
-	}
 	t.Parallel()
-	c := newFilledCluster(t)
+	harness.EachRelease(t, "18b9dbf", upgradeFilledCluster) // 6340677 lacks most of the commands
+}
+
+func upgradeFilledCluster(t *testing.T, release harness.Release) {
+	t.Parallel()
+	c := newFilledCluster(t, release)
 	c.coversEveryRange()
-	for _, toOld := range []bool{false, true, false} {
+	for pass, toOld := range []bool{false, true, false} {
 		for i, n := range c.Nodes {
 			c.upgrade.SwitchRelease(n, toOld && i == 1)
-			// The short form uses the two mixtures in which the leader is the only node of its build.
-			if harness.FullOrBrief(true, i == 0) {
+			// The short form uses the two mixtures in which the leader is the only node of its build, once each.
+			if harness.FullOrBrief(true, i == 0 && pass < 2) {
 				makeLeader(c.upgrade, n)
 				c.use(n)
 			}
@@ -45,11 +48,15 @@ func TestEveryKindOfStateSurvivesUpgradeAndRollback(t *testing.T) {
 	c.use(c.Nodes[2])
 }
 
-// filledCluster is a cluster that the latest release has filled, with the servers that its state refers to.
+// filledCluster is a cluster that a release has filled, with the servers that its state refers to.
 type filledCluster struct {
 	*harness.AuthCluster
 	t         *testing.T
 	upgrade   *harness.Upgrade
+	ranges    map[string]string // see releasedRanges
+	store     *harness.Directory
+	replica   *harness.Directory
+	jira      *jiramock.Jira
 	upstream  *harness.Node // another registry, for proxies and mirrors
 	issuers   *fakes.Issuers
 	people    *mockoidc.MockOIDC
@@ -60,12 +67,16 @@ type filledCluster struct {
 	finalized bool
 }
 
-func newFilledCluster(t *testing.T) *filledCluster {
+// stateKind stores one kind of state through a node, and returns the function that checks it.
+type stateKind func(*harness.Node) func(*harness.Node)
+
+func newFilledCluster(t *testing.T, release harness.Release) *filledCluster {
 	people, err := mockoidc.Run()
 	harness.Must(t, err)
 	t.Cleanup(func() { people.Shutdown() })
 	c := &filledCluster{
-		t: t, upgrade: &harness.Upgrade{T: t, Release: harness.PreviousRelease, IsOld: map[*harness.Node]bool{}},
+		t: t, upgrade: &harness.Upgrade{T: t, Release: release.Binary, IsOld: map[*harness.Node]bool{}},
+		ranges: releasedRanges(t, release.Tree), store: harness.NewDirectory(t),
 		upstream: harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true, NoAccessLog: true, DrainDelay: "0s"}).Nodes[0],
 		issuers:  fakes.NewIssuers(t), people: people, former: peerregistry.NewOldStore(t, false),
 		inbox: fakes.NewReceiver(t, func(string) int { return http.StatusOK }),
@@ -81,16 +92,25 @@ auth:
     - {name: github, issuer: %q, audience: %q}
     - {name: corp, issuer: %q, audience: %q, people: {allow: {groups: [staff]}, scopes: [email, groups], publishedsecret: %q}}
 `, t.TempDir(), newFixedScanner(t), c.issuers.URL+"/github", fakes.Audience, people.Issuer(), people.ClientID, people.ClientSecret)
-	c.AuthCluster = harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, NoAccessLog: true, DrainDelay: "0s", ExtraYAML: settings + c.former.Config(), BeforeStart: func(d *harness.Cluster) {
+	kinds := []stateKind{
+		c.accessRules, c.externalIdentities, c.webhooks, c.content, c.trash, c.retention, c.limits, c.proxies, c.mirrors,
+		c.adoptedStore, c.policies, c.locks, c.uploads, c.collection, c.audit, c.backups,
+	}
+	if release.Commit != "18b9dbf" {
+		settings += c.startVersion10Servers()
+		// The first two need a complete replica, and the imported store has a layer that cannot be copied.
+		kinds = slices.Concat([]stateKind{c.swappedStores, c.scrub}, kinds, []stateKind{
+			c.anomalies, c.scanResults, c.projects, c.delegatedRules, c.managedObjects, c.projectRetention, c.projectPolicies,
+			c.failedBinds, c.upstreamResponses, c.deliveries,
+		})
+	}
+	c.AuthCluster = harness.NewAuthCluster(t, c.store, harness.Options{NoBalancer: true, NoAccessLog: true, DrainDelay: "0s", ExtraYAML: settings + c.former.Config(), BeforeStart: func(d *harness.Cluster) {
 		c.upgrade.Cluster = d
 		for _, n := range d.Nodes {
 			c.upgrade.Install(n, true)
 		}
 	}}, "ann", "ben", "eve")
-	for _, store := range []func(*harness.Node) func(*harness.Node){
-		c.accessRules, c.externalIdentities, c.webhooks, c.content, c.trash, c.retention, c.limits, c.proxies, c.mirrors,
-		c.adoptedStore, c.policies, c.locks, c.uploads, c.collection, c.audit, c.backups,
-	} {
+	for _, store := range kinds {
 		c.checks = append(c.checks, store(c.Nodes[0]))
 	}
 	return c
@@ -112,7 +132,7 @@ func (c *filledCluster) newTag() string { return fmt.Sprint("round-", c.round) }
 
 // try runs a command with the released binary, as a script that was written for the release does.
 func (c *filledCluster) try(n *harness.Node, command string) (string, error) {
-	cmd := exec.CommandContext(c.t.Context(), harness.PreviousRelease, append(strings.Fields(command), "--config", n.ConfigFile)...)
+	cmd := exec.CommandContext(c.t.Context(), c.upgrade.Release, append(strings.Fields(command), "--config", n.ConfigFile)...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -7,16 +7,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestChunkedUploadsSurviveUpgradeAndRollback begins uploads on the latest release. That release must be able to finish what
+// TestChunkedUploadsSurviveUpgradeAndRollback begins uploads on a release. That release must be able to finish what
 // the new build continued before the upgrade was finalized, and the new build must finish all others.
 func TestChunkedUploadsSurviveUpgradeAndRollback(t *testing.T) {
-	if harness.PreviousRelease == "" {
-		t.Log("NOT RUN: it needs pontoon-previous in PONTOON_TEST_BIN, which make previous builds")
-		return
-	}
+	harness.EachRelease(t, "18b9dbf", continueChunkedUploads)
+}
+
+func continueChunkedUploads(t *testing.T, release harness.Release) {
 	for _, store := range []harness.Store{harness.NewDirectory(t), harness.NewBucket(t)} {
 		t.Run(store.String(), func(t *testing.T) {
-			upgrade := &harness.Upgrade{T: t, Release: harness.PreviousRelease, IsOld: map[*harness.Node]bool{}}
+			upgrade := &harness.Upgrade{T: t, Release: release.Binary, IsOld: map[*harness.Node]bool{}}
 			n := harness.NewCluster(t, store, harness.Options{InitialNodes: 1, NoBalancer: true, NoAccessLog: true, DrainDelay: "0s", BeforeStart: func(d *harness.Cluster) {
 				upgrade.Cluster = d
 				upgrade.Install(d.Nodes[0], true)

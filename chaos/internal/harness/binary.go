@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +20,39 @@ var (
 	// PreviousRelease is the path of the binary of the latest release, or "" if PONTOON_TEST_BIN is unset.
 	PreviousRelease = prebuilt("pontoon-previous")
 )
+
+// Release is a released version of Pontoon.
+type Release struct {
+	Commit string // the short hash
+	Tree   string // the directory with its source
+	Binary string // the path of its binary
+}
+
+// EachRelease runs a subtest for the release with the commit since, and for each later release.
+func EachRelease(t *testing.T, since string, test func(*testing.T, Release)) {
+	t.Helper()
+	if binDir == "" {
+		t.Log("NOT RUN: it needs the released binaries in PONTOON_TEST_BIN, which make previous builds")
+		return
+	}
+	list := exec.CommandContext(t.Context(), RepoPath(".ci/releases"))
+	list.Stderr = t.Output()
+	out, err := list.Output()
+	Must(t, err)
+	reached := false
+	for line := range strings.Lines(string(out)) {
+		commit, tree, _ := strings.Cut(strings.TrimSpace(line), " ")
+		reached = reached || commit == since
+		if reached {
+			t.Run(commit, func(t *testing.T) {
+				test(t, Release{Commit: commit, Tree: tree, Binary: prebuilt("pontoon-" + commit)})
+			})
+		}
+	}
+	if !reached {
+		t.Fatalf("%s is not among the releases:\n%s", since, out)
+	}
+}
 
 func prebuilt(name string) string {
 	if binDir == "" {

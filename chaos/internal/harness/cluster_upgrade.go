@@ -57,7 +57,10 @@ func (u *Upgrade) ExpectRollbackRejected(n *Node) {
 		u.T.Errorf("the previous release starts on a cluster of a newer command version: %v", err)
 		n.Proc.Kill()
 	}
-	if said, err := n.LogSince(from); err != nil || !strings.Contains(said, "not known to this release") {
+	said, err := n.LogSince(from)
+	// The wording depends on the release.
+	explained := strings.Contains(said, "not known to this release") || strings.Contains(said, "not supported by this release")
+	if err != nil || !explained {
 		u.T.Errorf("the previous release does not say why it does not start: %v\n%s", err, said)
 	}
 	u.Install(n, false)

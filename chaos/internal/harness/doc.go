@@ -8,7 +8,7 @@
 //
 // # Environment
 //
-//   - PONTOON_TEST_BIN is a directory with the binaries pontoon, pontoon-faults, pontoon-first and pontoon-previous. If it
+//   - PONTOON_TEST_BIN is a directory with the binaries pontoon and pontoon-faults, and those of `make previous`. If it
 //     is unset, the first two are built from the source tree, and tests of upgrades log NOT RUN. Child processes do not
 //     inherit it.
 //   - LONG=1 runs tests at full length and with all clients. BRIEF=1 shortens them, as in CI.

@@ -16,15 +16,9 @@ func TestHostsAreRebuiltWithThisRelease(t *testing.T) { eachRelease(t, loadgen.R
 
 var upgradeSeed = flag.Uint64("seed", 0, "seed of the order of upgrades and kills; 0: a random seed, which is printed")
 
-// eachRelease runs a subtest for the oldest and for the latest release.
+// eachRelease runs a subtest with the binary of each release.
 func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	for name, release := range map[string]string{"first": harness.FirstRelease, "previous": harness.PreviousRelease} {
-		if release == "" {
-			t.Logf("NOT RUN: it needs pontoon-%s in PONTOON_TEST_BIN, which make previous builds", name)
-			continue
-		}
-		t.Run(name, func(t *testing.T) { test(t, release) })
-	}
+	harness.EachRelease(t, "6340677", func(t *testing.T, r harness.Release) { test(t, r.Binary) })
 }
 
 // TestNodesAreUpgradedAndRollBack upgrades and rolls back the nodes of a released cluster one at a time, with kills,
