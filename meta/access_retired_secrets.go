@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -49,15 +50,26 @@ func (t accounts) retire(s SecretItem) {
 	}
 }
 
-// retireEarlierSecrets retires the secrets that ended before version 11. The stored events identify those of deleted robots.
-func (t accounts) retireEarlierSecrets() {
-	var ended []SecretItem
+// endedOrRotatedSecrets returns the stored robot secrets that have ended, or that a rotation has replaced.
+func (t accounts) endedOrRotatedSecrets() []SecretItem {
+	var secrets []SecretItem
+	newest := map[string]uint64{}
 	_ = t.access().EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
-		if s.Ended(t.wall) {
-			ended = append(ended, s)
+		if strings.HasPrefix(s.Subject, policy.KindRobot) {
+			secrets = append(secrets, s)
+			newest[s.Subject] = max(newest[s.Subject], s.GetCreated().GetIndex())
 		}
 		return true
 	})
+	return slices.DeleteFunc(secrets, func(s SecretItem) bool {
+		return !s.Ended(t.wall) && s.GetCreated().GetIndex() == newest[s.Subject]
+	})
+}
+
+// retireEarlierSecrets retires the secrets that ended or were rotated before version 11. The stored events identify the revoked secrets
+// of deleted robots. Settings.event_count limits that scan, and only the secrets of robots are held in memory.
+func (t accounts) retireEarlierSecrets() {
+	ended := t.endedOrRotatedSecrets()
 	action, err := encoding.Marshal(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET})
 	t.fail(err)
 	t.scan(prefixKey(nil, rangeEvent), nil, func(k, value []byte) bool {
@@ -65,7 +77,7 @@ func (t accounts) retireEarlierSecrets() {
 			return true
 		}
 		e := &metav1.Event{}
-		if t.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET {
+		if t.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET && strings.HasPrefix(e.GetSubject(), policy.KindRobot) {
 			revoked := &metav1.Stamp{ClusterTime: e.GetClusterTime(), WallTime: e.GetWallTime(), Actor: e.GetActor()}
 			ended = append(ended, SecretItem{e.GetSubject(), e.GetSecret(), &metav1.Secret{Revoked: revoked}})
 		}

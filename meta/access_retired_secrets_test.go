@@ -38,6 +38,7 @@ func TestEndedRobotSecretCannotBeIssuedAgain(t *testing.T) {
 		"rotated with an overlap":    {raiseTo11, issueTo("a/ci", "new", "others_expire: 9000000000000000000"), deleteRobotCI},
 		"row evicted":                evicted,
 		"revoked before the upgrade": {revokeRobotCI, raiseTo11},
+		"rotated before the upgrade": {issueTo("a/ci", "new", "others_expire: 9000000000000000000"), raiseTo11, deleteRobotCI},
 		"deleted before the upgrade": {revokeRobotCI, deleteRobotCI, raiseTo11},
 	} {
 		t.Run(name, func(t *testing.T) {
