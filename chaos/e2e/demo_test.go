@@ -40,6 +40,10 @@ func TestTheSampleDemoPrintsWorkingLoginsAndHasRealSignatures(t *testing.T) {
 	}
 
 	config := regexp.MustCompile(`status --config (\S+)`).FindStringSubmatch(printed)[1]
+	diagnosis, err := exec.CommandContext(t.Context(), harness.Binary(t), "doctor", "--config", config).CombinedOutput()
+	if !strings.Contains(string(diagnosis), "pushes require a login") { // the exit code depends on the machine
+		t.Errorf("doctor does not report that anonymous pushes are forbidden (%v):\n%s", err, diagnosis)
+	}
 	want := regexp.MustCompile(`(?s)v1\.0\.0 +\S+ +unsigned +not scanned +shop/signed unmet.*v1\.2\.0 +\S+ +by shop/release +not scanned +met`)
 	harness.Eventually(t, time.Minute, "the signatures to be verified", func() error {
 		out, err := exec.CommandContext(t.Context(), harness.Binary(t), "vulnerability", "list", "shop/api", "--config", config).CombinedOutput()

@@ -34,6 +34,7 @@ admin:
   allow: [127.0.0.0/8, "::1/128"]
 projects:
   creators: [everybody]
+  forbidanonymouspush: true
 `
 
 // login is an account that the demo prints.
