@@ -36,7 +36,10 @@ func TestEveryObjectKindHasAResource(t *testing.T) {
 
 // An update replaces the whole object, so it would reset a field that has no attribute.
 func TestEveryFieldHasAnAttribute(t *testing.T) {
-	ignored := map[protoreflect.Name]bool{"name": true, "id": true, "owner": true, "registry_file": true}
+	ignored := map[protoreflect.Name]bool{
+		"name": true, "id": true, "owner": true,
+		"registry_file": true, "secret_expires": true, "owner_may_enable": true, // the registry keeps these if they are absent
+	}
 	for _, k := range kinds {
 		o := &adminv1.Object{}
 		k.bind(o)
