@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/accessfile"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -88,16 +89,14 @@ func parseRobot(e *entry) []*adminv1.Object {
 	return one(robot.GetName(), &adminv1.Object{Owner: e.list("owner"), Spec: &adminv1.Object_Robot{Robot: spec}})
 }
 
-// timestamp reads a time with its zone, or a date in UTC. It returns nil for an absent key.
+// timestamp reads a date or a time, by default in UTC. It returns nil for an absent key.
 func (e *entry) timestamp(key string) *timestamppb.Timestamp {
 	n := e.keys[key]
 	if n == nil {
 		return nil
 	}
-	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if at, err := time.Parse(layout, n.Value); err == nil {
-			return timestamppb.New(at)
-		}
+	if at, ok := verb.ParseTime(n.Value, time.UTC); ok {
+		return timestamppb.New(at)
 	}
 	e.Unexpected(n, key, "a date such as 2030-01-31, or a time such as 2030-01-31T12:00:00Z")
 	return nil
