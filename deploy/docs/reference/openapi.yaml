@@ -1534,7 +1534,7 @@ paths:
       operationId: ObjectService_ApplyObjects
       tags: [ObjectService]
       summary: ApplyObjects
-      description: 'ApplyObjects creates, replaces and deletes objects. The caller must be an admin of at least one repository, or be allowed to create projects. Each change needs the same permissions as with the other calls, and command version 10. The whole request is validated first. If it is rejected, nothing has changed, and the error has an ObjectProblems detail. A large request is written in several steps. If it is interrupted, repeating it completes it. The server retries if another caller changes the same rules at the same time. Permission: `administer` on the affected repositories.'
+      description: 'ApplyObjects creates, replaces and deletes objects. The caller must be an admin of at least one repository, or be allowed to create projects. Each change needs the same permissions as with the other calls, and command version 10. Auditors can make dry runs: see ApplyObjectsRequest.review. The whole request is validated first. If it is rejected, nothing has changed, and the error has an ObjectProblems detail. A large request is written in several steps. If it is interrupted, repeating it completes it. The server retries if another caller changes the same rules at the same time. Permission: `administer` on the affected repositories.'
       requestBody:
         required: true
         content:
@@ -3566,6 +3566,12 @@ components:
         prune:
           type: boolean
           description: Also delete the source's objects that the request omits. The request must have at least one object. For a caller who is not a registry-wide admin, this applies only to the projects of the request's objects. Objects that are still in use are kept, and so are projects that have images.
+        review:
+          type: boolean
+          description: 'With dry_run: if the caller may review the objects but does not administer them, return the changes that their admin would make. Supplied secrets are then not compared with stored ones.'
+        skipConflicts:
+          type: boolean
+          description: Skip the changes that conflict with changes by hand, such as a rotated secret or an object that was created again, and make the others. See ApplyObjectsResponse.skipped. Any other problem still rejects the whole request, and so does a conflict while the source manages no objects yet.
         source:
           type: string
           description: 'The source that manages the objects: up to 63 lowercase letters, digits, dots, underscores and hyphens. Defaults to "default". For a caller who is not a registry-wide admin, it is recorded as PROJECT/SOURCE, with each object''s project. Any caller may use that form, if all objects belong to that project.'
@@ -3586,6 +3592,12 @@ components:
         plan:
           type: string
           description: Identifies the changes, for ApplyObjectsRequest.plan.
+        skipped:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ObjectProblems'}]
+          description: 'With skip_conflicts: the changes that are not made, and why. Absent if there are none.'
+        skippedCode:
+          type: string
+          description: The error code that the call would have returned without skip_conflicts, such as failed_precondition.
         unchanged:
           type: integer
           format: int32
@@ -4734,6 +4746,10 @@ components:
         project:
           type: string
           description: The project of the request. A node of an earlier release ignores the project and omits this field.
+        readOnlyRules:
+          type: array
+          description: The listed rules, as PROJECT/NAME or NAME, whose repositories the caller administers, but that only an admin of ** may change.
+          items: {type: string}
         registryPolicy:
           allOf: [{$ref: '#/components/schemas/pontoon.meta.v1.RetentionPolicy'}]
           description: For a project, the registry-wide schedule, and the registry-wide rules that apply to it and that the caller may review.
@@ -5038,6 +5054,9 @@ components:
       type: object
       description: KeptObject is an object that pruning did not delete.
       properties:
+        grantsAccess:
+          type: boolean
+          description: True for a member, an access rule, a group with members, and a robot that is not disabled.
         object:
           $ref: '#/components/schemas/pontoon.admin.v1.ObjectRef'
         reason:
@@ -5680,6 +5699,12 @@ components:
     pontoon.admin.v1.ListVerbsResponse:
       type: object
       properties:
+        proxied:
+          type: boolean
+          description: True if a pull-through cache covers the repositories, so they accept no pushes. Set only if the caller has a permission on the repositories, or the cache covers the whole registry.
+        readOnly:
+          type: boolean
+          description: True if this node is read-only, so it accepts no pushes.
         verbs:
           type: array
           description: A subset of list, pull, push, delete, pin, review and administer.
@@ -6209,6 +6234,10 @@ components:
         name:
           type: string
           description: 'The form of the name depends on the kind: see ObjectKind.'
+        owner:
+          type: array
+          description: 'Only for immutable tags, tag protections and robots of the access policy: the repository patterns whose admins control the object. By default, a protection belongs to the admins of the caller''s pattern. A robot keeps its owner, which is at first the patterns of its permissions. Any other value needs a registry-wide admin, and command version 11. A response omits the value that the object would get if a registry-wide admin created it.'
+          items: {type: string}
         project:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ProjectSpec'}]
           description: One of the alternatives for spec.
@@ -6291,6 +6320,9 @@ components:
           $ref: '#/components/schemas/pontoon.admin.v1.ObjectRef'
         reason:
           $ref: '#/components/schemas/pontoon.admin.v1.ObjectProblemReason'
+        unconditional:
+          type: boolean
+          description: 'True if no change of other objects can resolve the problem: the object is invalid on its own, or is a project that has images.'
     pontoon.admin.v1.ObjectProblemReason:
       type: string
       description: |-
@@ -7730,6 +7762,9 @@ components:
           type: array
           description: The addresses and CIDR ranges from which the robot may connect. If empty, all are allowed.
           items: {type: string}
+        ownerMayEnable:
+          type: boolean
+          description: Whether the admins who own a disabled robot may enable it. It is ignored unless disabled is true. If it is absent, they may unless a registry-wide admin disabled the robot. A response has it only if it is true.
         repositories:
           type: array
           items: {type: string}
@@ -7738,7 +7773,11 @@ components:
           description: role, repositories and tags form the rule of a project's robot. Without repositories, it applies to the whole project. A robot of the access policy gets its permissions from access rules instead.
         secret:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ObjectSecret'}]
-          description: 'The robot''s secret: "pontoonrobot", followed by 32 random bytes and their big-endian CRC-32 (IEEE) in base32 without padding. Other values are rejected. A new secret revokes the robot''s other secrets, and does not expire. A revoked or expired secret cannot be used again.'
+          description: 'The robot''s secret: "pontoonrobot", followed by 32 random bytes and their big-endian CRC-32 (IEEE) in base32 without padding. Other values are rejected. A new secret revokes the robot''s other secrets. A revoked or expired secret cannot be used again.'
+        secretExpires:
+          type: string
+          format: date-time
+          description: When the secret expires, in whole seconds. It is ignored unless the request has the secret's value. If it is absent, a stored secret keeps its expiry, and a new one does not expire. A secret that has already expired is not stored.
         tags:
           type: array
           items: {type: string}

@@ -843,7 +843,7 @@ func (x *JoinResponse) GetNodes() []*v1.Node {
 	return nil
 }
 
-// HashesRequest lists up to 64 log indexes, each a multiple of 1,000.
+// HashesRequest lists up to 64 log indexes. Releases before command version 11 know only multiples of 1,000.
 type HashesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Indexes       []uint64               `protobuf:"varint,1,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`

@@ -2516,7 +2516,7 @@ func (x *Live) GetDigest() []byte {
 
 type Condemned struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index at which the key was marked for deletion (GC-6). It is 0 for a superseded piece, which no backup needs.
+	// The log index at which the key was marked for deletion (GC-6). It is 0 for a key of an upload that no backup needs.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// The cluster time before which the key must not be deleted (GC-6).
 	NotBefore int64 `protobuf:"varint,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
