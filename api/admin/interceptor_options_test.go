@@ -18,9 +18,11 @@ func TestOptionsAreRefusedUntilTheirVersion(t *testing.T) {
 	const entry = "'name':'n','repositories':['**'],'tags':['*'],"
 	const protect = "{'dryRun':true,'sections':['protect'],'policy':{'protections':[{" + entry + "'move':['nobody'],'exceptTags':['dev']}]}}"
 	const plan = "{'policy':{'rules':[{" + entry + "'deleteReplaced':0}]}}"
+	const gate = "{'preview':true,'policy':{'gates':[{" + entry + "'denyUnscanned':true}]}}"
 	f.propose(t, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: 9}}})
 	f.want("socket", "ApplyPolicy", protect, "failed_precondition", "except_tags", "finalize")
 	f.want("socket", "PlanRetention", plan, "failed_precondition", "delete_replaced", "finalize")
+	f.want("socket", "SetVerdictPolicy", gate, "failed_precondition", "unscanned: deny", "finalize")
 	f.propose(t, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: 10}}})
 	f.want("socket", "ApplyPolicy", protect)
 	f.want("socket", "PlanRetention", plan)

@@ -110,7 +110,6 @@ func (p *planCall) run(view viewFunc, send func(*adminv1.PlanRetentionResponse) 
 func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 	current, err := v.Retention()
 	stored := current
-	err = cmp.Or(err, v.CheckRuleVersion(p.GetPolicy().GetRules()...), v.CheckRuleVersion(p.GetOnce()))
 	if err == nil && p.GetPolicy() != nil {
 		v.restoreHiddenExceptions(p.GetPolicy(), stored)
 		current, err = current.WithProject(p.GetProject(), p.GetPolicy(), v.rights)

@@ -58,9 +58,6 @@ func (s verdictService) setPolicy(ctx context.Context, project string, req polic
 		if result, err = v.try(ctx, c); err != nil {
 			return err
 		}
-		if err := v.SupportsVerdictPolicy(p); err != nil {
-			return err
-		}
 		for _, signer := range p.GetSigners() {
 			if err := s.checkSigner(project, signer); err != nil {
 				return invalid(metav1.Noun_NOUN_VERDICT, "signer %s: %v", signer.GetName(), err)
