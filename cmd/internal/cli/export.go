@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 
@@ -25,9 +26,8 @@ func newExport(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if len(all.GetObjects()) == 0 && req.GetProject() != "" { // the name may be misspelled
-				_, err := call(cmd.Context(), a, projectService, projectClient.GetProject, &adminv1.GetProjectRequest{Project: req.GetProject()})
-				if err != nil {
+			if len(all.GetObjects()) == 0 {
+				if err := a.checkExportFilters(cmd.Context(), req.GetProject(), req.GetSource()); err != nil {
 					return err
 				}
 			}
@@ -48,6 +48,24 @@ func newExport(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&req.Project, "project", "", "print only the objects of this `PROJECT`")
 	cmd.Flags().StringVar(&req.Source, "source", "", "print only the objects that the source with this `NAME` manages")
 	return cmd
+}
+
+// checkExportFilters returns an error for a project or source that does not exist. Either name may be empty.
+func (a *app) checkExportFilters(ctx context.Context, project, source string) error {
+	if project != "" {
+		_, err := call(ctx, a, projectService, projectClient.GetProject, &adminv1.GetProjectRequest{Project: project})
+		if err != nil {
+			return err
+		}
+	}
+	if source == "" {
+		return nil
+	}
+	res, err := call(ctx, a, objectService, objectClient.ListObjects, &adminv1.ListObjectsRequest{Source: source, PageSize: 1})
+	if err != nil || len(res.GetObjects()) > 0 {
+		return err
+	}
+	return &exitError{exitNotFound, fmt.Errorf("the source %s manages no objects that you may review: check its name", source)}
 }
 
 func (a *app) showExport(exported *objectfile.Exported) error {
