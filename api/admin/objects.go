@@ -202,6 +202,8 @@ type objectCall struct {
 	written map[objectRef]*adminv1.ObjectChange
 	// consequences is nil until a plan is complete.
 	consequences *consequences
+	// removals is nil until a problem needs it.
+	removals *removals
 }
 
 // attempt plans the request and writes the changes. retry is true if a concurrent change made the plan obsolete.

@@ -101,7 +101,7 @@ func writeCaches(_ context.Context, p *objectPlan) error {
 			set.Revision = rows[i].GetSet().GetIndex()
 		}
 		if err := p.checkRemoteExists(set.GetProxy().GetRemote(), policy.CommonProject(c.name)); err != nil {
-			p.reject(c, inField("remote", err))
+			p.reject(c, conflictIf(p.usesRemoved(c), inField("remote", err)))
 			continue
 		}
 		p.runOne(c, &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: set}})

@@ -116,12 +116,15 @@ type projectKindKey struct {
 	kind    metav1.ObjectKind
 }
 
-// skippedInput returns one skipped object of the request for each project and kind that has any.
+// skippedInput returns one skipped object of the request for each project and kind that has any. It includes the skipped
+// deletions of retention rules and schedules, which continue to delete tags.
 func (p *objectPlan) skippedInput() map[projectKindKey]*objectChange {
 	out := map[projectKindKey]*objectChange{}
 	for _, ref := range slices.SortedFunc(maps.Keys(p.skipped), objectRef.compare) {
 		if c := p.input[ref]; c != nil && p.skips(ref) {
 			out[projectKindKey{p.reader.scope(c.want).project, ref.kind}] = c
+		} else if stored := p.reader.get(ref); stored != nil && slices.Contains(retentionKinds, ref.kind) {
+			out[projectKindKey{p.reader.scope(stored).project, ref.kind}] = &objectChange{objectRef: ref, stored: stored}
 		}
 	}
 	return out
@@ -145,8 +148,11 @@ func skipDependents(_ context.Context, p *objectPlan) error {
 // skippedDependency returns a skipped object that a change depends on, or nil.
 func (p *objectPlan) skippedDependency(c *objectChange, skipped map[projectKindKey]*objectChange) *objectChange {
 	project := p.reader.scope(c.object()).project
-	if c.kind == metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE || c.kind == metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE {
-		return skippedRetentionRule(project, skipped)
+	if c.stored != nil && p.reader.scope(c.stored).project != project {
+		project = ""
+	}
+	if safeguard := firstOverlapping(project, c.safeguardKinds(), skipped); safeguard != nil {
+		return safeguard
 	}
 	if c.want == nil && grantsAccess(c.stored) {
 		return nil
@@ -166,12 +172,34 @@ func (p *objectPlan) skippedDependency(c *objectChange, skipped map[projectKindK
 	return nil
 }
 
-// skippedRetentionRule returns a skipped rule that may keep tags which a project's other rules would delete, or nil. An empty
-// project stands for the registry-wide rules.
-func skippedRetentionRule(project string, skipped map[projectKindKey]*objectChange) (first *objectChange) {
+var (
+	retentionKinds = []metav1.ObjectKind{metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE, metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE}
+	// tagLifetimeKinds together decide which tags are deleted.
+	tagLifetimeKinds = append([]metav1.ObjectKind{
+		metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION,
+	}, retentionKinds...)
+)
+
+// safeguardKinds returns the kinds of objects that may protect the tags which a change exposes.
+func (c *objectChange) safeguardKinds() []metav1.ObjectKind {
+	rule := c.want.GetRetentionRule().GetRule()
+	addsKeepRule := c.stored == nil && rule != nil && rule.DeleteAfter == nil && rule.DeleteReplaced == nil
+	mayNarrow := c.want == nil || (c.stored != nil && c.changes("repositories", "except_repositories", "tags", "except_tags"))
+	switch {
+	case slices.Contains(retentionKinds, c.kind) && !addsKeepRule, c.isProtection() && mayNarrow:
+		return tagLifetimeKinds
+	case slices.Contains(verdictKinds, c.kind) && c.kind != metav1.ObjectKind_OBJECT_KIND_SIGNER && mayNarrow:
+		return []metav1.ObjectKind{c.kind}
+	}
+	return nil
+}
+
+// firstOverlapping returns a skipped object of the kinds that may apply to a project's repositories, or nil. An empty project
+// stands for the whole registry.
+func firstOverlapping(project string, kinds []metav1.ObjectKind, skipped map[projectKindKey]*objectChange) (first *objectChange) {
 	for key, c := range skipped {
 		overlaps := key.project == project || key.project == "" || project == ""
-		if key.kind == metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE && overlaps && (first == nil || c.name < first.name) {
+		if slices.Contains(kinds, key.kind) && overlaps && (first == nil || c.compare(first.objectRef) < 0) {
 			first = c
 		}
 	}
@@ -187,8 +215,10 @@ func (p *objectPlan) rejectStep(changes []*objectChange, err error) {
 	}
 	byHand := false
 	switch kind := meta.KindOf(err); {
+	case kind == metav1.Kind_KIND_DENIED && len(changes) == 1: // a member or immutable tags may name a missing robot
+		byHand = p.usesRemoved(c)
 	case kind == metav1.Kind_KIND_TOO_LARGE: // other objects may have used up the project's limit
-		byHand = c.stored == nil && p.hasUnlisted(c.kind, c.want)
+		byHand = (c.stored == nil || c.kind == metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS) && p.hasUnlisted(c.kind, c.want)
 	case kind == metav1.Kind_KIND_CONFLICT && c.kind == metav1.ObjectKind_OBJECT_KIND_MIRROR: // a cache has its repositories
 		byHand = p.hasUnlisted(metav1.ObjectKind_OBJECT_KIND_CACHE, c.want)
 	case kind == metav1.Kind_KIND_CONFLICT && c.kind == metav1.ObjectKind_OBJECT_KIND_CACHE: // its prefix or namespace is in use

@@ -103,6 +103,7 @@ func mirrorCommands(p *objectPlan, c *objectChange) (commands []*metav1.Command,
 	row, err := p.view.Mirrors().Named(c.name)
 	if project, _ := splitObjectName(c.name); err == nil && c.changes("rule") {
 		err = inField("rule.remote", p.checkRemoteExists(s.GetRule().GetRemote(), project))
+		err = conflictIf(err != nil && p.usesRemoved(c), err)
 	}
 	switch {
 	case err != nil:

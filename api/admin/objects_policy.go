@@ -232,6 +232,10 @@ func (s projectService) writePolicy(_ context.Context, p *objectPlan) error {
 		return nil
 	}
 	command.Policy = &metav1.Policy{Groups: groups.sorted(), Rules: rules.sorted(), Protections: protections.sorted(), Robots: robots.sorted()}
+	p.rejectFullProjects(command.GetPolicy())
+	if len(p.problems) > 0 {
+		return nil
+	}
 	if _, err := s.preview(p.view, command, false); err != nil {
 		p.rejectOneOf(changes, err)
 		return nil
@@ -257,7 +261,8 @@ func (p *objectPlan) checkNamedRobots(robots map[string]*metav1.Robot) {
 	for _, c := range p.upserts(policyReferrers...) {
 		for _, ref := range p.kinds[c.kind].uses(p.view.View, c.want) {
 			if subject := policy.KindRobot + ref.name; ref.kind == metav1.ObjectKind_OBJECT_KIND_ROBOT && !usable(ref.name) {
-				p.reject(c, invalid(metav1.Noun_NOUN_POLICY, "%s: %s does not exist%s", fieldNaming(c.want, subject), subject, advice))
+				err := invalid(metav1.Noun_NOUN_POLICY, "%s: %s does not exist%s", fieldNaming(c.want, subject), subject, advice)
+				p.reject(c, conflictIf(p.usesRemoved(c), err))
 			}
 		}
 	}

@@ -201,6 +201,9 @@ func (s verdictService) writePolicies(_ context.Context, p *objectPlan) error {
 		if !s.checkChangedEntries(p, project, next, groups[project]) {
 			continue
 		}
+		if project != "" && p.rejectFullPolicy(project, next, groups[project]) {
+			continue
+		}
 		command := &metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: revision, Policy: next}}}
 		if project != "" {
 			command.Kind = &metav1.Command_SetProjectPolicy{SetProjectPolicy: &metav1.SetProjectPolicy{Project: project, Revision: revision, Policy: next}}
@@ -234,7 +237,8 @@ func (s verdictService) checkChangedEntries(p *objectPlan, project string, next 
 		}
 		for _, name := range c.want.GetSignatureRule().GetSigners() {
 			if !slices.ContainsFunc(next.GetSigners(), func(s *metav1.Signer) bool { return s.GetName() == name }) {
-				p.reject(c, invalid(metav1.Noun_NOUN_VERDICT, "signers: no signer is named %s: add it to the input", strings.TrimPrefix(project+"/"+name, "/")))
+				err := invalid(metav1.Noun_NOUN_VERDICT, "signers: no signer is named %s: add it to the input", strings.TrimPrefix(project+"/"+name, "/"))
+				p.reject(c, conflictIf(p.usesRemoved(c), err))
 			}
 		}
 	}

@@ -38,7 +38,7 @@ func sortedByName[T entry](entries map[string]T) []T {
 // c repeats or omits them. An admin of a pattern therefore cannot grant anything outside it or weaken a protection set by
 // an admin of a wider pattern.
 func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
-	if err := cmp.Or(r.Judge(Access{Verb: Administer}, ""), checkSize(c.GetPolicy())); err != nil {
+	if err := cmp.Or(r.Judge(Access{Verb: Administer}, ""), CheckSize(c.GetPolicy())); err != nil {
 		return nil, err
 	}
 	if errs := Check(c.GetPolicy()); len(errs) > 0 {
@@ -53,10 +53,11 @@ func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 			return nil, err
 		}
 	}
-	return e.next, cmp.Or(checkSize(e.next), r.rules.checkAnonymous(e.next))
+	return e.next, cmp.Or(CheckSize(e.next), r.rules.checkAnonymous(e.next))
 }
 
-func checkSize(p *metav1.Policy) error {
+// CheckSize returns an error if a policy has too many bytes, or too many patterns in one project.
+func CheckSize(p *metav1.Policy) error {
 	if n := proto.Size(p); n > MaxPolicy {
 		return fmt.Errorf("the rules have %d bytes, at most %d are accepted: combine rules with groups and patterns", n, MaxPolicy)
 	}

@@ -40,7 +40,7 @@ func CheckProjectSize(row *metav1.Project) error {
 	case proto.Size(row) > maxProjectBytes:
 		return fmt.Errorf("the members, robots and immutable tags of a project may have %d bytes: combine them with groups and patterns", maxProjectBytes)
 	}
-	return checkSize(policyOf(row))
+	return CheckSize(policyOf(row))
 }
 
 // CheckCreator returns an error unless principal matches users, and can therefore be allowed to create projects.
