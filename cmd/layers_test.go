@@ -175,6 +175,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/scrub":         {"blobs/mem", "meta/kv", "blobs/blobstest"},
 	"blobs/crypt":           {"blobs/mem"},
 	"chaos/e2e":             {"blobs/remotetest"},
+	"chaos/upgrade":         {"blobs/remotetest"},
 	"cluster/standby":       {"blobs/*", "cluster/state"},
 	"chaos/perf":            {"blobs/blobstest"},
 	"chaos/soak":            {"blobs", "blobs/blobstest", "blobs/gcs"},

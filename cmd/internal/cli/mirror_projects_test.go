@@ -67,6 +67,6 @@ func TestMirrorUpdateDoesNotSwitchToTheProjectsRemoteOfTheSameName(t *testing.T)
 		w.do(`put_remote {remote {name: "team/standby" url: "https://other.example.com"}}`)
 		w.wantOutput("create team/dr team/** standby: --paused")
 		w.as = "ann"
-		w.wantFailure("update team/dr --tag v*", "not found")
+		w.wantFailure("update team/dr --tag v*", "uses a registry-wide remote")
 	})
 }

@@ -77,7 +77,7 @@ func TestMirrorUpdateIsValidatedAndAuthorizedLikeCreate(t *testing.T) {
 		w.as = "ann"
 		for line, words := range map[string]string{
 			"all --tag v*":                                "not found in your projects",
-			"team/shared --target far:other/**":           "only an admin of ** can push",
+			"team/shared --target far:other/**":           "only a registry-wide admin can change",
 			"team/own --target far:":                      "only an admin of ** can push",
 			"team/own --source **":                        "may not",
 			"team/own --source team/far: --target team/a": "between push and pull",

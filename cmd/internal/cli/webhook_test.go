@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/cmd/remote"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -47,6 +50,11 @@ func TestWebhookCommandsSuggestNextStep(t *testing.T) {
 type earlierNode struct {
 	acceptingNode
 	removed *string
+}
+
+// CreateWebhook returns the error of remote.CheckNodeVersion for a request that a load balancer sent to an earlier release.
+func (earlierNode) CreateWebhook(context.Context, *adminv1.CreateWebhookRequest) (*adminv1.CreateWebhookResponse, error) {
+	return nil, connect.NewError(connect.CodeFailedPrecondition, remote.ErrOptionIgnored)
 }
 
 func (n earlierNode) RemoveWebhook(_ context.Context, req *adminv1.RemoveWebhookRequest) (*adminv1.RemoveWebhookResponse, error) {
