@@ -195,7 +195,7 @@ func (c *objectChange) safeguardKinds() []metav1.ObjectKind {
 }
 
 // firstOverlapping returns a skipped object of the kinds that may apply to a project's repositories, or nil. An empty project
-// stands for the whole registry.
+// means the whole registry.
 func firstOverlapping(project string, kinds []metav1.ObjectKind, skipped map[projectKindKey]*objectChange) (first *objectChange) {
 	for key, c := range skipped {
 		overlaps := key.project == project || key.project == "" || project == ""

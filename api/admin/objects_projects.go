@@ -297,7 +297,7 @@ func (s projectService) deleteFromProjects(_ context.Context, p *objectPlan) err
 	for _, project := range slices.Sorted(maps.Keys(lastChange)) {
 		if !p.req.GetForce() && !p.unwanted[objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, project}] && known.losesLastAdmin(p.before.rules(), p.view.rules(), project) {
 			err := meta.LastAdminError(project, strings.TrimPrefix(lastChange[project].name, project+"/"))
-			skipsMember := skipped[projectKindKey{project, metav1.ObjectKind_OBJECT_KIND_MEMBER}] != nil // who may be the next admin
+			skipsMember := skipped[projectKindKey{project, metav1.ObjectKind_OBJECT_KIND_MEMBER}] != nil // it could be the next admin
 			p.reject(lastChange[project], conflictIf(skipsMember || p.removedByOthers().lostAdmin[project], err))
 		}
 	}

@@ -48,13 +48,13 @@ func TestDeletedImageIsCollectedAfterGraceAndDelay(t *testing.T) {
 		if n := c.GetCount(); n.GetCondemnedBlobs() != 1 || n.GetCondemnedBytes() != int64(len(own)) || n.GetDeletedKeys() != 0 {
 			t.Errorf("after the grace: %v, want one condemned and none deleted", n)
 		}
-		if k := c.GetKept(); k.GetKeys() != 2 || k.GetForDelay() != 2 {
-			// The keys are the deleted blob and the duplicate of the shared blob. The first cycle deleted the uploads' tails.
-			t.Errorf("after the grace: kept %v, want 2 for the delay", k)
+		if k := c.GetKept(); k.GetKeys() != 1 || k.GetForDelay() != 1 {
+			// The key is the deleted blob. The first cycle deleted the duplicate of the shared blob, and the uploads' tails.
+			t.Errorf("after the grace: kept %v, want 1 for the delay", k)
 		}
 		time.Sleep(26 * time.Hour)
 		c = w.cycle(w.config())
-		if n := c.GetCount(); n.GetDeletedKeys() != 2 || n.GetDeletedBytes() <= int64(len(own)) || c.GetKept().GetKeys() != 0 {
+		if n := c.GetCount(); n.GetDeletedKeys() != 1 || n.GetDeletedBytes() != int64(len(own)) || c.GetKept().GetKeys() != 0 {
 			t.Errorf("after the delay: %v, kept %v, want all deleted", n, c.GetKept())
 		}
 		if c.GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_DONE {
