@@ -65,11 +65,16 @@ func listedFlags(help string) (flags []string) {
 	return flags
 }
 
+// otherHeadings are the headings of cobra's help that are not followed by commands. A group of commands can have any heading.
+var otherHeadings = []string{"Aliases:", "Examples:", "Flags:", "Global Flags:", "Additional help topics:"}
+
 // listedCommands returns the subcommands in a help text, from all its groups.
 func listedCommands(help string) (names []string) {
 	_, usage, _ := strings.Cut(help, "Usage:\n")
 	for block := range strings.SplitSeq(usage, "\n\n") {
-		if heading, list, _ := strings.Cut(block, "\n"); strings.HasSuffix(strings.ToLower(heading), "commands:") {
+		heading, list, _ := strings.Cut(block, "\n")
+		isHeading := strings.HasSuffix(heading, ":") && !strings.HasPrefix(heading, " ")
+		if isHeading && !slices.Contains(otherHeadings, heading) {
 			for line := range strings.Lines(list) {
 				names = append(names, strings.Fields(line)[0])
 			}
@@ -86,6 +91,9 @@ type commandWalk struct {
 func compareCommands(ctx context.Context, released, current binary) (commands, flags result, err error) {
 	w := &commandWalk{released, current, result{kind: "command"}, result{kind: "flag"}}
 	err = w.visit(ctx, nil, "")
+	if err == nil && w.commands.checked == 1 && len(w.commands.missing) == 0 {
+		err = errors.New("found no subcommand in the release: the check cannot read its help")
+	}
 	return w.commands, w.flags, err
 }
 
