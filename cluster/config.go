@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -155,6 +156,8 @@ type Config struct {
 	Metrics Metrics
 	// Tracer records the proposals of traced requests. It may be nil.
 	Tracer trace.Tracer
+	// Jobs records the health of the leader jobs. It is optional.
+	Jobs *health.Registry
 
 	// Seams are hooks for fault injection in tests.
 	Seams

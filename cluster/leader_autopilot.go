@@ -42,7 +42,7 @@ type voterJob struct {
 	dir      *directory
 	raft     *raftHandle
 	roster   *roster
-	health   *health
+	health   *memberHealth
 	removal  *removal
 	transfer *leadershipTransfer
 	// host is nil without a listener.

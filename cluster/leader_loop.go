@@ -180,7 +180,7 @@ func clusterClock(state *meta.State) (clock int64, fresh bool, err error) {
 func (l *leaderLoop) runJob(ctx context.Context, d Duty, leadership Leadership) {
 	backoff := job.Backoff{Initial: l.cfg.scaleInterval(jobRetryInitial), Max: jobRetryMax}
 	for wait := backoff.Initial; ; wait = backoff.Next(wait) {
-		err := runRecovering(ctx, d, leadership)
+		err := l.cfg.Jobs.Run(ctx, d.Name, true, func(ctx context.Context) error { return runRecovering(ctx, d, leadership) })
 		if err == nil || ctx.Err() != nil {
 			return
 		}

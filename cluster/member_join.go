@@ -25,7 +25,7 @@ type admission struct {
 	roster  *roster
 	leaders *ledger.Leaders
 	peers   *peers
-	health  *health
+	health  *memberHealth
 	term    *leaderTerm
 	upgrade *upgrade
 	ledger  meta.Ledger

@@ -22,7 +22,7 @@ type joinReadiness struct {
 	raft    *raftHandle
 	roster  *roster
 	leaders *ledger.Leaders
-	health  *health
+	health  *memberHealth
 	fresh   *freshness
 	phase   *phase
 

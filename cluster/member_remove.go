@@ -22,7 +22,7 @@ type removal struct {
 	raft        *raftHandle
 	applied     func() uint64
 	roster      *roster
-	health      *health
+	health      *memberHealth
 	leaderCalls *leaderCalls
 	term        *leaderTerm
 	transfer    *leadershipTransfer

@@ -111,8 +111,8 @@ func (r *roster) version() uint32 {
 	return system.GetVersion()
 }
 
-// health queries whether members respond, have contact with the leader and keep up with the log.
-type health struct {
+// memberHealth queries whether members respond, have contact with the leader and keep up with the log.
+type memberHealth struct {
 	id        string
 	raft      *raftHandle
 	applied   func() uint64
@@ -123,7 +123,7 @@ type health struct {
 }
 
 // local returns this node's health.
-func (h *health) local() *clusterv1.HealthResponse {
+func (h *memberHealth) local() *clusterv1.HealthResponse {
 	r, space := h.raft.current(), h.space()
 	term, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // Raft always reports a number
 	resp := &clusterv1.HealthResponse{LastLog: r.LastIndex(), LastLogTerm: term, Applied: h.applied(), LastContact: -1,
@@ -137,7 +137,7 @@ func (h *health) local() *clusterv1.HealthResponse {
 }
 
 // fetch returns the health of a member, which may be this node.
-func (h *health) fetch(ctx context.Context, id string) (*clusterv1.HealthResponse, error) {
+func (h *memberHealth) fetch(ctx context.Context, id string) (*clusterv1.HealthResponse, error) {
 	if id == h.id {
 		return h.local(), nil
 	}
@@ -163,7 +163,7 @@ func fetchHealth(ctx context.Context, peer clusterv1.NodeServiceClient) (*cluste
 }
 
 // members queries all members concurrently, for at most statusTimeout.
-func (h *health) members(ctx context.Context, leader string) []Member {
+func (h *memberHealth) members(ctx context.Context, leader string) []Member {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	book := map[string]*metav1.Node{}
@@ -186,7 +186,7 @@ func (h *health) members(ctx context.Context, leader string) []Member {
 }
 
 // fillMember queries a member and stores the response in m.
-func (h *health) fillMember(ctx context.Context, m *Member) {
+func (h *memberHealth) fillMember(ctx context.Context, m *Member) {
 	began, applied := time.Now(), h.applied()
 	resp, err := h.fetch(ctx, m.GetId())
 	if err != nil {

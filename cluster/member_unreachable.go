@@ -14,7 +14,7 @@ import (
 
 // describeFailure explains why a member did not respond. It matches error texts, because gRPC does not preserve the
 // causes.
-func (h *health) describeFailure(id string, err error) string {
+func (h *memberHealth) describeFailure(id string, err error) string {
 	at, known := h.peers.resolve(id)
 	if !known {
 		return "its address is not known"

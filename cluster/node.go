@@ -77,7 +77,7 @@ type Node struct {
 	// Membership.
 	roster        *roster
 	peers         *peers
-	health        *health
+	health        *memberHealth
 	leaderCalls   *leaderCalls
 	registration  *registration
 	bootstrapper  *bootstrapper

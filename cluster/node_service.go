@@ -27,7 +27,7 @@ type service struct {
 	leaders      *ledger.Leaders
 	peers        *peers
 	registration *registration
-	health       *health
+	health       *memberHealth
 	ledger       *ledger.Ledger
 	term         *leaderTerm
 	upgrade      *upgrade

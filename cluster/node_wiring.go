@@ -46,7 +46,7 @@ func (n *Node) assembleLedger(cfg *Config) {
 // assembleMembers creates the components that track and change membership.
 func (n *Node) assembleMembers(cfg *Config) {
 	n.leaderCalls = &leaderCalls{self: n.id, leaders: n.leaders, peers: n.peers}
-	n.health = &health{id: n.id, raft: n.raft, applied: n.applied, roster: n.roster, elections: n.elections,
+	n.health = &memberHealth{id: n.id, raft: n.raft, applied: n.applied, roster: n.roster, elections: n.elections,
 		space: n.Space, peers: n.peers}
 	n.removal = &removal{id: n.id, log: n.log, raft: n.raft, applied: n.applied, roster: n.roster,
 		health: n.health, leaderCalls: n.leaderCalls, term: n.term, transfer: n.transfer, ledger: n,

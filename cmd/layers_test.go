@@ -11,6 +11,7 @@ var allowedImports = map[string][]string{
 	"blobs":                   {},
 	"blobs/pemfile":           {},
 	"blobs/outbound":          {},
+	"meta/health":             {},
 	"meta/units":              {},
 	"meta/retention":          {"meta/policy", "meta/units", "proto/*"},
 	"meta":                    {"meta/kv", "meta/policy", "meta/retention", "meta/units", "proto/*"},
@@ -125,7 +126,9 @@ var allowedImports = map[string][]string{
 }
 
 // sharedLeaves maps a package to the path prefix of the packages that may import it, unless they are deterministic.
-var sharedLeaves = map[string]string{"blobs/pemfile": "", "blobs/outbound": "", "cluster/internal/job": "cluster", "cmd/internal/bucket": "cmd"}
+var sharedLeaves = map[string]string{
+	"blobs/pemfile": "", "blobs/outbound": "", "meta/health": "", "cluster/internal/job": "cluster", "cmd/internal/bucket": "cmd",
+}
 
 // allowedTestImports lists the additional imports of each package's tests: real components of lower layers (meta.Solo,
 // blobs/mem) and shared test suites.

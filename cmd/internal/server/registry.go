@@ -35,6 +35,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // registry is one node with all its components. The function open creates them, and the method run starts and stops them.
@@ -45,6 +46,7 @@ type registry struct {
 	log     *slog.Logger
 	metrics *metrics.Registry
 	started time.Time
+	jobs    health.Registry
 
 	// Cluster.
 	node           *cluster.Node

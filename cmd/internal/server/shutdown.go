@@ -46,34 +46,34 @@ func (r *registry) run(ctx context.Context) error {
 		close(r.draining)
 		return nil
 	})
-	requestJobs.Go(func() error { return r.oci.Run(requestsCtx) })
-	requestJobs.Go(func() error { return r.adminOCI.Run(requestsCtx) })
-	requestJobs.Go(func() error { return r.cache.Run(requestsCtx) })
-	requestJobs.Go(func() error { return r.proxy.Run(requestsCtx) })
-	requestJobs.Go(func() error { return r.notifier.Run(requestsCtx) })
-	requestJobs.Go(func() error { return r.providers.issuers.Run(requestsCtx) }) // logins need keys during the drain too
-	auditLog.Go(func() error { return r.audit.Run(auditCtx) })
+	requestJobs.Go(r.nodeJob(requestsCtx, "pull-counts", r.oci.Run))
+	requestJobs.Go(r.nodeJob(requestsCtx, "local-pull-counts", r.adminOCI.Run))
+	requestJobs.Go(r.nodeJob(requestsCtx, "layer-cache", r.cache.Run))
+	requestJobs.Go(r.nodeJob(requestsCtx, "cache-fill", r.proxy.Run))
+	requestJobs.Go(r.nodeJob(requestsCtx, "pull-events", r.notifier.Run))
+	requestJobs.Go(r.nodeJob(requestsCtx, "issuers", r.providers.issuers.Run)) // logins need keys during the drain too
+	auditLog.Go(r.nodeJob(auditCtx, "audit", r.audit.Run))
 	background.Go(func() error { return r.serveAdminSocket(fail) })
 	background.Go(func() error { return admin.Keep(serving, r.adminListener) })
 	background.Go(func() error { return r.departure.stopServingOnRequest(serving, fail) })
-	background.Go(func() error { return r.runReloader(serving) })
-	background.Go(func() error { return r.acme.Run(serving) })
-	background.Go(func() error { return r.runFleet(serving) })
-	background.Go(func() error { return r.auth.Run(serving) })
-	background.Go(func() error { return r.storeIdentity.Run(serving) })
-	background.Go(func() error { return r.legacyStores.Run(serving) })
-	background.Go(func() error { return r.store.health.run(serving) })
+	background.Go(r.nodeJob(serving, "reload", r.runReloader))
+	background.Go(r.nodeJob(serving, "certificates", r.acme.Run))
+	background.Go(r.nodeJob(serving, "agent-tracker", r.runFleet))
+	background.Go(r.nodeJob(serving, "credential-use", r.auth.Run))
+	background.Go(r.nodeJob(serving, "store-identity", r.storeIdentity.Run))
+	background.Go(r.nodeJob(serving, "imported-stores", r.legacyStores.Run))
+	background.Go(r.nodeJob(serving, "store", r.store.health.run))
 	background.Go(func() error { return r.doctor.Run(serving) })
-	background.Go(func() error { return r.gc.watch(serving) })
+	background.Go(r.nodeJob(serving, "store-owner", r.gc.watch))
 	background.Go(func() error { return r.announceReady(serving) })
-	background.Go(func() error { return r.watchStoreRoles(serving) })
+	background.Go(r.nodeJob(serving, "store-roles", r.watchStoreRoles))
 	if r.hasReplica() {
-		background.Go(func() error { return r.roles.stores[1].health.run(serving) })
-		background.Go(func() error { return r.roles.restarting(r.runReplica)(serving) })
+		background.Go(r.nodeJob(serving, "second-store", r.roles.stores[1].health.run))
+		background.Go(r.nodeJob(serving, "replica-watch", r.roles.restarting(r.runReplica)))
 	}
 	if d := r.providers.ldap; d != nil {
 		defer d.Close() // after the last login and the leader's recheck
-		background.Go(func() error { return d.Run(serving) })
+		background.Go(r.nodeJob(serving, "ldap", d.Run))
 	}
 
 	r.handover.take(serving, r.node.Ready)
@@ -142,4 +142,9 @@ func (r *registry) close() error {
 		errs = append(errs, r.store.close())
 	}
 	return errors.Join(errs...)
+}
+
+// nodeJob returns a function that calls run as a registered job of this node.
+func (r *registry) nodeJob(ctx context.Context, name string, run func(context.Context) error) func() error {
+	return func() error { return r.jobs.Run(ctx, name, false, run) }
 }

@@ -74,7 +74,10 @@ type GetStatusResponse struct {
 	// The entries of advice that are about vulnerability scans.
 	ScanAdvice []string `protobuf:"bytes,8,rep,name=scan_advice,json=scanAdvice,proto3" json:"scan_advice,omitempty"`
 	// Absent if agents are disabled on the responding node.
-	Agents        *AgentSummary `protobuf:"bytes,460,opt,name=agents,proto3" json:"agents,omitempty"`
+	Agents *AgentSummary `protobuf:"bytes,460,opt,name=agents,proto3" json:"agents,omitempty"`
+	// The background jobs of all reachable members.
+	Jobs          []*JobHealth `protobuf:"bytes,9,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Protection    *Protection  `protobuf:"bytes,10,opt,name=protection,proto3" json:"protection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -168,6 +171,20 @@ func (x *GetStatusResponse) GetScanAdvice() []string {
 func (x *GetStatusResponse) GetAgents() *AgentSummary {
 	if x != nil {
 		return x.Agents
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetJobs() []*JobHealth {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetProtection() *Protection {
+	if x != nil {
+		return x.Protection
 	}
 	return nil
 }
@@ -957,8 +974,8 @@ var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\x1a\x1cpontoon/admin/v1/agent.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xb8\x03\n" +
+	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\x1a\x1cpontoon/admin/v1/agent.proto\x1a\x1apontoon/admin/v1/job.proto\x1a!pontoon/admin/v1/protection.proto\"\x12\n" +
+	"\x10GetStatusRequest\"\xa7\x04\n" +
 	"\x11GetStatusResponse\x120\n" +
 	"\x04node\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.NodeStatusR\x04node\x129\n" +
 	"\acluster\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ClusterStatusR\acluster\x122\n" +
@@ -969,7 +986,12 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x06advice\x18\a \x03(\tR\x06advice\x12\x1f\n" +
 	"\vscan_advice\x18\b \x03(\tR\n" +
 	"scanAdvice\x127\n" +
-	"\x06agents\x18\xcc\x03 \x01(\v2\x1e.pontoon.admin.v1.AgentSummaryR\x06agents\"\xbd\x02\n" +
+	"\x06agents\x18\xcc\x03 \x01(\v2\x1e.pontoon.admin.v1.AgentSummaryR\x06agents\x12/\n" +
+	"\x04jobs\x18\t \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs\x12<\n" +
+	"\n" +
+	"protection\x18\n" +
+	" \x01(\v2\x1c.pontoon.admin.v1.ProtectionR\n" +
+	"protection\"\xbd\x02\n" +
 	"\vStoreStatus\x12\x14\n" +
 	"\x05owned\x18\x01 \x01(\bR\x05owned\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +
@@ -1075,8 +1097,10 @@ var file_pontoon_admin_v1_status_proto_goTypes = []any{
 	nil,                           // 9: pontoon.admin.v1.NodeStatus.DueEntry
 	(*Secret)(nil),                // 10: pontoon.admin.v1.Secret
 	(*AgentSummary)(nil),          // 11: pontoon.admin.v1.AgentSummary
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
+	(*JobHealth)(nil),             // 12: pontoon.admin.v1.JobHealth
+	(*Protection)(nil),            // 13: pontoon.admin.v1.Protection
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	3,  // 0: pontoon.admin.v1.GetStatusResponse.node:type_name -> pontoon.admin.v1.NodeStatus
@@ -1085,25 +1109,27 @@ var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	2,  // 3: pontoon.admin.v1.GetStatusResponse.store:type_name -> pontoon.admin.v1.StoreStatus
 	10, // 4: pontoon.admin.v1.GetStatusResponse.expiring:type_name -> pontoon.admin.v1.Secret
 	11, // 5: pontoon.admin.v1.GetStatusResponse.agents:type_name -> pontoon.admin.v1.AgentSummary
-	12, // 6: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
-	12, // 7: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
-	4,  // 8: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
-	13, // 9: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
-	12, // 10: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	9,  // 11: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
-	6,  // 12: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
-	12, // 13: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
-	13, // 14: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
-	13, // 15: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
-	13, // 16: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
-	8,  // 17: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
-	0,  // 18: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
-	1,  // 19: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
-	19, // [19:20] is the sub-list for method output_type
-	18, // [18:19] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	12, // 6: pontoon.admin.v1.GetStatusResponse.jobs:type_name -> pontoon.admin.v1.JobHealth
+	13, // 7: pontoon.admin.v1.GetStatusResponse.protection:type_name -> pontoon.admin.v1.Protection
+	14, // 8: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
+	14, // 9: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
+	4,  // 10: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
+	15, // 11: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
+	14, // 12: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	9,  // 13: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
+	6,  // 14: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
+	14, // 15: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
+	15, // 16: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
+	15, // 17: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
+	15, // 18: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
+	8,  // 19: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
+	0,  // 20: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
+	1,  // 21: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
+	21, // [21:22] is the sub-list for method output_type
+	20, // [20:21] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_status_proto_init() }
@@ -1113,6 +1139,8 @@ func file_pontoon_admin_v1_status_proto_init() {
 	}
 	file_pontoon_admin_v1_access_proto_init()
 	file_pontoon_admin_v1_agent_proto_init()
+	file_pontoon_admin_v1_job_proto_init()
+	file_pontoon_admin_v1_protection_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
