@@ -35,7 +35,9 @@ type JobHealth struct {
 	// When the next run is due. It is in the past while the job works, and absent while it waits for an event.
 	Due *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=due,proto3" json:"due,omitempty"`
 	// Empty if the job is healthy.
-	Problems      []*JobProblem `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []*JobProblem `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
+	// What the job does.
+	Description   string `protobuf:"bytes,7,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +114,13 @@ func (x *JobHealth) GetProblems() []*JobProblem {
 	return nil
 }
 
+func (x *JobHealth) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
 // JobProblem is a current error of a job.
 type JobProblem struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -170,14 +179,15 @@ var File_pontoon_admin_v1_job_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x1apontoon/admin/v1/job.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf2\x01\n" +
+	"\x1apontoon/admin/v1/job.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x94\x02\n" +
 	"\tJobHealth\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\bR\x06leader\x12=\n" +
 	"\flast_success\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vlastSuccess\x12,\n" +
 	"\x03due\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x128\n" +
-	"\bproblems\x18\x06 \x03(\v2\x1c.pontoon.admin.v1.JobProblemR\bproblems\">\n" +
+	"\bproblems\x18\x06 \x03(\v2\x1c.pontoon.admin.v1.JobProblemR\bproblems\x12 \n" +
+	"\vdescription\x18\a \x01(\tR\vdescription\">\n" +
 	"\n" +
 	"JobProblem\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x16\n" +

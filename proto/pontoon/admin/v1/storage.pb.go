@@ -67,8 +67,10 @@ type GetStorageResponse struct {
 	// Unset if this node has no replica configured.
 	Replica *ReplicaStatus `protobuf:"bytes,3,opt,name=replica,proto3" json:"replica,omitempty"`
 	// True while the primary store and the replica exchange their roles.
-	Swapping      bool         `protobuf:"varint,4,opt,name=swapping,proto3" json:"swapping,omitempty"`
-	Scrub         *ScrubStatus `protobuf:"bytes,10,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Swapping bool         `protobuf:"varint,4,opt,name=swapping,proto3" json:"swapping,omitempty"`
+	Scrub    *ScrubStatus `protobuf:"bytes,10,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	// The jobs of all reachable members that check, copy or back up stored data.
+	Jobs          []*JobHealth `protobuf:"bytes,20,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +136,13 @@ func (x *GetStorageResponse) GetSwapping() bool {
 func (x *GetStorageResponse) GetScrub() *ScrubStatus {
 	if x != nil {
 		return x.Scrub
+	}
+	return nil
+}
+
+func (x *GetStorageResponse) GetJobs() []*JobHealth {
+	if x != nil {
+		return x.Jobs
 	}
 	return nil
 }
@@ -455,15 +464,16 @@ var File_pontoon_admin_v1_storage_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_storage_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/admin/v1/storage.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/admin/v1/scrub.proto\"\x13\n" +
-	"\x11GetStorageRequest\"\xd0\x01\n" +
+	"\x1epontoon/admin/v1/storage.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apontoon/admin/v1/job.proto\x1a\x1cpontoon/admin/v1/scrub.proto\"\x13\n" +
+	"\x11GetStorageRequest\"\x81\x02\n" +
 	"\x12GetStorageResponse\x12\x18\n" +
 	"\aprimary\x18\x01 \x01(\tR\aprimary\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x129\n" +
 	"\areplica\x18\x03 \x01(\v2\x1f.pontoon.admin.v1.ReplicaStatusR\areplica\x12\x1a\n" +
 	"\bswapping\x18\x04 \x01(\bR\bswapping\x123\n" +
 	"\x05scrub\x18\n" +
-	" \x01(\v2\x1d.pontoon.admin.v1.ScrubStatusR\x05scrub\"\x8a\x02\n" +
+	" \x01(\v2\x1d.pontoon.admin.v1.ScrubStatusR\x05scrub\x12/\n" +
+	"\x04jobs\x18\x14 \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs\"\x8a\x02\n" +
 	"\rReplicaStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12?\n" +
 	"\rcomplete_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fcompleteTime\x12%\n" +
@@ -511,24 +521,26 @@ var file_pontoon_admin_v1_storage_proto_goTypes = []any{
 	(*SwapStoresRequest)(nil),               // 6: pontoon.admin.v1.SwapStoresRequest
 	(*SwapStoresResponse)(nil),              // 7: pontoon.admin.v1.SwapStoresResponse
 	(*ScrubStatus)(nil),                     // 8: pontoon.admin.v1.ScrubStatus
-	(*timestamppb.Timestamp)(nil),           // 9: google.protobuf.Timestamp
+	(*JobHealth)(nil),                       // 9: pontoon.admin.v1.JobHealth
+	(*timestamppb.Timestamp)(nil),           // 10: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_storage_proto_depIdxs = []int32{
-	2, // 0: pontoon.admin.v1.GetStorageResponse.replica:type_name -> pontoon.admin.v1.ReplicaStatus
-	8, // 1: pontoon.admin.v1.GetStorageResponse.scrub:type_name -> pontoon.admin.v1.ScrubStatus
-	9, // 2: pontoon.admin.v1.ReplicaStatus.complete_time:type_name -> google.protobuf.Timestamp
-	3, // 3: pontoon.admin.v1.ReplicaStatus.held:type_name -> pontoon.admin.v1.HeldDeletion
-	0, // 4: pontoon.admin.v1.StorageService.GetStorage:input_type -> pontoon.admin.v1.GetStorageRequest
-	4, // 5: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:input_type -> pontoon.admin.v1.ApproveReplicaDeletionsRequest
-	6, // 6: pontoon.admin.v1.StorageService.SwapStores:input_type -> pontoon.admin.v1.SwapStoresRequest
-	1, // 7: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
-	5, // 8: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
-	7, // 9: pontoon.admin.v1.StorageService.SwapStores:output_type -> pontoon.admin.v1.SwapStoresResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2,  // 0: pontoon.admin.v1.GetStorageResponse.replica:type_name -> pontoon.admin.v1.ReplicaStatus
+	8,  // 1: pontoon.admin.v1.GetStorageResponse.scrub:type_name -> pontoon.admin.v1.ScrubStatus
+	9,  // 2: pontoon.admin.v1.GetStorageResponse.jobs:type_name -> pontoon.admin.v1.JobHealth
+	10, // 3: pontoon.admin.v1.ReplicaStatus.complete_time:type_name -> google.protobuf.Timestamp
+	3,  // 4: pontoon.admin.v1.ReplicaStatus.held:type_name -> pontoon.admin.v1.HeldDeletion
+	0,  // 5: pontoon.admin.v1.StorageService.GetStorage:input_type -> pontoon.admin.v1.GetStorageRequest
+	4,  // 6: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:input_type -> pontoon.admin.v1.ApproveReplicaDeletionsRequest
+	6,  // 7: pontoon.admin.v1.StorageService.SwapStores:input_type -> pontoon.admin.v1.SwapStoresRequest
+	1,  // 8: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
+	5,  // 9: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
+	7,  // 10: pontoon.admin.v1.StorageService.SwapStores:output_type -> pontoon.admin.v1.SwapStoresResponse
+	8,  // [8:11] is the sub-list for method output_type
+	5,  // [5:8] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_storage_proto_init() }
@@ -536,6 +548,7 @@ func file_pontoon_admin_v1_storage_proto_init() {
 	if File_pontoon_admin_v1_storage_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_job_proto_init()
 	file_pontoon_admin_v1_scrub_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
