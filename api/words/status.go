@@ -32,6 +32,7 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 	if s.GetAgents() != nil {
 		out.add("agents", "%s", Agents(s.GetAgents()))
 	}
+	out = append(out, jobSummary(s)...)
 	for _, m := range s.GetMembers() {
 		if !m.GetReachable() {
 			out.add("missing", "%s (%s): %s", cmp.Or(m.GetName(), "-"), m.GetId(), Silence(m))
@@ -54,7 +55,7 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 			out.add("problem", "%s: %s", check.GetName(), check.GetDetail())
 		}
 	}
-	return out
+	return WithJobProblems(out, s.GetJobs())
 }
 
 func storeStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {

@@ -21,10 +21,12 @@ var statusService = newService(adminv1connect.NewStatusServiceClient, connect.Wi
 
 func newStatus(a *app) *cobra.Command {
 	var goal statusGoal
+	var listJobs bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the node and its cluster",
-		Long: "Show the health of the node and its cluster.\n\n" +
+		Long: "Show the health of the node and its cluster, which losses the registry would survive, and each problem of a\n" +
+			"background job with its fix. A job's problem does not change the exit code: use `pontoon doctor` for that.\n\n" +
 			"--tolerance N also checks that the cluster can tolerate N more node failures. A script should wait for --tolerance\n" +
 			"1 before it removes or replaces the next node, or empties its disk. Do not use it in health checks or start\n" +
 			"scripts: after one node fails, the others must keep serving and be able to restart.\n\n" +
@@ -46,7 +48,13 @@ func newStatus(a *app) *cobra.Command {
 			if failedCheck != nil {
 				res.Node.Checks = append(res.Node.Checks, failedCheck)
 			}
-			if err := a.show(res, func(w io.Writer) { a.writeStatus(w, res) }); err != nil {
+			err = a.show(res, func(w io.Writer) {
+				a.writeStatus(w, res)
+				if listJobs {
+					a.writeJobs(w, res.GetJobs())
+				}
+			})
+			if err != nil {
 				return err
 			}
 			if !res.GetNode().GetReady() || failedCheck != nil {
@@ -57,6 +65,7 @@ func newStatus(a *app) *cobra.Command {
 	}
 	cmd.Flags().Var(newDurationFlag(&goal.wait, 0), "wait", "how long to wait until the node is ready and --tolerance is met")
 	cmd.Flags().IntVar(&goal.tolerance, "tolerance", 0, "number of further node failures that the cluster must tolerate (default: not checked)")
+	cmd.Flags().BoolVar(&listJobs, "jobs", false, "also list every background job, with its last success and next run")
 	return cmd
 }
 
@@ -135,4 +144,22 @@ func (a *app) writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
 	words.Status(s, time.Now(), a.formatTime).Write(w, 9)
 	_, _ = fmt.Fprintln(w)
 	a.writeMembers(w, s.GetMembers(), false)
+}
+
+func (a *app) writeJobs(w io.Writer, jobs []*adminv1.JobHealth) {
+	_, _ = fmt.Fprintln(w)
+	if len(jobs) == 0 {
+		_, _ = fmt.Fprintln(w, "the node lists no jobs: it has not started, or it runs an older release")
+		return
+	}
+	var rows [][]string
+	for _, job := range jobs {
+		state := "ok"
+		if len(job.GetProblems()) > 0 {
+			state = "FAILING"
+		}
+		last, due := a.formatTime(job.GetLastSuccess()), a.formatTime(job.GetDue())
+		rows = append(rows, []string{job.GetName(), job.GetNode(), state, last, due, job.GetDescription()})
+	}
+	a.writeTable(w, "JOB\tNODE\tSTATE\tLAST SUCCESS\tNEXT DUE\tDESCRIPTION", rows)
 }

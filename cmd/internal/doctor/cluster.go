@@ -39,7 +39,9 @@ func (n *Node) Examine(ctx context.Context, _ *adminv1.ExamineRequest) (*adminv1
 		members = append(members, &adminv1.Member{Id: n.Cluster.ID(), Name: n.InUse.Cluster.NodeName})
 	}
 	all := parallelMap(members, func(m *adminv1.Member) memberResult { return n.checkMember(ctx, m) })
-	return slices.Concat(diagnoseMembers(all, s.GetCluster()), diagnoseLinks(all), diagnoseSharedSettings(all), diagnoseQuorum(s, n.InUse.Cluster.Alone())).report(), nil
+	out := slices.Concat(diagnoseMembers(all, s.GetCluster()), diagnoseLinks(all), diagnoseSharedSettings(all),
+		diagnoseQuorum(s, n.InUse.Cluster.Alone()), diagnoseProtection(s.GetProtection()))
+	return out.withJobs(s.GetJobs()).report(), nil
 }
 
 func (n *Node) checkMember(ctx context.Context, m *adminv1.Member) memberResult {

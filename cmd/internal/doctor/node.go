@@ -30,6 +30,8 @@ type Config struct {
 	// Status returns what `pontoon status` shows. Users returns the sorted user names of the htpasswd file.
 	Status func(context.Context) (*adminv1.GetStatusResponse, error)
 	Users  func() []string
+	// NodeStatus is like Status, but does not collect the jobs of other nodes. It is optional.
+	NodeStatus func(context.Context) *adminv1.GetStatusResponse
 	// Remotes returns the warnings about remote registries. It is optional.
 	Remotes func() []string
 	// LayerBucket, BackupBucket and ReplicaBucket are the node's buckets, with the credentials in use. They are nil for a
@@ -108,12 +110,20 @@ func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
 	return out
 }
 
+// ownStatus returns the status for this node's checks. Only the node that compares the results needs the jobs.
+func (n *Node) ownStatus(ctx context.Context) (*adminv1.GetStatusResponse, error) {
+	if n.NodeStatus == nil {
+		return n.Status(ctx)
+	}
+	return n.NodeStatus(ctx), nil
+}
+
 func (n *Node) checkHealth(ctx context.Context) findings {
-	s, err := n.Status(ctx)
+	s, err := n.ownStatus(ctx)
 	if err != nil {
 		return problem("node", "cannot report its status (%v): check its log", err)
 	}
-	out := append(diagnoseStatus(s), n.checkAnonymous(ctx)...)
+	out := append(diagnoseNode(s), n.checkAnonymous(ctx)...)
 	if n.Remotes != nil {
 		for _, text := range n.Remotes() {
 			out = append(out, warning("remote", "%s", text)...)

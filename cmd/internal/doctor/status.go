@@ -24,8 +24,13 @@ func statusWithRetry(ctx context.Context, getStatus func(context.Context) (*admi
 	return s
 }
 
-// diagnoseStatus converts the node's own health checks into findings.
-func diagnoseStatus(s *adminv1.GetStatusResponse) (out findings) {
+// diagnoseStatus converts the status of a node that cannot run checks into findings.
+func diagnoseStatus(s *adminv1.GetStatusResponse) findings {
+	return append(diagnoseNode(s), diagnoseProtection(s.GetProtection())...).withJobs(s.GetJobs())
+}
+
+// diagnoseNode converts the node's own health checks into findings.
+func diagnoseNode(s *adminv1.GetStatusResponse) (out findings) {
 	n := s.GetNode()
 	if n.GetReady() {
 		out = ok("node", "ready, release %s", n.GetRelease())

@@ -10,7 +10,7 @@ import (
 func (r *registry) openDoctor(context.Context) error {
 	c := doctor.Config{
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users, Remotes: r.remotes.Warnings,
-		LayerBucket: r.store.bucket, BackupBucket: r.backup.bucket, Now: r.faults.Now(),
+		LayerBucket: r.store.bucket, BackupBucket: r.backup.bucket, Now: r.faults.Now(), NodeStatus: r.nodeStatus,
 	}
 	if r.hasReplica() {
 		c.ReplicaBucket = r.roles.stores[1].bucket

@@ -22,6 +22,7 @@ func (r *registry) registerMetrics(context.Context) error {
 	m := r.metrics
 	return errors.Join(
 		m.WatchNode(r.nodeStats),
+		r.serveJobHealth(),
 		m.WatchElections(r.electionsWon),
 		m.WatchProjects(r.projectSizes),
 		m.WatchTasks(func() map[string]bool { return DueTasks(r.cfg, r.node, time.Now()) }),

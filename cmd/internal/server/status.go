@@ -11,8 +11,15 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// Status implements admin.Members. It combines the status of the Raft node, the health checks and the store.
+// Status implements admin.Members. It adds the jobs of all members to the node's status.
 func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, error) {
+	out := r.nodeStatus(ctx)
+	out.Jobs = r.jobHealth().Collect(ctx, out.GetMembers())
+	return out, nil
+}
+
+// nodeStatus combines the status of the Raft node, the health checks and the store.
+func (r *registry) nodeStatus(ctx context.Context) *adminv1.GetStatusResponse {
 	s, report := r.node.Status(ctx), r.health.Report(ctx)
 	node := &adminv1.NodeStatus{
 		Id: s.NodeID, Name: r.cfg.Cluster.NodeName, Release: r.process.Release, Started: timestamppb.New(r.started),
@@ -47,7 +54,7 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 	}
 	out.Store = r.gc.status()
 	r.addScrubStatus(ctx, out.Store, s.Version)
-	return out, nil
+	return out
 }
 
 func memberToProto(m cluster.Member) *adminv1.Member {

@@ -1,0 +1,130 @@
+package words
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// JobProblem is a problem with all the jobs and nodes that report it.
+type JobProblem struct {
+	Message, Advice string
+	Jobs, Nodes     []string
+}
+
+// JobProblems returns each distinct problem of the jobs once.
+func JobProblems(jobs []*adminv1.JobHealth) (out []JobProblem) {
+	for _, job := range jobs {
+		for _, p := range job.GetProblems() {
+			i := slices.IndexFunc(out, func(seen JobProblem) bool { return seen.Message == p.GetMessage() })
+			if i < 0 {
+				i = len(out)
+				out = append(out, JobProblem{Message: p.GetMessage()})
+			}
+			out[i].Jobs = appendNew(out[i].Jobs, job.GetName())
+			out[i].Nodes = appendNew(out[i].Nodes, job.GetNode())
+			if !strings.Contains(p.GetMessage(), p.GetAdvice()) {
+				out[i].Advice = cmp.Or(out[i].Advice, p.GetAdvice())
+			}
+		}
+	}
+	return out
+}
+
+func appendNew(list []string, s string) []string {
+	if slices.Contains(list, s) {
+		return list
+	}
+	return append(list, s)
+}
+
+// Repeats reports whether the problem and text, which comes from a health check or a notice, describe the same error.
+func (p JobProblem) Repeats(text string) bool {
+	text = strings.ReplaceAll(text, "\n", "; ")
+	return text != "" && (strings.Contains(text, p.Message) || strings.Contains(p.Message, text))
+}
+
+// WithJobProblems returns lines with a "problem" line for each problem of the jobs, followed by a "fix" line with its advice.
+// A "problem" or "advice" line that already describes a problem becomes that problem's line.
+func WithJobProblems(lines Lines, jobs []*adminv1.JobHealth) (out Lines) {
+	problems := JobProblems(jobs)
+	shown := make([]bool, len(problems))
+	for _, line := range lines {
+		var same []JobProblem
+		repeated := false
+		for i, p := range problems {
+			if (line.Name != "problem" && line.Name != "advice") || !p.Repeats(line.Text) {
+				continue
+			}
+			repeated = repeated || strings.Contains(p.Message, line.Text)
+			if !shown[i] && !repeated {
+				shown[i] = true
+				same = append(same, p)
+			}
+		}
+		switch {
+		case len(same) > 0:
+			out.addProblem(line.Text, same...)
+		case !repeated:
+			out = append(out, line)
+		}
+	}
+	for i, p := range problems {
+		if !shown[i] {
+			out.addProblem(p.Message, p)
+		}
+	}
+	return out
+}
+
+// addProblem adds text, which describes the problems, with their jobs and advice.
+func (l *Lines) addProblem(text string, problems ...JobProblem) {
+	var sources, fixes []string
+	for _, p := range problems {
+		sources = appendNew(sources, "job "+strings.Join(p.Jobs, ", ")+" on "+strings.Join(p.Nodes, ", "))
+		if p.Advice != "" {
+			fixes = appendNew(fixes, p.Advice)
+		}
+	}
+	l.add("problem", "%s (%s)", text, strings.Join(sources, "; "))
+	for _, fix := range fixes {
+		l.add("fix", "%s", fix)
+	}
+}
+
+// jobSummary counts the jobs, and names the reachable members that did not list theirs.
+func jobSummary(s *adminv1.GetStatusResponse) (out Lines) {
+	if len(s.GetJobs()) == 0 { // an older release, or a node that has not started
+		return nil
+	}
+	var names, failing, nodes, silent []string
+	for _, job := range s.GetJobs() {
+		names = appendNew(names, job.GetName())
+		nodes = appendNew(nodes, job.GetNode())
+		if len(job.GetProblems()) > 0 {
+			failing = appendNew(failing, job.GetName())
+		}
+	}
+	for _, m := range s.GetMembers() {
+		if m.GetReachable() && m.GetName() != "" && !slices.Contains(nodes, m.GetName()) {
+			silent = append(silent, m.GetName())
+		}
+	}
+	text := fmt.Sprintf("%d, all healthy", len(names))
+	switch {
+	case len(failing) > 0:
+		text = fmt.Sprintf("%d, of which %d FAILING: %s", len(names), len(failing), strings.Join(failing, ", "))
+	case len(silent) > 0:
+		text = fmt.Sprintf("%d, and others of unknown health", len(names))
+	case !slices.ContainsFunc(s.GetJobs(), (*adminv1.JobHealth).GetLeader):
+		text = fmt.Sprintf("%d; the leader's jobs have not started yet", len(names))
+	}
+	out.add("jobs", "%s", text)
+	if len(silent) > 0 {
+		out.add("advice", "the jobs on %s are not listed: nodes with an older release do not report them", strings.Join(silent, ", "))
+	}
+	return out
+}

@@ -1,0 +1,70 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// withJobs returns the findings together with the problems of the jobs. If a check has found the same problem, its finding
+// keeps its level and gets the job's name and advice.
+func (all findings) withJobs(list []*adminv1.JobHealth) findings {
+	out, problems := slices.Clone(all), words.JobProblems(list)
+	if len(problems) == 0 && slices.ContainsFunc(list, (*adminv1.JobHealth).GetLeader) {
+		return append(out, ok("job", "no background job is failing or overdue")...)
+	}
+	for _, p := range problems {
+		suffix := " (job " + strings.Join(p.Jobs, ", ") + ")"
+		if p.Advice != "" {
+			suffix += ": " + p.Advice
+		}
+		found := false
+		for i, f := range all {
+			if !isWarningOrProblem(f) || !p.Repeats(f.GetText()) {
+				continue
+			}
+			found = true
+			out[i] = proto.CloneOf(out[i])
+			out[i].Text = strings.TrimSuffix(strings.TrimSuffix(out[i].GetText(), suffix), ": "+p.Advice) + suffix
+		}
+		if !found { // not through newFinding, whose limit could cut off the advice
+			out = append(out, &adminv1.Diagnosis{Level: jobLevel(p.Jobs), Check: "job", Nodes: p.Nodes, Text: p.Message + suffix})
+		}
+	}
+	return out
+}
+
+func jobLevel(names []string) string {
+	for _, name := range names {
+		if !jobs.OnlyWarns(name) {
+			return LevelProblem
+		}
+	}
+	return LevelWarning
+}
+
+// maxLostImages is how many lost images a finding names.
+const maxLostImages = 5
+
+// diagnoseProtection reports lost images, and the losses that the registry would not survive. Those are notes, because a
+// protection that is configured and fails is a problem of its job.
+func diagnoseProtection(p *adminv1.Protection) (out findings) {
+	for _, loss := range p.GetLosses() {
+		if loss.GetSurvivable() || loss.GetKind() == "node" { // the quorum check covers the loss of a node
+			continue
+		}
+		text := strings.TrimSuffix(loss.GetDetail()+": "+loss.GetAdvice(), ": ")
+		out = append(out, note("protection", "not protected against the loss of the %s: %s", loss.GetKind(), text)...)
+	}
+	if n := p.GetLostImageCount(); n > 0 {
+		names := p.GetLostImages()[:min(len(p.GetLostImages()), maxLostImages)]
+		out = append(out, warning("protection", "images are lost (%d), including %s: push them again or delete them; see `pontoon status`",
+			n, strings.Join(names, ", "))...)
+	}
+	return out
+}

@@ -1,0 +1,86 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pontoon-registry/pontoon/meta/health"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
+)
+
+// callTimeout limits the calls to other nodes.
+const callTimeout = time.Second
+
+// Node serves the health of a node's jobs, and collects that of other nodes. It is safe for concurrent use.
+type Node struct {
+	checkupv1.UnimplementedJobHealthServiceServer
+	ID, Name string
+	Registry *health.Registry
+	// Dial returns the connection to the node with the given ID.
+	Dial func(id string) (grpc.ClientConnInterface, error)
+}
+
+// ListJobs implements JobHealthService.
+func (n Node) ListJobs(ctx context.Context, _ *checkupv1.ListJobsRequest) (*checkupv1.ListJobsResponse, error) {
+	return &checkupv1.ListJobsResponse{Jobs: Local(ctx, n.Registry, n.Name)}, nil
+}
+
+// Collect returns the jobs of this node and of the reachable members, ordered by name and node.
+func (n Node) Collect(ctx context.Context, members []*adminv1.Member) []*adminv1.JobHealth {
+	lists, errs := make([][]*adminv1.JobHealth, len(members)), make([]error, len(members))
+	var calls sync.WaitGroup
+	for i, m := range members {
+		if m.GetId() != n.ID && m.GetReachable() {
+			calls.Go(func() { lists[i], errs[i] = n.fetch(ctx, m.GetId()) })
+		}
+	}
+	out := Local(ctx, n.Registry, n.Name)
+	calls.Wait()
+
+	var unknown []health.Problem
+	if !slices.ContainsFunc(members, func(m *adminv1.Member) bool { return m.GetLeader() && m.GetReachable() }) {
+		unknown = append(unknown, health.Problem{Message: "the health of the leader's jobs is unknown, because no leader is reachable"})
+	}
+	for i, m := range members {
+		out = append(out, lists[i]...)
+		if errs[i] != nil {
+			text := "the health of the jobs on " + cmp.Or(m.GetName(), m.GetId()) + " is unknown: " + status.Convert(errs[i]).Message()
+			unknown = append(unknown, health.Problem{Message: text})
+		}
+	}
+	if len(unknown) > 0 {
+		out = append(out, describe(health.Status{Name: collection, Problems: unknown}, n.Name))
+	}
+	slices.SortStableFunc(out, func(a, b *adminv1.JobHealth) int {
+		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetNode(), b.GetNode()))
+	})
+	return out
+}
+
+// WithLeader returns the jobs of this node and of the leader, whose ID is empty if there is none. It makes at most one call.
+func (n Node) WithLeader(ctx context.Context, leader string) []*adminv1.JobHealth {
+	return n.Collect(ctx, []*adminv1.Member{{Id: leader, Leader: true, Reachable: leader != ""}})
+}
+
+// fetch returns the jobs of another node, or none if its release does not report them.
+func (n Node) fetch(ctx context.Context, id string) ([]*adminv1.JobHealth, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	conn, err := n.Dial(id)
+	if err != nil {
+		return nil, err
+	}
+	res, err := checkupv1.NewJobHealthServiceClient(conn).ListJobs(ctx, &checkupv1.ListJobsRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return nil, nil
+	}
+	return res.GetJobs(), err
+}

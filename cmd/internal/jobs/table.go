@@ -1,0 +1,94 @@
+package jobs
+
+// kind describes the job of one name.
+type kind struct {
+	description string
+	// advice applies to the problems that have none of their own.
+	advice string
+	flags  flags
+}
+
+type flags uint8
+
+const (
+	// storage marks the jobs that `pontoon storage status` shows.
+	storage flags = 1 << iota
+	// warns marks the jobs whose problems are warnings in `pontoon doctor`.
+	warns
+)
+
+// collection is the name under which a node reports that it cannot list the jobs of another node.
+const collection = "job-health"
+
+const (
+	readLog      = "fix any other reported problem first; if this one remains, read the node's log and restart the node"
+	checkStore   = "check that the store is mounted or reachable, and has free space; `pontoon doctor` tests it"
+	checkReplica = "check that the replica is mounted or reachable, and has free space; see `pontoon storage status`"
+	checkHooks   = "check the receiver; see `pontoon webhook list`"
+	checkCaches  = "check the upstream registry; see `pontoon proxy list`"
+	checkImports = "check that the imported store is mounted or reachable; see `pontoon import status`"
+	checkLDAP    = "check the LDAP server and the settings under auth.ldap"
+	checkMembers = "check that all nodes run and can reach each other; see `pontoon cluster members`"
+)
+
+// table has a row for every job. A test compares it with the jobs that the server starts.
+var table = map[string]kind{
+	// The cluster.
+	collection: {"Collects the health of jobs from other nodes", checkMembers, storage},
+	"book":     {"Removes former members from the address book", readLog, 0},
+	"clock":    {"Advances the cluster time while there are no writes", readLog, 0},
+	"pause":    {"Reports a pause of the jobs that delete or send data", "see `pontoon cluster resume --help`", storage},
+	"reload":   {"Reloads changed secrets and credentials", "correct the file; `pontoon config check` validates it", 0},
+	"standby":  {"Follows the primary site", "check that the store is mounted or reachable; see `pontoon standby status`", storage},
+	"tidy":     {"Deletes expired metadata", readLog, 0},
+	"upgrade":  {"Finalizes upgrades", checkMembers, 0},
+	"voters":   {"Promotes and removes voters", checkMembers, 0},
+
+	// Stored data.
+	"adopted":         {"Verifies and migrates layers that were imported in place", checkImports, storage},
+	"backup":          {"Backs up the metadata", "check the backup location and the backup key, then run `pontoon snapshot save`", storage},
+	"gc":              {"Deletes unreferenced layers", "see `pontoon gc status`, fix the cause, and run `pontoon gc run`", warns},
+	"imported-stores": {"Checks the imported stores", checkImports, storage},
+	"layer-cache":     {"Maintains the node's layer cache", "check the permissions and free space of the cache directory", warns},
+	"replica":         {"Copies layers and backups to the replica", checkReplica, storage},
+	"replica-watch":   {"Checks the replica, and detects a failover", checkReplica, storage},
+	"retention":       {"Applies retention rules", "see `pontoon retention show` and `pontoon retention history`", warns},
+	"scrub":           {"Verifies and repairs all layers", "see `pontoon storage status`", storage | warns},
+	"second-store":    {"Checks that the store in the replica section responds", checkStore, storage},
+	"store":           {"Checks that the store in the storage section responds", checkStore, storage},
+	"store-identity":  {"Checks that the primary store has the cluster's layers", checkStore, storage},
+	"store-owner":     {"Checks the store's ownership marker", "see `pontoon gc status`", storage | warns},
+	"store-roles":     {"Follows swaps of the primary store and the replica", "see `pontoon storage status`", storage},
+	"trash":           {"Expires trash entries, pins and freezes", readLog, warns},
+	"verification":    {"Tests that the backups can be restored", "fix the cause, then run `pontoon storage verify`", storage},
+
+	// Security.
+	"acme":           {"Renews the ACME certificate", "check that the CA can reach the registry, then run `pontoon certificate renew`", 0},
+	"anomaly":        {"Raises alerts on unusual pulls", "check the audit log with `pontoon audit verify`", warns},
+	"audit":          {"Writes and archives the audit log", "check the node's disk and the store; `pontoon doctor` tests both", 0},
+	"certificates":   {"Loads and checks certificates", "renew or replace the certificate", 0},
+	"credential-use": {"Records when credentials were last used", readLog, warns},
+	"examine":        {"Verifies signatures", "see `pontoon policy status`", warns},
+	"issuers":        {"Fetches the keys of token issuers", "check that the node can reach the issuer", 0},
+	"ldap":           {"Checks the LDAP servers", checkLDAP, warns},
+	"ldap-recheck":   {"Updates the groups of LDAP users", checkLDAP, warns},
+	"scans":          {"Scans images for vulnerabilities", "check the scanner; see `pontoon policy status`", warns},
+
+	// Other systems.
+	"agent-tracker": {"Receives the reports of agents", "see `pontoon agent list`", warns},
+	"agents":        {"Maintains the list of agents", "see `pontoon agent list`", warns},
+	"cache-fill":    {"Fills pull-through caches", checkCaches, warns},
+	"jira":          {"Updates Jira issues", "check Jira and the settings under jira", warns},
+	"mirrors":       {"Replicates images to and from other registries", "check the other registry; see `pontoon mirror list`", warns},
+	"preheat":       {"Applies preheat rules", "see `pontoon agent list`", warns},
+	"proxies":       {"Evicts images from pull-through caches", checkCaches, warns},
+	"pull-events":   {"Delivers pull events to webhooks", checkHooks, warns},
+	"remotes":       {"Maintains the credentials of other registries", "see `pontoon remote list`", warns},
+	"webhooks":      {"Delivers events to webhooks", checkHooks, warns},
+
+	// Statistics.
+	"census":            {"Computes compliance statistics", readLog, warns},
+	"local-pull-counts": {"Records pulls through the admin socket", readLog, warns},
+	"pull-counts":       {"Records pull counts", readLog, warns},
+	"usage":             {"Records each project's daily storage usage", readLog, warns},
+}
