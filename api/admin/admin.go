@@ -49,6 +49,8 @@ type Config struct {
 	Storage Storage
 	// Scrub reports the state of the scrub. It may be nil.
 	Scrub Scrub
+	// Protection verifies the backups and stores. It may be nil.
+	Protection Protection
 	// Doctor diagnoses the cluster. If nil, DoctorService is unimplemented.
 	Doctor Doctor
 	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.

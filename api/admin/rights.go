@@ -49,6 +49,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}),
 		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
 		serve(adminv1connect.NewScrubServiceHandler)(scrubService{c.Ledger, c.Scrub}),
+		serve(adminv1connect.NewProtectionServiceHandler)(protectionService{c.Protection}),
 		serve(adminv1connect.NewTagBatchServiceHandler)(tagBatchService{&repositoryService{history, images, c.ReadOnly}, c.Audit}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
@@ -134,6 +135,8 @@ var methods = map[string]method{
 	adminv1connect.ScrubServiceGetScrubProcedure:    onCluster(policy.Review),
 	adminv1connect.ScrubServiceStartScrubProcedure:  onCluster(policy.Administer).auditCall("scrub.start"),
 	adminv1connect.ScrubServiceCancelScrubProcedure: onCluster(policy.Administer).auditCall("scrub.cancel"),
+
+	adminv1connect.ProtectionServiceVerifyProtectionProcedure: onCluster(policy.Administer).auditCall("storage.verify"),
 
 	adminv1connect.OldStoreServiceListOldStoresProcedure:  onCluster(policy.Review),
 	adminv1connect.OldStoreServiceDecideOldStoreProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SETTLE_STORE),

@@ -23,6 +23,95 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type VerifyProtectionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyProtectionRequest) Reset() {
+	*x = VerifyProtectionRequest{}
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyProtectionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyProtectionRequest) ProtoMessage() {}
+
+func (x *VerifyProtectionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyProtectionRequest.ProtoReflect.Descriptor instead.
+func (*VerifyProtectionRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_protection_proto_rawDescGZIP(), []int{0}
+}
+
+type VerifyProtectionResponse struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Protection *Protection            `protobuf:"bytes,1,opt,name=protection,proto3" json:"protection,omitempty"`
+	// What is damaged, failing or could not be verified. A protection that is not configured is no problem.
+	Problems      []string `protobuf:"bytes,2,rep,name=problems,proto3" json:"problems,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyProtectionResponse) Reset() {
+	*x = VerifyProtectionResponse{}
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyProtectionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyProtectionResponse) ProtoMessage() {}
+
+func (x *VerifyProtectionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyProtectionResponse.ProtoReflect.Descriptor instead.
+func (*VerifyProtectionResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_protection_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *VerifyProtectionResponse) GetProtection() *Protection {
+	if x != nil {
+		return x.Protection
+	}
+	return nil
+}
+
+func (x *VerifyProtectionResponse) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
 // Protection says which losses the registry would survive now.
 type Protection struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -36,7 +125,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[0]
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -48,7 +137,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[0]
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -61,7 +150,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_protection_proto_rawDescGZIP(), []int{0}
+	return file_pontoon_admin_v1_protection_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Protection) GetLosses() []*Loss {
@@ -106,7 +195,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[1]
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -118,7 +207,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[1]
+	mi := &file_pontoon_admin_v1_protection_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -131,7 +220,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_protection_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_admin_v1_protection_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Loss) GetKind() string {
@@ -180,7 +269,13 @@ var File_pontoon_admin_v1_protection_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_protection_proto_rawDesc = "" +
 	"\n" +
-	"!pontoon/admin/v1/protection.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x87\x01\n" +
+	"!pontoon/admin/v1/protection.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x19\n" +
+	"\x17VerifyProtectionRequest\"t\n" +
+	"\x18VerifyProtectionResponse\x12<\n" +
+	"\n" +
+	"protection\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.ProtectionR\n" +
+	"protection\x12\x1a\n" +
+	"\bproblems\x18\x02 \x03(\tR\bproblems\"\x87\x01\n" +
 	"\n" +
 	"Protection\x12.\n" +
 	"\x06losses\x18\x01 \x03(\v2\x16.pontoon.admin.v1.LossR\x06losses\x12\x1f\n" +
@@ -195,7 +290,9 @@ const file_pontoon_admin_v1_protection_proto_rawDesc = "" +
 	"\aat_risk\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06atRisk\x126\n" +
 	"\bverified\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bverified\x12\x16\n" +
 	"\x06detail\x18\x05 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06advice\x18\x06 \x01(\tR\x06adviceBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\x06advice\x18\x06 \x01(\tR\x06advice2\x80\x01\n" +
+	"\x11ProtectionService\x12k\n" +
+	"\x10VerifyProtection\x12).pontoon.admin.v1.VerifyProtectionRequest\x1a*.pontoon.admin.v1.VerifyProtectionResponse0\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_protection_proto_rawDescOnce sync.Once
@@ -209,22 +306,27 @@ func file_pontoon_admin_v1_protection_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_protection_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_protection_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_pontoon_admin_v1_protection_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_pontoon_admin_v1_protection_proto_goTypes = []any{
-	(*Protection)(nil),            // 0: pontoon.admin.v1.Protection
-	(*Loss)(nil),                  // 1: pontoon.admin.v1.Loss
-	(*durationpb.Duration)(nil),   // 2: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
+	(*VerifyProtectionRequest)(nil),  // 0: pontoon.admin.v1.VerifyProtectionRequest
+	(*VerifyProtectionResponse)(nil), // 1: pontoon.admin.v1.VerifyProtectionResponse
+	(*Protection)(nil),               // 2: pontoon.admin.v1.Protection
+	(*Loss)(nil),                     // 3: pontoon.admin.v1.Loss
+	(*durationpb.Duration)(nil),      // 4: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 5: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_protection_proto_depIdxs = []int32{
-	1, // 0: pontoon.admin.v1.Protection.losses:type_name -> pontoon.admin.v1.Loss
-	2, // 1: pontoon.admin.v1.Loss.at_risk:type_name -> google.protobuf.Duration
-	3, // 2: pontoon.admin.v1.Loss.verified:type_name -> google.protobuf.Timestamp
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	2, // 0: pontoon.admin.v1.VerifyProtectionResponse.protection:type_name -> pontoon.admin.v1.Protection
+	3, // 1: pontoon.admin.v1.Protection.losses:type_name -> pontoon.admin.v1.Loss
+	4, // 2: pontoon.admin.v1.Loss.at_risk:type_name -> google.protobuf.Duration
+	5, // 3: pontoon.admin.v1.Loss.verified:type_name -> google.protobuf.Timestamp
+	0, // 4: pontoon.admin.v1.ProtectionService.VerifyProtection:input_type -> pontoon.admin.v1.VerifyProtectionRequest
+	1, // 5: pontoon.admin.v1.ProtectionService.VerifyProtection:output_type -> pontoon.admin.v1.VerifyProtectionResponse
+	5, // [5:6] is the sub-list for method output_type
+	4, // [4:5] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_protection_proto_init() }
@@ -238,9 +340,9 @@ func file_pontoon_admin_v1_protection_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_protection_proto_rawDesc), len(file_pontoon_admin_v1_protection_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
-			NumServices:   0,
+			NumServices:   1,
 		},
 		GoTypes:           file_pontoon_admin_v1_protection_proto_goTypes,
 		DependencyIndexes: file_pontoon_admin_v1_protection_proto_depIdxs,

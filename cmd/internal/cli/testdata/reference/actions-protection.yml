@@ -1,0 +1,1 @@
+storage.verify: A verification of the backups and stores was requested.
