@@ -94,7 +94,15 @@ func (n *Node) Transfer(ctx context.Context, node string, by *metav1.Envelope) (
 }
 
 // Lead registers a job that runs only on the leader. Call it before Run.
-func (n *Node) Lead(d Duty) { n.leaderLoop.jobs = append(n.leaderLoop.jobs, d) }
+func (n *Node) Lead(d Duty) {
+	if n.wrapJob != nil {
+		d = n.wrapJob(d)
+	}
+	n.leaderLoop.jobs = append(n.leaderLoop.jobs, d)
+}
+
+// WrapJobs makes later calls of Lead register the result of wrap.
+func (n *Node) WrapJobs(wrap func(Duty) Duty) { n.wrapJob = wrap }
 
 // Finalize raises the cluster's command version to the newest that all members support. It can be called on any node. It
 // returns the old and the new version, which are equal if there was nothing to do.

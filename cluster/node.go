@@ -98,6 +98,9 @@ type Node struct {
 	// ending is closed when Run begins to shut down.
 	ending chan struct{}
 	phase  *phase
+
+	// wrapJob is set by WrapJobs.
+	wrapJob func(Duty) Duty
 }
 
 var _ meta.Ledger = (*Node)(nil)

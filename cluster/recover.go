@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -37,6 +38,10 @@ type Standing struct {
 // Recovery is the opened data directory of a stopped node. The caller must call Close.
 type Recovery struct {
 	Standing
+	// KeepVersion makes Recover leave an upgrade unfinalized, if the cluster's command version can record a recovery.
+	KeepVersion bool
+	// Finalized is set if Recover has raised the command version.
+	Finalized bool
 	storage
 	roster *roster
 	term   uint64
@@ -147,6 +152,8 @@ func (r *Recovery) Recover(wall time.Time) error {
 	if err != nil {
 		return err
 	}
+	keep := r.KeepVersion && system.GetVersion() >= versionOfLife
+	r.Finalized = system.GetVersion() < CommandVersion && !keep
 	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, last, ident.Incarnation)...)
 	if err != nil {
 		return fmt.Errorf("encode commands: %w", err)
@@ -161,7 +168,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 	return r.loadStanding()
 }
 
-// commands returns the commands that remove the other nodes and start the new incarnation. They also raise the command
+// commands returns the commands that remove the other nodes and start the new incarnation. They may raise the command
 // version, because no node with an older release remains.
 func (r *Recovery) commands(system *metav1.System, config raft.Configuration, incarnation uint64) []*metav1.Command {
 	var all []*metav1.Command
@@ -179,7 +186,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 	for _, id := range slices.Sorted(maps.Keys(others)) {
 		all = append(all, &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
 	}
-	if system.GetVersion() < CommandVersion {
+	if r.Finalized {
 		// The node's row may predate an upgrade, and would then prevent the version change.
 		self.MinVersion, self.MaxVersion = OldestVersion, CommandVersion
 		all = append(all, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: self}}})
@@ -192,6 +199,14 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 		c.Envelope = job.Envelope("system:recover", r.NodeID)
 	}
 	return all
+}
+
+// versionOfLife is the first command version that records the life of an incarnation.
+const versionOfLife = 3
+
+// memberIncarnation returns the incarnation that the members of a cluster have in their identities.
+func memberIncarnation(system *metav1.System) uint64 {
+	return cmp.Or(system.GetMemberIncarnation(), system.GetIncarnation())
 }
 
 // maxLifeElements keeps the result of nextLife within its limit of 255 bytes.

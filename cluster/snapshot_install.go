@@ -156,9 +156,9 @@ func (i *installer) verify(store *kv.Store, req *raft.InstallSnapshotRequest) (_
 	applied, _ := state.Applied()
 	switch {
 	// After Recover, the state's incarnation may lag behind the node's, because the state is updated through the log.
-	case system.GetClusterId() != ident.ClusterID || system.GetIncarnation() > ident.Incarnation:
+	case system.GetClusterId() != ident.ClusterID || memberIncarnation(system) > ident.Incarnation:
 		return nil, fmt.Errorf("the snapshot is from cluster %q, incarnation %d; this node belongs to %q, %d",
-			system.GetClusterId(), system.GetIncarnation(), ident.ClusterID, ident.Incarnation)
+			system.GetClusterId(), memberIncarnation(system), ident.ClusterID, ident.Incarnation)
 	case w.GetIndex() != req.LastLogIndex || w.GetTerm() != req.LastLogTerm || applied > w.GetIndex():
 		return nil, fmt.Errorf("the snapshot records entry %d of term %d and has applied %d; the leader announced entry %d of term %d",
 			w.GetIndex(), w.GetTerm(), applied, req.LastLogIndex, req.LastLogTerm)

@@ -85,7 +85,7 @@ func checkCluster(cfg *Config, dir *directory, state *meta.State) error {
 		}
 		if ident, err = dir.updateIdentity(func(i *identity) bool {
 			// Recover raises the incarnation in node.json first. The state follows through the log.
-			i.ClusterID, i.Incarnation = stateClusterID, max(i.Incarnation, system.GetIncarnation())
+			i.ClusterID, i.Incarnation = stateClusterID, max(i.Incarnation, memberIncarnation(system))
 			return true
 		}); err != nil {
 			return err

@@ -1,29 +1,105 @@
 package meta
 
 import (
+	"cmp"
+	"slices"
+	"strings"
+
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Paused reports whether the cluster was restored and has not been resumed. A restored cluster has an old state, and may
-// be a drill that runs beside the real cluster with the same rules and credentials. While it is paused, leader jobs do
-// not send its state to other systems or delete images.
-func (v *View) Paused() (bool, error) { return paused(v.system), v.err }
+// The pause of an outdated cluster is stored as a freeze of all repositories by a node. It therefore needs no finalized upgrade,
+// and nodes of earlier releases reject pushes too.
+const (
+	versionOfOutdated = versionOfRevocations
+	// outdatedPrefix starts the reason of that freeze. It must never change.
+	outdatedPrefix = "this cluster is read-only, because "
+	// outdatedFreeze is the time from the moment at which the cluster became outdated to the end of the freeze.
+	outdatedFreeze = 365 * units.Day
+)
 
-// paused is always false if the cluster version has no command to resume.
+// Paused reports whether the cluster was restored or is outdated, and has not been resumed. Its state may then be older than
+// that of another cluster with the same rules and credentials. While it is paused, leader jobs do not send its state to other
+// systems or delete images.
+func (v *View) Paused() (bool, error) {
+	cause, _ := v.Outdated()
+	return cause != "" || paused(v.system), v.err
+}
+
+// Outdated returns the cause that was passed to PauseOutdated, and the wall time since which it applies. The cause is empty
+// unless the cluster is paused because a newer state exists. Paused returns read errors.
+func (v *View) Outdated() (cause string, since int64) {
+	for _, f := range v.freezes(policy.Everything) {
+		if isOutdatedFreeze(f, v.system) {
+			duration := f.GetUntil() + v.system.GetSkipped() - f.GetSet().GetClusterTime()
+			return strings.TrimPrefix(f.GetReason(), outdatedPrefix), f.GetSet().GetWallTime() + duration - outdatedFreeze
+		}
+	}
+	return "", 0
+}
+
+// isOutdatedFreeze reports whether PauseOutdated has set f in this cluster. A restore turns it into an ordinary freeze.
+func isOutdatedFreeze(f *metav1.Freeze, system *metav1.System) bool {
+	return strings.HasPrefix(f.GetReason(), outdatedPrefix) && strings.HasPrefix(f.GetSet().GetActor(), "system:") &&
+		f.GetRepositories() == policy.Everything && f.GetSet().GetIndex() > system.GetRestored().GetIndex()
+}
+
+// PauseOutdated returns the command that pauses a cluster which has been outdated for age nanoseconds. Clients see cause. The
+// command needs a system actor, and replaces any other freeze of all repositories.
+func PauseOutdated(cause string, age int64) *metav1.Command {
+	ttl := max(outdatedFreeze-max(0, age), units.Day)
+	freeze := &metav1.SetFreeze{Repositories: policy.Everything, Reason: outdatedPrefix + cause, Ttl: ttl}
+	return &metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: freeze}}
+}
+
+// paused reports whether the cluster is paused after a restore. It is false if the cluster version has no command to resume.
 func paused(system *metav1.System) bool {
 	return system.GetRestored().GetPaused() && system.GetVersion() >= versionOfExternalAuth
 }
 
-// resume ends the pause after a restore. The result's count is 1 if the cluster was paused. It also approves scheduled
-// retention, unless the cluster was recovered since the restore.
-func (t *change) resume(*metav1.ResumeWebhooks) (*metav1.Result, error) {
+// resumeOutdated ends both kinds of pause, and starts a new incarnation with the same members.
+func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error) {
+	all := t.freezes(policy.Everything)
+	i := slices.IndexFunc(all, func(f *metav1.Freeze) bool { return isOutdatedFreeze(f, t.system) })
+	if i < 0 {
+		return countResult(0, false), nil
+	}
+	if c.GetIncarnation() <= t.system.GetIncarnation() {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "incarnation: got %d, it is %d already", c.GetIncarnation(), t.system.GetIncarnation())
+	}
+	if err := checkName(metav1.Noun_NOUN_CLUSTER, "life", c.GetLife()); err != nil {
+		return nil, err
+	}
+	t.putFreezes(policy.Everything, slices.Delete(all, i, i+1))
+	row := proto.CloneOf(t.system)
+	row.MemberIncarnation = cmp.Or(row.GetMemberIncarnation(), row.GetIncarnation())
+	row.Incarnation, row.Life = c.GetIncarnation(), c.GetLife()
+	if paused(row) {
+		row.Restored.Paused = false
+	}
+	t.putSystem(row)
+	t.markPullsLost()
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_RESUME_WEBHOOKS, Subject: "discarded the newer state"})
+	return countResult(1, false), nil
+}
+
+// resume ends the pause. The result's count is 1 if the cluster was paused. After a restore, it also approves scheduled
+// retention, unless the cluster was recovered since.
+func (t *change) resume(c *metav1.ResumeWebhooks) (*metav1.Result, error) {
+	supported := t.system.GetVersion() >= versionOfOutdated
+	if supported && c.GetIncarnation() > 0 {
+		return t.resumeOutdated(c)
+	}
 	if !paused(t.system) {
 		return countResult(0, false), nil
 	}
 	row := proto.CloneOf(t.system)
 	row.Restored.Paused = false
+	row.Restored.Failover = supported && t.stamp().GetActor() == "system:restore"
 	t.putSystem(row)
 	if s := t.retentionState(); s.GetTrusted() != nil && row.GetIncarnation() == row.GetRestored().GetIncarnation()+1 {
 		s.Trusted, s.Incarnation = t.stamp(), row.GetIncarnation()

@@ -75,7 +75,7 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 		return nil, err
 	}
 	row := proto.CloneOf(t.system)
-	row.Incarnation = c.GetIncarnation()
+	row.Incarnation, row.MemberIncarnation = c.GetIncarnation(), 0
 	if row.GetVersion() >= versionOfGC {
 		if n := len(c.GetLife()); n > maxName {
 			return nil, tooLarge(metav1.Noun_NOUN_CLUSTER, "life: got %d bytes, at most %d are accepted", n, maxName)

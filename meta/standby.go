@@ -111,7 +111,7 @@ func (v *View) HeldTags(a *Arrivals) (held []HeldTag, err error) {
 // apply, because the standby already serves these values. The store must not be in use, and Restore must follow, because the
 // change is in no log.
 func RevertTags(store *kv.Store, held []HeldTag) error {
-	return editOffline(store, "revert tags", func(_ *View, t *txn) error {
+	return editOffline(store, "revert tags", func(v *View, t *txn) error {
 		for _, h := range held {
 			old := t.tag(h.Repository, h.Tag)
 			t.del(taggedKey(nil, h.Repository, h.Pushed, h.Tag))
@@ -122,11 +122,49 @@ func RevertTags(store *kv.Store, held []HeldTag) error {
 				t.count(h.Repository, counterDelta{tags: -1})
 				continue
 			}
-			t.replaceTag(h.Repository, h.Tag, old, t.trash().nextValue(h.Repository, h.Tag, old, h.Kept))
+			// Mirrors must not take the reversion for a write that is later than the lost one.
+			written := min(v.lastSetTime(h.Repository, h.Tag, h.Kept), ProvenanceOf(old).GetTime()-1)
+			row := t.trash().nextValue(h.Repository, h.Tag, old, h.Kept)
+			row.Provenance = &metav1.Provenance{Time: written}
+			t.replaceTag(h.Repository, h.Tag, old, row)
 			t.putEmpty(taggedKey(nil, h.Repository, h.Kept, h.Tag))
 		}
 		return nil
 	})
+}
+
+// lastSetTime returns the wall time at which a tag last got its former value d, or 0 if its history lacks d.
+func (r *rows) lastSetTime(repository, tag string, d Digest) (wall int64) {
+	r.scan(addName(r.life(repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
+		former := &metav1.FormerValue{}
+		if r.decode(k, value, former) && Digest(former.GetDigest()) == d {
+			wall = former.GetSince().GetWallTime()
+		}
+		return wall == 0
+	})
+	return wall
+}
+
+// LostInFailover reports whether a tag's value d at a mirror's target may be a write of the old site that this cluster lacks.
+// local and target are the last writes of the tag on the two sides; target is nil if it is unknown. The result is false once
+// the tag or the mirror's rule has been set after the failover.
+func (v *View) LostInFailover(m *metav1.Mirror, repository, tag string, d Digest, local, target *metav1.Provenance) (bool, error) {
+	from := v.system.GetRestored()
+	if !from.GetFailover() || MirrorRuleRevision(m) > from.GetIndex() {
+		return false, v.err
+	}
+	changed := local.GetTime() > from.GetRestoredWallTime()
+	if row := v.tag(repository, tag); row != nil {
+		changed = row.GetRevision() >= from.GetIndex()+restoreIndexes
+	}
+	if changed {
+		return false, v.err
+	}
+	if target != nil {
+		return target.GetTime() > local.GetTime(), v.err
+	}
+	set := v.lastSetTime(repository, tag, d)
+	return set == 0 || set > local.GetTime(), v.err
 }
 
 // UseImportedCopies points the layers that choose returns to their ImportedKey in the store own, which was the replica. It also

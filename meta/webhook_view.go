@@ -75,10 +75,11 @@ func (h Webhooks) SetAside(name string) ([]*metav1.SetAside, error) {
 }
 
 // Paused reports whether a webhook is paused because the cluster is (View.Paused). A webhook that an admin created after
-// the restore is meant for this cluster, and is not paused.
+// a restore is meant for this cluster, and is paused only if the cluster is outdated.
 func (h Webhooks) Paused(w *metav1.Webhook) bool {
 	inherited := w.GetCreated().GetIndex() <= h.v.system.GetRestored().GetIndex() || strings.HasPrefix(w.GetName(), ConfiguredWebhook)
-	return inherited && paused(h.v.system)
+	outdated, _ := h.v.Outdated()
+	return outdated != "" || (inherited && paused(h.v.system))
 }
 
 // Rights returns the current permissions of a webhook's creator. It returns an error if the creator could no longer log

@@ -27,7 +27,8 @@ func newClusterRecover(a *app) *cobra.Command {
 			"   Its whole log is committed, including unacknowledged writes. Changes that only the lost nodes had are lost,\n" +
 			"   including revocations and changes to access rules: repeat the most recent ones.\n" +
 			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n\n" +
-			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.",
+			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
+			"It also finalizes a pending upgrade, unless cluster.upgrade is manual.",
 		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
 		Args:    exactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
@@ -35,14 +36,14 @@ func newClusterRecover(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.recoverCluster(c.Cluster.DataDir, yes)
+			return a.recoverCluster(c.Cluster.DataDir, yes, c.Cluster.Upgrade == "manual")
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "recover the cluster; without this flag, only show the log position")
 	return cmd
 }
 
-func (a *app) recoverCluster(dataDir string, yes bool) (err error) {
+func (a *app) recoverCluster(dataDir string, yes, manualUpgrade bool) (err error) {
 	r, err := cluster.OpenRecovery(dataDir)
 	if errors.Is(err, syscall.EWOULDBLOCK) { // a running node holds the lock of the data directory
 		err = fmt.Errorf("stop the node first: %w", err)
@@ -52,10 +53,14 @@ func (a *app) recoverCluster(dataDir string, yes bool) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	before := r.Standing
+	r.KeepVersion = manualUpgrade
 	if yes {
 		if err := r.Recover(time.Now()); err != nil {
 			return err
 		}
+	}
+	if r.Finalized {
+		_, _ = fmt.Fprintf(a.err, "finalized the upgrade to command version %d: older releases can no longer run\n", cluster.CommandVersion)
 	}
 	if a.wantsJSON() {
 		return a.showJSON(struct {

@@ -66,7 +66,10 @@ type GetPauseResponse struct {
 	RestoredFrom string                 `protobuf:"bytes,2,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`
 	Moment       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=moment,proto3" json:"moment,omitempty"`
 	// One sentence for each job that would start. For a mirror, it says which side is newer.
-	Waiting       []string `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting []string `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"`
+	// Why the cluster is outdated, and what resuming it would lose. Both are empty if it is paused only after a restore.
+	Outdated      string `protobuf:"bytes,480,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	Loss          string `protobuf:"bytes,481,opt,name=loss,proto3" json:"loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,8 +132,24 @@ func (x *GetPauseResponse) GetWaiting() []string {
 	return nil
 }
 
+func (x *GetPauseResponse) GetOutdated() string {
+	if x != nil {
+		return x.Outdated
+	}
+	return ""
+}
+
+func (x *GetPauseResponse) GetLoss() string {
+	if x != nil {
+		return x.Loss
+	}
+	return ""
+}
+
 type ResumeClusterRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Accepts the loss of the newer state. An outdated cluster requires it.
+	DiscardNewer  bool `protobuf:"varint,480,opt,name=discard_newer,json=discardNewer,proto3" json:"discard_newer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -163,6 +182,13 @@ func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
 func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_resume_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ResumeClusterRequest) GetDiscardNewer() bool {
+	if x != nil {
+		return x.DiscardNewer
+	}
+	return false
 }
 
 type ResumeClusterResponse struct {
@@ -215,13 +241,16 @@ var File_pontoon_admin_v1_resume_proto protoreflect.FileDescriptor
 const file_pontoon_admin_v1_resume_proto_rawDesc = "" +
 	"\n" +
 	"\x1dpontoon/admin/v1/resume.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x11\n" +
-	"\x0fGetPauseRequest\"\x9d\x01\n" +
+	"\x0fGetPauseRequest\"\xcf\x01\n" +
 	"\x10GetPauseResponse\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12#\n" +
 	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\x122\n" +
 	"\x06moment\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x12\x18\n" +
-	"\awaiting\x18\x04 \x03(\tR\awaiting\"\x16\n" +
-	"\x14ResumeClusterRequest\"1\n" +
+	"\awaiting\x18\x04 \x03(\tR\awaiting\x12\x1b\n" +
+	"\boutdated\x18\xe0\x03 \x01(\tR\boutdated\x12\x13\n" +
+	"\x04loss\x18\xe1\x03 \x01(\tR\x04loss\"<\n" +
+	"\x14ResumeClusterRequest\x12$\n" +
+	"\rdiscard_newer\x18\xe0\x03 \x01(\bR\fdiscardNewer\"1\n" +
 	"\x15ResumeClusterResponse\x12\x18\n" +
 	"\aresumed\x18\x01 \x01(\bR\aresumed2\xc9\x01\n" +
 	"\rResumeService\x12V\n" +

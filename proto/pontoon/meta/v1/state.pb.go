@@ -861,9 +861,12 @@ type System struct {
 	Unmetered []byte `protobuf:"bytes,14,opt,name=unmetered,proto3" json:"unmetered,omitempty"`
 	// While an upgraded cluster's tags are being indexed by time, the key of the first tag that may not be indexed. Since
 	// version 9.
-	Unordered     []byte `protobuf:"bytes,15,opt,name=unordered,proto3" json:"unordered,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unordered []byte `protobuf:"bytes,15,opt,name=unordered,proto3" json:"unordered,omitempty"`
+	// If not 0, the incarnation by which the members identify each other. Resuming an outdated cluster raises only the field
+	// incarnation, because the members stay. Since version 11.
+	MemberIncarnation uint64 `protobuf:"varint,480,opt,name=member_incarnation,json=memberIncarnation,proto3" json:"member_incarnation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *System) Reset() {
@@ -1001,6 +1004,13 @@ func (x *System) GetUnordered() []byte {
 	return nil
 }
 
+func (x *System) GetMemberIncarnation() uint64 {
+	if x != nil {
+		return x.MemberIncarnation
+	}
+	return 0
+}
+
 // Restored describes the source of a restored cluster.
 type Restored struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1013,7 +1023,9 @@ type Restored struct {
 	WallTime         int64 `protobuf:"varint,5,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	RestoredWallTime int64 `protobuf:"varint,6,opt,name=restored_wall_time,json=restoredWallTime,proto3" json:"restored_wall_time,omitempty"`
 	// True until the cluster is resumed. A restore by the first release did not pause the cluster.
-	Paused        bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	// True if a failover resumed the cluster, so that no operator has compared its mirrors. Since version 11.
+	Failover      bool `protobuf:"varint,480,opt,name=failover,proto3" json:"failover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1093,6 +1105,13 @@ func (x *Restored) GetRestoredWallTime() int64 {
 func (x *Restored) GetPaused() bool {
 	if x != nil {
 		return x.Paused
+	}
+	return false
+}
+
+func (x *Restored) GetFailover() bool {
+	if x != nil {
+		return x.Failover
 	}
 	return false
 }
@@ -4884,7 +4903,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x12\x14\n" +
-	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xd9\x03\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\"\x89\x04\n" +
 	"\x06System\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -4902,7 +4921,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x12founded_with_trash\x18\f \x01(\bR\x10foundedWithTrash\x12\x18\n" +
 	"\askipped\x18\r \x01(\x03R\askipped\x12\x1c\n" +
 	"\tunmetered\x18\x0e \x01(\fR\tunmetered\x12\x1c\n" +
-	"\tunordered\x18\x0f \x01(\fR\tunordered\"\xda\x01\n" +
+	"\tunordered\x18\x0f \x01(\fR\tunordered\x12.\n" +
+	"\x12member_incarnation\x18\xe0\x03 \x01(\x04R\x11memberIncarnation\"\xf7\x01\n" +
 	"\bRestored\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -4911,7 +4931,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x1b\n" +
 	"\twall_time\x18\x05 \x01(\x03R\bwallTime\x12,\n" +
 	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\x12\x16\n" +
-	"\x06paused\x18\a \x01(\bR\x06paused\"\xfd\x02\n" +
+	"\x06paused\x18\a \x01(\bR\x06paused\x12\x1b\n" +
+	"\bfailover\x18\xe0\x03 \x01(\bR\bfailover\"\xfd\x02\n" +
 	"\bSettings\x12\x14\n" +
 	"\x05grace\x18\x01 \x01(\x03R\x05grace\x12'\n" +
 	"\x0fupload_lifetime\x18\x02 \x01(\x03R\x0euploadLifetime\x12#\n" +

@@ -832,7 +832,11 @@ func (x *ResendNotices) GetDrop() bool {
 // ResumeWebhooks ends the pause with which a restored cluster starts. It also resumes mirrors, retention and cache
 // eviction.
 type ResumeWebhooks struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, the command also ends the pause of an outdated cluster. The cluster continues as this incarnation and life, so
+	// that its backups are separate from the newer ones. Since version 11.
+	Incarnation   uint64 `protobuf:"varint,480,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Life          string `protobuf:"bytes,481,opt,name=life,proto3" json:"life,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -865,6 +869,20 @@ func (x *ResumeWebhooks) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ResumeWebhooks.ProtoReflect.Descriptor instead.
 func (*ResumeWebhooks) Descriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ResumeWebhooks) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ResumeWebhooks) GetLife() string {
+	if x != nil {
+		return x.Life
+	}
+	return ""
 }
 
 // AdvanceWebhooks records the leader's progress for several webhooks. Deleted webhooks are skipped.
@@ -1231,8 +1249,10 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\rResendNotices\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\tR\x03ids\x12\x12\n" +
-	"\x04drop\x18\x03 \x01(\bR\x04drop\"\x10\n" +
-	"\x0eResumeWebhooks\"E\n" +
+	"\x04drop\x18\x03 \x01(\bR\x04drop\"H\n" +
+	"\x0eResumeWebhooks\x12!\n" +
+	"\vincarnation\x18\xe0\x03 \x01(\x04R\vincarnation\x12\x13\n" +
+	"\x04life\x18\xe1\x03 \x01(\tR\x04life\"E\n" +
 	"\x0fAdvanceWebhooks\x122\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.WebhookStepR\x05steps\"\xe7\x02\n" +
 	"\vWebhookStep\x12\x12\n" +

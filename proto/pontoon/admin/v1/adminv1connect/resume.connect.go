@@ -44,7 +44,7 @@ const (
 type ResumeServiceClient interface {
 	// GetPause lists the paused jobs. It compares each mirror with its remote, which may take 20 s.
 	GetPause(context.Context, *v1.GetPauseRequest) (*v1.GetPauseResponse, error)
-	// ResumeCluster ends the pause that follows a restore.
+	// ResumeCluster ends the pause.
 	ResumeCluster(context.Context, *v1.ResumeClusterRequest) (*v1.ResumeClusterResponse, error)
 }
 
@@ -103,7 +103,7 @@ func (c *resumeServiceClient) ResumeCluster(ctx context.Context, req *v1.ResumeC
 type ResumeServiceHandler interface {
 	// GetPause lists the paused jobs. It compares each mirror with its remote, which may take 20 s.
 	GetPause(context.Context, *v1.GetPauseRequest) (*v1.GetPauseResponse, error)
-	// ResumeCluster ends the pause that follows a restore.
+	// ResumeCluster ends the pause.
 	ResumeCluster(context.Context, *v1.ResumeClusterRequest) (*v1.ResumeClusterResponse, error)
 }
 
