@@ -36,6 +36,7 @@ func (w *monitored) checkDashboard() {
 		"Pull latency, 95th percentile": {`blobs ([7-9]\d\d ms|[1-9][.\d]* s)`},
 		"Layer traffic":                 {`sent [.\d]+ MiB/s`},
 		"Unsuccessful logins":           {`failed [.0]*[1-9]`, `braked [.0]*[1-9]`},
+		"Failing background jobs":       {`jobs [1-9]\d* 0`},
 		"Lag":                           {`backups [.\d]+ min [.\d]+ m?s`, `webhooks [.\d]+ min 0 ms`, `audit log [.\d]+ min [.\d]+ m?s`},
 	}
 	for _, r := range promtest.ShippedAlerts(w.T) {
@@ -94,7 +95,7 @@ func renderDashboard(m *promtest.Prometheus) map[string]string {
 	page := filepath.Join(offline.Home, "dashboard.html")
 	harness.ReplaceFile(m.T, page, strings.Replace(docpage.Read(m.T, harness.RepoPath("chaos/testdata/dashboard.html")).Text, "INPUT", string(input), 1))
 	dom, err := offline.Run(m.T.Context(), "--net", harness.RequireProgram(m.T, "chromium"), "--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars",
-		"--window-size=1600,2252", "--screenshot="+cmp.Or(*screenshot, page+".png"), "--dump-dom", "file://"+page)
+		"--window-size=1600,2556", "--screenshot="+cmp.Or(*screenshot, page+".png"), "--dump-dom", "file://"+page)
 	harness.Must(m.T, err)
 	dom, _, _ = strings.Cut(dom, "<script>")
 	panels, markup := map[string]string{}, regexp.MustCompile(`<[^>]*>`)

@@ -172,7 +172,7 @@ func (w *monitored) follower() *harness.Node {
 // recordsAreLost prevents a busy node from writing its audit trail and its log.
 func (w *monitored) recordsAreLost() {
 	n := w.nodes[0]
-	w.Expect("AuditFails", "AuditLost!", "LogDropped")
+	w.Expect("AuditFails", "AuditLost!", "LogDropped", "JobFails")
 	harness.MustFillDisk(w.T, w.file("audit-"+n.Name), 0)
 	defer harness.MustUnfillDisk(w.T, w.file("audit-"+n.Name))
 	read, err := n.Proc.LogPipe.Stall()

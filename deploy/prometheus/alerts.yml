@@ -11,13 +11,16 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
           description: "Prometheus cannot scrape a node, while other nodes are up."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/runbooks/replace.md
+      # The last line finds a cluster that has disappeared from service discovery while others remain.
       - alert: PontoonAllNodesDown
-        expr: max by (job) (up{job=~"pontoon.*"}) == 0 or absent(up{job=~"pontoon.*"})
+        expr: |
+          max by (job) (up{job=~"pontoon.*"}) == 0 or absent(up{job=~"pontoon.*"})
+          or (max by (job) (max_over_time(up{job=~"pontoon.*"}[24h])) unless on (job) up{job=~"pontoon.*"} and on () up{job=~"pontoon.*"})
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape any Pontoon node."
-          description: "Prometheus cannot scrape any node, or has no job whose name starts with pontoon."
+          description: "Prometheus cannot scrape any node of a cluster, has lost all its targets within the last day, or has no job whose name starts with pontoon."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/monitoring.md#scrape-the-nodes
       # Uses the leader's value, because a partitioned node sees only itself. A single-node registry is excluded.
       - alert: PontoonNoFailureTolerance
@@ -209,6 +212,14 @@ groups:
 
   - name: pontoon-tasks
     rules:
+      - alert: PontoonJobFails
+        expr: max by (job, name) (pontoon_job_problems{job=~"pontoon.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The background job {{ $labels.name }} has a problem: run `pontoon status`."
+          description: "A background job fails, or is overdue and makes no progress."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/health.md#fix-a-failing-job
       # A failed step is retried within 10 minutes. A single failure leaves the window before the alert fires.
       - alert: PontoonBackupFails
         expr: sum by (job) (increase(pontoon_backup_errors_total{job=~"pontoon.*", step!="log"}[15m])) > 0

@@ -512,6 +512,39 @@ tests:
           - {labels: '{alertname="PontoonStandbyBehind", severity="warning", job="pontoon-behind"}', value: 1}
           - {labels: '{alertname="PontoonStandbyFails", severity="warning", job="pontoon-fails"}', value: 1}
 
+  - name: a cluster that disappears from service discovery, but not one whose nodes are replaced
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pontoon-gone", instance="1"}', values: 1x5 stale}
+      - {series: 'up{job="pontoon-moved", instance="1"}', values: 1x5 stale}
+      - {series: 'up{job="pontoon-moved", instance="2"}', values: _x7 1x30}
+      - {series: 'up{job="pontoon-well", instance="1"}', values: 1x30}
+      - {series: 'up{job="database", instance="1"}', values: 1x5 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 8m
+        exp_samples: &vanished
+          - {labels: '{alertname="PontoonAllNodesDown", severity="critical", job="pontoon-gone"}', value: 1}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: *vanished
+
+  - name: one alert for a failing job, also when the leader changes, and none for a brief failure
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_job_problems{job="pontoon", instance="1", name="backup", member="a"}', values: 1x2 stale}
+      - {series: 'pontoon_job_problems{job="pontoon", instance="1", name="backup", member="b"}', values: _x3 2x10}
+      - {series: 'pontoon_job_problems{job="pontoon", instance="2", name="backup", member="b"}', values: _x3 2x10}
+      - {series: 'pontoon_job_problems{job="pontoon", instance="1", name="store", member="a"}', values: 1x4 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="PontoonJobFails", severity="warning", job="pontoon", name="backup"}', value: 1}
+
   - name: a job of another name is no silent success
     interval: 1m
     input_series:
@@ -523,5 +556,5 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: Prometheus cannot scrape any Pontoon node.
-              description: Prometheus cannot scrape any node, or has no job whose name starts with pontoon.
+              description: Prometheus cannot scrape any node of a cluster, has lost all its targets within the last day, or has no job whose name starts with pontoon.
               runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/monitoring.md#scrape-the-nodes

@@ -151,7 +151,7 @@ func (m *Prometheus) WaitForResult(expr string, meanwhile ...func()) {
 }
 
 // firing returns the summaries of the firing alerts by name. An expected alert counts as fired when exactly one instance
-// fires.
+// fires. JobFails may fire for several jobs, which can fail for one cause.
 func (m *Prometheus) firing() map[string][]string {
 	m.T.Helper()
 	var data struct {
@@ -168,7 +168,7 @@ func (m *Prometheus) firing() map[string][]string {
 		}
 	}
 	for name, summaries := range all {
-		if m.expected[name] && len(summaries) == 1 {
+		if m.expected[name] && (len(summaries) == 1 || name == "JobFails") {
 			delete(m.expected, name)
 			m.Fired[name] = true
 			m.T.Logf("%4.0fs %s: %s", time.Since(m.Began).Seconds(), name, summaries[0])
