@@ -31,8 +31,6 @@ type clusterPage struct {
 	HealthKey string
 
 	Elections words.ElectionSummary
-	// CollectionError is the last error of the last garbage collection cycle.
-	CollectionError string
 	// Backups is sorted newest first.
 	Backups  []*adminv1.Snapshot
 	Mirrors  []*adminv1.Mirror
@@ -43,7 +41,7 @@ type clusterPage struct {
 	// ShowMirrorsAndWebhooks is true if the visitor may list mirrors and webhooks.
 	ShowMirrorsAndWebhooks bool
 
-	CollectionProblem, BackupProblem, MirrorProblem, WebhookProblem *problem
+	BackupProblem, MirrorProblem, WebhookProblem *problem
 }
 
 func (c *Console) cluster(v *visit) error {
@@ -71,10 +69,6 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 	defer parts.Wait()
 	v.goPart(&parts, func() { page.Charts = c.charts(v, "") })
 	v.goPart(&parts, func() {
-		res, err := invoke(v, c.api.Collection.GetCollection, &adminv1.GetCollectionRequest{})
-		page.CollectionError, page.CollectionProblem = res.GetLast().GetTrouble(), v.problem(err)
-	})
-	v.goPart(&parts, func() {
 		all, err := c.listBackups(v)
 		page.Backups, page.BackupProblem = all, v.problem(err)
 	})
@@ -99,9 +93,12 @@ func (p *clusterPage) summarize(lines words.Lines) {
 	var advice []sentence
 	for _, s := range sentencesOf(lines) {
 		switch s.Name {
-		case "problem", "missing":
+		case "problem", "missing", "lost":
 			s.Tone = bad
 			serious, p.Issues = true, append(p.Issues, s)
+		case "fix":
+			s.Tone = info
+			p.Issues = append(p.Issues, s)
 		case "expires", "advice":
 			s.Tone = info
 			advice = append(advice, s)
@@ -119,7 +116,7 @@ func (p *clusterPage) summarize(lines words.Lines) {
 		p.Tone, p.HealthKey = warn, "cluster.verdict.brink"
 	case serious:
 		p.Tone, p.HealthKey = warn, "cluster.verdict.troubled"
-	case len(p.Issues) > 0 || p.BackupSchedule() != "":
+	case len(p.Issues) > 0 || p.BackupsOff():
 		p.Tone, p.HealthKey = info, "cluster.verdict.advised"
 	default:
 		p.Tone, p.HealthKey = good, "cluster.verdict.well"
@@ -128,11 +125,8 @@ func (p *clusterPage) summarize(lines words.Lines) {
 
 // hasUnhealthyPart reports whether a section below the status messages needs attention or failed to load.
 func (p *clusterPage) hasUnhealthyPart() bool {
-	return cmp.Or(p.CollectionProblem, p.BackupProblem, p.MirrorProblem, p.WebhookProblem) != nil ||
-		slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() }) ||
-		p.CollectionError != "" ||
-		slices.ContainsFunc(p.Mirrors, func(m *adminv1.Mirror) bool { return p.StateTone(m.GetState()) == bad }) ||
-		slices.ContainsFunc(p.Webhooks, func(w *adminv1.Webhook) bool { return p.StateTone(w.GetState()) == bad })
+	return cmp.Or(p.BackupProblem, p.MirrorProblem, p.WebhookProblem) != nil ||
+		slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() })
 }
 
 // QuorumLost reports whether the cluster has no quorum.
@@ -168,15 +162,34 @@ func (p *clusterPage) LastBackup() *timestamppb.Timestamp {
 	return nil
 }
 
-// BackupSchedule returns a translation key if backups are disabled or overdue, and otherwise "".
-func (p *clusterPage) BackupSchedule() string {
-	switch due, on := p.GetNode().GetDue()["backup"]; {
-	case !on:
-		return "cluster.backups.off"
-	case due:
-		return "cluster.backups.due"
+// BackupsOff reports whether scheduled backups are disabled.
+func (p *clusterPage) BackupsOff() bool {
+	_, on := p.GetNode().GetDue()["backup"]
+	return !on
+}
+
+// FailingJobs returns the jobs that have a problem.
+func (p *clusterPage) FailingJobs() []*adminv1.JobHealth {
+	return slices.DeleteFunc(slices.Clone(p.GetJobs()), func(job *adminv1.JobHealth) bool { return len(job.GetProblems()) == 0 })
+}
+
+// lossRow is a row of the protection table.
+type lossRow struct {
+	*adminv1.Loss
+	// Sentences are the detail and the advice.
+	Sentences []sentence
+}
+
+// Losses returns the rows of the protection table.
+func (p *clusterPage) Losses() (rows []lossRow) {
+	for _, loss := range p.GetProtection().GetLosses() {
+		lines := words.Lines{{Text: loss.GetDetail()}}
+		if loss.GetAdvice() != "" {
+			lines = append(lines, words.Line{Text: loss.GetAdvice()})
+		}
+		rows = append(rows, lossRow{loss, sentencesOf(lines)})
 	}
-	return ""
+	return rows
 }
 
 // StateTone returns the tone for the state of a mirror or webhook.

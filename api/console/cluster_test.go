@@ -104,7 +104,6 @@ func TestGarbageCollectionPageLabelsTheState(t *testing.T) {
 		Findings: []*adminv1.Finding{{Grave: true, Text: "a lifecycle rule expires objects"}},
 	}
 	g := newHarness(t, threeNodes().serve, func(c *admin.Config) { c.Collector = fixedCollector{state: state} })
-	g.get(clusterPath).has("something needs attention", "had an error: access denied")
 	g.get(adminPath+"/gc").has("Schedule @hourly Unsafe", "40% (12 read)", "Cycle requested 2026-01-02 03:04 UTC",
 		"Current cycle Deleting marked blobs Started 2026-01-02 03:04 UTC",
 		"Last cycle 2026-01-02 03:04 UTC Completed with errors Duration: 2s Blobs checked: 1,200 Untagged manifests deleted: 1",
@@ -134,9 +133,8 @@ func TestClusterPageShowsWorstProblemFirst(t *testing.T) {
 		want   string
 	}{
 		{func() {}, "reports no problems"},
-		{func() { s.Node.Due["backup"] = true }, "See the recommendations below"},
-		{func() {}, "A scheduled backup is due"},
-		{func() { s.Node.Due = nil }, "Scheduled backups are disabled"},
+		{func() { s.Node.Due = nil }, "See the recommendations below"},
+		{func() {}, "Scheduled backups are disabled"},
 		{func() { s.Members[2].Disk.Low = true }, "something needs attention"},
 		{func() { s.Members[2].Disk.Low, s.Node.Checks = false, []*adminv1.Check{{Name: "store"}} }, "something needs attention"},
 		{func() { s.Cluster.FailureTolerance = 0 }, "cannot tolerate another node failure"},
@@ -197,6 +195,37 @@ func TestClusterPageShowsBackupsWebhooksAndMirrors(t *testing.T) {
 	}
 	p := g.logIn("root").get(clusterPath)
 	p.has("ci Failing it answers 500 7 minutes 3", "dr shop/** → far:copy/** Active 3 hours 1,000+", "Last backup 3 hours ago")
-	p.has("something needs attention")                                                   // because of the failing webhook
 	g.get(adminPath + "/backups").has(fmt.Sprintf("Complete 2.0 KiB backup %032x 2", 1)) // newest first, so another row follows
+}
+
+func TestClusterPageShowsJobsAndProtection(t *testing.T) {
+	s, earlier := threeNodes(), timestamppb.New(time.Now().Add(-3*time.Hour))
+	s.Jobs = []*adminv1.JobHealth{
+		{Name: "gc", Description: "Deletes layers", Node: "b", Leader: true, LastSuccess: earlier},
+		{Name: "store", Node: "a"}, {Name: "store", Node: "c"},
+	}
+	s.Protection = &adminv1.Protection{Losses: []*adminv1.Loss{
+		{Kind: "node", Survivable: true, Detail: "3 voters"},
+		{Kind: "disks", Survivable: true, Detail: "from the backups", AtRisk: durationpb.New(2 * time.Minute), Verified: earlier},
+		{Kind: "bucket", Detail: "no replica", Advice: "configure one"},
+		{Kind: "site", Detail: "no replica"},
+	}}
+	g := newHarness(t, s.serve)
+	g.get(clusterPath).has("reports no problems", "No listed job is failing", "gc Deletes layers b Healthy 3 hours ago",
+		"All disks Survivable from the backups 2 minutes 3 hours ago", "The bucket Not protected no replica configure one")
+
+	s.Jobs[0].Problems = []*adminv1.JobProblem{{Message: "<script>denied", Advice: "run `pontoon gc run`"}}
+	p := g.get(clusterPath)
+	p.has("something needs attention", "denied (job gc on b) Fix run pontoon gc run", "gc Deletes layers b Failing")
+	if strings.Contains(p.body, "<script>denied") {
+		t.Error("the problem is not escaped")
+	}
+
+	s.Jobs = s.Jobs[1:] // the leader runs an older release
+	p = g.get(clusterPath)
+	p.has("the jobs on b are not listed")
+	p.lacks("reports no problems")
+
+	s.Protection.LostImages, s.Protection.LostImageCount = []string{"shop/app:v1"}, 1
+	g.get(clusterPath).has("something needs attention", "shop/app:v1")
 }

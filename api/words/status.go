@@ -32,6 +32,7 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 	if s.GetAgents() != nil {
 		out.add("agents", "%s", Agents(s.GetAgents()))
 	}
+	out = append(out, Protection(s.GetProtection(), now)...)
 	out = append(out, jobSummary(s)...)
 	for _, m := range s.GetMembers() {
 		if !m.GetReachable() {

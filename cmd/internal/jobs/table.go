@@ -39,7 +39,6 @@ var table = map[string]kind{
 	"clock":    {"Advances the cluster time while there are no writes", readLog, 0},
 	"pause":    {"Reports a pause of the jobs that delete or send data", "see `pontoon cluster resume --help`", storage},
 	"reload":   {"Reloads changed secrets and credentials", "correct the file; `pontoon config check` validates it", 0},
-	"standby":  {"Follows the primary site", "check that the store is mounted or reachable; see `pontoon standby status`", storage},
 	"tidy":     {"Deletes expired metadata", readLog, 0},
 	"upgrade":  {"Finalizes upgrades", checkMembers, 0},
 	"voters":   {"Promotes and removes voters", checkMembers, 0},
@@ -61,6 +60,11 @@ var table = map[string]kind{
 	"store-roles":     {"Follows swaps of the primary store and the replica", "see `pontoon storage status`", storage},
 	"trash":           {"Expires trash entries, pins and freezes", readLog, warns},
 	"verification":    {"Tests that the backups can be restored", "fix the cause, then run `pontoon storage verify`", storage},
+
+	// A standby.
+	"standby":        {"Follows the primary site", "check that the store is mounted or reachable; see `pontoon standby status`", storage},
+	"standby-join":   {"Joins the node's own cluster if that is running", readLog, 0},
+	"standby-layers": {"Checks that the replica has the layers", "see `pontoon standby status`", storage},
 
 	// Security.
 	"acme":           {"Renews the ACME certificate", "check that the CA can reach the registry, then run `pontoon certificate renew`", 0},

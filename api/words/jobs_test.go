@@ -1,0 +1,28 @@
+package words
+
+import (
+	"slices"
+	"testing"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func TestAJobProblemIsPrintedOnce(t *testing.T) {
+	problems := []*adminv1.JobProblem{{Message: "the volume is missing", Advice: "mount it"}}
+	jobs := []*adminv1.JobHealth{{Name: "store", Node: "a", Problems: problems}, {Name: "store", Node: "b", Problems: problems}}
+	problem, fix := Line{"problem", "the volume is missing (job store on a, b)"}, Line{"fix", "mount it"}
+	check, merged := Line{"problem", "store: the volume is missing"}, Line{"problem", "store: " + problem.Text}
+	other := Line{"advice", "a quota is full"}
+	for name, c := range map[string]struct{ lines, want Lines }{
+		"several nodes":     {Lines{other}, Lines{other, problem, fix}},
+		"a check":           {Lines{check, other}, Lines{merged, fix, other}},
+		"a notice":          {Lines{{"advice", "the volume is missing"}}, Lines{problem, fix}},
+		"a shorter notice":  {Lines{{"advice", "volume is missing"}}, Lines{problem, fix}},
+		"notice and check":  {Lines{{"advice", "the volume is missing"}, check}, Lines{merged, fix}},
+		"an unrelated line": {Lines{{"store", "volume"}}, Lines{{"store", "volume"}, problem, fix}},
+	} {
+		if got := WithJobProblems(c.lines, jobs); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

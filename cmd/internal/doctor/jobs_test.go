@@ -1,0 +1,34 @@
+package doctor
+
+import (
+	"slices"
+	"testing"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func TestJobsAndProtectionDecideTheVerdict(t *testing.T) {
+	type status = adminv1.GetStatusResponse
+	failing := func(name string) []*adminv1.JobHealth {
+		return []*adminv1.JobHealth{{Name: name, Node: "a", Problems: []*adminv1.JobProblem{{Message: "it is down", Advice: "start it"}}}}
+	}
+	for name, c := range map[string]struct {
+		status *status
+		want   []string
+	}{
+		"backups":            {&status{Jobs: failing("backup")}, []string{"problem job"}},
+		"a webhook":          {&status{Jobs: failing("webhooks")}, []string{"warning job"}},
+		"a later job":        {&status{Jobs: failing("unknown")}, []string{"problem job"}},
+		"found by two means": {&status{Jobs: failing("scans"), ScanAdvice: []string{"it is down"}}, []string{"warning scan"}},
+		"no replica":         {&status{Protection: &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: "site"}}}}, []string{"note protection"}},
+		"lost images":        {&status{Protection: &adminv1.Protection{LostImageCount: 1}}, []string{"warning protection"}},
+	} {
+		var got []string
+		for _, f := range diagnoseStatus(c.status).report().GetFindings() {
+			got = append(got, f.GetLevel()+" "+f.GetCheck())
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
