@@ -22,6 +22,7 @@ const collection = "job-health"
 
 const (
 	readLog      = "fix any other reported problem first; if this one remains, read the node's log and restart the node"
+	checkDisk    = "check the permissions and free space of the data directory"
 	checkStore   = "check that the store is mounted or reachable, and has free space; `pontoon doctor` tests it"
 	checkReplica = "check that the replica is mounted or reachable, and has free space; see `pontoon storage status`"
 	checkHooks   = "check the receiver; see `pontoon webhook list`"
@@ -34,17 +35,20 @@ const (
 // table has a row for every job. A test compares it with the jobs that the server starts.
 var table = map[string]kind{
 	// The cluster.
-	collection: {"Collects the health of jobs from other nodes", checkMembers, storage},
-	"book":     {"Removes former members from the address book", readLog, 0},
-	"clock":    {"Advances the cluster time while there are no writes", readLog, 0},
-	"pause":    {"Reports a pause of the jobs that delete or send data", "see `pontoon cluster resume --help`", storage},
-	"reload":   {"Reloads changed secrets and credentials", "correct the file; `pontoon config check` validates it", 0},
-	"tidy":     {"Deletes expired metadata", readLog, 0},
-	"upgrade":  {"Finalizes upgrades", checkMembers, 0},
-	"voters":   {"Promotes and removes voters", checkMembers, 0},
+	collection:         {"Collects the health of jobs from other nodes", checkMembers, storage},
+	"address-book":     {"Removes former members from the address book", readLog, 0},
+	"clock":            {"Advances the cluster time while there are no writes", readLog, 0},
+	"pause":            {"Reports a pause of the jobs that delete or send data", "see `pontoon cluster resume --help`", storage},
+	"reload":           {"Reloads changed secrets and credentials", "correct the file; `pontoon config check` validates it", warns},
+	"expiry":           {"Deletes expired locks, uploads and events", readLog, 0},
+	"upgrade":          {"Finalizes upgrades", checkMembers, 0},
+	"voters":           {"Promotes and removes voters", checkMembers, 0},
+	"log-compaction":   {"Keeps the Raft log within its size limit", checkDisk, 0},
+	"disk-space":       {"Measures free disk space, and keeps a reserve", checkDisk, warns},
+	"state-comparison": {"Compares the metadata with that of the voters, and repairs it", checkMembers, 0},
 
 	// Stored data.
-	"adopted":         {"Verifies and migrates layers that were imported in place", checkImports, storage},
+	"imported-layers": {"Verifies and migrates layers that were imported in place", checkImports, storage},
 	"backup":          {"Backs up the metadata", "check the backup location and the backup key, then run `pontoon snapshot save`", storage},
 	"gc":              {"Deletes unreferenced layers", "see `pontoon gc status`, fix the cause, and run `pontoon gc run`", warns},
 	"imported-stores": {"Checks the imported stores", checkImports, storage},
@@ -72,26 +76,26 @@ var table = map[string]kind{
 	"audit":          {"Writes and archives the audit log", "check the node's disk and the store; `pontoon doctor` tests both", 0},
 	"certificates":   {"Loads and checks certificates", "renew or replace the certificate", 0},
 	"credential-use": {"Records when credentials were last used", readLog, warns},
-	"examine":        {"Verifies signatures", "see `pontoon policy status`", warns},
+	"signatures":     {"Verifies signatures", checkStore + "; failed images are retried within 5 minutes", warns},
 	"issuers":        {"Fetches the keys of token issuers", "check that the node can reach the issuer", 0},
 	"ldap":           {"Checks the LDAP servers", checkLDAP, warns},
 	"ldap-recheck":   {"Updates the groups of LDAP users", checkLDAP, warns},
 	"scans":          {"Scans images for vulnerabilities", "check the scanner; see `pontoon policy status`", warns},
 
 	// Other systems.
-	"agent-tracker": {"Receives the reports of agents", "see `pontoon agent list`", warns},
-	"agents":        {"Maintains the list of agents", "see `pontoon agent list`", warns},
-	"cache-fill":    {"Fills pull-through caches", checkCaches, warns},
-	"jira":          {"Updates Jira issues", "check Jira and the settings under jira", warns},
-	"mirrors":       {"Replicates images to and from other registries", "check the other registry; see `pontoon mirror list`", warns},
-	"preheat":       {"Applies preheat rules", "see `pontoon agent list`", warns},
-	"proxies":       {"Evicts images from pull-through caches", checkCaches, warns},
-	"pull-events":   {"Delivers pull events to webhooks", checkHooks, warns},
-	"remotes":       {"Maintains the credentials of other registries", "see `pontoon remote list`", warns},
-	"webhooks":      {"Delivers events to webhooks", checkHooks, warns},
+	"agent-tracker":  {"Receives the reports of agents", "see `pontoon agent list`", warns},
+	"agents":         {"Maintains the list of agents", "see `pontoon agent list`", warns},
+	"proxy-fetch":    {"Fills pull-through caches", checkCaches, warns},
+	"jira":           {"Updates Jira issues", "check Jira and the settings under jira", warns},
+	"mirrors":        {"Replicates images to and from other registries", "check the other registry; see `pontoon mirror list`", warns},
+	"preheat":        {"Applies preheat rules", "see `pontoon agent list`", warns},
+	"proxy-eviction": {"Evicts images from pull-through caches", checkCaches, warns},
+	"pull-events":    {"Delivers pull events to webhooks", checkHooks, warns},
+	"remotes":        {"Maintains the credentials of other registries", "see `pontoon remote list`", warns},
+	"webhooks":       {"Delivers events to webhooks", checkHooks, warns},
 
 	// Statistics.
-	"census":            {"Computes compliance statistics", readLog, warns},
+	"compliance":        {"Computes compliance statistics", readLog, warns},
 	"local-pull-counts": {"Records pulls through the admin socket", readLog, warns},
 	"pull-counts":       {"Records pull counts", readLog, warns},
 	"usage":             {"Records each project's daily storage usage", readLog, warns},
