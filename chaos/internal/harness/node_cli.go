@@ -244,6 +244,9 @@ func ParseEvents(text string) (all []Event) {
 // optional. Lines about the speed of the disk and the limit of open files are ignored, because they depend on the machine.
 func (n *Node) ExpectDiagnosis(patterns ...string) {
 	n.T.Helper()
+	if slices.ContainsFunc(patterns, func(p string) bool { return strings.HasPrefix(p, "problem") }) {
+		patterns = append(slices.Clone(patterns), `?\w+ job `) // Which jobs a problem has made fail so far depends on timing.
+	}
 	Eventually(n.T, time.Minute, "doctor on "+n.Name, func() error {
 		lines := n.Doctor()
 		rest := slices.Clone(lines)

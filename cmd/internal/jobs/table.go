@@ -92,6 +92,7 @@ var table = map[string]kind{
 	"proxy-eviction": {"Evicts images from pull-through caches", checkCaches, warns},
 	"pull-events":    {"Delivers pull events to webhooks", checkHooks, warns},
 	"remotes":        {"Maintains the credentials of other registries", "see `pontoon remote list`", warns},
+	"traces":         {"Exports OpenTelemetry spans", "check the collector and OTEL_EXPORTER_OTLP_ENDPOINT", warns},
 	"webhooks":       {"Delivers events to webhooks", checkHooks, warns},
 
 	// Statistics.
