@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
@@ -26,6 +27,9 @@ const (
 
 // errBadSegment means that a segment is damaged in the first archive, or has just been deleted there.
 var errBadSegment = errors.New("the segment cannot be copied")
+
+// errBadSnapshot means that a snapshot is damaged in the first archive, or cannot be decrypted.
+var errBadSnapshot = errors.New("the snapshot cannot be copied")
 
 // Archived describes how far the log is archived. The zero value means that this is unknown.
 type Archived struct {
@@ -141,15 +145,6 @@ func (c Copier) copySnapshot(ctx context.Context, folder string) error {
 	return c.copyObject(ctx, folder+manifestName)
 }
 
-func (c Copier) verifyOriginal(ctx context.Context, folder string) error {
-	place, _ := parseName(folder + manifestName)
-	s, err := OpenStored(ctx, c.Keys.Archive(c.From), place)
-	if err != nil {
-		return err
-	}
-	return errors.Join(s.Verify(ctx, nil), s.Close())
-}
-
 func (c Copier) verifySegment(name string, stored []byte) error {
 	plain, err := c.Keys.Decrypt(name, stored)
 	if err == nil {
@@ -158,18 +153,24 @@ func (c Copier) verifySegment(name string, stored []byte) error {
 	return err
 }
 
-// CopySnapshots copies the complete snapshots among rows that the second archive lacks, the newest first.
+// CopySnapshots copies the complete snapshots among rows that the second archive lacks, the newest first. It skips a
+// damaged snapshot if there is a newer one.
 func (c Copier) CopySnapshots(ctx context.Context, rows []meta.BackupItem) error {
 	stored, err := List(ctx, c.From, c.ClusterID)
 	if err != nil {
 		return err
 	}
+	hasNewer := false
 	for _, snapshot := range slices.Backward(stored) {
-		if snapshot.Complete && (&backupState{rows: rows}).isRestorable(snapshot) {
-			if err := c.copySnapshot(ctx, snapshot.Folder); err != nil {
-				return err
-			}
+		if !snapshot.Complete || !(&backupState{rows: rows}).isRestorable(snapshot) {
+			continue
 		}
+		err := c.copySnapshot(ctx, snapshot.Folder)
+		superseded := hasNewer && errors.Is(err, errBadSnapshot)
+		if err != nil && !superseded {
+			return err
+		}
+		hasNewer = true
 	}
 	return nil
 }
@@ -238,8 +239,9 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 	return group.Wait()
 }
 
-// copyObject copies one object and reads it back. It never replaces an existing copy, which may be the only intact one.
+// copyObject copies one object and reads it back. See checkReplaceable for an existing copy that differs.
 func (c Copier) copyObject(ctx context.Context, name string) error {
+	health.Progress(ctx)
 	body, err := c.From.Get(ctx, name)
 	if p, ok := parseName(name); ok && p.First > 0 && (err == nil || errors.Is(err, blobs.ErrNotFound)) {
 		if err == nil {
@@ -252,19 +254,36 @@ func (c Copier) copyObject(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("copy a backup: %w", err)
 	}
+	stored, err := c.putCopy(ctx, name, body)
+	if !errors.Is(err, blobs.ErrExists) {
+		return err
+	}
+	if err := c.checkReplaceable(ctx, name, stored); err != nil {
+		return err
+	}
+	if err := c.To.Delete(ctx, name); err != nil {
+		return fmt.Errorf("replace the damaged copy of a backup: %w", err)
+	}
+	_, err = c.putCopy(ctx, name, body)
+	return err
+}
+
+// putCopy creates an object in the second archive. If it exists with other content, putCopy returns that and blobs.ErrExists.
+func (c Copier) putCopy(ctx context.Context, name string, body []byte) ([]byte, error) {
 	putErr := c.To.Put(ctx, name, body)
 	if putErr != nil && !errors.Is(putErr, blobs.ErrExists) {
-		return fmt.Errorf("copy a backup: %w", putErr)
+		return nil, fmt.Errorf("copy a backup: %w", putErr)
 	}
-	switch stored, err := c.To.Get(ctx, name); {
-	case err != nil:
-		return fmt.Errorf("read the copy of a backup back: %w", err)
+	stored, err := c.To.Get(ctx, name)
+	switch {
+	case err != nil && !errors.Is(err, blobs.ErrCorrupt):
+		return nil, fmt.Errorf("read the copy of a backup back: %w", err)
 	case bytes.Equal(stored, body):
-		return nil
+		return nil, nil
 	case putErr == nil:
-		return errors.Join(fileError(name, ErrAltered, "its copy differs from what was written"), c.To.Delete(ctx, name))
+		return nil, errors.Join(fileError(name, ErrAltered, "its copy differs from what was written"), c.To.Delete(ctx, name))
 	}
-	return fileError(name, ErrAltered, "the replica has other bytes under this name: find the damaged one with `pontoon snapshot verify`, and delete it")
+	return stored, putErr
 }
 
 // OldestToKeep returns the index of the oldest snapshot that the second archive must keep, so that it can restore every

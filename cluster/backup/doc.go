@@ -5,7 +5,7 @@
 //
 //   - BACKUP-1: a backup is marked complete only after it was read back from storage and all checksums matched.
 //   - BACKUP-2: snapshots of the same index are byte-identical on all nodes of one release, so two leaders can safely
-//     write the same snapshot. Objects are only created, never replaced. With encryption, this holds for the decrypted
+//     write the same snapshot. Only damaged objects are ever replaced. With encryption, this holds for the decrypted
 //     bytes, which are the ones that are compared.
 //   - BACKUP-3: readers detect every missing or modified byte and name the file ([FileError]). They return only verified
 //     data.

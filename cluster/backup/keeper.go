@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -14,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -46,12 +48,17 @@ type Keeper struct {
 	// missing contains the complete backups that the last sweep did not find in the archive. Only maintain uses it.
 	missing map[string]bool
 
-	// mu guards the fields below, which the shipper sets.
+	// logResumed is set when the log is archived again after a failure. The other steps then retry at once.
+	logResumed atomic.Bool
+
+	// mu guards the fields below.
 	mu sync.Mutex
 	// logFrom is the index from which the archived log is gapless up to its head. The log can be replayed only on a full
 	// snapshot at or above that index.
 	logFrom  uint64
 	archived Archived
+	// failures holds the last result of each step.
+	failures map[string]error
 }
 
 // New validates cfg and returns a Keeper. It starts no goroutines.
@@ -64,7 +71,7 @@ func New(cfg Config) (*Keeper, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Keeper{cfg: cfg, schedule: schedule}, nil
+	return &Keeper{cfg: cfg, schedule: schedule, failures: map[string]error{}}, nil
 }
 
 // Run takes and expires backups and archives the log until ctx is canceled, which must happen when this node loses
@@ -73,11 +80,12 @@ func (k *Keeper) Run(ctx context.Context) error {
 	defer k.cfg.Metrics.BackupIdle()
 	k.setLogFrom(0)
 	defer k.setArchived(Archived{})
+	defer k.clearFailures()
 	k.missing = nil
 	var g errgroup.Group
 	g.Go(func() error { k.maintain(ctx); return nil })
 	if k.cfg.Archive != nil && k.cfg.Log != nil {
-		g.Go(func() error { (&shipper{k: k}).run(ctx); return nil })
+		g.Go(func() error { (&shipper{k: k}).run(health.Part(ctx, "log")); return nil })
 	}
 	return g.Wait()
 }
@@ -101,29 +109,40 @@ func (k *Keeper) maintain(ctx context.Context) {
 	sweepDue := func(s *backupState) bool {
 		return k.cfg.Archive != nil && (time.Since(lastSweep) > sweepInterval || latestAtSweep != s.latestID())
 	}
+	retainCtx := health.Part(ctx, "retention")
 	for pace.Wait(ctx, pollInterval) {
-		if s, err := k.readState(ctx, meta.Read{Recent: true}); err == nil && k.isIdle(s) && !sweepDue(s) {
+		failing := full.next > 0 || retain.next > 0
+		if k.logResumed.Swap(false) {
+			full.until, retain.until = time.Time{}, time.Time{}
+		}
+		if s, err := k.readState(ctx, meta.Read{Recent: true}); err == nil && !failing && k.isIdle(s) && !sweepDue(s) {
+			k.reportSchedule(ctx, s)
 			continue
 		}
 		s, err := k.readState(ctx, meta.Read{})
 		if err != nil || s.version < minClusterVersion {
+			health.Schedule(ctx, time.Time{}, time.Time{})
 			continue // Loss of quorum is reported elsewhere, and older clusters have no backups.
 		}
 		if full.ready() {
+			health.Progress(ctx)
 			full.record(ctx, k, StepFull, "backup failed; retrying. Until it succeeds, a restore uses the last verified backup",
 				k.fullStep(ctx, s))
 		}
 		if retain.ready() {
-			changed, err := k.retainStep(ctx, s)
+			health.Progress(retainCtx)
+			changed, err := k.retainStep(retainCtx, s)
 			if err == nil && !changed && sweepDue(s) {
-				if err = k.sweep(ctx); err == nil {
+				err = k.sweep(retainCtx)
+				if err == nil {
 					lastSweep, latestAtSweep = time.Now(), s.latestID()
 				}
 			}
 			if err == nil && changed {
 				lastSweep = time.Time{} // Sweep soon, to remove the segments that only the retired snapshot needed.
 			}
-			retain.record(ctx, k, StepRetain, "failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
+			retain.record(retainCtx, k, StepRetain,
+				"failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
 		}
 	}
 }
@@ -148,6 +167,7 @@ func (r *retryState) ready() bool { return !time.Now().Before(r.until) }
 
 // record updates the backoff with the result of a step. It counts a failure and logs it with message.
 func (r *retryState) record(ctx context.Context, k *Keeper, step, message string, err error) {
+	defer func() { k.report(ctx, step, err, r.until) }()
 	if err == nil {
 		*r = retryState{}
 		return

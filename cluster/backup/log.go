@@ -9,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // Log is the archived log of one incarnation of a cluster.
@@ -51,6 +52,7 @@ func (l *Log) Segments(ctx context.Context) ([]Listed, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list log: %w", err)
 		}
+		health.Progress(ctx)
 		if p, ok := parseName(o.Key); ok && p.First > 0 {
 			all = append(all, Listed{Name: o.Key, First: p.First, Last: p.Last, Object: o})
 		}

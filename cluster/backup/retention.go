@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -124,6 +125,7 @@ func removeAll(ctx context.Context, archive blobs.Archive, prefix string, match 
 		if err != nil {
 			return err
 		}
+		health.Progress(ctx)
 		if !match(o.Key) {
 			continue
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -55,6 +56,7 @@ const errorLogInterval = time.Minute
 func (s *shipper) run(ctx context.Context) {
 	for pace.Wait(ctx, shipInterval) {
 		err := s.step(ctx)
+		s.k.report(ctx, StepLog, err, time.Now().Add(shipInterval))
 		s.reportLag()
 		if err == nil {
 			if !s.lastErrorLog.IsZero() {
@@ -97,6 +99,7 @@ func (s *shipper) reportLag() {
 // step archives all pending entries.
 func (s *shipper) step(ctx context.Context) error {
 	if !s.headKnown {
+		health.Progress(ctx)
 		ready, err := s.findHead(ctx)
 		if err != nil && s.waitingSince.IsZero() {
 			s.waitingSince = time.Now()
@@ -107,6 +110,7 @@ func (s *shipper) step(ctx context.Context) error {
 		s.waitingSince = time.Time{}
 	}
 	for ctx.Err() == nil {
+		health.Progress(ctx)
 		now := time.Now()
 		applied, _ := s.k.cfg.Log.State()
 		more, err := s.shipOne(ctx)

@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -108,7 +109,7 @@ func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 			return err
 		}
 		place = snapshotPlace(system, v.Index(), id)
-		w, err = write(ctx, v, k.cfg.Release, &idempotentSink{bucketSink{k.cfg.Archive, place.Folder}}, nil)
+		w, err = write(ctx, v, k.cfg.Release, &idempotentSink{bucketSink{k.cfg.Archive, place.Folder}}, func(int64) { health.Progress(ctx) })
 		return err
 	})
 	if err != nil || w == nil {
@@ -141,7 +142,7 @@ func snapshotPlace(system *metav1.System, index uint64, id string) Place {
 func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
 	s, err := OpenStored(ctx, k.cfg.Archive, place)
 	if err == nil {
-		err = s.Verify(ctx, nil)
+		err = s.Verify(ctx, func(int64) { health.Progress(ctx) })
 		if err == nil && !bytes.Equal(s.SHA256(), w.SHA256) {
 			err = fileError(place.Folder+manifestName, ErrAltered, "it differs from what was written")
 		}

@@ -35,6 +35,8 @@ type Summary struct {
 	OldestCheck time.Time
 	// Damaged counts the layers that could not be repaired, up to 10,000.
 	Damaged int
+	// Unreadable is true if some of those are not marked as lost, because they could not be checked.
+	Unreadable bool
 	// Problem explains why the current pass does not advance.
 	Problem string
 }
@@ -55,7 +57,11 @@ func (s Schedule) Summary(v *meta.View) (Summary, error) {
 	}
 	findings, _, err := v.ScrubFindings("", maxCounted)
 	out := Summary{Enabled: s.Enabled(row), OldestCheck: time.Unix(0, slices.Min(row.GetChecked())), Damaged: len(findings)}
-	if out.Active = out.Enabled || row.GetRunning().GetRequested(); out.Active {
+	out.Unreadable = slices.ContainsFunc(findings, func(f *metav1.ScrubFinding) bool {
+		return f.GetFault() == metav1.ScrubFault_SCRUB_FAULT_ERROR
+	})
+	out.Active = out.Enabled || row.GetRunning().GetRequested()
+	if out.Active {
 		out.Problem = row.GetProblem()
 	}
 	return out, err

@@ -20,8 +20,16 @@ type BackupConfig struct {
 	S3           S3Config
 	Azure        AzureConfig
 	GCS          GCSConfig
+	Verify       BackupVerifyConfig
 	// ownBucket is true if any key of a driver's section has a value of its own instead of the one from storage.
 	ownBucket bool
+}
+
+// BackupVerifyConfig holds the section backup.verify. Layers and Bytes limit the sample of each store.
+type BackupVerifyConfig struct {
+	Enabled       bool
+	Interval      time.Duration
+	Layers, Bytes int64
 }
 
 // OwnBucket reports whether backup.s3, backup.azure or backup.gcs overrides a setting of storage, such as the bucket or the credentials.
@@ -79,6 +87,15 @@ func backupKeys(c *Config) []key {
 			doc: "How long every full snapshot is kept, regardless of their number. The layers of a snapshot that was saved to a file are kept equally long."},
 		{path: "backup.directory", into: text{&b.Directory, nil},
 			doc: "Directory for backups. Every node must mount it. Default: backups are stored with the layers."},
+
+		{path: "backup.verify.enabled", into: flag{&b.Verify.Enabled}, def: "true",
+			doc: "Regularly restores the latest backup of each location into a scratch state, and reads a sample of the layers in each store."},
+		{path: "backup.verify.interval", into: duration{&b.Verify.Interval, time.Second, 365 * day}, def: "24h",
+			doc: "Time between two verifications. After twice this time, `pontoon status` no longer relies on a result."},
+		{path: "backup.verify.layers", into: number{&b.Verify.Layers, 2, 100_000}, def: "256",
+			doc: "Number of layers that a verification checks in each store. Up to half of them are recent."},
+		{path: "backup.verify.bytes", into: byteSize{&b.Verify.Bytes, 0, 1 << 40}, def: "256MiB",
+			doc: "Maximum size of the layers that a verification reads from each store. Of the other sampled layers, it checks only the size."},
 
 		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "Separate bucket for backups." + inherited},
 		{path: "backup.s3.region", into: text{&s3.Region, nil}, doc: "Region of the backup bucket." + inherited},

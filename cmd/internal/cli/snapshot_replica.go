@@ -18,10 +18,14 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// replicaAdvice says how to use the backups in the replica. It is empty unless there is a replica, and src refers to the
-// configured backup location.
+// isReplicated reports whether there is a replica, and src refers to the configured backup location.
+func isReplicated(c *config.Config, src string) bool {
+	return c.Replica.Configured() && (src == latestSource || snapshotName.MatchString(src))
+}
+
+// replicaAdvice says how to use the backups in the replica. It is empty unless isReplicated.
 func replicaAdvice(c *config.Config, src string) string {
-	if !c.Replica.Configured() || src != latestSource && !snapshotName.MatchString(src) {
+	if !isReplicated(c, src) {
 		return ""
 	}
 	return fmt.Sprintf("the store in the replica section, %s, may have the backups. If the primary store is lost, "+

@@ -5,15 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
@@ -22,6 +26,8 @@ import (
 type snapshotVerifyOptions struct {
 	snapshotSelection
 	blobs, deep bool
+	// secondCopy is true while the replica is checked.
+	secondCopy bool
 }
 
 func newSnapshotVerify(a *app) *cobra.Command {
@@ -31,7 +37,8 @@ func newSnapshotVerify(a *app) *cobra.Command {
 		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
 			"hash. --blobs also checks that each required layer is in the store. --deep reads every layer, which takes as long\n" +
 			"as pulling all images once. The command changes nothing and needs no running node. For a directory from\n" +
-			"`pontoon snapshot save --layers`, it checks the layers in that directory, also without --blobs.\n\n" +
+			"`pontoon snapshot save --layers`, it checks the layers in that directory, also without --blobs.\n" +
+			"For latest and NAME, it then checks the copies in the replica in the same way.\n\n" +
 			snapshotSourceHelp + "\n" +
 			"A restore to an earlier time takes its permissions from the newest state, so also verify latest. The metadata is\n" +
 			"unpacked temporarily under $TMPDIR. Problems are listed, and the exit code is then 1.",
@@ -57,44 +64,98 @@ type snapshotVerification struct {
 	Layers int64          `json:"layers"`
 	Bytes  int64          `json:"bytes"`
 	Wrong  []missingLayer `json:"wrong"`
+	// Replica is the result for the copies in the replica. ReplicaError is set instead if they are damaged.
+	Replica      *snapshotVerification `json:"replica,omitempty"`
+	ReplicaError string                `json:"replica_error,omitempty"`
+
+	wallTime int64
+	// notCopied is set if the store is a replica.
+	notCopied *standby.Missing
 }
 
-func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) (err error) {
+func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) error {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	from, err := a.openSnapshot(ctx, c.Config, opts.snapshotSelection)
+	result, err := a.verifySource(ctx, c.Config, opts)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, from.Close()) }()
-	state, err := a.unpackTemporary(ctx, from)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, state.Close()) }()
-	if err := a.warnOfMissingSecret(c.Config, state.View()); err != nil {
-		return err
-	}
-	result := &snapshotVerification{State: summarizeState(state.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
-	if dir := from.source.directory; dir != nil {
-		err = a.verifySavedLayers(ctx, dir, state, opts.deep, result)
-	} else if opts.blobs || opts.deep {
-		err = a.verifyLayers(ctx, c.Config, state, opts.deep, result)
-	}
-	if err != nil {
-		return err
+	if isReplicated(c.Config, opts.src) {
+		if err := a.verifyReplicaCopy(ctx, c.Config, opts, result); err != nil {
+			verb.Warn(a.err, []string{"the replica was not checked: " + err.Error()})
+		}
 	}
 	if a.wantsJSON() {
 		err = a.showJSON(result)
 	} else {
-		err = a.showText(func(w io.Writer) { result.write(w, state.Loaded) })
+		err = a.showText(func(w io.Writer) { result.write(w, "") })
 	}
-	if err == nil && len(result.Wrong) > 0 {
+	switch {
+	case err != nil:
+		return err
+	case len(result.Wrong) > 0:
 		return &exitError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(result.Wrong))}
+	case result.ReplicaError != "", result.Replica != nil && len(result.Replica.Wrong) > 0:
+		return &exitError{exitFailure, errors.New("the copy in the replica is damaged: `pontoon storage verify` repairs the latest backup, " +
+			"and `pontoon storage scrub --wait` the layers")}
 	}
-	return err
+	return context.Cause(ctx)
+}
+
+func (a *app) verifySource(ctx context.Context, c *config.Config, opts snapshotVerifyOptions) (_ *snapshotVerification, err error) {
+	from, err := a.openSnapshot(ctx, c, opts.snapshotSelection)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, from.Close()) }()
+	state, err := a.unpackTemporary(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, state.Close()) }()
+	if !opts.secondCopy {
+		if err := a.warnOfMissingSecret(c, state.View()); err != nil {
+			return nil, err
+		}
+	}
+	result := &snapshotVerification{State: summarizeState(state.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
+	result.wallTime = state.WallTime
+	if dir := from.source.directory; dir != nil {
+		err = a.verifySavedLayers(ctx, dir, state, opts.deep, result)
+	} else if opts.blobs || opts.deep {
+		err = a.verifyLayers(ctx, c, state, opts.deep, result)
+	}
+	return result, err
+}
+
+// verifyReplicaCopy adds the replica's copy of the backup to result. It returns an error if the copy could not be checked.
+func (a *app) verifyReplicaCopy(ctx context.Context, c *config.Config, opts snapshotVerifyOptions, result *snapshotVerification) error {
+	c, err := server.ReplicaAsPrimary(ctx, c, result.State.Cluster)
+	if err != nil {
+		return err
+	}
+	opts.cluster, opts.secondCopy = result.State.Cluster, true
+	copied, err := a.verifySource(ctx, c, opts)
+	switch {
+	case errors.Is(err, backup.ErrNoSnapshot) && (opts.src != latestSource || opts.to != ""):
+		return err // That snapshot may not have been copied yet.
+	case backup.IsLost(err), errors.Is(err, crypt.ErrNoKey):
+		result.ReplicaError = err.Error()
+		return nil
+	case err != nil:
+		return err
+	}
+	if copied.notCopied != nil { // The layers of the last pushes are still being copied.
+		late := map[string]bool{}
+		for _, l := range copied.notCopied.Layers {
+			late[meta.Digest(l.GetDigest()).String()] = true
+		}
+		copied.Wrong = slices.DeleteFunc(copied.Wrong, func(l missingLayer) bool { return late[l.Digest] })
+	}
+	result.Replica = copied
+	return nil
 }
 
 func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporaryState, deep bool, result *snapshotVerification) (err error) {
@@ -103,7 +164,11 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := l.edit(func(store *kv.Store) error { _, err := prepareForReplica(ctx, s, store, l.Loaded); return err }); err != nil {
+	err = l.edit(func(store *kv.Store) (err error) {
+		result.notCopied, err = prepareForReplica(ctx, s, store, l.Loaded)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	line := a.startProgress()
@@ -144,13 +209,19 @@ func (a *app) verifySavedLayers(ctx context.Context, dir *backup.Directory, stat
 	return err
 }
 
-func (v *snapshotVerification) write(w io.Writer, l *backup.Loaded) {
-	_, _ = fmt.Fprintf(w, "valid: cluster %s at index %d, %s (snapshot of index %d, followed by %d log entries)\n",
-		v.State.Cluster, v.State.Index, formatWallTime(l.WallTime), v.State.Snapshot, v.State.Replayed)
+func (v *snapshotVerification) write(w io.Writer, prefix string) {
+	_, _ = fmt.Fprintf(w, "%svalid: cluster %s at index %d, %s (snapshot of index %d, followed by %d log entries)\n",
+		prefix, v.State.Cluster, v.State.Index, formatWallTime(v.wallTime), v.State.Snapshot, v.State.Replayed)
 	if v.Layers >= 0 {
-		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them missing or damaged\n", v.Layers, units.Bytes(v.Bytes), len(v.Wrong))
+		_, _ = fmt.Fprintf(w, "%slayers: %d, %s, %d of them missing or damaged\n", prefix, v.Layers, units.Bytes(v.Bytes), len(v.Wrong))
 	}
 	for _, x := range v.Wrong {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), joinNames(x.Repositories), x.Wrong)
+	}
+	if v.Replica != nil {
+		v.Replica.write(w, "replica ")
+	}
+	if v.ReplicaError != "" {
+		verb.Say(w, "replica damaged: %s", v.ReplicaError)
 	}
 }

@@ -13,6 +13,7 @@ var storageService = newService(adminv1connect.NewStorageServiceClient)
 func newStorage(a *app) *cobra.Command {
 	return group("storage", "Manage the layer store and its replica (for disk space, see du and gc)",
 		newStorageStatus(a),
+		newStorageVerify(a),
 		newStorageScrub(a),
 		newStorageSwap(a),
 		newStorageApproveDeletions(a),

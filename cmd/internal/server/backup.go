@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -25,6 +26,9 @@ type backups struct {
 	ledger    meta.Ledger
 	keys      crypt.Keys
 	clusterID func() string
+	// verification proves that the backups can be restored. storeInDataDir has an entry for each of storeRoles.stores.
+	verification   protection.Service
+	storeInDataDir [2]bool
 	// backupLocation.archive has the objects as they are stored, which may be encrypted.
 	backupLocation
 }

@@ -18,7 +18,10 @@ import (
 )
 
 // openScrub registers the scrub's leader job and metrics. It also lets `gc take-ownership` restock a new store.
-func (r *registry) openScrub(context.Context) error {
+func (r *registry) openScrub(ctx context.Context) error {
+	if err := r.openProtection(ctx); err != nil {
+		return err
+	}
 	if r.gc.hasReplica = r.hasReplica(); r.backup.archive != nil {
 		r.gc.backups = r.backup
 	}
@@ -103,15 +106,20 @@ func (r *registry) probeLayerStore(ctx context.Context, store, key string, size 
 
 // probeAsReplica returns an error if the replica is unavailable or has no ownership marker.
 func (s *store) probeAsReplica(ctx context.Context) error {
+	_, err := s.readReplicaMarker(ctx)
+	return err
+}
+
+func (s *store) readReplicaMarker(ctx context.Context) (replica.Marker, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
 	if prepare := s.forReplica().Prepare; prepare != nil {
 		if err := prepare(false); err != nil {
-			return err
+			return replica.Marker{}, err
 		}
 	}
-	_, _, err := replica.ReadMarker(ctx, s.objects)
-	return err
+	marker, _, err := replica.ReadMarker(ctx, s.objects)
+	return marker, err
 }
 
 // restock starts to replace what a store has lost, after this cluster has taken ownership. It requests a full backup, because

@@ -11,10 +11,12 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// Status implements admin.Members. It adds the jobs of all members to the node's status.
+// Status implements admin.Members. It adds the jobs of all members and the protection to the node's status.
 func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, error) {
 	out := r.nodeStatus(ctx)
 	out.Jobs = r.jobHealth().Collect(ctx, out.GetMembers())
+	out.Protection = r.backup.verification.Status(ctx)
+	r.addNodeLoss(out.GetProtection(), int(out.GetCluster().GetFailureTolerance()))
 	return out, nil
 }
 

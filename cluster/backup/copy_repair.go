@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+)
+
+// Repair replaces the objects that are missing or damaged in the second archive, in the newest snapshot among rows and in the log
+// from there up to the index through. It copies only verified originals, and skips damaged log segments.
+func (c Copier) Repair(ctx context.Context, rows []meta.BackupItem, through uint64) error {
+	newest := (&backupState{rows: rows}).latest()
+	if newest == nil {
+		return ErrNoSnapshot
+	}
+	if verifySnapshot(ctx, c.Keys.Archive(c.To), newest.GetName()) != nil {
+		if err := c.repairSnapshot(ctx, newest.GetName()); err != nil {
+			return err
+		}
+	}
+	segments, err := OpenLog(c.From, c.ClusterID, c.Incarnation).Segments(ctx)
+	if err != nil {
+		return err
+	}
+	copies := OpenLog(c.Keys.Archive(c.To), c.ClusterID, c.Incarnation)
+	for _, s := range segments {
+		if s.Last <= newest.GetIndex() || s.Last > through {
+			continue
+		}
+		health.Progress(ctx)
+		_, err := copies.Read(ctx, s)
+		if isUnusable(err) {
+			err = c.copyObject(ctx, s.Name)
+		}
+		if err != nil && !errors.Is(err, errBadSegment) {
+			return err
+		}
+	}
+	return nil
+}
+
+// repairSnapshot copies every object of a snapshot, the manifest last.
+func (c Copier) repairSnapshot(ctx context.Context, folder string) error {
+	if err := c.verifyOriginal(ctx, folder); err != nil {
+		return err
+	}
+	for o, err := range c.From.List(ctx, folder, folder+manifestName) { // The chunks sort after the manifest.
+		if err == nil {
+			err = c.copyObject(ctx, o.Key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.copyObject(ctx, folder+manifestName)
+}
+
+// checkReplaceable returns nil if a copy that differs from its original may be replaced. It must not be if it may be the only intact
+// one, or belong to another history.
+func (c Copier) checkReplaceable(ctx context.Context, name string, copied []byte) error {
+	p, ok := parseName(name)
+	switch {
+	case ok && p.First == 0: // The folder has a random ID, so there is only one valid content.
+		return c.verifyOriginal(ctx, p.Folder)
+	case ok && isUnusable(c.verifySegment(name, copied)): // copyObject has verified the original.
+		return nil
+	}
+	return fileError(name, ErrAltered,
+		"the replica has other bytes under this name: find the damaged one with `pontoon snapshot verify latest`, and delete it")
+}
+
+// isUnusable reports whether err means that repeating a read with the same keys cannot succeed.
+func isUnusable(err error) bool { return IsLost(err) || errors.Is(err, crypt.ErrNoKey) }
+
+func (c Copier) verifyOriginal(ctx context.Context, folder string) error {
+	err := verifySnapshot(ctx, c.Keys.Archive(c.From), folder)
+	if isUnusable(err) {
+		return fmt.Errorf("%w: %w", errBadSnapshot, err)
+	}
+	return err
+}
+
+func verifySnapshot(ctx context.Context, archive blobs.Archive, folder string) error {
+	place, _ := parseName(folder + manifestName)
+	s, err := OpenStored(ctx, archive, place)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.Verify(ctx, func(int64) { health.Progress(ctx) }), s.Close())
+}

@@ -1,0 +1,87 @@
+package protection
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Config configures a Job.
+type Config struct {
+	Ledger meta.Ledger
+	// Log is this node's Raft log. It is nil if the log is not archived.
+	Log backup.Entries
+	// Scheduled is true if the checks run every Interval. Otherwise they run only on request.
+	Scheduled bool
+	Interval  time.Duration
+	// Layers and Bytes limit the sample of each store, and BytesPerSecond the rate at which it is read.
+	Layers                int
+	Bytes, BytesPerSecond int64
+	// MayScrub is true if a bad sample may start a pass of the scrub.
+	MayScrub bool
+	// Scratch is the directory of the scratch state, which the job creates and deletes. Room returns an error if it may not grow.
+	Scratch string
+	Room    func() error
+	Keys    crypt.Keys
+	// Primary is nil if backups are off. Replica is nil without a replica.
+	Primary, Replica *Site
+	Logger           *slog.Logger
+}
+
+// Site is a store with its backups.
+type Site struct {
+	// Location identifies the store and the backup location.
+	Location string
+	// Archive holds the backups as they are stored.
+	Archive blobs.Archive
+	// Source returns the store that holds the layers with the given store name.
+	Source func(name string) (blobs.Source, error)
+	// InDataDir is true if the store or the backups would be lost with the data directory.
+	InDataDir bool
+	// Open returns the index up to which Archive should have the log. It fails while the site must not be checked, for example
+	// because it is the wrong store. Another job must report that error, unless it is ErrPending.
+	Open func(context.Context) (through uint64, err error)
+	// Owns returns an error if damaged backups must not be replaced.
+	Owns func(context.Context) error
+	// Lag returns the period whose changes the site lacks, or a known reason not to rely on the site. It sends no request.
+	Lag func(context.Context) (time.Duration, error)
+}
+
+// ErrPending means that a site is still receiving its first backup or its layers.
+var ErrPending = errors.New("not verified yet")
+
+// actor proposes the job's commands.
+const actor = "system:verification"
+
+// callTimeout limits a proposal.
+const callTimeout = 10 * time.Second
+
+func (c *Config) view(ctx context.Context, fn func(*meta.View) error) error {
+	return c.Ledger.View(ctx, meta.Read{Local: true}, fn)
+}
+
+func (c *Config) propose(ctx context.Context, command *metav1.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	command.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: actor, Method: "system"}}
+	_, err := c.Ledger.Propose(ctx, command)
+	return err
+}
+
+// throttle returns a function to call after each step of long work. It reports progress, and limits the work to a quarter of a core.
+func throttle(ctx context.Context) func() error {
+	rhythm := pace.Rhythm{Stint: time.Millisecond, Times: 3, Most: 50 * time.Millisecond, Begun: time.Now()}
+	return func() error {
+		health.Progress(ctx)
+		return rhythm.Rest(ctx)
+	}
+}

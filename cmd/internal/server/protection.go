@@ -1,0 +1,223 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// verificationScratch is the folder in the data directory into which backups are restored.
+	verificationScratch = "verification"
+	// scratchMargin is the space that the scratch state leaves free in addition to cluster.disk.minfree.
+	scratchMargin = 128 << 20
+)
+
+// openProtection registers the job that verifies backups and stores, and the service through which other nodes read its results.
+func (r *registry) openProtection(context.Context) error {
+	r.backup.storeInDataDir = [2]bool{r.inDataDir(r.storeConfig(0)), r.hasReplica() && r.inDataDir(r.storeConfig(1))}
+	host := r.node.Transport()
+	r.backup.verification.Leader = func() (grpc.ClientConnInterface, error) {
+		leader := r.node.LeaderID()
+		if host == nil || leader == "" || leader == r.node.ID() {
+			return nil, errors.New("there is no leader")
+		}
+		return host.Conn(leader, transport.Control)
+	}
+	if host != nil {
+		checkupv1.RegisterVerificationServiceServer(host.Registrar(), &r.backup.verification)
+	}
+	addLeaderJob(r.node, "verification", r.roles.restarting(r.runVerification))
+	return os.RemoveAll(filepath.Join(r.cfg.Cluster.DataDir, verificationScratch)) // A crash may have left it.
+}
+
+func (r *registry) runVerification(ctx context.Context, a roleAssignment) error {
+	settings := r.cfg.Backup.Verify
+	c := protection.Config{
+		Ledger:    r.node, // not r.ledger: polling must not consume injected faults
+		Scheduled: settings.Enabled, Interval: settings.Interval, Layers: int(settings.Layers), Bytes: settings.Bytes,
+		BytesPerSecond: r.cfg.Scrub.Bandwidth, MayScrub: !r.scrubSchedule().Off,
+		Scratch: filepath.Join(r.cfg.Cluster.DataDir, verificationScratch), Room: r.checkScratchRoom, Keys: r.backup.keys, Logger: r.log,
+	}
+	if r.cfg.Backup.Log {
+		c.Log = r.node
+	}
+	if r.backup.archive != nil {
+		c.Primary = r.primarySite(a)
+	}
+	if r.hasReplica() {
+		c.Replica = r.replicaSite(a)
+	}
+	return r.backup.verification.Lead(ctx, c)
+}
+
+func (r *registry) checkScratchRoom() error {
+	free, err := disk.Free(r.cfg.Cluster.DataDir)
+	if err == nil && free < r.cfg.Cluster.MinFree+scratchMargin {
+		return errors.New("cluster.datadir has too little free space for a second copy of the metadata")
+	}
+	return err
+}
+
+// storeConfig returns the settings of the store with the given index in storeRoles.stores.
+func (r *registry) storeConfig(i int) config.StorageConfig {
+	return [2]config.StorageConfig{r.cfg.Storage, r.cfg.Replica.Storage}[i]
+}
+
+// inDataDir reports whether a store is a directory inside the data directory, also through a symbolic link.
+func (r *registry) inDataDir(c config.StorageConfig) bool {
+	resolve := func(path string) string {
+		absolute, _ := filepath.Abs(path)
+		resolved, _ := filepath.EvalSymlinks(absolute) // A missing directory is compared by its name.
+		return cmp.Or(resolved, absolute, path)
+	}
+	if c.IsBucket() {
+		return false
+	}
+	rest, err := filepath.Rel(resolve(r.cfg.Cluster.DataDir), resolve(c.Filesystem.RootDirectory))
+	return err == nil && filepath.IsLocal(rest)
+}
+
+func (r *registry) primarySite(a roleAssignment) *protection.Site {
+	s, backups := r.roles.stores[a.primary], r.cfg.BackupLocation()
+	if backupsFollowLayers(r.cfg) {
+		backups = r.storeConfig(a.primary)
+	}
+	return &protection.Site{
+		Location: s.location + ", " + backups.Place(), Archive: r.backup.archive, Owns: r.gc.checkOwner, Lag: r.backupLag,
+		InDataDir: r.backup.storeInDataDir[a.primary] || r.inDataDir(backups),
+		Source: func(name string) (blobs.Source, error) {
+			if name == s.name {
+				return s.blobs, nil
+			}
+			return r.legacyStores.Source(name)
+		},
+		Open: func(context.Context) (uint64, error) {
+			archived, err := r.archivedLog()
+			return archived.Head, err
+		},
+	}
+}
+
+// archivedLog returns how far the log is archived, or why the primary store and the backups cannot be checked now.
+func (r *registry) archivedLog() (backup.Archived, error) {
+	archived := r.backup.job.Archived()
+	switch {
+	case r.storeIdentity.Right() != nil:
+		return archived, errors.New("the primary store is missing, has lost data or is the wrong one")
+	case r.roles.incomplete.Load():
+		return archived, fmt.Errorf("%w: the stores are being swapped", protection.ErrPending)
+	case r.cfg.Backup.Log && archived.Time.IsZero():
+		return archived, cmp.Or(r.checkBackupsRun(), protection.ErrPending)
+	}
+	return archived, nil
+}
+
+// checkBackupsRun returns a short error while backups fail. The backup job reports the cause.
+func (r *registry) checkBackupsRun() error {
+	if r.backup.job.Problem() != nil {
+		return errors.New("backups are failing")
+	}
+	return nil
+}
+
+func (r *registry) backupLag(ctx context.Context) (time.Duration, error) {
+	archived, err := r.archivedLog()
+	if err := cmp.Or(err, r.checkBackupsRun()); err != nil {
+		return 0, err
+	}
+	if r.scrubSummary(ctx).Unreadable {
+		return 0, errors.New("the scrub cannot read some layers")
+	}
+	if applied, _ := r.node.State(); applied <= archived.Through || r.backup.job.OnlyTicksAfter(archived.Through) {
+		return 0, nil
+	}
+	return time.Since(archived.Time), nil
+}
+
+func (r *registry) replicaSite(a roleAssignment) *protection.Site {
+	s, replication := r.roles.stores[1-a.primary], r.replicas[a.primary]
+	errIncomplete := fmt.Errorf("%w: the replica is being filled", protection.ErrPending)
+	errFailing := errors.New("replication is failing")
+	return &protection.Site{
+		Location: s.location, Archive: s.archive, InDataDir: r.backup.storeInDataDir[1-a.primary],
+		Source: func(string) (blobs.Source, error) { return s.blobs, nil },
+		Owns: func(ctx context.Context) error {
+			_, err := r.readOwnReplicaMarker(ctx, s)
+			return err
+		},
+		Open: func(ctx context.Context) (uint64, error) {
+			if replication.LastStatus(ctx).Complete.Index == 0 || r.roles.incomplete.Load() {
+				return 0, errIncomplete
+			}
+			marker, err := r.readOwnReplicaMarker(ctx, s)
+			return marker.Backups.Index, err
+		},
+		Lag: func(ctx context.Context) (time.Duration, error) {
+			applied, _ := r.node.State()
+			last := replication.LastStatus(ctx)
+			switch {
+			case len(last.Problems) > 0:
+				return 0, errFailing
+			case last.Complete.Index == 0:
+				return 0, cmp.Or(r.checkBackupsRun(), errIncomplete)
+			case last.Complete.Index >= applied:
+				return 0, r.checkBackupsRun()
+			}
+			return time.Since(last.Complete.Time), r.checkBackupsRun()
+		},
+	}
+}
+
+// readOwnReplicaMarker returns the marker of the replica s, or an error unless it names this cluster.
+func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.Marker, error) {
+	marker, err := s.readReplicaMarker(ctx)
+	if err != nil {
+		return marker, err
+	}
+	system, err := r.node.System()
+	if err == nil && (marker.Failover != nil || !marker.Owner.Same(owner.OwnershipOf(system))) {
+		err = errors.New("the replica belongs to another cluster")
+	}
+	return marker, err
+}
+
+func (r *registry) addNodeLoss(p *adminv1.Protection, tolerance int) {
+	protection.AddNodeLoss(p, tolerance, !r.backup.storeInDataDir[r.roles.state.Load().primary])
+}
+
+// VerifyProtection implements admin.Protection.
+func (r *registry) VerifyProtection(ctx context.Context, send func(*adminv1.VerifyProtectionResponse) error) error {
+	out, err := r.backup.verification.Verify(ctx, func() error {
+		select {
+		case <-r.draining:
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "this node is shutting down")
+		default:
+			return send(&adminv1.VerifyProtectionResponse{})
+		}
+	})
+	if err != nil {
+		return err
+	}
+	r.addNodeLoss(out.GetProtection(), r.node.Status(ctx).FailureTolerance)
+	return send(out)
+}
