@@ -54,9 +54,12 @@ func (r *Registry) WatchNode(source func() NodeStats) error {
 		out.Gauge("pontoon_disk_ballast_bytes", "Size of the ballast file in bytes; 0 after it was released.", float64(s.Ballast))
 		out.Gauge("pontoon_disk_level",
 			"0: enough space; 1: low, the node does not lead and is not ready; 2: full, it does not take part in Raft.", float64(s.DiskLevel))
-		for name, expires := range map[string]time.Time{"cluster": s.ClusterCertificate, "public": s.PublicCertificate} {
-			out.If(!expires.IsZero()).Gauge("pontoon_"+name+"_certificate_expiry_seconds",
-				"Seconds until the "+name+" certificate in use expires.", time.Until(expires).Seconds())
-		}
+		reportCertificate(out, "cluster", s.ClusterCertificate)
+		reportCertificate(out, "public", s.PublicCertificate)
 	})
+}
+
+func reportCertificate(out Samples, name string, expires time.Time) {
+	out.If(!expires.IsZero()).Gauge("pontoon_"+name+"_certificate_expiry_seconds",
+		"Seconds until the "+name+" certificate in use expires.", time.Until(expires).Seconds())
 }

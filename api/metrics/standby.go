@@ -25,3 +25,8 @@ func (r *Registry) WatchStandby(source func() StandbyStats) error {
 		out.Gauge("pontoon_standby_problems", "Problems of this standby node; see `pontoon standby status`.", float64(s.Problems))
 	})
 }
+
+// ReportPublicCertificate registers the metric of the registry's certificate on a standby node. On a member, WatchNode reports it.
+func (r *Registry) ReportPublicCertificate(expiry func() time.Time) error {
+	return watch(r, expiry, func(out Samples, expires time.Time) { reportCertificate(out, "public", expires) })
+}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
-	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -51,6 +50,8 @@ type RevertedTag struct {
 // Failover takes the replica from its cluster, and writes the first node of a new cluster into the data directory. The caller
 // then starts that node. Views are served throughout.
 func (s *Standby) Failover(ctx context.Context, o Options) (*Report, error) {
+	s.failingOver.Lock()
+	defer s.failingOver.Unlock()
 	s.working.Lock()
 	defer s.working.Unlock()
 	m, err := s.beginFailover(ctx, o)
@@ -136,36 +137,39 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	if preview {
 		return report, nil
 	}
-	system, err := s.found(ctx, m, v, missing)
+	claim, err := s.found(ctx, m, v, missing)
 	if err != nil {
 		return nil, err
 	}
-	report.Cluster = system.GetClusterId()
-	if err := s.takeOwnership(ctx, system); err != nil {
+	report.Cluster = claim.Owner.Cluster
+	if err := s.takeOwnership(ctx, claim); err != nil {
 		report.Warnings = append(report.Warnings, "run `pontoon gc take-ownership`, because the other standby nodes join only then: "+err.Error())
+	}
+	if err := s.removePendingClaim(); err != nil {
+		report.Warnings = append(report.Warnings, err.Error())
 	}
 	s.cfg.Log.WarnContext(ctx, "failed over", "from", report.From, "index", report.Index, "cluster", report.Cluster, "missing_layers", report.MissingLayers, "reverted_tags", report.Tags)
 	return report, nil
 }
 
 // found restores the state of v into the data directory, with the held tags reverted and the missing layers marked as lost.
-func (s *Standby) found(ctx context.Context, m replica.Marker, v *meta.View, missing *Missing) (_ *metav1.System, err error) {
+func (s *Standby) found(ctx context.Context, m replica.Marker, v *meta.View, missing *Missing) (claim pendingClaim, err error) {
 	into, err := cluster.OpenRestoration(s.cfg.DataDir)
 	if err != nil {
-		return nil, err
+		return claim, err
 	}
 	defer func() { err = errors.Join(err, into.Close()) }()
 	reader, writer := io.Pipe()
 	var export errgroup.Group
 	export.Go(func() error { return writer.CloseWithError(v.Export(writer)) })
 	if err := errors.Join(meta.Import(into.Store(), reader), reader.Close(), export.Wait()); err != nil {
-		return nil, err
+		return claim, err
 	}
 	if err := missing.prepare(ctx, into.Store(), s.cfg.Layers, s.cfg.StoreName, m.Complete.Index > 0); err != nil {
-		return nil, err
+		return claim, err
 	}
 	if err := into.Found(time.Now()); err != nil {
-		return nil, err
+		return claim, err
 	}
 	err = into.Record(time.Now(), &metav1.Command{Kind: &metav1.Command_SetReplica{SetReplica: &metav1.SetReplica{}}},
 		&metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
@@ -173,12 +177,16 @@ func (s *Standby) found(ctx context.Context, m replica.Marker, v *meta.View, mis
 		err = missing.Record(into)
 	}
 	if err == nil {
+		claim, err = s.savePendingClaim(into, m.Failover)
+	}
+	if err == nil {
 		err = s.checkNotSuperseded(ctx, m.Failover)
 	}
 	if err != nil {
-		return nil, err
+		return claim, err
 	}
-	return into.Finish()
+	_, err = into.Finish()
+	return claim, err
 }
 
 // checkNotSuperseded returns an error if another failover has been forced since own began, or a swap has taken the store. Two
@@ -194,17 +202,4 @@ func (s *Standby) checkNotSuperseded(ctx context.Context, own *replica.Failover)
 		return fmt.Errorf("%w, on node %.64q, and replaces this one: empty the data directory of this node, and restart it", replica.ErrFailedOver, f.Node)
 	}
 	return s.checkNoOwner(ctx)
-}
-
-// takeOwnership makes the replica the primary store of the new cluster. It continues during a shutdown, because that cluster
-// already exists.
-func (s *Standby) takeOwnership(ctx context.Context, system *metav1.System) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*callTimeout)
-	defer cancel()
-	mark := owner.NewHeldMark(s.cfg.Objects, func(context.Context) (owner.Ownership, error) { return owner.OwnershipOf(system), nil }, s.cfg.Log)
-	plan, err := mark.JudgeAdoption(ctx, "", system.GetRestored())
-	if err == nil {
-		_, err = mark.Adopt(ctx, plan, system.GetRestored().GetIndex())
-	}
-	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -64,12 +65,14 @@ type Standby struct {
 	// replaced is closed when a failover on any node is complete.
 	replaced     chan struct{}
 	replacedOnce sync.Once
+	// failingOver is held during a failover. It is locked before working.
+	failingOver sync.Mutex
 	// working serializes updates and failovers.
 	working sync.Mutex
 	// damaged is the last snapshot from which no state could be loaded. working guards it.
 	damaged damagedSnapshot
 
-	mu sync.Mutex // guards the fields below; writers also hold working
+	mu sync.Mutex // guards cfg.SecretIDs, and the fields below, whose writers also hold working
 	// current is nil until a state has been loaded. arrivals and asOf describe it.
 	current  *loadedState
 	arrivals *meta.Arrivals
@@ -127,6 +130,7 @@ func (s *Standby) Close() error {
 
 // Run follows the replica until ctx is canceled.
 func (s *Standby) Run(ctx context.Context) {
+	health.Watch(ctx, func(ctx context.Context) error { return s.Ready(ctx) })
 	for delay := time.Duration(0); pace.Sleep(ctx, delay); {
 		s.working.Lock()
 		err := s.update(ctx)
@@ -135,6 +139,7 @@ func (s *Standby) Run(ctx context.Context) {
 		s.problem = err
 		s.mu.Unlock()
 		s.working.Unlock()
+		health.Done(ctx, err, time.Now().Add(pollInterval))
 		if err == nil {
 			delay = pollInterval
 			continue
@@ -185,13 +190,22 @@ func (s *Standby) readMarker(ctx context.Context) (replica.Marker, error) {
 		"with the same rootdirectory. If its objects were deleted, see `pontoon storage undelete --help`", s.cfg.Location, replica.MarkerName)
 }
 
+// SetSecretIDs replaces Config.SecretIDs.
+func (s *Standby) SetSecretIDs(ids []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cfg.SecretIDs = ids
+}
+
 // checkSecret returns an error if this node lacks the secret that the cluster uses.
 func (s *Standby) checkSecret(m replica.Marker) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if m.Secret == "" || slices.Contains(s.cfg.SecretIDs, m.Secret) {
 		return nil
 	}
 	return errors.New("this node lacks the cluster secret of the primary site, so a failover would lose webhooks and the passwords of remotes, " +
-		"and change the CA: copy cluster.secretfile from there, and restart the node")
+		"and change the CA: copy cluster.secretfile from there")
 }
 
 // update reads the marker, and brings the state to its position.

@@ -67,6 +67,9 @@ func (l *Loaded) Examine(ctx context.Context, h Host, occasion Occasion) error {
 	v.checkConsole()
 	v.checkDistributionDefaults()
 	v.checkSecretSurvives()
+	if l.StartsAsStandby() {
+		l.keys.notices = append(l.keys.notices, l.StandbyNotices()...)
+	}
 	if occasion == Asked {
 		before := len(l.keys.notices)
 		v.checkOwnerAccess()

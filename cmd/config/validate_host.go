@@ -32,7 +32,9 @@ func (v *validator) checkDirectories() {
 			return
 		}
 		v.reject("cluster.datadir", admin.ExaminePath(filepath.Join(data, SocketName)))
-		v.reject("cluster.datadir", cluster.ExamineDirectory(data, v.Cluster.ID))
+		if !v.StartsAsStandby() { // A standby can repeat an interrupted failover.
+			v.reject("cluster.datadir", cluster.ExamineDirectory(data, v.Cluster.ID))
+		}
 	}
 	// An existing member starts even if its layer directory is not mounted. It reports that, serves manifests, and
 	// accepts layers once the directory is mounted.

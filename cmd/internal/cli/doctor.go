@@ -76,8 +76,8 @@ func (a *app) diagnose(ctx context.Context, agentDataDir string) (*adminv1.Exami
 		status, err := statusService.dial(ctx, a)
 		return checks, status, err
 	}
-	d.Standby = func(ctx context.Context) (*standby.Status, error) {
-		return callStandby[standby.Status](ctx, a, server.StandbyStatusPath, standby.Options{})
+	d.Standby = func(ctx context.Context) (*doctor.StandbyStatus, error) {
+		return callStandby[doctor.StandbyStatus](ctx, a, server.StandbyStatusPath, standby.Options{})
 	}
 	return d.Run(ctx)
 }

@@ -13,7 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
+	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
@@ -23,7 +25,7 @@ func newStandby(a *app) *cobra.Command {
 }
 
 // callStandby sends a request to the admin socket of a standby node.
-func callStandby[T standby.Status | standby.Report](ctx context.Context, a *app, path string, o standby.Options) (*T, error) {
+func callStandby[T doctor.StandbyStatus | standby.Report](ctx context.Context, a *app, path string, o standby.Options) (*T, error) {
 	if a.registry.Registry != "" {
 		return nil, &usageError{text: "--registry: run this command on a standby node, which has no remote admin API"}
 	}
@@ -69,28 +71,37 @@ func newStandbyStatus(a *app) *cobra.Command {
 		Long:    "Show how far this standby node is behind the primary site. The command fails if the node does not serve pulls.",
 		Example: "  pontoon standby status", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			s, err := callStandby[standby.Status](cmd.Context(), a, server.StandbyStatusPath, standby.Options{})
+			s, err := callStandby[doctor.StandbyStatus](cmd.Context(), a, server.StandbyStatusPath, standby.Options{})
 			if err != nil {
 				return err
 			}
 			if a.wantsJSON() {
 				err = a.showJSON(s)
 			} else {
-				err = a.showText(func(w io.Writer) {
-					if s.Cluster != "" {
-						verb.Say(w, "follows    cluster %s", s.Cluster)
-						verb.Say(w, "state      index %d, as of %s", s.Index, describeMoment(s.Time))
-					}
-					for _, p := range s.Problems {
-						verb.Say(w, "problem    %s", p)
-					}
-				})
+				err = a.showText(func(w io.Writer) { describeStandby(w, s) })
 			}
 			if err == nil && !s.Serving {
 				err = &exitError{exitUnavailable, errors.New("this standby node does not serve pulls")}
 			}
 			return err
 		},
+	}
+}
+
+func describeStandby(w io.Writer, s *doctor.StandbyStatus) {
+	if s.Cluster != "" {
+		verb.Say(w, "follows    cluster %s", s.Cluster)
+		verb.Say(w, "state      index %d, as of %s", s.Index, describeMoment(s.Time))
+	}
+	var problems words.Lines
+	for _, p := range s.Problems {
+		problems = append(problems, words.Line{Name: "problem", Text: p})
+	}
+	for _, line := range words.WithJobProblems(problems, s.Jobs) {
+		verb.Say(w, "%-10s %s", line.Name, line.Text)
+	}
+	for _, notice := range s.Notices {
+		verb.Say(w, "notice     %s", notice)
 	}
 }
 

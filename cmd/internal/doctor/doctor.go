@@ -26,7 +26,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -37,7 +36,7 @@ type Diagnosis struct {
 	// Connect returns clients of the node to ask.
 	Connect func(context.Context) (adminv1connect.DoctorServiceClient, adminv1connect.StatusServiceClient, error)
 	// Standby returns the status of the node if it is a standby.
-	Standby func(context.Context) (*standby.Status, error)
+	Standby func(context.Context) (*StandbyStatus, error)
 	// Remote reports that the node was selected with --registry, so this host is not checked.
 	Remote bool
 	// Load reads the configuration of the node.
@@ -55,7 +54,7 @@ type nodeResult struct {
 	err    error
 	status *adminv1.GetStatusResponse
 	// standby is set if the node is a standby, which runs no checks.
-	standby *standby.Status
+	standby *StandbyStatus
 	// dialFailed is set if no connection could be made.
 	dialFailed bool
 }
@@ -119,15 +118,4 @@ func (r nodeResult) findings() findings {
 		return append(diagnoseStatus(r.status), releaseTooOld(r.status.GetNode().GetRelease())...)
 	}
 	return append(diagnoseStatus(r.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", r.err)...)
-}
-
-func diagnoseStandby(s *standby.Status) findings {
-	out, level := ok("standby", "follows cluster %s, and serves pulls", s.Cluster), LevelWarning
-	if !s.Serving {
-		level = LevelProblem
-	}
-	for _, text := range s.Problems {
-		out = append(out, newFinding(level, "standby", "%s", text)...)
-	}
-	return out
 }

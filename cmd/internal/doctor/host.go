@@ -59,7 +59,7 @@ func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, result node
 			return b, err
 		})
 	}
-	isStandby := result.standby != nil || c.Standby.Enabled && cluster.HasState(c.Cluster.DataDir) == nil
+	isStandby := result.standby != nil || c.StartsAsStandby()
 	host := target{
 		config: c, outsideNode: true, standby: isStandby, now: time.Now,
 		layers: open(c.Storage, isStandby), backups: open(c.BackupLocation(), false), replica: open(c.Replica.Storage, true),

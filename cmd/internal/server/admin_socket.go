@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
+	"path/filepath"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
 // adminSocketMaxConns limits the concurrent connections to the admin socket.
@@ -17,6 +20,23 @@ const adminSocketMaxConns = 16
 
 // adminSocketShutdownTimeout is how long running admin calls may take to finish at shutdown.
 const adminSocketShutdownTimeout = time.Second
+
+// openAdminListener creates the admin socket. It fails if another process uses the data directory.
+func (r *registry) openAdminListener(ctx context.Context) (err error) {
+	r.adminListener, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
+	return err
+}
+
+// closeAdminListener removes the admin socket, if it is open.
+func (r *registry) closeAdminListener() error {
+	if r.adminListener == nil {
+		return nil
+	}
+	if err := r.adminListener.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+		return fmt.Errorf("close the admin socket: %w", err)
+	}
+	return nil
+}
 
 // newAdminSocketServer returns the HTTP server for the admin socket.
 func newAdminSocketServer(handler http.Handler, log *slog.Logger) *http.Server {

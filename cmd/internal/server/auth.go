@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -15,17 +16,30 @@ func (r *registry) openAuth(context.Context) (err error) {
 	}
 	c := r.cfg.ForAuth(r.metrics, r.log)
 	c.Elsewhere = r.providers.Elsewhere
-	c.Ledger, c.NodeID, c.Keys = r.ledger, r.node.ID(), r.trust.TokenKeys
-	c.Provision = r.personalProjects()
+	c.Ledger, c.Keys = r.ledger, r.trust.TokenKeys
+	if r.isMember() {
+		c.NodeID, c.Provision = r.node.ID(), r.personalProjects()
+	} else {
+		c.NodeID = "standby"
+	}
 	if r.auth, err = auth.New(c); err != nil {
 		return err
 	}
-	return r.providers.watchLDAP(r.node, r.auth, r.metrics)
+	return r.providers.watchLDAP(r.auth, r.metrics)
+}
+
+// openAccountUpdates registers the leader job that rechecks LDAP accounts, and its health check.
+func (r *registry) openAccountUpdates(context.Context) error {
+	if p := r.providers; p.ldap != nil {
+		addLeaderJob(r.node, "ldap-recheck", r.auth.Recheck)
+		p.checks = append(p.checks, api.Check{Name: "ldap-recheck", Advisory: true, Run: r.auth.Rechecked})
+	}
+	return nil
 }
 
 // checkTokens is the health check of a node that cannot issue tokens. It fails only if access rules have been defined.
 func (r *registry) checkTokens(ctx context.Context) (problem error) {
-	_ = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // other checks report an unreadable state
+	_ = r.localState().View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // other checks report an unreadable state
 		if !v.Access().Rules().OnlyInitial() {
 			problem = fmt.Errorf("%w. Until then, the node uses Basic authentication: access rules apply, but most clients cannot pull anonymously", r.cfg.NoTokens())
 		}

@@ -19,33 +19,50 @@ const storeCheckTimeout = 500 * time.Millisecond
 func (r *registry) openHealth(context.Context) (err error) {
 	// The store check is advisory. A store outage affects only layers, and it affects all nodes, so making them unready
 	// would stop manifests and tags as well. Its timeout keeps /readyz faster than a load balancer's timeout, which is 1
-	// s by default in Kubernetes. The same-store check is not advisory: if only this node has the wrong store, the other
-	// nodes can serve the layers.
+	// s by default in Kubernetes.
+	store := api.Check{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.store.checkHealth}
+	var c api.HealthConfig
+	if r.isMember() {
+		store.Run = r.checkPrimaryStore
+		c.Node, c.Checks = nodeHealth{r.node, new(atomic.Bool)}, append([]api.Check{store}, r.memberChecks()...)
+	} else {
+		c.Node, c.Checks = standbyHealth{r.standby.Standby}, []api.Check{store, {Name: "standby", Advisory: true, Run: r.standby.Check}}
+	}
+	c.Checks = append(c.Checks,
+		api.Check{Name: "certificate", Advisory: true, Run: r.checkCertificates},
+		api.Check{Name: "files", Advisory: true, Timeout: storeCheckTimeout, Run: r.checkFiles},
+		api.LogCheck(r.log), r.cfg.Limits.Check(),
+	)
+	c.Checks = append(c.Checks, r.providers.checks...)
+	if r.cfg.NoTokens() != nil {
+		c.Checks = append(c.Checks, api.Check{Name: "tokens", Advisory: true, Run: r.checkTokens})
+	}
+	r.health, err = api.NewHealth(c)
+	return err
+}
+
+// memberChecks returns the checks of the components that a standby lacks.
+func (r *registry) memberChecks() []api.Check {
 	checks := []api.Check{
-		{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.checkPrimaryStore},
+		// This check is not advisory: if only this node has the wrong store, the other nodes can serve the layers.
 		{Name: "same-store", Run: r.checkSameStore},
 		{Name: "stores", Advisory: true, Run: r.legacyStores.Check},
 		{Name: "state", Advisory: true, Run: r.node.CheckState},
 		{Name: "address", Advisory: true, Run: r.node.Placed},
-		{Name: "certificate", Advisory: true, Run: r.checkCertificates},
-		{Name: "files", Advisory: true, Timeout: storeCheckTimeout, Run: r.checkFiles},
 		{Name: "audit", Advisory: true, Run: r.audit.Check},
-		api.LogCheck(r.log), r.cfg.Limits.Check(),
 	}
-	checks = append(checks, r.providers.checks...)
 	if r.hasReplica() {
 		checks = append(checks, api.Check{Name: "replica", Advisory: true, Run: r.checkReplica})
 	}
-	if r.cfg.NoTokens() != nil {
-		checks = append(checks, api.Check{Name: "tokens", Advisory: true, Run: r.checkTokens})
-	}
-	r.health, err = api.NewHealth(api.HealthConfig{Node: nodeHealth{r.node, new(atomic.Bool)}, Checks: checks})
-	return err
+	return checks
 }
 
 // checkCertificates reports certificates that have expired or will soon: the registry's certificate, and the node's
 // certificate for other nodes if the operator issues it.
 func (r *registry) checkCertificates(ctx context.Context) error {
+	if !r.isMember() {
+		return r.server.Expiring()
+	}
 	err := errors.Join(r.server.Expiring(), r.acme.Check(ctx))
 	if t := r.node.Trust(); t != nil {
 		err = errors.Join(err, t.Expiring())

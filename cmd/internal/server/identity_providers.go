@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
@@ -14,8 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oidc"
 	"github.com/pontoon-registry/pontoon/api/tokenserver"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // identityProviders holds the external identity providers: OIDC issuers, a token server and an LDAP directory. Their
@@ -57,15 +58,24 @@ func openIdentityProviders(c *config.Config, m *metrics.Registry, log *slog.Logg
 	return p, m.WatchIssuers(p.keyProblems)
 }
 
-// watchLDAP registers the leader job that rechecks LDAP accounts, and the health checks and metrics for that job and the
-// servers.
-func (p *identityProviders) watchLDAP(node *cluster.Node, a *auth.Authenticator, m *metrics.Registry) error {
+// runIssuers fetches the keys of token issuers and reports those that cannot be loaded, until ctx is done.
+func (p *identityProviders) runIssuers(ctx context.Context) error {
+	if p.Issuers == nil && p.TokenServer == nil {
+		return nil
+	}
+	health.Watch(ctx, p.checkKeys)
+	health.Schedule(ctx, time.Time{}, time.Time{})
+	err := p.issuers.Run(ctx)
+	<-ctx.Done() // Run returns early if all keys come from files.
+	return err
+}
+
+// watchLDAP registers the health check and the metrics of the LDAP servers.
+func (p *identityProviders) watchLDAP(a *auth.Authenticator, m *metrics.Registry) error {
 	if p.ldap == nil {
 		return nil
 	}
-	addLeaderJob(node, "ldap-recheck", a.Recheck)
-	p.checks = append(p.checks,
-		api.Check{Name: "ldap", Advisory: true, Run: p.ldap.Check}, api.Check{Name: "ldap-recheck", Advisory: true, Run: a.Rechecked})
+	p.checks = append(p.checks, api.Check{Name: "ldap", Advisory: true, Run: p.ldap.Check})
 	return m.WatchLDAP(p.ldap.Failing, a.Rechecked)
 }
 

@@ -5,32 +5,37 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"path/filepath"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
-	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
-// openListeners creates the registry's HTTP server, with the token endpoint, the admin API and the console, and opens the
-// admin socket. The HTTP server starts to listen in run.
-func (r *registry) openListeners(ctx context.Context) error {
+// configureServer begins the configuration of the registry's HTTP server, with TLS, the registry API and the logins.
+func (r *registry) configureServer(context.Context) error {
 	c, err := r.cfg.ForAPI(r.process.Host, r.trust, r.metrics, r.log)
 	if err != nil {
 		return err
 	}
 	c.Handler, c.Health, c.OnListen = r.oci, r.health, r.onListen
 	c.Tracer = r.process.tracing.Tracer()
-	c.Audit, c.OnDenial, c.Pulls = r.audit.Record, r.denials.Add, r.notifier
-	if r.acme.On() {
-		c.TLS.Ordered = r.acme
-	}
 	if c.TLS != nil && r.cfg.Auth.OIDC.AcceptsCertificates() {
 		c.TLS.LoginCAs = r.providers.issuers.ClientCAs
 	}
 	c.Mounts = map[string]http.Handler{auth.TokenPath: r.auth, auth.LoginPath: r.auth}
+	r.serverConfig = c
+	return nil
+}
+
+// openMemberRoutes adds the audit log, the agents, the admin API and the console to the HTTP server, and opens the admin socket.
+func (r *registry) openMemberRoutes(ctx context.Context) error {
+	c := &r.serverConfig
+	c.Audit, c.OnDenial, c.Pulls = r.audit.Record, r.denials.Add, r.notifier
+	if r.acme.On() {
+		c.TLS.Ordered = r.acme
+	}
 	if r.agents != nil {
 		path, reports := r.fleet.Handler()
 		c.Mounts[api.AgentPathPrefix], c.Mounts[path] = r.agents, r.agents.RequireCredential(reports)
@@ -42,14 +47,29 @@ func (r *registry) openListeners(ctx context.Context) error {
 	if err := r.openConsole(adminAPI, c.Mounts); err != nil {
 		return err
 	}
-	r.handover.configure(&c)
-	if r.server, err = api.New(c); err != nil {
+	r.handover.configure(c)
+	r.adminServer = newAdminSocketServer(admin.WithRegistry(adminAPI, r.adminOCI), r.log)
+	return r.openAdminListener(ctx)
+}
+
+// openServer creates the registry's HTTP server, which starts to listen in run.
+func (r *registry) openServer(context.Context) (err error) {
+	if r.server, err = api.New(r.serverConfig); err != nil {
 		return err
 	}
 	r.watchdog = shutdownWatchdog{log: r.log, exit: r.process.Exit, drainTimeout: r.server.DrainBound(), stopTimeout: shutdownTimeout}
-	r.adminServer = newAdminSocketServer(admin.WithRegistry(adminAPI, r.adminOCI), r.log)
-	r.adminListener, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
-	return err
+	return nil
+}
+
+// watchCertificates reports certificates that expire, and reloads the ACME certificate, until ctx is done.
+func (r *registry) watchCertificates(ctx context.Context) error {
+	health.Watch(ctx, r.checkCertificates)
+	health.Done(ctx, nil, time.Time{})
+	if r.isMember() && r.acme.On() {
+		return r.acme.Run(ctx)
+	}
+	<-ctx.Done()
+	return nil
 }
 
 // onListen records and logs the URL at which clients reach the registry.

@@ -21,18 +21,25 @@ const projectPageSize = 1000
 func (r *registry) registerMetrics(context.Context) error {
 	m := r.metrics
 	return errors.Join(
+		m.WatchProjects(r.projectSizes),
+		m.WatchLog(r.log),
+		r.process.tracing.RegisterMetrics(m),
+		m.WatchAccess(r.localState(), r.auth.FailedInARow),
+		m.WatchStore(func() metrics.StoreStats {
+			return metrics.StoreStats{Refusing: r.store.current().health.problem() != "", Other: r.isMember() && r.storeIdentity.Problem() != ""}
+		}),
+	)
+}
+
+// registerMemberMetrics registers the metrics of Raft and of the leader's work, which a standby lacks.
+func (r *registry) registerMemberMetrics(context.Context) error {
+	m := r.metrics
+	return errors.Join(
 		m.WatchNode(r.nodeStats),
 		r.serveJobHealth(),
 		m.WatchElections(r.electionsWon),
-		m.WatchProjects(r.projectSizes),
 		m.WatchTasks(func() map[string]bool { return DueTasks(r.cfg, r.node, time.Now()) }),
-		m.WatchLog(r.log),
-		r.process.tracing.RegisterMetrics(m),
-		m.WatchAccess(r.node, r.auth.FailedInARow),
 		m.WatchLifecycle(r.node),
-		m.WatchStore(func() metrics.StoreStats {
-			return metrics.StoreStats{Refusing: r.store.current().health.problem() != "", Other: r.storeIdentity.Problem() != ""}
-		}),
 	)
 }
 
@@ -72,7 +79,7 @@ func (r *registry) projectSizes() iter.Seq2[string, int64] {
 		defer cancel()
 		for after, more := "", true; more; {
 			var rows []meta.Standing
-			err := r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+			err := r.localState().View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 				rows, more, err = v.Quotas().List(after, projectPageSize)
 				return err
 			})

@@ -11,28 +11,40 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/importer"
 )
 
-// openOCI creates the handlers of the registry API (/v2/), together with the layer cache and the pull-through proxy.
-func (r *registry) openOCI(context.Context) error {
-	r.clientStore = r.storeForClients(func(s blobs.Store) blobs.Store { return r.faults.Store("store", s) })
+// configureOCI begins the configuration of the registry API (/v2/).
+func (r *registry) configureOCI(context.Context) error {
 	c := r.cfg.ForOCI(r.metrics, r.log)
-	c.Ledger, c.Store, c.StoreName, c.Access = r.ledger, r.clientStore, r.store.name, r.auth
-	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.checkNotElsewhere
-	c.Limit, c.Adopted, c.UploadKeys = r.auth.Limiter(), importedStores{r}, r.trust.TokenKeys
-	if err := r.openCache(&c); err != nil {
-		return err
-	}
-	if err := r.openProxy(&c); err != nil {
-		return err
-	}
-	r.openAgents(&c)
-	return r.openOCIHandlers(c)
+	c.Ledger, c.StoreName = r.ledger, r.store.name
+	c.Access, c.Limit, c.UploadKeys = r.auth, r.auth.Limiter(), r.trust.TokenKeys
+	r.ociConfig = c
+	return nil
 }
 
-// openOCIHandlers creates the handler for clients, and the handler on the admin socket, which receives imports.
-func (r *registry) openOCIHandlers(c oci.Config) (err error) {
-	if r.oci, err = oci.New(c); err != nil {
+// openLayers gives the registry API of a member its stores, the layer cache, the pull-through proxy and the agents.
+func (r *registry) openLayers(context.Context) error {
+	r.clientStore = r.storeForClients(func(s blobs.Store) blobs.Store { return r.faults.Store("store", s) })
+	c := &r.ociConfig
+	c.Store, c.Adopted = r.clientStore, importedStores{r}
+	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.checkNotElsewhere
+	if err := r.openCache(c); err != nil {
 		return err
 	}
+	if err := r.openProxy(c); err != nil {
+		return err
+	}
+	r.openAgents(c)
+	return nil
+}
+
+// openOCI creates the handler of the registry API for clients.
+func (r *registry) openOCI(context.Context) (err error) {
+	r.oci, err = oci.New(r.ociConfig)
+	return err
+}
+
+// openAdminOCI creates the handler of the registry API on the admin socket, which receives imports.
+func (r *registry) openAdminOCI(context.Context) (err error) {
+	c := r.ociConfig
 	c.Access, c.Limit = admin.Operator{Draining: r.draining}, nil
 	c.PullsIgnore = append(slices.Clone(c.PullsIgnore), "agent:"+importer.Agent) // an import's pulls never count
 	c.LocationBase, c.Redirect, c.AgentRedirect, c.PullsMarker = "", false, nil, ""

@@ -38,7 +38,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
-// registry is one node with all its components. The function open creates them, and the method run starts and stops them.
+// registry is one node with all its components. The method build creates them, and run starts and stops them. On a standby,
+// the fields of the components that it lacks are nil.
 type registry struct {
 	cfg     *config.Config
 	process Process
@@ -46,12 +47,16 @@ type registry struct {
 	log     *slog.Logger
 	metrics *metrics.Registry
 	started time.Time
-	jobs    health.Registry
+
+	// Background jobs.
+	nodeJobs []nodeJob
+	jobs     health.Registry
 
 	// Cluster.
 	node           *cluster.Node
-	ledger         meta.Ledger // node, wrapped for fault injection
-	startupSecrets []string    // the cluster secrets as read at startup; reloads do not update them
+	standby        *standbyNode // replaces node on a standby
+	ledger         meta.Ledger  // node or standby, wrapped for tracing and fault injection
+	startupSecrets []string     // the cluster secrets as read at startup; reloads do not update them
 	// trust issues the registry's certificate, derives the token keys and encrypts stored secrets. The Raft node has its
 	// own instance for connections to other nodes.
 	trust *cluster.Trust
@@ -85,7 +90,9 @@ type registry struct {
 	scans     *scan.Scans
 	verifier  *examine.Examiner // verifies signatures and records the results
 
-	// Handlers and listeners.
+	// Handlers and listeners. Several components fill in ociConfig and serverConfig.
+	ociConfig     oci.Config
+	serverConfig  api.Config
 	oci           *oci.Handler
 	adminOCI      *oci.Handler // served on the admin socket
 	health        *api.Health
@@ -105,4 +112,15 @@ type registry struct {
 	draining  chan struct{} // closed when the shutdown begins
 	departure departure
 	watchdog  shutdownWatchdog
+}
+
+// isMember reports whether the node runs Raft. Otherwise it is a standby.
+func (r *registry) isMember() bool { return r.standby == nil }
+
+// localState returns the node's metadata without tracing and fault injection, for checks and metrics.
+func (r *registry) localState() meta.Ledger {
+	if r.isMember() {
+		return r.node
+	}
+	return r.standby
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // reloadPollInterval is how often the node checks cluster.secretfile, the files of cluster.tls and the files with storage
@@ -30,7 +31,7 @@ func (r *registry) runReloader(ctx context.Context) error {
 	tick := time.NewTicker(reloadPollInterval)
 	defer tick.Stop()
 	trust := &reloadGroup{reason: "a cluster secret or CA file changed", files: r.trustFiles, checksum: r.trustChecksum,
-		steps: []func() error{r.reloadSecrets, r.node.ReloadOperatorCA}}
+		steps: []func() error{r.reloadSecrets, r.reloadOperatorCA}}
 	store := &reloadGroup{reason: "a file with storage credentials may have changed", files: r.settings.Files, checksum: r.settings.Seen,
 		steps: []func() error{func() error { return r.reloadStore(ctx) }}}
 	poll := func() {
@@ -45,6 +46,7 @@ func (r *registry) runReloader(ctx context.Context) error {
 	poll()
 	for {
 		r.reloadErr.Store(new(errors.Join(trust.err, store.err)))
+		health.Done(ctx, r.checkFiles(ctx), time.Now().Add(reloadPollInterval))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -118,7 +120,19 @@ func (r *registry) reloadSecrets() error {
 	if err := r.trust.Reload(secrets); err != nil {
 		return err
 	}
+	if !r.isMember() {
+		r.standby.SetSecretIDs(r.trust.SecretIDs())
+		return nil
+	}
 	return r.node.SetSecrets(secrets)
+}
+
+// reloadOperatorCA reloads the files of cluster.tls, which a standby does not use.
+func (r *registry) reloadOperatorCA() error {
+	if !r.isMember() {
+		return nil
+	}
+	return r.node.ReloadOperatorCA()
 }
 
 // reloadStore reads the configuration again and applies its credentials to the buckets of layers, backups and the
@@ -145,8 +159,11 @@ func (r *registry) reloadStore(ctx context.Context) error {
 	if reason := c.HiddenKeys(); reason != "" {
 		r.log.Warn("the credentials in the configuration file are not in use: "+reason, "config", c.File)
 	}
-	r.notifier.Renew(c.Notifications.Endpoints)
-	err = errors.Join(r.renewCredentials(ctx, "storage", r.store.bucket, c.Storage), r.renewCredentials(ctx, "backup", r.backup.bucket, c.BackupLocation()))
+	err = r.renewCredentials(ctx, "storage", r.store.bucket, c.Storage)
+	if r.isMember() {
+		r.notifier.Renew(c.Notifications.Endpoints)
+		err = errors.Join(err, r.renewCredentials(ctx, "backup", r.backup.bucket, c.BackupLocation()))
+	}
 	if r.hasReplica() {
 		err = errors.Join(err, r.renewCredentials(ctx, "replica", r.roles.stores[1].bucket, c.Replica.Storage))
 	}

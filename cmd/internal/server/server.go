@@ -1,8 +1,8 @@
 // Package server builds a registry node from its configuration, runs it, and shuts it down.
 //
 // The package only connects other packages: cmd/config validates the settings, and the layers below implement the rules.
-// Start reading at [Serve]. The file startup.go lists the steps that build a node, and shutdown.go has the order in which
-// it stops. Each feature's step is in the file that is named after the feature.
+// Start reading at [Serve]. The file components.go lists the parts of a cluster member and of a standby, and shutdown.go has the
+// order in which they stop. Each component is in the file that is named after the feature.
 //
 // # Guarantees
 //
@@ -102,10 +102,10 @@ func Serve(ctx context.Context, o Options) error {
 		r.onReady, r.settings = onReady, settings
 		return r.run(ctx)
 	}
-	if !isStandby(fitted) {
+	if !fitted.StartsAsStandby() {
 		return errors.Join(runNode(nil), f.Close())
 	}
 	r := newRegistry(fitted, p, f, log)
-	r.onReady = onReady
+	r.onReady, r.settings = onReady, settings
 	return errors.Join(serveStandby(ctx, r, runNode), f.Close())
 }

@@ -3,8 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"sync"
 	"time"
 
@@ -36,45 +34,28 @@ func (r *registry) run(ctx context.Context) error {
 	defer close(stopped)
 
 	var node, requestJobs, auditLog, background errgroup.Group
-	node.Go(func() error { return r.node.Run(nodeCtx) })
+	var nodeEnding <-chan struct{}
+	if r.isMember() {
+		nodeEnding = r.node.Ending()
+		node.Go(func() error { return r.node.Run(nodeCtx) })
+		background.Go(func() error { return r.doctor.Run(serving) })
+	}
 	background.Go(func() error { // if Raft fails, begin to drain without waiting until it has stopped
 		select {
-		case <-r.node.Ending():
+		case <-nodeEnding:
 			fail(nil)
 		case <-serving.Done():
 		}
 		close(r.draining)
 		return nil
 	})
-	requestJobs.Go(r.nodeJob(requestsCtx, "pull-counts", r.oci.Run))
-	requestJobs.Go(r.nodeJob(requestsCtx, "local-pull-counts", r.adminOCI.Run))
-	requestJobs.Go(r.nodeJob(requestsCtx, "layer-cache", r.cache.Run))
-	requestJobs.Go(r.nodeJob(requestsCtx, "cache-fill", r.proxy.Run))
-	requestJobs.Go(r.nodeJob(requestsCtx, "pull-events", r.notifier.Run))
-	requestJobs.Go(r.nodeJob(requestsCtx, "issuers", r.providers.issuers.Run)) // logins need keys during the drain too
-	auditLog.Go(r.nodeJob(auditCtx, "audit", r.audit.Run))
+	r.startJobs(requestsCtx, &requestJobs, untilDrained)
+	r.startJobs(auditCtx, &auditLog, untilLast)
+	r.startJobs(serving, &background, untilShutdown)
 	background.Go(func() error { return r.serveAdminSocket(fail) })
 	background.Go(func() error { return admin.Keep(serving, r.adminListener) })
 	background.Go(func() error { return r.departure.stopServingOnRequest(serving, fail) })
-	background.Go(r.nodeJob(serving, "reload", r.runReloader))
-	background.Go(r.nodeJob(serving, "certificates", r.acme.Run))
-	background.Go(r.nodeJob(serving, "agent-tracker", r.runFleet))
-	background.Go(r.nodeJob(serving, "credential-use", r.auth.Run))
-	background.Go(r.nodeJob(serving, "store-identity", r.storeIdentity.Run))
-	background.Go(r.nodeJob(serving, "imported-stores", r.legacyStores.Run))
-	background.Go(r.nodeJob(serving, "store", r.store.health.run))
-	background.Go(func() error { return r.doctor.Run(serving) })
-	background.Go(r.nodeJob(serving, "store-owner", r.gc.watch))
 	background.Go(func() error { return r.announceReady(serving) })
-	background.Go(r.nodeJob(serving, "store-roles", r.watchStoreRoles))
-	if r.hasReplica() {
-		background.Go(r.nodeJob(serving, "second-store", r.roles.stores[1].health.run))
-		background.Go(r.nodeJob(serving, "replica-watch", r.roles.restarting(r.runReplica)))
-	}
-	if d := r.providers.ldap; d != nil {
-		defer d.Close() // after the last login and the leader's recheck
-		background.Go(r.nodeJob(serving, "ldap", d.Run))
-	}
 
 	r.handover.take(serving, r.node.Ready)
 
@@ -101,13 +82,16 @@ func (r *registry) run(ctx context.Context) error {
 	err = errors.Join(err, node.Wait())
 	//  8. Close the state and the store last, because all other components read them.
 	err = errors.Join(err, r.close())
-	if err == nil {
+	if err == nil && !errors.Is(context.Cause(ctx), errReplaced) {
 		r.log.Info("stopped")
 	}
 	return err
 }
 
 func (r *registry) stepDown(ctx context.Context) {
+	if !r.isMember() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
 	if err := r.node.StepDown(ctx); err != nil {
@@ -115,13 +99,11 @@ func (r *registry) stepDown(ctx context.Context) {
 	}
 }
 
-// close releases what open created, dependents first. It skips components that were not opened.
+// close releases what build created, dependents first. It skips components that were not opened.
 func (r *registry) close() error {
-	var errs []error
-	if r.adminListener != nil {
-		if err := r.adminListener.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
-			errs = append(errs, fmt.Errorf("close the admin socket: %w", err))
-		}
+	errs := []error{r.closeAdminListener()}
+	if r.providers != nil && r.providers.ldap != nil {
+		r.providers.ldap.Close()
 	}
 	if r.scans != nil {
 		r.scans.Close()
@@ -131,6 +113,9 @@ func (r *registry) close() error {
 	}
 	if r.node != nil {
 		errs = append(errs, r.node.Close())
+	}
+	if r.standby != nil {
+		errs = append(errs, r.standby.Close())
 	}
 	if r.backup != nil {
 		errs = append(errs, r.backup.close())
@@ -144,7 +129,11 @@ func (r *registry) close() error {
 	return errors.Join(errs...)
 }
 
-// nodeJob returns a function that calls run as a registered job of this node.
-func (r *registry) nodeJob(ctx context.Context, name string, run func(context.Context) error) func() error {
-	return func() error { return r.jobs.Run(ctx, name, false, run) }
+// startJobs runs the node jobs of one lifetime in group, and records their health.
+func (r *registry) startJobs(ctx context.Context, group *errgroup.Group, l lifetime) {
+	for _, job := range r.nodeJobs {
+		if job.lifetime == l {
+			group.Go(func() error { return r.jobs.Run(ctx, job.name, false, job.run) })
+		}
+	}
 }

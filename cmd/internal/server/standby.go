@@ -1,225 +1,130 @@
 package server
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"path/filepath"
 	"sync"
-	"time"
 
-	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/pontoon-registry/pontoon/api"
-	"github.com/pontoon-registry/pontoon/api/admin"
-	"github.com/pontoon-registry/pontoon/api/auth"
-	"github.com/pontoon-registry/pontoon/api/metrics"
-	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
-	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// StandbyStatusPath and StandbyFailoverPath are the JSON endpoints on the admin socket of a standby node, which has no admin API.
-const (
-	StandbyStatusPath   = "/standby/status"
-	StandbyFailoverPath = "/standby/failover"
-)
+// errReplaced is the cause with which a standby stops after a member has taken its listeners.
+var errReplaced = errors.New("the standby has become a cluster member")
 
-// standbyNode is a node of a standby site. It has only the components of a registry that serve pulls.
+// standbyNode is the component that a standby has instead of a Raft node.
 type standbyNode struct {
-	*registry
-	state    *standby.Standby
-	handover *handover
-	// failedOver is closed when a failover on this node has filled the data directory.
-	failedOver chan struct{}
+	*standby.Standby
+	listeners handover
+	// becomeMember closes promoted, after which a member replaces the standby.
+	becomeMember func()
+	promoted     <-chan struct{}
 }
 
-// isStandby reports whether the node starts as a standby. After a failover, it has a state and is an ordinary node.
-func isStandby(c *config.Config) bool {
-	return c.Standby.Enabled && cluster.HasState(c.Cluster.DataDir) == nil
-}
-
-// serveStandby runs r as a standby until ctx is canceled. After a failover on any node, it calls runNode, and keeps serving until
-// that node takes the listeners.
-func serveStandby(ctx context.Context, r *registry, runNode func(*handover) error) (err error) {
+// serveStandby runs r as a standby until ctx is canceled. After a failover on any node, it calls runMember, and keeps serving
+// until that member takes the listeners.
+func serveStandby(ctx context.Context, r *registry, runMember func(*handover) error) error {
 	serving, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	s := &standbyNode{registry: r, handover: &handover{stop: func() { stop(nil) }}, failedOver: make(chan struct{})}
-	defer func() { err = errors.Join(err, s.handover.close(), r.close()) }()
-	if err := createDataDir(r.cfg); err != nil {
-		return err
+	if err := r.build(serving, onStandby); err != nil {
+		return errors.Join(err, r.standby.closeListeners())
 	}
-	for _, step := range []func(context.Context) error{r.openTrust, r.openStore, s.openState, s.openAuth, s.openServer} {
-		if err := step(serving); err != nil {
+	s := r.standby
+	if running, _ := r.ownClusterRuns(ctx); running { // watchOwnCluster reports errors.
+		if err := errors.Join(r.close(), s.closeListeners(), r.prepareMember()); err != nil {
 			return err
 		}
+		return runMember(nil)
 	}
-	var socket, jobs errgroup.Group
-	socket.Go(func() error { return r.serveAdminSocket(stop) })
-	jobs.Go(func() error { return s.run(serving, stop) })
-	replaced := s.state.Replaced()
-	if r.cfg.Cluster.Alone() { // There is no node to join.
-		replaced = nil
-	}
+	s.listeners.stop = func() { stop(errReplaced) }
+	var server errgroup.Group
+	server.Go(func() error {
+		defer stop(nil)
+		return r.run(serving)
+	})
+	var err error
 	select {
 	case <-serving.Done():
-	case <-s.failedOver:
-	case <-replaced:
+	case <-s.promoted:
+		err = errors.Join(r.closeAdminSocket(context.WithoutCancel(ctx)), r.closeAdminListener(), r.prepareMember())
+		if err == nil && serving.Err() == nil {
+			err = runMember(&s.listeners)
+		}
 	}
-	err = errors.Join(r.closeAdminSocket(context.WithoutCancel(ctx)), socket.Wait())
-	if err == nil && serving.Err() == nil {
-		r.log.Info("starting as a node of the cluster that the failover has created")
-		err = runNode(s.handover)
-	}
-	stop(nil)
-	return errors.Join(err, jobs.Wait())
+	stop(errReplaced)
+	return errors.Join(err, server.Wait(), s.closeListeners())
 }
 
-// run serves pulls until ctx is canceled and running requests have finished. It then deletes the standby's state.
-func (s *standbyNode) run(ctx context.Context, stop context.CancelCauseFunc) error {
-	var jobs errgroup.Group
-	jobs.Go(func() error { s.state.Run(ctx); return nil })
-	jobs.Go(func() error { return s.providers.issuers.Run(ctx) })
-	jobs.Go(func() error { return s.announceReady(ctx) })
-	if d := s.providers.ldap; d != nil {
-		defer d.Close()
-		jobs.Go(func() error { return d.Run(ctx) })
-	}
-	err := s.server.Run(ctx)
-	stop(err)
-	return errors.Join(err, jobs.Wait(), s.state.Close())
-}
-
-// openState opens the admin socket before it empties the standby's directory, because that fails if another process runs here.
-func (s *standbyNode) openState(ctx context.Context) (err error) {
-	if s.store.objects == nil {
-		return errors.New("the storage of a standby must support conditional writes")
-	}
-	keys, err := s.cfg.BackupEncryption.Keys()
-	if err != nil {
-		return err
-	}
-	if s.adminListener, err = admin.Listen(ctx, filepath.Join(s.cfg.Cluster.DataDir, config.SocketName), s.log); err != nil {
-		return err
-	}
-	s.store.bucket.SetReplica(true) // to read the layers behind delete markers
-	s.state, err = standby.Open(standby.Config{
-		Location: s.store.location, StoreName: s.store.name, Prepare: s.checkMounted, SecretIDs: s.trust.SecretIDs(),
-		Layers: s.store.blobs, Objects: s.store.objects, Archive: keys.Archive(s.store.archive),
-		DataDir: s.cfg.Cluster.DataDir, Node: s.cfg.Cluster.NodeName, MaxAge: s.cfg.Standby.MaxAge, Log: s.log,
-	})
-	if err != nil {
-		return err
-	}
-	s.adminServer = newAdminSocketServer(readBodyFirst(s.adminHandler(ctx)), s.log)
-	if err := s.process.tracing.RegisterMetrics(s.metrics); err != nil {
-		return err
-	}
-	return s.metrics.WatchStandby(func() metrics.StandbyStats {
-		status := s.state.Status()
-		return metrics.StandbyStats{AsOf: status.Time, Serving: status.Serving, Problems: len(status.Problems)}
-	})
-}
-
-// checkMounted switches to the directory that is now at the store's path, and returns an error if there is none.
-func (s *standbyNode) checkMounted() error {
-	if s.store.reopenDir == nil {
+func (s *standbyNode) closeListeners() error {
+	if s == nil {
 		return nil
 	}
-	if _, err := s.store.reopenDir(); err != nil {
+	return s.listeners.close()
+}
+
+// follow is the job that follows the replica.
+func (s *standbyNode) follow(ctx context.Context) error {
+	s.Run(ctx)
+	return nil
+}
+
+// openStandby opens the state that follows the replica. It opens the admin socket before it empties the standby's directory,
+// because that fails if another process runs here.
+func (r *registry) openStandby(ctx context.Context) error {
+	keys, err := r.cfg.BackupEncryption.Keys()
+	if err != nil {
+		return err
+	}
+	if err := r.openAdminListener(ctx); err != nil {
+		return err
+	}
+	// A replica's layers are also read behind delete markers, and nothing may be written to it (STANDBY-3).
+	r.store.bucket.SetReplica(true)
+	r.store.health.probe = func(context.Context) error { return nil }
+	c := r.standbyConfig()
+	c.Archive = keys.Archive(r.store.archive)
+	state, err := standby.Open(c)
+	if err != nil {
+		return err
+	}
+	promoted := make(chan struct{})
+	r.standby = &standbyNode{Standby: state, promoted: promoted, becomeMember: sync.OnceFunc(func() { close(promoted) })}
+	r.ledger = r.process.tracing.Ledger(state)
+	return nil
+}
+
+// standbyConfig returns the configuration of package standby, without the archive.
+func (r *registry) standbyConfig() standby.Config {
+	return standby.Config{
+		Location: r.store.location, StoreName: r.store.name, Prepare: r.checkReplicaMounted, SecretIDs: r.trust.SecretIDs(),
+		Layers: r.store.blobs, Objects: r.store.objects,
+		DataDir: r.cfg.Cluster.DataDir, Node: r.cfg.Cluster.NodeName, MaxAge: r.cfg.Standby.MaxAge, Log: r.log,
+	}
+}
+
+// checkReplicaMounted switches to the directory that is now at the store's path, and returns an error if there is none.
+func (r *registry) checkReplicaMounted() error {
+	if r.store.reopenDir == nil {
+		return nil
+	}
+	if _, err := r.store.reopenDir(); err != nil {
 		return fmt.Errorf("%w: mount the replica there, or correct storage.filesystem.rootdirectory", err)
 	}
 	return nil
 }
 
-// readBodyFirst reads a request's body before it calls next. Otherwise a response could close the connection while the client is
-// still writing, and the client would report a broken pipe instead of the response.
-func readBodyFirst(next http.Handler) http.Handler {
-	const maxBody, timeout = 16 << 20, 5 * time.Second
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		control := http.NewResponseController(w)
-		_ = control.SetReadDeadline(time.Now().Add(timeout)) // A streaming client may wait for the response first.
-		body, _ := io.ReadAll(io.LimitReader(r.Body, 1024))  // next rejects a body that is incomplete.
-		_, _ = io.CopyN(io.Discard, r.Body, maxBody)
-		_ = control.SetReadDeadline(time.Time{})
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		next.ServeHTTP(w, r)
-	})
-}
-
-func (s *standbyNode) openAuth(context.Context) (err error) {
-	if s.providers, err = openIdentityProviders(s.cfg, s.metrics, s.log); err != nil {
-		return err
-	}
-	c := s.cfg.ForAuth(s.metrics, s.log)
-	c.Elsewhere, c.Ledger, c.NodeID, c.Keys = s.providers.Elsewhere, s.state, "standby", s.trust.TokenKeys
-	s.auth, err = auth.New(c)
-	return err
-}
-
-func (s *standbyNode) openServer(ctx context.Context) (err error) {
-	o := s.cfg.ForOCI(s.metrics, s.log)
-	o.Ledger, o.Store, o.StoreName, o.Access, o.Limit = s.state, s.state.Layers(s.store.blobs), s.store.name, s.auth, s.auth.Limiter()
-	o.Store = s.process.tracing.Store(o.Store)
-	o.Standby, o.ReadOnly, o.Warnings = true, standby.ErrReadOnly, []string{"this is a read-only standby site, which may lack the latest changes"}
-	o.Adopted = replicatedImports{s.store.blobs}
-	o.Owned = func(context.Context) error { return errNotArrived }
-	if s.oci, err = oci.New(o); err != nil {
-		return err
-	}
-	checks := append(s.providers.checks, api.Check{Name: "standby", Advisory: true, Run: s.state.Check})
-	if s.health, err = api.NewHealth(api.HealthConfig{Node: standbyHealth{s.state}, Checks: checks}); err != nil {
-		return err
-	}
-	c, err := s.cfg.ForAPI(s.process.Host, s.trust, s.metrics, s.log)
-	if err != nil {
-		return err
-	}
-	c.Handler, c.Health, c.OnListen = s.oci, s.health, s.onListen
-	c.Tracer = s.process.tracing.Tracer()
-	c.Mounts = map[string]http.Handler{auth.TokenPath: s.auth}
-	if err := s.handover.lend(ctx, &c); err != nil {
-		return err
-	}
-	s.server, err = api.New(c)
-	return err
-}
-
-// adminHandler serves the admin socket. A failover runs under ctx, so that it finishes even if the command is interrupted.
-func (s *standbyNode) adminHandler(ctx context.Context) http.Handler {
-	mux := http.NewServeMux()
-	signal := sync.OnceFunc(func() { close(s.failedOver) })
-	mux.HandleFunc("POST "+StandbyStatusPath, func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(s.state.Status()) // The client reports a broken connection.
-	})
-	mux.HandleFunc("POST "+StandbyFailoverPath, func(w http.ResponseWriter, r *http.Request) {
-		var o standby.Options
-		if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		report, err := s.state.Failover(ctx, o)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusConflict)
-			return
-		}
-		_ = json.NewEncoder(w).Encode(report) // The log has the report too.
-		if !o.Preview {
-			signal()
-		}
-	})
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		err := errors.New("this node is a standby: run `pontoon standby status` here, or run this command at the primary site")
-		_ = connect.NewErrorWriter().Write(w, r, connect.NewError(connect.CodeFailedPrecondition, err))
-	})
-	return mux
+// openReplicatedLayers makes the registry API read-only, and gives it the layers in the replica.
+func (r *registry) openReplicatedLayers(context.Context) error {
+	layers := r.process.tracing.Store(r.standby.Layers(r.store.blobs))
+	c := &r.ociConfig
+	c.Store, c.Adopted = layers, replicatedImports{layers}
+	c.Standby, c.ReadOnly = true, standby.ErrReadOnly
+	c.Warnings = []string{"this is a read-only standby site, which may lack the latest changes"}
+	c.Owned = func(context.Context) error { return errNotArrived }
+	return nil
 }
 
 // standbyHealth adapts a standby to api.Node.

@@ -13,54 +13,34 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 )
 
-// open creates and connects a node's components, starting with storage. Each step may use the results of the steps before
-// it. f injects faults in test builds and does nothing in a release. On error, open closes everything that it has opened.
-// h is nil unless the node replaces a standby.
+// open builds a cluster member. f injects faults in test builds and does nothing in a release. h is nil unless the member
+// replaces a standby.
 func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, log *slog.Logger, h *handover) (*registry, error) {
-	if err := createDataDir(c); err != nil {
-		return nil, err
-	}
 	r := newRegistry(c, p, f, log)
 	r.handover = h
-	for _, step := range []func(context.Context) error{
-		// Storage and Raft.
-		r.openTrust,
-		r.openStore,
-		r.openStoreRoles,
-		r.openNode,
-		r.checkStore,
-		r.openLegacyStores,
-		// Jobs that need only storage and Raft.
-		r.openGC,
-		r.openLifecycle,
-		r.openACME,
-		r.openBackups,
-		r.openReplica,
-		r.openScrub,
-		r.openAudit,
-		r.openAnomalies,
-		r.openRemotes,
-		// The registry API, and the features that use its authentication, proxy or write path.
-		r.openAuth,
-		r.openWebhooks,
-		r.openOCI,
-		r.openFleet,
-		r.openVerifier,
-		r.openScans,
-		r.openJira,
-		r.openMirrors,
-		r.openComplianceStats,
-		// Monitoring and listeners.
-		r.openHealth,
-		r.registerMetrics,
-		r.openDoctor,
-		r.openListeners,
-	} {
-		if err := step(ctx); err != nil {
-			return nil, errors.Join(err, r.close())
-		}
+	if err := r.build(ctx, onMember); err != nil {
+		return nil, err
 	}
 	return r, nil
+}
+
+// build creates and connects the components of a member or of a standby. On error, it closes everything that it has opened.
+func (r *registry) build(ctx context.Context, kind scope) error {
+	if err := createDataDir(r.cfg); err != nil {
+		return err
+	}
+	for _, c := range r.components() {
+		if c.scope&kind == 0 {
+			continue
+		}
+		if err := c.open(ctx); err != nil {
+			return errors.Join(err, r.close())
+		}
+		if c.addJobs != nil {
+			c.addJobs()
+		}
+	}
+	return nil
 }
 
 // newRegistry returns a registry without components.

@@ -1,0 +1,35 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/pontoon-registry/pontoon/cluster/disk"
+)
+
+// DiscardRestoration removes an unfinished restore from a data directory, so that its node can join a cluster. It leaves any
+// other directory unchanged.
+func DiscardRestoration(dataDir string) (err error) {
+	var ident identity
+	if err := disk.ReadJSON(filepath.Join(dataDir, "node.json"), &ident); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("check for a node in %s: %w", dataDir, err)
+	}
+	if !ident.Restoring {
+		return nil
+	}
+	r := &Restoration{}
+	if r.dir, err = lockDirectory(dataDir); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	if !r.dir.currentIdentity().Restoring { // Another process has finished it.
+		return nil
+	}
+	if err := r.wipe(); err != nil {
+		return fmt.Errorf("remove the files of an earlier restore in %s: %w", dataDir, err)
+	}
+	_, err = r.dir.updateIdentity(func(i *identity) bool { i.Restoring = false; return true })
+	return err
+}
