@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -33,6 +34,7 @@ type Watch struct {
 	lastResult atomic.Pointer[checkResult]
 	// firstDone is closed when the first check has ended, with any outcome.
 	firstDone chan struct{}
+	rollback  rollbackCheck
 
 	// mu is held during a check and guards the fields below.
 	mu sync.Mutex
@@ -77,6 +79,11 @@ type Cluster struct {
 	Markable func(context.Context) error
 	// Moved explains that the cluster has replaced this node's store with another one, and is empty otherwise. It may be nil.
 	Moved func() string
+	// Misplaced is called for a store without the cluster's marker, and returns an error if it is in the wrong role. mayReplace is
+	// true if an operator may still make it the primary store. It may be nil.
+	Misplaced func(context.Context) (mayReplace bool, err error)
+	// Expected calls fn with the current state and the store's name in it, unless the store is allowed to lack layers. It may be nil.
+	Expected func(ctx context.Context, fn func(v *meta.View, store string) error) error
 }
 
 // Layer is the key and the expected size of a layer.
@@ -118,7 +125,9 @@ func (w *Watch) SetStore(store Store) { w.store.Store(&store) }
 
 // Run checks the store periodically until ctx is canceled.
 func (w *Watch) Run(ctx context.Context) error {
-	for first := true; ; {
+	health.Watch(ctx, func(context.Context) error { return errors.Join(w.Right(), w.Complete()) })
+	health.Schedule(ctx, time.Time{}, time.Time{}) // The node may have to join a cluster first.
+	for first, failed := true, false; ; {
 		if ours, err := w.cluster.Ours(); err == nil && len(ours) > 0 {
 			limit := checkTimeout
 			if first {
@@ -134,8 +143,17 @@ func (w *Watch) Run(ctx context.Context) error {
 				first = false
 				close(w.firstDone)
 			}
+			if err == nil {
+				err = w.checkRollback(ctx)
+			}
+			failed = err != nil
+			health.Done(ctx, err, time.Now().Add(w.interval()))
 		}
-		if !pace.Wait(ctx, w.interval()) {
+		wait := w.interval()
+		if failed { // An error during an election must not last until the next regular check.
+			wait = min(wait, 2*retryInterval)
+		}
+		if !pace.Wait(ctx, wait) {
 			return nil
 		}
 	}
@@ -271,6 +289,8 @@ func (w *Watch) Look(ctx context.Context) error {
 	return w.compareWithPeers(ctx, ours, local, layers, keys)
 }
 
+const newStoreAdvice = " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
+
 // compareWithPeers asks the other members about the marker and layers that this node lacks, and records the result.
 func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight, layers []Layer, keys []string) error {
 	var others []Sight
@@ -278,6 +298,16 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 		others = w.cluster.Others(ctx, keys)
 	}
 	result := evaluateStore(ours, local, others, layers)
+	if w.cluster.Misplaced != nil && !slices.Contains(ours, local.owner) {
+		if mayReplace, err := w.cluster.Misplaced(ctx); err != nil {
+			result = checkResult{problem: err.Error(), alone: mayReplace && (result.alone || result.problem == "")}
+			if result.alone {
+				result.problem += "." + newStoreAdvice
+			}
+			w.setResult(result)
+			return nil
+		}
+	}
 	switch {
 	case result.silent && time.Since(w.began) < peerGracePeriod:
 		return errors.New("waiting for the other members to report whether they see the ownership marker")
@@ -295,7 +325,7 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 		result.problem += ": " + w.store.Load().Ask
 	}
 	if result.alone && local.owner == "" { // Never suggest taking over another cluster's store.
-		result.problem += " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
+		result.problem += newStoreAdvice
 	}
 	if makeDir := w.store.Load().Make; result.problem == "" && local.missing && makeDir != nil {
 		w.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", w.store.Load().Place)

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -46,48 +47,69 @@ func Ours(n Identity) ([]string, error) {
 	return []string{id}, nil
 }
 
-// Layers returns a sample of the layers that the metadata locates in the store: first the newest, then layers of any age.
+// Layers returns a sample of the layers that the metadata locates in the store. It starts with the newest layers, and ends with
+// old ones, which distinguish an emptied store from one that lost only its newest layers.
 func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer, err error) {
 	err = ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		known := map[string]bool{}
-		add := func(b *metav1.Blob) {
-			if b != nil && !b.GetLost() && b.GetStore() == store && b.GetSize() > 0 && !known[b.GetKey()] && len(out) < sampleLayers {
-				known[b.GetKey()] = true
-				out = append(out, Layer{b.GetKey(), b.GetSize()})
-			}
-		}
-		events, _, err := v.Events(meta.EventCursor{Index: v.Index() - min(v.Index(), newestEvents)}, newestEvents)
+		digests, err := sampleDigests(v, store, newestEvents)
 		if err != nil {
 			return err
 		}
-		for i := len(events) - 1; i >= 0 && len(out) < sampleLayers/2; i-- {
-			if events[i].GetAction() != metav1.Action_ACTION_PUSH_BLOB {
-				continue
-			}
-			d, err := meta.UnpackDigest(events[i].GetAfter())
-			if err != nil {
-				return err
-			}
-			b, err := v.StoredBlob(d)
-			if err != nil {
-				return err
-			}
-			add(b)
+		newest, err := findLayers(v, store, digests, sampleLayers/2)
+		if err != nil {
+			return err
 		}
-		// Add layers of any age, to distinguish an emptied store from one that lost only its newest layers.
-		rows, _, err := v.Objects(store, "", "", sampleRows)
-		for _, o := range rows {
-			if d, derr := meta.UnpackDigest(o.GetLive().GetDigest()); o.GetLive() != nil && derr == nil {
-				b, berr := v.StoredBlob(d)
-				if berr != nil {
-					return berr
-				}
-				add(b)
+		slices.Reverse(digests)
+		oldest, err := findLayers(v, store, digests, sampleLayers/2)
+		slices.Reverse(oldest)
+		for _, l := range slices.Concat(newest, oldest) {
+			if !slices.Contains(out, l) {
+				out = append(out, l)
 			}
 		}
 		return err
 	})
 	return out, err
+}
+
+// pushedDigests returns the layers that the given number of last log entries have pushed, newest first.
+func pushedDigests(v *meta.View, entries uint64, maxEvents int) (out []meta.Digest, err error) {
+	events, _, err := v.Events(meta.EventCursor{Index: v.Index() - min(v.Index(), entries)}, maxEvents)
+	for _, e := range slices.Backward(events) {
+		if e.GetAction() == metav1.Action_ACTION_PUSH_BLOB {
+			out = append(out, meta.Digest(e.GetAfter()))
+		}
+	}
+	return out, err
+}
+
+// sampleDigests returns pushedDigests, followed by some older layers.
+func sampleDigests(v *meta.View, store string, entries int) ([]meta.Digest, error) {
+	out, err := pushedDigests(v, uint64(entries), entries)
+	if err != nil {
+		return nil, err
+	}
+	rows, _, err := v.Objects(store, "", "", sampleRows)
+	for _, o := range rows {
+		if d := meta.Digest(o.GetLive().GetDigest()); d != "" && !slices.Contains(out, d) {
+			out = append(out, d)
+		}
+	}
+	return out, err
+}
+
+// findLayers returns the first n of the layers that must be in the store.
+func findLayers(v *meta.View, store string, digests []meta.Digest, n int) (out []Layer, err error) {
+	for i := 0; i < len(digests) && len(out) < n; i++ {
+		b, err := v.StoredBlob(digests[i])
+		if err != nil {
+			return nil, err
+		}
+		if !b.GetLost() && b.GetStore() == store && b.GetSize() > 0 {
+			out = append(out, Layer{b.GetKey(), b.GetSize()})
+		}
+	}
+	return out, nil
 }
 
 // Ask requests a member's observation of its store and writes it to into. If the member does not respond, into is

@@ -13,16 +13,13 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
 	// compareInterval is how often the replica is compared with the metadata. A shorter Config.KeepFor shortens it.
 	compareInterval = 24 * time.Hour
-	// auditInterval is how often the archived audit log is copied.
-	auditInterval = 10 * time.Minute
-	// auditPrefix starts the names of the archived audit log.
-	auditPrefix = "pontoon-audit/"
 )
 
 // maintenance holds the periodic steps, which run one after another.
@@ -31,6 +28,51 @@ type maintenance struct {
 	// swept and auditCopied are when these steps last succeeded in this term. approved is the approval that the sweep saw.
 	swept, auditCopied time.Time
 	approved           uint64
+	// requested is true in a call of Compare, which records only the missing layers. queued counts them.
+	requested bool
+	queued    int
+}
+
+// view is like Replica.view, and reports progress.
+func (m *maintenance) view(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	health.Progress(ctx)
+	return m.term.view(ctx, read, fn)
+}
+
+// index returns the current log index.
+func (m *maintenance) index(ctx context.Context) (index uint64, err error) {
+	err = m.view(ctx, meta.Read{}, func(v *meta.View) error {
+		index = v.Index()
+		return nil
+	})
+	return index, err
+}
+
+// Compare lists the replica now, on any node. It copies the missing backups, and queues the missing layers. It returns the index
+// that Status.Complete must reach before these layers have been copied, or 0 if there are none.
+func (r *Replica) Compare(ctx context.Context) (uint64, error) {
+	select {
+	case r.comparing <- struct{}{}:
+		defer func() { <-r.comparing }()
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+	t, err := r.newCommandTerm(ctx)
+	if err != nil {
+		return 0, err
+	}
+	m := &maintenance{term: t, requested: true}
+	marker, _, err := m.readOwnMarker(ctx)
+	if err == nil {
+		err = m.compareLayers(ctx, "")
+	}
+	if err == nil {
+		err = errors.Join(m.copyMissingBackups(ctx, marker.Backups), m.copyAuditLog(ctx))
+	}
+	if err != nil || m.queued == 0 {
+		return 0, err
+	}
+	return m.index(ctx)
 }
 
 // run runs the steps that are due.
@@ -46,26 +88,34 @@ func (m *maintenance) run(ctx context.Context) error {
 		return err
 	}
 	interval := min(compareInterval, m.cfg.KeepFor)
-	if row.GetCompared() == nil || row.GetComparedThrough() != "" || clock-row.GetCompared().GetClusterTime() >= int64(interval) {
-		if err := m.compareLayers(ctx, row.GetComparedThrough()); err != nil {
-			return fmt.Errorf("compare layers: %w", err)
-		}
+	switch {
+	case m.filled.Load() == 0:
+		err = m.compareFirst(ctx)
+	case row.GetComparedThrough() != "", clock-row.GetCompared().GetClusterTime() >= int64(interval):
+		err = m.compareLayers(ctx, row.GetComparedThrough())
 	}
-	if time.Since(m.auditCopied) >= auditInterval {
-		if err := m.copyAuditLog(ctx); err != nil {
-			return err
-		}
-		m.auditCopied = time.Now()
+	if err != nil {
+		return fmt.Errorf("compare layers: %w", err)
 	}
 	position, complete := m.progress()
-	if complete.Index == 0 || time.Since(m.swept) < interval && m.approved == row.GetApprovedThrough() {
-		return nil
+	sweepIsDue := time.Since(m.swept) >= interval || m.approved != row.GetApprovedThrough()
+	if complete.Index > 0 && sweepIsDue {
+		err = m.sweep(ctx, position, complete.Index)
+		if err == nil {
+			m.swept, m.approved = time.Now(), row.GetApprovedThrough()
+		}
 	}
-	if err := m.sweep(ctx, position, complete.Index); err != nil {
+	return errors.Join(err, m.copyAuditLogIfDue(ctx))
+}
+
+// compareFirst compares all layers, and then lets Marker.Complete advance.
+func (m *maintenance) compareFirst(ctx context.Context) error {
+	if err := m.compareLayers(ctx, ""); err != nil {
 		return err
 	}
-	m.swept, m.approved = time.Now(), row.GetApprovedThrough()
-	return nil
+	index, err := m.index(ctx)
+	m.filled.Store(index)
+	return err
 }
 
 // compareLayers queues the live layers that the replica lacks, and the deletion of objects that the metadata does not know.
@@ -90,7 +140,7 @@ func (m *maintenance) compareLayers(ctx context.Context, after string) error {
 		}
 		after = through
 	}
-	if err := m.compareImported(ctx); err != nil {
+	if err := m.compareImported(ctx); err != nil || m.requested {
 		return err
 	}
 	return m.note(ctx, &metav1.NoteReplica{Compared: true})
@@ -138,12 +188,13 @@ func (m *maintenance) compareListing(ctx context.Context, page []storedLayer, af
 		if err != nil {
 			return nil, err
 		}
+		health.Progress(ctx)
 		if through != "" && o.Key > through {
 			break
 		}
 		if size, known := sizes[o.Key]; known && size == o.Size {
 			delete(sizes, o.Key)
-		} else if !known && m.isOwnKey(o.Key) {
+		} else if !known && !m.requested && m.isOwnKey(o.Key) {
 			err = unknown.add(ctx, o)
 		}
 		if err != nil {
@@ -198,6 +249,7 @@ func (m *maintenance) statImported(ctx context.Context, page []storedLayer) (mis
 		if l.size < 0 {
 			continue
 		}
+		health.Progress(ctx)
 		switch size, err := m.cfg.Replica.Blobs.Stat(ctx, meta.ReplicaKey(l.key)); {
 		case errors.Is(err, blobs.ErrNotFound), err == nil && size != l.size:
 			missing = append(missing, l.key)
@@ -208,22 +260,28 @@ func (m *maintenance) statImported(ctx context.Context, page []storedLayer) (mis
 	return missing, nil
 }
 
-// confirmMissing returns the result of find. If layers are missing, it waits for the copies that pushes have queued, and calls
-// find again. Otherwise a layer that was just pushed would count as lost from the replica, which withdraws Marker.Complete.
+// confirmMissing returns the result of find, without the layers that pushes have queued. Otherwise a layer that was just pushed
+// would count as lost from the replica, which withdraws Marker.Complete. It waits while more than a page of them is queued.
 func (m *maintenance) confirmMissing(ctx context.Context, find func() ([]string, error)) ([]string, error) {
 	if missing, err := find(); err != nil || len(missing) == 0 {
 		return nil, err
 	}
 	var index uint64
+	queued := map[string]bool{}
 	err := m.waitWhile(ctx, func(v *meta.View) (bool, error) {
 		index = cmp.Or(index, v.Index())
-		pushed, _, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: 1}, 1)
-		return len(pushed) > 0 && pushed[0].GetIndex() <= index, err
+		pushed, more, err := v.ReplicaCopies(&metav1.ReplicaCopy{Index: 1}, pageSize)
+		clear(queued)
+		for _, c := range pushed {
+			queued[c.GetKey()] = true
+		}
+		return more && pushed[len(pushed)-1].GetIndex() <= index, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return find()
+	missing, err := find() // A copy may have left the queue since the first call.
+	return slices.DeleteFunc(missing, func(key string) bool { return queued[key] }), err
 }
 
 // waitWhile polls the local state until condition returns false or an error.
@@ -257,6 +315,10 @@ func (m *maintenance) importedStores(ctx context.Context) (names []string, err e
 // queueMissing queues copies, and records that the comparison has finished the keys up to through, unless that is empty. It
 // first waits until the queue is short, so that filling a replica does not put every layer into the queue at once.
 func (m *maintenance) queueMissing(ctx context.Context, store string, keys []string, through string) error {
+	m.queued += len(keys)
+	if m.requested {
+		through = ""
+	}
 	if len(keys) == 0 && through == "" {
 		return nil
 	}
@@ -272,22 +334,6 @@ func (m *maintenance) queueMissing(ctx context.Context, store string, keys []str
 		note.Missing = append(note.Missing, &metav1.ReplicaCopy{Store: store, Key: key})
 	}
 	return m.note(ctx, note)
-}
-
-// copyAuditLog copies the archived audit log, and queues the deletion of the segments that have expired in the primary store.
-func (m *maintenance) copyAuditLog(ctx context.Context) error {
-	if err := m.cfg.Admit(ctx); err != nil {
-		return err
-	}
-	unknown := unknownObjects{term: m.term}
-	err := m.backups.CopyMissing(ctx, auditPrefix, func(string) bool { return true }, func(o blobs.Object) error { return unknown.add(ctx, o) })
-	if err == nil {
-		err = unknown.flush(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf("copy the archived audit log: %w", err)
-	}
-	return nil
 }
 
 // unknownObjects collects objects of the replica that may be unknown to the metadata, and queues their deletion.

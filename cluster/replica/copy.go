@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -24,6 +25,10 @@ const (
 	stagger, catchUpAge = 20 * time.Millisecond, 2 * time.Second
 	// maxUnrecorded limits the finished copies that the metadata still lists as queued.
 	maxUnrecorded = 10 * pageSize
+	// copyStep names the copies in problems.
+	copyStep = "copy layers to the replica"
+	// recoveredAfter is the time after which the error of a copy is forgotten, if no copy has failed since.
+	recoveredAfter = time.Minute
 )
 
 // copyID identifies a queued copy.
@@ -44,6 +49,9 @@ type layerCopier struct {
 	done  []*metav1.ReplicaCopy
 	// lastErr is the error of the last failed copy since the last call of dispatch.
 	lastErr error
+	// failed is the copy whose error is reported, and failedAt is the time of that error.
+	failed   copyID
+	failedAt time.Time
 }
 
 func newLayerCopier(t *term) *layerCopier {
@@ -58,9 +66,10 @@ type queuedLayer struct {
 	released bool
 }
 
-// dispatch goes through the queue once and starts its copies. It does not wait for the last of them. It returns the last error
-// of a copy since the previous call.
+// dispatch goes through the queue once and starts its copies. It does not wait for the last of them. It returns errBackOff
+// if a copy has failed since the previous call.
 func (c *layerCopier) dispatch(ctx context.Context) error {
+	health.Schedule(ctx, time.Time{}, time.Time{}) // It may wait for the copies, which report their own progress.
 	var after *metav1.ReplicaCopy
 	for more := true; more; {
 		var page []queuedLayer
@@ -80,9 +89,15 @@ func (c *layerCopier) dispatch(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err := c.lastErr
-	c.lastErr = nil
-	return err
+	if c.lastErr != nil {
+		c.lastErr = nil
+		return errBackOff
+	}
+	if c.failed != (copyID{}) && time.Since(c.failedAt) > recoveredAfter { // The retry of a large layer may take hours.
+		c.failed = copyID{}
+		c.report(health.Part(ctx, copyStep), copyStep, nil)
+	}
+	return nil
 }
 
 func readQueue(v *meta.View, after *metav1.ReplicaCopy) (page []queuedLayer, more bool, err error) {
@@ -138,15 +153,7 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 	finished := make(chan struct{})
 	c.workers.Go(func() {
 		defer close(finished)
-		err := c.copyLayer(ctx, l)
-		c.mu.Lock()
-		if err == nil {
-			c.done = append(c.done, &metav1.ReplicaCopy{Index: id.index, Key: id.key})
-		} else {
-			c.lastErr = fmt.Errorf("layer %s: %w", meta.Digest(l.GetDigest()), err)
-			delete(c.taken, id)
-		}
-		c.mu.Unlock()
+		c.run(ctx, id, l)
 		if <-c.slots; l.size > largeLayer {
 			<-c.large
 		}
@@ -158,6 +165,29 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 		}
 	}
 	return true
+}
+
+// run copies a layer and records the result. An error remains a problem while the copy is retried.
+func (c *layerCopier) run(ctx context.Context, id copyID, l queuedLayer) {
+	name := "layer " + meta.Digest(l.GetDigest()).String()
+	copyCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	copyCtx = health.Part(copyCtx, name)
+	health.Progress(copyCtx)
+	err := c.copyLayer(copyCtx, l)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil {
+		c.lastErr, c.failed, c.failedAt = err, id, time.Now()
+		delete(c.taken, id)
+		c.report(health.Part(ctx, copyStep), copyStep, fmt.Errorf("%s: %w", name, err))
+		return
+	}
+	c.done = append(c.done, &metav1.ReplicaCopy{Index: id.index, Key: id.key})
+	if c.failed == id {
+		c.failed = copyID{}
+		c.report(health.Part(ctx, copyStep), copyStep, nil)
+	}
 }
 
 // record removes the finished copies from the queue.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -17,8 +18,11 @@ const discardInterval = 10 * time.Minute
 // Discard is the leader's job on a node without a replica. It deletes the state of a replica that was configured earlier, so
 // that its queues do not grow. It uses only Ledger, Primary, PrimaryName, Owns and Log. It returns nil when ctx is canceled.
 func (r *Replica) Discard(ctx context.Context) error {
+	health.Schedule(ctx, time.Time{}, time.Now().Add(pace.Next(discardInterval)))
 	for pace.Wait(ctx, discardInterval) {
-		if err := r.discardState(ctx); err != nil && ctx.Err() == nil {
+		err := r.discardState(ctx)
+		health.Done(ctx, err, time.Now().Add(pace.Next(discardInterval)))
+		if err != nil && ctx.Err() == nil {
 			r.cfg.Log.WarnContext(ctx, "the leader has no replica configured, and keeps the queue of layers to copy", "error", err)
 		}
 	}
@@ -27,6 +31,7 @@ func (r *Replica) Discard(ctx context.Context) error {
 
 func (r *Replica) discardState(ctx context.Context) error {
 	for {
+		health.Progress(ctx)
 		var row *metav1.Replica
 		var roles *metav1.StoreRoles
 		remains := false

@@ -2,8 +2,8 @@
 // audit log, under the same keys as the primary store.
 //
 // The leader copies the layers that the metadata queues, copies the backups, and publishes its progress in the replica's
-// ownership marker ([Marker]). Once a day it compares the replica with the metadata, and deletes expired objects. Every node
-// reads the marker, and serves a layer from the replica if the primary store cannot.
+// ownership marker ([Marker]). When it starts, and once a day, it compares the replica with the metadata and deletes expired
+// objects. Every node reads the marker, and serves a layer from the replica if the primary store cannot.
 //
 // # Guarantees
 //
@@ -11,7 +11,8 @@
 //     that index, and every layer of that state that was not lost. Each of them was read back and verified.
 //   - REPLICA-2: a layer is deleted from the replica only after the primary store has deleted it, and after all backups that
 //     need it have been deleted from the replica. Backups are kept for at least [Config.KeepFor], and the backup
-//     of the last complete moment is always kept. Objects that another program has written are never deleted.
+//     of the last complete moment is kept, unless an operator calls [Replica.Prune].
+//     Objects that another program has written are never deleted.
 //   - REPLICA-3: an unusually large share of the layers is deleted only after an operator has approved it.
 //   - REPLICA-4: nothing is copied or deleted unless the marker was recently seen to name this cluster, and the replica
 //     was seen not to be a primary store. A restored cluster takes the marker only if it owns the primary store and its
@@ -26,11 +27,14 @@
 //     without the old store keeps the queue. A canceled swap leaves the replica as it was.
 //   - REPLICA-9: an interrupted copy, read-back or repair of a large layer continues at its last checkpoint, also on the next
 //     leader.
+//   - REPLICA-10: a directory that has lost its marker is filled again only after an operator has confirmed it, because it may
+//     be an empty mount point. No layer is marked as lost until then.
+//   - REPLICA-11: a segment of the audit log is deleted from the replica only after the audit retention has passed.
 //
 // # Non-guarantees
 //
 //   - An object that is deleted from the replica externally is noticed only by the next comparison, unless the marker is
-//     deleted too. The comparison checks sizes, not contents.
+//     deleted or rolled back too. The comparison checks sizes, not contents.
 //   - Backups from before the replica was first complete may need layers that were deleted before they could be copied.
 //   - Downloads that are redirected to the primary store do not fall back to the replica.
 //   - A read of a part of a layer is not verified. A read of a large damaged layer fails at its end; the next read is served

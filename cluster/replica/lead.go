@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/backup"
@@ -13,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -21,6 +23,8 @@ const (
 	pollInterval = 500 * time.Millisecond
 	// maxProblemBytes limits each problem in the marker.
 	maxProblemBytes = 1000
+	// retryCostFactor limits a long retry delay to a multiple of the time that the failed attempt took.
+	retryCostFactor = 100
 )
 
 // retryDelay is the delay after a failed step. slowRetryDelay is for the steps that list or read a lot.
@@ -35,8 +39,12 @@ func (r *Replica) Lead(ctx context.Context) error {
 	var logged string
 	for delay := time.Duration(0); pace.Sleep(ctx, delay); {
 		began := time.Now()
-		err := r.runTerm(ctx)
-		r.recordLeadError(err)
+		err := explainFull(r.runTerm(ctx))
+		if r.isStartable(ctx) {
+			r.reportLead(ctx, err, time.Now().Add(retryDelay.Max))
+		} else { // The status explains the wait.
+			r.reportLead(ctx, nil, time.Time{})
+		}
 		if time.Since(began) > heartbeatInterval {
 			delay, logged = 0, ""
 		}
@@ -55,10 +63,11 @@ type term struct {
 	predecessors []owner.Ownership
 	system       *metav1.System
 	backups      backup.Copier
-	// swapped is true if the stores have ever exchanged their roles.
-	swapped bool
-	// filled is the index of the first finished comparison that the term has seen. Only publish uses it.
-	filled uint64
+	// swapped is true if the stores have ever exchanged their roles, and swapping is true while they do.
+	swapped, swapping bool
+	// filled is the index at the end of the term's first comparison, or 0. Until then, the store may be an older copy of the
+	// replica, which lacks layers that have left the queue.
+	filled atomic.Uint64
 	// copiedBackup is the ID of the last backup that copySnapshots has copied. Only that step uses it.
 	copiedBackup string
 
@@ -87,38 +96,54 @@ func checkStartable(v *meta.View) error {
 	return err
 }
 
-// runTerm claims the marker and runs the steps until the marker cannot be written.
-func (r *Replica) runTerm(ctx context.Context) error {
+// newTerm returns a term for the replica in the metadata. Its id is empty if there is none.
+func (r *Replica) newTerm(ctx context.Context) (*term, error) {
 	t := &term{Replica: r, problems: map[string]string{}}
-	var row *metav1.Replica
 	err := r.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		t.system, _ = v.System() // checkStartable returns the error.
-		row, _ = v.Replica()
+		row, _ := v.Replica()
 		roles, _ := v.StoreRoles()
-		t.swapped = roles.GetPrimary() != ""
+		t.id, t.swapped, t.swapping = row.GetId(), roles.GetPrimary() != "", isSwapping(roles)
 		return checkStartable(v)
 	})
+	t.backups = backup.Copier{
+		From: reportingArchive{r.cfg.Primary.Archive}, To: reportingArchive{r.cfg.Replica.Archive},
+		ClusterID: t.system.GetClusterId(), Incarnation: t.system.GetIncarnation(), Keys: r.cfg.BackupKeys,
+	}
+	return t, err
+}
+
+// newCommandTerm returns a term for one command of an operator, which may run on any node.
+func (r *Replica) newCommandTerm(ctx context.Context) (*term, error) {
+	t, err := r.newTerm(ctx)
+	if err == nil && t.swapping {
+		err = errors.New("a swap of the stores is in progress")
+	}
+	return t, err
+}
+
+// runTerm claims the marker and runs the steps until the marker cannot be written.
+func (r *Replica) runTerm(ctx context.Context) error {
+	t, err := r.newTerm(ctx)
 	if err != nil {
 		return err
 	}
-	marker, version, err := r.claim(ctx, t.system, row == nil)
+	marker, version, err := r.claim(ctx, t.system, t.id == "")
 	if errors.Is(err, errIsPrimary) {
 		err = errors.Join(err, r.undoCanceledSwap(ctx, owner.OwnershipOf(t.system)))
 	}
 	if err != nil {
 		return r.freezeIfFailedOver(ctx, t.system, err)
 	}
-	if t.id = marker.ID; row.GetId() != t.id {
+	if t.id != marker.ID {
+		t.id = marker.ID
 		if err := propose(ctx, r.cfg.Ledger, setReplica(t.id)); err != nil {
 			return fmt.Errorf("start replication: %w", err)
 		}
 		r.cfg.Log.InfoContext(ctx, "comparing the replica with the metadata, and copying the layers that it lacks", "replica", r.cfg.Replica.Location)
 	}
-	r.recordLeadError(nil)
 	r.recordMarker(marker, nil)
 	t.predecessors, t.position, t.log, t.complete, t.held = marker.Predecessors, marker.Backups, marker.Log, marker.Complete, marker.Held
-	t.backups = backup.Copier{From: r.cfg.Primary.Archive, To: r.cfg.Replica.Archive, ClusterID: t.system.GetClusterId(), Incarnation: t.system.GetIncarnation(),
-		Keys: r.cfg.BackupKeys}
 
 	ctx, cancel := context.WithCancel(ctx)
 	copier := newLayerCopier(t)
@@ -126,7 +151,7 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	defer copier.workers.Wait()
 	defer steps.Wait()
 	defer cancel()
-	steps.Go(func() { t.repeat(ctx, "copy layers to the replica", retryDelay, copier.dispatch) })
+	steps.Go(func() { t.repeat(ctx, "read the queue of layers", retryDelay, copier.dispatch) })
 	steps.Go(func() { t.repeat(ctx, "record the replica's layers", retryDelay, copier.record) })
 	steps.Go(func() { t.repeat(ctx, "copy the log to the replica", retryDelay, t.copyLog) })
 	steps.Go(func() { t.repeat(ctx, "copy snapshots to the replica", slowRetryDelay, t.copySnapshots) })
@@ -135,28 +160,45 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	return t.publish(ctx, marker, version)
 }
 
+// errBackOff delays the next call of a step that has reported its error itself.
+var errBackOff = errors.New("retry later")
+
 // repeat calls step until ctx is canceled, and records its errors under the given name.
 func (t *term) repeat(ctx context.Context, name string, backoff job.Backoff, step func(context.Context) error) {
+	ctx = health.Part(ctx, name)
 	for delay := time.Duration(0); pace.Wait(ctx, max(delay, pollInterval)); {
+		began := time.Now()
+		health.Progress(ctx)
 		err := step(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		t.mu.Lock()
-		_, wasFailing := t.problems[name]
+		delay = min(backoff.Next(delay), max(retryDelay.Max, retryCostFactor*time.Since(began)))
 		if err == nil {
-			delete(t.problems, name)
 			delay = 0
-		} else {
-			text := name + ": " + err.Error()
-			t.problems[name] = strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
-			delay = backoff.Next(delay)
 		}
-		t.mu.Unlock()
-		if err != nil && !wasFailing {
-			t.cfg.Log.WarnContext(ctx, "a step of replication to the replica failed; retrying", "step", name, "error", err)
+		if errors.Is(err, errBackOff) {
+			err = nil
 		}
+		t.report(ctx, name, err)
 	}
+}
+
+// report records the result of the named step for the marker, and for the step's part of the job in ctx.
+func (t *term) report(ctx context.Context, name string, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	err = explainFull(err)
+	health.Done(ctx, err, time.Time{})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err == nil {
+		delete(t.problems, name)
+		return
+	}
+	if t.problems[name] == "" {
+		t.cfg.Log.WarnContext(ctx, "a step of replication to the replica failed; retrying", "step", name, "error", err)
+	}
+	text := name + ": " + err.Error()
+	t.problems[name] = strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
 }
 
 // note commits the job's progress.

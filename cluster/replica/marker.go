@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
-	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -29,7 +30,7 @@ const (
 	versionOfIdleMarker = 11
 	// takeoverAfter is the age of the marker at which a restored cluster assumes that its predecessor has stopped.
 	takeoverAfter = heartbeatInterval + callTimeout + 5*time.Second
-	// staleAfter is the age at which the marker is reported as a problem, and the replica is compared again.
+	// staleAfter is the age at which the marker is reported as a problem.
 	staleAfter = 4 * heartbeatInterval
 	// maxPredecessors limits Marker.Predecessors.
 	maxPredecessors = 100
@@ -42,7 +43,7 @@ type Marker struct {
 	Owner owner.Ownership `json:"owner"`
 	// Predecessors are the earlier owners from which Owner was restored. Their backups and layers expire like its own.
 	Predecessors []owner.Ownership `json:"predecessors,omitempty"`
-	// ID is a random value. A new ID makes the cluster compare the replica with the metadata before Complete advances.
+	// ID identifies one filling of the replica; see locatedID.
 	ID string `json:"id"`
 	// Written is when the owner last wrote the marker, which it does at least every heartbeatInterval plus Idle.
 	Written time.Time `json:"written"`
@@ -127,6 +128,9 @@ func (r *Replica) readMarker(ctx context.Context, create bool) (m Marker, versio
 	}
 	if err == nil {
 		m, version, err = ReadMarker(ctx, r.cfg.Replica.Objects)
+		if errors.Is(err, blobs.ErrCorrupt) {
+			err = fmt.Errorf("%w: %w", err, errDamagedMarker)
+		}
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		r.recordMarker(m, err)
@@ -135,11 +139,14 @@ func (r *Replica) readMarker(ctx context.Context, create bool) (m Marker, versio
 }
 
 // claim returns the marker and its version if this cluster may use the replica. It creates a missing marker, and takes over
-// that of a predecessor. isNew is true if the cluster has had no replica yet.
+// that of a predecessor. isNew is true if the cluster has had no replica yet, or an operator has confirmed this one.
 func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) (Marker, string, error) {
 	self := owner.OwnershipOf(system)
 	m, version, err := r.readMarker(ctx, isNew)
-	if err != nil && !errors.Is(err, blobs.ErrNotFound) {
+	if errors.Is(err, blobs.ErrNotFound) {
+		err = r.checkMayCreateMarker(ctx, isNew)
+	}
+	if err != nil {
 		return m, "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -149,9 +156,9 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 	}
 	age, ours := time.Since(m.Written), m.Owner.Same(self)
 	switch {
-	case ours && age < staleAfter+m.Idle:
+	case ours && strings.HasPrefix(m.ID, r.idPrefix()):
 		return m, version, nil
-	case ours: // The store may be an older copy of the replica, so the new ID starts a comparison.
+	case ours: // The new ID records the location.
 	case version == "", m.Owner.Precedes(self):
 		m = Marker{Predecessors: m.Predecessors, Origin: m.Origin} // The progress refers to another log.
 	case m.Owner.Cluster != system.GetRestored().GetClusterId():
@@ -169,10 +176,23 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 			return m, "", fmt.Errorf("this cluster does not claim the replica, because it does not own the primary store: %w", err)
 		}
 	}
-	m.Owner, m.ID, m.Written = self, job.NewID(), time.Now()
+	m.Owner, m.ID, m.Written = self, r.newID(), time.Now()
 	m.Idle = 0
 	version, err = m.Write(ctx, r.cfg.Replica.Objects, version)
 	return m, version, explainUnsupported(err)
+}
+
+// checkMayCreateMarker returns an error if a replica without a marker may be an empty mount point, or the lost primary store.
+func (r *Replica) checkMayCreateMarker(ctx context.Context, isNew bool) error {
+	if !isNew {
+		if err := r.view(ctx, meta.Read{}, r.checkMayLackMarker); err != nil {
+			return err
+		}
+	}
+	if err := r.cfg.Admit(ctx); err != nil {
+		return fmt.Errorf("correct the primary store first: %w", err)
+	}
+	return nil
 }
 
 func explainUnsupported(err error) error {
@@ -188,7 +208,10 @@ func foreignError(m Marker) error {
 		m.Owner.Cluster, m.Owner.Incarnation, MarkerName)
 }
 
-var errIsPrimary = errors.New("the replica is the primary store")
+var (
+	errIsPrimary     = errors.New("the replica is the primary store")
+	errDamagedMarker = errors.New("if no other cluster uses that store, run `pontoon storage claim-replica`")
+)
 
 // checkNotPrimary returns an error if the replica has the marker of a primary store. The configuration cannot detect two
 // names for one location, or a restored cluster that has taken the replica as its primary store.
@@ -199,6 +222,9 @@ func (r *Replica) checkNotPrimary(ctx context.Context) error {
 	}
 	if cluster == "" {
 		return nil
+	}
+	if err := r.explainOwnMarker(ctx, cluster); err != nil {
+		return err
 	}
 	return fmt.Errorf("%w of cluster %.64q, or a copy of it (according to %s): nothing is copied to it or deleted from it. "+
 		"Choose another bucket or directory", errIsPrimary, cluster, owner.MarkName)

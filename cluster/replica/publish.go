@@ -10,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // publish writes the marker whenever the progress has changed, and as a heartbeat. It outlasts a short outage of the replica,
@@ -28,8 +29,10 @@ func (t *term) publish(ctx context.Context, last Marker, version string) error {
 		switch {
 		case err == nil:
 			delay = 0
+			t.reportLead(ctx, nil, time.Now().Add(pollInterval))
 		case outage && time.Since(p.confirmed) < 2*heartbeatInterval:
 			delay = 2 * time.Second
+			health.Done(ctx, err, time.Now().Add(delay))
 		default:
 			return err
 		}
@@ -46,6 +49,8 @@ type publisher struct {
 	// changed is when the progress last changed, confirmed is when the marker was last written or found unchanged, and checked is
 	// when the replica was last found not to be a primary store.
 	changed, confirmed, checked time.Time
+	// writable is true once the term has written the marker. Only that ends the error of the previous term.
+	writable bool
 }
 
 // update writes next if the progress has changed or a heartbeat is due. Otherwise it reads the marker every heartbeatInterval.
@@ -57,7 +62,9 @@ func (p *publisher) update(ctx context.Context, next Marker) error {
 	}
 	// Older nodes need each tick in the marker to report the replica as current. Idle is 0 while they may run.
 	writeIsDue := changed || (differs && p.last.Idle == 0) || time.Since(p.last.Written).Abs() >= heartbeatInterval+p.last.Idle
-	if !writeIsDue && time.Since(p.confirmed) < heartbeatInterval {
+	writeIsDue = writeIsDue || !p.writable
+	suspect := p.markerSuspect.Swap(false)
+	if !writeIsDue && !suspect && time.Since(p.confirmed) < heartbeatInterval {
 		return nil
 	}
 	if time.Since(p.checked) >= heartbeatInterval {
@@ -74,7 +81,7 @@ func (p *publisher) update(ctx context.Context, next Marker) error {
 		return err
 	}
 	if version != p.version {
-		return errors.New("the replica's ownership marker was changed by another node or cluster")
+		return errors.New("the replica's ownership marker was changed by another node or cluster, or the replica was rolled back")
 	}
 	p.confirmed = time.Now()
 	return nil
@@ -95,7 +102,7 @@ func (p *publisher) write(ctx context.Context, next Marker) error {
 	if err != nil {
 		return err
 	}
-	p.last, p.version, p.confirmed = next, version, next.Written
+	p.last, p.version, p.confirmed, p.writable = next, version, next.Written, true
 	p.recordMarker(next, nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -146,10 +153,7 @@ func (t *term) completeMoment(v *meta.View, m Marker) (Moment, error) {
 	if err := errors.Join(rowErr, queueErr, backupErr); err != nil {
 		return Moment{}, err
 	}
-	if t.filled == 0 {
-		t.filled = row.GetCompared().GetIndex()
-	}
-	next := m.Log
+	next, filled := m.Log, t.filled.Load()
 	switch {
 	case row.GetId() != t.id:
 		return Moment{}, errors.New("another leader has replaced the replica")
@@ -159,7 +163,7 @@ func (t *term) completeMoment(v *meta.View, m Marker) (Moment, error) {
 		next = Moment{oldest[0].GetIndex() - 1, time.Unix(0, oldest[0].GetWallTime())}
 	}
 	// An earlier state is not in the copied backups, or may need a layer that was deleted before it could be copied.
-	if t.filled == 0 || next.Index < max(t.filled, m.Backups.Base, protected, m.Complete.Index) {
+	if filled == 0 || next.Index < max(filled, m.Backups.Base, protected, m.Complete.Index) {
 		return m.Complete, nil
 	}
 	return next, nil

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
@@ -86,22 +88,26 @@ func (r *Replica) runRepairs(ctx context.Context) {
 		case <-retry:
 		}
 		retry = nil
+		var failure error
 		for _, l := range r.damaged.all() {
-			if _, live := r.liveLayer(ctx, l.store, l.Key); !live || l.store == r.cfg.PrimaryName && r.repairIfDamaged(ctx, l.Layer) {
-				r.damaged.remove(l.Key)
-			} else {
+			health.Progress(ctx)
+			_, pending := r.liveLayer(ctx, l.store, l.Key)
+			if pending && l.store == r.cfg.PrimaryName && r.cfg.Admit(ctx) == nil { // Another job reports a wrong store.
+				err := r.repairIfDamaged(ctx, l.Layer)
+				pending, failure = err != nil, cmp.Or(failure, err)
+			}
+			if pending {
 				retry = time.After(repairRetry)
+			} else {
+				r.damaged.remove(l.Key)
 			}
 		}
+		health.Done(ctx, failure, time.Time{})
 	}
 }
 
-// repairIfDamaged checks a layer in the primary store and repairs it or marks it as lost. It reports false if that must be
-// tried again.
-func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) bool {
-	if r.cfg.Admit(ctx) != nil {
-		return false // The health check reports the wrong store.
-	}
+// repairIfDamaged checks a layer in the primary store and repairs it or marks it as lost.
+func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) error {
 	fault, err := r.reader.Check(ctx, r.cfg.Primary.Blobs, l)
 	live := false
 	if err == nil && fault != paced.Intact { // This node may be behind, and garbage collection may have deleted the layer.
@@ -120,7 +126,7 @@ func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) bool {
 	if err != nil && ctx.Err() == nil {
 		r.cfg.Log.WarnContext(ctx, "failed to repair a blob from the replica", "digest", l.Digest, "key", l.Key, "error", err)
 	}
-	return err == nil
+	return err
 }
 
 // ErrNoCopy means that a layer is missing or damaged in the replica.

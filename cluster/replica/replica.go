@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -24,12 +25,12 @@ type Store struct {
 	Blobs    blobs.Store
 	Keys     blobs.KeyWriter
 	Objects  blobs.Objects
-	// DeleteObject deletes an object of Objects. Only a swap uses it.
+	// DeleteObject deletes an object of Objects.
 	DeleteObject func(ctx context.Context, name string) error
 	// Archive holds the backups as they are stored, without decryption.
 	Archive blobs.Archive
 	// Prepare is called before the replica's marker is read. It returns an error if the store is not mounted, unless create
-	// is true. It may be nil.
+	// is true. It is nil for a bucket.
 	Prepare func(create bool) error
 	// Versions is nil for a directory. Only that of the replica is used.
 	Versions Versions
@@ -75,6 +76,10 @@ type Replica struct {
 	reader *paced.Reader
 	// damaged holds the keys that this node has found damaged in the primary store, and has not repaired yet.
 	damaged damagedKeys
+	// markerSuspect makes the leader confirm the marker now, because a read has found it missing or older than before.
+	markerSuspect atomic.Bool
+	// comparing is full during a call of Compare.
+	comparing chan struct{}
 	// Counters for metrics.
 	copiedBytes, fallbacks, repairs atomic.Int64
 
@@ -90,7 +95,9 @@ type Replica struct {
 
 // New returns a Replica. It starts no goroutines.
 func New(c Config) *Replica {
-	return &Replica{cfg: c, reader: paced.NewReader(c.BytesPerSecond), damaged: damagedKeys{wake: make(chan struct{}, 1)}}
+	return &Replica{
+		cfg: c, reader: paced.NewReader(c.BytesPerSecond), damaged: damagedKeys{wake: make(chan struct{}, 1)}, comparing: make(chan struct{}, 1),
+	}
 }
 
 // resuming returns a reader whose progress in a large layer outlasts the leader. It may verify only objects of store, and copy
@@ -102,7 +109,8 @@ func (r *Replica) resuming(store Store) *paced.Reader {
 const (
 	// callTimeout limits one view, proposal or access to the marker.
 	callTimeout = 10 * time.Second
-	// watchInterval is how often every node reads the marker, and watchRetry is how often it does while there is a problem.
+	// watchInterval is how often every node reads the marker, and watchRetry is how often it does while there is a problem,
+	// or in a directory, where requests are free.
 	watchInterval, watchRetry = 30 * time.Second, 5 * time.Second
 	// pageSize is the number of rows in one view or command.
 	pageSize = 500
@@ -114,12 +122,15 @@ const (
 // canceled.
 func (r *Replica) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
-	wg.Go(func() { r.runRepairs(ctx) })
+	wg.Go(func() { r.runRepairs(health.Part(ctx, "repair the primary store")) })
 	for wait := time.Second; pace.Wait(ctx, wait); {
 		wait = watchInterval
-		if _, _, err := r.readMarker(ctx, false); err != nil || r.Check(ctx) != nil {
+		_, _, err := r.readMarker(ctx, false)
+		problem := r.jobProblem(ctx)
+		if err != nil || problem != nil || r.isDirectory() {
 			wait = watchRetry
 		}
+		health.Done(ctx, problem, time.Now().Add(wait))
 	}
 	wg.Wait()
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -51,6 +52,29 @@ func (r *Replica) LastStatus(ctx context.Context) Status { return r.status(ctx, 
 
 // Check is a health check. It fails if LastStatus has problems, a deletion is held, or the replica is far behind.
 func (r *Replica) Check(ctx context.Context) error {
+	problems := r.problems(ctx)
+	if len(problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(problems, "; "))
+}
+
+// jobProblem returns the problems of Check as joined errors. Waiting for an upgrade or the end of a pause is not a problem.
+func (r *Replica) jobProblem(ctx context.Context) error {
+	var all []error
+	if r.isStartable(ctx) {
+		for _, problem := range r.problems(ctx) {
+			all = append(all, errors.New(problem))
+		}
+	}
+	return errors.Join(all...)
+}
+
+func (r *Replica) isStartable(ctx context.Context) bool {
+	return r.view(ctx, meta.Read{Local: true}, checkStartable) == nil
+}
+
+func (r *Replica) problems(ctx context.Context) []string {
 	s := r.status(ctx, 1)
 	if s.Held.Layers > 0 {
 		s.Problems = append(s.Problems, fmt.Sprintf("the deletion of %d layers waits for approval: see `pontoon storage status`", s.Held.Layers))
@@ -58,10 +82,7 @@ func (r *Replica) Check(ctx context.Context) error {
 	if lag := time.Since(s.Complete.Time); s.Complete.Index > 0 && lag > maxLag {
 		s.Problems = append(s.Problems, fmt.Sprintf("the replica is %v behind: see `pontoon storage status`", lag.Round(time.Minute)))
 	}
-	if len(s.Problems) == 0 {
-		return nil
-	}
-	return errors.New(strings.Join(s.Problems, "; "))
+	return s.Problems
 }
 
 // recordMarker records the result of reading or writing the marker. After an outage, the last marker remains known.
@@ -72,9 +93,25 @@ func (r *Replica) recordMarker(m Marker, err error) {
 	if missing && !errors.Is(r.markerErr, blobs.ErrNotFound) {
 		r.missingSince = time.Now()
 	}
-	if r.markerErr = err; err == nil || missing {
+	if missing || errors.Is(err, blobs.ErrCorrupt) || (err == nil && m.Written.Before(r.marker.Written)) {
+		r.markerSuspect.Store(true)
+	}
+	r.markerErr = err
+	if err == nil || missing {
 		r.marker = m
 	}
+}
+
+// reportLead records the result of the leader's work, which continues at the time next.
+func (r *Replica) reportLead(ctx context.Context, err error, next time.Time) {
+	r.recordLeadError(err)
+	health.Done(ctx, err, next)
+}
+
+func (r *Replica) lacksMarker() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return errors.Is(r.markerErr, blobs.ErrNotFound)
 }
 
 func (r *Replica) recordLeadError(err error) {
@@ -145,6 +182,8 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			}
 			s.Problems = r.swapProblems()
 			return nil
+		case marker.ID == "" && r.lacksMarker():
+			return cmp.Or(r.checkMayLackMarker(v), markerErr)
 		case marker.ID == "":
 			return markerErr
 		case marker.Owner.Precedes(owner.OwnershipOf(system)), marker.Owner.Cluster == system.GetRestored().GetClusterId():
@@ -153,6 +192,10 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			return foreignError(marker)
 		}
 		s.Complete, s.Held, s.Problems = marker.Complete, marker.Held, slices.Clone(marker.Problems)
+		if lacks, err := lacksOldLayer(v); err != nil || lacks { // A full replica cannot record this in its marker.
+			s.Complete = Moment{}
+			return cmp.Or(err, markerErr)
+		}
 		if age := time.Since(marker.Written); markerErr == nil && age > staleAfter+marker.Idle {
 			return fmt.Errorf("the leader has not updated the replica for %v: %s", age.Round(time.Second), checkLeader)
 		}
@@ -173,4 +216,10 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 // onlyTicksAfter reports whether the log has grown since m, but only by clock ticks, which a restore does not need.
 func (r *Replica) onlyTicksAfter(m Moment) bool {
 	return m.Index > 0 && r.cfg.OnlyTicksAfter != nil && r.cfg.OnlyTicksAfter(m.Index)
+}
+
+// lacksOldLayer reports whether a layer that was found missing or damaged in the replica has not been copied yet.
+func lacksOldLayer(v *meta.View) (bool, error) {
+	oldest, _, err := v.ReplicaCopies(nil, 1)
+	return len(oldest) > 0 && oldest[0].GetIndex() == 0, err
 }

@@ -77,11 +77,11 @@ func (r *Replica) runSwapStep(ctx context.Context, delay time.Duration, step fun
 			err = step(ctx, s)
 		}
 		if err == nil || ctx.Err() != nil {
-			r.recordLeadError(nil)
+			r.reportLead(ctx, nil, time.Now().Add(pollInterval))
 			succeeded, delay = time.Now(), pollInterval
 			continue
 		}
-		r.recordLeadError(fmt.Errorf("a step of the swap failed, and is retried: %w", err))
+		r.reportLead(ctx, fmt.Errorf("a step of the swap failed, and is retried: %w", err), time.Now().Add(retryDelay.Max))
 		r.cfg.Log.WarnContext(ctx, "a step of the swap of the stores failed; retrying", "error", err)
 		delay = retryDelay.Next(delay)
 	}
@@ -215,7 +215,7 @@ func (r *Replica) copyLastBackups(ctx context.Context) error {
 	if r.cfg.Primary.Archive == nil {
 		return nil
 	}
-	copier := backup.Copier{From: r.cfg.Replica.Archive, To: r.cfg.Primary.Archive, Keys: r.cfg.BackupKeys}
+	copier := backup.Copier{From: reportingArchive{r.cfg.Replica.Archive}, To: r.cfg.Primary.Archive, Keys: r.cfg.BackupKeys}
 	for _, prefix := range []string{backup.Prefix, auditPrefix} {
 		if err := copier.CopyMissing(ctx, prefix, func(string) bool { return true }, nil); err != nil {
 			return fmt.Errorf("copy the last backups to the new primary store: %w", err)
@@ -224,10 +224,17 @@ func (r *Replica) copyLastBackups(ctx context.Context) error {
 	return nil
 }
 
-// copyToPrimary copies a queued layer from the replica if the primary store lacks it because of a swap (REPLICA-8).
+// copyToPrimary copies a queued layer from the replica if the primary store lacks it because of a swap (REPLICA-8), or
+// because the stores were exchanged by mistake.
 func (c *layerCopier) copyToPrimary(ctx context.Context, queued queuedLayer, l paced.Layer) error {
-	if !c.swapped || queued.released || queued.GetStore() != c.cfg.PrimaryName {
+	if queued.released || queued.GetStore() != c.cfg.PrimaryName {
 		return nil
+	}
+	if !c.swapped {
+		_, err := c.cfg.Primary.Blobs.Stat(ctx, l.Key)
+		if !errors.Is(err, blobs.ErrNotFound) {
+			return err
+		}
 	}
 	if fault, err := c.reader.Check(ctx, c.cfg.Primary.Blobs, l); err != nil || fault == paced.Intact {
 		return err

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -24,21 +25,31 @@ const (
 // sweep copies the missing backups, deletes the expired ones, and then deletes the layers that only they needed (REPLICA-2).
 // It keeps what the primary store can still restore, and the state at the index complete, however old that is.
 func (m *maintenance) sweep(ctx context.Context, position backup.CopyPosition, complete uint64) error {
-	var rows []meta.BackupItem
+	copyErr := m.copyMissingBackups(ctx, position)
+	if copyErr != nil && !errors.Is(copyErr, blobs.ErrNoRoom) { // A full replica needs the deletions.
+		return copyErr
+	}
+	return errors.Join(copyErr, m.deleteExpired(ctx, complete))
+}
+
+func (m *maintenance) copyMissingBackups(ctx context.Context, position backup.CopyPosition) error {
+	rows, err := m.readBackups(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(m.backups.CopySnapshots(ctx, rows), m.backups.CopyOlderLog(ctx, position))
+}
+
+func (m *maintenance) deleteExpired(ctx context.Context, limit uint64) error {
 	var approved uint64
-	limit := complete
-	err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
-		if index, found, _ := v.OldestRestorable(); found { // The next calls return the error.
+	err := m.view(ctx, meta.Read{}, func(v *meta.View) error {
+		if index, found, _ := v.OldestRestorable(); found { // The next call returns the error.
 			limit = min(limit, index)
 		}
-		row, _ := v.Replica()
+		row, err := v.Replica()
 		approved = row.GetApprovedThrough()
-		rows, err = v.Backups()
 		return err
 	})
-	if err == nil {
-		err = errors.Join(m.backups.CopySnapshots(ctx, rows), m.backups.CopyOlderLog(ctx, position))
-	}
 	if err != nil {
 		return err
 	}
@@ -78,10 +89,7 @@ func (m *maintenance) sweep(ctx context.Context, position backup.CopyPosition, c
 // checkMayDelete returns nil if this cluster owns both stores (REPLICA-4). It reads the marker again, because a process may
 // have been suspended since it last wrote it.
 func (m *maintenance) checkMayDelete(ctx context.Context) error {
-	marker, version, err := m.readMarker(ctx, false)
-	if err == nil && (marker.ID != m.id || !marker.Owner.Same(owner.OwnershipOf(m.system))) {
-		err = foreignError(marker)
-	}
+	_, version, err := m.readOwnMarker(ctx)
 	if err == nil {
 		err = explainUnsupported(owner.CheckProtection(ctx, m.cfg.Replica.Objects, version))
 	}
@@ -92,6 +100,19 @@ func (m *maintenance) checkMayDelete(ctx context.Context) error {
 		return fmt.Errorf("nothing is deleted: %w", err)
 	}
 	return nil
+}
+
+// readOwnMarker returns the marker and its version if they belong to the term.
+func (t *term) readOwnMarker(ctx context.Context) (Marker, string, error) {
+	marker, version, err := t.readMarker(ctx, false)
+	switch {
+	case err != nil:
+	case !marker.Owner.Same(owner.OwnershipOf(t.system)):
+		err = foreignError(marker)
+	case marker.ID != t.id:
+		err = errors.New("the replica is not the one that the leader fills: " + checkLeader)
+	}
+	return marker, version, err
 }
 
 // eachExpired calls fn for each page of the objects that no state from the index oldest on needs.
@@ -161,12 +182,18 @@ func (m *maintenance) countLive(ctx context.Context) (layers, bytes int64, err e
 
 // deleteObjects deletes from the replica the objects that the primary store has deleted, and then their rows.
 func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaDeletion) error {
-	var layers, audit []string
-	err := m.view(ctx, meta.Read{}, func(v *meta.View) error {
+	cutoff, err := m.auditCutoff(ctx)
+	if err != nil {
+		return err
+	}
+	var layers, audit, kept []string
+	err = m.view(ctx, meta.Read{}, func(v *meta.View) error {
 		for _, d := range page {
 			switch known, err := m.isKnown(v, d.GetKey()); {
 			case err != nil:
 				return err
+			case strings.HasPrefix(d.GetKey(), auditPrefix) && !auditEndsBefore(d.GetKey(), cutoff):
+				kept = append(kept, d.GetKey()) // The retention was raised, or an earlier release has queued the deletion.
 			case strings.HasPrefix(d.GetKey(), auditPrefix):
 				audit = append(audit, d.GetKey())
 			case !known:
@@ -175,7 +202,7 @@ func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaD
 		}
 		return nil
 	})
-	if err != nil || len(layers)+len(audit) == 0 {
+	if err != nil || len(layers)+len(audit)+len(kept) == 0 {
 		return err
 	}
 	if err := m.checkMayDelete(ctx); err != nil {
@@ -187,7 +214,7 @@ func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaD
 	if layers, err = m.withoutLocked(ctx, layers); err != nil {
 		return err
 	}
-	note := &metav1.NoteReplica{Deleted: slices.Concat(layers, audit)}
+	note := &metav1.NoteReplica{Deleted: slices.Concat(layers, audit, kept)}
 	// A layer that was imported again in the meantime has the same key, and its copy may just have been deleted.
 	err = m.view(ctx, meta.Read{}, func(v *meta.View) error {
 		for _, key := range layers {

@@ -10,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // Versions maintains a replica that may have versioning and object lock. *s3.Store implements it. The store's Delete methods
@@ -74,6 +75,7 @@ func (p *protector) run(ctx context.Context) error {
 	if due, err := p.isDue(ctx, position.Index > 0); !due {
 		return err
 	}
+	health.Allow(ctx, versionsTimeout)
 	p.due = began // After an error, the pass is repeated.
 	// A missing permission for one task must not prevent the other.
 	undeleted, undeleteErr := versions.UndeleteData(ctx)

@@ -1,15 +1,18 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -24,6 +27,7 @@ func newStorageStatus(a *app) *cobra.Command {
 		Use: "status", Short: "Show the state of the replica and the scrub",
 		Long: "Show the primary store and the replica. The replica is complete up to a moment if it has the metadata of that moment and all its\n" +
 			"layers. If the primary store and all nodes were lost now, the later changes would be lost.\n\n" +
+			"--wait also lists the replica, so that missing layers and backups are copied again. It fails if the replica has a problem.\n\n" +
 			"Also show the progress of the scrub, the age of its oldest check, and the damaged layers with their tags.",
 		Example: "  pontoon storage status\n  pontoon storage status --wait 10m", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -32,7 +36,7 @@ func newStorageStatus(a *app) *cobra.Command {
 				return err
 			}
 			if wait > 0 {
-				res, err = a.waitForReplica(cmd.Context(), res, wait)
+				res, err = a.waitForReplica(cmd, res, wait)
 			}
 			return errors.Join(a.show(res, func(w io.Writer) {
 				a.writeStorageStatus(w, res)
@@ -48,19 +52,31 @@ func (a *app) storageStatus(ctx context.Context) (*adminv1.GetStorageResponse, e
 	return call(ctx, a, storageService, storageClient.GetStorage, &adminv1.GetStorageRequest{})
 }
 
-// waitForReplica waits until the replica is complete up to the index of res. It returns the last status, also with an error.
-func (a *app) waitForReplica(ctx context.Context, res *adminv1.GetStorageResponse, timeout time.Duration) (*adminv1.GetStorageResponse, error) {
+// waitForReplica waits until the replica is complete up to the index of res, lacks no older layer, and has no problem. It returns
+// the last status, also with an error.
+func (a *app) waitForReplica(cmd *cobra.Command, res *adminv1.GetStorageResponse, timeout time.Duration) (*adminv1.GetStorageResponse, error) {
 	if res.GetReplica() == nil {
 		return res, errors.New("cannot wait: this node has no replica section in its configuration")
 	}
-	index, deadline := res.GetIndex(), time.After(timeout)
-	for res.GetReplica().GetCompleteIndex() < index {
+	ctx := cmd.Context()
+	waitCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	index, compared := res.GetIndex(), false
+	var compareErr error
+	for {
+		if !compared && isReplicated(res, index) {
+			needed, err := a.compareReplica(waitCtx, cmd.ErrOrStderr())
+			index, compared = max(index, needed), err == nil
+			compareErr = cmp.Or(compareErr, err)
+		}
+		if compared && isReplicated(res, index) {
+			return res, nil
+		}
 		select {
 		case <-time.After(replicaPollInterval):
-		case <-deadline:
-			return res, connect.NewError(connect.CodeDeadlineExceeded, fmt.Errorf("the replica has not caught up within %v", timeout))
-		case <-ctx.Done():
-			return res, context.Cause(ctx)
+		case <-waitCtx.Done():
+			err := errors.Join(fmt.Errorf("the replica has not caught up within %v, or has a problem", timeout), compareErr)
+			return res, cmp.Or(context.Cause(ctx), error(connect.NewError(connect.CodeDeadlineExceeded, err)))
 		}
 		if next, err := a.storageStatus(ctx); err == nil {
 			res = next
@@ -68,10 +84,38 @@ func (a *app) waitForReplica(ctx context.Context, res *adminv1.GetStorageRespons
 			return res, err
 		}
 	}
-	return res, nil
+}
+
+// isReplicated reports whether the replica is complete up to index, and has no problem.
+func isReplicated(res *adminv1.GetStorageResponse, index uint64) bool {
+	failing := slices.ContainsFunc(res.GetJobs(), func(j *adminv1.JobHealth) bool { return j.GetName() == "replica" && len(j.GetProblems()) > 0 })
+	return res.GetReplica().GetCompleteIndex() >= index && len(res.GetReplica().GetProblems()) == 0 && !failing
+}
+
+// compareReplica has the replica listed, and returns the index at which it will have the layers that it lacks.
+func (a *app) compareReplica(ctx context.Context, stderr io.Writer) (uint64, error) {
+	res, err := call(ctx, a, replicaService.withTimeout(noTimeout), replicaClient.CheckReplica, &adminv1.CheckReplicaRequest{})
+	if connect.CodeOf(err) == connect.CodeUnimplemented { // An earlier release compares only once a day.
+		return 0, nil
+	}
+	for _, warning := range res.GetWarnings() {
+		verb.Say(stderr, "warning: %s", warning)
+	}
+	return res.GetIndex(), err
 }
 
 func (a *app) writeStorageStatus(w io.Writer, res *adminv1.GetStorageResponse) {
+	a.writeStores(w, res)
+	var problems words.Lines
+	for _, problem := range res.GetReplica().GetProblems() {
+		problems = append(problems, words.Line{Name: "problem", Text: problem})
+	}
+	for _, line := range words.WithJobProblems(problems, res.GetJobs()) {
+		verb.Say(w, "%-10s %s", line.Name, line.Text)
+	}
+}
+
+func (a *app) writeStores(w io.Writer, res *adminv1.GetStorageResponse) {
 	verb.Say(w, "primary    %s", res.GetPrimary())
 	if res.GetSwapping() {
 		verb.Say(w, "swap       in progress; if it does not finish, run this command on the leader, which must have both stores")
@@ -92,9 +136,6 @@ func (a *app) writeStorageStatus(w io.Writer, res *adminv1.GetStorageResponse) {
 	}
 	if held := r.GetHeld(); held != nil {
 		verb.Say(w, "held       %s; if that is intended, run `pontoon storage approve-deletions`", describeHeldDeletion(held))
-	}
-	for _, problem := range r.GetProblems() {
-		verb.Say(w, "problem    %s", problem)
 	}
 }
 

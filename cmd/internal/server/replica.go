@@ -160,15 +160,17 @@ func (r *registry) checkReplica(ctx context.Context) error {
 func (r *registry) StorageStatus(ctx context.Context) *adminv1.GetStorageResponse {
 	roles := r.roles.state.Load()
 	i := roles.primary
-	out := &adminv1.GetStorageResponse{Primary: r.roles.stores[i].location}
+	out := &adminv1.GetStorageResponse{Primary: r.roles.stores[i].location, Jobs: r.storageJobs(ctx)}
 	if !r.hasReplica() {
 		return out
 	}
 	s := r.replicas[i].Status(ctx)
+	err := r.storeIdentity.Right()
 	if roles.requested || roles.finishing || r.roles.incomplete.Load() { // The swap needs both stores.
-		if err := errors.Join(r.storeIdentity.Right(), r.checkPrimaryStore(ctx)); err != nil {
-			s.Problems = append(s.Problems, "the primary store: "+err.Error())
-		}
+		err = errors.Join(err, r.checkPrimaryStore(ctx))
+	}
+	if err != nil {
+		s.Problems = append(s.Problems, "the primary store: "+err.Error())
 	}
 	out.Replica = &adminv1.ReplicaStatus{
 		Location: r.roles.stores[1-i].location, CompleteIndex: s.Complete.Index, PendingLayers: int64(s.Pending), Problems: s.Problems,

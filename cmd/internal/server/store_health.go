@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // storeHealth detects a store that responds but rejects requests, for example after its keys were rotated or its
@@ -142,7 +144,14 @@ func (h *storeHealth) setFixedCredentials(text string) {
 func (h *storeHealth) run(ctx context.Context) error {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
+	health.Watch(ctx, func(context.Context) error {
+		if problem := h.problem(); problem != "" {
+			return errors.New(problem)
+		}
+		return nil
+	})
 	for {
+		health.Done(ctx, nil, time.Now().Add(probeInterval))
 		woken := false
 		select {
 		case <-ctx.Done():

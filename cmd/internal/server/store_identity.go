@@ -36,6 +36,16 @@ func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable fu
 			return layers, err
 		},
 		Markable: markable, Moved: moved,
+		Misplaced: func(ctx context.Context) (bool, error) {
+			return s.roles == nil, s.checkNotExchanged(ctx, n.ClusterID())
+		},
+		Expected: func(ctx context.Context, fn func(*meta.View, string) error) error {
+			if _, incomplete, err := readStoreRoles(ctx, n); err != nil || incomplete {
+				return err
+			}
+			// Not ledger: polling must not consume injected faults.
+			return n.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return fn(v, s.name) })
+		},
 	}
 	host := n.Transport()
 	if host != nil {
@@ -46,6 +56,19 @@ func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable fu
 		clusterv1.RegisterStoreServiceServer(host.Registrar(), watch.Service())
 	}
 	return watch
+}
+
+// checkNotExchanged returns an error if the primary store, which lacks the cluster's marker, is in the wrong role.
+func (s *store) checkNotExchanged(ctx context.Context, clusterID string) error {
+	if s.roles == nil {
+		return replica.CheckNotExchanged(ctx, clusterID, s.markers, nil)
+	}
+	i := s.roles.state.Load().primary
+	second := s.roles.stores[1-i]
+	if second.reopenDir != nil {
+		_, _ = second.reopenDir() // The replica's job reports a missing directory.
+	}
+	return replica.CheckNotExchanged(ctx, clusterID, s.roles.stores[i].markers, second.driverObjects)
 }
 
 // ownerStore adapts s to package owner. Its Objects do not follow pointers, so that layers are served while a marker

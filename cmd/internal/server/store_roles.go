@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -138,6 +139,11 @@ func (r *registry) checkNotElsewhere(ctx context.Context, key string, size int64
 	if err := r.checkHasOldStore(ctx); err != nil {
 		return err
 	}
+	if r.hasReplica() {
+		if err := r.currentReplica().CheckMounted(ctx); err != nil {
+			return err
+		}
+	}
 	return r.storeIdentity.Elsewhere(ctx, key, size)
 }
 
@@ -181,8 +187,15 @@ func (r *registry) watchStoreRoles(ctx context.Context) error {
 	if r.hasReplica() {
 		interval = rolesInterval
 	}
+	health.Watch(ctx, func(ctx context.Context) error {
+		if !r.roles.incomplete.Load() {
+			return nil
+		}
+		return r.checkHasOldStore(ctx)
+	})
 	for pace.Wait(ctx, interval) {
 		r.updateStoreRoles(ctx)
+		health.Done(ctx, nil, time.Now().Add(interval))
 	}
 	return nil
 }

@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func newStoragePruneReplica(a *app) *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "prune-replica", Short: "Free space in a full replica",
+		Long: "Delete from the replica the layers and backups that the primary store has already deleted, without waiting for\n" +
+			"replica.keepfor. The replica has their last copy, so you can no longer restore the deleted images.",
+		Example: "  pontoon storage prune-replica --dry-run\n  pontoon storage prune-replica", Args: exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			service := replicaService.withTimeout(noTimeout)
+			plan, err := call(cmd.Context(), a, service, replicaClient.PruneReplica, &adminv1.PruneReplicaRequest{DryRun: true})
+			if err != nil {
+				return err
+			}
+			preview := func(w io.Writer) { verb.Say(w, "would delete %s; this cannot be undone", describePruned(plan)) }
+			if yes, err := a.confirmChange(cmd, consent, plan, preview); !yes {
+				return err
+			}
+			res, err := call(cmd.Context(), a, service, replicaClient.PruneReplica, &adminv1.PruneReplicaRequest{})
+			if err != nil {
+				return err
+			}
+			return a.showf(res, "deleted %s", describePruned(res))
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
+}
+
+func describePruned(res *adminv1.PruneReplicaResponse) string {
+	return "the expired backups and " + verb.Count(res.GetLayers(), "deleted layer") + " (" + units.Bytes(res.GetBytes()) + ") from the replica"
+}
