@@ -19,6 +19,12 @@ type Sides interface {
 	Newer(context.Context) ([]string, error)
 }
 
+// resumePlanner is implemented by the Members of a node that can detect an outdated state.
+type resumePlanner interface {
+	// PlanResume returns the command that resumes an outdated cluster, and describes what that loses.
+	PlanResume(context.Context) (_ *metav1.ResumeWebhooks, loss string, err error)
+}
+
 // resumeService implements ResumeService.
 type resumeService struct {
 	ledger meta.Ledger
@@ -36,9 +42,13 @@ func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest)
 			return err
 		}
 		out.RestoredFrom, out.Moment = system.GetRestored().GetClusterId(), timestampOf(system.GetRestored().GetWallTime())
+		out.Outdated, _ = v.Outdated()
 		out.Waiting, err = describePausedJobs(v.View)
 		return err
 	})
+	if err == nil && out.GetOutdated() != "" {
+		_, out.Loss, err = r.planResume(ctx)
+	}
 	if err != nil || !out.GetPaused() || r.sides == nil {
 		return out, err
 	}
@@ -82,15 +92,41 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 	return append(out, "pull-through caches, if there are any: they evict images again"), cmp.Or(err, readErr, listErr)
 }
 
-func (r resumeService) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
-	result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
+func (r resumeService) planResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
+	planner, ok := r.ledger.(resumePlanner)
+	if !ok {
+		return nil, "", meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER, "this node cannot resume an outdated cluster")
+	}
+	return planner.PlanResume(ctx)
+}
+
+func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
+	var cause, loss string
+	err := viewAsCaller(ctx, r.ledger, policy.Everything, func(v callerView) error {
+		cause, _ = v.Outdated()
+		return nil
+	})
+	resume := &metav1.ResumeWebhooks{}
+	if err == nil && cause != "" {
+		resume, loss, err = r.planResume(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if cause != "" && !req.GetDiscardNewer() {
+		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CLUSTER,
+			"the cluster is outdated, and resuming it loses %s. `pontoon status` says how to avoid that. "+
+				"To accept the loss, run `pontoon cluster resume --discard-newer`", loss)
+	}
+	result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: resume}})
 	return &adminv1.ResumeClusterResponse{Resumed: result.GetCount().GetRows() > 0}, err
 }
 
 // pauseAdvice returns a warning if the cluster is paused after a restore. It ignores read errors, which the caller's next
 // read reports.
 func pauseAdvice(v *meta.View) []string {
-	if paused, _ := v.Paused(); paused {
+	outdated, _ := v.Outdated() // The job "pause" reports this, with other advice.
+	if paused, _ := v.Paused(); paused && outdated == "" {
 		return []string{"the cluster was restored, and mirrors, webhooks, scans, retention and eviction are paused: unless this is a drill, run `pontoon cluster resume`"}
 	}
 	return nil

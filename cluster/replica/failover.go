@@ -4,23 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
 	// failoverOwner is the owner in the marker after a failover. No cluster has this ID, so none uses the store as its replica.
 	failoverOwner = "failover"
-	// failoverReason is the reason of the freeze after a failover, and failoverFreeze is its duration. The leader renews it.
-	failoverReason = "this cluster is read-only, because its standby site has taken over: push to that site"
-	failoverFreeze = 365 * 24 * time.Hour
+	// FailoverCause is the cause of the pause after a failover (meta.View.Outdated). It must never change.
+	FailoverCause  = "its standby site has taken over: push to that site"
+	failoverReason = "this cluster is read-only, because " + FailoverCause
 	// maxFailoverWrites limits the attempts to write the marker while the leader is writing it too.
 	maxFailoverWrites = 20
 )
@@ -82,8 +80,8 @@ func (r *Replica) replaceFailoverMarker(ctx context.Context, self owner.Ownershi
 	return err
 }
 
-// failoverFrom returns the failover that has replaced a cluster, or nil if the marker records none.
-func (m Marker) failoverFrom(cluster string) *Failover {
+// FailoverFrom returns the failover that has replaced a cluster, or nil if the marker records none.
+func (m Marker) FailoverFrom(cluster string) *Failover {
 	for _, f := range []*Failover{m.Failover, m.Origin} {
 		if f != nil && f.From.Cluster == cluster {
 			return f
@@ -94,19 +92,18 @@ func (m Marker) failoverFrom(cluster string) *Failover {
 
 // hasFailoverFreeze reports whether freezeIfFailedOver has frozen the cluster.
 func hasFailoverFreeze(v *meta.View) (bool, error) {
-	all, err := v.Freezes()
-	return slices.ContainsFunc(all, func(f *metav1.Freeze) bool {
-		return f.GetReason() == failoverReason && f.GetRepositories() == policy.Everything
-	}), err
+	cause, _ := v.Outdated()
+	_, err := v.Paused()
+	return cause == FailoverCause, err
 }
 
-// freezeIfFailedOver freezes all repositories if a standby site has taken the replica from this cluster (REPLICA-7). It then
+// freezeIfFailedOver pauses the cluster if a standby site has taken the replica from this cluster (REPLICA-7). It then
 // returns an error that says so. In all other cases it returns claimErr.
 func (r *Replica) freezeIfFailedOver(ctx context.Context, system *metav1.System, claimErr error) error {
 	readCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	m, _, err := ReadMarker(readCtx, r.cfg.Replica.Objects) // not readMarker, which rejects a primary store
-	failover := m.failoverFrom(system.GetClusterId())
+	failover := m.FailoverFrom(system.GetClusterId())
 	if err != nil || failover == nil {
 		return claimErr
 	}
@@ -116,8 +113,7 @@ func (r *Replica) freezeIfFailedOver(ctx context.Context, system *metav1.System,
 		return err
 	})
 	if err == nil && !frozen {
-		freeze := &metav1.SetFreeze{Repositories: policy.Everything, Reason: failoverReason, Ttl: int64(failoverFreeze)}
-		err = propose(ctx, r.cfg.Ledger, &metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: freeze}})
+		err = propose(ctx, r.cfg.Ledger, meta.PauseOutdated(FailoverCause, int64(time.Since(failover.Time))))
 	}
 	if err != nil {
 		return fmt.Errorf("freeze all repositories after the failover to the standby site: %w", err)

@@ -20,27 +20,34 @@ const notPaused = "the cluster is not paused"
 
 func newClusterResume(a *app) *cobra.Command {
 	var consent verb.Consent
+	req := &adminv1.ResumeClusterRequest{}
 	cmd := &cobra.Command{
-		Use: "resume", Short: "Resume the background jobs of a restored cluster (never in a restore drill)",
+		Use: "resume", Short: "Resume the background jobs of a restored or outdated cluster (never in a restore drill)",
 		Long: "A restored cluster serves pulls and pushes, but its mirrors, webhooks, scans, retention and cache eviction are paused: its data is\n" +
 			"out of date, and the original cluster may still be running. This command shows the paused jobs and which side of each mirror is\n" +
-			"newer, asks for confirmation, and resumes the jobs. Do not run it in a restore drill.",
+			"newer, asks for confirmation, and resumes the jobs. Do not run it in a restore drill.\n\n" +
+			"A cluster is outdated if its stores have a newer state, or another cluster has taken over. It then also rejects pushes.\n" +
+			"`pontoon status` says how to get the newer state back. Resuming loses that state, and requires --discard-newer.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if yes, err := a.confirmResume(cmd, consent); !yes {
 				return err
 			}
-			res, err := call(cmd.Context(), a, resumeService, resumeClient.ResumeCluster, &adminv1.ResumeClusterRequest{})
+			res, err := call(cmd.Context(), a, resumeService, resumeClient.ResumeCluster, req)
 			switch {
 			case err != nil:
 				return err
 			case !res.GetResumed():
 				return a.showf(res, notPaused)
+			case req.GetDiscardNewer():
+				return a.showf(res, "resumed pushes and all jobs. Repeat recent revocations, and run `pontoon gc verify --mark-lost` "+
+					"to find the layers that the newer state has deleted")
 			}
 			return a.showf(res, "resumed mirrors, webhooks, scans, retention and eviction")
 		},
 	}
 	consent.Flags(cmd)
+	cmd.Flags().BoolVar(&req.DiscardNewer, "discard-newer", false, "resume an outdated cluster, and permanently give up the newer state")
 	return cmd
 }
 
@@ -59,5 +66,10 @@ func (a *app) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, err
 	preview := fmt.Sprintf("restored from cluster %s as of %s; paused:\n  %s\nwould resume all of these; do not resume in a restore drill, "+
 		"or while that cluster is running",
 		res.GetRestoredFrom(), a.formatTime(res.GetMoment()), strings.Join(res.GetWaiting(), "\n  "))
+	if res.GetOutdated() != "" {
+		preview = fmt.Sprintf("the cluster is outdated, because %s; paused:\n  pushes, backups, the replica and garbage collection\n  %s\n"+
+			"`pontoon cluster resume --discard-newer` would resume all of these, and LOSE %s",
+			res.GetOutdated(), strings.Join(res.GetWaiting(), "\n  "), res.GetLoss())
+	}
 	return a.confirmChange(cmd, consent, res, func(w io.Writer) { verb.Say(w, "%s", verb.Lines(preview)) })
 }

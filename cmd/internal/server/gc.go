@@ -21,6 +21,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
+	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -37,6 +38,8 @@ type garbageCollection struct {
 	// one.
 	storeIdentity *owner.Watch
 	collector     *gc.Collector
+	// pause is nil outside a node.
+	pause *outdated.Guard
 	// hasReplica is true if this node has a replica configured. backups is nil if it has no backup location.
 	hasReplica bool
 	backups    *backups
@@ -74,7 +77,7 @@ func (r *registry) openGC(context.Context) (err error) {
 		return err
 	}
 	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, func() string { return r.roles.state.Load().problem }, r.log)
-	r.gc.storeIdentity = r.storeIdentity
+	r.gc.storeIdentity, r.gc.pause = r.storeIdentity, r.pause()
 	for _, s := range r.roles.stores {
 		if s != nil {
 			s.health.probe = func(ctx context.Context) error {
@@ -134,10 +137,13 @@ func (g *garbageCollection) registerJob(n *cluster.Node) {
 	})
 }
 
-// Raise implements gc.Mark. It also fails if this node does not use the cluster's store.
+// Raise implements gc.Mark. It also fails if this node does not use the cluster's store, or the cluster is outdated.
 func (g *garbageCollection) Raise(ctx context.Context, sweptThrough uint64) error {
 	if reason := g.wrongStoreReason(); reason != "" {
 		return fmt.Errorf("%w: %w: %s", gc.ErrNotOwner, owner.ErrNotOwner, reason)
+	}
+	if err := g.pause.Require(ctx, outdated.Primary, time.Minute); err != nil {
+		return err
 	}
 	err := g.mark.Raise(ctx, sweptThrough)
 	if errors.Is(err, owner.ErrNotOwner) {

@@ -2,10 +2,12 @@ package server
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
@@ -24,6 +26,8 @@ func (g *garbageCollection) watch(ctx context.Context) error {
 	tick := time.NewTicker(cyclePollInterval)
 	defer tick.Stop()
 	var markerPolled, bucketPolled time.Time
+	health.Schedule(ctx, time.Time{}, time.Time{})
+	health.Watch(ctx, g.ownerProblem)
 	if g.storeIdentity != nil { // the marker matters only if this is the cluster's store
 		select {
 		case <-g.storeIdentity.Looked():
@@ -36,17 +40,34 @@ func (g *garbageCollection) watch(ctx context.Context) error {
 		if time.Since(bucketPolled) >= bucketPollInterval && g.wrongStoreReason() == "" && g.pollBucket(ctx, &next) {
 			bucketPolled = time.Now()
 		}
-		if time.Since(markerPolled) >= markerPollInterval && g.wrongStoreReason() == "" && g.pollMarker(ctx) {
+		markerIsDue := time.Since(markerPolled) >= markerPollInterval || g.ownerProblem(ctx) != nil
+		if markerIsDue && g.wrongStoreReason() == "" && g.pollMarker(ctx) {
 			markerPolled = time.Now()
 		}
 		g.pollCycles(ctx, &next)
 		g.observed.Store(&next)
+		health.Done(ctx, nil, time.Now().Add(cyclePollInterval))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
 	}
+}
+
+// ownerProblem returns the reason why the last read of the ownership marker forbids deleting. A paused cluster has none,
+// because the advice to take ownership could harm the cluster that owns the store.
+func (g *garbageCollection) ownerProblem(ctx context.Context) error {
+	mark := g.mark.Last()
+	if mark == nil || mark.Held == nil || g.wrongStoreReason() != "" {
+		return nil
+	}
+	return g.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		if paused, err := v.Paused(); paused || err != nil {
+			return err
+		}
+		return errors.New(mark.Problem())
+	})
 }
 
 // pollMarker reads the ownership marker and reports whether that succeeded. The marker itself logs when this cluster may

@@ -1,0 +1,150 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// openPause puts the guard against an outdated state in front of the ledger and of the leader jobs that are added later.
+func (r *registry) openPause(ctx context.Context) {
+	guard := outdated.New(ctx, outdated.Config{Node: r.node, Ledger: r.ledger, Locations: r.locations, MaxAge: r.cfg.Standby.MaxAge, Log: r.log})
+	r.ledger = guard
+	addLeaderJob(r.node, "pause", func(ctx context.Context) error {
+		var archived func() backup.Archived
+		if r.backup.archive != nil && r.cfg.Backup.Log && backupsFollowLayers(r.cfg) {
+			archived = r.backup.job.Archived
+		}
+		return guard.Lead(ctx, archived)
+	})
+	r.node.WrapJobs(r.pausable)
+}
+
+// pause returns the guard against an outdated state. It is nil on a standby.
+func (r *registry) pause() *outdated.Guard {
+	guard, _ := r.ledger.(*outdated.Guard)
+	return guard
+}
+
+// runPause runs the guard until ctx is canceled.
+func (r *registry) runPause(ctx context.Context) error {
+	if r.pause() == nil {
+		return nil
+	}
+	return r.pause().Run(ctx)
+}
+
+// PlanResume lets the admin API resume an outdated cluster.
+func (r *registry) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
+	return r.pause().PlanResume(ctx)
+}
+
+// pausable makes a leader job stop while the cluster may be outdated. That is the default, so a new job cannot be forgotten.
+func (r *registry) pausable(d cluster.Duty) cluster.Duty {
+	gate := r.pause().Job
+	switch d.Name {
+	case "acme", "ldap-recheck", "agents", "examine", "census", "usage": // Pulls and monitoring need these, and they delete nothing.
+		return d
+	case "backup", "replica", "gc", "scrub":
+		gate = r.pause().StorageJob
+	}
+	run := d.Run
+	d.Run = func(ctx context.Context, l cluster.Leadership) error {
+		return gate(func(ctx context.Context) error { return run(ctx, l) })(ctx)
+	}
+	return d
+}
+
+// locations returns the places that may have a newer state of the cluster.
+func (r *registry) locations() map[outdated.Role]outdated.Location {
+	locate := func(s *store, check func(context.Context) error) outdated.Location {
+		return outdated.Location{Check: check, Archive: r.backup.decrypted(s.archive), Markers: s.objects, Objects: s.driverObjects}
+	}
+	primary := r.roles.state.Load().primary
+	all := map[outdated.Role]outdated.Location{outdated.Primary: locate(r.roles.stores[primary], r.storeIdentity.Admit)}
+	if r.backup.archive != nil && !backupsFollowLayers(r.cfg) {
+		all[outdated.Backups] = outdated.Location{Archive: r.backup.decrypted(r.backup.archive)}
+	}
+	if second := r.roles.stores[1-primary]; second != nil {
+		all[outdated.Replica] = locate(second, func(context.Context) (err error) {
+			if second.reopenDir != nil {
+				_, err = second.reopenDir()
+			}
+			return err
+		})
+	}
+	return all
+}
+
+// guardBackups returns an archive that changes the backup location only if the cluster is not outdated.
+func (r *registry) guardBackups(archive blobs.Archive) blobs.Archive {
+	if backupsFollowLayers(r.cfg) {
+		return r.pause().Archive(outdated.Primary, archive)
+	}
+	return r.pause().Archive(outdated.Backups, archive)
+}
+
+// checkReplicaNotNewer compares the cluster's state with the replica, before the leader claims it.
+func (r *registry) checkReplicaNotNewer(ctx context.Context) error {
+	return r.pause().Require(ctx, outdated.Replica, 0)
+}
+
+// guardListener applies the pause to the registry's listener. All of its handlers are covered, so no kind of credential
+// outlasts standby.maxage.
+func (r *registry) guardListener(c *api.Config) {
+	guard := r.pause()
+	if guard == nil {
+		return
+	}
+	c.Pulls = guardedPulls{c.Pulls, guard}
+	c.Handler = rejectExpired(guard, c.Handler)
+	for path, h := range c.Mounts {
+		c.Mounts[path] = rejectExpired(guard, h)
+	}
+}
+
+func rejectExpired(guard *outdated.Guard, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		err := guard.Expired()
+		if err == nil {
+			next.ServeHTTP(w, req)
+			return
+		}
+		message, _ := json.Marshal(err.Error()) // Every string can be encoded.
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		// Registry clients read the first field, and clients of the admin API read the others.
+		_, _ = fmt.Fprintf(w, `{"errors":[{"code":"UNAVAILABLE","message":%s}],"code":"unavailable","message":%[1]s}`, message)
+	})
+}
+
+// guardedPulls drops pull events while the cluster may be outdated.
+type guardedPulls struct {
+	api.Pulls
+	guard *outdated.Guard
+}
+
+// WantsPulls implements api.Pulls.
+func (p guardedPulls) WantsPulls() bool { return p.Pulls.WantsPulls() && p.guard.MaySend() }
+
+// guardedHealth makes a node unready when its outdated cluster stops serving clients.
+type guardedHealth struct {
+	nodeHealth
+	guard *outdated.Guard
+}
+
+// Ready implements api.Node.
+func (h guardedHealth) Ready(ctx context.Context) error {
+	if err := h.nodeHealth.Ready(ctx); err != nil {
+		return err
+	}
+	return h.guard.Ready(ctx)
+}
