@@ -26,6 +26,7 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 		}
 	}
 	r.ledger = r.process.tracing.Ledger(r.faults.Ledger(r.node))
+	r.openPause(ctx)
 	r.updateStoreRoles(ctx)
 	return nil
 }

@@ -25,6 +25,7 @@ func (r *registry) openPause(ctx context.Context) {
 		}
 		return guard.Lead(ctx, archived)
 	})
+	r.addNodeJob(untilShutdown, "state-comparison", guard.Run)
 	r.node.WrapJobs(r.pausable)
 }
 
@@ -32,14 +33,6 @@ func (r *registry) openPause(ctx context.Context) {
 func (r *registry) pause() *outdated.Guard {
 	guard, _ := r.ledger.(*outdated.Guard)
 	return guard
-}
-
-// runPause runs the guard until ctx is canceled.
-func (r *registry) runPause(ctx context.Context) error {
-	if r.pause() == nil {
-		return nil
-	}
-	return r.pause().Run(ctx)
 }
 
 // PlanResume lets the admin API resume an outdated cluster.
@@ -52,6 +45,8 @@ func (r *registry) pausable(d cluster.Duty) cluster.Duty {
 	gate := r.pause().Job
 	switch d.Name {
 	case "acme", "ldap-recheck", "agents", "examine", "census", "usage": // Pulls and monitoring need these, and they delete nothing.
+		return d
+	case "verification": // It checks the pause itself, and must keep reporting.
 		return d
 	case "backup", "replica", "gc", "scrub":
 		gate = r.pause().StorageJob
