@@ -44,7 +44,7 @@ func (n *Node) AfterLook(callback func(free int64)) {
 func (s *spaceWatch) run(ctx context.Context) error {
 	lastWarning := ""
 	for previous := disk.Roomy; ; {
-		level := s.check(&lastWarning)
+		level, err := s.check(&lastWarning)
 		for _, callback := range s.callbacks {
 			callback(s.space.Last().Free)
 		}
@@ -62,14 +62,14 @@ func (s *spaceWatch) run(ctx context.Context) error {
 		if level == disk.Roomy {
 			next = pace.Next(s.cfg.scaleInterval(spaceInterval))
 		}
-		if !pace.Sleep(ctx, next) {
+		if !finishRound(ctx, err, next) {
 			return nil
 		}
 	}
 }
 
-// check measures and returns the space level. It logs an error only if it differs from lastWarning.
-func (s *spaceWatch) check(lastWarning *string) disk.Level {
+// check measures and returns the space level, which is valid even with an error. It logs an error only if it differs from lastWarning.
+func (s *spaceWatch) check(lastWarning *string) (disk.Level, error) {
 	done := s.disk.Begin("check the free space") // this can hang too
 	_, err := s.space.Look()
 	intact := s.dirWatch.missing() == ""
@@ -83,7 +83,7 @@ func (s *spaceWatch) check(lastWarning *string) disk.Level {
 		s.log.Warn("failed to check the free space or to create the ballast file", "error", err)
 		*lastWarning = text
 	}
-	return s.space.Last().Level
+	return s.space.Last().Level, err
 }
 
 // transferLeadership transfers leadership to a voter that has space. If there is none, this node remains the leader: it

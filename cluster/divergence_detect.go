@@ -19,6 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/state"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
@@ -78,8 +79,11 @@ func (i *integrity) record(c comparison) {
 }
 
 // CheckState is a health check. It fails if this node has found that the states of the nodes differ, and for a day afterwards.
-func (n *Node) CheckState(context.Context) error {
-	d := n.integrity.difference.Load()
+func (n *Node) CheckState(context.Context) error { return n.integrity.check(reportDivergenceFor) }
+
+// check returns an error while the states of the nodes differ, and for the given time afterwards.
+func (i *integrity) check(afterwards time.Duration) error {
+	d := i.difference.Load()
 	if d == nil {
 		return nil
 	}
@@ -96,7 +100,7 @@ func (n *Node) CheckState(context.Context) error {
 	switch {
 	case d.ended.IsZero():
 		return fmt.Errorf("%s at or before index %d: %s", found, d.index, divergenceGuide)
-	case time.Since(d.ended) < reportDivergenceFor:
+	case time.Since(d.ended) < afterwards:
 		return fmt.Errorf("%s at or before index %d. The reachable nodes have agreed since %s: %s",
 			found, d.index, d.ended.UTC().Format(time.RFC3339), divergenceGuide)
 	}
@@ -136,6 +140,7 @@ func (r *stateRepair) run(ctx context.Context) error {
 	if r.host == nil {
 		return nil // a standalone node never has peers
 	}
+	health.Watch(ctx, func(context.Context) error { return r.integrity.check(0) })
 	wait := min(initialCompareInterval, r.cfg.compareInterval)
 	for {
 		if r.compare(ctx) {
@@ -143,11 +148,13 @@ func (r *stateRepair) run(ctx context.Context) error {
 		} else {
 			wait = min(2*wait, r.cfg.compareInterval)
 		}
+		var repairErr error
 		if r.integrity.diverged.Load() != nil {
 			wait = min(initialCompareInterval, r.cfg.compareInterval)
-			r.advanceRepair(ctx)
+			health.Schedule(ctx, time.Time{}, time.Time{}) // a download may take long, and the divergence is reported meanwhile
+			repairErr = r.advanceRepair(ctx)
 		}
-		if !pace.Wait(ctx, wait) {
+		if !finishRound(ctx, repairErr, pace.Next(wait)) {
 			return nil
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // advanceRepair performs the next step of a repair. The next iteration of run retries a failed step.
-func (r *stateRepair) advanceRepair(ctx context.Context) {
+func (r *stateRepair) advanceRepair(ctx context.Context) error {
 	d := r.integrity.diverged.Load()
 	err := func() error {
 		if d.replaced {
@@ -29,6 +29,7 @@ func (r *stateRepair) advanceRepair(ctx context.Context) {
 	if err != nil && ctx.Err() == nil {
 		r.log.Warn("failed to replace the state of this node; retrying", "error", err)
 	}
+	return err
 }
 
 // resume resumes serving once the replay has reached the previous applied index.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -16,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -47,6 +49,8 @@ type voterJob struct {
 	transfer *leadershipTransfer
 	// host is nil without a listener.
 	host *transport.Host
+	// changeErr is the error of a membership change since the last report, or nil.
+	changeErr atomic.Pointer[error]
 }
 
 // autopilotDelegate connects autopilot to the leader for one term. The next leader starts without its observations.
@@ -54,6 +58,8 @@ type voterJob struct {
 type autopilotDelegate struct {
 	*voterJob
 	term uint64
+	// report reports the job's health. It is called once in each of autopilot's rounds.
+	report func()
 
 	// mu guards the fields below.
 	mu sync.Mutex
@@ -72,6 +78,14 @@ type autopilotDelegate struct {
 // run runs autopilot until the term ends.
 func (v *voterJob) run(ctx context.Context, l Leadership) error {
 	p := &autopilotDelegate{voterJob: v, term: l.Term, lastContact: map[string]time.Time{}, lastStats: map[string]autopilot.ServerStats{}, tolerance: -1}
+	p.report = func() {
+		var err error
+		failed := v.changeErr.Swap(nil)
+		if failed != nil {
+			err = *failed
+		}
+		health.Done(ctx, err, time.Now().Add(v.cfg.scaleInterval(autopilotInterval)))
+	}
 	a := autopilot.New(autopilotRaft{v}, p,
 		autopilot.WithLogger(raftlog.NewLogger(v.log)), autopilot.WithPromoter(promoter{p}),
 		autopilot.WithUpdateInterval(v.cfg.scaleInterval(autopilotInterval)), autopilot.WithReconcileInterval(v.cfg.scaleInterval(autopilotInterval)))
@@ -274,6 +288,7 @@ func (d *autopilotDelegate) RemoveFailedServer(s *autopilot.Server) {
 		return // it was removed or promoted after autopilot evaluated it
 	}
 	if err := d.removal.removeMember(ctx, string(s.ID), job.Envelope("system:voters", "")); err != nil {
+		d.changeErr.Store(new(fmt.Errorf("remove the dead member %s: %w", s.Name, err)))
 		d.log.Warn("failed to remove a dead member; retrying", "member", s.ID, "name", s.Name, "error", err)
 		return
 	}

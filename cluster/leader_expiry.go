@@ -7,6 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -52,6 +53,7 @@ func (j *expiryJob) pass(ctx context.Context) error {
 func (j *expiryJob) drain(ctx context.Context, next func(*meta.View) (*metav1.Command, error)) error {
 	rhythm := pace.Rhythm{Times: 4, Most: 200 * time.Millisecond, Begun: time.Now()}
 	for range maxExpirySteps {
+		health.Progress(ctx)
 		if rows, err := j.step(ctx, next); err != nil || rows < expiryBatch {
 			return err
 		}

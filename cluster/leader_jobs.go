@@ -8,6 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -47,16 +48,22 @@ func (c *clockJob) run(ctx context.Context, _ Leadership) error {
 	})
 }
 
-// every calls fn immediately and then at intervals of d, until ctx ends or fn fails.
+// every calls fn immediately and then at intervals of d, until ctx ends or fn fails. In a job, it reports each success.
 func every(ctx context.Context, d time.Duration, fn func(context.Context) error) error {
 	for {
 		if err := fn(ctx); err != nil {
 			return err
 		}
-		if !pace.Wait(ctx, d) {
+		if !finishRound(ctx, nil, pace.Next(d)) {
 			return nil
 		}
 	}
+}
+
+// finishRound reports the result of a job's round, and sleeps until the next. It returns false if ctx ends first.
+func finishRound(ctx context.Context, err error, pause time.Duration) bool {
+	health.Done(ctx, err, time.Now().Add(pause))
+	return pace.Sleep(ctx, pause)
 }
 
 // waitInterval waits for the next tick of a scaled interval. It returns false if ctx ends first.

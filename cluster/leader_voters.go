@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -109,6 +110,7 @@ func (promoter) GetNodeTypes(_ *autopilot.Config, s *autopilot.State) map[raft.S
 func (promoter) IsPotentialVoter(t autopilot.NodeType) bool { return t == autopilot.NodeVoter }
 
 func (p promoter) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
+	p.delegate.report()
 	var changes autopilot.RaftChanges
 	promote, demote := chooseVoters(p.delegate.candidates(s), p.delegate.cfg.Voters)
 	for _, id := range promote {
@@ -161,7 +163,9 @@ func (r autopilotRaft) changeSuffrage(id raft.ServerID, from raft.ServerSuffrage
 	}
 	r.log.Info(message, "member", id)
 	f := submit(index)
-	_ = f.Error() // autopilot reads the error again
+	if err := f.Error(); err != nil { // autopilot reads the error again
+		r.changeErr.Store(new(fmt.Errorf("change the vote of member %s: %w", id, err)))
+	}
 	return f
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
@@ -55,12 +57,13 @@ func (n *Node) Run(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
 		n.fatal.await,
 		func(ctx context.Context) error { return n.raft.watch(ctx, n.leaders, n.leaderChanges) },
-		n.gate.watch, n.dirWatch.run, n.spaceWatch.run,
+		n.gate.watch, n.dirWatch.run,
+		nodeJob(n.cfg.Jobs, "disk-space", n.spaceWatch.run),
 		n.pulse.Run, n.leaderLoop.run, n.ledger.Run, n.reader.keepFresh,
 		n.peers.watch, n.reports.watchExpiry, n.membership.watch, n.clones.watch, n.peers.watchMoves, n.bootstrapper.run, n.joinReadiness.watch,
-		n.lifecycle.compact,
+		nodeJob(n.cfg.Jobs, "log-compaction", n.lifecycle.compact),
 		func(ctx context.Context) error { return n.stores.Run(ctx, n.log) },
-		n.repair.run,
+		nodeJob(n.cfg.Jobs, "state-comparison", n.repair.run),
 		func(ctx context.Context) error { return watchDefects(ctx, &n.cfg, n.log, n.state) },
 	} {
 		g.Go(func() error { return n.dirWatch.addCause(part(ctx)) })
@@ -78,6 +81,11 @@ func (n *Node) Run(ctx context.Context) error {
 	stopNetwork()
 	n.locks.wait()
 	return errors.Join(err, background.Wait())
+}
+
+// nodeJob registers a component of Run that continues after errors, so that status reports them.
+func nodeJob(jobs *health.Registry, name string, run func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error { return jobs.Run(ctx, name, false, run) }
 }
 
 // Ending returns a channel that is closed when Run begins to shut down, for any reason. With a hung disk, Run may never

@@ -103,7 +103,7 @@ func (n *Node) assembleLeader(cfg *Config) {
 	clock := &clockJob{id: n.id, cfg: cfg, state: n.state, term: n.term, ledger: n}
 	n.leaderLoop = &leaderLoop{id: n.id, cfg: cfg, log: n.log, dir: n.dir, raft: n.raft, state: n.state, leaderChanges: n.leaderChanges, pulse: n.pulse,
 		elections: n.elections, term: n.term, jobs: []Duty{
-			{Name: "voters", Run: n.voterJob.run}, {Name: "book", Run: book.run}, {Name: "upgrade", Run: n.upgrade.run},
-			{Name: "tidy", Run: expiry.run}, {Name: "clock", Run: clock.run},
+			{Name: "voters", Run: n.voterJob.run}, {Name: "address-book", Run: book.run}, {Name: "upgrade", Run: n.upgrade.run},
+			{Name: "expiry", Run: expiry.run}, {Name: "clock", Run: clock.run},
 		}}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/pulse"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/state"
@@ -178,29 +179,41 @@ const compactInterval = time.Second
 // decides when to compact and how many entries to keep.
 func (l *raftLifecycle) compact(ctx context.Context) error {
 	defer context.AfterFunc(ctx, l.logs.Interrupt)()
-	return every(ctx, l.cfg.scaleInterval(compactInterval), func(context.Context) error {
+	for {
 		_ = l.outgoing.Sweep(state.CheckpointIdle) // the next start removes a folder that cannot be removed now
-		if l.logs.Bytes() <= l.cfg.LogBytes {
+		err := l.compactIfDue()
+		if errors.Is(err, errReplacing) {
+			err = nil
+		}
+		if !finishRound(ctx, err, pace.Next(l.cfg.scaleInterval(compactInterval))) {
 			return nil
 		}
-		if l.raft.current().AppliedIndex() <= l.state.Witness().GetIndex() {
-			return nil // Raft has applied nothing new since it started
-		}
-		began, before := time.Now(), l.logs.Bytes()
-		if err := l.compactNow(); err != nil {
-			l.log.Info("log compaction was skipped", "bytes", before, "bound", l.cfg.LogBytes, "error", err)
-			return nil // a disk error has already stopped the node
-		}
-		l.log.Info("the log was compacted", "before", before, "after", l.logs.Bytes(), "took", time.Since(began))
-		return nil
-	})
+	}
 }
+
+func (l *raftLifecycle) compactIfDue() error {
+	if l.logs.Bytes() <= l.cfg.LogBytes {
+		return nil
+	}
+	if l.raft.current().AppliedIndex() <= l.state.Witness().GetIndex() {
+		return nil // Raft has applied nothing new since it started
+	}
+	began, before := time.Now(), l.logs.Bytes()
+	if err := l.compactNow(); err != nil {
+		l.log.Info("log compaction was skipped", "bytes", before, "bound", l.cfg.LogBytes, "error", err)
+		return fmt.Errorf("compact the Raft log: %w", err)
+	}
+	l.log.Info("the log was compacted", "before", before, "after", l.logs.Bytes(), "took", time.Since(began))
+	return nil
+}
+
+var errReplacing = errors.New("a snapshot is being installed, or the node is stopping")
 
 // compactNow makes Raft compact the log to half of LogBytes. It fails during a snapshot install, which clears the log
 // anyway.
 func (l *raftLifecycle) compactNow() error {
 	if !l.replacing.TryLock() {
-		return errors.New("a snapshot is being installed, or the node is stopping")
+		return errReplacing
 	}
 	defer l.replacing.Unlock()
 	from, next := l.logs.Tail(l.cfg.LogBytes / 2)

@@ -2,8 +2,10 @@ package meta
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -212,4 +214,17 @@ func unwatched(p *metav1.VerdictPolicy, scanned []string) []*metav1.Gate {
 // OldDatabase reports whether a scanner's vulnerability database is older than its configuration allows.
 func OldDatabase(s *metav1.Scanner, now int64) bool {
 	return s.GetDatabaseTime() != 0 && s.GetDatabaseAge() != 0 && now-s.GetDatabaseTime() > s.GetDatabaseAge()
+}
+
+// ScannerProblem describes a scanner that is unavailable or has an outdated database. Otherwise it returns "".
+func ScannerProblem(s *metav1.Scanner, now int64) string {
+	switch {
+	case s.GetTrouble() != "":
+		return fmt.Sprintf("scanner %s is unavailable, so gates let new images pass, or deny them with 'unscanned: deny': %s",
+			s.GetName(), s.GetTrouble())
+	case OldDatabase(s, now):
+		made := time.Unix(0, s.GetDatabaseTime()).UTC()
+		return fmt.Sprintf("the database of scanner %s was last updated on %s: update it", s.GetName(), made.Format(time.DateOnly))
+	}
+	return ""
 }

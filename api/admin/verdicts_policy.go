@@ -171,11 +171,8 @@ func verdictAdvice(v *meta.View) (out []string, err error) {
 	}
 	scanners, err := v.Scanners()
 	for _, s := range scanners {
-		switch made := time.Unix(0, s.GetDatabaseTime()); {
-		case s.GetTrouble() != "":
-			out = append(out, fmt.Sprintf("scanner %s is unavailable, so gates let new images pass, or deny them with 'unscanned: deny': %s", s.GetName(), s.GetTrouble()))
-		case meta.OldDatabase(s, time.Now().UnixNano()):
-			out = append(out, fmt.Sprintf("the database of scanner %s was last updated on %s: update it", s.GetName(), made.UTC().Format(time.DateOnly)))
+		if problem := meta.ScannerProblem(s, time.Now().UnixNano()); problem != "" {
+			out = append(out, problem)
 		}
 	}
 	return out, cmp.Or(readErr, err)

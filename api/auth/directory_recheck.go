@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -23,12 +24,14 @@ func (a *Authenticator) Recheck(ctx context.Context) error {
 	defer a.directory.recheckErr.Store(nil)
 	every := cmp.Or(a.cfg.Elsewhere.Recheck, 10*time.Minute)
 	for wait := min(every, 10*time.Second); ; wait = every { // start early, or frequent leader changes would postpone it forever
+		health.Schedule(ctx, time.Time{}, time.Now().Add(wait))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(wait):
 		}
 		err := a.recheck(ctx)
+		health.Done(ctx, err, time.Now().Add(every))
 		if a.directory.recheckErr.Store(&err); err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("some LDAP accounts could not be rechecked; their tokens stay valid", "error", err)
 		}
@@ -60,6 +63,7 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 	}
 	var round recheckRound
 	for i := 0; i < len(subjects) && ctx.Err() == nil; i++ {
+		health.Progress(ctx)
 		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &round))
 	}
 	if round.lost > 1 && 2*round.lost > round.present {
@@ -67,6 +71,7 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 			"check auth.ldap, or run `pontoon user delete` for users who have left", round.lost, round.present)
 	}
 	for _, c := range append(round.losses, round.updates...) {
+		health.Progress(ctx)
 		if proposeErr := a.propose(ctx, c); ctx.Err() != nil || meta.KindOf(proposeErr) == metav1.Kind_KIND_UNAVAILABLE {
 			return proposeErr
 		} else if meta.KindOf(proposeErr) != metav1.Kind_KIND_CONFLICT { // a conflict means that the user has logged in since

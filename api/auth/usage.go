@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -51,9 +52,11 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-tick.C:
 		case <-a.users.changed:
 		}
-		if err := errors.Join(a.revokeLines(ctx), a.flushUses(ctx)); err != nil {
-			a.cfg.Log.DebugContext(ctx, "logins could not be recorded", "error", err)
+		err := errors.Join(a.revokeLines(ctx), a.flushUses(ctx))
+		if meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED { // the uses stay queued until the upgrade is finalized
+			err = nil
 		}
+		health.Done(ctx, err, time.Now().Add(flushInterval))
 	}
 }
 
@@ -86,6 +89,7 @@ func (a *Authenticator) flushUses(ctx context.Context) error {
 		return err
 	}
 	for _, line := range lines {
+		health.Progress(ctx)
 		if err := a.proposeLine(ctx, line); meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE { // a rejected line is not retried
 			return err
 		}

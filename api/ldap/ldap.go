@@ -31,6 +31,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // maxCalls limits concurrent calls. It is higher than the number of concurrent logins that package auth allows.
@@ -146,8 +147,10 @@ func (d *Directory) Try(ctx context.Context) error {
 func (d *Directory) Run(ctx context.Context) error {
 	for last := (time.Time{}); ; {
 		if d.Failing() > 0 || time.Since(last) >= time.Minute {
-			_, last = d.Try(ctx), time.Now() // the error is already logged
+			health.Allow(ctx, d.cfg.Timeout)
+			_, last = d.Try(ctx), time.Now() // Check returns the error
 		}
+		health.Done(ctx, d.Check(ctx), time.Now().Add(d.cfg.breakerTimeout()))
 		select {
 		case <-ctx.Done():
 			return nil

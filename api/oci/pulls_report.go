@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -35,9 +36,10 @@ type reporter struct {
 	// then.
 	recent map[pullKey]bool
 	due    time.Time
-	// marked is true while PullsMarker exists. markerFailed and failing are true if the last attempt to write it, or to
-	// report, failed.
-	marked, markerFailed, failing bool
+	// marked is true while PullsMarker exists. failing is true if the last report failed.
+	marked, failing bool
+	// markerErr is the error of the last attempt to write the marker.
+	markerErr error
 }
 
 // Run reports this node's pulls until ctx is done, and then once more. It always returns nil.
@@ -49,7 +51,7 @@ func (h *Handler) Run(ctx context.Context) error {
 		h.Log.InfoContext(ctx, "this node stopped before it had reported all pulls: for retention, every image counts as pulled now")
 	}
 	for r.await(ctx) {
-		r.report(ctx, r.markerFailed || !time.Now().Before(r.due))
+		r.report(ctx, r.markerErr != nil || !time.Now().Before(r.due))
 	}
 	timeout := h.ProposeTimeout
 	if r.failing {
@@ -64,17 +66,20 @@ func (h *Handler) Run(ctx context.Context) error {
 // await blocks until there is something to report. It returns false when ctx is done. An idle node runs no timer.
 func (r *reporter) await(ctx context.Context) bool {
 	var retry <-chan time.Time
+	var due time.Time
 	if r.failing || r.pending.lost {
 		retry = time.After(0)
 	} else if !r.pending.empty() {
-		retry = time.After(time.Until(r.due))
+		retry, due = time.After(time.Until(r.due)), r.due
 	}
+	health.Schedule(ctx, time.Time{}, due)
 	select {
 	case <-r.pulls.nonEmpty:
 	case <-retry:
 	case <-ctx.Done():
 		return false
 	}
+	health.Progress(ctx)
 	r.writeMarker(ctx)
 	select {
 	case <-time.After(min(batchDelay, r.PullsInterval)):
@@ -103,6 +108,7 @@ func (r *reporter) report(ctx context.Context, all bool) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return // Run makes a final report
 	}
+	health.Done(ctx, errors.Join(err, r.markerErr), time.Now())
 	if err != nil && !r.failing {
 		r.Log.InfoContext(ctx, "pulls cannot be reported now, and are kept", "manifests", len(r.pending.counts), "error", err)
 	}
@@ -127,6 +133,7 @@ func (r *reporter) proposePending(ctx context.Context) error {
 		}
 	}
 	for keys := range slices.Chunk(due, pullRows) {
+		health.Progress(ctx)
 		add := &metav1.AddPulls{}
 		for _, key := range keys {
 			add.Pulls = append(add.Pulls, &metav1.PullCount{Repository: key.repository, Digest: key.digest.Bytes(), Count: r.pending.counts[key]})
@@ -159,10 +166,10 @@ func (r *reporter) writeMarker(ctx context.Context) {
 		return
 	}
 	err := touch(r.PullsMarker)
-	if err != nil && !r.markerFailed {
+	if err != nil && r.markerErr == nil {
 		r.Log.WarnContext(ctx, "pending pulls cannot be saved to disk: retention will miss them if this node is killed", "error", err)
 	}
-	r.marked, r.markerFailed = err == nil, err != nil
+	r.marked, r.markerErr = err == nil, health.Advise(err, "make the data directory writable; the next pull checks it again")
 }
 
 // removeMarker removes the marker file, unless new pulls have arrived.

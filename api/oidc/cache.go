@@ -10,6 +10,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/pontoon-registry/pontoon/api/keyset"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
@@ -113,8 +114,12 @@ func (c *keyCache) run(ctx context.Context) {
 			return
 		case <-c.wanted:
 			fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
-			c.finishFetch(c.fetch(fetchCtx))
+			keys, err := c.fetch(fetchCtx)
 			cancel()
+			if err == nil { // Problems reports errors, also those of keys in files
+				health.Done(ctx, nil, time.Time{})
+			}
+			c.finishFetch(keys, err)
 		}
 	}
 }

@@ -184,13 +184,31 @@ func (p *Proxy) Trouble(pattern string) string {
 	return fmt.Sprintf("its upstream has failed for %s: %v", time.Since(failure.since).Round(time.Second), failure.err)
 }
 
+// upstreamErrors returns an error for each proxy that has Trouble.
+func (p *Proxy) upstreamErrors(all []*metav1.Proxy) (errs []error) {
+	for _, proxy := range all {
+		if text := p.Trouble(proxy.GetRepositories()); text != "" {
+			errs = append(errs, fmt.Errorf("proxy %s: %s", proxy.GetRepositories(), text))
+		}
+	}
+	return errs
+}
+
+// checkUpstreams returns the errors of the upstreams that are failing for this node.
+func (p *Proxy) checkUpstreams(ctx context.Context) error {
+	var all []*metav1.Proxy
+	_ = p.viewLocal(ctx, func(v *meta.View) (err error) { // the node's health checks report an unreadable state
+		all, err = v.Proxies().All()
+		return err
+	})
+	return errors.Join(p.upstreamErrors(all)...)
+}
+
 // Advice returns a sentence about each proxy problem, for this node's status.
 func (p *Proxy) Advice(v *meta.View) (out []string, err error) {
 	all, err := v.Proxies().All()
-	for _, proxy := range all {
-		if text := p.Trouble(proxy.GetRepositories()); text != "" {
-			out = append(out, "proxy "+proxy.GetRepositories()+": "+text)
-		}
+	for _, problem := range p.upstreamErrors(all) {
+		out = append(out, problem.Error())
 	}
 	current := findConfigured(all)
 	if change := reconcileCommand(p.cfg.Configured, current); p.cfg.Configured != nil && change != nil {

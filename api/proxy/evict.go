@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -35,6 +36,8 @@ type evictionState struct {
 	due, notBefore time.Time
 	// scannedIndex is the log index of the last scan.
 	scannedIndex uint64
+	// err is the error of the last scan.
+	err error
 }
 
 // evict scans the proxies that may have something to evict.
@@ -58,6 +61,7 @@ func (p *Proxy) evict(ctx context.Context, states map[string]*evictionState) err
 		e, started := cmp.Or(states[proxy.GetRepositories()], &evictionState{revision: proxy.GetSet().GetIndex()}), time.Now()
 		states[proxy.GetRepositories()] = e
 		if p.cfg.ReadOnly != nil || started.Before(e.notBefore) || started.Before(e.due) && (proxy.GetSize() == 0 || index == e.scannedIndex) {
+			err = errors.Join(err, e.err)
 			continue
 		}
 		s := &evictionScan{Proxy: p, proxy: proxy, refs: map[meta.Digest]int{}}
@@ -67,9 +71,11 @@ func (p *Proxy) evict(ctx context.Context, states map[string]*evictionState) err
 			e.due, scanErr = s.evict(ctx)
 			e.scannedIndex = s.index
 		}
+		e.err = nil
 		if scanErr != nil {
-			err = errors.Join(err, fmt.Errorf("evict from %s: %w", proxy.GetRepositories(), scanErr))
+			e.due, e.err = started, fmt.Errorf("evict from %s: %w", proxy.GetRepositories(), scanErr)
 		}
+		err = errors.Join(err, e.err)
 	}
 	return err
 }
@@ -113,6 +119,7 @@ func (s *evictionScan) read(ctx context.Context) error {
 	})
 	for _, name := range names {
 		for after, more := meta.Digest(""), true; more && err == nil; more = after != "" {
+			health.Progress(ctx)
 			err = s.viewLocal(ctx, func(v *meta.View) (err error) {
 				var batch []meta.FetchedImage
 				if batch, after, err = v.Proxies().Images(name, after, scanBatch); isUnknown(err) { // the repository is being deleted
@@ -173,6 +180,7 @@ func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 // pingUpstream reports whether the upstream responds. While it is down, nothing is evicted by age, because it could not
 // be fetched again.
 func (s *evictionScan) pingUpstream(ctx context.Context) bool {
+	health.Allow(ctx, upstreamTimeout)
 	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 	defer cancel()
 	client, err := s.cfg.Upstream(ctx, s.proxy.GetRemote())
@@ -187,6 +195,7 @@ func (s *evictionScan) pingUpstream(ctx context.Context) bool {
 
 // remove evicts an image, and deletes its repository if it was the last.
 func (s *evictionScan) remove(ctx context.Context, img image) (err error) {
+	health.Progress(ctx)
 	repo := s.pusher.Into(img.repository, systemCaller())
 	if img.Digest != "" {
 		if _, err = repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_EvictImage{

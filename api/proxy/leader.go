@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -25,6 +26,7 @@ func (p *Proxy) Lead(ctx context.Context) error {
 			logged = err.Error()
 			p.cfg.Log.WarnContext(ctx, "the leader failed to maintain the pull-through caches, and will retry", "error", err)
 		}
+		health.Done(ctx, err, time.Now().Add(leadInterval))
 		if !sleep(ctx, leadInterval) {
 			return nil
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -98,6 +99,8 @@ func New(c Config) (*Proxy, error) {
 
 // Run runs jobs until ctx is done and then waits for them. It always returns nil.
 func (p *Proxy) Run(ctx context.Context) error {
+	health.Watch(ctx, p.checkUpstreams)
+	health.Schedule(ctx, time.Time{}, time.Time{})
 	var group sync.WaitGroup
 	defer group.Wait()
 	for {

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -28,6 +29,8 @@ type disk struct {
 	stuck int
 	// Reads and fills are suspended until noReadsUntil and noFillsUntil. lastLogged is when a failure was last logged.
 	noReadsUntil, noFillsUntil, lastLogged time.Time
+	// cause is the error of the last suspension.
+	cause error
 }
 
 // callDisk runs call with a timeout. If call succeeds after the timeout, its result is passed to undo, unless undo is
@@ -97,7 +100,7 @@ func (d *disk) timeoutError(op string) error {
 func (d *disk) suspend(cause error) {
 	now := time.Now()
 	d.mu.Lock()
-	d.noFillsUntil = now.Add(failureBackoff)
+	d.noFillsUntil, d.cause = now.Add(failureBackoff), cause
 	if errors.Is(cause, errDiskTimeout) {
 		d.noReadsUntil = d.noFillsUntil
 	}
@@ -109,6 +112,17 @@ func (d *disk) suspend(cause error) {
 	if shouldLog {
 		d.log.Warn("the layer cache disk is failing: layers are served from the store until it recovers", "error", cause)
 	}
+}
+
+// check returns an error while a call hangs, and for a minute after a suspension, because only a pull tests the disk again.
+func (d *disk) check(context.Context) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	recovered := d.stuck == 0 && time.Since(d.noFillsUntil) >= time.Minute
+	if d.cause == nil || recovered {
+		return nil
+	}
+	return fmt.Errorf("the layer cache disk is failing, so layers are served from the store: %w", d.cause)
 }
 
 // usable reports whether the disk may currently be used for reads and for fills.

@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // Tick triggers maintenance if it is due. free is the disk's free space in bytes, and revision must change whenever a
@@ -45,6 +47,9 @@ func (c *Cache) triggerMaintenance() {
 
 // maintainLoop runs maintenance at startup and whenever it is triggered.
 func (c *Cache) maintainLoop(ctx context.Context) {
+	// Every call has a timeout, so a hang is reported as an error.
+	health.Watch(ctx, c.disk.check)
+	health.Schedule(ctx, time.Time{}, time.Time{})
 	for {
 		c.maintain(ctx)
 		c.purge(ctx)
@@ -72,6 +77,7 @@ func (c *Cache) maintain(ctx context.Context) {
 	if errors.Is(err, errDiskTimeout) {
 		return
 	}
+	health.Done(ctx, err, time.Time{})
 	if c.recordSweep(err) { // these files still count as used; the remaining space stays usable
 		c.cfg.Log.WarnContext(ctx, "failed to remove files from the layer cache", "error", err)
 	}

@@ -23,11 +23,13 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"time"
 
 	digest "github.com/opencontainers/go-digest"
 	"golang.org/x/time/rate"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // readSize is the maximum size of one read, in bytes.
@@ -51,7 +53,8 @@ func (e *MismatchError) Error() string { return "the stored bytes have the diges
 // Unwrap returns blobs.ErrCorrupt.
 func (e *MismatchError) Unwrap() error { return blobs.ErrCorrupt }
 
-// Reader reads layers. All its streams share one rate limit. It is safe for concurrent use.
+// Reader reads layers. All its streams share one rate limit, and report progress to the job of their context.
+// It is safe for concurrent use.
 type Reader struct {
 	limiter *rate.Limiter
 	// checkpoints and distance are set by Resuming.
@@ -136,6 +139,8 @@ func (s *stream) Read(p []byte) (int, error) {
 
 func (s *stream) read(p []byte) (int, error) {
 	p = p[:min(int64(len(p)), s.left, readSize)]
+	throttled := max(0, float64(len(p))-s.limiter.Tokens()) / float64(s.limiter.Limit())
+	health.Allow(s.ctx, time.Duration(throttled*float64(time.Second)))
 	if err := s.limiter.WaitN(s.ctx, len(p)); err != nil {
 		return 0, err
 	}

@@ -45,6 +45,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // pollInterval is how often a node reads the ACME row from its local state.
@@ -103,7 +104,8 @@ func (k *Keeper) On() bool { return len(k.cfg.Hosts) > 0 }
 // Run reloads the certificate from the local state periodically, until ctx is done.
 func (k *Keeper) Run(ctx context.Context) error {
 	for k.On() && pace.Wait(ctx, pollInterval) {
-		_, _ = k.load(ctx, meta.Read{Local: true}) // after an error, the previous certificate stays in use
+		_, err := k.load(ctx, meta.Read{Local: true}) // after an error, the previous certificate stays in use
+		health.Done(ctx, err, time.Now().Add(pollInterval))
 	}
 	return nil
 }

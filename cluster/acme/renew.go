@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -21,9 +22,10 @@ import (
 func (k *Keeper) Lead(ctx context.Context) error {
 	if !k.On() {
 		if s, err := k.load(ctx, meta.Read{}); err == nil && len(s.row.GetSealed()) == 0 {
-			<-ctx.Done() // only a leader writes the row, so it stays empty
+			return nil // only a leader writes the row, so it stays empty
 		}
 	}
+	health.Watch(ctx, k.Check)
 	// The first delay gives the load balancer time to see that a new cluster's nodes are ready, or that the previous
 	// leader is down.
 	for ok := pace.Sleep(ctx, pollInterval); ok; ok = pace.Wait(ctx, pollInterval) {
@@ -41,10 +43,17 @@ func (k *Keeper) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	health.Allow(ctx, requestTimeout)
 	due, renewal := k.On() && s.due(k.cfg, k.now()), k.checkRenewalInfo(ctx, s)
 	if !due && renewal == nil && !k.needsReseal(s) {
+		var issued time.Time
+		if s.certificate != nil {
+			issued = s.certificate.Leaf.NotBefore
+		}
+		health.Schedule(ctx, issued, time.Now().Add(pollInterval))
 		return nil
 	}
+	health.Progress(ctx)
 	a := &attempt{Keeper: k, before: s, row: proto.CloneOf(s.row), keys: &metav1.AcmeKeys{}}
 	if proto.Merge(a.keys, s.keys); due {
 		return a.run(ctx)
@@ -80,6 +89,7 @@ func (a *attempt) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	health.Allow(ctx, attemptTimeout)
 	chain, err := a.obtain(ctx, counted)
 	if _, isLedgerErr := errors.AsType[*meta.Error](err); isLedgerErr || ctx.Err() != nil {
 		return err

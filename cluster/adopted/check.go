@@ -17,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -44,19 +45,24 @@ func (s *Stores) Run(ctx context.Context) error {
 				s.setError(s.unreadable, row.Name, nil)
 				continue
 			}
+			health.Progress(ctx)
 			_, _ = s.checkStore(ctx, row.Name) // checkStore records its error.
 		}
+		health.Done(ctx, s.Check(ctx), time.Now().Add(pace.Next(checkInterval)))
 	}
 	return nil
 }
 
 // Check returns the errors of the stores that this node could not read at their last check. It performs no I/O.
-func (s *Stores) Check(context.Context) error {
+func (s *Stores) Check(context.Context) error { return s.joinErrors(s.unreadable) }
+
+// joinErrors returns the errors in one of the maps of s, ordered by store.
+func (s *Stores) joinErrors(byStore map[string]error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []error
-	for _, name := range slices.Sorted(maps.Keys(s.unreadable)) {
-		all = append(all, s.unreadable[name])
+	for _, name := range slices.Sorted(maps.Keys(byStore)) {
+		all = append(all, byStore[name])
 	}
 	return errors.Join(all...)
 }

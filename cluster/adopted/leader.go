@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -39,6 +40,7 @@ func (s *Stores) Lead(ctx context.Context) error {
 			s.setError(s.jobErrors, name, nil)
 		}
 	}()
+	health.Watch(ctx, func(context.Context) error { return s.joinErrors(s.jobErrors) })
 	for busy := false; ctx.Err() == nil && (busy || pace.Wait(ctx, time.Second)); {
 		busy = false
 		rows, _ := s.rows(ctx) // Other jobs report an unreadable state.
@@ -48,6 +50,11 @@ func (s *Stores) Lead(ctx context.Context) error {
 			}
 			busy = passes[row.Name].runBatch(ctx, row) || busy
 		}
+		var succeeded time.Time
+		if s.joinErrors(s.jobErrors) == nil {
+			succeeded = time.Now()
+		}
+		health.Schedule(ctx, succeeded, time.Now().Add(time.Second))
 	}
 	return nil
 }
@@ -66,6 +73,8 @@ type pass struct {
 	backoff      time.Duration
 	until        time.Time
 	lastDecision uint64
+	// wasUnreadable is true if the last batch could not read the store. The delay then ends when a check succeeds.
+	wasUnreadable bool
 	// blobLimiter and reader limit the blobs started and the bytes read per second.
 	blobLimiter *rate.Limiter
 	reader      *paced.Reader
@@ -81,10 +90,16 @@ func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
 		p.setError(p.jobErrors, p.name, nil)
 		return false
 	}
-	if time.Now().Before(p.until) {
+	recovered := p.wasUnreadable && p.lastError(p.unreadable, p.name) == nil
+	if time.Now().Before(p.until) && !recovered {
 		return false
 	}
+	if recovered { // the next batch may take hours
+		p.setError(p.jobErrors, p.name, nil)
+	}
+	health.Progress(ctx)
 	more, err := p.step(ctx)
+	p.wasUnreadable = p.lastError(p.unreadable, p.name) != nil
 	if ctx.Err() != nil {
 		return false
 	}
@@ -96,7 +111,7 @@ func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
 		return true
 	}
 	if p.setError(p.jobErrors, p.name, p.lastErr); p.lastErr == nil {
-		p.backoff = 0
+		p.backoff, p.until = 0, time.Time{}
 	} else {
 		p.backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(p.backoff)
 		p.until = time.Now().Add(p.backoff)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -28,6 +30,9 @@ type storeWorker struct {
 // each calls fn for the blobs of the batch, several at a time. It stops early only for an error that would affect all
 // blobs.
 func (sw storeWorker) each(ctx context.Context, fn func(context.Context, meta.AdoptedBlob) error) error {
+	// Each layer reports its own progress, because a server-side copy is allowed more time than a read.
+	health.Schedule(ctx, time.Time{}, time.Time{})
+	defer health.Progress(ctx)
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(readers)
 	for _, blob := range sw.batch.blobs {
@@ -35,7 +40,11 @@ func (sw storeWorker) each(ctx context.Context, fn func(context.Context, meta.Ad
 			if err := sw.pass.blobLimiter.Wait(ctx); err != nil {
 				return err
 			}
-			err := fn(ctx, blob)
+			layerCtx, finish := context.WithCancel(ctx)
+			defer finish()
+			layerCtx = health.Part(layerCtx, "layer "+blob.Digest.String())
+			health.Progress(layerCtx)
+			err := fn(layerCtx, blob)
 			if err == nil {
 				return nil
 			}
@@ -112,10 +121,17 @@ func (sw storeWorker) attempt(ctx context.Context, blob meta.AdoptedBlob, upload
 	return key, err
 }
 
+// allowCopy gives the store the time to copy or assemble a blob, during which no progress is visible.
+func allowCopy(ctx context.Context, blob meta.AdoptedBlob) {
+	const minBytesPerSecond = 1 << 20
+	health.Allow(ctx, time.Duration(blob.GetSize()/minBytesPerSecond)*time.Second)
+}
+
 func (sw storeWorker) copyServerSide(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
 	if sw.store.Copy == nil {
 		return "", blobs.ErrUnsupported
 	}
+	allowCopy(ctx, blob)
 	key, err := sw.store.Copy(ctx, blob.GetKey(), blob.GetSize(), to)
 	if err != nil || !blob.Unverified {
 		return key, err
@@ -133,6 +149,7 @@ func (sw storeWorker) copyThroughNode(ctx context.Context, blob meta.AdoptedBlob
 	if err := sw.pass.reader.Copy(ctx, w, sw.store.Blobs, layerAt(blob.GetKey(), blob)); err != nil {
 		return "", err
 	}
+	allowCopy(ctx, blob)
 	p, err := w.Close(ctx)
 	if err != nil {
 		return "", err

@@ -20,6 +20,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -81,7 +82,9 @@ func (c *Census) Lead(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !pace.Sleep(ctx, max(minPause, pauseFactor*time.Since(began))) {
+		pause := max(minPause, pauseFactor*time.Since(began))
+		health.Done(ctx, nil, time.Now().Add(pause))
+		if !pace.Sleep(ctx, pause) {
 			return context.Cause(ctx)
 		}
 	}
@@ -101,6 +104,7 @@ func (c *Census) count(ctx context.Context) (err error) {
 	var at meta.TagCursor
 	throttle := pace.Rest(ctx)
 	for done := false; !done; {
+		health.Progress(ctx)
 		err := c.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 			done, err = v.WalkTags(&at, "", func(string) bool { return true }, pageSize, func(repository string, tag meta.TagItem) error {
 				d := meta.Digest(tag.GetDigest())

@@ -2,6 +2,9 @@ package examine
 
 import (
 	"cmp"
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -40,6 +43,7 @@ type backlog struct {
 type failure struct {
 	at    time.Time
 	delay time.Duration
+	err   error
 }
 
 func newBacklog() *backlog {
@@ -50,6 +54,30 @@ func (b *backlog) count() (waiting, failing int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.queue.Len(), len(b.failing)
+}
+
+// check returns an error if the verification of an image has failed repeatedly. An invalid signature is a result, not a failure.
+func (b *backlog) check(context.Context) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var count int
+	var example image
+	for i, f := range b.failing {
+		first := f.delay <= time.Second
+		incomplete := meta.KindOf(f.err) == metav1.Kind_KIND_UNKNOWN || errors.Is(f.err, errPartial) // a push may omit a layer
+		if first || incomplete {
+			continue
+		}
+		count++
+		if count == 1 || i.digest < example.digest {
+			example = i
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return fmt.Errorf("images whose signatures cannot be verified: %d, such as %s@%s: %w",
+		count, example.repository, example.digest, b.failing[example].err)
 }
 
 func (b *backlog) add(i image) {
@@ -78,12 +106,12 @@ func (b *backlog) done(i image, until time.Time) {
 }
 
 // fail schedules a retry for an image and reports whether the failure should be logged.
-func (b *backlog) fail(i image) (warn bool) {
+func (b *backlog) fail(i image, err error) (warn bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
 	before, failedBefore := b.failing[i]
-	f := failure{now, job.Backoff{Initial: time.Second, Max: maxRetryDelay}.Next(before.delay)}
+	f := failure{now, job.Backoff{Initial: time.Second, Max: maxRetryDelay}.Next(before.delay), err}
 	if failedBefore || len(b.failing) < maxTracked {
 		b.failing[i] = f
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/follow"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -31,6 +32,7 @@ func (e *Examiner) Lead(ctx context.Context) error {
 	for {
 		t := &term{Examiner: e, todo: newBacklog()}
 		t.consumer = follow.New(follow.Config{Name: cursorName, Ledger: e.cfg.Ledger, Handle: t.handleBatch, Log: e.cfg.Log})
+		health.Watch(ctx, t.todo.check)
 		if !t.awaitSigners(ctx) {
 			return nil
 		}
@@ -69,27 +71,22 @@ func (t *term) awaitSigners(ctx context.Context) bool {
 		if err == nil && cursor {
 			err = t.consumer.Forget(ctx)
 		}
-		t.logError(ctx, err)
+		reportPoll(ctx, err)
 		pace.Wait(ctx, pollInterval)
 	}
 	return false
 }
 
-// logError logs an error of the metadata store at debug level, because other components report it too. The next poll
-// retries.
-func (t *term) logError(ctx context.Context, err error) {
-	if err != nil && ctx.Err() == nil {
-		t.cfg.Log.Debug("signature verification cannot access the metadata store; retrying", "error", err)
-	}
-}
+// reportPoll reports the result of an access to the metadata store. The next poll retries after an error.
+func reportPoll(ctx context.Context, err error) { health.Done(ctx, err, time.Now().Add(pollInterval)) }
 
 func (t *term) run(ctx context.Context) error {
 	t.backlog.Store(t.todo)
 	defer t.backlog.Store(nil)
 	ctx, stop := context.WithCancel(ctx)
 	var g errgroup.Group
-	g.Go(func() error { return t.consumer.Run(ctx) })
-	g.Go(func() error { t.runBackground(ctx); return nil })
+	g.Go(func() error { return t.consumer.Run(health.Part(ctx, "events")) })
+	g.Go(func() error { t.runBackground(health.Part(ctx, "backlog")); return nil })
 	err := t.serveUrgent(ctx)
 	stop()
 	return errors.Join(err, g.Wait())
@@ -114,7 +111,8 @@ func (t *term) serveUrgent(ctx context.Context) error {
 			wanted, err = v.Wanted(metav1.Examination_EXAMINATION_SIGNATURES, maxUrgent)
 			return err
 		})
-		if t.logError(ctx, err); err != nil {
+		reportPoll(ctx, err)
+		if err != nil {
 			pace.Wait(ctx, pollInterval)
 			continue
 		}
@@ -157,19 +155,22 @@ func (t *term) serveUrgent(ctx context.Context) error {
 // queued.
 func (t *term) runBackground(ctx context.Context) {
 	for ctx.Err() == nil {
+		health.Progress(ctx)
 		began := time.Now()
 		if i, wait := t.todo.next(); wait == nil {
 			t.process(ctx, i, false)
 			pace.Sleep(ctx, min(pauseFactor*time.Since(began), pollInterval))
 		} else if s := t.todo.currentSweep(); s == nil {
+			health.Done(ctx, nil, time.Time{})
 			select {
 			case <-wait:
 			case <-ctx.Done():
 			}
 		} else if err := t.view(ctx, func(v *meta.View) error { return t.advanceSweep(v, s) }); err != nil {
-			t.logError(ctx, err)
+			reportPoll(ctx, err)
 			pace.Wait(ctx, pollInterval)
 		} else {
+			reportPoll(ctx, nil)
 			pace.Sleep(ctx, min(pauseFactor*time.Since(began), pollInterval))
 		}
 	}
@@ -182,7 +183,7 @@ func (t *term) process(ctx context.Context, i image, wanted bool) {
 		t.todo.done(i, until)
 	} else if ctx.Err() == nil {
 		t.failed.Add(1)
-		if t.todo.fail(i) {
+		if t.todo.fail(i, err) {
 			t.cfg.Log.Warn("failed to verify the signatures of an image; retrying. Tag updates to this image may be delayed",
 				"repository", i.repository, "digest", i.digest.String(), "error", err)
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -43,7 +44,10 @@ type Keeper struct {
 func (k Keeper) Tidy(ctx context.Context) error { return poll(ctx, k.tidy) }
 
 // Retain runs retention whenever it is due, until ctx is done.
-func (k Keeper) Retain(ctx context.Context) error { return poll(ctx, k.retain) }
+func (k Keeper) Retain(ctx context.Context) error {
+	health.Watch(ctx, k.checkWaiting)
+	return poll(ctx, k.retain)
+}
 
 func poll(ctx context.Context, work func(context.Context) error) error {
 	for pace.Wait(ctx, pollInterval) {
@@ -64,8 +68,12 @@ func (k Keeper) tidy(ctx context.Context) error {
 			}
 			return err
 		})
-		if err != nil || len(cleanups) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(cleanups) == 0 {
+			health.Done(ctx, nil, time.Now().Add(pollInterval))
+			return nil
 		}
 		for _, c := range cleanups {
 			_, err := k.propose(ctx, "trash", &metav1.Command{Kind: &metav1.Command_Tidy{Tidy: c}})
@@ -89,5 +97,6 @@ func (k Keeper) expireFreezes(v *meta.View) ([]*metav1.Tidy, error) {
 }
 
 func (k Keeper) propose(ctx context.Context, jobName string, c *metav1.Command) (*metav1.Result, error) {
+	health.Progress(ctx)
 	return job.Propose(ctx, k.Ledger, "system:"+jobName, c)
 }

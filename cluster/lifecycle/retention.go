@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/retention"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -56,22 +58,45 @@ func (s *tagCounts) needsApproval(percent int64) bool {
 // retain performs the retention runs that are due, one at a time. A run that fails does not stop the others.
 func (k Keeper) retain(ctx context.Context) error {
 	var due []string
-	err := k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		all, err := v.Schedules()
-		for _, s := range all {
-			if isDue, parseErr := k.isDue(s); isDue {
-				due = append(due, s.Project())
-			} else {
-				err = cmp.Or(err, parseErr)
-			}
-		}
+	err := k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		due, err = k.findDue(ctx, v)
 		return err
 	})
-	throttle := pace.Rest(ctx)
+	rest := pace.Rest(ctx)
+	throttle := func() error {
+		health.Progress(ctx)
+		return rest()
+	}
 	for i := 0; i < len(due) && ctx.Err() == nil; i++ {
 		err = cmp.Or(err, k.runSchedule(ctx, due[i], throttle), throttle())
 	}
 	return err
+}
+
+// findDue returns the projects whose schedules are due, and reports the times of the last and the next run.
+func (k Keeper) findDue(ctx context.Context, v *meta.View) (due []string, err error) {
+	var last, first time.Time
+	all, err := v.Schedules()
+	for _, s := range all {
+		stamp := s.State.GetScheduled()
+		ended := time.Unix(0, stamp.GetWallTime())
+		if stamp.GetIndex() > s.State.GetSet().GetIndex() && ended.After(last) { // setting a schedule writes the stamp too
+			last = ended
+		}
+		next, parseErr := k.nextRun(s)
+		err = cmp.Or(err, parseErr)
+		if next.IsZero() {
+			continue
+		}
+		if first.IsZero() || next.Before(first) {
+			first = next
+		}
+		if !next.After(k.Now()) {
+			due = append(due, s.Project())
+		}
+	}
+	health.Schedule(ctx, last, first)
+	return due, err
 }
 
 // runSchedule performs the run of one schedule if it is still due. It resumes a previous leader's run under the same ID, so
@@ -103,19 +128,43 @@ func (k Keeper) runSchedule(ctx context.Context, project string, throttle func()
 
 // isDue reports whether a schedule calls for a run, and the state has no reason to suspend it.
 func (k Keeper) isDue(s meta.Schedule) (bool, error) {
+	next, err := k.nextRun(s)
+	return !next.IsZero() && !next.After(k.Now()), err
+}
+
+// nextRun returns when the next run of a schedule is due, or the zero time if there is none or the state suspends it.
+func (k Keeper) nextRun(s meta.Schedule) (time.Time, error) {
 	if s.State.GetSchedule() == "" {
-		return false, nil
+		return time.Time{}, nil
 	}
 	times, err := schedule.Parse(s.State.GetSchedule())
 	if err != nil {
-		return false, fmt.Errorf("read the retention schedule of %s: %w", retention.Scope(s.Project()), err)
+		return time.Time{}, fmt.Errorf("read the retention schedule of %s: %w", retention.Scope(s.Project()), err)
 	}
 	last := time.Unix(0, s.State.GetScheduled().GetWallTime())
 	if last.After(k.Now().Add(time.Hour)) { // the clock has been set back since the last run
 		last = time.Unix(0, s.State.GetTrusted().GetWallTime())
 	}
 	next := times.Next(last)
-	return !next.IsZero() && !next.After(k.Now()) && s.Doubt() == nil, nil
+	if !next.After(k.Now()) && s.Doubt() != nil {
+		return time.Time{}, nil
+	}
+	return next, nil
+}
+
+// checkWaiting returns an error while retention waits for an approval. The pause of a cluster is reported elsewhere.
+func (k Keeper) checkWaiting(ctx context.Context) error {
+	return k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		paused, err := v.Paused()
+		if paused || err != nil {
+			return err
+		}
+		rules, err := v.Retention()
+		if waiting := rules.Waiting(func(string) bool { return true }); waiting != "" {
+			return errors.New(waiting)
+		}
+		return err
+	})
 }
 
 func (r *retentionRun) plan(ctx context.Context, throttle func() error) (err error) {

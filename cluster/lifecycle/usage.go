@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -16,10 +17,13 @@ const measureInterval = time.Minute
 
 // Measure records each project's storage usage at the end of every UTC day, until ctx is done.
 func (k Keeper) Measure(ctx context.Context) error {
+	health.Schedule(ctx, time.Time{}, time.Now().Add(pace.Next(measureInterval)))
 	for pace.Wait(ctx, measureInterval) {
-		if err := k.measure(ctx, meta.DayOf(k.Now().UnixNano())-1); err != nil && ctx.Err() == nil {
-			return fmt.Errorf("record the storage usage of projects: %w", err)
+		err := k.measure(ctx, meta.DayOf(k.Now().UnixNano())-1)
+		if err != nil {
+			err = fmt.Errorf("record the storage usage of projects: %w", err)
 		}
+		health.Done(ctx, err, time.Now().Add(pace.Next(measureInterval)))
 	}
 	return nil
 }

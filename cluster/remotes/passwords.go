@@ -3,12 +3,14 @@ package remotes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -36,12 +38,20 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 // Lead is the leader job that re-encrypts passwords and client keys after a rotation of the cluster secret. It runs until
 // ctx is done.
 func (r *Remotes) Lead(ctx context.Context) error {
+	health.Watch(ctx, func(context.Context) error {
+		var errs []error
+		for _, text := range r.Warnings() {
+			errs = append(errs, errors.New(text))
+		}
+		return errors.Join(errs...)
+	})
 	for warned := false; pace.Wait(ctx, resealInterval); {
 		err := r.reseal(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
 			r.cfg.Log.Warn("failed to re-encrypt the passwords and client keys of remotes; retrying", "error", err)
 		}
 		warned = err != nil
+		health.Done(ctx, err, time.Now().Add(resealInterval))
 	}
 	return nil
 }

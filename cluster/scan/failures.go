@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -59,6 +60,62 @@ type failureTracker struct {
 	// counted is zero if scans and vex are outdated.
 	counted    time.Time
 	scans, vex tally
+	// streak holds up to maxStreak images that failed since the last successful scan. succeeded is true if there was one.
+	streak    []meta.Digest
+	succeeded bool
+}
+
+// maxStreak is the number of different images that must fail in a row before the scanner, and not the images, is the likely cause.
+const maxStreak = 3
+
+// recordScan records whether the scanner returned a report. Once it has returned any, retries of failed images do not count.
+func (f *failureTracker) recordScan(m image, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case ok:
+		f.streak, f.succeeded = nil, true
+	case f.succeeded && m.report.GetOutcome() == outcomeFailed:
+	case len(f.streak) < maxStreak && !slices.Contains(f.streak, m.digest):
+		f.streak = append(f.streak, m.digest)
+	}
+}
+
+// checkStreak returns an error if all recent scans have failed, and the images still exist.
+func (f *failureTracker) checkStreak() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if min(len(f.streak), f.scans.count) < maxStreak {
+		return nil
+	}
+	return errors.New(describeFailedScans(f.scans))
+}
+
+func describeFailedScans(scans tally) string {
+	return fmt.Sprintf("images whose last scan failed: %d. `pontoon policy explain %s` shows why", scans.count, scans.example)
+}
+
+// checkScanners returns the problems of the scanners. It reads their rows, which also hold what earlier leaders found.
+func (t *term) checkScanners(ctx context.Context) error {
+	var errs []error
+	err := t.view(ctx, func(v *meta.View) error {
+		rows, err := v.Scanners()
+		for _, row := range rows {
+			if problem := meta.ScannerProblem(row, time.Now().UnixNano()); problem != "" {
+				errs = append(errs, errors.New(problem))
+			}
+			if row.GetWarning() != "" {
+				errs = append(errs, fmt.Errorf("scanner %s: %s", row.GetName(), row.GetWarning()))
+			}
+		}
+		return err
+	})
+	for _, p := range t.pipelines {
+		if err := p.failures.checkStreak(); err != nil {
+			errs = append(errs, fmt.Errorf("scanner %s: %w", p.Name, err))
+		}
+	}
+	return errors.Join(append(errs, err)...)
 }
 
 // update must be called after an item's rows were read or written. failing is true if they record a failure.
@@ -86,7 +143,7 @@ func (f *failureTracker) last() (scans, vex tally) {
 func (f *failureTracker) messages() (out []string) {
 	scans, vex := f.last()
 	if scans.count > 0 {
-		out = append(out, fmt.Sprintf("images whose last scan failed: %d. `pontoon policy explain %s` shows why", scans.count, scans.example))
+		out = append(out, describeFailedScans(scans))
 	}
 	if vex.count > 0 {
 		out = append(out, fmt.Sprintf("images with a VEX document that cannot be read: %d. `pontoon policy explain %s` shows why", vex.count, vex.example))

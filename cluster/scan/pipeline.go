@@ -10,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -53,7 +54,7 @@ type pipeline struct {
 	queue  *job.Queue[workItem]
 	// health is nil until the first health check ends. reportedDatabase is the database date in the last report, in Unix
 	// nanoseconds.
-	health           atomic.Pointer[health]
+	health           atomic.Pointer[scannerHealth]
 	reportedDatabase atomic.Int64
 	// checkNow requests an immediate health check, and sweepNow a sweep. Both have a buffer of one.
 	checkNow, sweepNow chan struct{}
@@ -66,8 +67,8 @@ type pipeline struct {
 	progress  map[requestKey]*requestProgress
 }
 
-// health is the result of a scanner's last health check.
-type health struct {
+// scannerHealth is the result of a scanner's last health check.
+type scannerHealth struct {
 	scannerInfo
 	// downReason is empty if the scanner is up. While it is down, scannerInfo keeps its last value. since is when it came
 	// up.
@@ -96,7 +97,7 @@ func (p *pipeline) covers(repository string) bool {
 	return len(p.Repositories) == 0 || policy.Covers(p.Repositories, repository)
 }
 
-func (p *pipeline) database(h *health) time.Time {
+func (p *pipeline) database(h *scannerHealth) time.Time {
 	if reported := p.reportedDatabase.Load(); h.database.IsZero() && reported != 0 {
 		return time.Unix(0, reported)
 	}
@@ -110,13 +111,19 @@ func plausibleDate(database time.Time) time.Time {
 	return database
 }
 
+// part returns the context through which one activity of the pipeline reports its health.
+func (p *pipeline) part(ctx context.Context, activity string) context.Context {
+	return health.Part(ctx, "scanner "+p.Name+", "+activity)
+}
+
 func (p *pipeline) run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	for i := range p.Concurrency {
-		all.Go(func() { p.runWorker(ctx, i == 0 && p.Concurrency > 1) })
+		workerCtx := p.part(ctx, fmt.Sprint("worker ", i+1))
+		all.Go(func() { p.runWorker(workerCtx, i == 0 && p.Concurrency > 1) })
 	}
-	all.Go(func() { p.runSweeps(ctx) })
+	all.Go(func() { p.runSweeps(p.part(ctx, "rescans")) })
 	backoff := job.Backoff{Initial: recheckDelay, Max: p.Check}
 	for next := backoff.Next(0); ctx.Err() == nil; {
 		pause := next
@@ -157,7 +164,7 @@ func (p *pipeline) checkHealth(ctx context.Context) (up bool) {
 // updateHealth stores the result of a health check. It requests a sweep if the scanner has come up or has a newer
 // database. Calls must not overlap.
 func (p *pipeline) updateHealth(info scannerInfo, err error) {
-	previous, current := p.health.Load(), health{}
+	previous, current := p.health.Load(), scannerHealth{}
 	if previous != nil {
 		current = *previous
 	}
@@ -206,7 +213,11 @@ func (p *pipeline) runWorker(ctx context.Context, reserved bool) {
 			}
 			continue
 		}
-		if err := p.process(ctx, item, priority); err != nil && ctx.Err() == nil {
+		health.Allow(ctx, 3*p.Timeout) // for fetching the layers, the scan, and reading the attachments
+		err := p.process(ctx, item, priority)
+		health.Schedule(ctx, time.Time{}, time.Time{})
+		health.Done(p.part(ctx, "reports"), err, time.Time{}) // shared, because another worker may retry the item
+		if err != nil && ctx.Err() == nil {
 			p.Log.Warn("failed to write a scan report; retrying", "scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", err)
 			p.queue.Schedule(item, time.Now().Add(retryDelay))
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -38,6 +39,7 @@ func (t *term) poll(ctx context.Context) error {
 		err = t.publishStatus(ctx, rows)
 	}
 	for more := len(t.pipelines) > 0; more && err == nil; {
+		health.Progress(ctx)
 		err = t.view(ctx, func(v *meta.View) (err error) {
 			more, err = t.queueEvents(v)
 			return err

@@ -34,7 +34,7 @@ const (
 
 // dueAt returns when an image with the report r, which may be nil, must be scanned again, given the scanner's current
 // health.
-func (p *pipeline) dueAt(r *metav1.Report, h *health) time.Time {
+func (p *pipeline) dueAt(r *metav1.Report, h *scannerHealth) time.Time {
 	tried, never := time.Unix(0, r.GetTried().GetWallTime()), time.Now().Add(365*day)
 	switch outcome := r.GetOutcome(); {
 	case outcome == outcomeFailed && tried.After(h.since):
@@ -153,7 +153,7 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 }
 
 // buildReport scans an image. It always returns a report, which records any failure.
-func (p *pipeline) buildReport(ctx context.Context, m image, h *health) (*metav1.Report, []*metav1.Finding) {
+func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (*metav1.Report, []*metav1.Finding) {
 	r := &metav1.Report{Scanner: p.Name, Outcome: outcomeFailed, Program: meta.Line(h.product, maxProduct)}
 	parsed, err := p.parseManifest(ctx, m)
 	switch {
@@ -179,6 +179,7 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *health) (*metav1
 	}
 	t := target{repository: m.repository, digest: m.digest, mediaType: m.row.GetMediaType(), user: p.User}
 	found, err := p.scan(ctx, h.scannerInfo, &t)
+	p.failures.recordScan(m, err == nil)
 	if err != nil {
 		r.Trouble = redact(err, append(p.secrets(), t.token, t.authorization(false)))
 		return r, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -149,10 +150,11 @@ type term struct {
 }
 
 // Lead scans images until ctx is done. Calls must not overlap. Without scanners, it removes the rows of former scanners
-// and then idles.
+// and returns.
 func (s *Scans) Lead(ctx context.Context) error {
 	t := &term{Config: &s.cfg}
 	for !t.begin(ctx) {
+		health.Schedule(ctx, time.Time{}, time.Time{})
 		if !pace.Wait(ctx, pollInterval) {
 			return nil
 		}
@@ -169,13 +171,16 @@ func (s *Scans) Lead(ctx context.Context) error {
 	}
 	s.leading.Store(t)
 	defer s.leading.Store(nil)
+	health.Watch(ctx, t.checkScanners)
 	for failing := false; ; {
+		health.Progress(ctx)
 		err := t.poll(ctx)
+		health.Done(ctx, err, time.Now().Add(pollInterval))
 		if err != nil && !failing && ctx.Err() == nil {
 			t.Log.Warn("scanning cannot read changes from the metadata store; retrying", "error", err)
 		}
 		if failing = err != nil; !failing && len(t.pipelines) == 0 {
-			<-ctx.Done()
+			return nil
 		}
 		if !pace.Wait(ctx, pollInterval) {
 			return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -30,10 +31,13 @@ func (p *pipeline) runSweeps(ctx context.Context) {
 		case <-time.After(next):
 		}
 		next = sweepInterval
-		if err := p.sweep(ctx); err != nil && ctx.Err() == nil {
+		health.Progress(ctx)
+		err := p.sweep(ctx)
+		if err != nil && ctx.Err() == nil {
 			p.Log.Warn("failed to list the images in use; retrying", "scanner", p.Name, "error", err)
 			next = retryDelay
 		}
+		health.Done(ctx, err, time.Now().Add(next))
 	}
 }
 
@@ -83,9 +87,11 @@ func (p *pipeline) sweepImages(ctx context.Context, repository string, next list
 		if err != nil {
 			return err
 		}
+		health.Schedule(ctx, time.Time{}, time.Time{}) // the workers report a queue that does not advance
 		for pause := sweepPauseFactor * time.Since(began); pace.Sleep(ctx, pause) && p.queue.Len() >= sweepBacklog; {
 			pause = pollInterval
 		}
+		health.Progress(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

@@ -54,6 +54,6 @@ func JoinLegacyStores(c adopted.Config, node *cluster.Node) *adopted.Stores {
 	if host != nil {
 		s.Serve(host.Registrar())
 	}
-	addLeaderJob(node, "adopted", s.Lead)
+	addLeaderJob(node, "imported-layers", s.Lead)
 	return s
 }

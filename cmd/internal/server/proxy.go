@@ -33,7 +33,7 @@ func (r *registry) openProxy(ociConfig *oci.Config) (err error) {
 		return err
 	}
 	ociConfig.Proxy, ociConfig.OnRename = r.proxy, api.NoteRepository
-	addLeaderJob(r.node, "proxies", r.proxy.Lead)
+	addLeaderJob(r.node, "proxy-eviction", r.proxy.Lead)
 	return r.metrics.WatchProxy(r.proxy.Figures)
 }
 

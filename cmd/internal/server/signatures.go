@@ -21,7 +21,7 @@ func (r *registry) openVerifier(context.Context) error {
 		Ledger: r.ledger, Log: r.log, FetchLayers: r.proxy.FetchLayers,
 		Open: func(ctx context.Context, blob *metav1.Blob) (io.ReadCloser, error) { return read(ctx, blob, 0) },
 	})
-	addLeaderJob(r.node, "examine", r.verifier.Lead)
+	addLeaderJob(r.node, "signatures", r.verifier.Lead)
 	return nil
 }
 
@@ -33,6 +33,6 @@ func (r *registry) adminSignatures() *admin.Signatures {
 // openComplianceStats registers the leader job that counts images for the policy metrics, and the metrics of r.verifier.
 func (r *registry) openComplianceStats(context.Context) error {
 	c := &census.Census{Ledger: r.ledger}
-	addLeaderJob(r.node, "census", c.Lead)
+	addLeaderJob(r.node, "compliance", c.Lead)
 	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(func() metrics.SignatureStats { return r.verifier.Figures() }))
 }

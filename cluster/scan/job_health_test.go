@@ -1,0 +1,38 @@
+package scan
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/internal/healthtest"
+)
+
+func TestABrokenScannerIsAProblemButABadImageIsNot(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.stop()
+		job := healthtest.Start(w.t, w.scans.Lead)
+		defer job.Stop()
+		w.set(func() { w.scanTime = 5 * time.Minute })
+		w.image("a", "large")
+		job.After(4*time.Minute, "")
+
+		w.set(func() { w.scanTime, w.fails = 0, errors.New("exit status 1") })
+		w.image("a", "bad")
+		job.After(time.Hour, "")
+		w.image("a", "second")
+		w.image("a", "third")
+		job.After(10*time.Second, "scanner s: images whose last scan failed: 3")
+		w.set(func() { w.fails = nil })
+		job.After(time.Minute, "")
+
+		w.set(func() { w.down = errors.New("connection refused") })
+		job.After(70*time.Second, "scanner s is unavailable")
+		w.set(func() { w.down, w.warning = nil, "the update failed" })
+		job.After(70*time.Second, "scanner s: the update failed")
+		w.set(func() { w.warning, w.database = "", time.Now().Add(-2*day) })
+		job.After(70*time.Second, "was last updated")
+		w.set(func() { w.database = time.Now() })
+		job.After(70*time.Second, "")
+	})
+}
