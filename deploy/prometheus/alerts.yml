@@ -574,6 +574,6 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Replication, webhooks, scans, retention and cache eviction are paused after a restore."
-          description: "The cluster was restored from a backup and has not been resumed."
+          summary: "Replication, webhooks, scans, retention and cache eviction are paused: see `pontoon status`."
+          description: "The cluster was restored from a backup or is outdated, and has not been resumed."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#a-restored-cluster-is-paused

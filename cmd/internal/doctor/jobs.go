@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -46,6 +48,19 @@ func jobLevel(names []string) string {
 		}
 	}
 	return LevelWarning
+}
+
+// checkRestorePause warns of the pause after a restore. The pause of an outdated cluster is a problem of the job "pause".
+func (n *Node) checkRestorePause(ctx context.Context) (out findings) {
+	_ = n.Cluster.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // The node's status reports an unreadable state.
+		outdated, _ := v.Outdated()
+		paused, err := v.Paused()
+		if paused && outdated == "" {
+			out = warning("job", "jobs are paused after a restore: unless this is a drill, run `pontoon cluster resume`")
+		}
+		return err
+	})
+	return out
 }
 
 // maxLostImages is how many lost images a finding names.

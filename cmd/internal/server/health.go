@@ -24,7 +24,8 @@ func (r *registry) openHealth(context.Context) (err error) {
 	var c api.HealthConfig
 	if r.isMember() {
 		store.Run = r.checkPrimaryStore
-		c.Node, c.Checks = nodeHealth{r.node, new(atomic.Bool)}, append([]api.Check{store}, r.memberChecks()...)
+		c.Node = guardedHealth{nodeHealth{r.node, new(atomic.Bool)}, r.pause()}
+		c.Checks = append([]api.Check{store}, r.memberChecks()...)
 	} else {
 		c.Node, c.Checks = standbyHealth{r.standby.Standby}, []api.Check{store, {Name: "standby", Advisory: true, Run: r.standby.Check}}
 	}
