@@ -196,12 +196,20 @@ func (s *imageSearch) examine(repository string, d Digest) bool {
 	})
 }
 
+// isUnscanned reports whether a manifest is an image without a completed scan, or an index whose images are all absent, as in a
+// pull-through cache.
 func (s *imageSearch) isUnscanned(repository string, d Digest) bool {
+	if len(s.v.manifest(repository, d).GetChildren()) > 0 {
+		present, all := s.v.leaves(repository, d)
+		isAbsent := func(child Digest) bool { return s.v.manifest(repository, child) == nil }
+		isImage := func(leaf Digest) bool { return s.v.natureIn(repository, leaf).runnable() }
+		return slices.ContainsFunc(all, isAbsent) && !slices.ContainsFunc(present, isImage)
+	}
 	var results []scanResult
 	for _, scanner := range s.scannersOf(repository) {
 		results = append(results, scanResult{report: s.v.effectiveReport(d, scanner)})
 	}
-	return !isScanned(results) && len(s.v.manifest(repository, d).GetChildren()) == 0 && s.v.natureIn(repository, d).runnable()
+	return !isScanned(results) && s.v.natureIn(repository, d).runnable()
 }
 
 func (s *imageSearch) addMatches(image *FoundImage) {

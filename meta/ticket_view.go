@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -21,6 +22,15 @@ func (t Tickets) Supported() error { return needsVersion(versionOfSafeguards, t.
 
 // Attempts returns the number of attempts to create an issue in the last hour of cluster time.
 func (t Tickets) Attempts() (int, error) { return len(t.v.ticketAttempts(t.v.ClusterTime())), t.v.err }
+
+// Reverted returns a moment at or after the last restore or recovery, or nil if there was none. The history that was lost then may
+// have changed the issues of older tickets.
+func (t Tickets) Reverted() (*metav1.Stamp, error) {
+	if t.v.system.GetIncarnation() <= 1 {
+		return nil, t.v.err
+	}
+	return t.v.retentionState().GetPullsLost(), t.v.err
+}
 
 // In returns the tickets of a repository, which may have been deleted.
 func (t Tickets) In(repository string) (all []*metav1.Ticket, err error) {
@@ -60,7 +70,7 @@ type Exposure struct {
 func (t Tickets) Exposures(repository string, severity metav1.Severity, now int64, rest func() error) (all map[string]*Exposure, complete bool, err error) {
 	v, prefix := t.v, nameKey(nil, rangeManifest, repository)
 	if v.repository(repository).GetDeleting() {
-		return nil, true, v.err
+		return nil, !v.Restoring(repository), v.err
 	}
 	// The rows of images must not evict the rows that pulls need. Only exemptions, which are read repeatedly, use the cache.
 	cached := v.cache
@@ -113,11 +123,10 @@ func (r *rows) taggedReference(repository string, d Digest) string {
 	return ""
 }
 
+func exposureID(findingID string) string { return cmp.Or(stripTitle(findingID), findingID) }
+
 func addExposure(all map[string]*Exposure, image string, f *metav1.Finding) {
-	id := stripTitle(f.GetId())
-	if id == "" {
-		id = f.GetId()
-	}
+	id := exposureID(f.GetId())
 	e := all[strings.ToUpper(id)]
 	if e == nil {
 		e = &Exposure{ID: id}

@@ -1,9 +1,9 @@
-// Package jiramock is a mock of the three Jira operations that Pontoon calls. It fails the test on a request that the
+// Package jiramock is a mock of the four Jira operations that Pontoon calls. It fails the test on a request that the
 // documentation does not allow.
 //
 // It follows these sources, and has not been compared with a real Jira:
 //
-//   - https://developer.atlassian.com/cloud/jira/platform/rest/v3/ ("Create issue", "Add comment", and "Search for issues
+//   - https://developer.atlassian.com/cloud/jira/platform/rest/v3/ ("Create issue", "Add comment", "Get comments", and "Search for issues
 //     using JQL enhanced search"), with the schemas IssueUpdateDetails, Comment and SearchAndReconcileRequestBean of its
 //     OpenAPI description. The older /search of Jira Cloud was removed, and responds with 410.
 //   - https://developer.atlassian.com/cloud/jira/platform/apis/document/structure/ for the Atlassian Document Format, and
@@ -22,6 +22,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -47,6 +48,7 @@ type Issue struct {
 	Key, Summary, Description string
 	Labels, Comments          []string
 	Created                   time.Time
+	bodies                    []json.RawMessage // of the comments
 	deleted                   bool
 }
 
@@ -78,6 +80,8 @@ func (j *Jira) Delete(n int) {
 // object is a JSON object.
 type object = map[string]any
 
+var noIssue = object{"errorMessages": []string{"The issue does not exist, or you may not see it."}}
+
 // ServeHTTP implements http.Handler.
 func (j *Jira) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	j.mu.Lock()
@@ -93,6 +97,11 @@ func (j *Jira) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status, response, err := http.StatusCreated, object{}, error(nil)
 	commented := slices.IndexFunc(j.issues, func(i Issue) bool { return !i.deleted && r.URL.Path == base+"issue/"+i.Key+"/comment" })
 	switch {
+	case r.Method == http.MethodGet && commented >= 0 && loggedIn:
+		status = http.StatusOK
+		response, err = listComments(r, j.issues[commented])
+	case r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, "/comment"):
+		status, response = http.StatusNotFound, noIssue
 	case r.Method != http.MethodPost || r.Header.Get("Content-Type") != "application/json":
 		err = errors.New("expected a POST with JSON")
 	case r.URL.Path == base+search:
@@ -103,7 +112,7 @@ func (j *Jira) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case commented >= 0 && loggedIn:
 		err = j.comment(r, &j.issues[commented])
 	case strings.HasPrefix(r.URL.Path, base+"issue"):
-		status, response = http.StatusNotFound, object{"errorMessages": []string{"The issue does not exist, or you may not see it."}}
+		status, response = http.StatusNotFound, noIssue
 	default:
 		err = errors.New("no such operation")
 	}
@@ -182,7 +191,22 @@ func (j *Jira) comment(r *http.Request, i *Issue) error {
 	}
 	text, err := j.render(request.Body)
 	i.Comments = append(slices.Clip(i.Comments), text)
+	i.bodies = append(slices.Clip(i.bodies), request.Body)
 	return err
+}
+
+// listComments returns a PageOfComments.
+func listComments(r *http.Request, i Issue) (object, error) {
+	start, startErr := strconv.Atoi(r.FormValue("startAt"))
+	limit, limitErr := strconv.Atoi(r.FormValue("maxResults"))
+	if startErr != nil || limitErr != nil || r.FormValue("orderBy") != "-created" {
+		return nil, fmt.Errorf("unsupported query %s", r.URL.RawQuery)
+	}
+	page := []object{}
+	for n := len(i.bodies) - 1 - start; n >= 0 && len(page) < limit; n-- {
+		page = append(page, object{"id": fmt.Sprint(10000 + n), "body": i.bodies[n]})
+	}
+	return object{"startAt": start, "maxResults": limit, "total": len(i.bodies), "comments": page}, nil
 }
 
 // render returns the text of a rich text field. It accepts only text without formatting.

@@ -22,6 +22,9 @@ import (
 // maxResponse limits the body of a response, and maxReason the part of Jira's error messages that is logged, in bytes.
 const maxResponse, maxReason = 1 << 20, 500
 
+// saysGone reads at most maxComments comments. A page of the longest comments fits in maxResponse.
+const maxComments, commentsPerPage = 200, 10
+
 var (
 	issueKey = regexp.MustCompile(`^\w{1,255}-[0-9]{1,20}$`)
 	// noformat matches the start of the only markup that has an effect inside a {noformat} block.
@@ -45,6 +48,12 @@ func (e *statusError) Error() string {
 // rejectsRequest reports whether Jira itself has rejected the request with a reason. A proxy's error page has none.
 func (e *statusError) rejectsRequest() bool {
 	return e.reason != "" && slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge}, e.status)
+}
+
+// isPermanent reports whether Jira or a proxy has not processed the request, and would not process it again.
+func (e *statusError) isPermanent() bool {
+	isClientError := e.status/100 == 4 && e.status != http.StatusRequestTimeout
+	return !e.isThrottled() && (isClientError || e.status == http.StatusNotImplemented)
 }
 
 // isThrottled reports whether Jira has asked for a pause.
@@ -104,6 +113,33 @@ func (c client) comment(ctx context.Context, key string, lines []string) error {
 	return nil
 }
 
+// saysGone reports whether the last of Pontoon's comments on an issue says that the vulnerability is gone.
+func (c client) saysGone(ctx context.Context, key string) (bool, error) {
+	for start := 0; start < maxComments; {
+		var page struct {
+			Total    int
+			Comments []struct{ Body json.RawMessage }
+		}
+		path := fmt.Sprintf("issue/%s/comment?orderBy=-created&startAt=%d&maxResults=%d", key, start, commentsPerPage)
+		if err := c.call(ctx, http.MethodGet, path, nil, &page); err != nil {
+			return false, fmt.Errorf("read the comments of %s: %w", key, err)
+		}
+		for _, comment := range page.Comments {
+			if bytes.Contains(comment.Body, []byte(textAgain)) {
+				return false, nil
+			}
+			if bytes.Contains(comment.Body, []byte(textGone)) {
+				return true, nil
+			}
+		}
+		start += len(page.Comments)
+		if len(page.Comments) == 0 || start >= page.Total {
+			return false, nil
+		}
+	}
+	return true, nil // an unnecessary correction does less harm than a missing one
+}
+
 // node is a node of the Atlassian Document Format.
 type node struct {
 	Type    string `json:"type"`
@@ -125,21 +161,25 @@ func (c client) plainText(lines []string) any {
 	return doc
 }
 
-// post sends a request and decodes the response. It follows no redirects, which usually lead to a login page.
 func (c client) post(ctx context.Context, path string, request, response any) error {
-	token, err := c.Token()
-	if err != nil {
-		return fmt.Errorf("read the token: %w", err)
-	}
 	body, err := json.Marshal(request)
 	if err != nil {
 		return err
+	}
+	return c.call(ctx, http.MethodPost, path, body, response)
+}
+
+// call sends a request and decodes the response. It follows no redirects, which usually lead to a login page.
+func (c client) call(ctx context.Context, method, path string, body []byte, response any) error {
+	token, err := c.Token()
+	if err != nil {
+		return fmt.Errorf("read the token: %w", err)
 	}
 	base := c.URL + "/rest/api/3/"
 	if c.DataCenter {
 		base = c.URL + "/rest/api/2/"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, base+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}

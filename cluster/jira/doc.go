@@ -13,8 +13,10 @@
 //   - JIRA-1: A change of leader, a lost response or a restore creates no second issue, provided that Jira's search finds
 //     an issue within indexDelay. After step 2 or a restore, only step 1 is repeated for that long.
 //   - JIRA-2: At most Config.PerHour issues are created in any hour, the most severe first. The count is in the metadata store.
-//   - JIRA-3: A vulnerability is not reported as gone while a tagged image of the repository is not scanned.
-//   - JIRA-4: Nothing is sent while the cluster is paused after a restore, or before it has command version 10.
+//     Issues that Jira rejects do not count until the leader changes, and are retried after all others.
+//   - JIRA-3: A vulnerability is reported as gone only after clean scans or deletions (meta.Tickets.Gone). If it returns, also
+//     through a restore, the issue gets another comment. A change of the configuration causes no comment.
+//   - JIRA-4: Nothing is sent while the cluster is paused, or before it has command version 10.
 //   - JIRA-5: Text from images and scanners is never interpreted as markup, and the token is never logged.
 //
 // # Non-guarantees

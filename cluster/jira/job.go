@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -23,7 +24,7 @@ const (
 	// taskTimeout limits all requests and proposals for one ticket. It is far below indexDelay, so a deposed leader cannot
 	// create an issue after its successor has stopped searching for it.
 	taskTimeout = time.Minute
-	// maxFailures is the number of error responses that ends a comparison.
+	// maxFailures is the number of error responses that ends a comparison. Rejected creations do not count.
 	maxFailures = 3
 )
 
@@ -44,7 +45,7 @@ type Config struct {
 	// Severity is the lowest severity that gets an issue. Repositories are patterns; none means all repositories.
 	Severity     metav1.Severity
 	Repositories []string
-	// PerHour limits the attempts to create an issue. Interval is the time between two comparisons.
+	// PerHour limits the attempts to create an issue that Jira does not reject. Interval is the time between two comparisons.
 	PerHour  int
 	Interval time.Duration
 }
@@ -87,21 +88,33 @@ func (j *Job) record(update func(*Stats)) {
 // Lead is the leader job. It runs until ctx is done. Calls must not overlap.
 func (j *Job) Lead(ctx context.Context) error {
 	defer j.record(func(s *Stats) { s.Failing, s.Waiting = false, 0 })
-	for logged := ""; ; {
-		p, delay := &pass{Job: j}, j.cfg.Interval
+	rejected := rejections{rejected: map[string]bool{}}
+	var problem error
+	for {
+		p, delay := &pass{Job: j, rejections: rejected}, j.cfg.Interval
+		health.Progress(ctx)
 		err := p.run(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
+		rejected = p.rejections
 		j.record(func(s *Stats) { s.Failing, s.Waiting = err != nil || p.unconfirmed > 0, p.waiting })
 		if failure := new(statusError); errors.As(err, &failure) {
 			delay = max(delay, failure.retryAfter)
 		}
-		if err == nil {
-			logged = ""
-		} else if j.record(func(s *Stats) { s.Failures++ }); err.Error() != logged {
-			logged = err.Error()
+		if err != nil {
+			j.record(func(s *Stats) { s.Failures++ })
+		}
+		if err != nil && (problem == nil || err.Error() != problem.Error()) {
 			j.cfg.Log.Warn("cannot update Jira; retrying", "error", err)
+		}
+		if err != nil || p.unconfirmed == 0 { // a failed creation remains the problem while it waits for its retry
+			problem = err
+		}
+		if err == nil && !p.active {
+			health.Schedule(ctx, time.Time{}, time.Time{})
+		} else {
+			health.Done(ctx, cmp.Or(problem, p.dropped), time.Now().Add(delay))
 		}
 		if !pace.Sleep(ctx, delay) {
 			return nil
@@ -111,47 +124,75 @@ func (j *Job) Lead(ctx context.Context) error {
 
 // run makes one comparison and performs its tasks. An error response can concern only one issue,
 // for example if a firewall rejects its text, so the other tasks are still tried.
-func (p *pass) run(ctx context.Context) error {
-	if err := p.plan(ctx, pace.Rest(ctx)); err != nil {
+func (p *pass) run(ctx context.Context) (first error) {
+	rest := pace.Rest(ctx)
+	err := p.plan(ctx, func() error {
+		health.Progress(ctx)
+		return rest()
+	})
+	if err != nil {
 		return fmt.Errorf("read the scan results: %w", err)
 	}
-	var failures []error
+	failures := 0
 	for _, t := range p.tasks {
+		health.Progress(ctx)
+		rejected := len(p.rejectedAt)
 		err := p.perform(ctx, t)
 		if err == nil {
 			continue
 		}
-		failures = append(failures, fmt.Errorf("%s in %s: %w", t.ticket.GetVulnerability(), t.ticket.GetRepository(), err))
+		err = fmt.Errorf("%s in %s: %w", t.ticket.GetVulnerability(), t.ticket.GetRepository(), err)
 		if failure := new(statusError); !errors.As(err, &failure) || failure.isThrottled() {
-			return failures[len(failures)-1]
+			return err
 		}
-		if len(failures) == maxFailures {
+		first = cmp.Or(first, err)
+		if len(p.rejectedAt) == rejected {
+			failures++
+		}
+		if failures == maxFailures {
 			break
 		}
 	}
-	return cmp.Or(failures...)
+	return first
 }
 
-func (p *pass) perform(ctx context.Context, t task) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, taskTimeout)
-	defer cancel()
-	if t.exposure != nil && !t.attempted && p.budget <= 0 {
+// mustWait reports whether a task is left to a later comparison. Retries have their own hourly limit.
+func (p *pass) mustWait(t task) bool {
+	if t.retry {
+		return t.recent || p.budget <= 0 || len(p.rejectedAt) >= 2*p.cfg.PerHour
+	}
+	return t.action == actionOpen && !t.attempted && p.budget <= 0
+}
+
+func (p *pass) perform(ctx context.Context, t task) error {
+	if p.mustWait(t) {
 		return nil
 	}
-	if t.forget {
+	ctx, cancel := context.WithTimeout(ctx, taskTimeout)
+	defer cancel()
+	err := p.cfg.Ledger.View(ctx, meta.Read{}, p.checkActive) // a comparison can take minutes
+	if err != nil || !p.active {
+		return err
+	}
+	if t.action == actionForget {
 		return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket, Delete: true})
 	}
-	if t.ticket.GetKey() == "" {
-		if t.ticket.Key, err = p.client.search(ctx, p.label(t.ticket)); err != nil {
+	if t.ticket.GetKey() == "" || t.action == actionRelink {
+		t.ticket.Key, err = p.client.search(ctx, p.label(t.ticket))
+		if err != nil {
 			return err
 		}
 	}
 	switch {
-	case t.exposure == nil:
+	case t.action == actionResolve:
 		return p.resolve(ctx, t)
 	case t.ticket.GetKey() != "":
 		return p.link(ctx, t)
-	case t.recent || p.budget <= 0:
+	case t.recent:
+		return nil
+	case t.action == actionRelink: // the site is a different one, so the next comparison creates an issue
+		return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket, Delete: true})
+	case p.budget <= 0:
 		return nil
 	}
 	return p.create(ctx, t)
@@ -163,7 +204,11 @@ func (p *pass) create(ctx context.Context, t task) (err error) {
 	}
 	p.budget--
 	summary, lines := describe(t.ticket.GetRepository(), t.exposure)
-	if t.ticket.Key, err = p.client.create(ctx, p.label(t.ticket), summary, lines); err != nil {
+	t.ticket.Key, err = p.client.create(ctx, p.label(t.ticket), summary, lines)
+	if failure := new(statusError); errors.As(err, &failure) && failure.isPermanent() {
+		p.rejected[p.label(t.ticket)], p.rejectedAt = true, append(p.rejectedAt, p.clock)
+	}
+	if err != nil {
 		return err
 	}
 	p.record(func(s *Stats) { s.Created++ })
@@ -171,12 +216,19 @@ func (p *pass) create(ctx context.Context, t task) (err error) {
 	return p.storeKey(ctx, t)
 }
 
-// link stores the key of an issue that the search has found. Unless an attempt has just created the issue, its last comment
-// may say that the vulnerability is gone.
-func (p *pass) link(ctx context.Context, t task) (err error) {
-	if !t.attempted {
+// link stores the key of an existing issue. It first adds a comment if the issue says that the vulnerability is gone.
+func (p *pass) link(ctx context.Context, t task) error {
+	t.ticket.Site = p.cfg.URL
+	if t.exposure == nil {
+		if t.mayBeResolved {
+			t.ticket.Site += resolvingSuffix
+		}
+		return p.storeKey(ctx, t)
+	}
+	resolved, err := p.isResolved(ctx, t)
+	if resolved {
 		_, lines := describe(t.ticket.GetRepository(), t.exposure)
-		err = p.comment(ctx, t, append([]string{"This vulnerability is reported again."}, lines...))
+		err = p.comment(ctx, t, append([]string{textAgain}, lines...))
 	}
 	if err != nil {
 		return err
@@ -184,19 +236,39 @@ func (p *pass) link(ctx context.Context, t task) (err error) {
 	return p.storeKey(ctx, t)
 }
 
+// isResolved reports whether an issue says that the vulnerability is gone. It assumes so if the issue has no stored ticket, or if
+// its comments cannot be read.
+func (p *pass) isResolved(ctx context.Context, t task) (bool, error) {
+	if !t.mayBeResolved {
+		return t.ticket.GetUpdated() == nil, nil
+	}
+	resolved, err := p.client.saysGone(ctx, t.ticket.GetKey())
+	if failure := new(statusError); errors.As(err, &failure) && failure.isPermanent() {
+		return true, nil
+	}
+	return resolved, err
+}
+
 func (p *pass) storeKey(ctx context.Context, t task) error {
-	err := p.put(ctx, &metav1.PutTicket{Ticket: t.ticket})
-	if p.waiting--; t.attempted {
+	if t.action == actionOpen {
+		p.waiting--
+	}
+	if t.action == actionOpen && t.attempted {
 		p.unconfirmed--
 	}
-	return err
+	return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket})
 }
 
 // resolve reports that a vulnerability is gone, and deletes the ticket. If the vulnerability is reported again, the
 // search finds the issue.
 func (p *pass) resolve(ctx context.Context, t task) (err error) {
-	if t.ticket.GetKey() != "" {
-		err = p.comment(ctx, t, []string{p.describeGone(t)})
+	exists := t.ticket.GetKey() != ""
+	if exists && t.ticket.GetSite() == p.cfg.URL {
+		t.ticket.Site += resolvingSuffix
+		err = p.put(ctx, &metav1.PutTicket{Ticket: t.ticket})
+	}
+	if exists && err == nil {
+		err = p.comment(ctx, t, []string{describeGone(t)})
 	}
 	if err != nil {
 		return err
@@ -211,6 +283,7 @@ func (p *pass) comment(ctx context.Context, t task, lines []string) error {
 	if failure := new(statusError); errors.As(err, &failure) && failure.rejectsRequest() {
 		p.cfg.Log.Warn("dropped a comment that Jira rejected", "issue", t.ticket.GetKey(), "error", err)
 		p.record(func(s *Stats) { s.Failures++ })
+		p.dropped = health.Advise(fmt.Errorf("dropped a comment: %w", err), "unless the issue was deleted, allow jira.user to add comments")
 		return nil
 	}
 	if err == nil {
@@ -220,11 +293,12 @@ func (p *pass) comment(ctx context.Context, t task, lines []string) error {
 }
 
 // put proposes a change, and updates the ticket's revision for the next change.
-func (j *Job) put(ctx context.Context, c *metav1.PutTicket) error {
-	result, err := job.Propose(ctx, j.cfg.Ledger, "system:jira", &metav1.Command{Kind: &metav1.Command_PutTicket{PutTicket: c}})
+func (p *pass) put(ctx context.Context, c *metav1.PutTicket) error {
+	result, err := job.Propose(ctx, p.cfg.Ledger, "system:jira", &metav1.Command{Kind: &metav1.Command_PutTicket{PutTicket: c}})
 	if err != nil {
 		return fmt.Errorf("store the ticket: %w", err)
 	}
+	delete(p.rejected, p.label(c.GetTicket()))
 	c.Ticket.Updated = &metav1.Stamp{Index: result.GetIndex()}
 	return nil
 }

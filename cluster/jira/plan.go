@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -15,51 +16,109 @@ import (
 // maxTasks limits the tickets that one comparison changes. The next comparison finds the others.
 const maxTasks = 2 * meta.MaxTicketsPerHour
 
+// resolvingSuffix is appended to a ticket's site before the comment that the vulnerability is gone. If the ticket is then not
+// deleted, the issue may or may not have that comment.
+const resolvingSuffix = "#resolving"
+
 // pass is one comparison of the scan results with the tickets.
 type pass struct {
 	*Job
+	rejections
 	tasks []task
-	// budget is the number of issues that may still be created.
+	// budget is the number of issues that may still be created. clock is the cluster time at the start.
 	budget int
+	clock  time.Duration
+	// active is false if the cluster must not contact Jira (JIRA-4).
+	active bool
+	// reverted is the result of meta.Tickets.Reverted.
+	reverted *metav1.Stamp
 	// waiting counts the vulnerabilities without an issue key, and unconfirmed those of them whose creation was attempted.
 	waiting, unconfirmed int
+	// dropped is the error of the last comment that was dropped.
+	dropped error
 }
+
+// rejections holds the creations that Jira has rejected during this leader's term.
+type rejections struct {
+	// rejected holds their labels, until the ticket changes again. rejectedAt holds the cluster times of those in the last hour.
+	rejected   map[string]bool
+	rejectedAt []time.Duration
+}
+
+// action is the change that a ticket needs.
+type action int
+
+const (
+	// actionOpen finds or creates the issue.
+	actionOpen action = iota
+	// actionResolve reports that the vulnerability is gone.
+	actionResolve
+	// actionRelink finds the issue under a new Config.URL.
+	actionRelink
+	// actionCorrect adds a comment if the issue wrongly says that the vulnerability is gone.
+	actionCorrect
+	// actionForget deletes the ticket without a comment.
+	actionForget
+)
 
 // task is a ticket that needs a change.
 type task struct {
+	action action
 	ticket *metav1.Ticket
-	// exposure is nil if the vulnerability is gone. deleted is true if the repository is gone too.
+	// exposure is nil if the vulnerability needs no issue. deleted is true if the repository is gone.
 	exposure *meta.Exposure
 	deleted  bool
-	// attempted is true if the ticket is stored without a key. recent is true if it was stored less than indexDelay ago.
-	attempted, recent bool
-	// forget is true if the configuration no longer covers the ticket, which is then deleted without a comment.
-	forget bool
+	// attempted is true if the ticket is stored without a key. recent is true if it was stored less than indexDelay ago. retry is
+	// true if Jira has rejected the attempt.
+	attempted, recent, retry bool
+	// mayBeResolved is true if the issue may say that the vulnerability is gone.
+	mayBeResolved bool
 }
 
-// priority is highest for the tasks that finish an existing ticket, followed by new issues by severity.
+// priority is highest for the tasks that finish an existing ticket, followed by new issues by severity, and then by retries.
 func (t task) priority() metav1.Severity {
-	if t.exposure == nil || t.recent {
+	switch {
+	case t.retry:
+		return -1
+	case t.action != actionOpen, t.recent:
 		return metav1.Severity_SEVERITY_CRITICAL + 1
 	}
 	return t.exposure.Severity
 }
 
-// plan finds the tasks. It finds none while the cluster must not contact Jira (JIRA-4). rest throttles it.
+func byPriority(a, b task) int {
+	if a.retry && b.retry {
+		return cmp.Compare(a.ticket.GetUpdated().GetIndex(), b.ticket.GetUpdated().GetIndex())
+	}
+	return cmp.Compare(b.priority(), a.priority())
+}
+
+// checkActive sets p.active and p.reverted.
+func (p *pass) checkActive(v *meta.View) error {
+	if v.Stale() {
+		return errors.New("the cluster has no quorum")
+	}
+	paused, pauseErr := v.Paused()
+	reverted, err := v.Tickets().Reverted()
+	system, systemErr := v.System()
+	// A restored state lacks the last tickets, so the search must be able to find their issues (JIRA-1).
+	indexed := time.Since(time.Unix(0, system.GetRestored().GetRestoredWallTime())) >= indexDelay
+	p.active, p.reverted = v.Tickets().Supported() == nil && !paused && indexed, reverted
+	return cmp.Or(pauseErr, systemErr, err)
+}
+
+// plan finds the tasks. It finds none unless p.active. rest throttles it.
 func (p *pass) plan(ctx context.Context, rest func() error) error {
-	more := false
 	err := p.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		if v.Stale() {
-			return errors.New("the cluster has no quorum")
-		}
-		// The restored state lacks the last tickets of its source, so the search must be able to find their issues (JIRA-1).
-		system, systemErr := v.System()
-		restored := system.GetRestored()
-		more = v.Tickets().Supported() == nil && !restored.GetPaused() && time.Since(time.Unix(0, restored.GetRestoredWallTime())) >= indexDelay
+		p.clock = time.Duration(v.ClusterTime())
+		p.rejectedAt = slices.DeleteFunc(p.rejectedAt, func(at time.Duration) bool { return p.clock-at >= time.Hour })
 		attempts, err := v.Tickets().Attempts()
-		p.budget = p.cfg.PerHour - attempts
-		return cmp.Or(systemErr, err)
+		if attempts < meta.MaxTicketsPerHour { // more are not counted
+			p.budget = p.cfg.PerHour - attempts + len(p.rejectedAt)
+		}
+		return cmp.Or(err, p.checkActive(v))
 	})
+	more := p.active
 	for repository := ""; more && err == nil; {
 		// One view covers a whole repository. Otherwise a tag that moves between two vulnerable images could be missed in both.
 		err = p.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
@@ -70,7 +129,7 @@ func (p *pass) plan(ctx context.Context, rest func() error) error {
 			return cmp.Or(p.planRepository(v, repository, rest), rest())
 		})
 		if len(p.tasks) > 2*maxTasks || !more {
-			slices.SortStableFunc(p.tasks, func(a, b task) int { return cmp.Compare(b.priority(), a.priority()) })
+			slices.SortStableFunc(p.tasks, byPriority)
 			p.tasks = slices.Delete(p.tasks, min(len(p.tasks), maxTasks), len(p.tasks))
 		}
 	}
@@ -80,34 +139,64 @@ func (p *pass) plan(ctx context.Context, rest func() error) error {
 func (p *pass) planRepository(v *meta.View, repository string, rest func() error) error {
 	tickets, err := v.Tickets().In(repository)
 	covered := len(p.cfg.Repositories) == 0 || policy.Covers(p.cfg.Repositories, repository)
-	exposures, complete := map[string]*meta.Exposure(nil), false
+	var exposures map[string]*meta.Exposure
 	if err == nil && covered {
-		exposures, complete, err = v.Tickets().Exposures(repository, p.cfg.Severity, time.Now().UnixNano(), rest)
+		exposures, _, err = v.Tickets().Exposures(repository, p.cfg.Severity, time.Now().UnixNano(), rest)
 	}
+	if err != nil {
+		return err
+	}
+	var unexposed []string
+	for _, ticket := range tickets {
+		if exposures[ticket.GetVulnerability()] == nil {
+			unexposed = append(unexposed, ticket.GetVulnerability())
+		}
+	}
+	gone, err := v.Tickets().Gone(repository, unexposed, rest)
 	if err != nil {
 		return err
 	}
 	_, lookupErr := v.Repository(repository)
 	for _, ticket := range tickets {
-		t := task{
-			ticket: ticket, exposure: exposures[ticket.GetVulnerability()], deleted: meta.KindOf(lookupErr) == metav1.Kind_KIND_UNKNOWN,
-			attempted: ticket.GetKey() == "", recent: time.Duration(v.ClusterTime()-ticket.GetUpdated().GetClusterTime()) < indexDelay,
-		}
-		delete(exposures, ticket.GetVulnerability())
-		switch {
-		case !covered || ticket.GetSite() != p.cfg.URL:
-			if !t.recent { // the next leader may still have the previous configuration
-				p.tasks = append(p.tasks, task{ticket: ticket, forget: true})
-			}
-		case t.exposure != nil && t.attempted:
-			p.tasks, p.waiting, p.unconfirmed = append(p.tasks, t), p.waiting+1, p.unconfirmed+1
-		case t.exposure == nil && complete && !t.recent: // a ticket is kept until the search can find its issue (JIRA-1)
-			p.tasks = append(p.tasks, t)
-		}
+		id := ticket.GetVulnerability()
+		p.planTicket(task{ticket: ticket, exposure: exposures[id], deleted: meta.KindOf(lookupErr) == metav1.Kind_KIND_UNKNOWN}, covered, gone[id])
+		delete(exposures, id)
 	}
 	for id, e := range exposures {
 		p.tasks = append(p.tasks, task{ticket: &metav1.Ticket{Repository: repository, Vulnerability: id, Site: p.cfg.URL}, exposure: e})
 	}
 	p.waiting += len(exposures)
 	return nil
+}
+
+// planTicket adds the task that a stored ticket needs, if any. A ticket is kept until its vulnerability is gone, so that no change
+// of the configuration causes a comment.
+func (p *pass) planTicket(t task, covered, gone bool) {
+	updated := t.ticket.GetUpdated()
+	site, resolving := strings.CutSuffix(t.ticket.GetSite(), resolvingSuffix)
+	t.attempted = t.ticket.GetKey() == ""
+	t.recent = !resolving && p.clock-time.Duration(updated.GetClusterTime()) < indexDelay
+	// The lost history cannot have resolved a ticket that was still recent at its end.
+	outdated := updated.GetIndex() < p.reverted.GetIndex() && time.Duration(p.reverted.GetWallTime()-updated.GetWallTime()) >= indexDelay
+	t.mayBeResolved = resolving || outdated
+	switch {
+	case gone && t.recent: // a ticket is kept until the search can find its issue (JIRA-1)
+		return
+	case gone && covered && site == p.cfg.URL:
+		t.action = actionResolve
+	case gone:
+		t.action = actionForget
+	case site != p.cfg.URL && covered:
+		t.action = actionRelink
+	case t.exposure == nil:
+		return
+	case t.attempted:
+		t.retry = p.rejected[p.label(t.ticket)]
+		p.waiting, p.unconfirmed = p.waiting+1, p.unconfirmed+1
+	case t.mayBeResolved:
+		t.action = actionCorrect
+	default:
+		return
+	}
+	p.tasks = append(p.tasks, t)
 }

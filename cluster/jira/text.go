@@ -12,6 +12,9 @@ import (
 // maxSummary is the limit of an issue's summary, in bytes. Jira rejects 255 characters or more.
 const maxSummary = 254
 
+// Jira automation rules and client.saysGone search comments for these texts, so they must not change.
+const textGone, textAgain = " is gone: ", "This vulnerability is reported again."
+
 // label returns the label that identifies a ticket's issue. It is a hash, because labels are short and cannot contain spaces.
 // It must not change, or existing issues would be created again.
 func (j *Job) label(t *metav1.Ticket) string {
@@ -39,12 +42,10 @@ func describe(repository string, e *meta.Exposure) (summary string, lines []stri
 		"To list all affected images, run: pontoon vulnerability search "+meta.ExemptionID(e.ID))
 }
 
-func (j *Job) describeGone(t task) string {
+func describeGone(t task) string {
 	id, repository := t.ticket.GetVulnerability(), t.ticket.GetRepository()
 	if t.deleted {
-		return fmt.Sprintf("%s is gone: the repository %s was deleted.", id, repository)
+		return id + textGone + "the repository " + repository + " was deleted."
 	}
-	return fmt.Sprintf("%s is gone: it is no longer reported with severity %s or higher for a tagged image of %s. "+
-		"The images were fixed or deleted, the vulnerability was reclassified, or an exemption or a VEX statement applies.",
-		id, meta.SeverityName(j.cfg.Severity), repository)
+	return id + textGone + "the affected images of " + repository + " were fixed or deleted, and no scan of a tagged image reports it."
 }

@@ -1,0 +1,111 @@
+package meta
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Gone returns the given vulnerabilities that clean scans or deletions have removed from the tagged images of a repository. A
+// vulnerability remains while any stored report has it, regardless of severity, exemptions, VEX statements and the configured
+// scanners. rest is called before each manifest, and its error ends the call.
+func (t Tickets) Gone(repository string, ids []string, rest func() error) (gone map[string]bool, err error) {
+	v, prefix := t.v, nameKey(nil, rangeManifest, repository)
+	e := evidence{search: imageSearch{Browser: Browser{v: v}}, repository: repository, gone: map[string]bool{},
+		absent: map[string]bool{}, replaced: map[string][]string{}}
+	for _, id := range ids {
+		e.gone[id] = true
+	}
+	if len(ids) == 0 || v.Restoring(repository) {
+		return nil, v.err
+	}
+	row := v.repository(repository)
+	// A cache fetches an evicted image again for the next pull, so only an image that was replaced is evidence.
+	evicts := v.proxyOf(repository) != nil && (row == nil || isCached(row))
+	if row.GetDeleting() && !evicts {
+		return e.gone, v.err
+	}
+	v.cache = nil // the rows of images must not evict the rows that pulls need
+	v.scan(prefix, nil, func(k, _ []byte) bool {
+		d, _ := cutDigest(k[len(prefix):])
+		err = rest()
+		e.add(d)
+		return err == nil && len(e.gone) > 0
+	})
+	maps.DeleteFunc(e.gone, func(id string, _ bool) bool {
+		return (evicts && len(e.replaced[id]) == 0) || slices.ContainsFunc(e.replaced[id], e.mayBeAbsent)
+	})
+	return e.gone, cmp.Or(err, v.err)
+}
+
+// evidence holds the state of one call of Tickets.Gone.
+type evidence struct {
+	search     imageSearch
+	repository string
+	// gone holds the vulnerabilities that no tagged image has had so far.
+	gone map[string]bool
+	// absent holds the platforms that tagged indexes list, but that the repository lacks. replaced maps a vulnerability to the
+	// platforms of the untagged images that have it. An unknown platform is "".
+	absent   map[string]bool
+	replaced map[string][]string
+}
+
+func (e *evidence) mayBeAbsent(platform string) bool {
+	return len(e.absent) > 0 && (platform == "" || e.absent[""] || e.absent[platform])
+}
+
+func (e *evidence) add(d Digest) {
+	v := e.search.v
+	if v.taggedReference(e.repository, d) == "" {
+		e.addUntagged(d)
+		return
+	}
+	if !e.isFullyScanned(d) {
+		clear(e.gone)
+		return
+	}
+	for _, id := range e.reported(d) {
+		delete(e.gone, id)
+	}
+	for _, child := range v.manifest(e.repository, d).GetChildren() {
+		if v.manifest(e.repository, Digest(child)) == nil {
+			e.absent[platformName(v.body(d), Digest(child))] = true
+		}
+	}
+}
+
+func (e *evidence) addUntagged(d Digest) {
+	v, platform := e.search.v, ""
+	for _, index := range v.parents(e.repository, d, 1) {
+		platform = platformName(v.body(index), d)
+	}
+	for _, id := range e.reported(d) {
+		if !slices.Contains(e.replaced[id], platform) {
+			e.replaced[id] = append(e.replaced[id], platform)
+		}
+	}
+}
+
+// isFullyScanned reports whether a manifest needs no scan, or every scanner has listed all its vulnerabilities.
+func (e *evidence) isFullyScanned(d Digest) bool {
+	v := e.search.v
+	return !e.search.isUnscanned(e.repository, d) && !slices.ContainsFunc(e.search.scannersOf(e.repository), func(scanner string) bool {
+		report := v.effectiveReport(d, scanner)
+		return report.GetOmitted() > 0 || (isUnscannable(report) && v.natureIn(e.repository, d).runnable())
+	})
+}
+
+// reported returns the vulnerabilities of e.gone that any report of a manifest has.
+func (e *evidence) reported(d Digest) (ids []string) {
+	prefix := digestKey(nil, rangeFinding, d)
+	e.search.v.scan(prefix, nil, func(k, _ []byte) bool {
+		_, rest := cutName(k[len(prefix):])
+		name, _ := cutName(rest[2:]) // after the severity and the class
+		if id := strings.ToUpper(exposureID(name)); e.gone[id] {
+			ids = append(ids, id)
+		}
+		return true
+	})
+	return ids
+}
