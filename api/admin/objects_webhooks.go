@@ -85,6 +85,10 @@ func (k webhookObjectKind) write(ctx context.Context, p *objectPlan) error {
 	changes, rows := p.upserts(metav1.ObjectKind_OBJECT_KIND_WEBHOOK), map[string]*metav1.Webhook{}
 	for i := 0; i < len(changes) && err == nil; i++ {
 		rows[changes[i].name], err = p.view.Webhooks().Named(changes[i].name)
+		spec := changes[i].want.GetWebhook()
+		if warning := meta.WebhookWarning(spec.GetRepositories(), spec.GetActions()); warning != "" {
+			p.warn("webhook " + changes[i].name + ": " + warning)
+		}
 	}
 	if err == nil {
 		p.prepareAndRun(changes, func(c *objectChange) (*metav1.Command, error) {

@@ -21,6 +21,7 @@ const (
 	// Advice reports a lag of at least lagThreshold, and lists up to maxAdvice webhooks individually.
 	lagThreshold, maxAdvice = 30 * time.Second, 10
 	stateActive             = "active"
+	moreProblems            = "more webhooks need attention (%d): see `pontoon webhook list`"
 )
 
 func webhookError(kind metav1.Kind, format string, args ...any) error {
@@ -47,6 +48,9 @@ func (n *Notifier) Test(ctx context.Context, row *metav1.Webhook) (*adminv1.Test
 		return nil, err
 	}
 	o := n.send(ctx, h, m)
+	if o.accepted {
+		n.clearPullProblem(row.GetName())
+	}
 	return &adminv1.TestWebhookResponse{Accepted: o.accepted, Outcome: o.summary}, nil
 }
 
@@ -56,7 +60,7 @@ func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook 
 	w := &adminv1.Webhook{
 		Name: row.GetName(), Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), State: stateActive,
 		Maker: row.GetMaker().GetSubject(), Created: timestamppb.New(time.Unix(0, row.GetCreated().GetWallTime())), SetAside: row.GetSetAside(),
-		Options: describeOptions(row.GetOptions()),
+		Options: describeOptions(row.GetOptions()), Reason: meta.WebhookWarning(row.GetRepositories(), row.GetActions()),
 	}
 	if h, err := n.resolveTarget(row); err == nil {
 		if u, err := url.Parse(h.URL); err == nil {
@@ -65,7 +69,7 @@ func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook 
 	}
 	_, rightsErr := n.rights(v, row)
 	switch {
-	case errors.Is(rightsErr, errPaused):
+	case errors.Is(rightsErr, errPaused), errors.Is(rightsErr, errOutdated):
 		w.State, w.Reason = "paused", rightsErr.Error()
 	case rightsErr != nil:
 		w.State, w.Reason = "stopped", rightsErr.Error()
@@ -92,25 +96,32 @@ func (n *Notifier) Advice(v *meta.View) (out []string, err error) {
 	}
 	rows, err := v.Webhooks().All()
 	for _, row := range rows {
-		var parts []string
-		w := n.Describe(v, row)
-		if lag := w.GetLag().AsDuration(); lag >= lagThreshold {
-			parts = append(parts, fmt.Sprintf("is %v behind", lag.Round(time.Second)))
-		}
-		if w.GetSetAside() > 0 {
-			parts = append(parts, fmt.Sprintf("has dead-lettered events (%d): see `pontoon webhook show %s`", w.GetSetAside(), w.GetName()))
-		}
-		if w.GetState() != stateActive {
-			parts = append(parts, "is "+w.GetState()+": "+w.GetReason())
-		}
-		if len(parts) > 0 {
-			out = append(out, "webhook "+w.GetName()+" "+strings.Join(parts, "; it "))
+		if text := describeProblem(n.Describe(v, row)); text != "" {
+			out = append(out, text)
 		}
 	}
 	if more := len(out) - maxAdvice; more > 0 {
-		out = append(out[:maxAdvice], fmt.Sprintf("more webhooks need attention (%d): see `pontoon webhook list`", more))
+		out = append(out[:maxAdvice], fmt.Sprintf(moreProblems, more))
 	}
 	return out, err
+}
+
+// describeProblem returns why a webhook needs the operator's attention, or "".
+func describeProblem(w *adminv1.Webhook) string {
+	var parts []string
+	if w.GetLag().AsDuration() >= lagThreshold {
+		parts = append(parts, fmt.Sprintf("is %v behind", w.GetLag().AsDuration().Round(time.Second)))
+	}
+	if w.GetSetAside() > 0 {
+		parts = append(parts, fmt.Sprintf("has dead-lettered events (%d): see `pontoon webhook show %s`", w.GetSetAside(), w.GetName()))
+	}
+	if w.GetState() != stateActive {
+		parts = append(parts, "is "+w.GetState()+": "+w.GetReason())
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return "webhook " + w.GetName() + " " + strings.Join(parts, "; it ")
 }
 
 // Figures holds the statistics that are exported as metrics.

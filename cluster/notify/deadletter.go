@@ -103,13 +103,15 @@ func (c *sender) planResend(v *meta.View, e *delivery) error {
 // resend retries a dead-lettered event once. The event stays dead-lettered unless the receiver accepts both it and its
 // follow-up.
 func (c *sender) resend(ctx context.Context, e delivery) error {
-	o, accepted := c.send(ctx, e.hook, e.message), (*metav1.Notice)(nil)
+	o, accepted := c.n.send(ctx, e.hook, e.message), (*metav1.Notice)(nil)
 	if o.accepted {
 		accepted = e.notice
 	}
 	if o.accepted && e.followUp != nil {
-		c.awaitTurn(ctx)
-		if o = c.send(ctx, e.hook, e.followUpMessage); o.accepted {
+		for wait := c.n.pacer.reserve(e.hook, 0); wait > 0 && ctx.Err() == nil; wait = c.n.pacer.reserve(e.hook, 0) {
+			c.sleep(ctx, wait)
+		}
+		if o = c.n.send(ctx, e.hook, e.followUpMessage); o.accepted {
 			accepted = e.followUp
 		} else {
 			c.round.acceptedAction = "" // the receiver now has an outdated digest, so one failure must not end the retries

@@ -21,6 +21,7 @@ import (
 
 var (
 	errPaused        = errors.New("the cluster was restored: unless this is a recovery test, run `pontoon cluster resume`")
+	errOutdated      = errors.New("the cluster is outdated and paused")
 	errNotConfigured = errors.New("this endpoint is missing or disabled in the configuration: its events are kept until it is enabled again, or until `pontoon webhook delete`")
 )
 
@@ -30,6 +31,8 @@ type hook struct {
 	row    *metav1.Webhook
 	secret string
 	rights policy.Rights
+	// interval is the result of chatInterval.
+	interval time.Duration
 }
 
 // target holds the confidential settings of a webhook. It is stored as encrypted JSON.
@@ -50,6 +53,9 @@ func (n *Notifier) open(v *meta.View, row *metav1.Webhook) (*hook, error) {
 	h, err := n.resolveTarget(row)
 	if err == nil {
 		h.rights, err = n.rights(v, row)
+	}
+	if err == nil {
+		h.interval, err = chatInterval(v, h)
 	}
 	return h, err
 }
@@ -75,7 +81,10 @@ func (n *Notifier) resolveTarget(row *metav1.Webhook) (*hook, error) {
 func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, error) {
 	rights, err := v.Webhooks().Rights(row)
 	user, isUser := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser)
+	outdated, _ := v.Outdated()
 	switch {
+	case outdated != "":
+		err = fmt.Errorf("%w, because %s", errOutdated, outdated)
 	case v.Webhooks().Paused(row):
 		err = errPaused
 	case err != nil:
@@ -98,6 +107,10 @@ func (h *hook) subscribes(action, mediaType string) bool {
 	verb, mediaType := payload.Terms(action, mediaType)
 	return action != "" && payload.Tells(payload.Distribution, action) &&
 		!slices.Contains(h.IgnoreActions, verb) && !slices.Contains(h.IgnoreMediaTypes, mediaType)
+}
+
+func (h *hook) subscribesToPulls() bool {
+	return h.subscribes("manifest.pull", "") || h.subscribes("blob.pull", "")
 }
 
 func (h *hook) shouldDeliver(action string, e *metav1.Event) bool {

@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -81,6 +82,7 @@ func (n *Notifier) Lead(ctx context.Context) error {
 	defer n.leading.Store(false)
 	t := &term{Notifier: n}
 	defer t.running.Wait()
+	health.Watch(ctx, n.checkWebhooks)
 	for warned := false; ; {
 		err := errors.Join(n.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { return t.poll(ctx, v) }), t.report(ctx))
 		if err != nil && !warned && ctx.Err() == nil {
@@ -91,6 +93,7 @@ func (n *Notifier) Lead(ctx context.Context) error {
 		if len(t.senders)+len(n.cfg.Endpoints) == 0 {
 			pause = idleInterval
 		}
+		health.Done(ctx, err, time.Now().Add(pause))
 		if !pace.Wait(ctx, pause) {
 			return nil
 		}

@@ -21,7 +21,8 @@
 //     or another origin. An update that changes the origin must replace them.
 //   - NOTIFY-7: A webhook that subscribes to tag pushes, but not to deletions or manifests, receives only new images
 //     unless it opts out: no restores of deleted tags, and no tags of signatures, attestations or referrers.
-//   - NOTIFY-8: A chat gets changes no faster than its rate limit allows, and none before the time in its Retry-After header.
+//   - NOTIFY-8: A chat gets events no faster than its rate limit allows. A node sends it none before the time in a Retry-After
+//     header that this node or the leader has received for a change, or that this node has received for a pull.
 //
 // # Non-guarantees
 //
@@ -46,6 +47,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -111,6 +113,7 @@ type Notifier struct {
 	filtered, direct *http.Client
 	leading          atomic.Bool
 	subscribers      atomic.Pointer[pullSubscribers]
+	pacer            pacer
 	// requests has an element for each request in progress.
 	requests chan struct{}
 	// renewed maps a webhook's name to the Endpoint last passed to Renew.
@@ -126,7 +129,7 @@ func New(c Config) *Notifier {
 	direct := c.Dialer.Transport()
 	direct.DialContext, direct.Proxy = outbound.Dial, http.ProxyFromEnvironment
 	n := &Notifier{
-		cfg: c, started: time.Now(), requests: make(chan struct{}, maxRequests),
+		cfg: c, started: time.Now(), requests: make(chan struct{}, maxRequests), pacer: pacer{next: map[receiver]time.Time{}},
 		filtered: &http.Client{Transport: c.Dialer.Transport(), CheckRedirect: checkRedirect},
 		direct:   &http.Client{Transport: direct, CheckRedirect: checkRedirect},
 	}
@@ -148,7 +151,9 @@ func (n *Notifier) Run(ctx context.Context) error {
 	defer n.direct.CloseIdleConnections()
 	var senders sync.WaitGroup
 	defer senders.Wait()
+	health.Watch(ctx, n.checkPulls)
 	for since := n.started; ; {
+		n.pacer.prune()
 		var rows []*metav1.Webhook
 		polled, pause := time.Now(), idleInterval
 		err := n.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) { rows, err = v.Webhooks().All(); return err })
@@ -162,7 +167,12 @@ func (n *Notifier) Run(ctx context.Context) error {
 		} else if len(missing) > 0 { // no quorum, or the cluster's command version is too old for webhooks; Advice reports the latter
 			pause = pollInterval
 		}
-		if !pace.Wait(ctx, scaled(pause, len(rows))) {
+		if meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED || len(missing) == 0 { // the health checks report an unreadable state
+			err = nil
+		}
+		pause = scaled(pause, len(rows))
+		health.Done(ctx, err, time.Now().Add(pause))
+		if !pace.Wait(ctx, pause) {
 			return nil
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
@@ -17,11 +19,12 @@ import (
 // webhooks, of which each keeps room for minPulls.
 const maxPulls, maxAllPulls, minPulls = 1000, 20_000, 20
 
-// pullSubscriber is a webhook that subscribes to pull events. It is immutable.
+// pullSubscriber is a webhook that subscribes to pull events. Only its problem changes.
 type pullSubscriber struct {
 	*hook
-	queue chan *metav1.Notice
-	stop  context.CancelFunc
+	queue   chan *metav1.Notice
+	stop    context.CancelFunc
+	problem atomic.Pointer[pullProblem]
 }
 
 // pullSubscribers holds the subscribers of a node, and indexes them by project. The key "" has the registry-wide ones.
@@ -41,9 +44,9 @@ func (n *Notifier) updateSubscribers(ctx context.Context, senders *sync.WaitGrou
 		if l := old[row.GetName()]; l != nil && (isConfigured(row) || identityOf(l.row) == identityOf(row) && l.row.GetUpdated() == row.GetUpdated()) {
 			next = append(next, l)
 			delete(old, row.GetName())
-		} else if h, err := n.resolveTarget(row); err == nil && (h.subscribes("manifest.pull", "") || h.subscribes("blob.pull", "")) {
+		} else if h, err := n.resolveTarget(row); err == nil && h.subscribesToPulls() {
 			subscriberCtx, stop := context.WithCancel(ctx)
-			l := &pullSubscriber{h, make(chan *metav1.Notice, maxPulls), stop}
+			l := &pullSubscriber{hook: h, queue: make(chan *metav1.Notice, maxPulls), stop: stop}
 			next = append(next, l)
 			senders.Go(func() { n.deliverPulls(subscriberCtx, l) })
 		}
@@ -91,16 +94,43 @@ func (n *Notifier) deliverPulls(ctx context.Context, l *pullSubscriber) {
 		case <-ctx.Done():
 			return
 		case notice := <-l.queue:
-			if h, m := n.preparePull(ctx, l, notice); h == nil {
+			delivered := n.deliverPull(ctx, l, notice)
+			if !delivered {
 				n.dropped.Add(1)
-			} else if o := n.send(ctx, h, m); !o.accepted {
-				n.dropped.Add(1)
-				pace.Sleep(ctx, max(minRetryDelay, o.pause))
-			} else if o.pause > 0 {
-				pace.Sleep(ctx, o.pause)
 			}
 		}
 	}
+}
+
+// deliverPull waits for the webhook's turn, and makes one attempt to deliver a pull event.
+func (n *Notifier) deliverPull(ctx context.Context, l *pullSubscriber, notice *metav1.Notice) bool {
+	for ctx.Err() == nil {
+		h, m := n.preparePull(ctx, l, notice)
+		if h == nil {
+			return false
+		}
+		late := time.Since(m.Time) >= lagThreshold && len(l.queue) > 0
+		if late {
+			l.problem.Store(&pullProblem{"receives pull events more slowly than they occur", time.Now()})
+		}
+		wait := pollInterval // while a chat fails on the leader, it may have requested a pause there
+		if h.interval == 0 || h.row.GetProgress().GetFailure() == "" {
+			wait = n.pacer.reserve(h, pullYield)
+		}
+		if wait > 0 {
+			pace.Sleep(ctx, min(wait, lagThreshold))
+			continue
+		}
+		o := n.send(ctx, h, m)
+		if !o.accepted {
+			l.problem.Store(&pullProblem{"loses pull events: " + o.summary, time.Now()})
+			pace.Sleep(ctx, minRetryDelay)
+		} else if !late {
+			l.problem.Store(nil)
+		}
+		return o.accepted
+	}
+	return false
 }
 
 // preparePull returns the webhook and the message for a pull event. The hook is nil if the webhook was deleted or may not

@@ -32,17 +32,11 @@ const (
 	maxDrainBytes = 4 << 10
 )
 
-// chatIntervals holds the time between two messages to a chat. Slack accepts one message a second. A Teams workflow can post
-// 25 cards in five minutes. It responds before it posts, so a card over the limit would fail unnoticed.
-var chatIntervals = map[string]time.Duration{payload.Slack: time.Second, payload.Teams: 12 * time.Second}
-
 // outcome is the result of a request. status is 0 if there was no response. summary never quotes the receiver (NOTIFY-6).
 type outcome struct {
 	accepted bool
 	status   int
 	summary  string
-	// pause is the minimum time until the next request (NOTIFY-8).
-	pause time.Duration
 }
 
 func (o outcome) isThrottled() bool {
@@ -81,9 +75,7 @@ func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome
 	if err != nil {
 		o.summary = describeError(err, h.Timeout)
 	}
-	if interval, isChat := chatIntervals[h.row.GetFormat()]; isChat {
-		o.pause = max(interval, retryAfter)
-	}
+	n.pacer.postpone(h, retryAfter)
 	if o.accepted = status/100 == 2 || status/100 == 3 && isConfigured(h.row); o.accepted { // as in distribution
 		n.delivered.Add(1)
 	} else {

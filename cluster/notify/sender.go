@@ -45,8 +45,6 @@ type sender struct {
 	failures     int64
 	suspectSince time.Time
 	round        retryRound
-	// notBefore is the earliest time of the next request, also owned by run (NOTIFY-8).
-	notBefore time.Time
 
 	mu       sync.Mutex // guards the fields below
 	busy     bool
@@ -88,13 +86,18 @@ func (c *sender) locked(fn func()) {
 // reports the problem and calls run again.
 func (c *sender) run(ctx context.Context) {
 	defer c.locked(func() { c.busy = false })
-	for more := true; more && c.awaitTurn(ctx); {
+	for more := true; more && ctx.Err() == nil; {
 		var e delivery
 		// Use a linearizable read, so that a deposed leader stops sending and does not repeat old events after its
 		// successor has sent newer ones.
-		switch err := c.n.view(ctx, meta.Read{}, func(v *meta.View) error { return c.plan(v, &e) }); {
-		case err != nil, e.hook == nil:
+		err := c.n.view(ctx, meta.Read{}, func(v *meta.View) error { return c.plan(v, &e) })
+		if err != nil || e.hook == nil {
 			return
+		}
+		wait := c.reserveTurn(e)
+		switch {
+		case wait > 0: // plan again afterwards, because the webhook may be paused or changed by then
+			more = c.sleep(ctx, wait)
 		case e.deadLetter != nil:
 			more = c.resend(ctx, e) == nil
 		case e.notice != nil:
@@ -107,17 +110,15 @@ func (c *sender) run(ctx context.Context) {
 	}
 }
 
-// send sends a message, and records how long the receiver needs until the next one.
-func (c *sender) send(ctx context.Context, h *hook, m payload.Message) outcome {
-	o := c.n.send(ctx, h, m)
-	c.notBefore = time.Now().Add(o.pause)
-	return o
-}
-
-// awaitTurn waits until the receiver accepts the next request or the webhook is updated. It returns false if ctx is done.
-func (c *sender) awaitTurn(ctx context.Context) bool {
-	delay := time.Until(c.notBefore)
-	return delay <= 0 || c.sleep(ctx, delay)
+// reserveTurn records the age of the next event, and returns how long it must wait for the receiver (NOTIFY-8).
+func (c *sender) reserveTurn(e delivery) time.Duration {
+	if e.notice == nil {
+		return 0
+	}
+	if e.deadLetter == nil {
+		c.locked(func() { c.progress.Waiting = e.notice.GetEvent().GetWallTime() })
+	}
+	return c.n.pacer.reserve(e.hook, 0)
 }
 
 func (c *sender) plan(v *meta.View, e *delivery) error {
@@ -158,7 +159,10 @@ func (c *sender) advanceCursor(result search, accepted *metav1.Notice) {
 		recordAccepted(p, accepted)
 	}
 	if result.notice != nil || result.end {
-		c.failures, p.Waiting, p.Failure, p.Failing = 0, 0, "", 0
+		c.failures, p.Failure, p.Failing = 0, "", 0
+	}
+	if result.end { // otherwise more events may be waiting
+		p.Waiting = 0
 	}
 }
 
@@ -176,8 +180,7 @@ func isBlobEvent(n *metav1.Notice) bool { return strings.HasPrefix(n.GetAction()
 
 // deliver makes one attempt to deliver an event, and sleeps if it fails. It returns false if ctx is done.
 func (c *sender) deliver(ctx context.Context, e delivery) bool {
-	c.locked(func() { c.progress.Waiting = e.notice.GetEvent().GetWallTime() })
-	o, undeliverable := c.send(ctx, e.hook, e.message), false
+	o, undeliverable := c.n.send(ctx, e.hook, e.message), false
 	if !o.accepted && ctx.Err() == nil {
 		if c.recordFailure(e, o); c.shouldProbe(e, o) && e.row.GetSetAside() < meta.MaxSetAside {
 			o, undeliverable = c.probe(ctx, e, o)
@@ -207,7 +210,7 @@ func (c *sender) sleep(ctx context.Context, delay time.Duration) bool {
 	select {
 	case <-ctx.Done():
 	case <-c.wake:
-		c.failures, c.notBefore = 0, time.Time{}
+		c.failures = 0
 	case <-time.After(delay):
 	}
 	return ctx.Err() == nil

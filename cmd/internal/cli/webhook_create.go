@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -54,6 +55,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 			}
 			req.Name = cmp.Or(res.GetName(), req.GetName())
 			warnOfSingleRepository(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories())
+			warnOfUnsentActions(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories(), req.GetActions())
 			return a.showf(res, "created webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())
 		},
 	}
@@ -66,6 +68,14 @@ func warnOfSingleRepository(w io.Writer, name, repositories string) {
 	if repositories != "" && !strings.ContainsAny(repositories, "/*") {
 		verb.Say(w, "warning: %s matches only the repository with exactly that name. For the whole project, "+
 			"run `pontoon webhook update %s --repositories '%[1]s/**'`", repositories, name)
+	}
+}
+
+// warnOfUnsentActions prints meta.WebhookWarning. Without repositories, it assumes the widest pattern that the name allows.
+func warnOfUnsentActions(w io.Writer, name, repositories string, actions []string) {
+	repositories = cmp.Or(repositories, name[:strings.Index(name, "/")+1]+"**")
+	if warning := meta.WebhookWarning(repositories, actions); warning != "" {
+		verb.Say(w, "warning: webhook %s: %s", name, warning)
 	}
 }
 

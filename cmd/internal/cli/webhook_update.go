@@ -58,6 +58,7 @@ func newWebhookUpdate(a *app) *cobra.Command {
 				return err
 			}
 			warnOfSingleRepository(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories())
+			warnOfUnsentActions(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories(), req.GetActions())
 			return a.showf(res, "updated webhook %s; try it with `pontoon webhook test %[1]s`", req.GetName())
 		},
 	}
