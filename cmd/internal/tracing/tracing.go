@@ -12,7 +12,7 @@
 //
 // # Non-guarantees
 //
-//   - Spans are lost while the collector is unavailable.
+//   - Spans are lost if the collector is unavailable for longer than the export timeout.
 //   - Work that does not belong to a request, such as a leader job, is not traced.
 package tracing
 
@@ -31,6 +31,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // flushTimeout is how long Close waits for the export of the last spans.
@@ -108,6 +109,22 @@ func (t *Tracing) RegisterMetrics(m *metrics.Registry) error {
 		exported := t.exporter.exported.Load() // first, so that it never exceeds Ended
 		return metrics.TracingStats{Ended: t.exporter.ended.Load(), Exported: exported}
 	})
+}
+
+// Run reports the results of exports as the health of a job, until ctx is done. It returns at once if tracing is off.
+func (t *Tracing) Run(ctx context.Context) error {
+	if t == nil {
+		return nil
+	}
+	health.Schedule(ctx, time.Time{}, time.Time{})
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-t.exporter.results:
+			health.Done(ctx, err, time.Time{})
+		}
+	}
 }
 
 // Close exports the queued spans and stops the export. It drops the spans that the collector does not accept in time.
