@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -62,11 +63,13 @@ func New(c Config) *Job { return &Job{cfg: c, replaying: make(chan struct{}, 1)}
 // called again, and continues from the saved state.
 func (j *Job) Run(ctx context.Context) error {
 	t, err := j.load(ctx)
+	health.Schedule(ctx, time.Time{}, time.Time{})
 	for meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED && pace.Wait(ctx, j.cfg.Interval) {
 		t, err = j.load(ctx)
 	}
 	for err == nil {
-		if err = t.pass(ctx); err == nil && !t.rebuild && !pace.Wait(ctx, j.cfg.Interval) {
+		err = t.pass(ctx)
+		if err == nil && !t.rebuild && !pace.Wait(ctx, j.cfg.Interval) {
 			break
 		}
 	}
@@ -140,7 +143,9 @@ func (t *term) nextReading() *reading {
 // pass evaluates the pulls after the cursor, and saves the result.
 func (t *term) pass(ctx context.Context) error {
 	r, saved := t.nextReading(), time.Now()
+	health.Progress(ctx)
 	err := t.Audit.SearchPulls(ctx, r.since, r.until, func(part *adminv1.SearchAuditResponse) error {
+		health.Progress(ctx)
 		r.collect(part)
 		for _, record := range part.GetRecords() {
 			t.detector.observe(record)
@@ -157,7 +162,16 @@ func (t *term) pass(ctx context.Context) error {
 	}
 	t.progress.Cursor, t.rebuild = r.until.UnixNano(), false
 	t.detector.expire(r.until.Add(-overlap))
-	return t.save(ctx, r, t.checkCoverage(r)...)
+	if err := t.save(ctx, r, t.checkCoverage(r)...); err != nil {
+		return err
+	}
+	var problem error
+	if len(r.missing) > 0 {
+		problem = health.Advise(fmt.Errorf("some pulls are not being checked: cannot read %s", r.missing[0]),
+			"start or remove the node, or fix the backup storage; the missed pulls are then checked")
+	}
+	health.Done(ctx, problem, time.Now().Add(t.Interval))
+	return nil
 }
 
 // checkCoverage returns the alerts for pulls that a finished pass could not evaluate. If an earlier pass was incomplete and

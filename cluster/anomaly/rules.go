@@ -49,7 +49,7 @@ type Rules struct {
 	Dormant time.Duration
 }
 
-var identityKinds = []string{policy.KindUser, policy.KindRobot, policy.KindForeign, policy.KindScanner}
+var identityKinds = []string{policy.KindUser, policy.KindRobot, policy.KindForeign, policy.KindScanner, "system:mirror:"}
 
 func hasKind(name string) bool {
 	return slices.ContainsFunc(identityKinds, func(kind string) bool { return strings.HasPrefix(name, kind) })

@@ -15,6 +15,7 @@ const (
 	actionLogin, actionRemoveNode = "login", "node.remove"
 	// The actions of notes, which are records that the audit log writes about itself as noteUser.
 	actionStart, actionStop, actionGap, actionExpire, actionDrop = "audit.start", "audit.stop", "audit.gap", "audit.expire", "audit.drop"
+	actionFlush                                                  = "audit.flush"
 	noteUser                                                     = "system:audit"
 )
 
@@ -27,7 +28,7 @@ func ActionsWith(adminActions []string) []string {
 		adminActions = defaultAdminActions
 	}
 	all := slices.Concat(meta.ActionNames(), adminActions, pullActions, []string{
-		actionLogin, actionStart, actionStop, actionGap, actionExpire, actionDrop,
+		actionLogin, actionStart, actionStop, actionGap, actionExpire, actionDrop, actionFlush,
 		"blob.head", "tag.list", "referrer.list", "repository.list",
 	})
 	slices.Sort(all)

@@ -10,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/follow"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // cursor returns the position of the last event in the changes stream. The event consumer resumes there, so no event is
@@ -17,7 +18,7 @@ import (
 func (t *Trail) cursor() meta.EventCursor { return positionOf(decode(t.journals[changes].Last())) }
 
 // writeChanges appends a batch of events to the changes stream and syncs it.
-func (t *Trail) writeChanges(_ context.Context, b follow.Batch) error {
+func (t *Trail) writeChanges(ctx context.Context, b follow.Batch) error {
 	entries := make([]journal.Entry, 0, len(b.Events)+1)
 	if m := b.Missed; m != nil {
 		r := t.newNote(actionGap, "the changes after revision %d, up to %d of %s, were trimmed before this node saw them; other nodes may have them",
@@ -29,6 +30,11 @@ func (t *Trail) writeChanges(_ context.Context, b follow.Batch) error {
 		entries = append(entries, t.cfg.Format.entry(r))
 	}
 	for _, e := range b.Events {
+		if e.GetAction() == metav1.Action_ACTION_RESTORE_CLUSTER && e.GetNodeId() == t.cfg.NodeID {
+			if err := t.noteRestore(ctx); err != nil {
+				return err
+			}
+		}
 		entries = append(entries, t.cfg.Format.entry(recordOf(e)))
 	}
 	t.changesMu.Lock()

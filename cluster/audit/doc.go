@@ -19,6 +19,8 @@
 //   - AUDIT-5: A result that may be incomplete includes the reason.
 //   - AUDIT-6: Verify detects everything that journal.Chain does, a missing beginning, a segment that differs from its
 //     copy, and a change that differs between members.
+//   - AUDIT-7: After a restore or a failover, a note reports a gap unless the archive shows that all old nodes stopped cleanly. A
+//     node whose data directory was reverted reports a gap if the archive is ahead of it, or if the cluster is outdated.
 //
 // # Non-guarantees
 //

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -31,6 +32,9 @@ const (
 // clusterView describes the cluster according to this node's local state. It is empty before the node has joined.
 type clusterView struct {
 	system *metav1.System
+	paused bool
+	// outdated is the cause of the pause, if a newer state exists.
+	outdated string
 	// members maps node IDs to names.
 	members map[string]string
 }
@@ -38,6 +42,8 @@ type clusterView struct {
 func readCluster(ctx context.Context, ledger meta.Ledger) clusterView {
 	c := clusterView{members: map[string]string{}}
 	_ = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // on an error, system stays nil
+		c.outdated, _ = v.Outdated()
+		c.paused, _ = v.Paused() // Nodes returns the error
 		nodes, err := v.Nodes()
 		for _, n := range nodes {
 			c.members[n.GetId()] = n.GetName()
@@ -192,7 +198,7 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 			r.reportMissing("the pulls and denied requests of node %s, unless they are in the backups: %v", s.name, errs[i])
 		}
 	}
-	for _, cluster := range []string{c.system.GetClusterId(), c.system.GetRestored().GetClusterId()} {
+	for _, cluster := range r.lineage(ctx, c.system) {
 		if r.archive != nil && cluster != "" {
 			r.addCopies(ctx, archivePrefix+cluster+"/", allCopies)
 		}
@@ -206,12 +212,37 @@ func (t *Trail) storeOf(id string) segmentStore {
 	if id == t.cfg.NodeID {
 		return liveStore{t.journals, t}
 	}
-	return &peerStore{dial: func() (grpc.ClientConnInterface, error) {
-		if t.cfg.Dial == nil {
-			return nil, errors.New("this node has no cluster listener, so it cannot reach other nodes")
+	return &peerStore{dial: func() (grpc.ClientConnInterface, error) { return t.dial(id) }}
+}
+
+func (t *Trail) dial(id string) (grpc.ClientConnInterface, error) {
+	if t.cfg.Dial == nil {
+		return nil, errors.New("this node has no cluster listener, so it cannot reach other nodes")
+	}
+	return t.cfg.Dial(id)
+}
+
+// lineage returns the IDs of this cluster, of the cluster from which it was restored, of that cluster's source, and so on.
+func (r *Reading) lineage(ctx context.Context, system *metav1.System) []string {
+	all := []string{system.GetClusterId(), system.GetRestored().GetClusterId()}
+	if r.archive == nil || system.GetRestored().GetIncarnation() <= 1 {
+		return all
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	for i := 1; i < len(all); i++ {
+		prefix := archivePrefix + all[i] + "/" + sourceMark
+		for o, err := range r.archive.List(ctx, prefix, "") {
+			if err != nil {
+				r.reportMissing("the records from before an earlier restore: %v", err)
+				return all
+			}
+			if source := strings.TrimPrefix(o.Key, prefix); !slices.Contains(all, source) {
+				all = append(all, source)
+			}
 		}
-		return t.cfg.Dial(id)
-	}}
+	}
+	return all
 }
 
 func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {

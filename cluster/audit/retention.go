@@ -28,13 +28,14 @@ type retention struct {
 	index       uint64
 }
 
-// readRetention returns false without a quorum, because the retention period may have been extended in the meantime
-// (AUDIT-4).
+// readRetention returns false without a quorum and while the cluster is paused, because the retention period may have been
+// extended in the meantime (AUDIT-4).
 func readRetention(ctx context.Context, ledger meta.Ledger) (r retention, ok bool) {
 	err := ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		row, keep, err := v.Followers().AuditRetention()
-		r, ok = retention{time.Duration(keep), time.Duration(v.ClusterTime()), row.GetSet(), v.Index()}, !v.Stale()
-		return err
+		paused, pauseErr := v.Paused()
+		r, ok = retention{time.Duration(keep), time.Duration(v.ClusterTime()), row.GetSet(), v.Index()}, !v.Stale() && !paused
+		return errors.Join(err, pauseErr)
 	})
 	return r, ok && err == nil
 }

@@ -93,11 +93,12 @@ type scan struct {
 func (s *scan) records(ctx context.Context, from *source, stream string) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
 		parts := from.partsOf(stream)
+		later := s.partsWithLaterNotes(parts)
 		for i, p := range parts {
 			if i > 0 && p.First > parts[i-1].Last+1 && s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
 				s.losses = append(s.losses, "node "+from.name+": "+journal.Span(parts[i-1].Last+1, p.First-1)+" missing before "+p.File())
 			}
-			if !s.filter.mayMatchSegment(p.Segment) {
+			if !s.filter.mayMatchSegment(p.Segment) && !slices.Contains(later, i) {
 				continue
 			}
 			if !s.keepAlive(ctx) {
@@ -115,6 +116,33 @@ func (s *scan) records(ctx context.Context, from *source, stream string) iter.Se
 			}
 		}
 	}
+}
+
+// partsWithLaterNotes returns the positions of the first segments after the time range. A gap that includes the end of the range is
+// noted there. If the node's data directory was reverted, the node's own segments are not the first.
+func (s *scan) partsWithLaterNotes(parts []part) (positions []int) {
+	const limit = 3
+	for i, p := range parts {
+		isLater := p.Stream == requests && !p.From.Before(s.filter.until)
+		if isLater && !s.onlyPulls && len(positions) < limit && (p.own || len(positions) == 0) {
+			positions = append(positions, i)
+		}
+	}
+	return positions
+}
+
+// mayAffect reports whether the loss that a record in segment p describes may include records that the search selects.
+func (s *scan) mayAffect(from *source, p part, r *Record) bool {
+	since, hasRange := gapStart(r)
+	switch {
+	case r.GetTimestamp().AsTime().Before(s.filter.since):
+		return false
+	case s.onlyPulls:
+		return s.affectsPulls(from, p, r)
+	case hasRange:
+		return since.Before(s.filter.until)
+	}
+	return p.From.Before(s.filter.until)
 }
 
 // readSegment reads a segment from its node if possible, and otherwise from the archive.
@@ -145,8 +173,7 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 	lines.Buffer(nil, 2*bufio.MaxScanTokenSize)
 	next := p.First
 	for ; lines.Scan(); next++ {
-		if r := decodeNoteOrRemoval(p.Stream, lines.Bytes()); r != nil && !r.GetTimestamp().AsTime().Before(s.filter.since) &&
-			(!s.onlyPulls || s.affectsPulls(from, p, r)) {
+		if r := decodeNoteOrRemoval(p.Stream, lines.Bytes()); r != nil && s.mayAffect(from, p, r) {
 			if loss := s.describeLoss(r); loss != "" {
 				s.losses = append(s.losses, "node "+from.name+": "+loss)
 			}

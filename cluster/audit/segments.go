@@ -89,6 +89,7 @@ func (s liveStore) list(ctx context.Context) ([]journal.Segment, error) {
 		_ = step(ctx) // the log must be readable without a quorum, and on a full disk
 		cancel()
 	}
+	s.trail.checkOutdated(ctx)
 	s.trail.queue.closeWindow(time.Second)
 	s.trail.flush()
 	all, err := s.journals.list(ctx)
@@ -105,13 +106,16 @@ func (t *Trail) Serve(to grpc.ServiceRegistrar) {
 
 type trailService struct {
 	auditv1.UnimplementedTrailServiceServer
-	own segmentStore
+	own liveStore
 }
 
 const maxNamesPerMessage = 10_000
 
 // ListSegments implements TrailService.
-func (s trailService) ListSegments(_ *auditv1.ListSegmentsRequest, to grpc.ServerStreamingServer[auditv1.ListSegmentsResponse]) error {
+func (s trailService) ListSegments(req *auditv1.ListSegmentsRequest, to grpc.ServerStreamingServer[auditv1.ListSegmentsResponse]) error {
+	if req.GetFlush() {
+		return s.own.trail.flushOwn(to.Context())
+	}
 	all, err := s.own.list(to.Context())
 	for chunk := range slices.Chunk(all, maxNamesPerMessage) {
 		out := &auditv1.ListSegmentsResponse{}

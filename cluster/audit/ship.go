@@ -12,11 +12,15 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
 	// archivePrefix starts every key in the archive. The cluster ID, the node ID and the segment's name follow.
 	archivePrefix = "pontoon-audit/"
+	// sourceMark and the ID of a restored cluster's source name an object beside the nodes of that cluster. It lets the cluster's
+	// own successors find the earlier records.
+	sourceMark = "restored-from-"
 	// shipTimeout limits one round of shipping. The next round continues where it stopped.
 	shipTimeout = 5 * time.Minute
 	// maxDeletesPerRound limits the objects of former nodes that one round deletes.
@@ -27,10 +31,15 @@ const (
 type shipper struct {
 	cfg      *Config
 	journals journals
+	// round is held during a round. It guards marked, which is true once the sourceMark is stored, and lastSweep.
+	round  chan struct{}
+	marked bool
 	// lastSweep is the last time that the segments of former nodes were checked for expiry.
 	lastSweep time.Time
 	// tried is set after the first round. Until then it is unknown which segments have a copy.
 	tried atomic.Bool
+	// listed is when shipped was read from the archive. If it is nil, the next round reads it.
+	listed atomic.Pointer[time.Time]
 
 	mu sync.Mutex // guards the fields below
 	// shipped holds this node's segments in the archive. It is nil until the archive has been listed.
@@ -99,15 +108,28 @@ func (s *shipper) ship(ctx context.Context) error {
 		}
 	default:
 	}
+	select {
+	case s.round <- struct{}{}:
+		defer func() { <-s.round }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	defer s.tried.Store(true)
 	c := readCluster(ctx, s.cfg.Ledger)
-	if s.cfg.Archive == nil || c.system == nil {
+	if s.cfg.Archive == nil || c.system == nil || c.outdated != "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, shipTimeout)
 	defer cancel()
 	prefix := archivePrefix + c.system.GetClusterId() + "/"
 	nodePrefix := prefix + s.cfg.NodeID + "/"
+	if source := c.system.GetRestored().GetClusterId(); source != "" && !s.marked && !c.paused {
+		err := s.cfg.Archive.Put(ctx, prefix+sourceMark+source, []byte(source))
+		if err != nil && !errors.Is(err, blobs.ErrExists) {
+			return err
+		}
+		s.marked = true
+	}
 	for _, stream := range slices.Backward(streams) {
 		for _, segment := range s.journals.sealed(stream) {
 			if err := s.put(ctx, nodePrefix, segment); err != nil {
@@ -116,6 +138,7 @@ func (s *shipper) ship(ctx context.Context) error {
 		}
 	}
 	for _, segment := range s.shippedWhere(func(c journal.Segment) bool { return c.Last <= s.expiredThrough[c.Stream] }) {
+		health.Progress(ctx)
 		if err := s.cfg.Archive.Delete(ctx, nodePrefix+segment.Name()); err != nil {
 			return err
 		}
@@ -128,18 +151,31 @@ func (s *shipper) ship(ctx context.Context) error {
 	return s.sweepFormerNodes(ctx, prefix, c)
 }
 
+// shipAndReplicate ships, and then copies the cluster's segments to the replica, which otherwise gets them minutes later.
+func (s *shipper) shipAndReplicate(ctx context.Context) error {
+	err := s.ship(ctx)
+	c := readCluster(ctx, s.cfg.Ledger)
+	if err != nil || s.cfg.Replicate == nil || !s.tried.Load() || c.system == nil || c.paused {
+		return err
+	}
+	return s.cfg.Replicate(ctx, archivePrefix+c.system.GetClusterId()+"/")
+}
+
 func (s *shipper) put(ctx context.Context, nodePrefix string, segment journal.Segment) error {
-	if s.shipped == nil { // only this goroutine writes the field
+	// The archive is listed again from time to time, because it may have been emptied or rolled back.
+	if listed := s.listed.Load(); listed == nil || (time.Since(*listed) >= expireInterval && !s.has(segment)) {
 		shipped := map[segmentID]journal.Segment{}
 		err := listArchive(ctx, s.cfg.Archive, nodePrefix, func(_ string, c journal.Segment) bool { shipped[idOf(c)] = c; return true })
 		if err != nil {
 			return err
 		}
 		s.locked(func() { s.shipped = shipped })
+		s.listed.Store(new(time.Now()))
 	}
 	if s.has(segment) {
 		return nil
 	}
+	health.Progress(ctx)
 	content, err := s.journals.read(ctx, segment)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // Verify reports it if the segment should exist

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // Sink receives a copy of each line. If it implements io.Closer, it is closed when Trail.Run ends.
@@ -85,6 +86,7 @@ func (s *sender) sendSegment(ctx context.Context, stream string) error {
 			return err
 		}
 		s.sent[stream] = line.Seq
+		health.Progress(ctx)
 	}
 	s.sent[stream] = end
 	return err

@@ -24,6 +24,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // The streams, in the order in which they are deleted when space runs out.
@@ -69,6 +70,8 @@ type Config struct {
 	// deleted from it.
 	Archive blobs.Archive
 	Owns    func(context.Context) error
+	// Replicate, if not nil, copies the archive's objects with a prefix to the replica now.
+	Replicate func(ctx context.Context, prefix string) error
 	// Ending is closed when the node starts to shut down. A node that does so before its first round of shipping ships
 	// nothing: it may be a clone of another node, and would corrupt that node's copies.
 	Ending <-chan struct{}
@@ -91,6 +94,8 @@ type Trail struct {
 	readers, cpu chan struct{}
 	// syncStarted is the start time of the running syncAndSeal call, or nil.
 	syncStarted atomic.Pointer[time.Time]
+	// previous is nil unless the previous run stopped cleanly, and no gap since then has been recorded.
+	previous atomic.Pointer[previousRun]
 
 	written, dropped, size atomic.Uint64
 
@@ -115,15 +120,19 @@ func Open(c Config) (_ *Trail, err error) {
 	if t.journals, err = openJournals(dir, t.clock); err != nil {
 		return nil, err
 	}
-	t.shipper = &shipper{cfg: &t.cfg, journals: t.journals, expiredThrough: map[string]uint64{}}
+	t.shipper = &shipper{cfg: &t.cfg, journals: t.journals, expiredThrough: map[string]uint64{}, round: make(chan struct{}, 1)}
 	t.follower = follow.New(follow.Config{Name: "audit", Node: c.NodeID, Ledger: c.Ledger, Cursor: t.cursor, Handle: t.writeChanges, Log: c.Log})
 	for name, sink := range c.Sinks {
 		t.senders = append(t.senders, newSender(name, sink, dir, t.journals))
 	}
-	if last := decode(t.journals[requests].Last()); last != nil && last.GetAction() != actionStop {
-		t.Record(t.newNote(actionGap, "the node did not shut down cleanly: its last pulls and denials may be missing"))
-	} else {
-		t.journals[pulls].Reached(notedPosition(last), last.GetTimestamp().AsTime())
+	last := decode(t.journals[requests].Last())
+	at := last.GetTimestamp().AsTime()
+	if last.GetAction() == actionStop {
+		t.journals[pulls].Reached(notedPosition(last), at)
+		t.previous.Store(&previousRun{stopped: at, opened: time.Now(), ends: t.journals.ends()})
+	} else if last != nil {
+		at = slices.MaxFunc([]time.Time{at, timeOf(t.journals[pulls].Last())}, time.Time.Compare)
+		t.Record(t.newGap(at.Add(-syncInterval), "the node did not shut down cleanly: its last pulls and denials may be missing"))
 	}
 	t.Record(t.newNote(actionStart, "audit.pulls is %s, audit.maxsize %d MiB, copies go to %v", c.Pulls, c.MaxSize>>20, c.copyDestinations()))
 	return t, nil
@@ -152,19 +161,37 @@ func (t *Trail) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	every := func(d time.Duration, task string, do func(context.Context) error) {
 		tasks.Go(func() {
+			ctx := health.Part(ctx, task)
+			health.Schedule(ctx, time.Time{}, time.Now().Add(d))
 			for pace.Wait(ctx, d) {
-				if err := do(ctx); ctx.Err() == nil {
-					t.report(task, err)
+				err := do(ctx)
+				if ctx.Err() != nil {
+					return
 				}
+				t.report(task, err)
+				var succeeded time.Time // checkJob reports the error, with the text of Check
+				if err == nil {
+					succeeded = time.Now()
+				}
+				health.Schedule(ctx, succeeded, time.Now().Add(d))
 			}
 		})
 	}
-	tasks.Go(func() { _ = t.follower.Run(ctx) }) // it logs errors and retries
+	health.Schedule(ctx, time.Time{}, time.Time{})
+	health.Watch(ctx, t.checkJob)
+	tasks.Go(func() { _ = t.follower.Run(health.Part(ctx, "write changes")) }) // it logs errors and retries
 	tasks.Go(func() { t.drain(ctx) })
-	every(syncInterval, "rotate", func(context.Context) error { return t.syncAndSeal(t.cfg.Rotate) })
+	tasks.Go(func() { t.checkArchiveAhead(ctx) })
+	every(syncInterval, "rotate", func(ctx context.Context) error {
+		t.checkOutdated(ctx)
+		return t.syncAndSeal(t.cfg.Rotate)
+	})
 	every(sweepInterval, "remove old files", (&sweeper{Trail: t}).sweep)
 	tasks.Go(func() {
 		if pace.Sleep(ctx, shipDelay) {
+			if t.previous.Load() != nil && t.cfg.Archive != nil { // the archive must not end with the previous stop (AUDIT-7)
+				t.report("rotate", t.journals[requests].Seal(0))
+			}
 			every(min(sweepInterval, t.cfg.Rotate), "ship to the backups", t.shipper.ship)
 		}
 	})
@@ -179,18 +206,12 @@ func (t *Trail) Run(ctx context.Context) error {
 		t.report(task, do(ctx))
 	}
 	last("write changes", t.follower.CatchUp)
-	t.queue.closeWindow(0)
-	t.flush()
-	if t.problem("write "+pulls) == nil { // otherwise the next start reports a gap
-		stop := t.newNote(actionStop, "the node stops")
-		stop.Subject = fmt.Sprintf(positionFormat, pulls, t.journals[pulls].End())
-		t.Record(stop)
-	}
+	t.recordCheckpoint(context.WithoutCancel(ctx), actionStop, "the node stops")
 	t.report("rotate", t.syncAndSeal(0))
 	for _, s := range t.senders {
 		tasks.Go(func() { last("send to "+s.name, s.send); s.close() })
 	}
-	last("ship to the backups", t.shipper.ship)
+	last("ship to the backups", t.shipper.shipAndReplicate)
 	tasks.Wait()
 	return nil
 }
@@ -235,15 +256,22 @@ func (t *Trail) checkDiskHang() error {
 }
 
 // problem returns the error of the first failing task whose name starts with prefix.
-func (t *Trail) problem(prefix string) error {
+func (t *Trail) problem(prefix string) error { return cmp.Or(t.allProblems(prefix)...) }
+
+func (t *Trail) allProblems(prefix string) (all []error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, task := range slices.Sorted(maps.Keys(t.problems)) {
 		if err := t.problems[task]; err != nil && strings.HasPrefix(task, prefix) {
-			return fmt.Errorf("the audit log cannot %s: %w", task, err)
+			all = append(all, fmt.Errorf("the audit log cannot %s: %w", task, err))
 		}
 	}
-	return nil
+	return all
+}
+
+// checkJob is like Check, but returns all problems.
+func (t *Trail) checkJob(context.Context) error {
+	return errors.Join(append(t.allProblems(""), t.checkDiskHang())...)
 }
 
 // Figures returns the numbers of records written and lost since the start, the size of the sealed segments in bytes, and

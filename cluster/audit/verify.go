@@ -161,7 +161,7 @@ func (v *verification) checkNotes(s *source, p part, lines []byte) (deletedThrou
 		if r == nil {
 			continue
 		}
-		if r.GetAction() != actionStop {
+		if !isCheckpoint(r) {
 			deletedThrough = max(deletedThrough, notedPosition(r))
 		}
 		if loss := v.describeLoss(r); loss != "" {

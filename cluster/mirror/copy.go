@@ -228,6 +228,10 @@ func (p *pair) transfer(ctx context.Context, r route, d meta.Digest) (transfer.R
 	ctx, done := interruptible(ctx)
 	defer done()
 	result, err := copier.Copy(ctx, transfer.Image{From: r.from, To: r.to, Digest: d, Overwrite: true})
+	pushes, sent := !p.rule.GetPull() && p.local.snapshot == nil, result.Changed() || result.Bytes > 0
+	if exported := p.local.m.cfg.Exported; exported != nil && pushes && sent {
+		exported(p.local.row, r.local, d)
+	}
 	if _, ok := errors.AsType[rejectedAttachment](err); ok {
 		err = fmt.Errorf("the target rejects a signature or referrer, and an image is not tagged without its attachments: %w", err)
 	}

@@ -86,6 +86,8 @@ type Config struct {
 	ReadOnly error
 	// Sealer encrypts the sessions of unfinished uploads. If it is nil, a new leader starts those uploads again.
 	Sealer transfer.Sealer
+	// Exported, if not nil, is called when a mirror has sent all or part of an image to its remote. It must not block.
+	Exported func(mirror *metav1.Mirror, repository string, d meta.Digest)
 }
 
 // Mirrors runs, verifies and describes replication rules. It is safe for concurrent use.

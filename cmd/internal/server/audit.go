@@ -20,6 +20,9 @@ func (r *registry) openAudit(context.Context) error {
 	c.NodeID, c.Ledger, c.Ending = r.node.ID(), r.ledger, r.node.Ending()
 	c.AdminActions = admin.AuditActions()
 	c.Archive, c.Owns = r.backup.decrypted(r.backup.archive), r.gc.checkOwner // names are unique per node, so conditional writes are not needed
+	if r.hasReplica() {
+		c.Replicate = func(ctx context.Context, prefix string) error { return r.currentReplica().CopyAuditLog(ctx, prefix) }
+	}
 	host := r.node.Transport()
 	if host != nil {
 		c.Dial = func(node string) (grpc.ClientConnInterface, error) { return host.Conn(node, transport.Bulk) }

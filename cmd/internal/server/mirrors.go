@@ -16,7 +16,7 @@ func (r *registry) openMirrors(context.Context) error {
 		Into: func(repository string, by *metav1.Envelope) mirror.Pusher {
 			return r.oci.Pusher().Into(repository, apipush.Caller{Envelope: by})
 		},
-		Open: r.blobReader(r.clientStore), Sealer: r.trust,
+		Open: r.blobReader(r.clientStore), Sealer: r.trust, Exported: r.audit.RecordExport,
 	})
 	addLeaderJob(r.node, "mirrors", r.mirrors.Lead)
 	return r.metrics.WatchMirrors(r.mirrors.Figures)

@@ -240,7 +240,9 @@ func (x *Record) GetCount() uint64 {
 }
 
 type ListSegmentsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, the node copies all its records to the backups and the replica, and lists nothing. An older release lists its files.
+	Flush         bool `protobuf:"varint,500,opt,name=flush,proto3" json:"flush,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,6 +275,13 @@ func (x *ListSegmentsRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListSegmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListSegmentsRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_audit_v1_audit_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ListSegmentsRequest) GetFlush() bool {
+	if x != nil {
+		return x.Flush
+	}
+	return false
 }
 
 type ListSegmentsResponse struct {
@@ -440,8 +449,9 @@ const file_pontoon_audit_v1_audit_proto_rawDesc = "" +
 	"\brevision\x18\x12 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04step\x18\x13 \x01(\x04R\x04step\x12\x16\n" +
 	"\x06status\x18\x14 \x01(\x04R\x06status\x12\x14\n" +
-	"\x05count\x18\x15 \x01(\x04R\x05count\"\x15\n" +
-	"\x13ListSegmentsRequest\",\n" +
+	"\x05count\x18\x15 \x01(\x04R\x05count\",\n" +
+	"\x13ListSegmentsRequest\x12\x15\n" +
+	"\x05flush\x18\xf4\x03 \x01(\bR\x05flush\",\n" +
 	"\x14ListSegmentsResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"(\n" +
 	"\x12ReadSegmentRequest\x12\x12\n" +

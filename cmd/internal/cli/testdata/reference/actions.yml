@@ -11,6 +11,7 @@ audit.gap: Records may be missing, for example after a crash or because the disk
 audit.keep: The retention period of the audit log was set.
 audit.read: The audit log was searched.
 audit.start: The node started to write its audit log.
+audit.flush: The node began to copy all its records to the replica, as before a planned failover.
 audit.stop: The node stopped writing its audit log because it was shutting down.
 audit.verify: The integrity of the audit log was verified.
 blob.delete: A blob was deleted from a repository.
