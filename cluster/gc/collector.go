@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -12,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -49,6 +51,8 @@ type Collector struct {
 	deleteLimiter *rate.Limiter
 	// imported is true if cfg.Store is an imported store. See forImportedStore.
 	imported bool
+	// failedCycle is the ID of the last cycle in which this node had trouble other than not owning the store.
+	failedCycle *atomic.Uint64
 }
 
 // New validates cfg and returns a Collector. It starts no goroutines.
@@ -62,7 +66,7 @@ func New(cfg Config) (*Collector, error) {
 		return nil, err
 	}
 	return &Collector{
-		cfg: cfg, schedule: schedule,
+		cfg: cfg, schedule: schedule, failedCycle: new(atomic.Uint64),
 		limits:        stepLimits{page: 1000, rowsPerView: 25_000, rowsPerCommand: 10, keysPerForget: 100, rowsPerBurst: 500, pauseFactor: 3, checkpointInterval: time.Second},
 		deleteLimiter: rate.NewLimiter(rate.Limit(cfg.DeletesPerSecond), cfg.DeletesPerSecond),
 	}, nil
@@ -76,9 +80,11 @@ func (c *Collector) batchSize() int { return min(c.limits.page, c.cfg.DeletesPer
 // run on the leader. Failures are retried with backoff.
 func (c *Collector) Run(ctx context.Context) error {
 	defer c.cfg.Watcher.Running(metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED)
+	health.Watch(health.Part(ctx, "last cycle"), c.lastTrouble)
 	wait := c.cfg.Poll
 	for {
 		err := c.runOnce(ctx)
+		c.reportHealth(ctx, err)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -166,6 +172,7 @@ func (c *Collector) readStateWith(ctx context.Context, read meta.Read) (s gcStat
 // view calls fn with a linearizable view, which includes every write acknowledged before the call (CLUSTER-2). Orphan
 // detection depends on that (GC-7), so stale views are rejected even if cluster.reads.stale allows them.
 func (c *Collector) view(ctx context.Context, fn func(*meta.View) error) error {
+	health.Progress(ctx)
 	return c.viewAs(ctx, meta.Read{}, fn)
 }
 
@@ -184,6 +191,7 @@ func (c *Collector) viewAs(ctx context.Context, read meta.Read, fn func(*meta.Vi
 func (c *Collector) propose(ctx context.Context, command *metav1.Command) (*metav1.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
+	health.Progress(ctx)
 	return job.Propose(ctx, c.cfg.Ledger, "system:gc", command)
 }
 
@@ -201,6 +209,7 @@ func isTransient(err error) bool {
 func (c *Collector) callStore(ctx context.Context, action string, call func(context.Context) error) error {
 	limited, cancel := context.WithTimeoutCause(ctx, storeTimeout, errStoreTimeout)
 	defer cancel()
+	health.Progress(ctx)
 	err := call(limited)
 	if err != nil && ctx.Err() == nil && limited.Err() != nil {
 		return fmt.Errorf("%s: no response within %v: %w: %w", action, storeTimeout, errStoreTimeout, err)

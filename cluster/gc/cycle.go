@@ -189,6 +189,9 @@ func (r *cycleRun) recordTrouble(action string, err error) {
 		r.cfg.Log.Warn("garbage collection: some work is left for the next cycle",
 			"cycle", r.row.GetBegun().GetIndex(), "phase", r.row.GetPhase().String(), "what", action, "error", err)
 	}
+	if !errors.Is(err, ErrNotOwner) {
+		r.failedCycle.Store(r.row.GetBegun().GetIndex())
+	}
 	r.troubled = true
 	r.trouble = truncateTrouble(fmt.Sprintf("%s: %v", action, err))
 }

@@ -5,19 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // DeleteSuperseded deletes the superseded pieces of uploads as they appear, until ctx is canceled. It is meant to run on
 // the leader, next to Run, so that a long cycle does not delay it. Failures are retried with backoff.
 func (c *Collector) DeleteSuperseded(ctx context.Context) {
+	ctx = health.Part(ctx, "superseded pieces of uploads")
 	failing := false
 	for wait := c.cfg.Poll; pace.Wait(ctx, wait); {
 		err := c.deleteSuperseded(ctx)
+		if err == nil || errors.Is(err, ErrNotOwner) { // Another job reports the ownership.
+			health.Suspend(ctx)
+		} else {
+			health.Done(ctx, err, time.Time{})
+		}
 		if err == nil || ctx.Err() != nil {
 			wait, failing = c.cfg.Poll, false
 			continue

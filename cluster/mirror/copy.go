@@ -294,6 +294,10 @@ func (p *pair) checkTarget(ctx context.Context, r route, tag string, from tagVal
 	if to.digest != "" && !p.replaces(r, from, to) {
 		return to, true, nil
 	}
+	keep, err = p.wasLostInFailover(ctx, r, tag, from, to)
+	if keep || err != nil {
+		return to, keep, err
+	}
 	if keep, err = p.isEcho(ctx, r, tag, from); keep || err != nil || !p.rule.GetPull() {
 		return to, keep, err
 	}
@@ -303,6 +307,18 @@ func (p *pair) checkTarget(ctx context.Context, r route, tag string, from tagVal
 		}
 	}
 	return to, false, p.local.checkWritable(ctx, r.local, tag, to)
+}
+
+// wasLostInFailover reports whether the target's value may be a later write of the old site, which a push must not undo.
+func (p *pair) wasLostInFailover(ctx context.Context, r route, tag string, from, to tagValue) (lost bool, err error) {
+	if p.rule.GetPull() || to.digest == "" {
+		return false, nil
+	}
+	err = p.local.m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		lost, err = v.LostInFailover(p.local.row, r.local, tag, to.digest, from.written, to.written)
+		return err
+	})
+	return lost, err
 }
 
 // replaces reports whether the value from may overwrite the target's value to (MIRROR-6).
@@ -353,7 +369,11 @@ func (p *pair) remove(ctx context.Context, r route, t *metav1.MirrorTask, count 
 	}
 	deletion := tagValue{written: t.GetDeletion()}
 	unchanged := to.digest == meta.Digest(t.GetDeleted()) && (to.written == nil || isLater(deletion, to))
-	if !unchanged && !p.replaces(r, deletion, to) {
+	lost, err := p.wasLostInFailover(ctx, r, t.GetReference(), deletion, to)
+	if err != nil {
+		return err
+	}
+	if !unchanged && (lost || !p.replaces(r, deletion, to)) {
 		count.Kept++
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -23,6 +24,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 	defer m.leading.Store(false)
 	p := &pool{m: m, workers: map[string]*worker{}}
 	defer p.running.Wait()
+	health.Watch(ctx, m.problems)
 	for warned := false; ; {
 		active, all, err := p.poll(ctx)
 		if err != nil && !warned && ctx.Err() == nil {
@@ -34,6 +36,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 		if all == 0 {
 			pause = idleInterval
 		}
+		health.Done(ctx, err, time.Now().Add(pause))
 		if !pace.Wait(ctx, pause) {
 			return nil
 		}

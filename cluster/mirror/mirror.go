@@ -109,6 +109,9 @@ func mirrorError(kind metav1.Kind, format string, args ...any) error {
 // halted returns the reason why a mirror may not copy. It extends meta.Mirrors.Halted with a check of the htpasswd file
 // (MIRROR-7).
 func (m *Mirrors) halted(v *meta.View, row *metav1.Mirror) error {
+	if cause, _ := v.Outdated(); cause != "" {
+		return mirrorError(metav1.Kind_KIND_PRECONDITION, "the cluster is outdated: see `pontoon status`")
+	}
 	if err := v.Mirrors().Halted(row); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -99,6 +100,24 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out
 
 // Advice returns a message for each mirror that needs the operator's attention. Beyond ten, it summarizes the rest.
 func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
+	return m.advice(v, func(*adminv1.Mirror) bool { return true })
+}
+
+// problems returns the advice for the mirrors that fail. A mirror that is paused, or only behind, is no problem.
+func (m *Mirrors) problems(ctx context.Context) error {
+	return m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		messages, err := m.advice(v, func(d *adminv1.Mirror) bool {
+			return d.GetState() != statePaused && (d.GetState() != stateActive || d.GetFailed() > 0)
+		})
+		errs := []error{err}
+		for _, message := range messages {
+			errs = append(errs, errors.New(message))
+		}
+		return errors.Join(errs...)
+	})
+}
+
+func (m *Mirrors) advice(v *meta.View, include func(*adminv1.Mirror) bool) (out []string, err error) {
 	rows, err := v.Mirrors().All()
 	for _, row := range rows {
 		d, err := m.describe(v, row, false)
@@ -118,7 +137,7 @@ func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
 		if d.GetState() != stateActive {
 			parts = append(parts, "is "+d.GetState()+": "+d.GetReason())
 		}
-		if len(parts) > 0 {
+		if len(parts) > 0 && include(d) {
 			out = append(out, "mirror "+d.GetName()+" "+strings.Join(parts, "; it "))
 		}
 	}

@@ -47,6 +47,8 @@ const (
 
 // Config configures a Fleet. All fields are required unless noted.
 type Config struct {
+	// Allowed returns an error while nothing may be preheated. It may be nil.
+	Allowed func() error
 	// Leader returns the ID of the leader if that is another node, and otherwise "".
 	Leader func() string
 	// Dial returns the connection to another node. It may be nil if there are none.

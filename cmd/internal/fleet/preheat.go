@@ -40,6 +40,11 @@ type preheat struct {
 // Preheat downloads an image's large layers to the selected hosts, and passes the progress to send. Failed hosts are not an
 // error; the last message lists them. It authorizes the pull for caller, but not the use of the hosts.
 func (f *Fleet) Preheat(ctx context.Context, caller policy.Identity, req *adminv1.PreheatRequest, send func(*adminv1.PreheatResponse) error) error {
+	if f.cfg.Allowed != nil {
+		if err := f.cfg.Allowed(); err != nil {
+			return err
+		}
+	}
 	p := f.newPreheat(caller, req)
 	err := keepAlive(ctx, send, func(ctx context.Context) error { return p.prepare(ctx, req.GetHosts()) })
 	if err == nil {

@@ -16,6 +16,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/agentapi"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1/agentv1connect"
@@ -119,13 +120,17 @@ func (f *Fleet) Run(ctx context.Context) error {
 	for f.sleep(ctx, syncInterval) == nil {
 		req, batch := f.polls.nextBatch()
 		if len(batch) == 0 {
+			health.Done(ctx, nil, time.Now().Add(syncInterval))
 			continue
 		}
 		// After an error, the next call repeats the reports. Agents log the error if it lasts.
-		if res, err := callLeader(ctx, f, req, f.roster.Sync, agentv1.RosterServiceClient.Sync); err == nil {
+		res, err := callLeader(ctx, f, req, f.roster.Sync, agentv1.RosterServiceClient.Sync)
+		health.Done(ctx, err, time.Now().Add(syncInterval))
+		if err == nil {
 			f.polls.respond(batch, res)
 		}
 	}
+	health.Suspend(ctx) // The node is draining.
 	<-ctx.Done()
 	return nil
 }

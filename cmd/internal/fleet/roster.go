@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
 	"github.com/pontoon-registry/pontoon/cmd/internal/selector"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
 )
@@ -89,6 +90,7 @@ func (f *Fleet) Lead(ctx context.Context) error {
 	for ctx.Err() == nil {
 		wait(ctx, time.Second, nil)
 		f.roster.expire()
+		health.Done(ctx, nil, time.Now().Add(time.Second))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -70,6 +71,7 @@ func (f *Fleet) RunRules(ctx context.Context) error {
 		if err := f.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return r.readEvents(ctx, v) }); err != nil {
 			return fmt.Errorf("read events: %w", err)
 		}
+		health.Done(ctx, nil, time.Now().Add(fillInterval))
 		for ; len(retries) > 0; running-- {
 			if p := <-retries; p != nil && !slices.ContainsFunc(r.queue, p.hasSameTag) {
 				r.enqueue(ctx, *p)
@@ -139,6 +141,7 @@ func (r *ruleRunner) enqueue(ctx context.Context, p push) {
 	if r.queue = append(slices.DeleteFunc(r.queue, p.hasSameTag), p); len(r.queue) > maxQueuedPushes {
 		r.cfg.Log.WarnContext(ctx, "a rule did not preheat an image, because too many are waiting", "repository", r.queue[0].repository, "tag", r.queue[0].tag)
 		r.failed.Add(1)
+		reportResult(ctx, r.queue[0], errors.New("too many images are waiting"))
 		r.queue = slices.Delete(r.queue, 0, 1)
 	}
 }
@@ -173,8 +176,26 @@ func (f *Fleet) attempt(leading context.Context, tag push) *push {
 	if leading.Err() == nil {
 		p.count(err)
 		p.logResult(ctx, err)
+		if sum := p.progress(); err == nil && sum.GetFailedHosts() > 0 {
+			err = fmt.Errorf("%d of %d hosts failed", sum.GetFailedHosts(), sum.GetTotalHosts())
+		}
+		if record.GetOutcome() != "refused" { // A policy that denies the image works as intended.
+			reportResult(leading, tag, err)
+		}
 	}
 	return nil
+}
+
+// reportResult makes a failed preheat the job's problem for ruleWindow, or until the next result. It is not repeated, so
+// nothing else would end the problem.
+func reportResult(ctx context.Context, tag push, err error) {
+	ended := time.Now()
+	health.Watch(ctx, func(context.Context) error {
+		if err == nil || time.Since(ended) > ruleWindow {
+			return nil
+		}
+		return fmt.Errorf("a rule could not preheat %s:%s: %w", tag.repository, tag.tag, err)
+	})
 }
 
 func (p *preheat) logResult(ctx context.Context, err error) {

@@ -6,7 +6,7 @@
 //
 // # Guarantees
 //
-//   - OUTDATED-1: no job deletes or sends anything before the node has tried to compare each location, and has compared one.
+//   - OUTDATED-1: no job starts before the node has tried to compare each location. Nothing is sent before one attempt succeeded.
 //   - OUTDATED-2: no backup is written to a location, and nothing is deleted from it, before that location has been compared.
 //   - OUTDATED-3: an outdated cluster rejects pushes, because restoring the newer state would lose them. It stops its jobs
 //     within a second.

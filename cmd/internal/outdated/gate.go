@@ -62,6 +62,14 @@ func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) er
 // MaySend reports whether the cluster may send data to other systems now.
 func (g *Guard) MaySend() bool { return g.state.Load().maySend() }
 
+// Check returns an error if the cluster is known to be outdated.
+func (g *Guard) Check() error {
+	if s := g.state.Load(); s.isOutdated() {
+		return s.rejection()
+	}
+	return nil
+}
+
 // Require returns nil if the cluster is not outdated, and the location has been compared (OUTDATED-2). It repeats a comparison
 // that is older than maxAge. A nil Guard allows everything.
 func (g *Guard) Require(ctx context.Context, role Role, maxAge time.Duration) (err error) {

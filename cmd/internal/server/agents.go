@@ -47,7 +47,7 @@ func (r *registry) openFleet(context.Context) error {
 	}
 	c := fleet.Config{
 		Ticket: r.agents.Ticket, Pull: r.oci.PullImage, MinSize: r.cfg.Agents.MinSize,
-		Ledger: r.ledger, Audit: r.audit.Record, Draining: r.draining, Log: r.log,
+		Ledger: r.ledger, Audit: r.audit.Record, Draining: r.draining, Log: r.log, Allowed: r.pause().Check,
 		Leader: func() string {
 			if id := r.node.LeaderID(); id != r.node.ID() {
 				return id

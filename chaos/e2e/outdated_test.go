@@ -1,0 +1,248 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// revertible is a cluster whose directories a test copies and puts back.
+type revertible struct {
+	*harness.Cluster
+	n     *harness.Node
+	store *harness.Directory
+}
+
+// newRevertible starts a cluster with the image app:old.
+func newRevertible(t *testing.T, nodes int, extra string) revertible {
+	t.Helper()
+	store := harness.NewDirectory(t)
+	d := harness.NewCluster(t, store, harness.Options{NoBalancer: true, DrainDelay: "0s", InitialNodes: nodes, ExtraYAML: extra})
+	d.Nodes[0].PushSmall("app", "old")
+	return revertible{d, d.Nodes[0], store}
+}
+
+func (d revertible) stop() {
+	for _, n := range d.Nodes {
+		d.Stop(n)
+	}
+}
+
+func (d revertible) start() {
+	for _, n := range d.Nodes {
+		n.Start()
+	}
+	for _, n := range d.Nodes {
+		n.WaitReady()
+	}
+}
+
+// revert copies the directories, pushes app:new, calls before, stops the nodes, and puts the copies back.
+func (d revertible) revert(before func(), dirs ...string) {
+	d.stop()
+	for _, dir := range dirs {
+		harness.Must(d.T, harness.RunCommand("cp", "-a", dir, dir+".old"))
+	}
+	d.start()
+	d.n.PushSmall("app", "new")
+	before()
+	d.stop()
+	for _, dir := range dirs {
+		harness.Must(d.T, os.RemoveAll(dir))
+		harness.Must(d.T, os.Rename(dir+".old", dir))
+	}
+}
+
+func (d revertible) waitReplicated() { d.n.MustCLI("storage", "status", "--wait", "1m") }
+
+func (d revertible) expectRejected(words string, args ...string) {
+	d.T.Helper()
+	if _, err := d.n.CLI(args...); err == nil || !strings.Contains(err.Error(), words) {
+		d.T.Fatalf("%v: got %v, expected an error with %q", args, err, words)
+	}
+}
+
+// expectPaused checks that the first push to each node fails, and that the pause cannot be ended by accident.
+func (d revertible) expectPaused(cause string) {
+	d.T.Helper()
+	for _, n := range d.Nodes {
+		if harness.PushSmall(d.T.Context(), harness.NewClient(n.URL()), "app", "lost") == nil {
+			d.T.Fatalf("%s accepted a push", n.Name)
+		}
+	}
+	d.n.WaitForOutput("outdated and paused, because "+cause, "status")
+	d.expectRejected("outdated", "gc", "run", "--wait")
+	d.expectRejected("outdated", "freeze", "delete", "**")
+	d.expectRejected("", "cluster", "resume", "--yes")
+}
+
+// restoreAsAdvised runs the restore that status names on a new node, and expects both images there.
+func (d revertible) restoreAsAdvised(store harness.Store) *harness.Cluster {
+	d.T.Helper()
+	command := regexp.MustCompile("`pontoon snapshot restore ([^`]+)`").FindStringSubmatch(d.n.MustCLI("status"))
+	if command == nil {
+		d.T.Fatal("the status advises no restore")
+	}
+	d.stop()
+	restored := d.siblingOn("restored", store, "")
+	restored.Restore(strings.Fields(command[1])...)
+	restored.StartFirst()
+	for _, tag := range []string{"old", "new"} {
+		_, err := harness.NewClient(restored.Nodes[0].URL()).PullImage(d.T.Context(), "app", tag)
+		harness.Must(d.T, err)
+	}
+	return restored
+}
+
+func (d revertible) siblingOn(name string, store harness.Store, extra string) *harness.Cluster {
+	site := d.Sibling(name, extra)
+	site.Options.Storage = func(*harness.Node) string { return store.YAML() }
+	site.Readdress()
+	return site
+}
+
+func TestARevertedNodeKeepsTheNewerStateRestorable(t *testing.T) {
+	t.Parallel()
+	d := newRevertible(t, 1, harness.ReplicaYAML(harness.NewDirectory(t)))
+	d.revert(d.waitReplicated, d.DataDir)
+	d.start()
+	d.expectPaused("its backups are newer")
+	d.expectRejected("", "storage", "status", "--wait", "1s")
+	d.n.ExpectGet(http.StatusOK, "/v2/app/manifests/old")
+
+	_, err := d.restoreAsAdvised(d.store).Nodes[0].TakeOwnership()
+	harness.Must(t, err)
+	d.start()
+	d.expectPaused("a restored cluster has taken over")
+	d.expectRejected("take-ownership", "cluster", "resume", "--discard-newer", "--yes")
+}
+
+func TestANodeThatIsRevertedWithItsStoreIsRestoredFromTheReplica(t *testing.T) {
+	t.Parallel()
+	replica := harness.NewDirectory(t)
+	d := newRevertible(t, 1, harness.ReplicaYAML(replica))
+	d.waitReplicated()
+	d.revert(d.waitReplicated, d.DataDir, d.store.Root)
+	d.start()
+	d.expectPaused("its replica is newer")
+	d.restoreAsAdvised(replica)
+}
+
+func TestARevertedNodeWithoutBackupsPausesAfterItsLogHasCaughtUp(t *testing.T) {
+	t.Parallel()
+	d := newRevertible(t, 1, "backup: {enabled: false}\n")
+	d.revert(func() {}, d.DataDir)
+	harness.Must(t, os.Rename(d.store.Root, d.store.Root+".unmounted"))
+	d.n.Start()
+	for i := range 40 {
+		harness.Eventually(t, time.Minute, "a write", func() error {
+			_, err := d.n.CLI("freeze", "create", "other", "--for", "1h", "--reason", fmt.Sprint(i))
+			return err
+		})
+	}
+	d.stop()
+	d.n.Start()
+	harness.Eventually(t, time.Minute, "the missing store", func() error { return d.n.CheckNotReady("layers") })
+	harness.Must(t, os.Rename(d.store.Root+".unmounted", d.store.Root))
+	d.n.WaitReady()
+	d.expectPaused("its stores were used by a newer state")
+}
+
+func TestARevertedClusterIsProtectedAgainAfterResuming(t *testing.T) {
+	t.Parallel()
+	replica := harness.NewDirectory(t)
+	d := newRevertible(t, 3, harness.ReplicaYAML(replica))
+	d.revert(d.waitReplicated, d.DataDir)
+	d.start()
+	d.expectPaused("its backups are newer")
+	_, others := d.Roles()
+	d.n = others[0]
+	d.Stop(others[1])
+	d.n.WaitForOutput("LOSE all pushes", "cluster", "resume", "--dry-run")
+	d.n.MustCLI("cluster", "resume", "--discard-newer", "--yes")
+
+	// The members still accept each other, whether they have missed the new incarnation or start with it.
+	d.Revive(others[1])
+	d.Stop(d.n)
+	d.Revive(d.n)
+	path := d.n.PushSmall("app", "resumed")
+	d.waitReplicated()
+	d.n.MustCLI("gc", "run", "--wait")
+	d.stop()
+	restored := d.siblingOn("restored", replica, "")
+	restored.Restore("latest")
+	restored.StartFirst()
+	restored.Nodes[0].ExpectGet(http.StatusOK, path)
+}
+
+func TestNeitherSiteRollsAMirrorBackAfterAFailover(t *testing.T) {
+	t.Parallel()
+	replica := harness.NewDirectory(t)
+	target := newRevertible(t, 1, "").n
+	d := newRevertible(t, 1, harness.ReplicaYAML(replica)+harness.LoopbackEgressConfig)
+	d.n.MustCLI("remote", "create", "edge", target.URL())
+	d.n.MustCLI("mirror", "create", "team/out", "team/**", "edge:", "--overwrite", "always")
+	setLatest := func(n *harness.Node, tag string) {
+		client := harness.NewClient(n.URL())
+		res, err := client.Expect(t.Context(), http.StatusOK, http.MethodGet, n.PushSmall("team/app", tag), nil, nil)
+		harness.Must(t, err)
+		harness.Must(t, client.PutManifest(t.Context(), "team/app", "latest", harness.MediaManifest, res.Body))
+		n.MustCLI("mirror", "run", "team/out")
+	}
+	expectLatest := func(tag string) {
+		t.Helper()
+		target.ExpectGet(http.StatusOK, "/v2/team/app/manifests/latest", harness.Describe("", []byte(`{"tag":"`+tag+`"}`)).Digest)
+	}
+	setLatest(d.n, "v1")
+	d.waitReplicated()
+	d.revert(func() { setLatest(d.n, "v2") }, replica.Root) // The replica misses v2.
+
+	site := d.siblingOn("standby", replica, "standby: {enabled: true}\n"+harness.LoopbackEgressConfig)
+	site.StartFirst()
+	site.Nodes[0].MustCLI("standby", "failover", "--yes")
+	site.Nodes[0].PushSmall("app", "first")
+	site.Nodes[0].MustCLI("mirror", "run", "team/out")
+	expectLatest("v2")
+	setLatest(site.Nodes[0], "v3")
+
+	d.start()
+	d.expectPaused("its standby site has taken over")
+	d.expectRejected("outdated", "mirror", "run", "team/out")
+	d.expectRejected("taken over the replica", "cluster", "resume", "--discard-newer", "--yes")
+	expectLatest("v3")
+}
+
+func TestAnOldSiteServesNoClientsLongAfterTheFailover(t *testing.T) {
+	t.Parallel()
+	replica := harness.NewDirectory(t)
+	d := newRevertible(t, 1, harness.ReplicaYAML(replica))
+	d.waitReplicated()
+	d.stop()
+	file := filepath.Join(replica.Root, "_objects", "pontoon-replica.json")
+	body, err := os.ReadFile(file)
+	harness.Must(t, err)
+	var marker struct{ Owner json.RawMessage }
+	harness.Must(t, json.Unmarshal(body, &marker))
+	harness.ReplaceFile(t, file, fmt.Sprintf(`{"owner": {"cluster": "failover"}, "id": "1", "failover": {"from": %s, "time": %q}}`,
+		marker.Owner, time.Now().Add(-2*time.Hour).Format(time.RFC3339)))
+
+	for range 2 { // The second start cannot read the replica.
+		d.n.Start()
+		harness.Eventually(t, 30*time.Second, "the limit", func() error { return d.n.CheckNotReady("standby.maxage") })
+		for _, path := range []string{"/v2/", "/v2/app/manifests/old", auth.TokenPath} {
+			d.n.ExpectGet(http.StatusServiceUnavailable, path, "standby.maxage")
+		}
+		d.n.WaitForOutput("app", "repo", "list")
+		d.stop()
+		harness.Must(t, os.RemoveAll(replica.Root))
+	}
+}

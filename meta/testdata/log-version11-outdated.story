@@ -1,0 +1,10 @@
+init version=10
+term n=1
+set_freeze fetched {repositories: "**" reason: "this cluster is read-only, because of a test" ttl: 31536000000000000}
+resume_webhooks {incarnation: 2 life: "a"}
+raise-version to=11
+resume_webhooks {}
+resume_webhooks {incarnation: 1 life: "a"}
+resume_webhooks {incarnation: 3 life: "a"}
+put repo=a digest=@m
+raise_incarnation {incarnation: 4 node_id: "n1" life: "a.b"}
