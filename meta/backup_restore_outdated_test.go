@@ -20,7 +20,7 @@ func TestOnlyANewIncarnationEndsThePauseOfAnOutdatedCluster(t *testing.T) {
 		}
 	}
 	l, pause := newTimeline(t), prototext.Format(PauseOutdated("of a test", hour))
-	l.do(`raise_version {version: 9}`, pause)
+	l.do(`raise_version {version: 9}`, `raise_incarnation {incarnation: 1 node_id: "n"}`, pause)
 	expect(l.State, "") // A user's freeze is no pause.
 	l.do(asRestore + pause)
 	v := l.View()
