@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -45,7 +46,10 @@ func TestAMirrorKeepsTheValuesThatAFailoverHasLost(t *testing.T) {
 	for _, body := range []string{"v0", "v1", "v2"} {
 		c := &metav1.Command{}
 		closed(t, prototext.Unmarshal([]byte(l.push("alice", "latest", body)), c))
-		l.do(prototext.Format(c))
+		index, term := l.Applied()
+		data, err := proto.Marshal(&metav1.Entry{Format: 1, WallTime: int64(index) * 100, Commands: []*metav1.Command{c}})
+		closed(t, err)
+		mustApply(t, l.State, LogEntry{Index: index + 1, Term: term, Data: data})
 		repository = Changes(c)
 		v := l.View()
 		values = append(values, v.tag(repository, "latest"))

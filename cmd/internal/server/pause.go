@@ -44,7 +44,7 @@ func (r *registry) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, lo
 func (r *registry) pausable(d cluster.Duty) cluster.Duty {
 	gate := r.pause().Job
 	switch d.Name {
-	case "acme", "ldap-recheck", "agents", "signatures", "compliance", "usage": // Pulls and monitoring need these, and they delete nothing.
+	case "acme", "ldap-recheck", "agents", "anomaly", "signatures", "compliance", "usage": // These serve pulls and monitoring.
 		return d
 	case "verification": // It checks the pause itself, and must keep reporting.
 		return d
