@@ -96,7 +96,7 @@ func TestADamagedSnapshotIsNotCopied(t *testing.T) {
 	})
 }
 
-func TestACopyIsNeverReplaced(t *testing.T) {
+func TestADamagedOriginalDoesNotReplaceItsCopy(t *testing.T) {
 	withCopier(t, func(t *testing.T, c *copyFixture) {
 		c.check(c.CopySnapshots(t.Context(), c.rows()))
 		folder := c.rows()[0].GetName()

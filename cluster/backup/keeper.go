@@ -109,12 +109,13 @@ func (k *Keeper) maintain(ctx context.Context) {
 	sweepDue := func(s *backupState) bool {
 		return k.cfg.Archive != nil && (time.Since(lastSweep) > sweepInterval || latestAtSweep != s.latestID())
 	}
+	var previous struct {
+		count  int
+		paused bool
+	}
 	retainCtx := health.Part(ctx, "retention")
 	for pace.Wait(ctx, pollInterval) {
 		failing := full.next > 0 || retain.next > 0
-		if k.logResumed.Swap(false) {
-			full.until, retain.until = time.Time{}, time.Time{}
-		}
 		if s, err := k.readState(ctx, meta.Read{Recent: true}); err == nil && !failing && k.isIdle(s) && !sweepDue(s) {
 			k.reportSchedule(ctx, s)
 			continue
@@ -124,6 +125,11 @@ func (k *Keeper) maintain(ctx context.Context) {
 			health.Schedule(ctx, time.Time{}, time.Time{})
 			continue // Loss of quorum is reported elsewhere, and older clusters have no backups.
 		}
+		// A requested snapshot, as after `pontoon gc take-ownership`, suggests that the cause of a failure is fixed.
+		if k.logResumed.Swap(false) || len(s.rows) > previous.count || s.paused != previous.paused {
+			full.until, retain.until = time.Time{}, time.Time{}
+		}
+		previous.count, previous.paused = len(s.rows), s.paused
 		if full.ready() {
 			health.Progress(ctx)
 			full.record(ctx, k, StepFull, "backup failed; retrying. Until it succeeds, a restore uses the last verified backup",
@@ -143,6 +149,9 @@ func (k *Keeper) maintain(ctx context.Context) {
 			}
 			retain.record(retainCtx, k, StepRetain,
 				"failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
+			if s.paused { // A restored cluster is not expected to own the store yet.
+				health.Done(retainCtx, nil, time.Time{})
+			}
 		}
 	}
 }
@@ -193,6 +202,7 @@ type backupState struct {
 	incarnation uint64
 	version     uint32
 	clock       int64
+	paused      bool
 	rows        []meta.BackupItem
 }
 
@@ -205,6 +215,7 @@ func (k *Keeper) readState(ctx context.Context, read meta.Read) (*backupState, e
 			return err
 		}
 		s.clusterID, s.incarnation, s.version, s.clock = system.GetClusterId(), system.GetIncarnation(), system.GetVersion(), v.ClusterTime()
+		s.paused, _ = v.Paused() // The next call returns the error.
 		s.rows, err = v.Backups()
 		return err
 	})

@@ -12,7 +12,7 @@ type Extent struct {
 	// Snapshot is the folder of the snapshot, and Size is the size of its objects.
 	Snapshot string `json:"snapshot,omitempty"`
 	Size     int64  `json:"size,omitempty"`
-	// Segment is the last log segment, if any.
+	// Segment is the log segment at which the next listing starts.
 	Segment string `json:"segment,omitempty"`
 }
 
@@ -26,7 +26,7 @@ func (l *Log) Probe(ctx context.Context, last Extent) (Extent, error) {
 	}
 	next := last
 	if newest.Folder != last.Snapshot {
-		next = Extent{Snapshot: newest.Folder, Size: newest.Size}
+		next.Snapshot, next.Size = newest.Folder, newest.Size
 	}
 	if newest.Size != next.Size {
 		return last, fileError(newest.Folder, ErrAltered, "it has %d bytes, expected %d", newest.Size, next.Size)
@@ -34,11 +34,16 @@ func (l *Log) Probe(ctx context.Context, last Extent) (Extent, error) {
 	tail, chooser := *l, segmentChooser{at: newest.Index}
 	if p, ok := parseName(next.Segment); ok {
 		tail.after, tail.through = strings.TrimSuffix(next.Segment, ".zst"), max(l.through, p.Last)
-		chooser.at = p.First - 1
+		chooser.at = max(newest.Index, p.First-1)
 	}
 	chooser.all, err = tail.Segments(ctx)
 	if err != nil {
 		return last, err
+	}
+	for _, s := range chooser.all {
+		if s.Last <= newest.Index { // The next listing can start here, although the snapshot does not need the segment.
+			next.Segment = s.Name
+		}
 	}
 	for chooser.at < tail.through {
 		segment, gap := chooser.next()

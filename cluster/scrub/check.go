@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -29,6 +30,7 @@ func (b *batch) resuming(where string) *paced.Reader {
 
 // check reads a layer, repairs it if necessary, and records the result. After an error, it has recorded nothing.
 func (b *batch) check(ctx context.Context, l meta.ScrubLayer) error {
+	health.Progress(ctx)
 	if !l.GetLost() && b.resuming("replica").Verifying(ctx, layerAt(meta.ReplicaKey(l.GetKey()), l)) { // The layer itself was intact.
 		b.addIntact(l, false)
 		b.checkCopy(ctx, l)

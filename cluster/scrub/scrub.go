@@ -34,6 +34,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -117,6 +118,7 @@ func (j *Job) Run(ctx context.Context) error {
 	// singly is the number of layers that still get a batch of their own after a failure. Otherwise every retry would read the other
 	// layers of the batch again, and record their findings again, for as long as one layer pauses the pass.
 	singly := 0
+	health.Watch(ctx, j.problem)
 	for pace.Wait(ctx, pollInterval) {
 		for progressed, delay := time.Now(), time.Duration(0); pace.Sleep(ctx, delay); {
 			limit := batchLayers
@@ -125,6 +127,7 @@ func (j *Job) Run(ctx context.Context) error {
 			}
 			layers, worked, err := j.step(ctx, progressed, limit)
 			if !worked {
+				j.reportSchedule(ctx)
 				break
 			}
 			if err == nil {
@@ -141,6 +144,7 @@ func (j *Job) Run(ctx context.Context) error {
 // step checks and records the next batch of at most limit layers, if one is due, and returns its number of layers. progressed is
 // when the last batch succeeded, or work became due.
 func (j *Job) step(ctx context.Context, progressed time.Time, limit int) (layers int, worked bool, err error) {
+	health.Progress(ctx)
 	b, create, err := j.nextBatch(ctx, limit)
 	switch {
 	case create:

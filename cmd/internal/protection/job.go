@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
@@ -18,6 +17,8 @@ const (
 	pollInterval = time.Second
 	// probeInterval is the time between two probes, and reopenInterval the time after which an unavailable site is tried again.
 	probeInterval, reopenInterval = 30 * time.Second, 5 * time.Second
+	// probeTimeout limits a probe.
+	probeTimeout = 20 * time.Second
 	// pendingTimeout is how long a requested verification waits for a site that is still being filled.
 	pendingTimeout = 20 * time.Second
 )
@@ -29,8 +30,6 @@ type Job struct {
 	cfg        Config
 	publicKeys []string
 	inventory  inventory
-	// verifying is true during a verification, which delays the probes.
-	verifying atomic.Bool
 
 	// mu guards the fields below and the state of the checks. Run changes the checks, and so reads them without the lock.
 	mu     sync.Mutex
@@ -114,7 +113,6 @@ func (j *Job) step(ctx context.Context) error {
 	j.mu.Lock()
 	requested := j.requested
 	j.mu.Unlock()
-	defer j.verifying.Store(false)
 	unsaved := false
 	for _, c := range j.checks {
 		// Without a schedule, the result of a request is still kept current until it is too old.
@@ -199,7 +197,9 @@ func (j *Job) probeOrVerify(ctx context.Context, c *check, a *attempt, onRequest
 	case failed, r.Began.IsZero():
 		return
 	default:
-		err := c.probe(ctx, a)
+		probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
+		err := c.probe(probeCtx, a)
+		cancel()
 		if !errors.Is(err, errChanged) {
 			a.unreachable = err
 			return
@@ -207,7 +207,6 @@ func (j *Job) probeOrVerify(ctx context.Context, c *check, a *attempt, onRequest
 		j.withdraw(c, err)
 	}
 	r.Began = time.Now()
-	j.verifying.Store(true)
 	err := c.verify(ctx, a)
 	if errors.Is(err, ErrPending) {
 		a.result, a.blocked = c.result, err

@@ -19,7 +19,7 @@ const layerAdvice = "if the problem remains, fix the store, and run `pontoon sto
 
 const (
 	// probedLayers limits the new layers that one probe looks up.
-	probedLayers = 32
+	probedLayers = 30
 	// maxQueued is the number of layers that may wait for the replica while it is sampled.
 	maxQueued = 10_000
 	// beforeAllKeys is a position from which the replica's job compares all layers.

@@ -131,8 +131,6 @@ func (j *Job) objection(c *check, setup string, siteErr error) (detail, advice s
 		return "the verification of " + c.name + " has failed", c.advice
 	case j.isTooOld(c.result):
 		return "the last verification is too old", verifyNow
-	case time.Since(c.next) > probeInterval/2 && !j.verifying.Load():
-		return "a store is not responding", otherJobAdvice
 	}
 	return "", ""
 }

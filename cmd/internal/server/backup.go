@@ -69,6 +69,7 @@ func (r *registry) openBackups(ctx context.Context) error {
 	if location.archive != nil {
 		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log))), r.gc.checkOwner
 		r.log.Info("backups are written to "+location.description, "schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())
+		r.addNodeJob(untilShutdown, "backup-key", r.backup.watchKey)
 		if backupConfig.Log {
 			c.Log = r.node
 		}
@@ -92,6 +93,11 @@ func (b *backups) Request(ctx context.Context, by *metav1.Envelope, hold bool) (
 		return "", meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_BACKUP, "%s", err)
 	}
 	return b.job.Request(ctx, by, hold)
+}
+
+// watchKey reports if the identity file, which a restart or a restore would use, does not decrypt the backups.
+func (b *backups) watchKey(ctx context.Context) error {
+	return protection.WatchKey(ctx, b.archive, b.cfg.BackupEncryption.Keys, b.clusterID)
 }
 
 // keyCheckTimeout limits how long a backup location that does not respond delays the request for a snapshot.

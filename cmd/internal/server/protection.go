@@ -166,6 +166,9 @@ func (r *registry) replicaSite(a roleAssignment) *protection.Site {
 			return err
 		},
 		Open: func(ctx context.Context) (uint64, error) {
+			if r.backup.job.Archived().Time.IsZero() { // This node may have the wrong key, or an outdated state.
+				return 0, cmp.Or(r.checkBackupsRun(), protection.ErrPending)
+			}
 			if replication.LastStatus(ctx).Complete.Index == 0 || r.roles.incomplete.Load() {
 				return 0, errIncomplete
 			}

@@ -1,0 +1,36 @@
+package backup
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+func TestADamagedOlderSnapshotDoesNotStopCopying(t *testing.T) {
+	withCopier(t, func(t *testing.T, c *copyFixture) {
+		c.store.Change(c.rows()[0].GetName()+chunkName(0), flipLastByte)
+		time.Sleep(time.Minute)
+		c.check(c.CopySnapshots(t.Context(), c.rows()))
+	})
+}
+
+func TestRepairKeepsAnIntactSegmentOfAnotherHistory(t *testing.T) {
+	withCopier(t, func(t *testing.T, c *copyFixture) {
+		name := c.archiveWrite(1)
+		c.expectCurrent()
+		c.second.Change(name, func(body []byte) []byte {
+			segment, err := decodeSegment(name, body)
+			c.check(err)
+			segment.Life = "another"
+			encoder, err := newSegmentEncoder()
+			c.check(err)
+			body, err = encoder.encode(segment)
+			c.check(err)
+			return body
+		})
+		c.check(c.Repair(t.Context(), c.rows(), c.at.Index))
+		if err := c.copyObject(t.Context(), name); !errors.Is(err, ErrAltered) {
+			t.Errorf("copyObject = %v, want ErrAltered", err)
+		}
+	})
+}
