@@ -47,6 +47,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewSecurityServiceHandler)(newSecurityService(c)),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}),
+		serve(adminv1connect.NewReplicaServiceHandler)(newReplicaService(c.Storage)),
 		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
 		serve(adminv1connect.NewScrubServiceHandler)(scrubService{c.Ledger, c.Scrub}),
 		serve(adminv1connect.NewProtectionServiceHandler)(protectionService{c.Protection}),
@@ -131,6 +132,10 @@ var methods = map[string]method{
 	adminv1connect.StorageServiceGetStorageProcedure:              onCluster(policy.Review),
 	adminv1connect.StorageServiceApproveReplicaDeletionsProcedure: onCluster(policy.Administer).auditCall("replica.approve"),
 	adminv1connect.StorageServiceSwapStoresProcedure:              onCluster(policy.Administer).auditCall("replica.swap"),
+
+	adminv1connect.ReplicaServiceCheckReplicaProcedure: onCluster(policy.Review),
+	adminv1connect.ReplicaServiceClaimReplicaProcedure: onCluster(policy.Administer).auditCall("replica.claim"),
+	adminv1connect.ReplicaServicePruneReplicaProcedure: onCluster(policy.Administer).auditCall("replica.prune"),
 
 	adminv1connect.ScrubServiceGetScrubProcedure:    onCluster(policy.Review),
 	adminv1connect.ScrubServiceStartScrubProcedure:  onCluster(policy.Administer).auditCall("scrub.start"),

@@ -18,14 +18,14 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// isReplicated reports whether there is a replica, and src refers to the configured backup location.
-func isReplicated(c *config.Config, src string) bool {
+// hasReplicaCopy reports whether there is a replica, and src refers to the configured backup location.
+func hasReplicaCopy(c *config.Config, src string) bool {
 	return c.Replica.Configured() && (src == latestSource || snapshotName.MatchString(src))
 }
 
-// replicaAdvice says how to use the backups in the replica. It is empty unless isReplicated.
+// replicaAdvice says how to use the backups in the replica. It is empty unless hasReplicaCopy.
 func replicaAdvice(c *config.Config, src string) string {
-	if !isReplicated(c, src) {
+	if !hasReplicaCopy(c, src) {
 		return ""
 	}
 	return fmt.Sprintf("the store in the replica section, %s, may have the backups. If the primary store is lost, "+

@@ -82,7 +82,7 @@ func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) er
 	if err != nil {
 		return err
 	}
-	if isReplicated(c.Config, opts.src) {
+	if hasReplicaCopy(c.Config, opts.src) {
 		if err := a.verifyReplicaCopy(ctx, c.Config, opts, result); err != nil {
 			verb.Warn(a.err, []string{"the replica was not checked: " + err.Error()})
 		}

@@ -17,6 +17,8 @@ func newStorage(a *app) *cobra.Command {
 		newStorageScrub(a),
 		newStorageSwap(a),
 		newStorageApproveDeletions(a),
+		newStorageClaimReplica(a),
+		newStoragePruneReplica(a),
 		newStorageUndelete(a),
 	)
 }

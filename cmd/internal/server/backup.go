@@ -68,6 +68,7 @@ func (r *registry) openBackups(ctx context.Context) error {
 	}
 	if location.archive != nil {
 		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log))), r.gc.checkOwner
+		c.Archive = r.guardBackups(c.Archive)
 		r.log.Info("backups are written to "+location.description, "schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())
 		r.addNodeJob(untilShutdown, "backup-key", r.backup.watchKey)
 		if backupConfig.Log {

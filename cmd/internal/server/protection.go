@@ -18,6 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
 	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -111,9 +112,12 @@ func (r *registry) primarySite(a roleAssignment) *protection.Site {
 			}
 			return r.legacyStores.Source(name)
 		},
-		Open: func(context.Context) (uint64, error) {
+		Open: func(ctx context.Context) (uint64, error) {
 			archived, err := r.archivedLog()
-			return archived.Head, err
+			if err != nil {
+				return 0, err
+			}
+			return archived.Head, r.pause().Require(ctx, outdated.Primary, outdated.Ever)
 		},
 	}
 }
@@ -144,6 +148,9 @@ func (r *registry) backupLag(ctx context.Context) (time.Duration, error) {
 	archived, err := r.archivedLog()
 	if err := cmp.Or(err, r.checkBackupsRun()); err != nil {
 		return 0, err
+	}
+	if r.storeIdentity.Complete() != nil {
+		return 0, errors.New("the primary store lacks layers")
 	}
 	if r.scrubSummary(ctx).Unreadable {
 		return 0, errors.New("the scrub cannot read some layers")
@@ -191,17 +198,20 @@ func (r *registry) replicaSite(a roleAssignment) *protection.Site {
 	}
 }
 
-// readOwnReplicaMarker returns the marker of the replica s, or an error unless it names this cluster.
+// readOwnReplicaMarker returns the marker of the replica s, or an error unless it names this cluster and is not ahead of it.
 func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.Marker, error) {
 	marker, err := s.readReplicaMarker(ctx)
 	if err != nil {
 		return marker, err
 	}
 	system, err := r.node.System()
-	if err == nil && (marker.Failover != nil || !marker.Owner.Same(owner.OwnershipOf(system))) {
-		err = errors.New("the replica belongs to another cluster")
+	if err != nil {
+		return marker, err
 	}
-	return marker, err
+	if marker.Failover != nil || !marker.Owner.Same(owner.OwnershipOf(system)) {
+		return marker, errors.New("the replica belongs to another cluster")
+	}
+	return marker, r.pause().Require(ctx, outdated.Replica, outdated.Ever)
 }
 
 func (r *registry) addNodeLoss(p *adminv1.Protection, tolerance int) {

@@ -1,0 +1,1 @@
+deniedCalls: [{method: CheckReplica}, {method: ClaimReplica}, {method: PruneReplica}]
