@@ -27,8 +27,9 @@ type resumePlanner interface {
 
 // resumeService implements ResumeService.
 type resumeService struct {
-	ledger meta.Ledger
-	sides  Sides
+	ledger  meta.Ledger
+	sides   Sides
+	members Members
 }
 
 func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*adminv1.GetPauseResponse, error) {
@@ -93,7 +94,7 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 }
 
 func (r resumeService) planResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
-	planner, ok := r.ledger.(resumePlanner)
+	planner, ok := r.members.(resumePlanner)
 	if !ok {
 		return nil, "", meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER, "this node cannot resume an outdated cluster")
 	}

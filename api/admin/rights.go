@@ -42,7 +42,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewQuotaServiceHandler)(quotaService{c.Ledger}),
 		serve(adminv1connect.NewRemoteServiceHandler)(newRemoteService(c)),
 		serve(adminv1connect.NewRepositoryServiceHandler)(&repositoryService{history, images, c.ReadOnly}),
-		serve(adminv1connect.NewResumeServiceHandler)(resumeService{c.Ledger, c.Sides}),
+		serve(adminv1connect.NewResumeServiceHandler)(resumeService{c.Ledger, c.Sides, c.Members}),
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
 		serve(adminv1connect.NewSecurityServiceHandler)(newSecurityService(c)),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
