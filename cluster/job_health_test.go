@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
 	"github.com/pontoon-registry/pontoon/meta/health"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestTheJobsOfANodeReportTheirHealth(t *testing.T) {

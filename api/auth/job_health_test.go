@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestAFailedRecheckIsAProblem(t *testing.T) {

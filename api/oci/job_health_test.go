@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestUnrecordedPullsAreAProblem(t *testing.T) {

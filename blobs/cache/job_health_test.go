@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestAFailingDiskIsAProblem(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/trust"
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestAnOrderThatFailsIsAProblem(t *testing.T) {

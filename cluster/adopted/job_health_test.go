@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/fs"
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestTheJobReportsItsHealth(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/signtest"
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestAnUnreadableSignatureIsAProblem(t *testing.T) {

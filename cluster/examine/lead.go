@@ -195,7 +195,8 @@ func (t *term) handleBatch(ctx context.Context, b follow.Batch) error {
 	if b.Missed != nil && b.Missed.Through.Index > t.startIndex {
 		t.todo.requestSweep(allRepositories)
 	}
-	return t.view(ctx, func(v *meta.View) error {
+	health.Progress(ctx)
+	err := t.view(ctx, func(v *meta.View) error {
 		for _, event := range b.Events {
 			if event.Index > t.startIndex {
 				if err := t.handleEvent(v, event.Event); err != nil {
@@ -205,6 +206,8 @@ func (t *term) handleBatch(ctx context.Context, b follow.Batch) error {
 		}
 		return nil
 	})
+	health.Done(ctx, err, time.Time{})
+	return err
 }
 
 func (t *term) handleEvent(v *meta.View, event *metav1.Event) error {

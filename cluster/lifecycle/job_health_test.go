@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestTrashAndUsageReportTheirHealth(t *testing.T) {
@@ -36,5 +36,20 @@ func TestRetentionHealthSurvivesAChangeOfLeader(t *testing.T) {
 		}
 		w.do(`begin_run {repositories: "a/**"}`)
 		job.After(0, "")
+	})
+}
+
+func TestAFailedRetentionRunIsAProblem(t *testing.T) {
+	withHarness(t, func(w *harness, k Keeper) {
+		w.push("a/x", "old", 1)
+		w.push("a/x", "new", 9)
+		w.passDay()
+		w.loseLeaderAt = 1
+		<-time.After(pollInterval) // so that the retry follows after two intervals
+		job := healthtest.Start(w.t, k.Retain)
+		defer job.Stop()
+		<-time.After(pollInterval)
+		job.After(6*time.Second, "the leader is lost")
+		job.After(time.Minute, "")
 	})
 }

@@ -32,6 +32,9 @@ import (
 // pollInterval is how often Tidy and Retain check the local state for due work.
 const pollInterval = 5 * time.Second
 
+// maxRetryDelay limits the interval after errors.
+const maxRetryDelay = 30 * time.Second
+
 // Keeper implements the leader jobs. All fields are required.
 type Keeper struct {
 	Ledger meta.Ledger
@@ -41,19 +44,30 @@ type Keeper struct {
 }
 
 // Tidy expires trash entries, pins and freezes, and enforces the trash quotas, until ctx is done.
-func (k Keeper) Tidy(ctx context.Context) error { return poll(ctx, k.tidy) }
+func (k Keeper) Tidy(ctx context.Context) error { return k.poll(ctx, k.tidy) }
 
 // Retain runs retention whenever it is due, until ctx is done.
 func (k Keeper) Retain(ctx context.Context) error {
 	health.Watch(ctx, k.checkWaiting)
-	return poll(ctx, k.retain)
+	return k.poll(ctx, k.retain)
 }
 
-func poll(ctx context.Context, work func(context.Context) error) error {
-	for pace.Wait(ctx, pollInterval) {
-		if err := work(ctx); err != nil && ctx.Err() == nil {
-			return err
+// poll calls work until ctx is done, less often while it fails. It reports failures and the recovery, and work reports the rest.
+func (k Keeper) poll(ctx context.Context, work func(context.Context) error) error {
+	backoff := job.Backoff{Initial: pollInterval, Max: maxRetryDelay}
+	pause, failing := pollInterval, false
+	for pace.Wait(ctx, pause) {
+		err := work(ctx)
+		if err != nil && ctx.Err() == nil {
+			pause = backoff.Next(pause)
+			k.Log.Warn("a leader job failed; retrying", "after", pause, "error", err)
+		} else {
+			pause = pollInterval
 		}
+		if err != nil || failing {
+			health.Done(ctx, err, time.Now().Add(pause))
+		}
+		failing = err != nil
 	}
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
-	"github.com/pontoon-registry/pontoon/internal/healthtest"
+	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
 func TestALockedRemoteIsAProblem(t *testing.T) {
