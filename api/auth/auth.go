@@ -87,6 +87,8 @@ type Config struct {
 	// Provision is called for each authenticated request, and may block. If it returns true, it has changed the sender's
 	// permissions, and they are checked again. It may be nil, and requires a Ledger.
 	Provision func(context.Context, policy.Identity) bool
+	// Standby is true if the Ledger rejects all writes, so that LoginPath cannot issue secrets.
+	Standby bool
 	// OnLogin is called with the result of each login: ok, failed, braked (throttled) or busy. It may be nil and must not
 	// block.
 	OnLogin func(result string)

@@ -62,7 +62,9 @@ func (a *Authenticator) handleExchange(r *http.Request) (s *Session, err error) 
 		return nil, badRequest("expected seconds as expires_in, and one short line as description")
 	}
 	l, err := a.byIDToken(r, r.PostForm.Get("username"), token, r.PostForm.Get("access_token"))
-	if err == nil {
+	if err == nil && a.cfg.Standby {
+		s, err = a.standbySession(r, l, token)
+	} else if err == nil {
 		lifetime := min(cmp.Or(time.Duration(seconds)*time.Second, l.idToken.Lifetime), l.idToken.Lifetime)
 		s, err = a.exchangeToken(r, l, &metav1.TradeToken{
 			TokenSha256: hashClaims(token), TokenExpires: min(l.idToken.Expires.Unix(), maxExpiry) * int64(time.Second),
@@ -71,6 +73,19 @@ func (a *Authenticator) handleExchange(r *http.Request) (s *Session, err error) 
 	}
 	a.reportLogin(r, l, err)
 	return s, err
+}
+
+// standbySession returns a workload's own ID token as its password, because a standby cannot store a secret.
+func (a *Authenticator) standbySession(r *http.Request, l *login, token string) (*Session, error) {
+	if l.idToken.Person != nil {
+		return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE, "this read-only standby site cannot issue personal "+
+			"tokens: log in at the primary site, whose tokens work here too, or try again after the failover")
+	}
+	if err := a.authorizeLogin(r, l, nil); err != nil {
+		return nil, err
+	}
+	_, name, _ := strings.Cut(l.Subject, ":")
+	return &Session{name, token, l.Subject, time.Unix(min(l.idToken.Expires.Unix(), maxExpiry), 0).UTC()}, nil
 }
 
 // hashClaims returns the hash by which a second exchange of a verified token is detected. It covers only the decoded

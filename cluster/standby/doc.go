@@ -11,15 +11,19 @@
 //   - STANDBY-2: nothing is served from a state that is older than [Config.MaxAge]. If the primary site is idle and has a
 //     higher setting, a limit below six minutes is extended until its next heartbeat.
 //   - STANDBY-3: nothing is written to the replica before a failover. A preview writes nothing.
-//   - STANDBY-4: of several failovers, one succeeds, unless another is forced. It copies no layer, and checks only the layers
-//     that were waiting to be copied.
+//   - STANDBY-4: of several failovers, one succeeds, unless another is forced. It copies no layer. It looks for every layer
+//     that was waiting to be copied, and for older layers for up to 15 seconds. It warns if that search is incomplete.
 //   - STANDBY-5: a missing or damaged log segment ends the state before that segment, and prevents neither pulls nor a failover.
 //     No other error makes a failover drop a part of the log.
 //   - STANDBY-6: the new cluster uses the replica's copies of the layers that were imported in place, also of those whose
 //     migration had not reached the replica. It needs no imported store.
+//   - STANDBY-7: a replica that is emptied or rolled back does not roll the state back, unless the primary site continues from
+//     the older state.
+//   - STANDBY-8: a node that is killed during a failover starts again. It finishes the failover, or reports it as unfinished.
 //
 // # Non-guarantees
 //
+//   - A failover checks only the size of a layer, unless a pull has found it damaged.
 //   - The age of the state depends on the clocks of both sites.
 //   - Changes that had not reached the replica are lost in a failover, including revocations.
 //   - The state is loaded again at each start.

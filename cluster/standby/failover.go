@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -20,7 +22,7 @@ import (
 type Options struct {
 	// Preview reports what a failover would do, and changes nothing.
 	Preview bool `json:"preview"`
-	// Force continues although a failover has begun, but has not finished.
+	// Force continues although a failover has begun and has not finished, or although a planned failover would break images.
 	Force bool `json:"force"`
 }
 
@@ -32,10 +34,14 @@ type Report struct {
 	Time  time.Time `json:"time"`
 	// Cluster is the ID of the new cluster. It is empty in a preview.
 	Cluster string `json:"cluster,omitempty"`
-	// MissingLayers counts the layers that had not arrived, and Tags lists the tags that are reverted because of them.
+	// MissingLayers counts the layers that the replica lacks, and Tags lists the tags that are reverted because of them.
 	MissingLayers int           `json:"missing_layers"`
 	Tags          []RevertedTag `json:"tags"`
-	Warnings      []string      `json:"warnings"`
+	// Images names the other images and referrers that need these layers, as NAME:TAG or NAME@DIGEST. MoreImages is true if the
+	// list is incomplete.
+	Images     []string `json:"images"`
+	MoreImages bool     `json:"more_images"`
+	Warnings   []string `json:"warnings"`
 }
 
 // RevertedTag is a tag whose layers had not arrived.
@@ -83,12 +89,35 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	if _, err := s.catchUp(ctx, m); err != nil {
 		return m, err
 	}
+	if !o.Force && m.Failover == nil {
+		if err := s.checkPlanned(ctx); err != nil {
+			return m, err
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
 	defer cancel()
 	if m, err = replica.TakeMarker(ctx, s.cfg.Objects, s.cfg.Node, o.Force); errors.Is(err, replica.ErrFailedOver) {
 		err = fmt.Errorf("%w: if it has failed or that node is gone, use --force", err)
 	}
 	return m, err
+}
+
+// checkPlanned returns an error if a planned failover would break images that the primary site can still repair. A failover
+// counts as planned if all repositories are frozen.
+func (s *Standby) checkPlanned(ctx context.Context) error {
+	v := s.current.View()
+	defer v.Close()
+	freezes, err := v.Freezes()
+	planned := slices.ContainsFunc(freezes, func(f *metav1.Freeze) bool { return f.GetRepositories() == policy.Everything })
+	if err != nil || !planned {
+		return err
+	}
+	var report Report
+	if _, err := s.inspect(ctx, v, &report); err != nil || len(report.Images) == 0 {
+		return err
+	}
+	return fmt.Errorf("the failover has not begun, because layers are missing in the replica, for example of %s: %s, and try again. "+
+		"If that site is lost, use --force", report.Images[0], repairAdvice)
 }
 
 // checkNoOwner returns an error if a failover or a swap has made the replica a primary store.
@@ -114,6 +143,9 @@ func (s *Standby) catchUp(ctx context.Context, m replica.Marker) (warnings []str
 	if m.Complete.Index == 0 {
 		warnings = append(warnings, "the replica is not complete, so images that are not listed may lack layers: run `pontoon gc verify` after the failover")
 	}
+	if s.current.isAhead(m) && m.Complete.Index > 0 {
+		warnings = append(warnings, errRolledBack.Error())
+	}
 	if err := s.checkSecret(m); err != nil {
 		warnings = append(warnings, err.Error())
 	}
@@ -128,12 +160,11 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	report := &Report{Warnings: append([]string{}, warnings...)}
 	v := s.current.View()
 	defer v.Close()
-	missing, err := findMissing(ctx, v, s.cfg.Layers)
+	missing, err := s.inspect(ctx, v, report)
 	if err != nil {
 		return nil, err
 	}
 	report.From, report.Index, report.Time = s.current.source.Cluster, v.Index(), s.asOf.UTC()
-	report.MissingLayers, report.Tags = len(missing.Layers), missing.RevertedTags()
 	if preview {
 		return report, nil
 	}
@@ -148,7 +179,8 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	if err := s.removePendingClaim(); err != nil {
 		report.Warnings = append(report.Warnings, err.Error())
 	}
-	s.cfg.Log.WarnContext(ctx, "failed over", "from", report.From, "index", report.Index, "cluster", report.Cluster, "missing_layers", report.MissingLayers, "reverted_tags", report.Tags)
+	s.cfg.Log.WarnContext(ctx, "failed over", "from", report.From, "index", report.Index, "cluster", report.Cluster,
+		"missing_layers", report.MissingLayers, "reverted_tags", report.Tags, "broken_images", report.Images)
 	return report, nil
 }
 

@@ -8,23 +8,25 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// damagedRetry is how long a damaged snapshot is not read again. An operator may repair it.
-const damagedRetry = 10 * time.Minute
+// minDamagedRetry and maxDamagedRetry limit how long a damaged snapshot is not read again. The primary site may repair it.
+const minDamagedRetry, maxDamagedRetry = 15 * time.Second, 10 * time.Minute
 
 var errNoNewerSnapshot = errors.New("the replica has no newer snapshot")
 
-// damagedSnapshot is a snapshot, identified by its hash chain, with the error and the time of loading it.
+// damagedSnapshot is a snapshot, identified by its hash chain, with the error of loading it and the time of the next attempt.
 type damagedSnapshot struct {
 	chain string
 	err   error
-	time  time.Time
+	retry time.Time
 }
 
 // advance brings the state to the marker's position. It loads a snapshot at the start, to pass a gap in the log, and if the
@@ -32,9 +34,15 @@ type damagedSnapshot struct {
 func (s *Standby) advance(ctx context.Context, m replica.Marker) error {
 	l := s.current
 	if l == nil || !l.source.Same(m.Source()) || l.position.Index < m.Backups.Base {
-		if err := s.reload(ctx, m); !errors.Is(err, errNoNewerSnapshot) {
+		if err := s.reload(ctx, m, false); !errors.Is(err, errNoNewerSnapshot) {
 			return err
 		}
+	}
+	if l.isAhead(m) {
+		if m.Log.Time.After(s.asOf) && m.Complete.Index > 0 { // The primary site has been rolled back too, and continues from there.
+			return s.reload(ctx, m, true)
+		}
+		return nil // The state keeps its revocations, and ages until the replica has caught up.
 	}
 	followCtx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
@@ -43,14 +51,23 @@ func (s *Standby) advance(ctx context.Context, m replica.Marker) error {
 	case errors.Is(err, backup.ErrAltered):
 		return errors.Join(err, s.publish(nil, nil, time.Time{}))
 	case errors.Is(err, backup.ErrGap):
-		if err := s.reload(ctx, m); !errors.Is(err, errNoNewerSnapshot) {
-			return err
+		// After the marker's ID has changed, the log may be intact but belong to another history.
+		reloadErr := s.reload(ctx, m, l.markerID != m.ID)
+		gapRemains := errors.Is(reloadErr, errNoNewerSnapshot) || backup.IsLost(reloadErr)
+		if s.current != l || !gapRemains {
+			return reloadErr
 		}
+		l.markerID = m.ID
 		return errors.Join(err, s.publishAt(l, replica.Marker{Complete: m.Complete, Log: replica.Moment{Time: s.asOf}}))
 	case err != nil:
 		return err
 	}
 	return s.publishAt(l, m)
+}
+
+// isAhead reports whether the state has log entries that the replica no longer has.
+func (l *loadedState) isAhead(m replica.Marker) bool {
+	return l != nil && l.source.Same(m.Source()) && l.position.Index > m.Backups.Index
 }
 
 func (l *loadedState) follow(ctx context.Context, to backup.CopyPosition) error {
@@ -63,12 +80,12 @@ func (l *loadedState) follow(ctx context.Context, to backup.CopyPosition) error 
 
 // reload replaces the state with the newest snapshot and the log after it. The previous state is served in the meantime. If the
 // log has a gap, reload serves the state before the gap, and returns an error. It returns errNoNewerSnapshot if the current
-// state includes the snapshot.
-func (s *Standby) reload(ctx context.Context, m replica.Marker) (err error) {
+// state includes the snapshot, unless the replica may have diverged from that state. It then accepts no gap.
+func (s *Standby) reload(ctx context.Context, m replica.Marker, diverged bool) (err error) {
 	if m.Complete.Index == 0 {
 		return errIncomplete
 	}
-	l := &loadedState{source: m.Source()}
+	l := &loadedState{source: m.Source(), markerID: m.ID}
 	describe := func(err error) error {
 		return fmt.Errorf("load the backups of cluster %.64q: %w", l.source.Cluster, err)
 	}
@@ -78,20 +95,25 @@ func (s *Standby) reload(ctx context.Context, m replica.Marker) (err error) {
 	}
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
 	manifest := snapshot.Manifest()
+	older := false
 	if s.current != nil && s.current.source.Same(l.source) {
-		if applied, _ := s.current.Applied(); manifest.Index <= applied {
-			return errNoNewerSnapshot
-		}
+		applied, _ := s.current.Applied()
+		older = manifest.Index <= applied
 	}
-	if d := s.damaged; d.err != nil && d.chain == manifest.Chain && time.Since(d.time) < damagedRetry {
+	if older && !diverged {
+		return errNoNewerSnapshot
+	}
+	if d := s.damaged; d.err != nil && d.chain == manifest.Chain && time.Now().Before(d.retry) {
 		return d.err
 	}
+	began := time.Now()
 	switch err := s.load(ctx, l, snapshot, m.Backups); {
-	case errors.Is(err, backup.ErrGap):
+	case errors.Is(err, backup.ErrGap) && !older:
 		return errors.Join(describe(err), s.publishAt(l, replica.Marker{Complete: m.Complete})) // The marker's time does not apply to this state.
 	case err != nil:
 		if backup.IsLost(err) {
-			s.damaged = damagedSnapshot{manifest.Chain, describe(err), time.Now()}
+			delay := min(max(minDamagedRetry, idleFactor*time.Since(began)), maxDamagedRetry)
+			s.damaged = damagedSnapshot{manifest.Chain, describe(err), time.Now().Add(delay)}
 		}
 		return errors.Join(describe(err), l.close())
 	}
@@ -114,4 +136,12 @@ func (s *Standby) load(ctx context.Context, l *loadedState, snapshot *backup.Sna
 		return err
 	}
 	return l.follow(ctx, to)
+}
+
+// progressArchive reports each read as progress, because loading a large state takes minutes.
+type progressArchive struct{ blobs.Archive }
+
+func (a progressArchive) Get(ctx context.Context, name string) ([]byte, error) {
+	health.Allow(ctx, time.Minute)
+	return a.Archive.Get(ctx, name)
 }

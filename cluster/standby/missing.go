@@ -23,13 +23,15 @@ const (
 	relocationPage = 5000
 )
 
-// Missing describes the layers of a state that were waiting to be copied, and have not reached the replica.
+// Missing describes the layers of a state that the replica lacks.
 type Missing struct {
 	Layers []*metav1.ReplicaCopy
 	// Tags lists the tags that are reverted because of these layers.
 	Tags []meta.HeldTag
 	// migrated lists further layers, of which the replica has only the copy from before `import migrate`.
 	migrated []meta.Digest
+	// seen holds the layers that are queued or known to be missing.
+	seen map[meta.Digest]bool
 }
 
 // Prepare changes a state that was loaded from a backup as a failover would, for a cluster whose primary store is the replica.
@@ -50,7 +52,7 @@ func Prepare(ctx context.Context, store *kv.Store, replica blobs.Source, own str
 
 // findMissing looks for the queued layers in the replica. Some were copied after the last log entry.
 func findMissing(ctx context.Context, v *meta.View, replica blobs.Source) (_ *Missing, err error) {
-	m, arrivals := &Missing{}, &meta.Arrivals{Through: v.Index()}
+	m, arrivals := &Missing{seen: map[meta.Digest]bool{}}, &meta.Arrivals{Through: v.Index()}
 	var after *metav1.ReplicaCopy
 	for more := true; more; {
 		var page []*metav1.ReplicaCopy
@@ -65,14 +67,15 @@ func findMissing(ctx context.Context, v *meta.View, replica blobs.Source) (_ *Mi
 			if err != nil {
 				return nil, err
 			}
-			if after = c; !blob.GetLost() && blob.GetStore() == c.GetStore() && blob.GetKey() == c.GetKey() {
+			after = c
+			if !blob.GetLost() && blob.GetStore() == c.GetStore() && blob.GetKey() == c.GetKey() {
 				if queued[d] == nil {
 					layers = append(layers, meta.AdoptedBlob{Digest: d, Blob: blob})
 				}
-				queued[d] = c
+				queued[d], m.seen[d] = c, true
 			}
 		}
-		_, absent, err := lookFor(ctx, replica, layers, func(l meta.AdoptedBlob) string { return meta.ReplicaKey(l.GetKey()) })
+		_, absent, err := lookFor(ctx, replica, layers, replicaKey)
 		if err != nil {
 			return nil, err
 		}
@@ -91,6 +94,8 @@ func findMissing(ctx context.Context, v *meta.View, replica blobs.Source) (_ *Mi
 	m.Tags, err = v.HeldTags(arrivals)
 	return m, err
 }
+
+func replicaKey(l meta.AdoptedBlob) string { return meta.ReplicaKey(l.GetKey()) }
 
 func importedKey(l meta.AdoptedBlob) string { return meta.ImportedKey(l.Digest) }
 

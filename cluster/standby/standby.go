@@ -26,7 +26,7 @@ const (
 	// DirName is the subdirectory of the data directory that holds the state of a standby node.
 	DirName = "standby"
 	// pollInterval is how often the marker is read. After errors, the interval grows to maxRetryDelay.
-	pollInterval, maxRetryDelay = time.Second, 15 * time.Second
+	pollInterval, maxRetryDelay = time.Second, 10 * time.Second
 	// callTimeout limits one access to a marker. followTimeout limits one attempt to apply the log, which the next continues.
 	callTimeout, followTimeout = 10 * time.Second, 30 * time.Second
 	// maxAwaited limits the queued layers that are tracked individually. All tags that were set after them are held back.
@@ -38,7 +38,7 @@ const (
 // ErrReadOnly is the error for every write to a standby.
 var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE, "this is a read-only standby site: push to the primary site")
 
-var errIncomplete = errors.New("the replica is not complete yet: see `pontoon storage status` at the primary site")
+var errIncomplete = withAdvice("the replica is not complete yet", primaryAdvice)
 
 // Config configures a Standby. All fields are required.
 type Config struct {
@@ -72,15 +72,21 @@ type Standby struct {
 	// damaged is the last snapshot from which no state could be loaded. working guards it.
 	damaged damagedSnapshot
 
-	mu sync.Mutex // guards cfg.SecretIDs, and the fields below, whose writers also hold working
+	mu sync.Mutex // guards cfg.SecretIDs and the fields below; except for unserved, their writers also hold working
 	// current is nil until a state has been loaded. arrivals and asOf describe it.
 	current  *loadedState
 	arrivals *meta.Arrivals
 	asOf     time.Time
 	// maxAge is the current limit of the time since asOf (STANDBY-2).
 	maxAge time.Duration
-	// problem is the error of the last update. secretProblem is set while the node lacks the cluster's secret.
-	problem, secretProblem error
+	// queue lists the layers that may not have arrived.
+	queue []*metav1.ReplicaCopy
+	// problem is the error of the last update, and warnings are the problems that the last marker has shown.
+	problem  error
+	warnings []error
+	// unserved holds the layers that pulls could not read, by key. unservedAdded wakes WatchLayers.
+	unserved      map[string]unservedLayer
+	unservedAdded chan struct{}
 }
 
 var _ meta.Ledger = (*Standby)(nil)
@@ -94,6 +100,8 @@ type loadedState struct {
 	log    *backup.Log
 	// position is how far the log has been applied. Standby.working guards it.
 	position backup.CopyPosition
+	// markerID is the ID that the marker had when a state was last loaded, or could not be loaded.
+	markerID string
 }
 
 // close waits for open views, and deletes the state.
@@ -118,7 +126,10 @@ func Open(c Config) (*Standby, error) {
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		return nil, fmt.Errorf("empty the directory of the standby state: %w", err)
 	}
-	return &Standby{cfg: c, maxAge: c.MaxAge, replaced: make(chan struct{})}, nil
+	c.Archive = progressArchive{c.Archive}
+	return &Standby{
+		cfg: c, maxAge: c.MaxAge, replaced: make(chan struct{}), unserved: map[string]unservedLayer{}, unservedAdded: make(chan struct{}, 1),
+	}, nil
 }
 
 // Close deletes the state. Call it after Run has returned.
@@ -130,7 +141,7 @@ func (s *Standby) Close() error {
 
 // Run follows the replica until ctx is canceled.
 func (s *Standby) Run(ctx context.Context) {
-	health.Watch(ctx, func(ctx context.Context) error { return s.Ready(ctx) })
+	health.Watch(ctx, s.checkCurrent)
 	for delay := time.Duration(0); pace.Sleep(ctx, delay); {
 		s.working.Lock()
 		err := s.update(ctx)
@@ -139,12 +150,12 @@ func (s *Standby) Run(ctx context.Context) {
 		s.problem = err
 		s.mu.Unlock()
 		s.working.Unlock()
-		health.Done(ctx, err, time.Now().Add(pollInterval))
 		if err == nil {
-			delay = pollInterval
-			continue
+			delay = 0
 		}
-		if delay = min(delay+pollInterval, maxRetryDelay); ctx.Err() == nil && (previous == nil || previous.Error() != err.Error()) {
+		delay = min(delay+pollInterval, maxRetryDelay)
+		health.Done(ctx, advise(err), time.Now().Add(delay))
+		if err != nil && ctx.Err() == nil && fmt.Sprint(previous) != err.Error() {
 			s.cfg.Log.WarnContext(ctx, "the standby cannot follow the replica; retrying", "error", err)
 		}
 	}
@@ -186,8 +197,9 @@ func (s *Standby) readMarker(ctx context.Context) (replica.Marker, error) {
 	case id != "":
 		return m, fmt.Errorf("%s is the primary store of cluster %.64q: set storage to that cluster's replica", s.cfg.Location, id)
 	}
-	return m, fmt.Errorf("the store is not a replica: %s has no %s. Set storage to the replica of the primary site, "+
-		"with the same rootdirectory. If its objects were deleted, see `pontoon storage undelete --help`", s.cfg.Location, replica.MarkerName)
+	return m, health.Advise(fmt.Errorf("the store is not a replica: %s has no %s. Mount the replica of the primary site there, or correct "+
+		"storage and its rootdirectory. If its objects were deleted, see `pontoon storage undelete --help`", s.cfg.Location, replica.MarkerName),
+		primaryAdvice)
 }
 
 // SetSecretIDs replaces Config.SecretIDs.
@@ -204,23 +216,17 @@ func (s *Standby) checkSecret(m replica.Marker) error {
 	if m.Secret == "" || slices.Contains(s.cfg.SecretIDs, m.Secret) {
 		return nil
 	}
-	return errors.New("this node lacks the cluster secret of the primary site, so a failover would lose webhooks and the passwords of remotes, " +
-		"and change the CA: copy cluster.secretfile from there")
+	return withAdvice("this node lacks the cluster secret of the primary site, so a failover would lose webhooks and the passwords of "+
+		"remotes, and change the CA", "copy cluster.secretfile from there")
 }
 
 // update reads the marker, and brings the state to its position.
 func (s *Standby) update(ctx context.Context) error {
 	m, err := s.readMarker(ctx)
 	if err != nil {
+		s.setWarnings(ctx, nil)
 		return err
 	}
-	secretErr := s.checkSecret(m)
-	if secretErr != nil && s.secretProblem == nil {
-		s.cfg.Log.WarnContext(ctx, secretErr.Error())
-	}
-	s.mu.Lock()
-	s.secretProblem = secretErr
-	s.mu.Unlock()
 	if m.Failover != nil {
 		id, err := s.storeOwner(ctx)
 		if err != nil {
@@ -228,10 +234,17 @@ func (s *Standby) update(ctx context.Context) error {
 		}
 		if id != "" {
 			s.replacedOnce.Do(func() { close(s.replaced) })
-			return fmt.Errorf("node %.64q has failed over, and this node no longer receives changes: it must join that node with cluster.join", m.Failover.Node)
+			s.setWarnings(ctx, nil)
+			return s.checkJoined(m.Failover)
 		}
 	}
-	return s.advance(ctx, m)
+	err = s.advance(ctx, m)
+	warnings := []error{s.checkSecret(m)}
+	if !errors.Is(err, errIncomplete) {
+		warnings = append(warnings, s.checkMarker(m))
+	}
+	s.setWarnings(ctx, warnings)
+	return err
 }
 
 // publishAt serves l, which has reached the marker's position. The cluster removes a layer from its queue only after it has
@@ -256,6 +269,9 @@ func (s *Standby) publishAt(l *loadedState, m replica.Marker) error {
 	if m.Log.Time.After(asOf) { // The heartbeat shows that nothing has changed since.
 		asOf = m.Log.Time
 	}
+	s.mu.Lock()
+	s.queue = queue
+	s.mu.Unlock()
 	s.allowForHeartbeat(m)
 	return s.publish(l, arrivals, asOf)
 }
@@ -325,46 +341,4 @@ func unavailable(format string, args ...any) error {
 // Propose implements meta.Ledger. It rejects every command.
 func (s *Standby) Propose(context.Context, *metav1.Command) (*metav1.Result, error) {
 	return nil, unavailable("a standby site cannot record changes")
-}
-
-// Status describes a standby node.
-type Status struct {
-	// Cluster is the followed cluster. Index and Time are the moment of its history that the node has. They are empty until a
-	// state has been loaded.
-	Cluster string    `json:"cluster"`
-	Index   uint64    `json:"index"`
-	Time    time.Time `json:"time,omitzero"`
-	// Serving is true if the node serves pulls. Problems explains why it does not, or why it cannot follow.
-	Serving  bool     `json:"serving"`
-	Problems []string `json:"problems"`
-}
-
-// Status returns the current status. It does not contact the store.
-func (s *Standby) Status() Status {
-	readyErr := s.Ready(context.Background())
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	out := Status{Serving: readyErr == nil, Problems: []string{}}
-	if s.current != nil {
-		out.Cluster, out.Time = s.current.source.Cluster, s.asOf.UTC()
-		out.Index, _ = s.current.Applied()
-	}
-	for _, err := range []error{readyErr, s.problem, s.secretProblem} {
-		if err != nil {
-			out.Problems = append(out.Problems, err.Error())
-		}
-	}
-	return out
-}
-
-// Ready returns nil if the node serves pulls.
-func (s *Standby) Ready(ctx context.Context) error {
-	return s.View(ctx, meta.Read{}, func(*meta.View) error { return nil })
-}
-
-// Check returns the error of the last attempt to follow the replica, and reports a missing cluster secret.
-func (s *Standby) Check(context.Context) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return errors.Join(s.problem, s.secretProblem)
 }

@@ -21,7 +21,7 @@ func standbyKeys(c *StandbyConfig) []key {
 		// The minimum is twice the interval of the replica's heartbeat.
 		{path: "standby.maxage", into: duration{&c.MaxAge, time.Minute, 365 * day}, def: "1h",
 			doc: "How far a standby may be behind the primary site and still serve pulls. It limits how long a revoked login can work there. " +
-				"Set a value below six minutes at the primary site too."},
+				"Set a value below six minutes at the primary site too. It is also how long an outdated or replaced cluster keeps serving clients."},
 	}
 }
 

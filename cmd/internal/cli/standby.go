@@ -112,8 +112,9 @@ func newStandbyFailover(a *app) *cobra.Command {
 		Use: "failover", Short: "Make the standby site the primary site",
 		Long: "Make the standby site the primary site. Run the command on one standby node. That node becomes the first node of a new\n" +
 			"cluster, and the other standby nodes join it. Pulls continue. The old cluster becomes read-only when it next reaches the\n" +
-			"replica. Tags whose layers had not arrived keep their previous digest, and are listed.\n\n" +
-			"With --dry-run, the command lists these tags and changes nothing.",
+			"replica. Tags whose layers had not arrived keep their previous digest, and are listed. So are the images that lack\n" +
+			"other layers. If all repositories are frozen, as in a planned failover, such images stop the command.\n\n" +
+			"With --dry-run, the command lists these tags and images, and changes nothing.",
 		Example: "  pontoon standby failover --dry-run\n  pontoon standby failover", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			failover := func(preview bool) (*standby.Report, error) {
@@ -136,7 +137,7 @@ func newStandbyFailover(a *app) *cobra.Command {
 		},
 	}
 	consent.Flags(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "continue a failover that has failed, on this node or on a node that is gone")
+	cmd.Flags().BoolVar(&force, "force", false, "continue a failover that has failed, or accept broken images in a planned failover")
 	return cmd
 }
 
@@ -146,15 +147,38 @@ func describeFailover(w io.Writer, r *standby.Report) {
 	} else {
 		verb.Say(w, "Failed over to the new cluster %s, with all changes up to %s.", r.Cluster, describeMoment(r.Time))
 	}
-	if r.MissingLayers > 0 {
-		verb.Say(w, "%s did not arrive, which reverts %s. Push these images again:", verb.Count(int64(r.MissingLayers), "layer"), verb.Count(int64(len(r.Tags)), "tag"))
-	}
-	writeRevertedTags(w, r.Tags)
+	describeMissingLayers(w, r)
 	for _, warning := range r.Warnings {
 		verb.Say(w, "warning: %s", warning)
 	}
 	if r.Cluster != "" {
 		verb.Say(w, "This node accepts pushes in a few seconds. Send the clients to this site, and add a new replica.")
+		verb.Say(w, "To list the pushes that only the old cluster has, run there: pontoon audit --action push --outcome accepted --since %s",
+			r.Time.UTC().Format(time.RFC3339))
+	}
+}
+
+func describeMissingLayers(w io.Writer, r *standby.Report) {
+	layers, tags := verb.Count(int64(r.MissingLayers), "layer"), verb.Count(int64(len(r.Tags)), "tag")
+	switch {
+	case len(r.Images) > 0:
+		verb.Say(w, "The replica is missing %s, which reverts %s and breaks %s. Push these images again:",
+			layers, tags, verb.Count(int64(len(r.Images)), "image"))
+	case len(r.Tags) > 0:
+		verb.Say(w, "%s did not arrive, which reverts %s. Push these images again:", layers, tags)
+	case r.MissingLayers > 0:
+		verb.Say(w, "The replica is missing %s that no current image needs.", layers)
+	}
+	writeRevertedTags(w, r.Tags)
+	for _, image := range r.Images {
+		verb.Say(w, "  %s  (cannot be pulled)", image)
+	}
+	if r.MoreImages {
+		verb.Say(w, "  and more")
+	}
+	if len(r.Images) > 0 && r.Cluster == "" {
+		verb.Say(w, "If the primary site still runs, repair the replica there instead: "+
+			"run `pontoon storage scrub --wait` and `pontoon storage status --wait 10m`.")
 	}
 }
 

@@ -20,7 +20,7 @@ func (r *registry) openAuth(context.Context) (err error) {
 	if r.isMember() {
 		c.NodeID, c.Provision = r.node.ID(), r.personalProjects()
 	} else {
-		c.NodeID = "standby"
+		c.NodeID, c.Standby = "standby", true
 	}
 	if r.auth, err = auth.New(c); err != nil {
 		return err

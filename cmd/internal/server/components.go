@@ -70,7 +70,7 @@ func (r *registry) components() []component {
 			r.addNodeJob(untilDrained, "layer-cache", r.cache.Run)
 			r.addNodeJob(untilDrained, "proxy-fetch", r.proxy.Run)
 		}},
-		{onStandby, r.openReplicatedLayers, nil},
+		{onStandby, r.openReplicatedLayers, func() { r.addNodeJob(untilShutdown, "standby-layers", r.standby.WatchLayers) }},
 		{onBoth, r.openOCI, nil},
 		{onMember, r.openAdminOCI, func() {
 			r.addNodeJob(untilDrained, "pull-counts", r.oci.Run)

@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // errReplaced is the cause with which a standby stops after a member has taken its listeners.
@@ -74,8 +78,8 @@ func (s *standbyNode) follow(ctx context.Context) error {
 // openStandby opens the state that follows the replica. It opens the admin socket before it empties the standby's directory,
 // because that fails if another process runs here.
 func (r *registry) openStandby(ctx context.Context) error {
-	keys, err := r.cfg.BackupEncryption.Keys()
-	if err != nil {
+	archive := &decryptingArchive{Archive: r.store.archive, config: r.cfg.BackupEncryption}
+	if err := archive.readKeys(); err != nil {
 		return err
 	}
 	if err := r.openAdminListener(ctx); err != nil {
@@ -85,7 +89,7 @@ func (r *registry) openStandby(ctx context.Context) error {
 	r.store.bucket.SetReplica(true)
 	r.store.health.probe = func(context.Context) error { return nil }
 	c := r.standbyConfig()
-	c.Archive = keys.Archive(r.store.archive)
+	c.Archive = archive
 	state, err := standby.Open(c)
 	if err != nil {
 		return err
@@ -120,10 +124,10 @@ func (r *registry) checkReplicaMounted() error {
 func (r *registry) openReplicatedLayers(context.Context) error {
 	layers := r.process.tracing.Store(r.standby.Layers(r.store.blobs))
 	c := &r.ociConfig
-	c.Store, c.Adopted = layers, replicatedImports{layers}
+	c.Store, c.Adopted = layers, replicatedImports{layers, r.standby}
 	c.Standby, c.ReadOnly = true, standby.ErrReadOnly
 	c.Warnings = []string{"this is a read-only standby site, which may lack the latest changes"}
-	c.Owned = func(context.Context) error { return errNotArrived }
+	c.Elsewhere = func(_ context.Context, key string, _ int64) error { return r.standby.reportMissing(r.store.name, key) }
 	return nil
 }
 
@@ -136,10 +140,17 @@ func (standbyHealth) Started() bool { return true }
 // DebugState implements api.Node.
 func (h standbyHealth) DebugState() any { return h.Status() }
 
-var errNotArrived = errors.New("the layer may not have been copied to the replica yet")
+// reportMissing records a layer that a pull could not read, and returns the reason why it is not marked as lost.
+func (s *standbyNode) reportMissing(store, key string) error {
+	s.ReportUnserved(store, key)
+	return errors.New("the layer may not have been copied to the replica yet")
+}
 
 // replicatedImports gives a standby the replica's copies of the layers that were imported in place. It implements oci.Adopted.
-type replicatedImports struct{ replica blobs.Source }
+type replicatedImports struct {
+	replica blobs.Source
+	node    *standbyNode
+}
 
 // Source implements oci.Adopted.
 func (s replicatedImports) Source(string) (blobs.Source, error) {
@@ -147,6 +158,45 @@ func (s replicatedImports) Source(string) (blobs.Source, error) {
 }
 
 // MayBeLost implements oci.Adopted.
-func (replicatedImports) MayBeLost(context.Context, string, string, int64) error {
-	return errNotArrived
+func (s replicatedImports) MayBeLost(_ context.Context, store, key string, _ int64) error {
+	return s.node.reportMissing(store, key)
+}
+
+// standbyKeyAdvice is the advice for backups that a standby cannot decrypt.
+const standbyKeyAdvice = "copy backup.encryption.identityfile from the primary site, and restart this node if that setting is new. " +
+	"If the file is lost, append the offline key to this node's file, add a key from `pontoon snapshot keygen FILE` to " +
+	"backup.encryption.recipients, and restart this node"
+
+// decryptingArchive decrypts the replica's backups. It reads the identity file again if a key is missing, as after a rotation.
+type decryptingArchive struct {
+	blobs.Archive
+	config config.BackupEncryptionConfig
+	keys   atomic.Pointer[crypt.Keys]
+}
+
+func (a *decryptingArchive) readKeys() error {
+	keys, err := a.config.Keys()
+	if err != nil {
+		return err
+	}
+	keys.Advice = standbyKeyAdvice
+	a.keys.Store(&keys)
+	return nil
+}
+
+// Get implements blobs.Archive.
+func (a *decryptingArchive) Get(ctx context.Context, name string) ([]byte, error) {
+	stored, err := a.Archive.Get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	plain, err := a.keys.Load().Decrypt(name, stored)
+	if !errors.Is(err, crypt.ErrNoKey) {
+		return plain, err
+	}
+	if readErr := a.readKeys(); readErr != nil {
+		return nil, health.Advise(fmt.Errorf("%w (%s)", err, readErr.Error()), standbyKeyAdvice)
+	}
+	plain, err = a.keys.Load().Decrypt(name, stored)
+	return plain, health.Advise(err, standbyKeyAdvice)
 }
