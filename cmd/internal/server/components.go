@@ -85,7 +85,7 @@ func (r *registry) components() []component {
 
 		// Monitoring and listeners.
 		{onBoth, r.openHealth, nil},
-		{onBoth, r.registerMetrics, nil},
+		{onBoth, r.registerMetrics, func() { r.addNodeJob(untilShutdown, "traces", r.process.tracing.Run) }},
 		{onMember, r.registerMemberMetrics, nil},
 		{onMember, r.openDoctor, nil},
 		{onBoth, r.configureServer, nil},
