@@ -56,7 +56,7 @@ func (r *registry) standbyStatus(ctx context.Context) doctor.StandbyStatus {
 	}
 	problems := words.JobProblems(s.Jobs)
 	for _, c := range r.health.Report(ctx).Checks {
-		if !c.OK {
+		if !c.OK && c.Name != "node" && c.Name != "standby" { // The report is cached, and s has the current results of these two.
 			problems = append(problems, words.JobProblem{Message: c.Name + ": " + c.Error})
 		}
 	}
