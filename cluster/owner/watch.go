@@ -82,6 +82,8 @@ type Cluster struct {
 	// Misplaced is called for a store without the cluster's marker, and returns an error if it is in the wrong role. mayReplace is
 	// true if an operator may still make it the primary store. It may be nil.
 	Misplaced func(context.Context) (mayReplace bool, err error)
+	// Outdated reports whether a newer state of the cluster exists. Its store must not be changed to match this one. It may be nil.
+	Outdated func(context.Context) bool
 	// Expected calls fn with the current state and the store's name in it, unless the store is allowed to lack layers. It may be nil.
 	Expected func(ctx context.Context, fn func(v *meta.View, store string) error) error
 }
@@ -125,7 +127,12 @@ func (w *Watch) SetStore(store Store) { w.store.Store(&store) }
 
 // Run checks the store periodically until ctx is canceled.
 func (w *Watch) Run(ctx context.Context) error {
-	health.Watch(ctx, func(context.Context) error { return errors.Join(w.Right(), w.Complete()) })
+	health.Watch(ctx, func(ctx context.Context) error {
+		if w.isOutdated(ctx) { // The newer state may have deleted layers.
+			return w.Right()
+		}
+		return errors.Join(w.Right(), w.Complete())
+	})
 	health.Schedule(ctx, time.Time{}, time.Time{}) // The node may have to join a cluster first.
 	for first, failed := true, false; ; {
 		if ours, err := w.cluster.Ours(); err == nil && len(ours) > 0 {
@@ -289,6 +296,10 @@ func (w *Watch) Look(ctx context.Context) error {
 	return w.compareWithPeers(ctx, ours, local, layers, keys)
 }
 
+func (w *Watch) isOutdated(ctx context.Context) bool {
+	return w.cluster.Outdated != nil && w.cluster.Outdated(ctx)
+}
+
 const newStoreAdvice = " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
 
 // compareWithPeers asks the other members about the marker and layers that this node lacks, and records the result.
@@ -301,7 +312,7 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 	if w.cluster.Misplaced != nil && !slices.Contains(ours, local.owner) {
 		if mayReplace, err := w.cluster.Misplaced(ctx); err != nil {
 			result = checkResult{problem: err.Error(), alone: mayReplace && (result.alone || result.problem == "")}
-			if result.alone {
+			if result.alone && !w.isOutdated(ctx) {
 				result.problem += "." + newStoreAdvice
 			}
 			w.setResult(result)
@@ -324,7 +335,7 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 	if result.problem != "" {
 		result.problem += ": " + w.store.Load().Ask
 	}
-	if result.alone && local.owner == "" { // Never suggest taking over another cluster's store.
+	if result.alone && local.owner == "" && !w.isOutdated(ctx) { // Never suggest taking over another cluster's store.
 		result.problem += newStoreAdvice
 	}
 	if makeDir := w.store.Load().Make; result.problem == "" && local.missing && makeDir != nil {

@@ -37,6 +37,7 @@ func TestEvaluateStore(t *testing.T) {
 		"others do not say yet, and there are none":    {own: sees("", nil), others: []Sight{silent}, silent: true},
 		"the mark was removed":                         {own: sees("", here), others: []Sight{sees("", here), silent}, layers: layers},
 		"the mark was removed, and a layer was lost":   {own: sees("", old), others: []Sight{sees("", old)}, layers: layers},
+		"emptied, and then pushed to":                  {own: sees("", []int64{10, -1, -1}), layers: layers, wrong: "older layers", alone: true},
 		"the mark was adopted by another cluster":      {own: sees("them", here), others: []Sight{sees("them", here)}, layers: layers},
 		"a new cluster whose store can hold no mark":   {own: sees("", nil), others: []Sight{sees("", nil)}},
 		"a copy of the bucket":                         {own: sees("us", old), others: []Sight{sees("us", here), sees("us", here)}, layers: layers, wrong: "node b has layers in s3 there that this node does not find"},

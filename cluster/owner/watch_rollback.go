@@ -72,11 +72,17 @@ func (w *Watch) findSuspects(ctx context.Context) error {
 	index := c.index
 	err := w.cluster.Expected(ctx, func(v *meta.View, store string) (err error) {
 		index = v.Index()
-		if c.index == 0 {
+		isGone := func(d meta.Digest) bool {
+			layers, err := findLayers(v, store, []meta.Digest{d}, 1)
+			return err == nil && len(layers) == 0
+		}
+		if c.index == 0 || slices.ContainsFunc(c.newest, isGone) {
+			c.newest = nil
 			recent, err = sampleDigests(v, store, rollbackEvents)
 		} else {
 			recent, err = pushedDigests(v, min(index-c.index, rollbackEvents), rollbackEvents)
 		}
+		recent = slices.DeleteFunc(recent, isGone)
 		return err
 	})
 	if err != nil {

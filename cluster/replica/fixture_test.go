@@ -27,6 +27,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -191,6 +192,7 @@ type testCluster struct {
 	// node is the current leader's Replica. stop ends its jobs.
 	node *Replica
 	stop func()
+	jobs health.Registry
 	// notOwner and wrongStore make Config.Owns and Config.Admit fail.
 	notOwner, wrongStore atomic.Bool
 	began                time.Time
@@ -270,9 +272,9 @@ func (c *testCluster) lead() {
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	var jobs sync.WaitGroup
-	for _, run := range []func(context.Context) error{keeper.Run, node.Lead, node.Run} {
+	for i, run := range []func(context.Context) error{keeper.Run, node.Lead, node.Run} {
 		jobs.Go(func() {
-			if err := run(ctx); err != nil {
+			if err := c.jobs.Run(ctx, []string{"backup", "replica", "replica-watch"}[i], false, run); err != nil {
 				c.t.Error(err)
 			}
 		})

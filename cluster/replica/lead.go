@@ -86,6 +86,9 @@ func checkStartable(v *meta.View) error {
 	if err != nil {
 		return err
 	}
+	if cause, _ := v.Outdated(); cause != "" {
+		return errors.New("the cluster is outdated and paused, because " + cause)
+	}
 	if system.GetVersion() < meta.ReplicaVersion {
 		return errors.New("replication starts when the upgrade is finalized: see `pontoon cluster finalize`")
 	}

@@ -146,6 +146,9 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 	if errors.Is(err, blobs.ErrNotFound) {
 		err = r.checkMayCreateMarker(ctx, isNew)
 	}
+	if err == nil && r.cfg.NotNewer != nil {
+		err = r.cfg.NotNewer(ctx)
+	}
 	if err != nil {
 		return m, "", err
 	}

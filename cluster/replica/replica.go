@@ -46,6 +46,8 @@ type Config struct {
 	// Admit returns an error while this node's primary store is not the cluster's. Owns returns nil if the primary store's
 	// ownership marker names this cluster.
 	Admit, Owns func(context.Context) error
+	// NotNewer returns an error if the replica may have a newer state of this cluster. It may be nil.
+	NotNewer func(context.Context) error
 	// MayBeLost returns an error if an object that this node finds missing or damaged must not be marked as lost.
 	MayBeLost func(ctx context.Context, store, key string, size int64) error
 	// Archived returns how far the log has been written to Primary.Archive.

@@ -39,12 +39,28 @@ type Status struct {
 	CopiedBytes, Fallbacks, Repairs int64
 }
 
+var errAhead = errors.New("the replica has a newer state than this cluster: see `pontoon status`")
+
 // Status reads the marker and returns the current status.
 func (r *Replica) Status(ctx context.Context) Status {
 	readCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	_, _, _ = r.readMarker(readCtx, false) // readMarker records its result.
-	return r.LastStatus(ctx)
+	s := r.LastStatus(ctx)
+	checkReached := func(v *meta.View) error {
+		if s.Complete.Index > v.Index() {
+			return errAhead
+		}
+		return nil
+	}
+	err := r.view(ctx, meta.Read{Local: true}, checkReached)
+	if err != nil { // This node may only be behind the leader.
+		err = r.view(readCtx, meta.Read{}, checkReached)
+	}
+	if errors.Is(err, errAhead) {
+		s.Complete, s.Problems = Moment{}, append(s.Problems, err.Error())
+	}
+	return s
 }
 
 // LastStatus returns the status according to the marker that was last read. It does not contact the replica.
@@ -167,11 +183,6 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			}
 		}
 		system, _ := v.System() // checkStartable has read it.
-		if errors.Is(markerErr, errIsPrimary) || marker.ID != "" && marker.Owner.Cluster != system.GetClusterId() {
-			if frozen, err := hasFailoverFreeze(v); err != nil || frozen { // The advice to choose another store would be wrong.
-				return cmp.Or(err, errors.New(failoverReason))
-			}
-		}
 		roles, err := v.StoreRoles()
 		switch {
 		case err != nil:

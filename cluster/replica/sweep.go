@@ -96,6 +96,9 @@ func (m *maintenance) checkMayDelete(ctx context.Context) error {
 	if err == nil {
 		err = m.cfg.Owns(ctx)
 	}
+	if err == nil {
+		err = m.view(ctx, meta.Read{}, checkStartable)
+	}
 	if err != nil {
 		return fmt.Errorf("nothing is deleted: %w", err)
 	}

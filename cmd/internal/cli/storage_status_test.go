@@ -16,3 +16,9 @@ func TestStorageStatusShowsProblemsDuringASwap(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingDoesNotConfirmAReplicaWithAProblem(t *testing.T) {
+	if isReplicated(&adminv1.GetStorageResponse{Replica: &adminv1.ReplicaStatus{CompleteIndex: 5, Problems: []string{"it is down"}}}, 5) {
+		t.Error("the replica is confirmed")
+	}
+}

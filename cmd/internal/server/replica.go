@@ -46,6 +46,7 @@ func (r *registry) openReplica(context.Context) error {
 			Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived, BackupKeys: r.backup.keys,
 			SecretID:       func() string { return r.trust.SecretIDs()[0] },
 			OnlyTicksAfter: r.backup.job.OnlyTicksAfter,
+			NotNewer:       r.checkReplicaNotNewer,
 			StandbyMaxAge:  r.cfg.Standby.MaxAge,
 			BytesPerSecond: c.Bandwidth, KeepFor: c.KeepFor, MaxDeletePercent: c.MaxDeletePercent, Log: r.log,
 		})

@@ -31,6 +31,9 @@ func (r *registry) withReplica(ctx context.Context, operation string, run func(*
 func (r *registry) CheckReplica(ctx context.Context, _ *adminv1.CheckReplicaRequest) (*adminv1.CheckReplicaResponse, error) {
 	out := &adminv1.CheckReplicaResponse{}
 	return out, r.withReplica(ctx, "check the replica", func(second *replica.Replica) (err error) {
+		if err := r.audit.Flush(ctx); err != nil {
+			out.Warnings = append(out.Warnings, err.Error())
+		}
 		out.Index, err = second.Compare(ctx)
 		return err
 	})

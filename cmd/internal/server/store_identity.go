@@ -39,6 +39,14 @@ func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable fu
 		Misplaced: func(ctx context.Context) (bool, error) {
 			return s.roles == nil, s.checkNotExchanged(ctx, n.ClusterID())
 		},
+		Outdated: func(ctx context.Context) bool {
+			var cause string
+			_ = n.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // Health checks report an unreadable state.
+				cause, _ = v.Outdated()
+				return nil
+			})
+			return cause != ""
+		},
 		Expected: func(ctx context.Context, fn func(*meta.View, string) error) error {
 			if _, incomplete, err := readStoreRoles(ctx, n); err != nil || incomplete {
 				return err
