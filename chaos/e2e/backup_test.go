@@ -148,6 +148,7 @@ func TestSelfContainedBackupSurvivesTheLossOfAllStores(t *testing.T) {
 	first := client.PushTiny(t, "team/app", "v1")
 	expectSuccess(t, n, "copied 2,", "snapshot", "save", backup, "--layers")
 
+	n.MustCLI("storage", "verify") // The next check, which would mark the moved layer as lost, is now 30 s away.
 	second := client.PushTiny(t, "team/app", "version2")
 	stored := bucket.FileOfSize(t, len(second.Blob))
 	harness.Must(t, os.Rename(stored, stored+"-moved"))

@@ -117,7 +117,7 @@ func TestRepeatingAPushWithCraneHealsALostLayer(t *testing.T) {
 func TestTheScrubRepairsBothStoresAndRefillsAnEmptiedBucket(t *testing.T) {
 	t.Parallel()
 	primary, replica := harness.NewBucket(t), harness.NewBucket(t)
-	d := harness.NewCluster(t, primary, harness.Options{NoBalancer: true, ExtraYAML: harness.ReplicaYAML(replica)})
+	d := harness.NewCluster(t, primary, harness.Options{NoBalancer: true, ExtraYAML: noVerification + harness.ReplicaYAML(replica)})
 	_, followers := d.Roles()
 	n := followers[0]
 	one, two := pushLayer(t, n, "v1", 400_001), pushLayer(t, n, "v2", 400_002)

@@ -34,7 +34,7 @@ var uncoveredRanges = map[string]string{
 	"rangeScanRequest":      "is a queue that the leader empties",
 	"rangeSuperseded":       "is a queue that the leader empties",
 	"rangeActivityBackfill": "exists only for a moment after an upgrade to command version 10",
-	"rangeCheckpoint":       "exists only while a job reads or copies a very large layer",
+	"rangeCheckpoint":       "holds only progress that a job can repeat",
 	"rangeMirrorUpload":     "exists only while a mirror uploads a large layer",
 	"rangePartPage":         "exists only during a chunked upload of more than 32 parts to a bucket",
 }

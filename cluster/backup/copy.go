@@ -25,10 +25,11 @@ const (
 	copyBatch = 64
 )
 
-// errBadSegment means that a segment is damaged in the first archive, or has just been deleted there.
+// errBadSegment means that a segment is damaged in the first archive, or has just been deleted there, or that object lock
+// protects a damaged copy.
 var errBadSegment = errors.New("the segment cannot be copied")
 
-// errBadSnapshot means that a snapshot is damaged in the first archive, or cannot be decrypted.
+// errBadSnapshot is like errBadSegment, for a snapshot.
 var errBadSnapshot = errors.New("the snapshot cannot be copied")
 
 // Archived describes how far the log is archived. The zero value means that this is unknown.
@@ -133,7 +134,7 @@ func (c Copier) copySegments(ctx context.Context, head uint64, at CopyPosition) 
 // the snapshot as complete.
 func (c Copier) copySnapshot(ctx context.Context, folder string) error {
 	_, err := c.To.Get(ctx, folder+manifestName)
-	if errors.Is(err, blobs.ErrNotFound) {
+	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
 		err = c.verifyOriginal(ctx, folder)
 	}
 	if err == nil {
@@ -265,7 +266,14 @@ func (c Copier) copyObject(ctx context.Context, name string) error {
 		return fmt.Errorf("replace the damaged copy of a backup: %w", err)
 	}
 	_, err = c.putCopy(ctx, name, body)
-	return err
+	if !errors.Is(err, blobs.ErrExists) {
+		return err
+	}
+	kind := errBadSnapshot
+	if p, _ := parseName(name); p.First > 0 {
+		kind = errBadSegment
+	}
+	return fmt.Errorf("%w: the damaged copy of %s is locked; `pontoon snapshot save` supersedes it", kind, name)
 }
 
 // putCopy creates an object in the second archive. If it exists with other content, putCopy returns that and blobs.ErrExists.

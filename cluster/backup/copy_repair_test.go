@@ -1,9 +1,12 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
 )
 
 func TestADamagedOlderSnapshotDoesNotStopCopying(t *testing.T) {
@@ -32,5 +35,26 @@ func TestRepairKeepsAnIntactSegmentOfAnotherHistory(t *testing.T) {
 		if err := c.copyObject(t.Context(), name); !errors.Is(err, ErrAltered) {
 			t.Errorf("copyObject = %v, want ErrAltered", err)
 		}
+	})
+}
+
+// lockedArchive ignores deletions, as the archive in a replica with object lock does.
+type lockedArchive struct{ blobs.Archive }
+
+func (lockedArchive) Delete(context.Context, ...string) error { return nil }
+
+func TestANewSnapshotSupersedesDamagedCopiesThatAreLocked(t *testing.T) {
+	withCopier(t, func(t *testing.T, c *copyFixture) {
+		c.To = lockedArchive{c.second}
+		segment := c.archiveWrite(1)
+		c.expectCurrent()
+		for _, name := range []string{segment, c.at.Snapshot + manifestName} {
+			c.second.Change(name, func(body []byte) []byte { return body[:10] })
+		}
+		if err := c.Repair(t.Context(), c.rows(), c.at.Index); err == nil {
+			t.Error("Repair has reported a success")
+		}
+		time.Sleep(time.Minute)
+		c.check(errors.Join(c.CopySnapshots(t.Context(), c.rows()), c.CopyOlderLog(t.Context(), c.at)))
 	})
 }

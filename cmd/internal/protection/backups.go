@@ -137,7 +137,8 @@ func (j *Job) copyBackup(ctx context.Context, a *attempt) error {
 		return err
 	}
 	copier := backup.Copier{
-		From: from.Archive, To: a.site.Archive, ClusterID: a.system.GetClusterId(), Incarnation: a.system.GetIncarnation(), Keys: j.cfg.Keys,
+		From: from.Archive, To: a.site.Archive,
+		ClusterID: a.system.GetClusterId(), Incarnation: a.system.GetIncarnation(), Keys: j.cfg.Keys,
 	}
 	return copier.Repair(ctx, a.backups, a.through)
 }

@@ -32,7 +32,8 @@ func TestCost(t *testing.T) {
 		f.lead()
 		f.await(all)
 		objects := int64(len(f.backups(f.second, "")))
-		expect("verification", cost{layerGets: 100, layerBytes: 100 * size, heads: 156, backupGets: objects, lists: 5}, func() { f.verify(0) })
+		want := cost{layerGets: 100, layerBytes: 100 * size, heads: 156, backupGets: objects, lists: 5}
+		expect("verification", want, func() { f.verify(0) })
 
 		time.Sleep(probeInterval * 3 / 2)
 		probe := f.second.spent()

@@ -122,7 +122,8 @@ func TestImportedLayersAreSampled(t *testing.T) {
 		f.put(f.old, key, "old")
 		f.propose(&metav1.Command{Kind: &metav1.Command_AdoptStore{AdoptStore: &metav1.AdoptStore{Name: "old", Places: []string{"there"}}}})
 		content := &metav1.AdoptContent{Store: "old", Repository: "app", Manifests: []*metav1.AdoptManifest{{
-			Digest: f.digest("{}"), Body: []byte("{}"), Facts: &metav1.Manifest{MediaType: meta.MediaTypeImage, Size: 2, Blobs: [][]byte{sum}},
+			Digest: f.digest("{}"), Body: []byte("{}"),
+			Facts: &metav1.Manifest{MediaType: meta.MediaTypeImage, Size: 2, Blobs: [][]byte{sum}},
 			Blobs: []*metav1.AdoptBlob{{Digest: sum, Key: key, Size: 3}},
 		}}}
 		f.propose(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: content}})
@@ -263,7 +264,8 @@ func TestAReplacedIdentityFileIsReportedBeforeItIsUsed(t *testing.T) {
 		file.Store(&f.cfg.Keys)
 		f.start(func(ctx context.Context) error {
 			return f.jobs.Run(ctx, "backup-key", false, func(ctx context.Context) error {
-				return WatchKey(ctx, f.primary.archive, func() (crypt.Keys, error) { return *file.Load(), nil }, func() string { return "c0" })
+				read := func() (crypt.Keys, error) { return *file.Load(), nil }
+				return WatchKey(ctx, f.primary.archive, read, func() string { return "c0" })
 			})
 		})
 		for i, keys := range []crypt.Keys{f.cfg.Keys, newKeys(t), f.cfg.Keys} {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
@@ -24,8 +23,6 @@ const (
 	maxQueued = 10_000
 	// beforeAllKeys is a position from which the replica's job compares all layers.
 	beforeAllKeys = "0"
-	// slowStoreRate is the rate, in bytes per second, below which reading a layer counts as no progress.
-	slowStoreRate = 1 << 20
 )
 
 // probeLayers looks up some of the layers that were pushed since the last probe, the newest layer and a random one.
@@ -161,13 +158,12 @@ func (j *Job) firstBad(ctx context.Context, a *attempt, sample []meta.ScrubLayer
 		if a.site == j.cfg.Replica {
 			stored.Key = meta.ReplicaKey(stored.Key)
 		}
+		health.Progress(ctx)
 		var fault paced.Fault
 		if stored.Size <= budget {
 			budget -= stored.Size
-			health.Allow(ctx, time.Duration(stored.Size/min(j.cfg.BytesPerSecond, slowStoreRate))*time.Second)
 			fault, err = reader.Check(ctx, source, stored)
 		} else {
-			health.Progress(ctx)
 			fault, err = checkSize(ctx, source, stored)
 		}
 		if err != nil {

@@ -97,7 +97,8 @@ func (s *Service) Verify(ctx context.Context, waiting func() error) (*adminv1.Ve
 		case err == nil:
 			responded, req.Requested = time.Now(), res.GetRequested()
 		case status.Code(err) == codes.Unimplemented:
-			return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER, "the leader runs an earlier release: upgrade it first")
+			return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
+				"the leader runs an earlier release: upgrade it first")
 		case time.Since(responded) > leaderTimeout:
 			return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "verify on the leader: %v", err)
 		}
