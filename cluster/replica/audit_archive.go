@@ -66,7 +66,8 @@ func (m *maintenance) copyAuditBack(ctx context.Context, name string) error {
 		err = m.cfg.Primary.Archive.Put(ctx, name, body)
 	}
 	if err != nil && !errors.Is(err, blobs.ErrExists) {
-		return fmt.Errorf("copy %s back from the replica: %w", name, err)
+		// The cause is not wrapped, because the advice for a full replica does not apply.
+		return fmt.Errorf("copy %s back to the primary store: %s", name, err.Error())
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ type maintenance struct {
 	// swept and auditCopied are when these steps last succeeded in this term. approved is the approval that the sweep saw.
 	swept, auditCopied time.Time
 	approved           uint64
-	// requested is true in a call of Compare, which records only the missing layers. queued counts them.
+	// requested is true for an operator's command. Its comparison records only the missing layers, which queued counts.
 	requested bool
 	queued    int
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // locatedID starts the ID of a replica. A hash of the location follows, and then random digits. The metadata thereby
@@ -86,6 +87,24 @@ func CheckNotExchanged(ctx context.Context, cluster string, primary, second blob
 		return errExchanged
 	case isReplica:
 		return fmt.Errorf("%w. If the primary store is permanently lost, an empty store can take its place", errExchanged)
+	}
+	return nil
+}
+
+// CheckAbandoned returns an error if a store is the replica of another cluster, which has written to it recently and after this
+// cluster was restored. Making it a primary store would end that cluster's replication.
+func CheckAbandoned(ctx context.Context, store blobs.Objects, system *metav1.System) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	m, _, err := ReadMarker(ctx, store)
+	if errors.Is(err, blobs.ErrUnavailable) {
+		return err
+	}
+	foreign := err == nil && m.Failover == nil && m.Owner.Cluster != system.GetClusterId()
+	restored := time.Unix(0, system.GetRestored().GetRestoredWallTime())
+	if foreign && m.Written.After(restored) && time.Since(m.Written) < takeoverAfter+m.Idle {
+		return fmt.Errorf("the store is the replica of cluster %.64q, which still writes to it: if this cluster replaces that cluster, "+
+			"stop it and try again after %v", m.Owner.Cluster, takeoverAfter+m.Idle)
 	}
 	return nil
 }

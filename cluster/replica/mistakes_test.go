@@ -214,11 +214,20 @@ func TestTheAuditLogOutlivesAnEmptiedPrimaryStore(t *testing.T) {
 	})
 }
 
+// probedObjects tests its conditional writes by writing, as a store does after each start.
+type probedObjects struct{ *testStore }
+
+func (o probedObjects) Protects(context.Context, string) (err error) {
+	o.set(func() { err = o.markerErr })
+	return err
+}
+
 func TestAFullReplicaIsReportedAndRecoversAfterPrune(t *testing.T) {
 	for name, markerErr := range map[string]error{"the marker fits": nil, "nothing fits": blobs.ErrNoRoom} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *testCluster) {
 				kept, deleted, s := c.push(10), c.push(10), c.replica
+				s.adapt = func(a *Store) { a.Objects = probedObjects{s} }
 				c.lead()
 				c.expectComplete(untilCopied)
 				s.set(func() {
@@ -259,5 +268,21 @@ func TestAHungCopyIsAProblemOfTheJob(t *testing.T) {
 		close(hung)
 		c.expectComplete(untilCopied)
 		c.expectJobProblem("")
+	})
+}
+
+func TestARestoredCopyMayNotOwnTheReplicaOfARunningCluster(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.lead()
+		c.expectComplete(untilCopied)
+		restored := c.restore("copy", c.status().Complete.Index).system()
+		check(t, CheckAbandoned(t.Context(), c.replica, restored))
+		time.Sleep(takeoverAfter)
+		if CheckAbandoned(t.Context(), c.replica, restored) == nil {
+			t.Error("the replica counts as abandoned")
+		}
+		c.stop()
+		time.Sleep(takeoverAfter)
+		check(t, CheckAbandoned(t.Context(), c.replica, restored))
 	})
 }

@@ -16,12 +16,13 @@ import (
 // maxWithdrawals limits the attempts to write the marker while the leader is writing it too.
 const maxWithdrawals = 20
 
-// explainFull adds advice to the error of a full store.
+// explainFull replaces the error of a full store, whose text differs for each attempt, and adds advice.
 func explainFull(err error) error {
 	if !errors.Is(err, blobs.ErrNoRoom) || errors.Is(err, blobs.ErrTooLarge) {
 		return err
 	}
-	return health.Advise(err, "give the replica more free space; `pontoon storage prune-replica --dry-run` shows how much deleted layers use")
+	return health.Advise(blobs.ErrNoRoom,
+		"give the replica more free space; `pontoon storage prune-replica --dry-run` shows how much deleted layers use")
 }
 
 // Prune deletes the layers and backups that the primary store has deleted, regardless of Config.KeepFor and of the last complete
@@ -31,7 +32,7 @@ func (r *Replica) Prune(ctx context.Context, dryRun bool) (layers, bytes int64, 
 	if err != nil {
 		return 0, 0, err
 	}
-	m := &maintenance{term: t}
+	m := &maintenance{term: t, requested: true}
 	due, err := m.countPrunable(ctx)
 	if err == nil && !dryRun {
 		err = m.prune(ctx, due)

@@ -78,9 +78,12 @@ func (r *Replica) Check(ctx context.Context) error {
 // jobProblem returns the problems of Check as joined errors. Waiting for an upgrade or the end of a pause is not a problem.
 func (r *Replica) jobProblem(ctx context.Context) error {
 	var all []error
+	marker, _ := r.lastMarker() // The error is among the problems.
 	if r.isStartable(ctx) {
 		for _, problem := range r.problems(ctx) {
-			all = append(all, errors.New(problem))
+			if !slices.Contains(marker.Problems, problem) { // The leader's job reports these.
+				all = append(all, errors.New(problem))
+			}
 		}
 	}
 	return errors.Join(all...)

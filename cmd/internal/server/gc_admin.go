@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -125,6 +126,11 @@ func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRe
 	adoption, err := g.mark.JudgeAdoption(ctx, req.GetFrom(), system.GetRestored())
 	if err != nil {
 		return nil, err
+	}
+	if adoption.Seen.Missing {
+		if err := replica.CheckAbandoned(ctx, g.store.objects, system); err != nil {
+			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
+		}
 	}
 	out := &adminv1.Adoption{Needless: adoption.Needless, Search: adoption.Search && !refill, Refill: refill}
 	if !adoption.Seen.Missing {
