@@ -104,6 +104,19 @@ func TestRevertedDirectoryReportsAGap(t *testing.T) {
 	}
 }
 
+func TestCopyFromBeforeARevertDoesNotHideNewRecords(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		trail := f.open("solo")
+		trail.Record(pull("old"))
+		f.run(trail)
+		time.Sleep(time.Minute)
+		f.dir = f.TempDir()
+		trail = f.open("solo")
+		trail.Record(pull("new"))
+		f.wantSearch(trail, "pull", "old new")
+	})
+}
+
 type brokenSink struct{}
 
 func (brokenSink) Send(context.Context, []byte) error { return errors.New("broken") }

@@ -183,7 +183,7 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 		r.reportMissing("all other nodes: this node is not in a cluster")
 		r.archive = nil
 	}
-	c.members[t.cfg.NodeID] = cmp.Or(c.members[t.cfg.NodeID], "this one")
+	c.members[t.cfg.NodeID] = cmp.Or(c.members[t.cfg.NodeID], t.cfg.NodeName, "this one")
 	ids := slices.Sorted(maps.Keys(c.members))
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
@@ -258,8 +258,13 @@ func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {
 			s = &source{name: fmt.Sprintf("former (%.8s)", node), parts: map[segmentID]part{}}
 			r.byID[node], r.sources = s, append(r.sources, s)
 		}
-		own, stream := s.parts[idOf(segment)].own || s.parts[openID(segment)].own, node+segment.Stream
-		delete(s.parts, openID(segment)) // it was sealed and shipped after the node responded
+		own, stream := s.parts[idOf(segment)].own, node+segment.Stream
+		// An open segment may have been sealed and shipped after the node responded. A copy that ends earlier is from before the
+		// node's data directory was reverted.
+		if open := s.parts[openID(segment)]; open.own && segment.To.Unix() >= open.To.Unix() {
+			own = true
+			delete(s.parts, openID(segment))
+		}
 		s.copies, s.parts[idOf(segment)] = prefix+node+"/", part{segment, own, true}
 		if all || !own || checked[stream] {
 			return true

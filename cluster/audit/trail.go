@@ -53,6 +53,8 @@ type Config struct {
 	Dir, NodeID string
 	Ledger      meta.Ledger
 	Format      Format
+	// NodeName names this node in results until the state lists it. Otherwise one loss would be reported with two texts.
+	NodeName string
 	// AdminActions are the actions that the admin API records for its calls. A search for an unknown action is rejected. The
 	// default is the actions of the first releases.
 	AdminActions []string

@@ -35,7 +35,8 @@ func TestOnlyACleanScanMakesAVulnerabilityGone(t *testing.T) {
 			w.report("a/x", "A", "remove "+finding+" add "+strings.Replace(finding, "HIGH", "LOW", 1))
 		},
 		"exemption": func(w *harness) {
-			w.do(`set_exemption {exemption {name: "e" repositories: "a/**" id: "CVE-1" reason: "r" until: %d}}`, time.Now().Add(time.Hour).UnixNano())
+			w.do(`set_exemption {exemption {name: "e" repositories: "a/**" id: "CVE-1" reason: "r" until: %d}}`,
+				time.Now().Add(time.Hour).UnixNano())
 		},
 		"VEX": func(w *harness) {
 			w.report("a/x", "A", `attachments {documents {kind: "vex"}

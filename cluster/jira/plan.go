@@ -157,9 +157,10 @@ func (p *pass) planRepository(v *meta.View, repository string, rest func() error
 		return err
 	}
 	_, lookupErr := v.Repository(repository)
+	deleted := meta.KindOf(lookupErr) == metav1.Kind_KIND_UNKNOWN
 	for _, ticket := range tickets {
 		id := ticket.GetVulnerability()
-		p.planTicket(task{ticket: ticket, exposure: exposures[id], deleted: meta.KindOf(lookupErr) == metav1.Kind_KIND_UNKNOWN}, covered, gone[id])
+		p.planTicket(task{ticket: ticket, exposure: exposures[id], deleted: deleted}, covered, gone[id])
 		delete(exposures, id)
 	}
 	for id, e := range exposures {
