@@ -88,7 +88,13 @@ func (a *app) waitForReplica(cmd *cobra.Command, res *adminv1.GetStorageResponse
 
 // isReplicated reports whether the replica is complete up to index, and has no problem.
 func isReplicated(res *adminv1.GetStorageResponse, index uint64) bool {
-	failing := slices.ContainsFunc(res.GetJobs(), func(j *adminv1.JobHealth) bool { return j.GetName() == "replica" && len(j.GetProblems()) > 0 })
+	jobs := []string{"replica"}
+	if res.GetReplica().GetHeld() == nil { // This job also reports a held deletion, which loses nothing.
+		jobs = append(jobs, "replica-watch")
+	}
+	failing := slices.ContainsFunc(res.GetJobs(), func(j *adminv1.JobHealth) bool {
+		return slices.Contains(jobs, j.GetName()) && len(j.GetProblems()) > 0
+	})
 	return res.GetReplica().GetCompleteIndex() >= index && len(res.GetReplica().GetProblems()) == 0 && !failing
 }
 
