@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
@@ -59,6 +60,11 @@ func (s *Standby) advance(ctx context.Context, m replica.Marker) error {
 		}
 		l.markerID = m.ID
 		return errors.Join(err, s.publishAt(l, replica.Marker{Complete: m.Complete, Log: replica.Moment{Time: s.asOf}}))
+	case errors.Is(err, crypt.ErrNoKey): // A segment with a damaged header looks the same, and a newer snapshot passes it.
+		if reloadErr := s.reload(ctx, m, false); s.current != l {
+			return reloadErr
+		}
+		return err
 	case err != nil:
 		return err
 	}

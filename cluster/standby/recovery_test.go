@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
@@ -260,4 +261,31 @@ func TestANodeThatWasKilledLateInAFailoverFinishesItUnlessItWasReplaced(t *testi
 			})
 		})
 	}
+}
+
+// undecryptableFile is an archive with one file that no key decrypts.
+type undecryptableFile struct {
+	blobs.Archive
+	name string
+}
+
+func (a *undecryptableFile) Get(ctx context.Context, name string) ([]byte, error) {
+	if name == a.name {
+		return nil, crypt.ErrNoKey
+	}
+	return a.Archive.Get(ctx, name)
+}
+
+func TestANewerSnapshotPassesASegmentThatCannotBeDecrypted(t *testing.T) {
+	withSites(t, func(t *testing.T, p *primarySite, _ *Standby) {
+		s, archive := p.idleStandby(), &undecryptableFile{Archive: p.replica.Archive()}
+		s.cfg.Archive = archive
+		check(t, errors.Join(s.Close(), s.update(t.Context())))
+		im, m := p.pushLast("last")
+		archive.name = m.Backups.Segment
+		p.lead()
+		time.Sleep(2 * untilFollowed)
+		check(t, s.update(t.Context()))
+		expectTags(t, s, tags{"last": im.digest})
+	})
 }

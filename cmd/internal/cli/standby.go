@@ -43,7 +43,7 @@ func callStandby[T doctor.StandbyStatus | standby.Report](ctx context.Context, a
 	}
 	res, err := conn.http.Do(req)
 	if err != nil {
-		return nil, &exitError{exitUnavailable, fmt.Errorf("call the standby node: %w", err)}
+		return nil, &exitError{exitUnavailable, fmt.Errorf("call the standby node: %w: if it has stopped, start it and run `pontoon doctor`", err)}
 	}
 	defer func() { _ = res.Body.Close() }() // The body was only read.
 	switch res.StatusCode {
