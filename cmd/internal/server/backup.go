@@ -41,9 +41,9 @@ func (b *backups) decrypted(stored blobs.Archive) blobs.Archive {
 	return backup.RequireKey(b.keys.Archive(stored))
 }
 
-// openBackups opens the backup location and registers the backup job.
+// openBackups opens the backup location and registers the jobs that write and verify backups.
 //
-// The job checks that this cluster owns the layer store before it deletes old backups (GC-9). A copy of the cluster that
+// The backup job checks that this cluster owns the layer store before it deletes old backups (GC-9). A copy of the cluster that
 // was restored or recovered elsewhere fails that check, so it cannot delete backups that this cluster needs. A clone of
 // all disks that simply continues to run cannot be told apart from the original.
 func (r *registry) openBackups(ctx context.Context) error {
@@ -85,7 +85,7 @@ func (r *registry) openBackups(ctx context.Context) error {
 		}
 		return r.backup.job.Run(ctx)
 	}))
-	return nil
+	return r.openProtection()
 }
 
 // Request implements admin.Backups.

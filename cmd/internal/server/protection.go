@@ -34,7 +34,7 @@ const (
 )
 
 // openProtection registers the job that verifies backups and stores, and the service through which other nodes read its results.
-func (r *registry) openProtection(context.Context) error {
+func (r *registry) openProtection() error {
 	r.backup.storeInDataDir = [2]bool{r.inDataDir(r.storeConfig(0)), r.hasReplica() && r.inDataDir(r.storeConfig(1))}
 	host := r.node.Transport()
 	r.backup.verification.Leader = func() (grpc.ClientConnInterface, error) {

@@ -18,10 +18,7 @@ import (
 )
 
 // openScrub registers the scrub's leader job and metrics. It also lets `gc take-ownership` restock a new store.
-func (r *registry) openScrub(ctx context.Context) error {
-	if err := r.openProtection(ctx); err != nil {
-		return err
-	}
+func (r *registry) openScrub(context.Context) error {
 	if r.gc.hasReplica = r.hasReplica(); r.backup.archive != nil {
 		r.gc.backups = r.backup
 	}
