@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,18 +19,32 @@ func (a *app) completeSuggestions(cmd *cobra.Command) {
 	if flags == "" || !callsNode(cmd) {
 		return
 	}
-	a.addConnectionFlags = func(text string) string {
-		return suggest.AddFlags(text, flags, func(words []string) bool {
-			suggested, _, err := cmd.Root().Find(words)
-			return err == nil && callsNode(suggested)
-		})
+	applies := func(words []string) bool {
+		suggested, _, err := cmd.Root().Find(words)
+		return err == nil && callsNode(suggested)
 	}
+	a.addConnectionFlags = func(text string) string { return addLocalFlags(text, flags, applies) }
 	if w, ok := a.err.(*escapingWriter); ok {
 		w.edit = a.addConnectionFlags
 	}
 	if w, ok := a.out.(*escapingWriter); ok && !a.wantsJSON() && !slices.Contains(documentCommands, commandPath(cmd)) {
 		w.edit = a.addConnectionFlags
 	}
+}
+
+// otherSite matches the lines in which a standby suggests commands for another site.
+var otherSite = regexp.MustCompile("` at the primary site|there( instead)?: (run `)?pontoon (audit|storage) ")
+
+// addLocalFlags is like suggest.AddFlags, but skips commands for another site, which this node's flags would not reach.
+func addLocalFlags(text, flags string, applies func(words []string) bool) string {
+	var out strings.Builder
+	for line := range strings.Lines(text) {
+		if !otherSite.MatchString(line) {
+			line = suggest.AddFlags(line, flags, applies)
+		}
+		out.WriteString(line)
+	}
+	return out.String()
 }
 
 // connectionFlags returns the flags that selected the node or registry, quoted for a shell.
