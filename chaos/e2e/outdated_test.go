@@ -1,18 +1,19 @@
 package e2e
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
 )
 
 // revertible is a cluster whose directories a test copies and puts back.
@@ -93,7 +94,7 @@ func (d revertible) restoreAsAdvised(store harness.Store) *harness.Cluster {
 		d.T.Fatal("the status advises no restore")
 	}
 	d.stop()
-	restored := d.siblingOn("restored", store, "")
+	restored := d.siblingOn("r", store, "")
 	restored.Restore(strings.Fields(command[1])...)
 	restored.StartFirst()
 	for _, tag := range []string{"old", "new"} {
@@ -126,15 +127,15 @@ func TestARevertedNodeKeepsTheNewerStateRestorable(t *testing.T) {
 	d.expectRejected("take-ownership", "cluster", "resume", "--discard-newer", "--yes")
 }
 
-func TestANodeThatIsRevertedWithItsStoreIsRestoredFromTheReplica(t *testing.T) {
+func TestARevertedSiteIsRestoredFromTheReplica(t *testing.T) {
 	t.Parallel()
-	replica := harness.NewDirectory(t)
-	d := newRevertible(t, 1, harness.ReplicaYAML(replica))
+	second := harness.NewDirectory(t)
+	d := newRevertible(t, 1, harness.ReplicaYAML(second))
 	d.waitReplicated()
 	d.revert(d.waitReplicated, d.DataDir, d.store.Root)
 	d.start()
 	d.expectPaused("its replica is newer")
-	d.restoreAsAdvised(replica)
+	d.restoreAsAdvised(second)
 }
 
 func TestARevertedNodeWithoutBackupsPausesAfterItsLogHasCaughtUp(t *testing.T) {
@@ -151,7 +152,7 @@ func TestARevertedNodeWithoutBackupsPausesAfterItsLogHasCaughtUp(t *testing.T) {
 	}
 	d.stop()
 	d.n.Start()
-	harness.Eventually(t, time.Minute, "the missing store", func() error { return d.n.CheckNotReady("layers") })
+	waitForFailingJob(d.n, "rollback-check")
 	harness.Must(t, os.Rename(d.store.Root+".unmounted", d.store.Root))
 	d.n.WaitReady()
 	d.expectPaused("its stores were used by a newer state")
@@ -159,8 +160,8 @@ func TestARevertedNodeWithoutBackupsPausesAfterItsLogHasCaughtUp(t *testing.T) {
 
 func TestARevertedClusterIsProtectedAgainAfterResuming(t *testing.T) {
 	t.Parallel()
-	replica := harness.NewDirectory(t)
-	d := newRevertible(t, 3, harness.ReplicaYAML(replica))
+	second := harness.NewDirectory(t)
+	d := newRevertible(t, 3, harness.ReplicaYAML(second))
 	d.revert(d.waitReplicated, d.DataDir)
 	d.start()
 	d.expectPaused("its backups are newer")
@@ -178,7 +179,7 @@ func TestARevertedClusterIsProtectedAgainAfterResuming(t *testing.T) {
 	d.waitReplicated()
 	d.n.MustCLI("gc", "run", "--wait")
 	d.stop()
-	restored := d.siblingOn("restored", replica, "")
+	restored := d.siblingOn("r", second, "")
 	restored.Restore("latest")
 	restored.StartFirst()
 	restored.Nodes[0].ExpectGet(http.StatusOK, path)
@@ -186,9 +187,9 @@ func TestARevertedClusterIsProtectedAgainAfterResuming(t *testing.T) {
 
 func TestNeitherSiteRollsAMirrorBackAfterAFailover(t *testing.T) {
 	t.Parallel()
-	replica := harness.NewDirectory(t)
+	second := harness.NewDirectory(t)
 	target := newRevertible(t, 1, "").n
-	d := newRevertible(t, 1, harness.ReplicaYAML(replica)+harness.LoopbackEgressConfig)
+	d := newRevertible(t, 1, harness.ReplicaYAML(second)+harness.LoopbackEgressConfig)
 	d.n.MustCLI("remote", "create", "edge", target.URL())
 	d.n.MustCLI("mirror", "create", "team/out", "team/**", "edge:", "--overwrite", "always")
 	setLatest := func(n *harness.Node, tag string) {
@@ -204,9 +205,9 @@ func TestNeitherSiteRollsAMirrorBackAfterAFailover(t *testing.T) {
 	}
 	setLatest(d.n, "v1")
 	d.waitReplicated()
-	d.revert(func() { setLatest(d.n, "v2") }, replica.Root) // The replica misses v2.
+	d.revert(func() { setLatest(d.n, "v2") }, second.Root) // The replica misses v2.
 
-	site := d.siblingOn("standby", replica, "standby: {enabled: true}\n"+harness.LoopbackEgressConfig)
+	site := d.siblingOn("s", second, "standby: {enabled: true}\n"+harness.LoopbackEgressConfig)
 	site.StartFirst()
 	site.Nodes[0].MustCLI("standby", "failover", "--yes")
 	site.Nodes[0].PushSmall("app", "first")
@@ -219,21 +220,36 @@ func TestNeitherSiteRollsAMirrorBackAfterAFailover(t *testing.T) {
 	d.expectRejected("outdated", "mirror", "run", "team/out")
 	d.expectRejected("taken over the replica", "cluster", "resume", "--discard-newer", "--yes")
 	expectLatest("v3")
+
+	target.Proc.Kill()
+	site.Nodes[0].PushSmall("team/app", "v4")
+	waitForFailingJob(site.Nodes[0], "mirrors")
+}
+
+func waitForFailingJob(n *harness.Node, job string) {
+	n.T.Helper()
+	harness.Eventually(n.T, time.Minute, "a problem of the job "+job, func() error {
+		problems, err := n.MetricWith("pontoon_job_problems", `name="`+job+`"`)
+		if problems == 0 {
+			return errors.Join(err, errors.New("it has none"))
+		}
+		return nil
+	})
 }
 
 func TestAnOldSiteServesNoClientsLongAfterTheFailover(t *testing.T) {
 	t.Parallel()
-	replica := harness.NewDirectory(t)
-	d := newRevertible(t, 1, harness.ReplicaYAML(replica))
+	second := harness.NewDirectory(t)
+	d := newRevertible(t, 1, harness.ReplicaYAML(second))
 	d.waitReplicated()
 	d.stop()
-	file := filepath.Join(replica.Root, "_objects", "pontoon-replica.json")
-	body, err := os.ReadFile(file)
+	objects, err := fs.Open(t.Context(), fs.Config{Root: second.Root})
 	harness.Must(t, err)
-	var marker struct{ Owner json.RawMessage }
-	harness.Must(t, json.Unmarshal(body, &marker))
-	harness.ReplaceFile(t, file, fmt.Sprintf(`{"owner": {"cluster": "failover"}, "id": "1", "failover": {"from": %s, "time": %q}}`,
-		marker.Owner, time.Now().Add(-2*time.Hour).Format(time.RFC3339)))
+	m, version, err := replica.ReadMarker(t.Context(), objects)
+	harness.Must(t, err)
+	m.Failover = &replica.Failover{From: m.Owner, Time: time.Now().Add(-2 * time.Hour)}
+	_, err = m.Write(t.Context(), objects, version)
+	harness.Must(t, errors.Join(err, objects.Close()))
 
 	for range 2 { // The second start cannot read the replica.
 		d.n.Start()
@@ -243,6 +259,6 @@ func TestAnOldSiteServesNoClientsLongAfterTheFailover(t *testing.T) {
 		}
 		d.n.WaitForOutput("app", "repo", "list")
 		d.stop()
-		harness.Must(t, os.RemoveAll(replica.Root))
+		harness.Must(t, os.RemoveAll(second.Root))
 	}
 }
