@@ -68,7 +68,11 @@ func (a *app) runGC(cmd *cobra.Command, opts gcRunOptions) error {
 	if opts.dryRun {
 		return a.showGCPlan(cmd.Context())
 	}
-	return a.runGCCycle(cmd.Context(), opts.wait)
+	err := a.runGCCycle(cmd.Context(), opts.wait)
+	if opts.wait && exitCode(err) == exitConflict { // A cycle that an outdated cluster rejects is incomplete too.
+		return &exitError{exitFailure, err}
+	}
+	return err
 }
 
 // parsePastTime parses a time or an age, and rejects a time in the future.
