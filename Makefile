@@ -33,6 +33,7 @@ UNIT     = ./cmd/internal/cli ./cluster ./blobs/s3 ./blobs/azure ./cmd/... ./clu
 # E2E runs one package at a time. Tests that start nodes mostly wait, so PARALLEL of them run at once.
 E2E      = go test -count=1 -vet=off -v -p 1
 PARALLEL := 4
+MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS)
 KUBE     = $(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 1h
 
 TIMES  ?= 20
@@ -106,7 +107,7 @@ test: ## run the tests of all product packages, with real nodes and a real S3 se
 check: test ## run everything that CI runs: make test, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser
 	@$(STEPS) -j2 tools previous faults
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint) \
-		test-system test-stores race-ci kube terraform test-tools format lint compatibility proto-check mod-check
+		test-system test-stores test-mistakes race-ci kube terraform test-tools format lint compatibility proto-check mod-check
 
 test-unit:
 	$(SCRATCH) go test -vet=off -timeout 30m -p 3 -parallel $(PARALLEL) $(UNIT) | sed '/no test files/d'
@@ -116,6 +117,9 @@ test-system:
 
 test-stores:
 	run=$$(.ci/marked stores-ci chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 30m -parallel 2 ./chaos/soak/drill -run "$$run" | .ci/terse
+
+test-mistakes:
+	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 30m ./chaos/soak/drill -run "$$run" -mistakes.seed=1 | .ci/terse
 
 test-tools:
 	$(SCRATCH) go test -vet=off -timeout 30m -parallel $(PARALLEL) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... | sed '/no test files/d'
@@ -186,8 +190,11 @@ chaos-exhibits: install-test ## check that the tests detect each defect in chaos
 churn: install-test build ## run CYCLES (25) of joins, leaves, kills, disk wipes and leadership transfers under load (SEED)
 	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(CYCLES) $(if $(SEED),-seed=$(SEED))
 
-drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load
-	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill
+drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
+	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill $(MISTAKES)
+
+mistakes: build ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all or store-full+exchanged,...)
+	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 2h ./chaos/soak/drill -run "$$run" $(MISTAKES)
 
 stores: install-test build ## repeat the end-to-end tests on each store of chaos/internal/stores (STORES=regexp selects rows)
 	run=$$(.ci/marked stores chaos/soak/drill); $(E2E) -timeout 3h -parallel 1 ./chaos/soak/drill -run "$$run"

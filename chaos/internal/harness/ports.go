@@ -3,6 +3,7 @@ package harness
 import (
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"strconv"
 	"sync"
 	"testing"
@@ -51,6 +52,18 @@ func FreeAddr(t testing.TB) string {
 			t.Fatalf("all ports from %d on have been given out, here or in other runs", LowestPort)
 		}
 	}
+}
+
+// BorrowAddr is FreeAddr for tests that start thousands of nodes. The address is reused after the test has ended.
+func BorrowAddr(t testing.TB) string {
+	t.Helper()
+	addr := FreeAddr(t)
+	t.Cleanup(func() {
+		ports.mu.Lock()
+		defer ports.mu.Unlock()
+		ports.free = append(ports.free, int(netip.MustParseAddrPort(addr).Port()))
+	})
+	return addr
 }
 
 // reservePorts reserves a free block of ports. The caller holds ports.mu.

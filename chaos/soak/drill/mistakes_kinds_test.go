@@ -1,0 +1,168 @@
+package drill
+
+import (
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+)
+
+// mistakes holds the operator's mistakes by name. Each applies to the site that is active at the time.
+var mistakes = map[string]func(*pairRun){
+	"store-unmounted":     func(r *pairRun) { r.unmount(r.active.store) },
+	"store-emptied":       func(r *pairRun) { r.empty(r.active.store.volume) },
+	"store-rolled-back":   func(r *pairRun) { r.rollBack(r.active.store.volume) },
+	"store-full":          func(r *pairRun) { r.fill(r.active.store.volume) },
+	"store-damaged":       func(r *pairRun) { r.damage(r.active.store.volume) },
+	"replica-unmounted":   func(r *pairRun) { r.unmount(r.active.replica) },
+	"replica-emptied":     func(r *pairRun) { r.empty(r.active.replica.volume) },
+	"replica-rolled-back": func(r *pairRun) { r.rollBack(r.active.replica.volume) },
+	"replica-full":        func(r *pairRun) { r.fill(r.active.replica.volume) },
+	"replica-damaged":     func(r *pairRun) { r.damage(r.active.replica.volume) },
+	"exchanged":           (*pairRun).exchange,
+	"key-replaced":        (*pairRun).replaceKey,
+	"data-from-yesterday": (*pairRun).revertData,
+	"old-site-returns":    (*pairRun).failOverAndReturn,
+}
+
+// remedy is a physical action that undoes a mistake. The operator takes it only when Pontoon prints matching advice.
+type remedy struct {
+	name   string
+	advice *regexp.Regexp
+	// volume is set if the mistake affects every site that uses this volume.
+	volume volume
+	apply  func()
+}
+
+func (m remedy) String() string { return m.name }
+
+func (r *pairRun) allowRemedy(name, advice string, v volume, apply func()) {
+	r.remedies = append(r.remedies, remedy{name, regexp.MustCompile("(?is)" + advice), v, apply})
+}
+
+// unmount leaves an empty, writable mount point, either under the running nodes or after a reboot.
+func (r *pairRun) unmount(m mountPoint) {
+	if r.rng.IntN(2) == 0 {
+		r.logf("the hosts reboot")
+		r.active.kill()
+	}
+	m.show(r.t, r.newVolume())
+	r.active.start()
+	r.allowRemedy("mount "+m.path, `\bmount`, "", func() { m.show(r.t, m.volume) })
+}
+
+func (r *pairRun) empty(v volume) {
+	r.destroy(func() { v.replace(r.t, nil) })
+}
+
+func (r *pairRun) rollBack(v volume) {
+	r.destroy(func() { v.replace(r.t, r.yesterday.volumes[v]) })
+}
+
+func (r *pairRun) fill(v volume) {
+	r.active.whileStopped(func() { harness.MustFillDisk(r.t, string(v), 0) })
+	r.allowRemedy("free space in "+string(v), `\b(free|add) (up )?space`, v, func() { harness.MustUnfillDisk(r.t, string(v)) })
+}
+
+// damage corrupts or deletes the layers of the first image and of another one, and a file of the backups. If both stores are damaged,
+// the first image therefore has no copy left.
+func (r *pairRun) damage(v volume) {
+	other := r.images[1+r.rng.IntN(len(r.images)-1)]
+	folder := []string{"/full/", "/log/"}[r.rng.IntN(2)]
+	r.destroy(func() {
+		tree := v.read(r.t)
+		backup := ""
+		for _, name := range slices.Sorted(maps.Keys(tree)) {
+			if strings.Contains(name, folder) && strings.HasSuffix(name, ".zst") {
+				backup = name
+			}
+		}
+		for _, name := range []string{tree.find(r.images[0].layer()), tree.find(other.layer()), backup} {
+			deletes := r.rng.IntN(3) == 0
+			switch {
+			case name == "":
+			case deletes:
+				r.logf("deleting %s", name)
+				harness.Must(r.t, os.Remove(v.path(name)))
+			default:
+				r.logf("corrupting %s", name)
+				v.corrupt(r.t, name, tree[name])
+			}
+		}
+		if _, err := os.Stat(v.path(fillerFile)); err == nil {
+			harness.MustFillDisk(r.t, string(v), 0)
+		}
+	})
+}
+
+func (r *pairRun) exchange() {
+	toggle := func() {
+		r.active.exchanged = !r.active.exchanged
+		r.active.restart()
+	}
+	toggle()
+	r.allowRemedy("correct the configuration", `\bexchange`, "", toggle)
+}
+
+func (r *pairRun) replaceKey() {
+	r.active.keys = []*age.X25519Identity{r.keys.replacement}
+	r.active.restart()
+	r.allowRemedy("put the key back", `identity ?file`, "", func() {
+		for _, s := range []*site{r.active, r.standby} {
+			s.keys = []*age.X25519Identity{r.keys.original, r.keys.replacement}
+			s.restart()
+		}
+	})
+}
+
+// revertData returns all nodes to a snapshot of their disks.
+func (r *pairRun) revertData() {
+	r.active.kill()
+	r.destroy(func() {
+		for i, n := range r.active.nodes {
+			volume(r.active.path(n.Name)).replace(r.t, r.yesterday.data[i])
+		}
+		for _, image := range r.images {
+			image.reverted = image.acked.After(r.yesterday.taken)
+		}
+	})
+	r.active.start()
+}
+
+// failOverAndReturn fails over during a power failure of the active site, which then starts again and still has clients. If an earlier
+// mistake makes the standby refuse the failover, the old site stays the active one.
+func (r *pairRun) failOverAndReturn() {
+	old := r.active
+	old.kill()
+	r.checkNothingDeleted()
+	replicated := r.readBackups(old.replica.volume)
+	_, err := r.command(r.standby.nodes[0], "standby failover --yes")
+	if err != nil && r.lastMistake.IsZero() {
+		r.t.Fatalf("M2: %v", err)
+	}
+	if err != nil {
+		old.start()
+		return
+	}
+	r.former, r.active = old, r.standby
+	r.remedies = slices.DeleteFunc(r.remedies, func(m remedy) bool { return m.volume != old.replica.volume })
+	for _, image := range r.images {
+		image.stranded = !slices.Contains(image.copies, old.replica.volume) || !strings.Contains(string(replicated), image.tag)
+		image.reverted = false
+	}
+	old.start()
+	r.pushImages(old, 2)
+	r.startStandby("second-standby")
+	if r.lastMistake.IsZero() { // The next mistake needs a complete site with a past.
+		harness.Must(r.t, retry(time.Minute, func() error { _, err := runCLI(r.active.nodes[0], "status --tolerance 1"); return err }))
+		r.active.nodes[0].MustCLI("storage", "status", "--wait", "100s")
+		r.yesterday = r.active.capture()
+		r.mustPushImages(2)
+	}
+}
