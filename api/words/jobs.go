@@ -1,7 +1,6 @@
 package words
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,8 +25,8 @@ func JobProblems(jobs []*adminv1.JobHealth) (out []JobProblem) {
 			}
 			out[i].Jobs = appendNew(out[i].Jobs, job.GetName())
 			out[i].Nodes = appendNew(out[i].Nodes, job.GetNode())
-			if !strings.Contains(p.GetMessage(), p.GetAdvice()) {
-				out[i].Advice = cmp.Or(out[i].Advice, p.GetAdvice())
+			if !strings.Contains(p.GetMessage(), p.GetAdvice()) && !strings.Contains(out[i].Advice, p.GetAdvice()) {
+				out[i].Advice = strings.TrimPrefix(out[i].Advice+"; "+p.GetAdvice(), "; ")
 			}
 		}
 	}

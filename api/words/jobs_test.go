@@ -26,3 +26,13 @@ func TestAJobProblemIsPrintedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestJobsWithTheSameProblemKeepTheirAdvice(t *testing.T) {
+	got := JobProblems([]*adminv1.JobHealth{
+		{Name: "gc", Problems: []*adminv1.JobProblem{{Message: "overdue", Advice: "check the store"}}},
+		{Name: "webhooks", Problems: []*adminv1.JobProblem{{Message: "overdue", Advice: "check the receiver"}}},
+	})
+	if len(got) != 1 || got[0].Advice != "check the store; check the receiver" {
+		t.Errorf("got %q", got)
+	}
+}

@@ -39,7 +39,7 @@ var table = map[string]kind{
 	"address-book":     {"Removes former members from the address book", readLog, 0},
 	"clock":            {"Advances the cluster time while there are no writes", readLog, 0},
 	"pause":            {"Records the log position, and reports an outdated cluster", "see `pontoon cluster resume --help`", storage},
-	"reload":           {"Reloads changed secrets and credentials", "correct the file; `pontoon config check` validates it", warns},
+	"reload":           {"Reloads changed secrets and credentials", "restore or correct the file; `pontoon config check` validates it", warns},
 	"expiry":           {"Deletes expired locks, uploads and events", readLog, 0},
 	"upgrade":          {"Finalizes upgrades", checkMembers, 0},
 	"voters":           {"Promotes and removes voters", checkMembers, 0},
