@@ -127,7 +127,8 @@ func (c Copier) copySegments(ctx context.Context, head uint64, at CopyPosition) 
 		return at, nil
 	}
 	at.Segment = "" // After a change of leader, the missing segment may have an earlier name.
-	return at, errors.Join(fmt.Errorf("the archived log has a gap after index %d: copying continues with the next snapshot", at.Index), skipped)
+	gap := fmt.Errorf("the archived log has a gap after index %d: to continue from a new snapshot, run `pontoon snapshot save`", at.Index)
+	return at, errors.Join(gap, skipped)
 }
 
 // copySnapshot copies the objects of a snapshot that the second archive lacks. The manifest is copied last, because it marks

@@ -40,7 +40,7 @@ type checkResult struct {
 //	this node lacks a layer that most nodes have, or half with the leader    wrong, even with the marker: a copy of the store
 //	this node sees the marker                                                right
 //	no marker, and none of the expected layers                               wrong, unless the store cannot hold a marker
-//	no marker, and the oldest expected layer is missing                      the same: it was emptied before the last pushes
+//	no marker, and one of the older layers is missing                        the same: it was emptied before the last pushes
 //	no marker on any node, but some expected layers, or none are expected    right: the marker was removed
 func evaluateStore(ours []string, local Sight, others []Sight, layers []Layer) checkResult {
 	marked := slices.Contains(ours, local.owner)
@@ -68,7 +68,7 @@ func evaluateStore(ours []string, local Sight, others []Sight, layers []Layer) c
 		return checkResult{}
 	case len(layers) == 0:
 		return checkResult{silent: silent}
-	case missing < len(layers) && local.owner == "" && local.sizes[len(layers)-1] < 0:
+	case missing < len(layers) && local.owner == "" && slices.Contains(local.sizes[min(sampleLayers/2, len(layers)-1):], -1):
 		problem := fmt.Sprintf("neither the ownership marker %s nor the cluster's older layers are in %s", MarkName, local.store)
 		return checkResult{problem: problem, silent: silent, alone: true}
 	case missing < len(layers):

@@ -38,6 +38,7 @@ func TestEvaluateStore(t *testing.T) {
 		"the mark was removed":                         {own: sees("", here), others: []Sight{sees("", here), silent}, layers: layers},
 		"the mark was removed, and a layer was lost":   {own: sees("", old), others: []Sight{sees("", old)}, layers: layers},
 		"emptied, and then pushed to":                  {own: sees("", []int64{10, -1, -1}), layers: layers, wrong: "older layers", alone: true},
+		"emptied, and a new layer has the last key":    {own: sees("", []int64{-1, -1, -1, -1, -1, 10}), layers: append(layers, layers...), wrong: "older layers", alone: true},
 		"the mark was adopted by another cluster":      {own: sees("them", here), others: []Sight{sees("them", here)}, layers: layers},
 		"a new cluster whose store can hold no mark":   {own: sees("", nil), others: []Sight{sees("", nil)}},
 		"a copy of the bucket":                         {own: sees("us", old), others: []Sight{sees("us", here), sees("us", here)}, layers: layers, wrong: "node b has layers in s3 there that this node does not find"},

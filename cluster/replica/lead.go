@@ -200,8 +200,23 @@ func (t *term) report(ctx context.Context, name string, err error) {
 	if t.problems[name] == "" {
 		t.cfg.Log.WarnContext(ctx, "a step of replication to the replica failed; retrying", "step", name, "error", err)
 	}
-	text := name + ": " + err.Error()
-	t.problems[name] = strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
+	t.problems[name] = clipProblem(name + ": " + err.Error())
+}
+
+// clipProblem shortens a text to maxProblemBytes. It leaves no partial command, which could mean something else without its flags.
+func clipProblem(text string) string {
+	if len(text) <= maxProblemBytes {
+		return strings.ToValidUTF8(text, "")
+	}
+	text = text[:maxProblemBytes]
+	end := strings.LastIndexByte(text, '\n')
+	if end < 0 {
+		end = strings.LastIndex(text, "pontoon ")
+	}
+	if end > 0 {
+		text = text[:end]
+	}
+	return strings.ToValidUTF8(text, "")
 }
 
 // note commits the job's progress.

@@ -138,10 +138,12 @@ func (r *Replica) Repair(ctx context.Context, l paced.Layer) error {
 	if err := r.cfg.Owns(ctx); err != nil {
 		return fmt.Errorf("the primary store is not repaired: %w", err)
 	}
+	// A check after the read could pass on a volume that was mounted in the meantime.
+	unmounted := r.CheckMounted(ctx)
 	reader := r.resuming(r.cfg.Primary)
 	err := reader.CopyKey(ctx, r.cfg.Primary.Keys, r.cfg.Replica.Blobs, l)
 	if r.reader.SourceFault(ctx, err, r.cfg.Replica.Blobs, l) != paced.Intact {
-		return ErrNoCopy
+		return cmp.Or(unmounted, ErrNoCopy)
 	}
 	if err == nil {
 		err = reader.Verify(ctx, r.cfg.Primary.Blobs, l)
