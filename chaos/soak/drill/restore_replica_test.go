@@ -92,3 +92,26 @@ func TestSavingLayersFallsBackToTheReplica(t *testing.T) {
 		t.Errorf("the scrub does not report the imported store:\n%s", out)
 	}
 }
+
+func TestARestoreSuggestsTheReplicasCopyOfADamagedBackup(t *testing.T) {
+	t.Parallel()
+	primary, section, images := harness.NewDirectory(t), harness.ReplicaYAML(harness.NewDirectory(t)), peerregistry.Images{}
+	d, n := singleNode(t, primary, section)
+	for _, tag := range []string{"v1", "v2"} {
+		pushLayer(t, n, images, tag, 1000)
+		n.MustCLI("storage", "status", "--wait", "50s")
+	}
+	n.Proc.Kill()
+	segments, err := filepath.Glob(primary.Root + "/pontoon-backup/*/*/log/*.zst")
+	harness.Must(t, err)
+	last := segments[len(segments)-1]
+	harness.ReplaceFile(t, last, "damaged")
+
+	restored := d.Sibling("restored", section)
+	n = restored.Nodes[0]
+	expectOutput(t, n, false, "snapshot restore latest --from-replica", "--cluster")
+	out := expectOutput(t, n, false, "snapshot restore latest", "first try its copy in the replica")
+	n.MustCLI(strings.Fields(regexp.MustCompile("snapshot restore [^`]*").FindString(out))...)
+	restored.StartFirst()
+	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
+}

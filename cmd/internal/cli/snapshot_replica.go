@@ -39,6 +39,33 @@ func withReplicaAdvice(c *config.Config, src string, err error) error {
 	return err
 }
 
+// sourceConfig returns the configuration with which a restore reads the backup.
+func (o snapshotRestoreOptions) sourceConfig(ctx context.Context, c *config.Config) (*config.Config, error) {
+	if !o.fromReplica {
+		return c, nil
+	}
+	if !hasReplicaCopy(c, o.src) || o.cluster == "" {
+		return nil, &usageError{text: "--from-replica requires a replica section, --cluster, and latest or NAME as the source"}
+	}
+	source, err := server.ReplicaAsPrimary(ctx, c, o.cluster)
+	if err != nil {
+		return nil, fmt.Errorf("open the replica: %w", err)
+	}
+	return source, nil
+}
+
+// suggestReplicaCopy adds advice to the error of a damaged backup, whose own advice would lose the changes after the damage.
+func (o snapshotRestoreOptions) suggestReplicaCopy(c *config.Config, clusterID string, err error) error {
+	if !backup.IsLost(err) || !hasReplicaCopy(c, o.src) {
+		return err
+	}
+	command := fmt.Sprintf("pontoon snapshot restore %s --cluster %s --from-replica", o.src, clusterID)
+	if o.to != "" {
+		command += fmt.Sprintf(" --to %q", o.to)
+	}
+	return fmt.Errorf("the backup is damaged, so first try its copy in the replica: `%s`. The damage: %w", command, err)
+}
+
 // readReplicaMarker returns the marker of a backup location that is or was a replica, and the zero value otherwise.
 func (s *snapshotSource) readReplicaMarker(ctx context.Context) replica.Marker {
 	m, _, _ := replica.ReadMarker(ctx, s.objects) // The credentials may allow only the backups, which can be read without it.

@@ -27,6 +27,7 @@ type snapshotRestoreOptions struct {
 	snapshotSelection
 	ifEmpty, acceptMissing     bool
 	revokeSecrets, keepSecrets bool
+	fromReplica                bool
 }
 
 func newSnapshotRestore(a *app) *cobra.Command {
@@ -69,6 +70,7 @@ func newSnapshotRestore(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false, "check every layer, list the missing ones, mark them as lost, and continue")
 	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false, "revoke all robot secrets and personal access tokens, even if the newest permissions are available")
 	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false, "keep all secrets without asking if the newest permissions are unavailable")
+	cmd.Flags().BoolVar(&opts.fromReplica, "from-replica", false, "read the replica's copy of the backup, and keep the primary store")
 	a.addIdentityFlag(cmd)
 	return cmd
 }
@@ -83,7 +85,11 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	} else if err != nil {
 		return &exitError{exitConflict, err}
 	}
-	from, err := a.openSnapshot(ctx, c.Config, opts.snapshotSelection) // first, so that nothing is written without the key
+	source, err := opts.sourceConfig(ctx, c.Config)
+	if err != nil {
+		return err
+	}
+	from, err := a.openSnapshot(ctx, source, opts.snapshotSelection) // first, so that nothing is written without the key
 	if err != nil {
 		return err
 	}
@@ -104,7 +110,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	defer func() { err = errors.Join(err, into.Close()) }()
 	result := &restoredSnapshot{from: from.Manifest()}
 	if result.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
-		return err
+		return opts.suggestReplicaCopy(source, result.from.ClusterID, err)
 	}
 	dir, inUse := from.source.directory, false
 	if dir != nil {
