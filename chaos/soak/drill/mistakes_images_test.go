@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"regexp"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
 	"filippo.io/age"
@@ -28,7 +30,7 @@ type ackedImage struct {
 	destroyed bool
 	// reverted is set if a mistake removed the image from the data directories.
 	reverted bool
-	// untraceable is set if the image is in no backup either. Nothing records its name then, so Pontoon cannot report it.
+	// untraceable is set if the image is in no restorable backup either, so that Pontoon cannot know its name.
 	untraceable bool
 	// stranded is set if only the former site has the image.
 	stranded bool
@@ -153,22 +155,34 @@ func (r *pairRun) destroy(mistake func()) {
 	})
 }
 
-// readBackups returns the plain content of all intact snapshots and log segments in the volumes.
+// backupFile matches the rows of a snapshot and a log segment, with their indexes.
+var backupFile = regexp.MustCompile(`^(pontoon-backup/.*)/(?:full/(\d+)-\w+/rows-\d+|log/(\d+)-(\d+))\.zst$`)
+
+// readBackups returns the plain content of the intact snapshots in the volumes, and of the log that follows each without a gap.
 func (r *pairRun) readBackups(volumes ...volume) (all []byte) {
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))
 	harness.Must(r.t, err)
 	defer decoder.Close()
 	for _, v := range volumes {
-		for name, entry := range v.read(r.t) {
-			if !strings.HasPrefix(name, "pontoon-backup/") || !strings.HasSuffix(name, ".zst") {
+		tree, reached := v.read(r.t), map[string][]int{}
+		for _, name := range slices.Sorted(maps.Keys(tree)) { // Snapshots sort before the log.
+			parts := backupFile.FindStringSubmatch(name)
+			if parts == nil {
 				continue
 			}
-			decrypted, err := age.Decrypt(bytes.NewReader(entry.content), r.keys.offline)
+			folder, isSnapshot := parts[1], parts[2] != ""
+			first, _ := strconv.Atoi(parts[3])
+			last, _ := strconv.Atoi(parts[2] + parts[4])
+			if !isSnapshot && !slices.ContainsFunc(reached[folder], func(index int) bool { return first <= index+1 && index < last }) {
+				continue
+			}
+			decrypted, err := age.Decrypt(bytes.NewReader(tree[name].content), r.keys.offline)
 			harness.Must(r.t, err)
 			compressed, err := io.ReadAll(decrypted)
 			if err != nil {
 				continue // A mistake has damaged the file.
 			}
+			reached[folder] = append(reached[folder], last)
 			all, err = decoder.DecodeAll(compressed, all)
 			harness.Must(r.t, err)
 		}
@@ -184,8 +198,8 @@ func (r *pairRun) expectedImages(status siteStatus, before time.Time) []*ackedIm
 	})
 }
 
-// checkAllImages checks that the status names exactly the destroyed images (M3), and that every node serves the others (M1).
-func (r *pairRun) checkAllImages() {
+// checkLostImagesNamed checks that the status names exactly the destroyed images (M3).
+func (r *pairRun) checkLostImagesNamed() {
 	status := r.waitSurvivable()
 	for _, image := range r.images {
 		named := slices.Contains(status.Protection.LostImages, image.String())
@@ -193,6 +207,11 @@ func (r *pairRun) checkAllImages() {
 			r.t.Errorf("M3: %s is named as lost: %t, but its copies are %v", image, named, image.copies)
 		}
 	}
+}
+
+// checkImagesServed checks that every node serves the images that are not lost (M1).
+func (r *pairRun) checkImagesServed() {
+	status := r.waitSurvivable()
 	var errs []error
 	for _, n := range r.active.nodes {
 		errs = append(errs, retry(proofTime, func() error { return pullImages(n, r.expectedImages(status, time.Now())) }))

@@ -23,6 +23,8 @@ var (
 	quotedCommand = regexp.MustCompile("(?m)(?:`|run: )pontoon ([a-z0-9 -]+)(?:[`.:;]|$)")
 	// stepCommand matches a command in the steps that a restore prints.
 	stepCommand = regexp.MustCompile(`(?m)(?:^ +|: )pontoon ([a-z0-9 -]+)$`)
+	// intactIndex matches the point up to which a damaged backup can be restored.
+	intactIndex = regexp.MustCompile(`restore to index (\d+)`)
 	// showsStatus matches the commands that add nothing to the status.
 	showsStatus = regexp.MustCompile(`^(status|doctor|(storage|gc|standby) status|cluster members)|--help`)
 )
@@ -141,10 +143,7 @@ func (o operator) restore(command, advice string) {
 		s.configure()
 		o.startStandby("new-standby")
 	}
-	out, err := o.command(s.nodes[0], command)
-	if err != nil {
-		o.t.Fatalf("M3: the advised restore failed")
-	}
+	out := o.restoreFirstNode(command)
 	s.nodes[0].Start()
 	s.nodes[0].WaitReady()
 	s.start()
@@ -154,6 +153,23 @@ func (o operator) restore(command, advice string) {
 	for _, image := range o.images {
 		image.reverted = false
 	}
+}
+
+// restoreFirstNode runs a restore, and after a failure the alternatives that it suggests. It returns the output of the last one.
+func (o operator) restoreFirstNode(command string) string {
+	n := o.active.nodes[0]
+	first, err := o.command(n, command)
+	out := first
+	if other := quotedCommand.FindStringSubmatch(first); err != nil && other != nil {
+		out, err = o.command(n, other[1])
+	}
+	if index := intactIndex.FindStringSubmatch(first); err != nil && index != nil {
+		out, err = o.command(n, command+" --to "+index[1])
+	}
+	if err != nil {
+		o.t.Fatal("M3: the advised restore failed")
+	}
+	return out
 }
 
 // pushLostImages pushes the images that the status names as lost, if the advice says so. It does not push an image that has a copy.

@@ -100,7 +100,7 @@ func (r *pairRun) prove(phase string, status siteStatus, kinds []string) map[str
 			proofSlots <- struct{}{}
 			defer func() { <-proofSlots }()
 			r.t.Run(phase+"-"+kind, func(t *testing.T) {
-				errs[i] = lossProof{t: t, run: r, cluster: status.Cluster.ID, image: image, expected: expected}.cause(kind, lostNode)
+				errs[i] = lossProof{t: t, run: r, cluster: status.Cluster.ID, image: image, expected: expected}.cause(claim, lostNode)
 			})
 		})
 	}
@@ -124,8 +124,12 @@ type lossProof struct {
 	expected []*ackedImage
 }
 
-func (p lossProof) cause(kind string, lostNode int) error {
+func (p lossProof) cause(claim lossClaim, lostNode int) error {
 	store, replica := p.image.volumes[p.run.active.store.volume], p.image.volumes[p.run.active.replica.volume]
+	kind := claim.Kind
+	if kind == "node" && strings.Contains(claim.Detail, "restore") { // The cluster has too few voters to continue.
+		kind = "disks"
+	}
 	switch kind {
 	case "node":
 		return p.loseNode(p.newSite(kind, len(p.image.data), store, replica), lostNode)
@@ -161,7 +165,11 @@ func (p lossProof) startCopies(s *site) {
 func (p lossProof) loseNode(s *site, lost int) error {
 	s.nodes = slices.Delete(s.nodes, lost, lost+1)
 	p.startCopies(s)
-	expected := slices.DeleteFunc(p.expected, func(i *ackedImage) bool { return i.destroyed || i.reverted })
+	store, replica := p.image.volumes[p.run.active.store.volume], p.image.volumes[p.run.active.replica.volume]
+	_, isMarked := store["_objects/pontoon-owner.json"] // No node reads from an emptied store before the operator confirms it.
+	expected := slices.DeleteFunc(p.expected, func(i *ackedImage) bool {
+		return i.destroyed || i.reverted || (!isMarked && replica.find(i.layer()) == "")
+	})
 	return retry(proofTime, func() error { return pullImages(s.nodes[0], expected) })
 }
 

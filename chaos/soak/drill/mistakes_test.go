@@ -160,24 +160,34 @@ func runPair(t *testing.T, seed uint64, pair string) {
 		mistakes[name](r)
 		r.lastMistake = time.Now()
 		r.pushImages(r.active, 2)
-		harness.Sleep(t.Context(), time.Duration(r.rng.Int64N(int64(collectionTime))))
+		if r.rng.IntN(2) == 0 { // Otherwise the second mistake comes before Pontoon can repair the first.
+			harness.Sleep(t.Context(), time.Duration(r.rng.Int64N(int64(collectionTime))))
+		}
 	}
 	harness.Sleep(t.Context(), collectionTime-time.Since(r.lastMistake))
 	r.pushImages(r.active, 1)
 	r.checkNothingDeleted()
-	if strings.Contains(pair, "damaged") {
-		r.command(r.active.nodes[0], "storage verify")
-	}
+	r.verifyAfterDamage()
 	r.proveClaims()
 
+	r.followAdvice()
+	r.verifyAfterDamage() // The other mistake may have kept the first verification from reading the damaged store.
 	r.followAdvice()
 	r.mustPushImages(2)
 	harness.Sleep(t.Context(), collectionTime)
 	r.checkNothingDeleted()
+	r.checkLostImagesNamed()
 	r.mustProve("after", lossKinds...)
-	r.checkAllImages()
+	r.checkImagesServed()
 	r.proveFailover()
 	r.checkNothingDeleted()
+}
+
+// verifyAfterDamage stands in for the scheduled verification. The operator learns its result only from the status.
+func (r *pairRun) verifyAfterDamage() {
+	if strings.Contains(r.pair, "-damaged") {
+		_, _ = r.command(r.active.nodes[0], "storage verify")
+	}
 }
 
 func (r *pairRun) logf(format string, args ...any) {
