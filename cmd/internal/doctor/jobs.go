@@ -68,7 +68,8 @@ const maxLostImages = 5
 
 // diagnoseProtection reports lost images, and the losses that the registry would not survive. Those are notes, because a
 // protection that is configured and fails is a problem of its job.
-func diagnoseProtection(p *adminv1.Protection) (out findings) {
+func diagnoseProtection(s *adminv1.GetStatusResponse) (out findings) {
+	p := s.GetProtection()
 	for _, loss := range p.GetLosses() {
 		if loss.GetSurvivable() || loss.GetKind() == "node" { // the quorum check covers the loss of a node
 			continue
@@ -78,7 +79,11 @@ func diagnoseProtection(p *adminv1.Protection) (out findings) {
 	}
 	if n := p.GetLostImageCount(); n > 0 {
 		names := p.GetLostImages()[:min(len(p.GetLostImages()), maxLostImages)]
-		out = append(out, warning("protection", "images are lost (%d), including %s: push them again or delete them; see `pontoon status`",
+		level := LevelWarning
+		if s.GetStore().GetDamagedLayers() > 0 { // the scrub check has the warning
+			level = levelNote
+		}
+		out = append(out, newFinding(level, "protection", "images are lost (%d), including %s: push them again or delete them; see `pontoon status`",
 			n, strings.Join(names, ", "))...)
 	}
 	return out

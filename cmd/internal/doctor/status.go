@@ -26,7 +26,7 @@ func statusWithRetry(ctx context.Context, getStatus func(context.Context) (*admi
 
 // diagnoseStatus converts the status of a node that cannot run checks into findings.
 func diagnoseStatus(s *adminv1.GetStatusResponse) findings {
-	return append(diagnoseNode(s), diagnoseProtection(s.GetProtection())...).withJobs(s.GetJobs())
+	return append(diagnoseNode(s), diagnoseProtection(s)...).withJobs(s.GetJobs())
 }
 
 // diagnoseNode converts the node's own health checks into findings.
