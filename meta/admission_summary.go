@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -223,8 +223,7 @@ func ScannerProblem(s *metav1.Scanner, now int64) string {
 		return fmt.Sprintf("scanner %s is unavailable, so gates let new images pass, or deny them with 'unscanned: deny': %s",
 			s.GetName(), s.GetTrouble())
 	case OldDatabase(s, now):
-		made := time.Unix(0, s.GetDatabaseTime()).UTC()
-		return fmt.Sprintf("the database of scanner %s was last updated on %s: update it", s.GetName(), made.Format(time.DateOnly))
+		return fmt.Sprintf("the database of scanner %s was last updated at %s: update it", s.GetName(), units.Time(s.GetDatabaseTime()))
 	}
 	return ""
 }

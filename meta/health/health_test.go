@@ -102,13 +102,16 @@ func TestAJobThatKeepsExitingHasAProblem(t *testing.T) {
 		ctx, stepDown := context.WithCancel(t.Context())
 		defer stepDown()
 		for range 3 {
-			<-time.After(3 * time.Second)
-			_ = r.Run(ctx, "gc", true, func(context.Context) error { return errFull })
+			_ = r.Run(ctx, "gc", true, func(ctx context.Context) error {
+				health.Allow(ctx, time.Minute)
+				<-time.After(time.Minute)
+				return errFull
+			})
 		}
 		expectAfter(t, r, 0, "disk full")
 		_ = r.Run(ctx, "gc", true, func(ctx context.Context) error {
 			health.Schedule(ctx, time.Time{}, time.Time{})
-			expectAfter(t, r, time.Second, "disk full")
+			expectAfter(t, r, time.Minute, "disk full")
 			expectAfter(t, r, time.Minute)
 			stepDown()
 			return ctx.Err()

@@ -16,7 +16,7 @@ const (
 	stallTime = 45 * time.Second
 	// settleTime is how long an error must last to be a problem. Most jobs fail briefly during an election.
 	settleTime = 5 * time.Second
-	// recoveryTime is how long a restarted job must run before the error that ended it is forgotten.
+	// recoveryTime is how much longer than its failed run a restarted job must last before the error is forgotten.
 	recoveryTime = 30 * time.Second
 )
 
@@ -57,7 +57,8 @@ func (r *Registry) Run(ctx context.Context, name string, leader bool, run func(c
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.ended = true
-	if time.Since(j.started) >= recoveryTime {
+	j.ran = time.Since(j.started)
+	if j.ran >= j.recovery {
 		j.exit = failure{}
 	}
 	j.exit.set(err, time.Now())
@@ -73,6 +74,7 @@ func (r *Registry) add(j *job) {
 	if previous := r.jobs[j.name]; previous != nil && !closed(previous.done) {
 		previous.mu.Lock()
 		j.exit = previous.exit
+		j.recovery = previous.ran + recoveryTime
 		previous.mu.Unlock()
 	}
 	r.jobs[j.name] = j
@@ -104,7 +106,9 @@ type job struct {
 	mu    sync.Mutex       // also guards the fields of the parts
 	parts map[string]*part // the main part has the empty name
 	ended bool
-	exit  failure // of this call if it has ended, and otherwise of the previous call
+	// ran is the duration of this call once it has ended. The previous call's error applies for the time in recovery.
+	ran, recovery time.Duration
+	exit          failure // of this call if it has ended, and otherwise of the previous call
 }
 
 type part struct {
@@ -201,7 +205,7 @@ func (j *job) snapshot(now time.Time) (parts []part, exit failure, listed bool) 
 	}
 	// One failure followed by a restart is not a problem.
 	repeated := j.started.Sub(j.exit.since) >= settleTime
-	if j.ended || (repeated && now.Sub(j.started) < recoveryTime) {
+	if j.ended || (repeated && now.Sub(j.started) < j.recovery) {
 		exit = j.exit
 	}
 	finished := j.ended && j.exit.err == nil
