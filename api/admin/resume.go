@@ -90,6 +90,7 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 	if len(scanners) > 0 {
 		out = append(out, "the Jira job, if jira.url is set: it opens issues and adds comments based on the restored scan results")
 	}
+	out = append(out, "preheat rules, if there are any: they preheat recent pushes")
 	return append(out, "pull-through caches, if there are any: they evict images again"), cmp.Or(err, readErr, listErr)
 }
 
