@@ -38,12 +38,15 @@ func (c cause) advice(clusterID string) string {
 		putBack = "if the newer data directories still exist, stop all nodes and put them back. "
 		stop    = "Otherwise stop all nodes, move their data directories aside, "
 		resume  = "To give up the newer state instead, see `pontoon cluster resume --dry-run`"
+		retire  = "send all clients to the cluster that has taken over, and stop these nodes. " +
+			"Keep their data directories and their store until you have pushed again the images that only this cluster has"
 	)
 	restore := "run `pontoon snapshot restore latest --cluster " + clusterID + "` on one node, and follow its output. "
 	switch c {
-	case replaced, failedOver:
-		return "send all clients to the cluster that has taken over, and stop these nodes. " +
-			"Keep their data directories and their store until you have pushed again the images that only this cluster has"
+	case failedOver:
+		return retire
+	case replaced:
+		return "if the restored cluster was only a drill, stop it and see `pontoon cluster resume --dry-run`. Otherwise " + retire
 	case newerBackups:
 		return putBack + stop + restore + resume
 	case newerReplica:

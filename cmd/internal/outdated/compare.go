@@ -142,7 +142,7 @@ func (g *Guard) findNewerIn(ctx context.Context, timeout time.Duration, role Rol
 	readCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	records, readErr := g.read(readCtx, role, l, system)
-	for confirmed := g.state.Load().isOutdated(); ; confirmed = true {
+	for confirmed := false; ; confirmed = true {
 		current, err := g.system(ctx)
 		if err != nil {
 			return nil, err
@@ -151,7 +151,7 @@ func (g *Guard) findNewerIn(ctx context.Context, timeout time.Duration, role Rol
 		if len(records) == 0 {
 			return nil, readErr
 		}
-		if confirmed {
+		if confirmed || g.state.Load().suspect >= current.GetIncarnation() { // The pause of an earlier incarnation proves nothing.
 			g.update(func(s *state) { s.suspect = max(s.suspect, current.GetIncarnation()) })
 			return records, nil
 		}
