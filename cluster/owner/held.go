@@ -35,7 +35,12 @@ type MarkSeen struct {
 	Held error
 	// untested is the error of an inconclusive test of the store's conditional writes. No delete is authorized then.
 	untested error
+	// isReplica is true if the store has only the marker of a replica.
+	isReplica bool
 }
+
+// replicaMarkName is replica.MarkerName. That package imports this one.
+const replicaMarkName = "pontoon-replica.json"
 
 // ErrNotOwner means that the store does not belong to this cluster or that its owner cannot be determined, so nothing may
 // be deleted from it.
@@ -148,7 +153,8 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	s := MarkSeen{At: time.Now(), Ownership: o, version: version}
 	switch {
 	case errors.Is(err, errNoMark):
-		s.Missing = true
+		_, _, replicaErr := m.objects.Get(ctx, replicaMarkName) // It only selects the advice.
+		s.Missing, s.isReplica = true, replicaErr == nil
 		s.Held = fmt.Errorf("%w: %w", ErrNotOwner, errNoMark)
 		if err := m.Prove(ctx); errors.Is(err, ErrNotOwner) { // The store cannot hold a marker, so taking ownership would not help.
 			s.Held = err
@@ -212,6 +218,9 @@ func (s MarkSeen) Problem() string {
 		return fmt.Sprintf("%v. Restart the nodes, and run: pontoon gc take-ownership", s.Held)
 	case s.awaitsOperator():
 		return fmt.Sprintf("%v. If no other cluster uses this store, run: pontoon gc take-ownership", s.Held)
+	case errors.Is(s.Held, errNoMark) && s.isReplica:
+		return fmt.Sprintf("%v: the store is a replica. In a drill or on a temporary node, do nothing: taking ownership ends the replication. "+
+			"If the cluster that replicated to it is permanently gone, run: pontoon gc take-ownership", s.Held)
 	case errors.Is(s.Held, errNoMark): // Look has checked that the store supports a marker.
 		return fmt.Sprintf("%v: it was removed, or an earlier release could not write it. If no other cluster uses this store, run: pontoon gc take-ownership", s.Held)
 	case s.relation == foreign && s.Ownership.Cluster != "":

@@ -494,3 +494,14 @@ func TestNoTakeOwnershipAdviceWithoutConditionalWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceWarnsAgainstTakingOwnershipOfAReplica(t *testing.T) {
+	objects := mem.New(0)
+	if _, err := objects.PutIfAbsent(t.Context(), "pontoon-replica.json", []byte("{}")); err != nil {
+		t.Fatal(err)
+	}
+	s, err := markerFor(objects, ownerAt(2, "")).Look(t.Context())
+	if err != nil || !s.Missing || !strings.Contains(s.Problem(), "on a temporary node") {
+		t.Errorf("%v, %q", err, s.Problem())
+	}
+}
