@@ -5,13 +5,17 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
+	"github.com/pontoon-registry/pontoon/chaos/internal/fakes"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 )
@@ -237,12 +241,9 @@ func waitForFailingJob(n *harness.Node, job string) {
 	})
 }
 
-func TestAnOldSiteServesNoClientsLongAfterTheFailover(t *testing.T) {
-	t.Parallel()
-	second := harness.NewDirectory(t)
-	d := newRevertible(t, 1, harness.ReplicaYAML(second))
-	d.waitReplicated()
-	d.stop()
+// recordOldFailover writes a failover to the replica's marker that is older than standby.maxage.
+func recordOldFailover(t *testing.T, second *harness.Directory) {
+	t.Helper()
 	objects, err := fs.Open(t.Context(), fs.Config{Root: second.Root})
 	harness.Must(t, err)
 	m, version, err := replica.ReadMarker(t.Context(), objects)
@@ -250,6 +251,67 @@ func TestAnOldSiteServesNoClientsLongAfterTheFailover(t *testing.T) {
 	m.Failover = &replica.Failover{From: m.Owner, Time: time.Now().Add(-2 * time.Hour)}
 	_, err = m.Write(t.Context(), objects, version)
 	harness.Must(t, errors.Join(err, objects.Close()))
+}
+
+func TestAnOldSiteSendsNothingAndAcceptsNoPassword(t *testing.T) {
+	t.Parallel()
+	var webhooks, jira atomic.Int64
+	failing := func(requests *atomic.Int64) string {
+		return fakes.NewReceiver(t, func(string) int { requests.Add(1); return http.StatusServiceUnavailable }).URL
+	}
+	// Work stays pending: the receivers fail, and the second scanner never ends.
+	const report = `{"vulnerabilities": [{"id": "CVE-2024-3094", "package": "xz", "version": "5.6.0", "severity": "Critical"}]}`
+	second, scanLog := harness.NewDirectory(t), filepath.Join(t.TempDir(), "scans")
+	config := harness.ReplicaYAML(second) + harness.LoopbackEgressConfig + fmt.Sprintf(`scan:
+  scanners:
+    - {name: fixed, command: [sh, -c, 'echo "$0"', %q]}
+    - {name: slow, command: [sh, -c, 'echo >> "$0"; exec sleep 120', %q]}
+jira: {url: %q, user: ann, token: secret, project: SEC, interval: 1s}
+`, report, scanLog, failing(&jira))
+	options := harness.Options{NoBalancer: true, DrainDelay: "0s", InitialNodes: 1, ExtraYAML: config}
+	d := harness.NewAuthCluster(t, harness.NewDirectory(t), options, "ann")
+	d.MustApplyRules(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`)
+	n := d.Nodes[0]
+	n.MustCLI("webhook", "create", "team/ci", failing(&webhooks))
+	client := harness.NewClient(n.URL()).WithAuth(harness.User("ann").BasicAuth())
+	pushScannable(t, client, "team/app")
+	sent := func() []int64 {
+		scans, _ := os.ReadFile(scanLog) // It is missing before the first scan.
+		return []int64{webhooks.Load(), jira.Load(), int64(len(scans))}
+	}
+	harness.Eventually(t, time.Minute, "a webhook, a Jira request and a scan", func() error {
+		if slices.Contains(sent(), 0) {
+			return fmt.Errorf("got %v", sent())
+		}
+		return nil
+	})
+	n.MustCLI("storage", "status", "--wait", "1m")
+	d.Stop(n)
+	recordOldFailover(t, second)
+
+	before := sent()
+	n.Start()
+	harness.Eventually(t, 30*time.Second, "the limit", func() error { return n.CheckNotReady("standby.maxage") })
+	waitForFailingJob(n, "pause")
+	for _, path := range []string{"/v2/team/app/manifests/v1", auth.TokenPath} {
+		harness.Must(t, client.Check(t.Context(), http.StatusServiceUnavailable, http.MethodGet, path, "standby.maxage"))
+	}
+	if _, err := n.CLI("storage", "status", "--wait", "3s"); err == nil {
+		t.Error("the replica of an old site is reported as complete")
+	}
+	d.Stop(n)
+	if !slices.Equal(sent(), before) {
+		t.Errorf("webhooks, Jira requests and scans: %v before the pause, %v after it", before, sent())
+	}
+}
+
+func TestAnOldSiteServesNoClientsLongAfterTheFailover(t *testing.T) {
+	t.Parallel()
+	second := harness.NewDirectory(t)
+	d := newRevertible(t, 1, harness.ReplicaYAML(second))
+	d.waitReplicated()
+	d.stop()
+	recordOldFailover(t, second)
 
 	for range 2 { // The second start cannot read the replica.
 		d.n.Start()
