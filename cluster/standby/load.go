@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -21,6 +22,9 @@ import (
 // minDamagedRetry and maxDamagedRetry limit how long a damaged snapshot is not read again. The primary site may repair it.
 const minDamagedRetry, maxDamagedRetry = 15 * time.Second, 10 * time.Minute
 
+// maxOlderSnapshots limits the snapshots that are tried instead of a damaged one.
+const maxOlderSnapshots = 2
+
 var errNoNewerSnapshot = errors.New("the replica has no newer snapshot")
 
 // damagedSnapshot is a snapshot, identified by its hash chain, with the error of loading it and the time of the next attempt.
@@ -35,7 +39,11 @@ type damagedSnapshot struct {
 func (s *Standby) advance(ctx context.Context, m replica.Marker) error {
 	l := s.current
 	if l == nil || !l.source.Same(m.Source()) || l.position.Index < m.Backups.Base {
-		if err := s.reload(ctx, m, false); !errors.Is(err, errNoNewerSnapshot) {
+		err := s.reload(ctx, m, false)
+		if s.current == nil && backup.IsLost(err) {
+			return s.fallBack(ctx, m, err)
+		}
+		if !errors.Is(err, errNoNewerSnapshot) {
 			return err
 		}
 	}
@@ -118,13 +126,49 @@ func (s *Standby) reload(ctx context.Context, m replica.Marker, diverged bool) (
 		return errors.Join(describe(err), s.publishAt(l, replica.Marker{Complete: m.Complete})) // The marker's time does not apply to this state.
 	case err != nil:
 		if backup.IsLost(err) {
-			delay := min(max(minDamagedRetry, idleFactor*time.Since(began)), maxDamagedRetry)
-			s.damaged = damagedSnapshot{manifest.Chain, describe(err), time.Now().Add(delay)}
+			s.damaged = damagedSnapshot{manifest.Chain, describe(err), retryTime(began)}
 		}
 		return errors.Join(describe(err), l.close())
 	}
 	s.cfg.Log.InfoContext(ctx, "loaded the state from the replica", "cluster", l.source.Cluster, "index", l.position.Index)
 	return s.publishAt(l, m)
+}
+
+// retryTime returns when to repeat an attempt that has just failed on damaged backups.
+func retryTime(began time.Time) time.Time {
+	return time.Now().Add(min(max(minDamagedRetry, idleFactor*time.Since(began)), maxDamagedRetry))
+}
+
+// fallBack loads the first state from an older snapshot, after the newest has failed with cause. It accepts no gap in the log,
+// so it loses no change. It returns cause if no snapshot can be used.
+func (s *Standby) fallBack(ctx context.Context, m replica.Marker, cause error) error {
+	began, source := time.Now(), m.Source()
+	if began.Before(s.nextFallBack) {
+		return cause
+	}
+	all, err := backup.List(ctx, s.cfg.Archive, source.Cluster)
+	if err != nil {
+		return errors.Join(cause, err)
+	}
+	all = slices.DeleteFunc(all, func(b backup.Stored) bool {
+		return !b.Complete || b.Incarnation != source.Incarnation || b.Index > m.Backups.Index
+	})
+	slices.Reverse(all)
+	for i := 1; i < len(all) && i <= maxOlderSnapshots; i++ {
+		l := &loadedState{source: source, markerID: m.ID}
+		snapshot, err := backup.OpenStored(ctx, s.cfg.Archive, all[i].Place)
+		if err == nil {
+			err = errors.Join(s.load(ctx, l, snapshot, m.Backups), snapshot.Close())
+		}
+		if err == nil {
+			s.cfg.Log.WarnContext(ctx, "loaded the state from an older snapshot and the log", "snapshot", all[i].Folder, "error", cause)
+			return s.publishAt(l, m)
+		}
+		err = errors.Join(err, l.close())
+		s.cfg.Log.WarnContext(ctx, "cannot use an older snapshot", "snapshot", all[i].Folder, "error", err)
+	}
+	s.nextFallBack = retryTime(began)
+	return cause
 }
 
 func (s *Standby) load(ctx context.Context, l *loadedState, snapshot *backup.Snapshot, to backup.CopyPosition) (err error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -288,4 +289,39 @@ func TestANewerSnapshotPassesASegmentThatCannotBeDecrypted(t *testing.T) {
 		check(t, s.update(t.Context()))
 		expectTags(t, s, tags{"last": im.digest})
 	})
+}
+
+func TestAStartingStandbyReplacesADamagedSnapshotWithAnOlderOneAndTheLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		file   string
+		hasGap bool
+	}{"rows": {"/rows-", false}, "manifest": {"/manifest", false}, "rows and log": {"/rows-", true}} {
+		t.Run(name, func(t *testing.T) {
+			withSites(t, func(t *testing.T, p *primarySite, _ *Standby) {
+				first, _ := p.pushLast("v1")
+				p.lead()
+				time.Sleep(3 * untilFollowed)
+				s, archive := p.idleStandby(), p.replica.Archive()
+				last, m := p.pushLast("v2")
+				all, err := backup.List(t.Context(), archive, "")
+				check(t, errors.Join(err, s.Close()))
+				for o := range archive.List(t.Context(), all[len(all)-1].Folder, "") {
+					if strings.Contains(o.Key, c.file) {
+						check(t, errors.Join(archive.Delete(t.Context(), o.Key), archive.Put(t.Context(), o.Key, []byte("damaged"))))
+					}
+				}
+				if c.hasGap {
+					check(t, archive.Delete(t.Context(), m.Backups.Segment))
+					if err := s.update(t.Context()); !backup.IsLost(err) || s.Status().Index > 0 {
+						t.Errorf("got %+v: %v", s.Status(), err)
+					}
+					return
+				}
+				check(t, s.update(t.Context()))
+				expectTags(t, s, tags{"v1": first.digest, "v2": last.digest})
+				_, err = s.Failover(t.Context(), Options{})
+				check(t, err)
+			})
+		})
+	}
 }

@@ -71,6 +71,8 @@ type Standby struct {
 	working sync.Mutex
 	// damaged is the last snapshot from which no state could be loaded. working guards it.
 	damaged damagedSnapshot
+	// nextFallBack is when older snapshots may be tried again. working guards it.
+	nextFallBack time.Time
 
 	mu sync.Mutex // guards cfg.SecretIDs and the fields below; except for unserved, their writers also hold working
 	// current is nil until a state has been loaded. arrivals and asOf describe it.
