@@ -48,19 +48,20 @@ func describeSince(since time.Time) string {
 
 // noteRestore writes a note on a gap, unless the archive has all records of the cluster from which this one was restored.
 func (t *Trail) noteRestore(ctx context.Context) error {
-	restored := readCluster(ctx, t.cfg.Ledger).system.GetRestored()
-	since, complete := t.archivedUntil(ctx, restored)
+	system := readCluster(ctx, t.cfg.Ledger).system
+	since, complete := t.archivedUntil(ctx, system)
 	if complete || ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return t.writeNote(requests, t.newGap(since, "records%s may be missing: the nodes of cluster %.8s had not copied them to these backups "+
-		"before the restore or failover", describeSince(since), restored.GetClusterId()))
+		"before the restore or failover", describeSince(since), system.GetRestored().GetClusterId()))
 }
 
 // archivedUntil returns the time until which the archive has the records of all nodes of a restored cluster's source. complete is
 // true if all nodes stopped cleanly. An archive that cannot be read proves nothing.
-func (t *Trail) archivedUntil(ctx context.Context, restored *metav1.Restored) (until time.Time, complete bool) {
-	r := &Reading{archive: t.cfg.Archive, byID: map[string]*source{}}
+func (t *Trail) archivedUntil(ctx context.Context, system *metav1.System) (until time.Time, complete bool) {
+	restored := system.GetRestored()
+	r := &Reading{archive: t.readableArchive(system), byID: map[string]*source{}}
 	if r.archive != nil {
 		r.addCopies(ctx, archivePrefix+restored.GetClusterId()+"/", true)
 	}

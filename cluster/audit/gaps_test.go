@@ -12,6 +12,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -20,7 +22,7 @@ import (
 )
 
 // restore replaces the cluster an hour later by a restored one, and runs the audit log of its node. Both have the given ID.
-func (f *fixture) restore(id string) *Trail {
+func (f *fixture) restore(id string, changes ...func(*Config)) *Trail {
 	time.Sleep(time.Hour)
 	var backup bytes.Buffer
 	check(f.ledger.View(f.Context(), meta.Read{}, func(v *meta.View) error { return v.Export(&backup) }))
@@ -32,8 +34,11 @@ func (f *fixture) restore(id string) *Trail {
 	old, restored := f.ledger, must(meta.NewSolo(store, func() int64 { return time.Now().UnixNano() }))
 	f.ledger = restored
 	f.Cleanup(func() { f.ledger = old; check(errors.Join(restored.Close(), store.Close())) })
-	f.propose(&metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
-	return f.run(f.open(id))
+	must(f.ledger.Propose(f.Context(), &metav1.Command{ // as a failover does
+		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:restore", Method: "system"}},
+		Kind:     &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}},
+	}))
+	return f.run(f.open(id, changes...))
 }
 
 // wantGap checks whether Verify, SearchPulls and a search that ends just after a time report a gap.
@@ -83,6 +88,22 @@ func TestRecordsSurviveRepeatedRestores(t *testing.T) {
 		f.restore("third")
 		f.wantSearch(f.restore("fourth"), "pull", "first")
 	})
+}
+
+func TestRecordsSurviveAFailoverToASiteWithOtherBackups(t *testing.T) {
+	for name, backups := range map[string]blobs.Archive{"disabled": nil, "new location": mem.New(0).Archive()} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				trail := f.open("solo")
+				trail.Record(pull("old"))
+				f.run(trail)
+				at := time.Now()
+				trail = f.restore("new", func(c *Config) { c.Archive, c.Inherited = backups, f.archive })
+				f.wantSearch(trail, "pull", "old")
+				f.wantGap(trail, at, false)
+			})
+		})
+	}
 }
 
 func TestRevertedDirectoryReportsAGap(t *testing.T) {

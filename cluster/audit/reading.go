@@ -116,7 +116,7 @@ type Reading struct {
 
 	sources []*source
 	// archive is nil if there is none or it does not respond.
-	archive blobs.Archive
+	archive archiveReader
 	// missing holds the reasons why the result may be incomplete that have not been sent yet (AUDIT-5).
 	missing []string
 	// partial means that the archive may have more segments than were listed.
@@ -177,7 +177,8 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
 			"this node is already serving %d audit log queries: try again, or use another node", maxReadings)
 	}
-	r, c := &Reading{archive: t.cfg.Archive, byID: map[string]*source{}, removalChecked: map[string]bool{}, cpu: t.cpu}, readCluster(ctx, t.cfg.Ledger)
+	c := readCluster(ctx, t.cfg.Ledger)
+	r := &Reading{archive: t.readableArchive(c.system), byID: map[string]*source{}, removalChecked: map[string]bool{}, cpu: t.cpu}
 	r.AdminActions = t.cfg.AdminActions
 	if c.system == nil {
 		r.reportMissing("all other nodes: this node is not in a cluster")

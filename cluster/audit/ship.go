@@ -216,7 +216,7 @@ func (s *shipper) sweepFormerNodes(ctx context.Context, prefix string, c cluster
 
 // listArchive calls visit for the segments below prefix, oldest first within a stream. If visit returns false, the rest
 // of that node's stream is skipped.
-func listArchive(ctx context.Context, archive blobs.Archive, prefix string, visit func(node string, s journal.Segment) bool) error {
+func listArchive(ctx context.Context, archive archiveReader, prefix string, visit func(node string, s journal.Segment) bool) error {
 	for after, again := "", true; again; {
 		again = false
 		for o, err := range archive.List(ctx, prefix, after) {

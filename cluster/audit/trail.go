@@ -72,6 +72,9 @@ type Config struct {
 	// deleted from it.
 	Archive blobs.Archive
 	Owns    func(context.Context) error
+	// Inherited is the archive in the layer store, or nil if that is Archive. After a failover, it has the old cluster's records.
+	// It is only read.
+	Inherited blobs.Archive
 	// Replicate, if not nil, copies the archive's objects with a prefix to the replica now.
 	Replicate func(ctx context.Context, prefix string) error
 	// Ending is closed when the node starts to shut down. A node that does so before its first round of shipping ships
