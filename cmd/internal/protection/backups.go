@@ -26,6 +26,9 @@ func (a *attempt) log() *backup.Log {
 }
 
 func (*Job) probeBackup(ctx context.Context, a *attempt) (err error) {
+	if err := a.checkDirectory(); err != nil {
+		return fmt.Errorf("%w: %w", errChanged, err)
+	}
 	a.result.Extent, err = a.log().Probe(ctx, a.result.Extent)
 	if backup.IsLost(err) {
 		return fmt.Errorf("%w: %w", errChanged, err)
@@ -34,6 +37,9 @@ func (*Job) probeBackup(ctx context.Context, a *attempt) (err error) {
 }
 
 func (j *Job) verifyBackup(ctx context.Context, a *attempt) (err error) {
+	if err := a.checkDirectory(); err != nil {
+		return err
+	}
 	a.result.Extent, err = a.log().Probe(ctx, backup.Extent{})
 	if err == nil {
 		err = j.restore(ctx, a)
@@ -41,7 +47,10 @@ func (j *Job) verifyBackup(ctx context.Context, a *attempt) (err error) {
 	if backup.IsLost(err) || errors.Is(err, crypt.ErrNoKey) { // A damaged header looks like another key.
 		return errors.Join(err, j.replaceBackup(ctx, a))
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return a.markDirectory()
 }
 
 // restore loads the backup that `pontoon snapshot restore latest` would load.

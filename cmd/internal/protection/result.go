@@ -31,6 +31,8 @@ type result struct {
 	Began time.Time `json:"began"`
 	// Extent is the backup that was last found. Probes advance it in memory.
 	Extent backup.Extent `json:"extent,omitzero"`
+	// Marked is true once Site.Directory has received its marker.
+	Marked bool `json:"marked,omitempty"`
 
 	// The other fields are set only after a failure.
 	Problem      string    `json:"problem,omitempty"`
@@ -47,7 +49,7 @@ type result struct {
 // finish records the outcome of the verification.
 func (r *result) finish(err error) {
 	if err == nil {
-		*r = result{Setup: r.Setup, Began: r.Began, Extent: r.Extent}
+		*r = result{Setup: r.Setup, Began: r.Began, Extent: r.Extent, Marked: r.Marked}
 		return
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", "; ")

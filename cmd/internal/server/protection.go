@@ -100,12 +100,15 @@ func (r *registry) inDataDir(c config.StorageConfig) bool {
 
 func (r *registry) primarySite(a roleAssignment) *protection.Site {
 	s, backups := r.roles.stores[a.primary], r.cfg.BackupLocation()
+	var directory string
 	if backupsFollowLayers(r.cfg) {
 		backups = r.storeConfig(a.primary)
+	} else if !backups.IsBucket() {
+		directory = backups.Filesystem.RootDirectory
 	}
 	return &protection.Site{
 		Location: s.location + ", " + backups.Place(), Archive: r.backup.archive, Owns: r.gc.checkOwner, Lag: r.backupLag,
-		InDataDir: r.backup.storeInDataDir[a.primary] || r.inDataDir(backups),
+		InDataDir: r.backup.storeInDataDir[a.primary] || r.inDataDir(backups), Directory: directory,
 		Source: func(name string) (blobs.Source, error) {
 			if name == s.name {
 				return s.blobs, nil
