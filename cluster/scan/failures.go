@@ -61,8 +61,30 @@ type failureTracker struct {
 	counted    time.Time
 	scans, vex tally
 	// streak holds up to maxStreak images that failed since the last successful scan. succeeded is true if there was one.
-	streak    []meta.Digest
+	streak    []failedImage
 	succeeded bool
+	// lastSuccess is the log index of the newest successful scan that a sweep has found. It includes those of earlier leaders.
+	lastSuccess uint64
+}
+
+// failedImage is an image whose scan has failed.
+type failedImage struct {
+	digest meta.Digest
+	// since is the log index of its push if it has failed before and never had a successful scan, and otherwise 0.
+	since uint64
+}
+
+// isBadImage reports whether the scanner has worked since the image began to fail. The caller holds f.mu.
+func (f *failureTracker) isBadImage(m failedImage) bool {
+	return m.since > 0 && m.since < f.lastSuccess
+}
+
+// recordSuccess records the log index of a stored successful scan.
+func (f *failureTracker) recordSuccess(index uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lastSuccess = max(f.lastSuccess, index)
+	f.streak = slices.DeleteFunc(f.streak, f.isBadImage)
 }
 
 // maxStreak is the number of different images that must fail in a row before the scanner, and not the images, is the likely cause.
@@ -72,12 +94,17 @@ const maxStreak = 3
 func (f *failureTracker) recordScan(m image, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	failed, retried := failedImage{digest: m.digest}, m.report.GetOutcome() == outcomeFailed
+	if retried && m.report.GetScanned().GetIndex() == 0 {
+		failed.since = m.row.GetPushed().GetIndex()
+	}
+	listed := slices.ContainsFunc(f.streak, func(other failedImage) bool { return other.digest == m.digest })
 	switch {
 	case ok:
 		f.streak, f.succeeded = nil, true
-	case f.succeeded && m.report.GetOutcome() == outcomeFailed:
-	case len(f.streak) < maxStreak && !slices.Contains(f.streak, m.digest):
-		f.streak = append(f.streak, m.digest)
+	case f.succeeded && retried, f.isBadImage(failed):
+	case len(f.streak) < maxStreak && !listed:
+		f.streak = append(f.streak, failed)
 	}
 }
 

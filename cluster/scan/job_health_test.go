@@ -36,3 +36,30 @@ func TestABrokenScannerIsAProblemButABadImageIsNot(t *testing.T) {
 		job.After(70*time.Second, "")
 	})
 }
+
+func TestANewLeaderDistinguishesOldBadImagesFromABrokenScanner(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		errBad := errors.New("exit status 1")
+		expectOnNewLeader := func(problem string) {
+			w.stop()
+			job := healthtest.Start(w.t, w.scans.Lead)
+			defer job.Stop()
+			job.After(2*time.Minute, problem)
+		}
+		w.image("a", "earlier")
+		w.wait(5 * time.Second)
+		w.set(func() { w.fails = errBad })
+		for _, name := range []string{"first", "second", "third"} {
+			w.image("a", name)
+		}
+		w.wait(5 * time.Second)
+		expectOnNewLeader("images whose last scan failed: 3")
+
+		w.start()
+		w.set(func() { w.fails = nil })
+		w.image("b", "later")
+		w.wait(5 * time.Second)
+		w.set(func() { w.fails = errBad })
+		expectOnNewLeader("")
+	})
+}

@@ -111,6 +111,7 @@ func (p *pipeline) queueIfOutdated(v *meta.View, repository string, image meta.D
 		}
 		if report.GetOutcome() == outcomeDone {
 			p.refresher.setSample(item, false)
+			p.failures.recordSuccess(report.GetScanned().GetIndex())
 		}
 		if p.dueAt(report, p.health.Load()).After(time.Now()) && report.GetOutcome() != outcomeFailed && len(report.GetDocuments()) == 0 {
 			recorded, readErr := v.Attachments(repository, d, p.Name)
