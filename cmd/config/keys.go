@@ -211,7 +211,7 @@ func clusterKeys(c *Config, h Host) []key {
 			doc: "Gossip addresses of the nodes to join. The list can include this node. The default port is 7946."},
 		{path: "cluster.expect", into: number{&n.Expect, 0, maxBootstrapNodes}, def: "0",
 			doc: "Number of nodes that bootstrap a new cluster. Default: the number of addresses in cluster.join, or 1 if there are none."},
-		{path: "cluster.secretfile", into: text{&n.SecretFile, nil}, file: "create it once with `pontoon cluster secret FILE` and copy it to every node",
+		{path: "cluster.secretfile", into: text{&n.SecretFile, nil}, file: missingSecretRemedy,
 			doc: "File with the secret that all nodes share. Create it with `pontoon cluster secret FILE`."},
 		{path: "cluster.tls.certificate", into: text{&n.TLS.Certificate, nil}, file: fileCertificate,
 			doc: "PEM file with this node's certificate for connections between nodes, valid for serverAuth and clientAuth. Set it on all nodes, and only before the cluster first starts. Default: a certificate derived from the cluster secret."},

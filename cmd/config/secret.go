@@ -10,12 +10,17 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
 // generatedSecretFile is the file in the data directory that holds the generated secret if cluster.secretfile is not set.
 const generatedSecretFile = "secret"
+
+// missingSecretRemedy starts with the copy, because a node with a new secret can neither reach its cluster nor decrypt stored values.
+const missingSecretRemedy = "copy it from another node or from your own copy. " +
+	"Only for a new cluster, create it once with `pontoon cluster secret FILE` and copy it to every node"
 
 // SecretPath returns the path of the file that holds the cluster secrets.
 func (c *Config) SecretPath() string {
@@ -57,8 +62,7 @@ func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 	secrets, warning, err := cluster.ReadSecretFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("cluster.secretfile %s does not exist: create it once with `pontoon cluster secret %s` "+
-			"and copy it to every node", path, path)
+		return nil, fmt.Errorf("cluster.secretfile %s does not exist: %s", path, strings.ReplaceAll(missingSecretRemedy, "FILE", path))
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("cluster.secretfile: %s", permissionMessage(path))
 	case err != nil:

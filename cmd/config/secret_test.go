@@ -37,3 +37,12 @@ func TestAByteOrderMarkStaysInTheSecretWithAWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingSecretFileErrorFirstSuggestsACopy(t *testing.T) {
+	c := Config{}
+	c.Cluster.SecretFile = filepath.Join(t.TempDir(), "secret")
+	_, err := c.Secrets(slog.New(slog.DiscardHandler))
+	if err == nil || !strings.Contains(err.Error(), "does not exist: copy it from another node") {
+		t.Errorf("got %v", err)
+	}
+}

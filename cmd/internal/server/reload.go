@@ -113,6 +113,12 @@ func (r *registry) reload(reason string, steps ...func() error) error {
 // reloadSecrets gives the current secrets to r.trust and the Raft node. The list is validated before it replaces the old
 // one.
 func (r *registry) reloadSecrets() error {
+	if r.cfg.Cluster.SecretFile == "" { // Secrets would replace a missing file.
+		if _, err := os.Stat(r.cfg.SecretPath()); err != nil {
+			return fmt.Errorf("read the cluster secret: %w: restore the file. Without it, the next start creates a new secret, "+
+				"which cannot decrypt the stored credentials", err)
+		}
+	}
 	secrets, err := r.cfg.Secrets(r.log)
 	if err != nil {
 		return err

@@ -140,7 +140,7 @@ func TestValidationRejectsWhatStartupRejects(t *testing.T) {
 		"no users file":        {"auth: {htpasswd: {path: D/none}}", "auth.htpasswd.path: D/none does not exist: create it with `htpasswd -Bc D/none USER`"},
 		"old hash":             {"auth: {htpasswd: {path: D/md5}}", `auth.htpasswd.path: read D/md5: line 1: user "ada": expected a bcrypt hash`},
 		"realm":                {"auth: {htpasswd: {path: D/users, realm: \"a\\tb\"}}", "auth.htpasswd.realm: \"a\\tb\": expected 1 to 255 bytes of UTF-8 without control"},
-		"no secret":            {"cluster: {secretfile: D/none}", "cluster.secretfile: D/none does not exist: create it once with `pontoon cluster secret D/none`"},
+		"no secret":            {"cluster: {secretfile: D/none}", "cluster.secretfile: D/none does not exist: copy it from another node"},
 		"short secret":         {"cluster: {secretfile: D/short}", "cluster.secretfile: read cluster secret D/short: secret 1 has 4 characters"},
 		"folder as secret":     {"cluster: {secretfile: D/member}", "cluster.secretfile: D/member is a directory"},
 		"own CA absent":        {"cluster: {addr: '127.0.0.1:0', tls: {certificate: D/tls.crt, key: D/tls.key, ca: D/none, names: [r.example.com]}}", "cluster.tls.ca: D/none does not exist"},
