@@ -64,16 +64,20 @@ tags:
     description: ProjectPolicyService manages a project's own signers, signature rules and vulnerability rules. They apply in addition to the registry-wide policy of VerdictService. Results of other calls name them PROJECT/NAME.
   - name: ProjectService
     description: ProjectService manages projects, and their members, robots and immutable tags. These are not part of the policy that AccessService.ApplyPolicy replaces. Changes need command version 10, and also work for a project that exists only through its repositories or access rules. BrowseService lists projects, and AccessService lists, rotates and removes robots.
+  - name: ProtectionService
+    description: ProtectionService verifies that the registry can be recovered. Any node accepts the call.
   - name: ProxyService
     description: 'ProxyService manages pull-through caches: patterns of repositories that fetch missing content from another registry.'
   - name: QuotaService
     description: QuotaService manages project quotas.
   - name: RemoteService
     description: RemoteService manages connections to other registries. Admins of ** manage remotes called NAME, and admins of PROJECT/** manage remotes called PROJECT/NAME.
+  - name: ReplicaService
+    description: ReplicaService checks and repairs the replica.
   - name: RepositoryService
     description: RepositoryService lists and deletes repositories, tags and manifests. Each page of a list is a linearizable read, in byte order unless another order is requested. page_token must come from an adjacent page of the same query. Deletions do not free storage until garbage collection runs. If preview is set, a deletion changes nothing and returns what it would do.
   - name: ResumeService
-    description: ResumeService ends the pause of background jobs with which a restored cluster starts. It requires an admin of **.
+    description: ResumeService ends the pause of a cluster that was restored or is outdated. It requires an admin of **.
   - name: RetentionService
     description: RetentionService deletes tags according to retention rules. HistoryService.Restore undoes a run.
   - name: ScrubService
@@ -2013,6 +2017,28 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ProtectionService/VerifyProtection:
+    post:
+      operationId: ProtectionService_VerifyProtection
+      tags: [ProtectionService]
+      summary: VerifyProtection
+      description: 'VerifyProtection asks the leader to restore the latest backup of each location into a scratch state, and to read a sample of the layers in each store. It sends empty messages while it waits, and the result last. Permission: `administer` on all repositories. The response is a stream, which needs a Connect or gRPC client.'
+      requestBody:
+        required: true
+        content:
+          application/connect+json:
+            schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.VerifyProtectionRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+      responses:
+        "200":
+          description: The stream has started. Its last frame has the error, if any.
+          content:
+            application/connect+json:
+              schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.VerifyProtectionResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.ProxyService/ListProxies:
     post:
       operationId: ProxyService_ListProxies
@@ -2233,6 +2259,72 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ReplicaService/CheckReplica:
+    post:
+      operationId: ReplicaService_CheckReplica
+      tags: [ReplicaService]
+      summary: CheckReplica
+      description: 'CheckReplica lists the replica, and has the layers and backups that it lacks copied again. Permission: `review` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.CheckReplicaRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.CheckReplicaResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ReplicaService/ClaimReplica:
+    post:
+      operationId: ReplicaService_ClaimReplica
+      tags: [ReplicaService]
+      summary: ClaimReplica
+      description: 'ClaimReplica confirms that the configured store is the replica, although its ownership marker is missing or damaged. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ClaimReplicaRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ClaimReplicaResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ReplicaService/PruneReplica:
+    post:
+      operationId: ReplicaService_PruneReplica
+      tags: [ReplicaService]
+      summary: PruneReplica
+      description: 'PruneReplica deletes from the replica the layers and backups that the primary store has already deleted. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.PruneReplicaRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.PruneReplicaResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.RepositoryService/ListManifests:
     post:
       operationId: RepositoryService_ListManifests
@@ -2392,7 +2484,7 @@ paths:
       operationId: ResumeService_ResumeCluster
       tags: [ResumeService]
       summary: ResumeCluster
-      description: 'ResumeCluster ends the pause that follows a restore. Permission: `administer` on all repositories.'
+      description: 'ResumeCluster ends the pause. Permission: `administer` on all repositories.'
       requestBody:
         required: true
         content:
@@ -3888,6 +3980,23 @@ components:
         pullsRemaining:
           type: string
           format: int64
+    pontoon.admin.v1.CheckReplicaRequest:
+      type: object
+    pontoon.admin.v1.CheckReplicaResponse:
+      type: object
+      properties:
+        index:
+          type: string
+          format: uint64
+          description: The missing layers have been copied when ReplicaStatus.complete_index reaches this index. 0 if none was missing.
+        warnings:
+          type: array
+          description: Sentences that name what a failover would still lose, other than images.
+          items: {type: string}
+    pontoon.admin.v1.ClaimReplicaRequest:
+      type: object
+    pontoon.admin.v1.ClaimReplicaResponse:
+      type: object
     pontoon.admin.v1.ClusterStatus:
       type: object
       properties:
@@ -4251,7 +4360,7 @@ components:
       properties:
         check:
           type: string
-          description: One of node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits or config.
+          description: One of node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits, config, job or protection.
         level:
           type: string
           description: One of ok, note (informational, possibly intended), warning (works, but at a risk) or problem (fails or is about to fail).
@@ -4659,9 +4768,14 @@ components:
     pontoon.admin.v1.GetPauseResponse:
       type: object
       properties:
+        loss:
+          type: string
         moment:
           type: string
           format: date-time
+        outdated:
+          type: string
+          description: Why the cluster is outdated, and what resuming it would lose. Both are empty if it is paused only after a restore.
         paused:
           type: boolean
           description: If false, all other fields are empty.
@@ -4819,12 +4933,18 @@ components:
         expiringCount:
           type: integer
           format: int32
+        jobs:
+          type: array
+          description: The background jobs of all reachable members.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.JobHealth'}
         members:
           type: array
           description: Ordered by ID.
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Member'}
         node:
           $ref: '#/components/schemas/pontoon.admin.v1.NodeStatus'
+        protection:
+          $ref: '#/components/schemas/pontoon.admin.v1.Protection'
         scanAdvice:
           type: array
           description: The entries of advice that are about vulnerability scans.
@@ -4840,6 +4960,10 @@ components:
           type: string
           format: uint64
           description: The cluster's current log index.
+        jobs:
+          type: array
+          description: The jobs of all reachable members that check, copy or back up stored data.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.JobHealth'}
         primary:
           type: string
           description: The location of the primary store.
@@ -5050,6 +5174,42 @@ components:
         warnings:
           type: array
           items: {type: string}
+    pontoon.admin.v1.JobHealth:
+      type: object
+      description: JobHealth is the health of one background job on one node.
+      properties:
+        description:
+          type: string
+          description: What the job does.
+        due:
+          type: string
+          format: date-time
+          description: When the next run is due. It is in the past while the job works, and absent while it waits for an event.
+        lastSuccess:
+          type: string
+          format: date-time
+          description: Absent if no success is known.
+        leader:
+          type: boolean
+          description: True if the job runs only on the leader.
+        name:
+          type: string
+        node:
+          type: string
+          description: The name of the node that runs the job.
+        problems:
+          type: array
+          description: Empty if the job is healthy.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.JobProblem'}
+    pontoon.admin.v1.JobProblem:
+      type: object
+      description: JobProblem is a current error of a job.
+      properties:
+        advice:
+          type: string
+          description: What the operator should do.
+        message:
+          type: string
     pontoon.admin.v1.KeptObject:
       type: object
       description: KeptObject is an object that pruning did not delete.
@@ -5820,6 +5980,31 @@ components:
           type: string
           format: google-duration
           example: 3600s
+    pontoon.admin.v1.Loss:
+      type: object
+      description: Loss describes the consequences of one kind of loss.
+      properties:
+        advice:
+          type: string
+          description: What to do if the loss is not survivable.
+        atRisk:
+          type: string
+          format: google-duration
+          description: The changes of this most recent period would be lost. Zero if nothing would be lost.
+          example: 3600s
+        detail:
+          type: string
+          description: How the registry would be recovered, or why it could not be.
+        kind:
+          type: string
+          description: 'One of: node, disks (the data directories of all nodes), bucket (the primary store) and site (both).'
+        survivable:
+          type: boolean
+          description: True only if this was verified, and no later problem is known.
+        verified:
+          type: string
+          format: date-time
+          description: When the verification on which this result is based began. Absent if there was none.
     pontoon.admin.v1.LostLayer:
       type: object
       properties:
@@ -6877,6 +7062,20 @@ components:
           type: array
           description: Set if a vulnerability rule let the image pass without a scan.
           items: {type: string}
+    pontoon.admin.v1.Protection:
+      type: object
+      description: Protection says which losses the registry would survive now.
+      properties:
+        losses:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Loss'}
+        lostImageCount:
+          type: string
+          format: int64
+        lostImages:
+          type: array
+          description: The first 100 images of which no store has a complete copy, as repository:tag or repository@digest.
+          items: {type: string}
     pontoon.admin.v1.Proxy:
       type: object
       properties:
@@ -6940,6 +7139,21 @@ components:
         upstream:
           type: string
           description: The path that replaces the prefix in the upstream's repository names.
+    pontoon.admin.v1.PruneReplicaRequest:
+      type: object
+      properties:
+        dryRun:
+          type: boolean
+          description: Only count the layers.
+    pontoon.admin.v1.PruneReplicaResponse:
+      type: object
+      properties:
+        bytes:
+          type: string
+          format: int64
+        layers:
+          type: string
+          format: int64
     pontoon.admin.v1.ReadSnapshotRequest:
       type: object
       properties:
@@ -7601,6 +7815,10 @@ components:
           $ref: '#/components/schemas/pontoon.admin.v1.Value'
     pontoon.admin.v1.ResumeClusterRequest:
       type: object
+      properties:
+        discardNewer:
+          type: boolean
+          description: Accepts the loss of the newer state. An outdated cluster requires it.
     pontoon.admin.v1.ResumeClusterResponse:
       type: object
       properties:
@@ -8975,6 +9193,17 @@ components:
       properties:
         step:
           type: string
+    pontoon.admin.v1.VerifyProtectionRequest:
+      type: object
+    pontoon.admin.v1.VerifyProtectionResponse:
+      type: object
+      properties:
+        problems:
+          type: array
+          description: What is damaged, failing or could not be verified. A protection that is not configured is no problem.
+          items: {type: string}
+        protection:
+          $ref: '#/components/schemas/pontoon.admin.v1.Protection'
     pontoon.admin.v1.VerifyStoreRequest:
       type: object
       properties:
