@@ -182,6 +182,8 @@ var allowedTestImports = map[string][]string{
 	"chaos/upgrade":         {"blobs/remotetest"},
 	"cluster/standby":       {"blobs/*", "cluster/state"},
 	"chaos/perf":            {"blobs/blobstest"},
+	"cmd/internal/fleet":    {"cluster/signtest"},
+	"cmd/internal/outdated": {"blobs/mem", "cluster/signtest"},
 	"chaos/soak":            {"blobs", "blobs/blobstest", "blobs/gcs"},
 	"chaos/soak/drill":      {"blobs/blobstest"},
 	"cluster/adopted":       {"blobs/fs", "meta/healthtest"},

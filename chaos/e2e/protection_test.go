@@ -37,7 +37,9 @@ func TestADamagedBackupInALockedReplicaIsFoundAndReplaced(t *testing.T) {
 func TestBackupsInTheDataDirectoryProtectNothing(t *testing.T) {
 	t.Parallel()
 	options := harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: "backup: {directory: INSIDE}\n"}
-	options.BeforeStart = func(d *harness.Cluster) { d.Nodes[0].EditConfig("INSIDE", filepath.Join(d.DataDir, d.Nodes[0].Name, "backups")) }
+	options.BeforeStart = func(d *harness.Cluster) {
+		d.Nodes[0].EditConfig("INSIDE", filepath.Join(d.DataDir, d.Nodes[0].Name, "backups"))
+	}
 	n := harness.NewCluster(t, harness.NewDirectory(t), options).Nodes[0]
 	expectOutput(t, n, "storage verify", 0, "inside cluster.datadir", "at risk   loss of all disks", "there is no replica")
 }
