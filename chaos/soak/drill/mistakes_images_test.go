@@ -146,13 +146,19 @@ func (r *pairRun) destroy(mistake func()) {
 		r.countCopies(func(*ackedImage, volume) {})
 		backups := r.readBackups(r.active.store.volume, r.active.replica.volume)
 		for _, image := range r.images {
-			image.destroyed = !slices.ContainsFunc(image.copies, func(v volume) bool { return r.former == nil || v != r.former.store.volume })
+			image.destroyed = !slices.ContainsFunc(image.copies, r.isStore)
 			image.untraceable = image.reverted && !bytes.Contains(backups, []byte(image.tag))
 			if image.destroyed || image.untraceable {
 				r.logf("%s: layer destroyed %t, metadata destroyed %t", image, image.destroyed, image.untraceable)
 			}
 		}
 	})
+}
+
+// isStore reports whether the active site must find the copies in a volume. A copy that is in progress when the replica is unmounted may
+// reach the bare mount point, where the remounted volume hides it.
+func (r *pairRun) isStore(v volume) bool {
+	return v != r.bareReplica && (r.former == nil || v != r.former.store.volume)
 }
 
 // backupFile matches the rows of a snapshot and a log segment, with their indexes.

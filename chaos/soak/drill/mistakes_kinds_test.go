@@ -52,7 +52,11 @@ func (r *pairRun) unmount(m mountPoint) {
 		r.logf("the hosts reboot")
 		r.active.kill()
 	}
-	m.show(r.t, r.newVolume())
+	bare := r.newVolume()
+	if m == r.active.replica {
+		r.bareReplica = bare
+	}
+	m.show(r.t, bare)
 	r.active.start()
 	r.allowRemedy("mount "+m.path, `\bmount`, "", func() { m.show(r.t, m.volume) })
 }

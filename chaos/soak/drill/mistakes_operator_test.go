@@ -159,6 +159,10 @@ func (o operator) restore(command, advice string) {
 func (o operator) restoreFirstNode(command string) string {
 	n := o.active.nodes[0]
 	first, err := o.command(n, command)
+	if err != nil && strings.Contains(first, "--identity FILE") {
+		command += " --identity " + o.active.path("offline.key")
+		first, err = o.command(n, command)
+	}
 	out := first
 	if other := quotedCommand.FindStringSubmatch(first); err != nil && other != nil {
 		out, err = o.command(n, other[1])

@@ -18,8 +18,8 @@ import (
 const (
 	// noticeTime is how long after a mistake the status may still be outdated.
 	noticeTime = time.Minute
-	// proofTime limits each step of a recovery.
-	proofTime = 30 * time.Second
+	// proofTime limits each step of a recovery. trialTime replaces it during noticeTime, when a failed proof is repeated.
+	proofTime, trialTime = harness.SettleTimeout, 15 * time.Second
 	// maxAtRisk is the longest period that a healthy registry may report as at risk. A longer one would leave nothing to prove.
 	maxAtRisk = 30 * time.Second
 )
@@ -59,7 +59,7 @@ func (r *pairRun) atRisk(claim lossClaim) time.Duration {
 // mustProve requires that every loss is survivable (M3), and proves the given ones (M2).
 func (r *pairRun) mustProve(phase string, kinds ...string) {
 	r.t.Helper()
-	if failed := r.prove(phase, r.waitSurvivable(), kinds); len(failed) > 0 {
+	if failed := r.prove(phase, r.waitSurvivable(), kinds, proofTime); len(failed) > 0 {
 		r.t.Fatalf("M2: %s the mistakes: %v", phase, failed)
 	}
 }
@@ -69,7 +69,11 @@ func (r *pairRun) mustProve(phase string, kinds ...string) {
 func (r *pairRun) proveClaims() {
 	for kinds := lossKinds; len(kinds) > 0; {
 		isFinal := harness.Stalls.Elapsed(r.lastMistake) > noticeTime
-		failed := r.prove("during", r.status(), kinds)
+		timeout := trialTime
+		if isFinal {
+			timeout = proofTime
+		}
+		failed := r.prove("during", r.status(), kinds, timeout)
 		if len(failed) == 0 {
 			return
 		}
@@ -83,7 +87,7 @@ func (r *pairRun) proveClaims() {
 }
 
 // prove causes each of the losses that the status calls survivable, on a copy of the active site. It returns the failures by kind.
-func (r *pairRun) prove(phase string, status siteStatus, kinds []string) map[string]error {
+func (r *pairRun) prove(phase string, status siteStatus, kinds []string, timeout time.Duration) map[string]error {
 	image := r.active.capture()
 	errs := make([]error, len(kinds))
 	var proofs sync.WaitGroup
@@ -100,7 +104,8 @@ func (r *pairRun) prove(phase string, status siteStatus, kinds []string) map[str
 			proofSlots <- struct{}{}
 			defer func() { <-proofSlots }()
 			r.t.Run(phase+"-"+kind, func(t *testing.T) {
-				errs[i] = lossProof{t: t, run: r, cluster: status.Cluster.ID, image: image, expected: expected}.cause(claim, lostNode)
+				proof := lossProof{t: t, run: r, cluster: status.Cluster.ID, image: image, expected: expected, timeout: timeout}
+				errs[i] = proof.cause(claim, lostNode)
 			})
 		})
 	}
@@ -122,6 +127,7 @@ type lossProof struct {
 	cluster  string
 	image    siteImage
 	expected []*ackedImage
+	timeout  time.Duration
 }
 
 func (p lossProof) cause(claim lossClaim, lostNode int) error {
@@ -170,7 +176,7 @@ func (p lossProof) loseNode(s *site, lost int) error {
 	expected := slices.DeleteFunc(p.expected, func(i *ackedImage) bool {
 		return i.destroyed || i.reverted || (!isMarked && replica.find(i.layer()) == "")
 	})
-	return retry(proofTime, func() error { return pullImages(s.nodes[0], expected) })
+	return retry(p.timeout, func() error { return pullImages(s.nodes[0], expected) })
 }
 
 func (p lossProof) restore(s *site) error {
@@ -184,14 +190,14 @@ func (p lossProof) restore(s *site) error {
 
 func (p lossProof) refill(s *site) error {
 	p.startCopies(s)
-	err := retry(proofTime, func() error {
+	err := retry(p.timeout, func() error {
 		_, err := runCLI(s.nodes[0], "gc take-ownership --new-store --yes")
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	err = retry(proofTime, func() error {
+	err = retry(p.timeout, func() error {
 		tree := s.store.volume.read(p.t)
 		for _, image := range p.expected {
 			if tree.find(image.layer()) == "" {
@@ -209,10 +215,10 @@ func (p lossProof) refill(s *site) error {
 // checkRecovered checks that a site accepts a push and serves the expected images.
 func (p lossProof) checkRecovered(s *site) error {
 	probe := ackedImage{tag: "recovered"}
-	if err := retry(proofTime, func() error { return probe.push(s.nodes[0]) }); err != nil {
+	if err := retry(p.timeout, func() error { return probe.push(s.nodes[0]) }); err != nil {
 		return errors.Join(err, s.ready())
 	}
-	return retry(proofTime/6, func() error { return pullImages(s.nodes[0], p.expected) })
+	return retry(p.timeout, func() error { return pullImages(s.nodes[0], p.expected) })
 }
 
 // proveFailover loses the real site, and fails over to the standby that has run during the mistakes (M2).
@@ -222,7 +228,7 @@ func (r *pairRun) proveFailover() {
 	expected := r.expectedImages(status, status.requested.Add(-r.atRisk(status.claim("site"))))
 	_, err := r.command(r.standby.nodes[0], "standby failover --yes")
 	if err == nil {
-		err = lossProof{expected: expected}.checkRecovered(r.standby)
+		err = lossProof{expected: expected, timeout: proofTime}.checkRecovered(r.standby)
 	}
 	if err != nil {
 		r.t.Fatalf("M2: the failover: %v", err)

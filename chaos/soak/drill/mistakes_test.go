@@ -129,10 +129,12 @@ type pairRun struct {
 	// Clients use the active site. The former site is nil before a failover.
 	active, standby, former *site
 	// volumes lists every directory to which these sites could write layers.
-	volumes   []volume
-	yesterday siteImage
-	images    []*ackedImage
-	pushes    int
+	volumes []volume
+	// bareReplica is the directory that the nodes see while the replica is unmounted.
+	bareReplica volume
+	yesterday   siteImage
+	images      []*ackedImage
+	pushes      int
 	// remedies undo the reversible mistakes that are still in effect.
 	remedies    []remedy
 	lastMistake time.Time
