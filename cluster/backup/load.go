@@ -128,7 +128,8 @@ type replayError struct {
 
 func (e *replayError) Error() string {
 	if e.unreadable {
-		return fmt.Sprintf("%v; everything before it is intact: restore to index %d instead", e.cause, e.lastGood)
+		return fmt.Sprintf("%v; everything before it is intact. A running cluster needs only a new snapshot. "+
+			"If the cluster is lost, restore to index %d instead", e.cause, e.lastGood)
 	}
 	return e.cause.Error()
 }

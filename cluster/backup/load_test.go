@@ -197,7 +197,7 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hint := fmt.Sprintf("restore to index %d instead", good)
+	hint := fmt.Sprintf("If the cluster is lost, restore to index %d instead", good)
 	headless := segmentOf(a.log, 0, good) // a segment without a hash chain head is still valid
 	headless.Chain = ""
 	p, err := newSegmentEncoder()

@@ -124,10 +124,11 @@ func (b *batch) repair(ctx context.Context, l meta.ScrubLayer) (err error) {
 // migration, an upload protects the key until the metadata refers to it (GC-1).
 func (b *batch) repairImported(ctx context.Context, l meta.ScrubLayer) error {
 	from, copied := b.cfg.Replica.Blobs, layerAt(meta.ReplicaKey(l.GetKey()), l)
+	unmounted := b.cfg.Replica.Probe(ctx) // The replica may be mounted between the read and a later probe.
 	if fault, err := b.reader.Check(ctx, from, copied); err != nil {
 		return err
 	} else if fault != paced.Intact {
-		return replica.ErrNoCopy
+		return cmp.Or(unmounted, replica.ErrNoCopy)
 	}
 	name := blobs.Name{Epoch: b.epoch, Upload: job.NewID(), Attempt: job.NewID()}
 	open := &metav1.OpenCopies{Id: name.Upload, Store: b.cfg.PrimaryName}
