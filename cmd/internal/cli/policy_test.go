@@ -80,7 +80,7 @@ func TestIneffectivePolicyCausesWarnings(t *testing.T) {
 			return strings.Join(res.GetAdvice(), "\n")
 		}
 		for scanner, want := range map[string]string{
-			`repositories: "web/**"`: "gate sound applies to", `trouble: "refused"`: "trivy is unavailable", `database_time: 1 database_age: 1`: "last updated on 1970-01-01", ``: "",
+			`repositories: "web/**"`: "gate sound applies to", `trouble: "refused"`: "trivy is unavailable", `database_time: 1 database_age: 1`: "last updated at 1970-01-01", ``: "",
 		} {
 			w.do(`set_scanners {scanners {name: "trivy" %s}}`, scanner)
 			if got := status(); !strings.Contains(got, want) || want == "" && got != "" {

@@ -157,13 +157,18 @@ func (n *inventory) nameImages(ctx context.Context) error {
 	return nil
 }
 
-// pushedSince returns at most limit layers: the newest, and random ones of those that were pushed at or after index.
+// pushedSince returns at most limit layers: the last one before index, the newest, and random ones between them. A store that was
+// rolled back lacks the first, even if it has received new layers since.
 func (n *inventory) pushedSince(index uint64, limit int) (digests []meta.Digest) {
+	var before []meta.Digest
 	for _, l := range slices.Backward(n.pushed) {
-		if len(digests) == 0 || l.index >= index {
-			digests = append(digests, l.digest)
+		if l.index < index {
+			before = append(before, l.digest)
+			break
 		}
+		digests = append(digests, l.digest)
 	}
 	shuffle(digests[min(1, len(digests)):])
+	digests = slices.Concat(before, digests)
 	return digests[:min(limit, len(digests))]
 }

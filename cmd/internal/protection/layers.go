@@ -25,7 +25,7 @@ const (
 	beforeAllKeys = "0"
 )
 
-// probeLayers looks up some of the layers that were pushed since the last probe, the newest layer and a random one.
+// probeLayers looks up some of the layers that were pushed since the last probe, the last layer before them and a random one.
 func (j *Job) probeLayers(ctx context.Context, a *attempt) error {
 	sample, copied, err := j.sample(ctx, a, j.inventory.pushedSince(a.probed, probedLayers), 1)
 	if errors.Is(err, ErrPending) {
