@@ -230,6 +230,13 @@ func TestNewLeaderSurvivesHighLatency(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)
+		// At this latency, the first election takes a random number of terms, and may still be running.
+		for waited := 0; s.slots[1].live().LeaderID() == ""; waited++ {
+			if waited == 30 {
+				t.Fatal("no leader was elected")
+			}
+			time.Sleep(time.Second)
+		}
 		term := s.slots[1].live().raft.current().CurrentTerm()
 		time.Sleep(time.Minute)
 		if now := s.slots[1].live().raft.current().CurrentTerm(); now != term {
