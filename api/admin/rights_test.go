@@ -84,6 +84,7 @@ func (f *accessFixture) serve(change func(*Config)) {
 	c.Adopter = idleAdopter{}
 	c.Remotes = fakeRemotes{}
 	c.Mirrors = noMirrors{}
+	c.Storage, c.Protection = idleStorage{}, idleStorage{}
 	c.Signatures = &Signatures{Check: func(*metav1.Signer) error { return nil }}
 	c.Notifier, c.Applied = fakeNotifier{}, f.ledger.State().Wait
 	change(&c)

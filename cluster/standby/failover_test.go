@@ -243,7 +243,8 @@ func TestDamageDoesNotCauseRepeatedReloads(t *testing.T) {
 			}
 		}
 		reads = 0
-		expectReads(1)
+		expectReads(1 + maxOlderSnapshots)
+		expectReads(1 + maxOlderSnapshots) // None of them is read again.
 	})
 }
 
