@@ -1,0 +1,61 @@
+package model
+
+import (
+	"maps"
+	"slices"
+)
+
+// Feature is a part of the product: its operations, and its effects on the operations of other features. All functions are optional.
+type Feature struct {
+	Name   string
+	Always bool // enabled for every seed
+	Kinds  []Kind
+
+	// Setup returns the operations with which a run starts if the feature is enabled.
+	Setup func(g *Gen) []Op
+	// CheckWrite adds the feature's reasons to refuse a push, restore, promotion or copy.
+	CheckWrite func(s *Site, p *Prediction, w Write)
+	// Written is called after a write.
+	Written func(s *Site, w Write)
+	// CheckPull adds the feature's reasons to refuse a pull of an image that exists.
+	CheckPull func(s *Site, p *Prediction, op Op, image string)
+	// Intercept may predict an operation of another feature in its place, and then returns true.
+	Intercept func(s *Site, p *Prediction, op Op) bool
+	// Settle applies what time and background jobs must have done.
+	Settle func(s *Site)
+	// DeleteProject deletes the feature's settings of a project.
+	DeleteProject func(s *Site, project string)
+	// Probes returns the reads that show the feature's state. They must not change the product. See World.Probes.
+	Probes func(s *Site) []Op
+	// SkipProbe reports whether the feature gives another feature's probe a side effect.
+	SkipProbe func(s *Site, op Op) bool
+}
+
+// Kind is a type of operation.
+type Kind struct {
+	Name   string
+	Weight int  // relative frequency; 0 for a kind that is only a probe
+	Read   bool // not counted as a write
+	// Generate returns random arguments. Kind and Site are set for it, and so is User if it is empty.
+	Generate func(g *Gen) Op
+	// Predict fills in the prediction. Only Prediction.Commit may change the state.
+	Predict func(s *Site, p *Prediction, op Op)
+}
+
+var (
+	features []Feature
+	kinds    = map[string]Kind{}
+)
+
+func register(f Feature) {
+	features = append(features, f)
+	for _, k := range f.Kinds {
+		kinds[k.Name] = k
+	}
+}
+
+// Features returns all features.
+func Features() []Feature { return slices.Clone(features) }
+
+// keys returns the keys in order, so that a seed always generates the same operations.
+func keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

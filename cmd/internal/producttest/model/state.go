@@ -1,0 +1,78 @@
+package model
+
+import "time"
+
+// Content is the state that a restore from a backup takes from the chosen point in time.
+type Content struct {
+	Repos     map[string]*Repo
+	Deleted   map[string][]*Repo // deleted repositories, oldest first
+	Freezes   map[string]Freeze
+	Quotas    map[string]Quota // by project, or *
+	Retention map[string]RetentionRule
+}
+
+func newContent() Content {
+	return Content{
+		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
+		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
+	}
+}
+
+// Repo is a repository.
+type Repo struct {
+	Tags      map[string]Tag
+	Manifests map[string]bool // by image; false if a background job may have deleted the manifest
+	History   []Former        // oldest first
+	Pins      map[string]Pin
+}
+
+// Tag is the current value of a tag.
+type Tag struct {
+	Image   string
+	Pushed  time.Duration // when the tag got this image
+	Written time.Duration
+}
+
+// Write adds manifests to a repository, and optionally tags one of them.
+type Write struct {
+	Via              string // the feature: content, trash, promotion and so on
+	User             string // empty for a write that needs no permission
+	Repo, Tag, Image string
+	With             []string // platforms and referrers that are added too
+}
+
+// Access is the state that a restore from a backup takes from the newest state.
+type Access struct {
+	Projects    map[string]bool       // created projects
+	Rules       map[string]Rule       // access rules by name, and members by "PROJECT SUBJECT"
+	Protections map[string]Protection // by NAME or PROJECT/NAME
+	Tombstones  map[string]string     // the last image of a deleted immutable REPOSITORY:TAG
+	Robots      map[string]string     // roles by PROJECT/NAME
+	Secrets     map[string]*Secret    // by the name that Op.User and Op.Secret use
+	Disabled    map[string]string     // by subject: the pattern whose admins may enable it
+}
+
+func newAccess() Access {
+	return Access{
+		Projects: map[string]bool{}, Rules: map[string]Rule{}, Protections: map[string]Protection{}, Tombstones: map[string]string{},
+		Robots: map[string]string{}, Secrets: map[string]*Secret{}, Disabled: map[string]string{},
+	}
+}
+
+// Rule gives a role to a subject, such as user:ann, robot:team/ci, everybody or anonymous.
+type Rule struct{ Subject, Role, Repos, Tags string }
+
+// Protection restricts moves and deletions to one subject or to nobody. An empty subject restricts nothing.
+type Protection struct{ Repos, Tags, ExceptTag, Move, Delete, Owner string }
+
+// Secret is a robot's secret or a personal token. It stays in the model after its end, so that it is still tried.
+type Secret struct {
+	Subject     string
+	Role, Repos string        // the limit of a token
+	Until       time.Duration // 0 means no expiry
+	Revoked     bool
+	Deleted     bool // with its robot
+}
+
+// Quota limits a project. 0 means no limit.
+type Quota struct{ Layers, Tags int }

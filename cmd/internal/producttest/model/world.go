@@ -1,0 +1,172 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The settings that the sites must have.
+const (
+	Sites     = 2
+	TrashKeep = 5 * time.Minute
+	GCGrace   = time.Minute
+	GCDelay   = time.Minute
+)
+
+// margin is the time before and after a deadline in which no step starts, because either result would be correct.
+const margin = 12 * time.Second
+
+// World is the state of all sites.
+type World struct {
+	Sites    [Sites]*Site
+	Now      time.Duration  // since the start of the run
+	Accepted map[string]int // writes by kind
+	Rejected map[string]int
+
+	deadlines []time.Duration
+	downtime  time.Duration              // by which deadlines may be late
+	touched   map[string]map[string]bool // the features that affected each image of a repository
+	probed    map[Op]string              // the prediction with which each probe last ran
+	rounds    int
+}
+
+// Site is the state of one registry.
+type Site struct {
+	Content
+	Access
+	Flows
+
+	world *World
+	index int
+}
+
+// New returns the state of new sites, in which only Operator has permissions.
+func New() *World {
+	w := &World{Accepted: map[string]int{}, Rejected: map[string]int{}, touched: map[string]map[string]bool{}, probed: map[Op]string{}}
+	for i := range w.Sites {
+		w.Sites[i] = &Site{Content: newContent(), Access: newAccess(), Flows: newFlows(), world: w, index: i}
+	}
+	return w
+}
+
+// Step compares the result of an operation with the prediction, and applies the operation if it succeeded.
+func (w *World) Step(op Op, r Result) *Violation {
+	p := w.predict(op)
+	invariant, want := p.compare(r)
+	if invariant != "" {
+		return &Violation{invariant, op, fmt.Sprintf("got %s %q (%s), want %s", r.Outcome, r.Values, r.Detail, want)}
+	}
+	counts := w.Rejected
+	if r.Outcome == OK {
+		counts = w.Accepted
+		if p.Commit != nil {
+			p.Commit(r)
+		}
+	}
+	if !kinds[op.Kind].Read {
+		counts[op.Kind]++
+	}
+	return nil
+}
+
+func (w *World) predict(op Op) *Prediction {
+	s, p := w.Sites[op.Site], &Prediction{}
+	for _, f := range features {
+		if f.Intercept != nil && f.Intercept(s, p, op) {
+			return p
+		}
+	}
+	kinds[op.Kind].Predict(s, p, op)
+	return p
+}
+
+// Advance sets Now to the first time from now on that is not close to a deadline, and applies what must have happened until then.
+func (w *World) Advance(now time.Duration) {
+	slices.Sort(w.deadlines)
+	for _, d := range w.deadlines {
+		if now > d-margin {
+			now = max(now, d+margin+w.downtime)
+		}
+	}
+	w.deadlines = slices.DeleteFunc(w.deadlines, func(d time.Duration) bool { return d < now })
+	w.Now = now
+	for _, f := range features {
+		for _, s := range w.Sites {
+			if f.Settle != nil {
+				f.Settle(s)
+			}
+		}
+	}
+}
+
+// deadline returns the time after d, and keeps later steps away from it.
+func (s *Site) deadline(d time.Duration) time.Duration {
+	s.world.deadlines = append(s.world.deadlines, s.world.Now+d)
+	return s.world.Now + d
+}
+
+func (s *Site) passed(deadline time.Duration) bool { return s.world.Now >= deadline }
+
+// Probes returns the reads to run after a step: those whose prediction has changed, which find a missing effect at once, and a rotating
+// share of the others, which find an unintended effect. A run ends with all of them, so shrinking finds the step that had the effect.
+func (w *World) Probes(all bool) []Op {
+	const rotation = 16
+	w.rounds++
+	var due []Op
+	for i, op := range w.allProbes() {
+		p := w.predict(op)
+		prediction := fmt.Sprint(p.failures, p.values)
+		last, known := w.probed[op]
+		changed := prediction != last && (known || !p.Refused())
+		if all || changed || len(p.optional) > 0 || (i+w.rounds)%rotation == 0 {
+			due = append(due, op)
+		}
+		w.probed[op] = prediction
+	}
+	return due
+}
+
+func (w *World) allProbes() []Op {
+	var probes []Op
+	for _, s := range w.Sites {
+		for _, f := range features {
+			if f.Probes == nil {
+				continue
+			}
+			for _, op := range f.Probes(s) {
+				op.Site = s.index
+				if !slices.ContainsFunc(features, func(f Feature) bool { return f.SkipProbe != nil && f.SkipProbe(s, op) }) {
+					probes = append(probes, op)
+				}
+			}
+		}
+	}
+	return probes
+}
+
+// touch records that a feature changed an image, or decided a request for it.
+func (s *Site) touch(feature, repo, image string) {
+	if image == "" {
+		return
+	}
+	key := fmt.Sprint(s.index, repo, "@", image)
+	if s.world.touched[key] == nil {
+		s.world.touched[key] = map[string]bool{}
+	}
+	s.world.touched[key][feature] = true
+}
+
+// Pairs returns the pairs of features that touched the same image in the same repository. Each pair is in alphabetical order.
+func (w *World) Pairs() map[[2]string]bool {
+	pairs := map[[2]string]bool{}
+	for _, touched := range w.touched {
+		names := keys(touched)
+		for i, a := range names {
+			for _, b := range names[i+1:] {
+				pairs[[2]string{a, b}] = true
+			}
+		}
+	}
+	return pairs
+}
