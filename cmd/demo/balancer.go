@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,14 +22,16 @@ type balancer struct {
 }
 
 type backend struct {
-	addr  string
-	ready atomic.Bool
+	addr     string
+	ready    atomic.Bool
+	timeouts int // consecutive probes that timed out
 }
 
 const (
 	balancerMaxConns     = 512
 	balancerPollInterval = 100 * time.Millisecond
 	balancerProbeTimeout = time.Second
+	balancerMaxTimeouts  = 3
 	balancerDialTimeout  = time.Second
 	balancerBufferSize   = 32 << 10
 )
@@ -74,7 +77,7 @@ func (b *backend) watch(ctx context.Context) error {
 	tick := time.NewTicker(balancerPollInterval)
 	defer tick.Stop()
 	for {
-		b.ready.Store(Probe(ctx, hc, "http://"+b.addr+"/readyz"))
+		b.record(probe(ctx, hc, "http://"+b.addr+"/readyz"))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -83,18 +86,38 @@ func (b *backend) watch(ctx context.Context) error {
 	}
 }
 
+// record updates the node's readiness. One probe that times out changes nothing: when the machine is busy, the probes of all
+// nodes time out together, and the balancer would close every new connection.
+func (b *backend) record(probeErr error) {
+	if errors.Is(probeErr, context.DeadlineExceeded) {
+		b.timeouts++
+		if b.timeouts < balancerMaxTimeouts {
+			return
+		}
+	}
+	b.timeouts = 0
+	b.ready.Store(probeErr == nil)
+}
+
 // Probe reports whether a GET of url responds with status 200.
 func Probe(ctx context.Context, hc *http.Client, url string) bool {
+	return probe(ctx, hc, url) == nil
+}
+
+func probe(ctx context.Context, hc *http.Client, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return false
+		return err
 	}
 	res, err := hc.Do(req)
 	if err != nil {
-		return false
+		return err
 	}
 	_ = res.Body.Close() // only the status matters
-	return res.StatusCode == http.StatusOK
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s", url, res.Status)
+	}
+	return nil
 }
 
 // serve copies data between the client and a node until both directions are closed or ctx is canceled.
@@ -126,11 +149,11 @@ func pipe(dst, src net.Conn) error {
 func (b *balancer) dial(ctx context.Context) (net.Conn, error) {
 	d := net.Dialer{Timeout: balancerDialTimeout}
 	err := errors.New("no node is ready")
-	for range b.backends {
-		target := b.backends[b.next.Add(1)%uint64(len(b.backends))]
-		if !target.ready.Load() {
-			continue
-		}
+	first := b.next.Add(1) // Read once, so that concurrent calls cannot make this one skip the only ready node.
+	ready := slices.DeleteFunc(slices.Clone(b.backends), func(target *backend) bool { return !target.ready.Load() })
+	count := uint64(len(ready))
+	for i := range count {
+		target := ready[(first+i)%count]
 		var c net.Conn
 		if c, err = d.DialContext(ctx, "tcp", target.addr); err == nil {
 			return c, nil

@@ -106,63 +106,51 @@ func ask(t *testing.T, url string) string {
 	return string(body)
 }
 
-// quickly runs a check that returns a problem. It repeats a check that took so long that a readiness probe may have timed
-// out, because on a stalled machine the balancer skips ready nodes.
-func quickly(t *testing.T, try func() (wrong string)) {
-	t.Helper()
-	for range 20 {
-		began := time.Now()
-		wrong := try()
-		if wrong == "" {
-			return
-		}
-		if time.Since(began) < balancerProbeTimeout {
-			t.Fatal(wrong)
-		}
-	}
-	t.Fatal("twenty tries took longer than a probe may")
-}
-
-// fourFromB returns a problem unless the next four connections reach b.
-func fourFromB(t *testing.T, url string) string {
+func wantFourFromB(t *testing.T, url string) {
 	t.Helper()
 	for range 4 {
 		if got := ask(t, url); got != "b" {
-			return fmt.Sprintf("got %s, expected b", got)
+			t.Errorf("got %s, expected b", got)
 		}
 	}
-	return ""
 }
 
 func TestConnectionsAreDealtInTurn(t *testing.T) {
-	quickly(t, func() string {
-		_, _, _, url, _ := balanced(t)
-		first, second := ask(t, url), ask(t, url)
-		if first == second || ask(t, url) != first || ask(t, url) != second {
-			return fmt.Sprintf("got %s and %s, and then not in turn", first, second)
-		}
-		return ""
-	})
+	_, _, _, url, _ := balanced(t)
+	first, second := ask(t, url), ask(t, url)
+	if first == second || ask(t, url) != first || ask(t, url) != second {
+		t.Errorf("got %s and %s, and then not in turn", first, second)
+	}
 }
 
 func TestANodeThatIsNotReadyGetsNoConnection(t *testing.T) {
-	quickly(t, func() string {
-		a, _, bal, url, _ := balanced(t)
-		a.ready.Store(false)
-		awaitReady(t, bal, false, true)
-		wrong := fourFromB(t, url)
-		a.ready.Store(true)
-		awaitReady(t, bal, true, true)
-		return wrong
-	})
+	a, _, bal, url, _ := balanced(t)
+	a.ready.Store(false)
+	awaitReady(t, bal, false, true)
+	wantFourFromB(t, url)
+	a.ready.Store(true)
+	awaitReady(t, bal, true, true)
 }
 
 func TestANodeThatRefusesIsLeftOutAtOnce(t *testing.T) {
-	quickly(t, func() string {
-		a, _, _, url, _ := balanced(t)
-		a.Close()
-		return fourFromB(t, url)
-	})
+	a, _, _, url, _ := balanced(t)
+	a.Close()
+	wantFourFromB(t, url)
+}
+
+func TestOnlyConsecutiveTimeoutsTakeANodeOut(t *testing.T) {
+	timeout := probe(t.Context(), &http.Client{Timeout: time.Millisecond}, newFakeNode(t, "a").URL+"/hang")
+	var b backend
+	for i, result := range []error{nil, timeout, timeout, nil, timeout, timeout} {
+		b.record(result)
+		if !b.ready.Load() {
+			t.Fatalf("the node is not ready after probe %d: %v", i, result)
+		}
+	}
+	b.record(timeout)
+	if b.ready.Load() {
+		t.Error("the node is ready after three timeouts")
+	}
 }
 
 func TestTheBalancerEndsWithItsConnections(t *testing.T) {
