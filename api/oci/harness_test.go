@@ -178,7 +178,8 @@ func newRig(t *testing.T, change func(*Config)) *rig {
 	return newRigOn(t, mem.New(1<<10), change)
 }
 
-func newRigOn(t *testing.T, store blobs.Store, change func(*Config)) *rig {
+// configureRig returns a rig that has no node yet.
+func configureRig(t *testing.T, store blobs.Store, change func(*Config)) *rig {
 	t.Helper()
 	r := &rig{t: t, ledger: &countedLedger{}, store: &countedStore{Store: store}, access: &fakeAccess{}}
 	r.clock.Store(time.Now().UnixNano())
@@ -187,6 +188,12 @@ func newRigOn(t *testing.T, store blobs.Store, change func(*Config)) *rig {
 	if change != nil {
 		change(&r.config)
 	}
+	return r
+}
+
+func newRigOn(t *testing.T, store blobs.Store, change func(*Config)) *rig {
+	t.Helper()
+	r := configureRig(t, store, change)
 	r.handler, r.url = r.node()
 	r.client = &http.Client{
 		Transport:     &http.Transport{},

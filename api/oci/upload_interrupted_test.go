@@ -118,65 +118,6 @@ func stalling(data []byte) (body io.Reader, release func()) {
 	}{io.MultiReader(bytes.NewReader(data), in), in}, func() { _ = out.Close() }
 }
 
-// wantStalledUploadSaved sends data, stalls, and checks that the request times out and data is saved. It retries because
-// an overloaded machine may not deliver data within IdleTimeout.
-func (r *rig) wantStalledUploadSaved(data []byte) {
-	r.t.Helper()
-	for try := 1; ; try++ {
-		loc := r.begin("a")
-		body, release := stalling(data)
-		p := r.do("PATCH", loc, body)
-		release()
-		r.wantError(p, http.StatusRequestTimeout, "BLOB_UPLOAD_INVALID")
-		saved := r.want(r.do("GET", loc, nil), http.StatusNoContent).Header.Get("Range")
-		if saved == fmt.Sprintf("0-%d", len(data)-1) {
-			return
-		}
-		if try == 5 {
-			r.t.Fatalf("range %q, want %d bytes", saved, len(data))
-		}
-	}
-}
-
-//test:race
-func TestAStalledBodyIsSavedAndEnded(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.IdleTimeout = 500 * time.Millisecond })
-	r.wantStalledUploadSaved(content("slow", 1500))
-}
-
-func TestSlowBodyDoesNotTimeOut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for seconds: make test has it")
-	}
-	const idle = time.Second
-	r := newRig(t, func(c *Config) { c.IdleTimeout = idle })
-	data := content("drip", 10)
-	for try := 1; ; try++ {
-		in, out := io.Pipe()
-		silent := make(chan time.Duration, 1) // the client's longest pause
-		go func() {                           // Ends when the pipe is closed.
-			tick := time.NewTicker(150 * time.Millisecond) // The pauses add up to more than IdleTimeout.
-			defer tick.Stop()
-			var err error
-			longest, last := time.Duration(0), time.Now()
-			for i := 0; i < len(data) && err == nil; i++ {
-				<-tick.C
-				_, err = out.Write(data[i : i+1])
-				longest, last = max(longest, time.Since(last)), time.Now()
-			}
-			_ = out.Close()
-			silent <- longest
-		}()
-		p := r.do("PATCH", r.begin("a"), in)
-		if longest := <-silent; p.StatusCode == http.StatusRequestTimeout && longest > idle/2 && try < 20 {
-			continue // An overloaded machine paused the client.
-		}
-		r.want(p, 202)
-		r.want(r.do("PUT", p.Header.Get("Location")+"?digest="+sha(data), nil), 201)
-		return
-	}
-}
-
 //test:race
 func TestALaterRequestEndsTheEarlierWriter(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {

@@ -120,20 +120,23 @@ func startNode(t testing.TB, b *addressBook, id string, change ...func(*Config))
 	if testing.Short() {
 		t.Skip("waits for sockets: make test has it")
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
 	cfg := Config{
-		NodeID: id, Listener: ln, Credentials: newCreds(t, "s", id), Resolve: b.resolve,
+		NodeID: id, Credentials: newCreds(t, "s", id), Resolve: b.resolve,
 		Identity: func() (string, uint64) { return "c1", 1 },
 		tcpAcked: func(net.Conn, time.Duration) bool { return false },
 	}
 	for _, c := range change {
 		c(&cfg)
 	}
+	if cfg.Listener == nil {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		must(t, err)
+		cfg.Listener = ln
+	}
 	h, err := New(cfg)
 	must(t, err)
 	grpc_health_v1.RegisterHealthServer(h.Registrar(), &healthService{})
-	b.set(id, ln.Addr().String())
+	b.set(id, cfg.Listener.Addr().String())
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- h.Run(ctx) }()

@@ -1,0 +1,96 @@
+package transport
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/test/bufconn"
+)
+
+// simulatedPair connects node-a to node-b in memory, so that they can run in simulated time. In real time, a timeout also
+// expires when the machine does not schedule the test.
+func simulatedPair(t *testing.T, sender, receiver func(*Config)) *Instance {
+	t.Helper()
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // gRPC closes its connections in the background.
+	book := newAddressBook()
+	link := bufconn.Listen(64 << 10)
+	startNode(t, book, "node-b", receiver, func(c *Config) { c.Listener = link })
+	a := startNode(t, book, "node-a", sender, func(c *Config) {
+		c.Listener = bufconn.Listen(1)
+		c.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return link.DialContext(ctx) }
+	})
+	return a.Raft().Instance()
+}
+
+func oneSecondForSnapshots(c *Config) { c.SnapshotTimeout = time.Second }
+
+func sendFrames(from *Instance, frames int, data io.Reader) error {
+	return from.InstallSnapshot("node-b", "node-b", snapshotRequest(frames*frameSize), new(raft.InstallSnapshotResponse), data)
+}
+
+// trickle is a reader that returns data slowly, n times.
+type trickle struct {
+	data  []byte // generated in advance, because that is slow under the race detector
+	n     int
+	every time.Duration
+}
+
+func (s *trickle) Read(p []byte) (int, error) {
+	if s.n == 0 {
+		return 0, io.EOF
+	}
+	s.n--
+	<-time.After(s.every)
+	return copy(p, s.data), nil
+}
+
+func TestSnapshotTimesOutOnlyWithoutProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var got []byte
+		from := simulatedPair(t, oneSecondForSnapshots, func(c *Config) {
+			oneSecondForSnapshots(c)
+			installer(&got)(c)
+		})
+		data := noise(frameSize)
+		slow := &trickle{data: data, n: 12, every: 900 * time.Millisecond}
+		must(t, sendFrames(from, 12, io.LimitReader(slow, 12*frameSize)))
+		if len(got) != 12*frameSize {
+			t.Errorf("%d bytes arrived", len(got))
+		}
+
+		stalled := &trickle{data: data, n: 2, every: 1100 * time.Millisecond}
+		if err := sendFrames(from, 2, io.LimitReader(stalled, 2*frameSize)); err == nil {
+			t.Error("a snapshot that stalled for longer than the timeout was installed")
+		}
+	})
+}
+
+func TestSnapshotToStalledReceiverTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var canceled atomic.Bool
+		from := simulatedPair(t, oneSecondForSnapshots, func(c *Config) {
+			c.Install = func(ctx context.Context, _ *raft.InstallSnapshotRequest, _ io.Reader) (*raft.InstallSnapshotResponse, error) {
+				<-ctx.Done() // reads nothing
+				canceled.Store(true)
+				return nil, ctx.Err()
+			}
+		})
+		began := time.Now()
+		err := sendFrames(from, 64, bytes.NewReader(make([]byte, 64*frameSize)))
+		if took := time.Since(began); !errors.Is(err, errStalled) || took != time.Second {
+			t.Errorf("got %v after %v, want a stall after 1s", err, took)
+		}
+		synctest.Wait()
+		if !canceled.Load() {
+			t.Error("the receiver's context was not canceled")
+		}
+	})
+}
