@@ -107,18 +107,18 @@ func TestTransientDataDirProblemIsTolerated(t *testing.T) {
 		if n.dirWatch.missing() != "" {
 			t.Fatal("something is missing at first")
 		}
-		retryIfBusy(t, "it is back in time", func() error {
-			if err := errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".away", dir)); err != nil {
-				t.Fatal(err)
-			}
-			<-time.After(3 * n.Node.cfg.scaleInterval(dataDirInterval))
-			select {
-			case <-n.ended:
-				return n.err
-			default:
-				return n.Ready(t.Context())
-			}
-		})
+		if err := errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".away", dir)); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(3 * n.Node.cfg.scaleInterval(dataDirInterval))
+		select {
+		case <-n.ended:
+			t.Fatalf("the node stopped: %v", n.err)
+		default:
+		}
+		if err := n.Ready(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		loop := filepath.Join(t.TempDir(), "loop")
 		if err := os.Symlink(loop, loop); err != nil { // a symlink loop makes stat fail even for root
 			t.Fatal(err)

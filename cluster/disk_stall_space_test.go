@@ -70,46 +70,31 @@ func formWithHangingLogs(t testing.TB) (nodes []*testNode, logs map[string]*hang
 func TestAHungDiskOfTheLeaderDoesNotHangTheCluster(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		var leader *testNode
-		var followers []*testNode
-		var aborted map[string]chan error
-		var release func()
 		var writes sync.WaitGroup
-		retryAttempts(t, "the others elect before the process ends", func() error { // a busy machine may be too slow
-			var nodes []*testNode
-			var logs map[string]*hangingLog
-			nodes, logs, aborted = formWithHangingLogs(t)
-			leader, followers = leaderOf(t, nodes)
-			log := logs[leader.id]
-			log.hung.Store(true)
-			release = sync.OnceFunc(func() { log.hung.Store(false); close(log.released) })
-			t.Cleanup(release)
-			// A hung disk is detected only by a write. This write may be retried on another node, or its outcome may
-			// remain unknown.
-			at := leader
-			writes.Go(func() {
-				stuck, cancel := context.WithTimeout(t.Context(), 40*time.Second)
-				defer cancel()
-				_, _ = at.Propose(stuck, putNode("hung", "a:1"))
-			})
-			eventually(t, "others elect", func() error {
-				for _, f := range followers {
-					if f.term.opened.Load() != nil {
-						return nil
-					}
-				}
-				return errors.New("not yet")
-			})
-			if len(aborted[leader.id]) == 0 {
-				return nil
-			}
-			release()
-			writes.Wait()
-			for _, n := range nodes {
-				n.halt(t)
-			}
-			return errors.New("only after it had ended")
+		nodes, logs, aborted := formWithHangingLogs(t)
+		leader, followers := leaderOf(t, nodes)
+		log := logs[leader.id]
+		log.hung.Store(true)
+		release := sync.OnceFunc(func() { log.hung.Store(false); close(log.released) })
+		t.Cleanup(release)
+		// A hung disk is detected only by a write. This write may be retried on another node, or its outcome may
+		// remain unknown.
+		writes.Go(func() {
+			stuck, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+			defer cancel()
+			_, _ = leader.Propose(stuck, putNode("hung", "a:1"))
 		})
+		eventually(t, "others elect", func() error {
+			for _, f := range followers {
+				if f.term.opened.Load() != nil {
+					return nil
+				}
+			}
+			return errors.New("not yet")
+		})
+		if len(aborted[leader.id]) > 0 {
+			t.Error("the others elected a leader only after the hung process had ended")
+		}
 		for i, f := range followers {
 			if _, err := f.Propose(t.Context(), putNode(fmt.Sprintf("after-%d", i), "a:1")); err != nil {
 				t.Errorf("a write beside the hung leader: %v", err)
@@ -335,7 +320,7 @@ func TestReadsWorkWhenAllDisksAreLow(t *testing.T) {
 		}
 		refusesAndReads := func(nodes []*testNode) {
 			t.Helper()
-			eventually(t, "write", func() error { // the outcome is unknown if a busy machine causes a leader change
+			eventually(t, "write", func() error { // the outcome is unknown until a new leader is elected
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
 				_, err := nodes[0].Propose(ctx, putNode("x", "a:1"))
@@ -348,36 +333,29 @@ func TestReadsWorkWhenAllDisksAreLow(t *testing.T) {
 				return nil
 			})
 			for _, n := range nodes {
-				eventually(t, "read", func() error { // a busy machine may cause a leader change
-					at, err := addressOf(t.Context(), n, "y")
-					if err == nil && at != "a:1" {
-						t.Fatalf("a cluster whose disks are all low reads %q", at)
-					}
-					return err
-				})
+				if at, err := addressOf(t.Context(), n, "y"); err != nil || at != "a:1" {
+					t.Fatalf("a cluster whose disks are all low reads %q, %v", at, err)
+				}
 			}
 		}
 		refusesAndReads(nodes)
 		timeout := lowSpaceCampaignDelay * nodes[0].Node.cfg.scaleTimeout(raftTimeout)
-		retryAttempts(t, "one that is handed over to is elected at once", func() error { // as during a shutdown
-			leader, _ := leaderOf(t, nodes)
-			began := time.Now()
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			defer cancel()
-			if err := leader.StepDown(ctx); err != nil {
-				t.Errorf("hand over among low nodes: %v", err)
-			}
-			eventually(t, "another one leads", func() error {
-				if l, _ := leaderOf(t, nodes); l == leader && time.Since(began) < timeout {
-					return errors.New("still the same")
-				}
-				return nil
-			})
-			if took := time.Since(began); took > timeout*9/10 {
-				return fmt.Errorf("handing over took %v, as long as it takes a low node to stand by itself", took)
+		leader, _ := leaderOf(t, nodes)
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		if err := leader.StepDown(ctx); err != nil {
+			t.Errorf("hand over among low nodes: %v", err)
+		}
+		eventually(t, "another one leads", func() error {
+			if l, _ := leaderOf(t, nodes); l == leader && time.Since(began) < timeout {
+				return errors.New("still the same")
 			}
 			return nil
 		})
+		if took := time.Since(began); took > timeout*9/10 {
+			t.Fatalf("handing over took %v, as long as it takes a low node to stand by itself", took)
+		}
 		leader, followers := leaderOf(t, nodes)
 		wires.isolate(leader.advertise)
 		refusesAndReads(followers)
@@ -414,25 +392,19 @@ func TestLowSpaceNodeIsNotElected(t *testing.T) {
 			}
 			return nil
 		})
-		retryAttempts(t, "the other one is elected before the low one stands at last", func() error { // a busy machine may exceed the campaign delay
-			var leader *testNode
-			eventually(t, "one with space leads", func() error {
-				if leader, _ = leaderOf(t, nodes); leader == low {
-					return errors.New("the low one does")
-				}
-				return nil
-			})
-			wires.isolate(leader.advertise)
-			defer wires.heal()
-			next, _ := leaderOf(t, slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == leader }))
-			if next != low {
-				return nil
+		var leader *testNode
+		eventually(t, "one with space leads", func() error {
+			if leader, _ = leaderOf(t, nodes); leader == low {
+				return errors.New("the low one does")
 			}
-			if took := time.Since(low.raft.current().LastContact()); took < lowSpaceCampaignDelay*low.Node.cfg.scaleTimeout(raftTimeout) {
-				t.Fatalf("the low one was elected %v after it heard a leader", took)
-			}
-			return errors.New("it was not")
+			return nil
 		})
+		wires.isolate(leader.advertise)
+		defer wires.heal()
+		next, _ := leaderOf(t, slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == leader }))
+		if next == low {
+			t.Error("the node with little space was elected")
+		}
 	})
 }
 
@@ -458,13 +430,9 @@ func TestSingleLowSpaceNodeIsReadOnly(t *testing.T) {
 			if _, err := n.Propose(t.Context(), putNode("x", "b:1")); !refusal.IsUnavailable(err) || !strings.Contains(err.Error(), "disk full") {
 				t.Errorf("%d MiB free: a write gives %v", low, err)
 			}
-			eventually(t, "read", func() error { // a busy machine may exceed Hold
-				at, err := addressOf(t.Context(), n, "x")
-				if err == nil && at != "a:1" {
-					t.Fatalf("%d MiB free: a read gives %q", low, at)
-				}
-				return err
-			})
+			if at, err := addressOf(t.Context(), n, "x"); err != nil || at != "a:1" {
+				t.Fatalf("%d MiB free: a read returns %q, %v", low, at, err)
+			}
 		}
 		free.Store(500 * mib)
 		eventually(t, "ready again", func() error { return n.Ready(t.Context()) })

@@ -168,7 +168,7 @@ func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 				}
 				diverged.halt(t)
 				corruptClock(t, cfg.DataDir)
-				// The node must apply an entry before it can lead, which could happen at any time on a busy machine.
+				// The node must apply an entry before it can lead.
 				// Otherwise all nodes would adopt its corrupt clock and agree.
 				mustWrite(t, leader, putNode("before", "leading:1"))
 				diverged, err := startWith(t, cfg, func(n *Node) { logs.Store(n) })

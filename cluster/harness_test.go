@@ -290,7 +290,11 @@ func awaitVoters(t testing.TB, nodes []*testNode) {
 // eventually polls check until it returns nil, and fails the test after a timeout.
 func eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(3 * time.Minute) // long enough for a busy machine with the race detector
+	timeout := 3 * time.Minute // In real time, this only ends a hung test.
+	if _, simulated := t.(*bubble); simulated {
+		timeout = time.Minute
+	}
+	deadline := time.Now().Add(timeout)
 	for {
 		err := check()
 		if err == nil {
@@ -301,51 +305,6 @@ func eventually(t testing.TB, what string, check func() error) {
 		}
 		<-time.After(5 * time.Millisecond)
 	}
-}
-
-// retryAttempts calls try up to ten times, however long each call takes. It is for checks that a busy machine may be too
-// slow for, such as two steps within one lease.
-func retryAttempts(t testing.TB, what string, try func() error) {
-	t.Helper()
-	const tries = 10
-	for n := 1; ; n++ {
-		err := try()
-		if err == nil {
-			return
-		}
-		if n == tries {
-			t.Fatalf("%s: not in %d tries, the last: %v", what, tries, err)
-		}
-	}
-}
-
-// retryIfBusy retries a failed try only if goroutines were scheduled late meanwhile. On an idle machine, a bug fails the
-// test at once.
-func retryIfBusy(t testing.TB, what string, try func() error) {
-	t.Helper()
-	retryAttempts(t, what, func() error {
-		done, late := make(chan struct{}), make(chan time.Duration)
-		go func() {
-			var sum time.Duration
-			for last := time.Now(); ; last = time.Now() {
-				select {
-				case <-done:
-					late <- sum
-					return
-				case <-time.After(10 * time.Millisecond):
-					if l := time.Since(last); l > 30*time.Millisecond {
-						sum += l
-					}
-				}
-			}
-		}()
-		err := try()
-		close(done)
-		if l := <-late; err != nil && l < 100*time.Millisecond {
-			t.Fatalf("%s: %v, and the machine was late for %v only", what, err, l)
-		}
-		return err
-	})
 }
 
 func leaderOf(t testing.TB, nodes []*testNode) (leader *testNode, followers []*testNode) {
@@ -367,7 +326,7 @@ func leaderOf(t testing.TB, nodes []*testNode) (leader *testNode, followers []*t
 	return leader, followers
 }
 
-// mustWrite commits an idempotent command, and retries if a busy machine causes a leader change. Tests that require
+// mustWrite commits an idempotent command, and retries after a leader change. Tests that require
 // requests never to fail use load instead.
 func mustWrite(t testing.TB, n *testNode, c *metav1.Command) {
 	t.Helper()

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -117,36 +116,29 @@ func TestALockIsRenewedAndDiesWithoutAQuorum(t *testing.T) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = 3 * time.Second }, func(*Node) {})
 		_, followers := leaderOf(t, nodes)
 		ttl := 2 * time.Second
-		var token uint64
-		var release func() error
-		name := ""
-		retryAttempts(t, "a lock is renewed, and ends with its time", func() error { // a busy machine may stall for longer than the TTL
-			name += "l"
-			began := time.Now()
-			var held context.Context
-			var err error
-			if held, token, release, err = followers[0].Lock(t.Context(), name, ttl); err != nil {
-				return err
-			}
-			<-time.After(ttl + ttl/2) // the lock must outlive its TTL
-			if held.Err() != nil {
-				_ = release() // the lock may have expired
-				return fmt.Errorf("the context ended after %v: %w", time.Since(began), context.Cause(held))
-			}
-			wires.isolate(followers[0].advertise)
-			late := time.After(ttl + 100*time.Millisecond) // same clock as the lock's, so a stall delays both
-			select {
-			case <-held.Done():
-			case <-late:
-				wires.heal()
-				_ = release()
-				return errors.New("the context lives on after the lock")
-			}
-			if !errors.Is(context.Cause(held), ErrLockLost) {
-				t.Errorf("it ended because of %v", context.Cause(held))
-			}
-			return nil
-		})
+		const name = "l"
+		began := time.Now()
+		held, token, release, err := followers[0].Lock(t.Context(), name, ttl)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(ttl + ttl/2) // the lock must outlive its TTL
+		if held.Err() != nil {
+			_ = release() // the lock may have expired
+			t.Fatalf("the context ended after %v: %v", time.Since(began), context.Cause(held))
+		}
+		wires.isolate(followers[0].advertise)
+		late := time.After(ttl + 100*time.Millisecond)
+		select {
+		case <-held.Done():
+		case <-late:
+			wires.heal()
+			_ = release()
+			t.Fatal("the context lives on after the lock")
+		}
+		if !errors.Is(context.Cause(held), ErrLockLost) {
+			t.Errorf("it ended because of %v", context.Cause(held))
+		}
 		_ = release() // the node is isolated, so the lock expires
 		eventually(t, "somebody else gets it with a higher token", func() error {
 			_, next, release, err := followers[1].Lock(t.Context(), name, ttl)

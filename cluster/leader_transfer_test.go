@@ -273,20 +273,17 @@ func TestLostLeaderCallHasUnknownOutcome(t *testing.T) {
 			codes.Unavailable: metav1.Kind_KIND_OUTCOME_UNKNOWN, codes.DeadlineExceeded: metav1.Kind_KIND_OUTCOME_UNKNOWN,
 			codes.PermissionDenied: metav1.Kind_KIND_UNSPECIFIED,
 		} {
-			retryAttempts(t, "a follower asks", func() error { // it may become the leader
-				_, followers := leaderOf(t, nodes)
-				_, err := callLeader(t.Context(), followers[0].leaderCalls, func(context.Context) (string, error) { return "here", nil },
-					func(context.Context, clusterv1.NodeServiceClient) (string, error) {
-						return "", status.Error(code, "by the test")
-					})
-				if err == nil {
-					return errors.New("it was asked itself")
-				}
-				if meta.KindOf(err) != want {
-					t.Errorf("%v: %v", code, err)
-				}
-				return nil
-			})
+			_, followers := leaderOf(t, nodes)
+			_, err := callLeader(t.Context(), followers[0].leaderCalls, func(context.Context) (string, error) { return "here", nil },
+				func(context.Context, clusterv1.NodeServiceClient) (string, error) {
+					return "", status.Error(code, "by the test")
+				})
+			if err == nil {
+				t.Fatal("it was asked itself")
+			}
+			if meta.KindOf(err) != want {
+				t.Errorf("%v: %v", code, err)
+			}
 		}
 	})
 }

@@ -35,7 +35,7 @@ func TestLateLockGrantFails(t *testing.T) {
 		if _, token, _, err := n.Lock(t.Context(), "late", time.Second); !refusal.IsUnavailable(err) {
 			t.Errorf("token %d, %v; want unavailable", token, err)
 		}
-		eventually(t, "the next one", func() error { // a busy machine may cause the same delay
+		eventually(t, "the next one", func() error {
 			_, _, release, err := n.Lock(t.Context(), "late", time.Second)
 			if err != nil {
 				return err

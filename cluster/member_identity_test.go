@@ -59,36 +59,31 @@ func (l *logBuffer) count() int {
 func TestJoinNeedsClusterIDIfTwoAreDiscovered(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryIfBusy(t, "both come in sight in time", func() error { // the node must discover both clusters to report the conflict
-			one, two := start(t, testConfig(t, nil)), start(t, testConfig(t, nil))
-			awaitVoters(t, []*testNode{one})
-			awaitVoters(t, []*testNode{two})
-			_, a := one.Addresses()
-			_, b := two.Addresses()
-			join := func(c *Config) { c.Join, c.Expect = []string{a, b}, 2 }
-			undecided := startJoining(t, one, join)
-			joined := false
-			eventually(t, "it says that there are two, or joins one", func() error {
-				err := undecided.Ready(t.Context())
-				joined = err == nil
-				if !joined && !strings.Contains(err.Error(), "discovered 2 clusters") {
-					return err
-				}
-				return nil
-			})
-			undecided.halt(t)
-			if joined {
-				one.halt(t)
-				two.halt(t)
-				return errors.New("it joined one")
-			}
-			named := startJoining(t, one, func(c *Config) { join(c); c.ClusterID = two.ClusterID() })
-			eventually(t, "it joins the one that is named", func() error { return named.Ready(t.Context()) })
-			if named.ClusterID() != two.ClusterID() || one.raft.isMember(named.id) {
-				t.Errorf("it is of cluster %s", named.ClusterID())
+		one, two := start(t, testConfig(t, nil)), start(t, testConfig(t, nil))
+		awaitVoters(t, []*testNode{one})
+		awaitVoters(t, []*testNode{two})
+		_, a := one.Addresses()
+		_, b := two.Addresses()
+		join := func(c *Config) { c.Join, c.Expect = []string{a, b}, 2 }
+		undecided := startJoining(t, one, join)
+		joined := false
+		eventually(t, "it says that there are two, or joins one", func() error {
+			err := undecided.Ready(t.Context())
+			joined = err == nil
+			if !joined && !strings.Contains(err.Error(), "discovered 2 clusters") {
+				return err
 			}
 			return nil
 		})
+		undecided.halt(t)
+		if joined {
+			t.Fatal("the node joined one of the two clusters")
+		}
+		named := startJoining(t, one, func(c *Config) { join(c); c.ClusterID = two.ClusterID() })
+		eventually(t, "it joins the one that is named", func() error { return named.Ready(t.Context()) })
+		if named.ClusterID() != two.ClusterID() || one.raft.isMember(named.id) {
+			t.Errorf("it is of cluster %s", named.ClusterID())
+		}
 	})
 }
 

@@ -117,7 +117,7 @@ func TestFreshNodesFormExactlyOneCluster(t *testing.T) {
 	}
 }
 
-// shortDeadReplace makes dead voters lose their votes soon, but not so soon that a slow node on a busy machine does.
+// shortDeadReplace makes dead voters lose their votes soon.
 func shortDeadReplace(_ int, c *Config) { c.DeadReplace = 4 * time.Second }
 
 //test:race
@@ -188,33 +188,27 @@ func TestWipedNodeReplacesMemberWithSameName(t *testing.T) {
 func TestNameOfLiveMemberIsRejected(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryIfBusy(t, "the holder answers in time", func() error { // the health check may time out on a busy machine
-			nodes := trio(t)
-			awaitMembers(t, nodes, nil) // a founding member votes before its name is in the address book
-			second := startJoining(t, nodes[0], func(c *Config) { c.Name = nodes[1].cfg.Name })
-			joined := false
-			eventually(t, "it ends, or joins", func() error {
-				select {
-				case <-second.ended:
-					return nil
-				default:
-					err := second.Ready(t.Context())
-					joined = err == nil
-					return err
-				}
-			})
-			if joined {
-				for _, n := range append(nodes, second) {
-					n.halt(t)
-				}
-				return errors.New("it has joined")
+		nodes := trio(t)
+		awaitMembers(t, nodes, nil) // a founding member votes before its name is in the address book
+		second := startJoining(t, nodes[0], func(c *Config) { c.Name = nodes[1].cfg.Name })
+		joined := false
+		eventually(t, "it ends, or joins", func() error {
+			select {
+			case <-second.ended:
+				return nil
+			default:
+				err := second.Ready(t.Context())
+				joined = err == nil
+				return err
 			}
-			if second.err == nil || !strings.Contains(second.err.Error(), "give this node another name") {
-				t.Errorf("got %v", second.err)
-			}
-			awaitMembers(t, nodes, nil)
-			return nil
 		})
+		if joined {
+			t.Fatal("the second node with the name joined")
+		}
+		if second.err == nil || !strings.Contains(second.err.Error(), "give this node another name") {
+			t.Errorf("got %v", second.err)
+		}
+		awaitMembers(t, nodes, nil)
 	})
 }
 
@@ -223,32 +217,26 @@ func TestNameOfLiveMemberIsRejected(t *testing.T) {
 func TestRenameToUsedNameIsIgnored(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryIfBusy(t, "it keeps its name", func() error { // on a busy machine, the holder may respond too late and lose the name
-			nodes := trio(t)
-			awaitMembers(t, nodes, nil)
-			leader, followers := leaderOf(t, nodes)
-			was := followers[0].registration.row().GetName()
-			cfg := followers[0].cfg
-			followers[0].halt(t)
-			_, gossip := leader.Addresses()
-			cfg.Dial, cfg.Join, cfg.Name = nil, []string{gossip}, leader.registration.row().GetName()
-			again := start(t, cfg)
-			eventually(t, "its entry is as it will be", func() error {
-				row, err := leader.roster.node(again.id)
-				if err != nil || row.GetBootId() != again.boot {
-					return fmt.Errorf("%v, %w", row, err)
-				}
-				return nil
-			})
+		nodes := trio(t)
+		awaitMembers(t, nodes, nil)
+		leader, followers := leaderOf(t, nodes)
+		was := followers[0].registration.row().GetName()
+		cfg := followers[0].cfg
+		followers[0].halt(t)
+		_, gossip := leader.Addresses()
+		cfg.Dial, cfg.Join, cfg.Name = nil, []string{gossip}, leader.registration.row().GetName()
+		again := start(t, cfg)
+		eventually(t, "its entry is as it will be", func() error {
 			row, err := leader.roster.node(again.id)
-			if err == nil && row.GetName() == was {
-				return nil
+			if err != nil || row.GetBootId() != again.boot {
+				return fmt.Errorf("%v, %w", row, err)
 			}
-			for _, n := range append(nodes, again) {
-				n.halt(t)
-			}
-			return fmt.Errorf("it is called %q now, %w; it was %q and wanted the leader's", row.GetName(), err, was)
+			return nil
 		})
+		row, err := leader.roster.node(again.id)
+		if err != nil || row.GetName() != was {
+			t.Errorf("the node is named %q, %v; want %q", row.GetName(), err, was)
+		}
 	})
 }
 
@@ -258,7 +246,7 @@ func TestLeaveIsRecordedInDataDir(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		leader, _ := leaderOf(t, nodes)
-		// On a busy machine, slow members count as failed, so retry.
+		// New members count as failed until their first health check.
 		eventually(t, "one of three may not leave", func() error {
 			err := leader.MayLeave(t.Context(), false, operator())
 			if err == nil {
@@ -402,18 +390,15 @@ func TestIsolatedLeaderReportsNoRemoval(t *testing.T) {
 			}
 			return nil
 		})
-		retryAttempts(t, "one that was cut off is asked within its lease", func() error { // a busy machine may exceed the lease
-			leader, _ := leaderOf(t, nodes)
-			wires.isolate(leader.advertise)
-			defer wires.heal()
-			if _, isLeader := leader.raft.isLeader(); !isLeader {
-				return errors.New("it has stepped down")
-			}
-			if leader.membership.checkRemoved(t.Context(), "stranger").GetRemoved() {
-				t.Error("a leader that was cut off ends a membership that it may not know of")
-			}
-			return nil
-		})
+		leader, _ := leaderOf(t, nodes)
+		wires.isolate(leader.advertise)
+		if _, isLeader := leader.raft.isLeader(); !isLeader {
+			t.Fatal("the leader stepped down before its lease ended")
+		}
+		if leader.membership.checkRemoved(t.Context(), "stranger").GetRemoved() {
+			t.Error("a leader that was cut off ends a membership that it may not know of")
+		}
+		wires.heal()
 		awaitVoters(t, nodes)
 	})
 }
@@ -424,7 +409,6 @@ func TestUncommittedRemovalIsNotReported(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.TimeScale = 4 }, func(*Node) {}) // a lease of one second
-		// A busy machine may exceed the lease.
 		eventually(t, "a leader has it in its log while it leads", func() error {
 			leader, followers := leaderOf(t, nodes)
 			wires.isolate(leader.advertise)
@@ -464,22 +448,19 @@ func TestRemovalIsDetectedDespiteBlackHoledPeer(t *testing.T) {
 		if _, err := voting[2].Remove(t.Context(), removed.id, false, false, operator()); err != nil {
 			t.Fatal(err)
 		}
-		retryAttempts(t, "the leader is heard", func() error { // a busy machine may delay the response or change the leader
-			eventually(t, "the last one leads", func() error {
-				_, err := voting[0].Transfer(t.Context(), voting[2].id, operator())
-				return err
-			})
-			eventually(t, "a connection that stands", func() error { // the connection will accept the request and never respond
-				_, err := removed.peers.describe(t.Context(), voting[0].id)
-				return err
-			})
-			s.isolate(voting[0].advertise) // the first peer in query order
-			defer s.heal()
-			if !removed.membership.wasRemoved(t.Context()) {
-				return errors.New("the leader's answer was not heard")
-			}
-			return nil
+		eventually(t, "the last one leads", func() error {
+			_, err := voting[0].Transfer(t.Context(), voting[2].id, operator())
+			return err
 		})
+		eventually(t, "a connection that stands", func() error { // the connection will accept the request and never respond
+			_, err := removed.peers.describe(t.Context(), voting[0].id)
+			return err
+		})
+		s.isolate(voting[0].advertise) // the first peer in query order
+		defer s.heal()
+		if !removed.membership.wasRemoved(t.Context()) {
+			t.Fatal("the leader's answer was not heard")
+		}
 	})
 }
 
@@ -552,7 +533,7 @@ func TestTransferToNamedNode(t *testing.T) {
 		awaitMembers(t, nodes, []*testNode{spare})
 		_, followers := leaderOf(t, nodes)
 		to := followers[1]
-		// A transfer fails if the target is slower than an election, and a busy machine may cause a leader change.
+		// A transfer fails if the target is slower than an election.
 		sent := func(node string) {
 			t.Helper()
 			eventually(t, "it goes to "+node, func() error {
@@ -637,27 +618,13 @@ func TestAJoinWaitsForTheQuorum(t *testing.T) {
 func TestDropInFailureToleranceIsLoggedWithCause(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryAttempts(t, "one leads all the time", func() error { // a new leader has no earlier value to compare with
-			logged := &logBuffer{}
-			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Log = logged.logger() }, func(*Node) {})
-			eventually(t, "it rose", func() error { return logged.has("failure tolerance rose", "to=1") })
-			leader, followers := leaderOf(t, nodes)
-			term, _ := leader.raft.isLeader()
-			followers[0].halt(t)
-			var missing error
-			eventually(t, "it dropped", func() error {
-				missing = logged.has("failure tolerance dropped", "to=0", "node "+followers[0].id, "has not responded for")
-				if now, isLeader := leader.raft.isLeader(); !isLeader || now != term {
-					return nil
-				}
-				return missing
-			})
-			if missing != nil {
-				for _, n := range nodes {
-					n.halt(t)
-				}
-			}
-			return missing
+		logged := &logBuffer{}
+		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Log = logged.logger() }, func(*Node) {})
+		eventually(t, "it rose", func() error { return logged.has("failure tolerance rose", "to=1") })
+		_, followers := leaderOf(t, nodes)
+		followers[0].halt(t)
+		eventually(t, "it dropped", func() error {
+			return logged.has("failure tolerance dropped", "to=0", "node "+followers[0].id, "has not responded for")
 		})
 	})
 }

@@ -32,7 +32,7 @@ func TestThreeFreshNodesFormOneCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {
-			eventually(t, "node "+n.id+" sees all", func() error { // a busy machine may exceed statusTimeout
+			eventually(t, "node "+n.id+" sees all", func() error {
 				s := n.Status(t.Context())
 				if s.ClusterID == "" || s.ClusterID != owner || s.Epoch != epoch || s.FailureTolerance != 1 || len(s.Members) != 3 || s.Phase != "" {
 					return fmt.Errorf("%+v", s)
@@ -114,18 +114,15 @@ func TestReadsWaitForNothingThatNoStateSees(t *testing.T) {
 		// Hold is shorter than the interval at which leader jobs write.
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = 3 * time.Second }, func(*Node) {})
 		roundTrip(t, nodes[0], nodes[0], "before:1")
-		retryAttempts(t, "all read after a barrier", func() error { // a busy machine may change the leader or exceed Hold
-			leader, _ := leaderOf(t, nodes)
-			if err := leader.raft.current().Barrier(5 * time.Second).Error(); err != nil {
-				return err
+		leader, _ := leaderOf(t, nodes)
+		if err := leader.raft.current().Barrier(5 * time.Second).Error(); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range nodes {
+			if got, err := addressOf(t.Context(), n, "x"); err != nil || got != "before:1" {
+				t.Fatalf("after a barrier node %s reads %q, %v", n.id, got, err)
 			}
-			for _, n := range nodes {
-				if got, err := addressOf(t.Context(), n, "x"); err != nil || got != "before:1" {
-					return fmt.Errorf("after a barrier node %s reads %q, %w", n.id, got, err)
-				}
-			}
-			return nil
-		})
+		}
 	})
 }
 
@@ -209,7 +206,7 @@ func TestSteppingDownHandsOverBeforeTheEnd(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		leader, _ := leaderOf(t, nodes)
-		eventually(t, "another node leads", func() error { // on a busy machine, it may be reelected
+		eventually(t, "another node leads", func() error { // the same node may be reelected
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -254,30 +251,29 @@ func TestForwardedWriteIsDeduplicatedAfterLostResponse(t *testing.T) {
 				return lossyClient{c, &lost}, err
 			}
 		})
-		try := 0
-		retryAttempts(t, "answers are lost", func() error { // none are lost if a busy machine makes this node the leader
-			_, followers := leaderOf(t, nodes)
-			roundTrip(t, followers[0], followers[0], "registered:1") // registers the origin
-			try++
-			name := fmt.Sprintf("once-%d", try)
-			lost.Store(3)
-			// If a retry were executed again, it would find the lock already held.
-			result, err := followers[0].Propose(t.Context(), systemCommand(followers[0].id, &metav1.Command{Kind: &metav1.Command_AcquireLock{
-				AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}}))
-			if err != nil {
-				t.Fatalf("acquire: %v", err)
+		_, followers := leaderOf(t, nodes)
+		roundTrip(t, followers[0], followers[0], "registered:1") // registers the origin
+		const name = "once"
+		lost.Store(3)
+		// If a retry were executed again, it would find the lock already held.
+		result, err := followers[0].Propose(t.Context(), systemCommand(followers[0].id, &metav1.Command{Kind: &metav1.Command_AcquireLock{
+			AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}}))
+		if err != nil {
+			t.Fatalf("acquire: %v", err)
+		}
+		if lost.Load() >= 0 {
+			t.Fatal("fewer than three responses were lost")
+		}
+		err = followers[0].View(t.Context(), meta.Read{}, func(v *meta.View) error {
+			l, err := v.Lock(name)
+			if err == nil && l.GetToken() != result.GetLock().GetToken() {
+				t.Errorf("the state has token %d, the answer %d", l.GetToken(), result.GetLock().GetToken())
 			}
-			if lost.Load() >= 0 {
-				return errors.New("not all that were to be")
-			}
-			return followers[0].View(t.Context(), meta.Read{}, func(v *meta.View) error {
-				l, err := v.Lock(name)
-				if err == nil && l.GetToken() != result.GetLock().GetToken() {
-					t.Errorf("the state has token %d, the answer %d", l.GetToken(), result.GetLock().GetToken())
-				}
-				return err
-			})
+			return err
 		})
+		if err != nil {
+			t.Fatal(err)
+		}
 	})
 }
 
@@ -305,36 +301,33 @@ func TestADeposedLeaderNeverAnswersStaleReads(t *testing.T) {
 			})
 			return func() { cancel(); beating.Wait() }
 		}
-		retryAttempts(t, "a deposed leader is asked before it steps down", func() error { // a busy machine may exceed the lease
-			stop := beats()
-			defer stop()
-			eventually(t, "the patient node leads", func() error {
-				if nodes[0].term.opened.Load() != nil {
-					return nil
-				}
-				leader, _ := leaderOf(t, nodes)
-				_ = leader.raft.current().LeadershipTransferToServer(raftID(nodes[0]), raftAddress(nodes[0])).Error() // retried
-				return errors.New("not yet")
-			})
-			roundTrip(t, nodes[0], nodes[1], "old:1")
-			stop()
-			wires.isolate(nodes[0].advertise)
-			defer wires.heal()
-			eventually(t, "the others write", func() error {
-				_, err := nodes[1].Propose(t.Context(), putNode("x", "new:1"))
-				return err
-			})
-			tried := 0
-			for deadline := time.Now().Add(2 * time.Second); time.Now().Before(deadline) && nodes[0].term.opened.Load() != nil; tried++ {
-				if got, err := addressOf(t.Context(), nodes[0], "x"); err == nil && got != "new:1" {
-					t.Fatalf("the deposed leader read %q after the others had written", got)
-				}
+		stop := beats()
+		defer stop()
+		eventually(t, "the patient node leads", func() error {
+			if nodes[0].term.opened.Load() != nil {
+				return nil
 			}
-			if tried == 0 {
-				return errors.New("it had stepped down")
-			}
-			return nil
+			leader, _ := leaderOf(t, nodes)
+			_ = leader.raft.current().LeadershipTransferToServer(raftID(nodes[0]), raftAddress(nodes[0])).Error() // retried
+			return errors.New("not yet")
 		})
+		roundTrip(t, nodes[0], nodes[1], "old:1")
+		stop()
+		wires.isolate(nodes[0].advertise)
+		eventually(t, "the others write", func() error {
+			_, err := nodes[1].Propose(t.Context(), putNode("x", "new:1"))
+			return err
+		})
+		tried := 0
+		for deadline := time.Now().Add(2 * time.Second); time.Now().Before(deadline) && nodes[0].term.opened.Load() != nil; tried++ {
+			if got, err := addressOf(t.Context(), nodes[0], "x"); err == nil && got != "new:1" {
+				t.Fatalf("the deposed leader read %q after the others had written", got)
+			}
+		}
+		if tried == 0 {
+			t.Fatal("the leader stepped down before the first read")
+		}
+		wires.heal()
 		eventually(t, "it catches up", func() error {
 			if got, err := addressOf(t.Context(), nodes[0], "x"); err != nil || got != "new:1" {
 				return fmt.Errorf("%q, %w", got, err)
@@ -565,24 +558,21 @@ func TestACopiedDataDirectoryIsAClone(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		_, followers := leaderOf(t, nodes)
-		retryIfBusy(t, "the original answers in time", func() error { // a busy machine may exceed rpcTimeout
-			dir := filepath.Join(t.TempDir(), "data")
-			if err := copyLive(dataOf(followers[0]), dir); err != nil {
-				t.Fatal(err)
-			}
-			cfg := followers[0].cfg
-			cfg.DataDir, cfg.Dial, cfg.GossipListen, cfg.Join = dir, nil, "127.0.0.1:0", nil
-			cfg.Expect = 0
-			twin, err := tryStart(t, cfg)
-			if err == nil {
-				twin.halt(t)
-				return errors.New("the copy started")
-			}
-			if !strings.Contains(err.Error(), "was copied") {
-				t.Errorf("got %v", err)
-			}
-			return nil
-		})
+		dir := filepath.Join(t.TempDir(), "data")
+		if err := copyLive(dataOf(followers[0]), dir); err != nil {
+			t.Fatal(err)
+		}
+		cfg := followers[0].cfg
+		cfg.DataDir, cfg.Dial, cfg.GossipListen, cfg.Join = dir, nil, "127.0.0.1:0", nil
+		cfg.Expect = 0
+		twin, err := tryStart(t, cfg)
+		if err == nil {
+			twin.halt(t)
+			t.Fatal("the copy started")
+		}
+		if !strings.Contains(err.Error(), "was copied") {
+			t.Errorf("got %v", err)
+		}
 	})
 }
 

@@ -22,7 +22,7 @@ func TestFollowersLearnOfACommitFromTheLeadersAnswer(t *testing.T) {
 			roundTrip(t, followers[i%2], followers[(i+1)%2], fmt.Sprintf("host-%d:1", i))
 			trips[i] = time.Since(began)
 		}
-		// On a busy machine, a follower may lack the entry itself and must then wait, so only the fastest quarter is
+		// A follower may lack the entry itself and must then wait, so only the fastest quarter is
 		// checked.
 		slices.Sort(trips)
 		if quick := trips[len(trips)/4]; quick > late/4 {

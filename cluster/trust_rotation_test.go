@@ -111,7 +111,7 @@ func TestTheSecretRotatesUnderLoadWithoutAFailedRequest(t *testing.T) {
 			}
 			awaitTrustedBy(t, nodes[0], step.by, 3)
 			for _, n := range nodes {
-				eventually(t, "gossip goes on", func() error { // on a busy machine, a peer may briefly appear dead
+				eventually(t, "gossip goes on", func() error {
 					if peers := n.gossip.Peers(); len(peers) != 2 {
 						return fmt.Errorf("node %s sees %d peers", n.id, len(peers))
 					}
@@ -177,7 +177,7 @@ func TestRemovedSecretIsRejectedAndDisconnected(t *testing.T) {
 				return nil
 			})
 		}
-		if took := time.Since(began); took > time.Minute { // two checks, seconds apart, plus slack for a busy machine
+		if took := time.Since(began); took > 20*time.Second { // two checks, seconds apart
 			t.Errorf("connections of the old secret stood for %v", took)
 		}
 		eventually(t, "the thief is refused", func() error {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -37,22 +36,14 @@ func TestAWriteThatNeverLeftTheNodeIsUnavailableAndNotUnknown(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = 500 * time.Millisecond }, func(*Node) {})
-		var cutOff *testNode
-		retryAttempts(t, "a node that does not lead is cut off", func() error { // it may become the leader and accept the write
-			_, followers := leaderOf(t, nodes)
-			cutOff = followers[0]
-			roundTrip(t, cutOff, cutOff, "x:1")
-			wires.isolate(cutOff.advertise)
-			// A write on a connection that is not yet known to be broken counts as sent.
-			eventually(t, "it has no connections", func() error {
-				if n := len(cutOff.host.Standing()); n > 0 {
-					return fmt.Errorf("%d stand", n)
-				}
-				return nil
-			})
-			if cutOff.term.opened.Load() != nil {
-				wires.heal()
-				return errors.New("it leads")
+		_, followers := leaderOf(t, nodes)
+		cutOff := followers[0]
+		roundTrip(t, cutOff, cutOff, "x:1")
+		wires.isolate(cutOff.advertise)
+		// A write on a connection that is not yet known to be broken counts as sent.
+		eventually(t, "it has no connections", func() error {
+			if n := len(cutOff.host.Standing()); n > 0 {
+				return fmt.Errorf("%d stand", n)
 			}
 			return nil
 		})
