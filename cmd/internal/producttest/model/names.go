@@ -8,7 +8,7 @@ import (
 
 // Operator is the registry-wide admin, whom no operation restricts. Anonymous has no login.
 const (
-	Operator  = "ops"
+	Operator  = "admin"
 	Anonymous = "anonymous"
 )
 

@@ -1,0 +1,186 @@
+package producttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"testing/synctest"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
+)
+
+// executors has a function for each kind of operation. It returns the values of the response in the model's names. It only translates:
+// all expectations are in the model.
+var executors = map[string]func(context.Context, *call) ([]string, error){}
+
+// configurers adapt the configuration of the sites to the operations of a run.
+var configurers []func(*site.Config, []model.Op)
+
+// settleTime is the time that jobs get after each step, to finish the work that the step gave them.
+const settleTime = time.Second
+
+// driver executes operations, and has the model check their results.
+type driver struct {
+	world   *site.World
+	model   *model.World
+	started time.Time
+	used    [model.Sites]bool // the sites to probe
+	logins  [model.Sites]map[string]*login
+	plans   map[string]*retentionPlan // by project
+	runs    map[string]uint64         // the last retention run of each project
+	flows   flowsDriver
+}
+
+// call is an operation with its site, and a client of its user.
+type call struct {
+	model.Op
+	*driver
+	site   *site.Site
+	client *site.Client
+}
+
+func siteConfig(ops []model.Op) site.Config {
+	settings := func() map[string]string {
+		return map[string]string{"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String()}
+	}
+	config := site.Config{Users: []string{"ann", "ben"}, Settings: settings(), PeerSettings: settings()}
+	for _, configure := range configurers {
+		configure(&config, ops)
+	}
+	return config
+}
+
+func newDriver(w *site.World) *driver {
+	return &driver{
+		world: w, model: model.New(), started: time.Now(), logins: [model.Sites]map[string]*login{{}, {}},
+		plans: map[string]*retentionPlan{}, runs: map[string]uint64{},
+	}
+}
+
+// step executes an operation and the probes that are due. A disagreement is a *model.Violation.
+func (d *driver) step(ctx context.Context, op model.Op) error {
+	d.used[op.Site] = true
+	if err := d.execute(ctx, op); err != nil {
+		return err
+	}
+	d.advance(settleTime)
+	return d.probe(ctx, false)
+}
+
+// finish ends a run with all probes.
+func (d *driver) finish(ctx context.Context) error { return d.probe(ctx, true) }
+
+// advance moves the simulated clock and the model's clock to the same time.
+func (d *driver) advance(atLeast time.Duration) {
+	d.model.Advance(max(d.model.Now, time.Since(d.started)) + atLeast)
+	time.Sleep(d.model.Now - time.Since(d.started))
+	synctest.Wait()
+}
+
+func (d *driver) probe(ctx context.Context, all bool) error {
+	for _, op := range d.model.Probes(all) {
+		if !d.used[op.Site] {
+			continue
+		}
+		if err := d.execute(ctx, op); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *driver) execute(ctx context.Context, op model.Op) error {
+	run := executors[op.Kind]
+	if run == nil {
+		return fmt.Errorf("no executor for %s", op)
+	}
+	c := &call{Op: op, driver: d, site: d.world.Main}
+	if op.Site != 0 {
+		peer, err := d.world.Peer(ctx)
+		if err != nil {
+			return err
+		}
+		c.site = peer
+	}
+	c.client = c.clientOf(op.User)
+	if time.Since(d.started) > d.model.Now+settleTime {
+		d.advance(0)
+	}
+	values, err := run(ctx, c)
+	result := model.Result{Outcome: outcomeOf(err), Values: values}
+	if err != nil {
+		result.Detail = err.Error()
+	}
+	if violation := d.model.Step(op, result); violation != nil {
+		return violation
+	}
+	return nil
+}
+
+// statusError is an error response of /v2/.
+type statusError struct{ site.Response }
+
+func (e statusError) Error() string { return fmt.Sprintf("%d %s", e.Status, e.Body) }
+
+// request sends a request for a path below the operation's repository.
+func (c *call) request(ctx context.Context, method, path string, header http.Header, body []byte) (site.Response, error) {
+	return checkStatus(c.client.Request(ctx, method, "/v2/"+c.Repo+path, header, body))
+}
+
+func checkStatus(res site.Response, err error) (site.Response, error) {
+	if err == nil && res.Status >= http.StatusMultipleChoices {
+		return res, statusError{res}
+	}
+	return res, err
+}
+
+func outcomeOf(err error) model.Outcome {
+	if err == nil {
+		return model.OK
+	}
+	if res, ok := errors.AsType[statusError](err); ok {
+		switch res.Status {
+		case http.StatusUnauthorized:
+			return model.Unauthenticated
+		case http.StatusBadRequest, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusConflict, http.StatusPreconditionFailed:
+			return model.Refused
+		case http.StatusNotFound:
+			return model.NotFound
+		case http.StatusServiceUnavailable, http.StatusTooManyRequests:
+			return model.Unavailable
+		}
+	}
+	switch connect.CodeOf(err) {
+	case connect.CodeUnauthenticated:
+		return model.Unauthenticated
+	case connect.CodePermissionDenied, connect.CodeFailedPrecondition, connect.CodeInvalidArgument, connect.CodeAborted,
+		connect.CodeResourceExhausted, connect.CodeAlreadyExists:
+		return model.Refused
+	case connect.CodeNotFound:
+		return model.NotFound
+	case connect.CodeUnavailable:
+		return model.Unavailable
+	}
+	return model.Failed
+}
+
+// done discards a response that has no values.
+func done[T any](_ T, err error) ([]string, error) { return nil, err }
+
+// receive returns all messages of a stream.
+func receive[T any](stream *connect.ServerStreamForClient[T], err error) ([]*T, error) {
+	if err != nil {
+		return nil, err
+	}
+	defer stream.Close()
+	var messages []*T
+	for stream.Receive() {
+		messages = append(messages, stream.Msg())
+	}
+	return messages, stream.Err()
+}
