@@ -15,6 +15,8 @@ import (
 
 // TestRestoreReportsFullDisk verifies that the restore reports a full disk, frees its space, leaves nothing that can start, and
 // succeeds once there is more space.
+//
+//test:check
 func TestRestoreReportsFullDisk(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))

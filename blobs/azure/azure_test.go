@@ -39,6 +39,8 @@ func TestMain(m *testing.M) {
 }
 
 // TestOnAzurite runs all tests that need the emulator on one instance, which takes seconds to start.
+//
+//test:check
 func TestOnAzurite(t *testing.T) {
 	server := blobstest.StartAzurite(t)
 	roots := 0

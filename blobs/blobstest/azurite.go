@@ -33,7 +33,7 @@ type AzureServer struct {
 func StartAzurite(t testing.TB) AzureServer {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts Azurite: make test has it")
+		t.Skip("starts Azurite: make check has it")
 	}
 	binary, err := exec.LookPath("azurite-blob")
 	if err != nil {

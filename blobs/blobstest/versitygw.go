@@ -40,7 +40,7 @@ type Server struct {
 func StartS3(t testing.TB) S3Server {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts an S3 server: make test has it")
+		t.Skip("starts an S3 server: make check has it")
 	}
 	dir, err := os.MkdirTemp("", "pontoon-s3-") // not t.TempDir, whose removal could race with the server's writes
 	if err != nil {

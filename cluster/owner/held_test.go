@@ -67,6 +67,7 @@ func claim(t *testing.T, objects blobs.Objects) {
 	}
 }
 
+//test:check
 func TestSweptIndexNeverDecreases(t *testing.T) {
 	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
@@ -80,6 +81,7 @@ func TestSweptIndexNeverDecreases(t *testing.T) {
 	})
 }
 
+//test:check
 func TestOnlyTheOwnerMayDelete(t *testing.T) {
 	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		if err := markerFor(objects, ownerAt(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "no ownership marker") {
@@ -103,6 +105,7 @@ func TestOnlyTheOwnerMayDelete(t *testing.T) {
 	})
 }
 
+//test:check
 func TestOnlyOneOfTwoRecoveriesOwnsTheStore(t *testing.T) {
 	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
@@ -161,6 +164,8 @@ func TestMarkerTakeoverIsLogged(t *testing.T) {
 
 // TestConcurrentRaisesHaveOneWinnerAndLoseNoIndex lets several leaders of two incarnations raise the marker concurrently.
 // Only one incarnation takes over, and no acknowledged index is lost.
+//
+//test:check
 func TestConcurrentRaisesHaveOneWinnerAndLoseNoIndex(t *testing.T) {
 	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
@@ -239,6 +244,8 @@ func TestRaiseRecoversFromLostResponse(t *testing.T) {
 
 // TestDelayedMarkerWriteHasNoEffect checks that a delayed write fails even if the marker has changed and changed back,
 // although S3 versions are checksums of the content.
+//
+//test:check
 func TestDelayedMarkerWriteHasNoEffect(t *testing.T) {
 	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
@@ -292,6 +299,7 @@ func TestDeletionRequiresWorkingConditionalWrites(t *testing.T) {
 	}
 }
 
+//test:check
 func TestTakingOwnershipRequiresNamingTheOwner(t *testing.T) {
 	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		restored := &metav1.Restored{ClusterId: "one", Epoch: "e1", Incarnation: 1, Index: 10}

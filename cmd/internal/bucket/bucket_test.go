@@ -38,6 +38,7 @@ func expectRenewal(t *testing.T, b *Bucket, c Config, wantChanged bool, wantErr 
 	}
 }
 
+//test:check
 func TestAnAzureKeyIsReplacedOnlyByOneThatWorks(t *testing.T) {
 	t.Parallel()
 	server := blobstest.StartAzurite(t)

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -28,11 +30,38 @@ func TestMain(m *testing.M) {
 
 // TestScripts runs the scripts in testdata/script, which use the program as an operator does.
 func TestScripts(t *testing.T) {
+	runScripts(t, false)
+}
+
+// TestScriptsWithS3OrMounts runs the scripts that start an S3 server or need root.
+//
+//test:check
+func TestScriptsWithS3OrMounts(t *testing.T) {
+	runScripts(t, true)
+}
+
+var usesS3OrMounts = regexp.MustCompile(`(?m)^(bucket|exec unshare) `)
+
+func runScripts(t *testing.T, withS3OrMounts bool) {
 	if testing.Short() {
 		t.Skip("scripts start nodes: make test has them")
 	}
+	all, err := filepath.Glob("testdata/script/*.txt*")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var files []string
+	for _, file := range all {
+		script, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if usesS3OrMounts.Match(script) == withS3OrMounts {
+			files = append(files, file)
+		}
+	}
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Files:               files,
 		RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
 			env.Values[imagesKey{}] = map[scriptImage]*demo.Image{}

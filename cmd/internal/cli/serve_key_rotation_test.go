@@ -34,7 +34,7 @@ type bucketServer struct {
 func newBucketServer(t *testing.T, secret string) *bucketServer {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts an S3 server: make test has it")
+		t.Skip("starts an S3 server: make check has it")
 	}
 	dir, err := os.MkdirTemp("", "pontoon-keys-") // not t.TempDir: the server may still write while that is removed
 	if err != nil {
@@ -117,6 +117,7 @@ func launchReloadingNode(t *testing.T, path string) *testNode {
 	return s
 }
 
+//test:check
 func TestRotatedS3KeysAreReportedAndReloaded(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "old-secret")

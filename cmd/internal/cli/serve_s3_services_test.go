@@ -15,6 +15,8 @@ import (
 )
 
 // TestChunkedUploadOnEachS3Service uses a new node, without any setting that names the S3 service.
+//
+//test:check
 func TestChunkedUploadOnEachS3Service(t *testing.T) {
 	bucket := newBucketServer(t, "secret")
 	for _, service := range []string{"r2", "google", "b2"} {

@@ -42,6 +42,7 @@ func rejectedPush(t *testing.T, url string) string {
 	return body
 }
 
+//test:check
 func TestUnknownS3AccessKeyIsReported(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
@@ -62,6 +63,8 @@ func TestUnknownS3AccessKeyIsReported(t *testing.T) {
 }
 
 // A mistyped bucket name makes a member unready, but a rejected access key does not.
+//
+//test:check
 func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
@@ -92,6 +95,8 @@ func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 }
 
 // The node waits and reports the problem, although everything else is healthy.
+//
+//test:check
 func TestStoreErrorDuringBootstrapIsLogged(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")

@@ -414,9 +414,11 @@ func TestExpiredCertificateCausesANotice(t *testing.T) {
 }
 
 // A permanent error from the bucket is an error. Images of distribution in it, and an unresponsive bucket, cause notices.
+//
+//test:check
 func TestValidationChecksTheBucket(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts an S3 server: make test has it")
+		t.Skip("starts an S3 server: make check has it")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -42,6 +42,7 @@ func needsMarkerLocation(name string) bool {
 // Garbage collection and backups, which delete data, are tested against simulations of the services' documented behavior.
 //
 //test:dialects
+//test:check
 func TestCollectionAndBackupsWorkOnEachService(t *testing.T) {
 	names, schemes := []string{"ceph", "minio-2024", "akamai", "garage", "seaweedfs-4", "b2", "oss", "cos"}, []bool{true}
 	if *everyDialect {
@@ -87,6 +88,8 @@ func checkCollectionAndBackups(t *testing.T, server blobstest.S3Server, c s3.Con
 }
 
 // Versioning makes OSS ignore its only condition.
+//
+//test:check
 func TestCollectionStopsWhenVersioningIsEnabledOnOSS(t *testing.T) {
 	server := blobstest.Speak(t, blobstest.StartS3(t), false, "oss")
 	w := newBucketCluster(t, openTestBucket(t, server, s3.Config{}))
@@ -100,6 +103,8 @@ func TestCollectionStopsWhenVersioningIsEnabledOnOSS(t *testing.T) {
 }
 
 // Earlier releases wrote no marker to these services.
+//
+//test:check
 func TestNewClusterDoesNotClaimAnUnmarkedBucketWithLayers(t *testing.T) {
 	server := blobstest.StartS3(t)
 	for _, name := range []string{"oss", "b2"} {
