@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/internal/applyhook"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -121,9 +122,13 @@ func (b *applyBatch) applyEntry(e LogEntry) ([]*metav1.Result, error) {
 			return nil, err
 		}
 	}
+	before := b.head
 	results, err := b.applyCommands(e)
 	if err != nil {
 		return nil, err
+	}
+	if applyhook.Observe != nil {
+		applyhook.Observe(e.Index, e.Term, e.Data, before, b.head)
 	}
 	b.index, b.term = e.Index, e.Term
 	b.state.backing.recent.add(b.index, b.head)
