@@ -59,10 +59,10 @@ func (f *Filling) Set(key, value []byte) error {
 }
 
 func (f *Filling) fs() vfs.FS {
-	if f.store.opts.FS == nil {
+	if optionsOf(f.store).FS == nil {
 		return vfs.Default
 	}
-	return f.store.opts.FS
+	return optionsOf(f.store).FS
 }
 
 // startTable creates the next table. It is in the store's directory, so that Pebble can ingest it with a hard link.

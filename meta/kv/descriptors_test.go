@@ -60,7 +60,7 @@ func writeWithoutDescriptors(t *testing.T, dir string) {
 			t.Fatalf("row %d: %v", i, err)
 		}
 	}
-	if s.db.Metrics().Flush.Count == 0 {
+	if dbOf(s).Metrics().Flush.Count == 0 {
 		t.Error("no table was written, so this shows nothing")
 	}
 	for _, f := range taken {
@@ -81,7 +81,7 @@ func TestBackgroundErrorsAreRetriedWithBackoff(t *testing.T) {
 	tables.failing.Store(true)
 	s.disk.FS = tables
 	ok(t, s.Set([]byte("a"), []byte("1")))
-	flushed, err := s.db.AsyncFlush()
+	flushed, err := dbOf(s).AsyncFlush()
 	ok(t, err)
 	const tries = 6 // pauses of 10, 20, 40, 80 and 160 ms
 	first := <-tables.tries

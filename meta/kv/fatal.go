@@ -22,8 +22,8 @@ type fatalMonitor struct {
 	running atomic.Bool
 }
 
-// install adds m to p, whose defaults must already be set.
-func (m *fatalMonitor) install(p *pebble.Options) {
+// installMonitor adds m to p, whose defaults must already be set.
+func installMonitor(m *fatalMonitor, p *pebble.Options) {
 	m.FS, m.Logger = p.FS, p.Logger
 	p.FS, p.Logger = m, m
 	// A foreground read of a corrupt or missing table returns an error. Background work would retry forever, so there it

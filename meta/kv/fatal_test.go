@@ -97,7 +97,7 @@ func TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction(t *testing.T) {
 	s, err := openOn(&reserveFS{FS: disk}, "state", Options{Still: true, Fatal: fatal})
 	ok(t, err)
 	for range 2 {
-		ok(t, errors.Join(s.Set([]byte("k"), nil), s.db.Flush()))
+		ok(t, errors.Join(s.Set([]byte("k"), nil), dbOf(s).Flush()))
 	}
 	if _, _, err := s.Get([]byte("k"), nil); !IsDamage(err) {
 		t.Errorf("get: %v", err)
@@ -107,6 +107,6 @@ func TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction(t *testing.T) {
 	if it.First() || it.Seek([]byte("z")) || !IsDamage(it.Close()) {
 		t.Error("a walk forgets that it could not read")
 	}
-	go func() { _ = s.db.Compact(t.Context(), []byte("a"), []byte("z"), false) }()
+	go func() { _ = dbOf(s).Compact(t.Context(), []byte("a"), []byte("z"), false) }()
 	expectFatal(fs.ErrNotExist)
 }

@@ -8,7 +8,7 @@ import "github.com/cockroachdb/pebble/v2"
 //	for ok := it.First(); ok; ok = it.Next() { it.Key(); it.Value() }
 //	err := it.Close()
 type Iterator struct {
-	it  *pebble.Iterator
+	it  handle
 	err error
 }
 
@@ -23,32 +23,32 @@ func iterate(r pebble.Reader, low, high []byte) (_ *Iterator, err error) {
 
 // First moves to the first row.
 func (i *Iterator) First() bool {
-	return i.step(func() bool { return i.it.First() })
+	return i.step(func() bool { return iteratorOf(i).First() })
 }
 
 // Next moves to the next row.
 func (i *Iterator) Next() bool {
-	return i.step(func() bool { return i.it.Next() })
+	return i.step(func() bool { return iteratorOf(i).Next() })
 }
 
 // Previous moves to the previous row.
 func (i *Iterator) Previous() bool {
-	return i.step(func() bool { return i.it.Prev() })
+	return i.step(func() bool { return iteratorOf(i).Prev() })
 }
 
 // SeekBelow moves to the last row whose key is less than key.
 func (i *Iterator) SeekBelow(key []byte) bool {
-	return i.step(func() bool { return i.it.SeekLT(key) })
+	return i.step(func() bool { return iteratorOf(i).SeekLT(key) })
 }
 
 // Seek moves to the first row whose key is greater than or equal to key.
 func (i *Iterator) Seek(key []byte) bool {
-	return i.step(func() bool { return i.it.SeekGE(key) })
+	return i.step(func() bool { return iteratorOf(i).SeekGE(key) })
 }
 
 // Last moves to the last row.
 func (i *Iterator) Last() bool {
-	return i.step(func() bool { return i.it.Last() })
+	return i.step(func() bool { return iteratorOf(i).Last() })
 }
 
 func (i *Iterator) step(move func() bool) (ok bool) {
@@ -60,19 +60,19 @@ func (i *Iterator) step(move func() bool) (ok bool) {
 		ok = ok && i.err == nil
 	}()
 	if ok = move(); !ok {
-		i.err = i.it.Error() // Pebble clears the error at the next seek
+		i.err = iteratorOf(i).Error() // Pebble clears the error at the next seek
 	}
 	return ok
 }
 
 // Key returns the current key, which is valid until the iterator moves.
-func (i *Iterator) Key() []byte { return i.it.Key() }
+func (i *Iterator) Key() []byte { return iteratorOf(i).Key() }
 
 // Value returns the current value, which is valid until the iterator moves. If the read fails, Value returns nil and
 // Close returns the error.
 func (i *Iterator) Value() (value []byte) {
 	defer guard("iterate", &i.err)
-	value, err := i.it.ValueAndErr()
+	value, err := iteratorOf(i).ValueAndErr()
 	if err != nil && i.err == nil {
 		i.err = err
 	}
@@ -82,7 +82,7 @@ func (i *Iterator) Value() (value []byte) {
 // Close releases the iterator and returns the first error that it encountered.
 func (i *Iterator) Close() (err error) {
 	defer guard("iterate", &err)
-	err = i.it.Close()
+	err = iteratorOf(i).Close()
 	if i.err != nil {
 		return i.err
 	}

@@ -60,9 +60,9 @@ const (
 	bloomBits = 10
 )
 
-// pebble returns the options for Pebble, which record background errors in background. The format version is pinned
+// pebbleOptions returns the options for Pebble, which record background errors in background. The format version is pinned
 // because the previous release must be able to read the store after a rollback (META-7).
-func (o Options) pebble(background *backgroundErrors) *pebble.Options {
+func pebbleOptions(o Options, background *backgroundErrors) *pebble.Options {
 	p := &pebble.Options{
 		FormatMajorVersion: pebble.FormatTableFormatV6,
 		CacheSize:          defaultCache,

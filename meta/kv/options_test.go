@@ -13,16 +13,16 @@ func TestWriteBuffersDoNotDisplaceBlockCache(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.db.Flush(); err != nil {
+	if err := dbOf(s).Flush(); err != nil {
 		t.Fatal(err)
 	}
-	before := s.db.Metrics().BlockCache.Hits
+	before := dbOf(s).Metrics().BlockCache.Hits
 	for range 101 {
 		if _, found, err := s.Get([]byte("7"), nil); !found {
 			t.Fatalf("not found: %v", err)
 		}
 	}
-	if hits := s.db.Metrics().BlockCache.Hits - before; hits < 300 {
+	if hits := dbOf(s).Metrics().BlockCache.Hits - before; hits < 300 {
 		t.Errorf("100 lookups of one row found %d blocks in the cache, expected filter, index and data for each", hits)
 	}
 }

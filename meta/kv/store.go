@@ -23,9 +23,9 @@ type Reader interface {
 
 // Store is an open key-value store.
 type Store struct {
-	db         *pebble.DB
+	db         handle
 	dir        string
-	opts       *pebble.Options
+	opts       handle
 	watch      func(op string) (done func())
 	checkSpace func() error
 	disk       *reserveFS
@@ -49,13 +49,15 @@ func openOn(disk *reserveFS, dir string, o Options) (s *Store, err error) {
 	disk.background = &backgroundErrors{}
 	s = &Store{dir: dir, disk: disk, background: disk.background, watch: o.Watch, checkSpace: o.Room,
 		monitor: &fatalMonitor{dir: filepath.Clean(dir), fatal: o.Fatal}}
-	s.opts = o.pebble(s.background)
-	s.opts.FS = disk
-	s.opts.EnsureDefaults()
+	opts := pebbleOptions(o, s.background)
+	opts.FS = disk
+	opts.EnsureDefaults()
 	if o.Fatal != nil {
-		s.monitor.install(s.opts)
+		installMonitor(s.monitor, opts)
 	}
-	if s.db, err = pebble.Open(dir, s.opts); err != nil {
+	s.opts = opts
+	s.db, err = pebble.Open(dir, opts)
+	if err != nil {
 		s.disk.release()
 		return nil, err
 	}
@@ -85,70 +87,70 @@ func (s *Store) Close() error {
 	return s.write("close", func() error {
 		defer s.disk.release()
 		s.monitor.running.Store(false)
-		return s.db.Close()
+		return dbOf(s).Close()
 	})
 }
 
 // Get implements Reader.
-func (s *Store) Get(key, buf []byte) ([]byte, bool, error) { return get(s.db, key, buf) }
+func (s *Store) Get(key, buf []byte) ([]byte, bool, error) { return get(dbOf(s), key, buf) }
 
 // Iterate implements Reader.
-func (s *Store) Iterate(low, high []byte) (*Iterator, error) { return iterate(s.db, low, high) }
+func (s *Store) Iterate(low, high []byte) (*Iterator, error) { return iterate(dbOf(s), low, high) }
 
 // Set writes a row without syncing it.
 func (s *Store) Set(key, value []byte) error {
 	defer s.watch("write a row of the state")()
-	return s.write("set", func() error { return s.db.Set(key, value, pebble.NoSync) })
+	return s.write("set", func() error { return dbOf(s).Set(key, value, pebble.NoSync) })
 }
 
 // Delete removes a row without syncing. It is not an error if the row does not exist.
 func (s *Store) Delete(key []byte) error {
 	defer s.watch("delete a row of the state")()
-	return s.write("delete", func() error { return s.db.Delete(key, pebble.NoSync) })
+	return s.write("delete", func() error { return dbOf(s).Delete(key, pebble.NoSync) })
 }
 
 // Sync makes all previously committed writes durable.
 func (s *Store) Sync() error {
 	defer s.watch("sync the state")()
-	return s.write("sync", func() error { return s.db.LogData(nil, pebble.Sync) })
+	return s.write("sync", func() error { return dbOf(s).LogData(nil, pebble.Sync) })
 }
 
 // Checkpoint uses hard links to make a durable copy of the store in dir, which must not exist. The copy contains all
 // previously committed writes.
 func (s *Store) Checkpoint(dir string) error {
-	return s.write("checkpoint "+dir, func() error { return s.db.Checkpoint(dir, pebble.WithFlushedWAL()) })
+	return s.write("checkpoint "+dir, func() error { return dbOf(s).Checkpoint(dir, pebble.WithFlushedWAL()) })
 }
 
 // Ingest atomically moves tables created by NewTable into the store. The tables must not overlap. Their rows may become
 // durable before earlier batches; see the package documentation.
 func (s *Store) Ingest(ctx context.Context, paths ...string) error {
-	return s.write("ingest", func() error { return s.db.Ingest(ctx, paths) })
+	return s.write("ingest", func() error { return dbOf(s).Ingest(ctx, paths) })
 }
 
 // Size returns the store's disk usage in bytes.
-func (s *Store) Size() uint64 { return s.db.Metrics().DiskSpaceUsage() }
+func (s *Store) Size() uint64 { return dbOf(s).Metrics().DiskSpaceUsage() }
 
 // Snapshot is a read-only, point-in-time view of the store.
-type Snapshot struct{ snap *pebble.Snapshot }
+type Snapshot struct{ snap handle }
 
 // Snapshot returns a snapshot, which the caller must close. Overwritten rows keep their disk space while it is open.
 func (s *Store) Snapshot() (sn *Snapshot, err error) {
 	defer guard("snapshot", &err)
-	return &Snapshot{snap: s.db.NewSnapshot()}, nil
+	return &Snapshot{snap: dbOf(s).NewSnapshot()}, nil
 }
 
 // Get implements Reader. It is safe for concurrent use.
-func (s *Snapshot) Get(key, buf []byte) ([]byte, bool, error) { return get(s.snap, key, buf) }
+func (s *Snapshot) Get(key, buf []byte) ([]byte, bool, error) { return get(snapshotOf(s), key, buf) }
 
 // Iterate implements Reader. It is safe for concurrent use.
 func (s *Snapshot) Iterate(low, high []byte) (*Iterator, error) {
-	return iterate(s.snap, low, high)
+	return iterate(snapshotOf(s), low, high)
 }
 
 // Close releases the snapshot, which must not be used afterwards.
 func (s *Snapshot) Close() (err error) {
 	defer guard("close snapshot", &err)
-	return s.snap.Close()
+	return snapshotOf(s).Close()
 }
 
 func get(r pebble.Reader, key, buf []byte) (_ []byte, _ bool, err error) {

@@ -7,12 +7,12 @@ import (
 )
 
 // Table writes a sorted table file (an sstable) for Ingest.
-type Table struct{ w *sstable.Writer }
+type Table struct{ w handle }
 
 // NewTable creates the file at path, on the store's file system.
 func (s *Store) NewTable(path string) (t *Table, err error) {
 	defer guard("create table "+path, &err)
-	fs := s.opts.FS
+	fs := optionsOf(s).FS
 	if fs == nil {
 		fs = vfs.Default
 	}
@@ -20,18 +20,18 @@ func (s *Store) NewTable(path string) (t *Table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	o := s.opts.MakeWriterOptions(0, s.db.TableFormat())
+	o := optionsOf(s).MakeWriterOptions(0, dbOf(s).TableFormat())
 	return &Table{w: sstable.NewWriter(objstorageprovider.NewFileWritable(f), o)}, nil
 }
 
 // Set adds a row. Keys must be in ascending order.
 func (t *Table) Set(key, value []byte) (err error) {
 	defer guard("write table", &err)
-	return t.w.Set(key, value)
+	return writerOf(t).Set(key, value)
 }
 
 // Close syncs and closes the file.
 func (t *Table) Close() (err error) {
 	defer guard("close table", &err)
-	return t.w.Close()
+	return writerOf(t).Close()
 }
