@@ -128,7 +128,7 @@ func (b *applyBatch) applyEntry(e LogEntry) ([]*metav1.Result, error) {
 		return nil, err
 	}
 	if applyhook.Observe != nil {
-		applyhook.Observe(e.Index, e.Term, e.Data, before, b.head)
+		applyhook.Observe(applyhook.Entry{Index: e.Index, Term: e.Term, Data: e.Data, Before: before, After: b.head})
 	}
 	b.index, b.term = e.Index, e.Term
 	b.state.backing.recent.add(b.index, b.head)

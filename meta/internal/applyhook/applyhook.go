@@ -4,6 +4,13 @@ package applyhook
 
 import "crypto/sha256"
 
-// Observe, if not nil, is called for each applied entry, with the state hash before and after it. It must be set during package
-// initialization, must be safe for concurrent use, and must not modify or retain data.
-var Observe func(index, term uint64, data []byte, before, after [sha256.Size]byte)
+// Entry is an applied log entry, with the state hash before and after it.
+type Entry struct {
+	Index, Term   uint64
+	Data          []byte
+	Before, After [sha256.Size]byte
+}
+
+// Observe, if not nil, is called for each applied entry. It must be set during package initialization, must be safe for
+// concurrent use, and must not modify or retain Data.
+var Observe func(Entry)
