@@ -179,11 +179,14 @@ type peerConn struct {
 	id policy.Identity
 }
 
+// PeerName returns the name of the peer's user account.
+func (c *peerConn) PeerName() string { return c.id.Name }
+
 // ConnContext is meant for http.Server.ConnContext. It adds the peer's identity to the context of a connection that a
-// listener from Listen accepted. For any other connection it returns ctx.
+// listener from Listen accepted, or of a simulated one with the method PeerName. For any other connection it returns ctx.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
-	if p, ok := c.(*peerConn); ok {
-		return withIdentity(ctx, p.id)
+	if p, ok := c.(interface{ PeerName() string }); ok {
+		return withIdentity(ctx, policy.Identity{Name: p.PeerName(), Method: methodSocket})
 	}
 	return ctx
 }

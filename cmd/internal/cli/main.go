@@ -40,10 +40,13 @@ package cli
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
+	"connectrpc.com/connect"
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -67,6 +70,15 @@ func Main(version string) {
 // run runs the program with the given arguments and streams.
 func run(ctx context.Context, args []string, std stdio) error {
 	return newApp(std, server.Process{Host: config.ThisHost(), Release: releaseName(), Exit: os.Exit}).execute(ctx, args)
+}
+
+// RunInProcess runs a command without standard input, for tests of other packages. It sends admin calls through client to url.
+func RunInProcess(ctx context.Context, p server.Process, client connect.HTTPClient, url string, args []string) (stdout string, err error) {
+	var out strings.Builder
+	a := newApp(stdio{strings.NewReader(""), &out, io.Discard}, p)
+	a.connect = func(context.Context) (*connection, error) { return &connection{http: client, url: url}, nil }
+	err = a.execute(ctx, args)
+	return out.String(), err
 }
 
 // execute runs the command that args name.

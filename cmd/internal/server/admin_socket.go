@@ -23,7 +23,12 @@ const adminSocketShutdownTimeout = time.Second
 
 // openAdminListener creates the admin socket. It fails if another process uses the data directory.
 func (r *registry) openAdminListener(ctx context.Context) (err error) {
-	r.adminListener, err = admin.Listen(ctx, filepath.Join(r.cfg.Cluster.DataDir, config.SocketName), r.log)
+	path := filepath.Join(r.cfg.Cluster.DataDir, config.SocketName)
+	if sim := r.process.Simulation; sim != nil {
+		r.adminListener = sim.Listen(path)
+		return nil
+	}
+	r.adminListener, err = admin.Listen(ctx, path, r.log)
 	return err
 }
 

@@ -12,6 +12,9 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 	c := r.cfg.ForCluster(r.startupSecrets, r.metrics, r.log)
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.faults.Seams(), r.signedTokens()
 	c.Jobs = &r.jobs
+	if r.process.Simulation != nil {
+		c.TimeScale = simulatedTimeScale
+	}
 	c.Tracer = r.process.tracing.Tracer()
 	c.Abort = func(err error) { r.process.Exit(cluster.AbortCode(err)) } // Exit flushes the log first
 	if r.store.objects != nil {

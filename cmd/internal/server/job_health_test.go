@@ -5,22 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/api/console"
 	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cmd/internal/memnet"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -40,28 +37,12 @@ gc: {schedule: "@every 2m"}
 scrub: {interval: 2m}
 `
 
-// memoryListener lets simulated time advance while a server waits for connections.
-type memoryListener struct{ *bufconn.Listener }
-
-func (memoryListener) SetDeadline(time.Time) error { return nil }
-
-func (l memoryListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if err != nil {
-		return nil, net.ErrClosed
-	}
-	return conn, nil
-}
-
 // simulateNode runs test with a whole single node, in simulated time.
 func simulateNode(t *testing.T, test func(*testing.T, *registry)) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts a node: make test has it")
 	}
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGHUP) // The first call starts goroutines that must not belong to the simulation.
-	defer signal.Stop(signals)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))) // The cluster's certificates are valid from 2020.
 		dir := socketDir(t)
@@ -69,16 +50,12 @@ func simulateNode(t *testing.T, test func(*testing.T, *registry)) {
 			t.Fatal(err)
 		}
 		c := parseConfig(t, strings.ReplaceAll(jobsConfig, "DIR", dir))
-		listen := func() net.Listener { return memoryListener{bufconn.Listen(1)} }
-		h := &handover{registry: &lentListener{Listener: listen()}, stop: func() {}}
-		r, err := open(t.Context(), c.Config, testProcess(), nil, slog.New(slog.DiscardHandler), h)
+		process := testProcess()
+		process.Simulation = memnet.New()
+		r, err := open(t.Context(), c.Config, process, nil, slog.New(slog.DiscardHandler), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := r.adminListener.Close(); err != nil {
-			t.Fatal(err)
-		}
-		r.adminListener = listen()
 		ready, stopped := make(chan struct{}), make(chan error)
 		r.onReady = func(string) { close(ready) }
 		go func() { stopped <- r.run(t.Context()) }()

@@ -55,6 +55,9 @@ func (r *registry) openMemberRoutes(ctx context.Context) error {
 // openServer creates the registry's HTTP server, which starts to listen in run.
 func (r *registry) openServer(context.Context) (err error) {
 	r.guardListener(&r.serverConfig)
+	if sim := r.process.Simulation; sim != nil {
+		r.serverConfig.Listener = sim.Listen(r.cfg.HTTP.Addr)
+	}
 	if r.server, err = api.New(r.serverConfig); err != nil {
 		return err
 	}

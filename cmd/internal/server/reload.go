@@ -26,8 +26,10 @@ const reloadPollInterval = 10 * time.Second
 // SIGHUP also forces a reload of the registry's certificate, whose files package api polls itself.
 func (r *registry) runReloader(ctx context.Context) error {
 	hup := make(chan os.Signal, 1)
-	signal.Notify(hup, syscall.SIGHUP)
-	defer signal.Stop(hup)
+	if r.process.Simulation == nil {
+		signal.Notify(hup, syscall.SIGHUP)
+		defer signal.Stop(hup)
+	}
 	tick := time.NewTicker(reloadPollInterval)
 	defer tick.Stop()
 	trust := &reloadGroup{reason: "a cluster secret or CA file changed", files: r.trustFiles, checksum: r.trustChecksum,

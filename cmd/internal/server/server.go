@@ -38,6 +38,8 @@ type Process struct {
 	Exit func(code int)
 	// Stdout is the queue in front of standard output, which receives audit records if audit.stdout is set.
 	Stdout *logging.Queue
+	// Simulation is nil, except in tests that run a node in simulated time.
+	Simulation Simulation
 
 	// tracing is set by Serve. It is nil if tracing is off.
 	tracing *tracing.Tracing

@@ -1,0 +1,13 @@
+// Package producttest tests the whole product against a model. Seeded random operations drive real servers in simulated time, and
+// package model predicts each result. README.md explains how to run the test, read a failure and add a feature.
+//
+// # Guarantees
+//
+//   - A seed always generates the same operations, until the generators change.
+//   - The fixed seeds fail if two features never touch the same image, or if an admin method is neither called nor excused.
+//
+// # Non-guarantees
+//
+//   - Each site has one node, and operations run one at a time. `make sim` and `make chaos` test Raft and concurrent clients.
+//   - Goroutine scheduling is not seeded, so a race with a background job may not repeat.
+package producttest
