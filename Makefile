@@ -11,7 +11,7 @@ VERSION ?= $(shell git -c safe.directory='*' describe --tags --always --dirty 2>
 LDFLAGS := -s -w -X main.release=$(VERSION)
 
 export PATH    := $(BIN):$(shell go env GOPATH)/bin:$(PATH):/usr/sbin
-export GOFLAGS := -buildvcs=false $(LEAN)
+export GOFLAGS := -buildvcs=false $(if $(FRESH),-count=1) $(LEAN)
 export PONTOON_TEST_BIN := $(BIN)
 # Releases are built without cgo, and everything else shares their build cache. Only the race detector needs cgo.
 export CGO_ENABLED := 0
@@ -24,17 +24,22 @@ gcflags = $(foreach pattern,$(1),'-gcflags=$(pattern)=-dwarf=false -d=checkptr=0
 test check: export LEAN := $(call gcflags,all,-l) $(call gcflags,$(HOT)) $(call gcflags,$(LARGE),-N -l)
 test check: export BRIEF := 1
 
-# STEPS runs targets in parallel, and prints the output and duration of each when it finishes.
-STEPS    = $(MAKE) --output-sync=target SHELL=$(CURDIR)/.ci/timed
-# SCRATCH puts temporary files in memory, if there is enough.
-SCRATCH  = export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$(.ci/scratch);
-# UNIT lists the product's packages. The slowest come first, so that they do not run alone at the end.
-UNIT     = ./cmd/internal/cli ./cluster ./blobs/s3 ./blobs/azure ./cmd/... ./cluster/... ./blobs/... ./meta/... ./api/... ./proto/... ./deploy/...
+# STEPS runs targets, and prints their progress and duration.
+STEPS    = $(MAKE) SHELL=$(CURDIR)/.ci/timed
+export STEP = $@
+# MEMORY puts all temporary files in memory, if there is enough. SCRATCH keeps t.TempDir, and thus the nodes' data, on the disk.
+MEMORY   = export TMPDIR=$$(.ci/scratch);
+SCRATCH  = export GOTMPDIR=$${TMPDIR:-/tmp}; $(MEMORY)
+# UNIT lists the folders of the product's packages, except blobs/s3. The slowest come first, so that they do not run alone at the end.
+SLOWEST  = ./cmd/internal/cli ./cluster ./meta ./cmd/internal/server ./api/console
+UNIT     = $$(go list -find $(SLOWEST) ./{api,cluster,blobs,cmd,meta,proto,deploy}/... | sed 's,^[^/]*/[^/]*/[^/]*,.,' | grep -vx ./blobs/s3)
+TEST     = .ci/test -timeout 30m -parallel $(PARALLEL)
 # E2E runs one package at a time. Tests that start nodes mostly wait, so PARALLEL of them run at once.
 E2E      = go test -count=1 -vet=off -v -p 1
 PARALLEL := 4
+# make test compiles or tests this many packages at once.
+PACKAGES := 3
 MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS)
-KUBE     = $(SCRATCH) go -C chaos/kube test -count=1 -vet=off -v -timeout 1h
 
 TIMES  ?= 20
 KILLS  ?= 20
@@ -93,36 +98,45 @@ reference: ## regenerate deploy/docs/reference after changing a setting, command
 	go -C deploy/terraform test -count=1 . -update
 
 manifests: install-helm ## regenerate deploy/kubernetes.yaml after changing the Helm chart
-	run=$$(.ci/marked manifests chaos/kube); $(KUBE) -run "$$run" -update
+	run=$$(.ci/marked manifests chaos/kube); go -C chaos/kube test -count=1 -vet=off -run "$$run" -update
 
 ## Test
 
 quick: ## run the tests that start no node, in about a minute; use after each edit
-	@$(SCRATCH) go test -short -timeout 5m $$(go list $(UNIT) | grep -v /blobs/s3) | sed '/no test files/d'
+	@$(MEMORY) $(TEST) -short -timeout 5m $(UNIT)
 
-test: ## run the tests of all product packages, with real nodes and a real S3 server (BRIEF= runs the slowest at full length)
-	@$(STEPS) -j2 install-test build
+test: ## test the product's packages, with real nodes (FRESH=1 ignores cached results; BRIEF= runs the slowest tests at full length)
+	@echo "Compiling, which takes a few minutes the first time."
+	@$(STEPS) -j2 install-unit build
 	@$(STEPS) test-unit
 
-check: test ## run everything that CI runs: make test, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser
+check: test ## run everything that CI runs: make test, S3, Azure, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser
 	@$(STEPS) -j2 tools previous faults
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint) \
-		test-system test-stores test-mistakes race-ci kube terraform test-tools format lint compatibility proto-check mod-check
+		test-system race-ci test-services test-stores test-mistakes terraform lint compatibility kube test-tools format proto-check mod-check
 
+# blobs/s3 and the tests marked //test:check need the S3 server, Azurite or root. test-unit omits them, and test-services runs them.
 test-unit:
-	$(SCRATCH) go test -vet=off -timeout 30m -p 3 -parallel $(PARALLEL) $(UNIT) | sed '/no test files/d'
+	@unit=$(UNIT); skip=$$(.ci/marked check $$unit); $(MEMORY) $(TEST) -p $(PACKAGES) -skip "$$skip" $$unit
+	@echo "Passed. The tests that need an S3 server, Azurite or root did not run: make test-services and make check run them."
+
+test-services: install-test ## as root: run the tests of the product's packages that need an S3 server, Azurite or mounts
+	$(MEMORY) $(TEST) ./blobs/s3
+	@unit=$(UNIT); run=$$(.ci/marked check $$unit); \
+		folders=$$(find $$unit -maxdepth 1 -name '*_test.go' | xargs grep -lE "^func $${run:1:-1}\(" | xargs dirname | sort -u); \
+		$(MEMORY) $(TEST) -p 2 -run "$$run" $$folders
 
 test-system:
-	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos ./chaos/{e2e,docs,upgrade,release,browser} | .ci/terse
+	$(SCRATCH) $(TEST) -count=1 -p 1 ./chaos ./chaos/{e2e,docs,upgrade,release,browser}
 
 test-stores:
-	run=$$(.ci/marked stores-ci chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 30m -parallel 2 ./chaos/soak/drill -run "$$run" | .ci/terse
+	run=$$(.ci/marked stores-ci chaos/soak/drill); $(SCRATCH) $(TEST) -count=1 -parallel 2 ./chaos/soak/drill -run "$$run"
 
 test-mistakes:
-	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 30m ./chaos/soak/drill -run "$$run" -mistakes.seed=1 | .ci/terse
+	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(TEST) -count=1 -parallel 2 ./chaos/soak/drill -run "$$run" -mistakes.seed=1
 
 test-tools:
-	$(SCRATCH) go test -vet=off -timeout 30m -parallel $(PARALLEL) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... | sed '/no test files/d'
+	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/...
 
 race: install-test ## run all concurrent tests with the race detector
 	$(SCRATCH) .ci/race all -parallel $(PARALLEL)
@@ -131,21 +145,22 @@ race-ci:
 	$(SCRATCH) .ci/race ci -parallel $(PARALLEL)
 
 kube: install-helm build ## lint, render and decode the Helm chart, and load the Compose file
-	$(KUBE) -parallel $(PARALLEL) | .ci/terse
+	$(SCRATCH) cd chaos/kube; ../../$(TEST) -count=1 .
 
 terraform: install-tofu build ## test the Terraform provider with OpenTofu and real nodes (TOFU=terraform uses that program)
 	go -C deploy/terraform test -vet=off .
 	$(MAKE) terraform-provider PLUGINS=$(BIN)/terraform-plugins
-	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos/terraform | .ci/terse
+	$(SCRATCH) $(TEST) -count=1 ./chaos/terraform
 
 format:
 	@out=$$(gofmt -l $$(find . -name '*.go' -not -path './bin/*' -not -path './.*/*')); \
 	if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 
-# golangci-lint includes go vet. Its cache records absolute paths, so each checkout needs its own.
+# golangci-lint includes go vet. Its cache records absolute paths, so each checkout needs its own. It is outside the checkout,
+# like Go's build cache, so that a fresh clone in the same place can use it.
 lint: export GOGC := 400
 lint: export GOMEMLIMIT := 4GiB
-lint: export GOLANGCI_LINT_CACHE := $(BIN)/.lint$(CURDIR)
+lint: export GOLANGCI_LINT_CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pontoon/lint$(CURDIR)
 lint: install-lint ## run golangci-lint on all code, and actionlint on the workflows
 	golangci-lint run --timeout 30m ./...
 	cd chaos/kube && golangci-lint run --timeout 30m ./...
@@ -170,7 +185,7 @@ mod-check:
 soak: build faults previous ## run chaos/soak (or PART=chaos/soak/FOLDER alone), then make browser, make test at full length, and make race
 	@.ci/install test soak browser
 	$(E2E) -timeout 2h -parallel 1 ./$(or $(PART),chaos/soak/...)
-	$(if $(PART),,@$(MAKE) browser && $(MAKE) test BRIEF= && $(MAKE) test-system test-tools kube race)
+	$(if $(PART),,@$(MAKE) browser && $(MAKE) test BRIEF= && $(MAKE) test-services test-system test-tools kube race)
 
 e2e: e2e-tools build faults previous ## as root: run the long tests with every client, 1 GiB layers, KILLS (20) leaders and CYCLES (25) of membership changes
 	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/e2e -kills=$(KILLS)
