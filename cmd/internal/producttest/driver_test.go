@@ -31,8 +31,9 @@ type driver struct {
 	started time.Time
 	used    [model.Sites]bool // the sites to probe
 	logins  [model.Sites]map[string]*login
+	tokens  map[string]string         // a registry token for each secret
 	plans   map[string]*retentionPlan // by project
-	runs    map[string]uint64         // the last retention run of each project
+	runs    map[string]uint64         // the last retention run that deleted in each repository
 	flows   flowsDriver
 }
 
@@ -58,15 +59,17 @@ func siteConfig(ops []model.Op) site.Config {
 func newDriver(w *site.World) *driver {
 	return &driver{
 		world: w, model: model.New(), started: time.Now(), logins: [model.Sites]map[string]*login{{}, {}},
-		plans: map[string]*retentionPlan{}, runs: map[string]uint64{},
+		tokens: map[string]string{}, plans: map[string]*retentionPlan{}, runs: map[string]uint64{},
 	}
 }
 
 // step executes an operation and the probes that are due. A disagreement is a *model.Violation.
 func (d *driver) step(ctx context.Context, op model.Op) error {
 	d.used[op.Site] = true
-	if err := d.execute(ctx, op); err != nil {
-		return err
+	for _, part := range op.Parts() {
+		if err := d.execute(ctx, part); err != nil {
+			return err
+		}
 	}
 	d.advance(settleTime)
 	return d.probe(ctx, false)

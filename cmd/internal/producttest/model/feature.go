@@ -23,6 +23,8 @@ type Feature struct {
 	Intercept func(s *Site, p *Prediction, op Op) bool
 	// Settle applies what time and background jobs must have done.
 	Settle func(s *Site)
+	// Reserved reports whether a project has a setting that only a registry-wide admin may delete.
+	Reserved func(s *Site, project string) bool
 	// DeleteProject deletes the feature's settings of a project.
 	DeleteProject func(s *Site, project string)
 	// Probes returns the reads that show the feature's state. They must not change the product. See World.Probes.

@@ -72,9 +72,10 @@ func (g *Gen) next(k Kind) {
 func (g *Gen) emit(ops ...Op) {
 	w := g.Site.world
 	for _, op := range ops {
-		p := w.predict(op)
-		if !p.Refused() && p.Commit != nil {
-			p.Commit(Result{Outcome: OK, Values: p.values})
+		for _, part := range op.Parts() {
+			if p := w.predict(part); !p.Refused() {
+				p.apply(Result{Outcome: OK, Values: p.values})
+			}
 		}
 		w.Advance(w.Now + time.Second)
 		g.ops = append(g.ops, op)
@@ -93,7 +94,7 @@ func prefer[T any](g *Gen, likely []T, others ...T) T {
 
 func (g *Gen) chance(percent int) bool { return g.IntN(100) < percent }
 
-func (g *Gen) user() string { return pick(g, slices.Concat(Users, keys(g.Site.Secrets))...) }
+func (g *Gen) user() string { return pick(g, g.Site.users()...) }
 
 // repo favors the first repository, so that features meet there.
 func (g *Gen) repo() string { return pick(g, Repos[0], pick(g, Repos...)) }
@@ -108,4 +109,6 @@ func (g *Gen) tagPattern() string { return pick(g, "*", "v*", "v*", "dev") }
 func (g *Gen) tag(repo string) string { return prefer(g, keys(g.Site.repo(repo).Tags), Tags...) }
 
 // image usually returns an image that the repository has.
-func (g *Gen) image(repo string) string { return prefer(g, keys(g.Site.repo(repo).Manifests), Taggable...) }
+func (g *Gen) image(repo string) string {
+	return prefer(g, keys(g.Site.repo(repo).Manifests), Taggable...)
+}

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Op is one request or event. Each Kind documents the fields that it uses.
@@ -32,6 +33,9 @@ type Op struct {
 }
 
 func (op Op) String() string { return string(marshal(op)) }
+
+// Duration returns N as seconds.
+func (op Op) Duration() time.Duration { return time.Duration(op.N) * time.Second }
 
 // Outcome classifies a response of either API.
 type Outcome string
@@ -66,12 +70,16 @@ type Violation struct {
 	Detail    string
 }
 
-func (v *Violation) Error() string { return fmt.Sprintf("violated %q: %s: %s", v.Invariant, v.Op, v.Detail) }
+func (v *Violation) Error() string {
+	return fmt.Sprintf("violated %q: %s: %s", v.Invariant, v.Op, v.Detail)
+}
 
 // Prediction is the set of acceptable results of an operation. The zero value predicts success.
 type Prediction struct {
 	// Commit changes the model if the operation succeeds. During generation, the result has the values given to Expect.
 	Commit func(Result)
+	// Attempt changes the model before Commit, and also if the operation fails.
+	Attempt func()
 
 	reasons  []Invariant // why the operation must fail
 	failures []Outcome   // how it may fail
@@ -121,8 +129,21 @@ func (p *Prediction) compare(r Result) (Invariant, string) {
 	return p.promise, fmt.Sprintf("ok with %q and without %q", missing, unexpected)
 }
 
+func (p *Prediction) apply(r Result) {
+	if p.Attempt != nil {
+		p.Attempt()
+	}
+	if r.Outcome == OK && p.Commit != nil {
+		p.Commit(r)
+	}
+}
+
+func filter[T any](list []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return !keep(v) })
+}
+
 func without(list, remove []string) []string {
-	return slices.DeleteFunc(slices.Clone(list), func(v string) bool { return slices.Contains(remove, v) })
+	return filter(list, func(v string) bool { return !slices.Contains(remove, v) })
 }
 
 func marshal[T any](v T) []byte {

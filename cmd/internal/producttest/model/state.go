@@ -21,16 +21,22 @@ func newContent() Content {
 // Repo is a repository.
 type Repo struct {
 	Tags      map[string]Tag
-	Manifests map[string]bool // by image; false if a background job may have deleted the manifest
+	Manifests map[string]bool // by image
 	History   []Former        // oldest first
 	Pins      map[string]Pin
+
+	// A deleted repository has the time of its deletion, its deadline in the trash, and the rules at its deletion.
+	Ended, Until time.Duration
+	Rules        map[string]Rule
 }
 
 // Tag is the current value of a tag.
 type Tag struct {
-	Image   string
-	Pushed  time.Duration // when the tag got this image
-	Written time.Duration
+	Image    string
+	Pushed   time.Duration // when the tag got this image
+	Written  time.Duration
+	Restored bool // by its last write
+	Copied   bool // so its push time may be that of its source
 }
 
 // Write adds manifests to a repository, and optionally tags one of them.
@@ -60,7 +66,11 @@ func newAccess() Access {
 }
 
 // Rule gives a role to a subject, such as user:ann, robot:team/ci, everybody or anonymous.
-type Rule struct{ Subject, Role, Repos, Tags string }
+type Rule struct {
+	Subject, Role, Repos, Tags string
+	Member                     bool
+	Since                      time.Duration // when the member got the role
+}
 
 // Protection restricts moves and deletions to one subject or to nobody. An empty subject restricts nothing.
 type Protection struct{ Repos, Tags, ExceptTag, Move, Delete, Owner string }

@@ -37,15 +37,22 @@ type Site struct {
 	Access
 	Flows
 
-	world *World
-	index int
+	world     *World
+	index     int
+	graces    map[string]grace         // by "REPOSITORY LAYER"
+	plans     map[string]*plan         // by project
+	runs      map[string]time.Duration // the last retention run that deleted in each repository
+	recovered time.Duration            // the last restore from a backup
 }
 
 // New returns the state of new sites, in which only Operator has permissions.
 func New() *World {
 	w := &World{Accepted: map[string]int{}, Rejected: map[string]int{}, touched: map[string]map[string]bool{}, probed: map[Op]string{}}
 	for i := range w.Sites {
-		w.Sites[i] = &Site{Content: newContent(), Access: newAccess(), Flows: newFlows(), world: w, index: i}
+		w.Sites[i] = &Site{
+			Content: newContent(), Access: newAccess(), Flows: newFlows(), world: w, index: i,
+			graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
+		}
 	}
 	return w
 }
@@ -57,12 +64,10 @@ func (w *World) Step(op Op, r Result) *Violation {
 	if invariant != "" {
 		return &Violation{invariant, op, fmt.Sprintf("got %s %q (%s), want %s", r.Outcome, r.Values, r.Detail, want)}
 	}
+	p.apply(r)
 	counts := w.Rejected
 	if r.Outcome == OK {
 		counts = w.Accepted
-		if p.Commit != nil {
-			p.Commit(r)
-		}
 	}
 	if !kinds[op.Kind].Read {
 		counts[op.Kind]++

@@ -1,0 +1,72 @@
+package model
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// Frozen is promised by runbooks/freeze.md.
+const Frozen Invariant = "nothing changes a frozen repository"
+
+// Freeze makes repositories read-only. Its key is "REPOS OWNER".
+type Freeze struct {
+	Repos, Owner string
+	Until        time.Duration
+}
+
+func init() {
+	register(Feature{
+		Name: "freezes",
+		Kinds: []Kind{
+			{Name: "freeze", Weight: 2, Predict: freeze, Generate: func(g *Gen) Op { return Op{Repo: g.pattern(), N: pick(g, 25, 60)} }},
+			{Name: "unfreeze", Weight: 4, Predict: unfreeze, Generate: func(g *Gen) Op { return Op{Repo: g.pattern()} }},
+			{Name: "list-freezes", Read: true, Predict: func(s *Site, p *Prediction, _ Op) { p.Expect(Frozen, keys(s.Freezes)...) }},
+		},
+		Probes:     func(*Site) []Op { return []Op{{Kind: "list-freezes", User: Operator}} },
+		CheckWrite: func(s *Site, p *Prediction, w Write) { s.checkNotFrozen(p, w.Repo, w.Image) },
+		Settle:     func(s *Site) { maps.DeleteFunc(s.Freezes, func(_ string, f Freeze) bool { return s.passed(f.Until) }) },
+		DeleteProject: func(s *Site, project string) {
+			maps.DeleteFunc(s.Freezes, func(_ string, f Freeze) bool { return projectOf(f.Repos) == project })
+		},
+	})
+}
+
+func (s *Site) frozen(repo string) bool {
+	return slices.ContainsFunc(keys(s.Freezes), func(key string) bool { return match(s.Freezes[key].Repos, repo) })
+}
+
+func (s *Site) checkNotFrozen(p *Prediction, repo, image string) {
+	if s.frozen(repo) {
+		s.touch("freezes", repo, image)
+		p.Refuse(Frozen, Refused)
+	}
+}
+
+// freeze freezes the pattern Repo for N seconds.
+func freeze(s *Site, p *Prediction, op Op) {
+	s.authorizeCall(p, op.User, "administer", op.Repo)
+	scope := s.scope(op.User, op.Repo)
+	p.Commit = func(Result) { s.Freezes[op.Repo+" "+scope] = Freeze{op.Repo, scope, s.expiry(op)} }
+}
+
+// unfreeze ends the freeze of Repo that has the user's scope, or else those with narrower scopes.
+func unfreeze(s *Site, p *Prediction, op Op) {
+	if !s.authorizeCall(p, op.User, "administer", op.Repo) {
+		return
+	}
+	scope := s.scope(op.User, op.Repo)
+	all := filter(keys(s.Freezes), func(key string) bool { return s.Freezes[key].Repos == op.Repo })
+	ended := filter(all, func(key string) bool { return match(scope, s.Freezes[key].Owner) })
+	switch own := op.Repo + " " + scope; {
+	case len(all) == 0:
+		p.Refuse(Absent, NotFound)
+	case len(ended) == 0:
+		p.Refuse(OperatorSettings, Refused)
+	case slices.Contains(ended, own):
+		ended = []string{own}
+	}
+	p.Commit = func(Result) {
+		maps.DeleteFunc(s.Freezes, func(key string, _ Freeze) bool { return slices.Contains(ended, key) })
+	}
+}

@@ -1,0 +1,137 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// The promises of concepts/guarantees.md for layers.
+const (
+	LayersKept   Invariant = "storage has the layers that a manifest, the trash or gc.grace needs"
+	LayersHidden Invariant = "a repository serves no layer that it has not needed within gc.grace"
+	Repaired     Invariant = "pushing a lost layer repairs every repository"
+)
+
+var layers = []string{"base", "a", "b", "c", "sbom"}
+
+// grace has the times until which a repository must and may have a layer that none of its manifests references.
+type grace struct{ must, may time.Duration }
+
+func init() {
+	onLayer := func(g *Gen) Op { return Op{Repo: g.repo(), Name: pick(g, layers...)} }
+	between := func(g *Gen) Op { return Op{Repo: g.repo(), From: g.repo(), Name: pick(g, layers...)} }
+	register(Feature{
+		Name: "collection",
+		Kinds: []Kind{
+			{Name: "gc", Weight: 5, Predict: collect, Generate: func(*Gen) Op { return Op{} }},
+			{Name: "upload", Weight: 1, Predict: upload, Generate: onLayer},
+			{Name: "mount", Weight: 2, Predict: upload, Generate: between},
+			{Name: "repair-layer", Weight: 1, Predict: repairLayer, Generate: between},
+			{Name: "get-layer", Weight: 1, Read: true, Predict: getLayer, Generate: onLayer},
+		},
+		Probes: func(*Site) (ops []Op) {
+			for _, op := range forEachRepo("get-layer") {
+				for _, op.Name = range layers {
+					ops = append(ops, op)
+				}
+			}
+			return ops
+		},
+		Settle: func(s *Site) {
+			for repo, r := range s.Repos {
+				s.offerLayers(repo, layersOf(keys(r.Manifests)))
+			}
+		},
+	})
+	register(Feature{
+		Name: "time", Always: true,
+		Kinds: []Kind{
+			{Name: "sleep", Weight: 3, Read: true, Predict: sleep, Generate: func(g *Gen) Op {
+				return Op{User: Operator, N: pick(g, 20, 70, 70, 150)}
+			}},
+			{Name: "restart", Weight: 1, Predict: restart, Generate: func(*Gen) Op { return Op{User: Operator} }},
+		},
+	})
+}
+
+// offerLayers records that a repository may have layers for the next gc.grace.
+func (s *Site) offerLayers(repo string, names []string) {
+	for _, layer := range names {
+		s.graces[repo+" "+layer] = grace{may: s.world.Now + GCGrace + margin}
+	}
+}
+
+// checkLayer predicts a refusal if the repository cannot have a layer, and tolerates one if it need not.
+func (s *Site) checkLayer(p *Prediction, repo, layer string, reason Invariant, outcome Outcome) {
+	switch g := s.graces[repo+" "+layer]; {
+	case slices.Contains(layersOf(keys(s.repo(repo).Manifests)), layer), !s.passed(g.must):
+	case g.may == 0 || s.passed(g.may+s.world.downtime):
+		p.Refuse(reason, outcome)
+	default:
+		p.Tolerate(outcome)
+	}
+}
+
+func getLayer(s *Site, p *Prediction, op Op) {
+	if s.authorize(p, op.User, "pull", op.Repo) {
+		s.checkLayer(p, op.Repo, op.Name, LayersHidden, NotFound)
+		p.Expect(LayersKept)
+	}
+}
+
+// upload uploads the layer Name, or mounts it from From. A mount that is answered with an upload counts as not found.
+func upload(s *Site, p *Prediction, op Op) {
+	if !s.authorize(p, op.User, "push", op.Repo) {
+		return
+	}
+	s.checkNotFrozen(p, op.Repo, "")
+	images, _ := s.used(projectOf(op.Repo))
+	used, limit := layersOf(images), s.quota(projectOf(op.Repo)).Layers
+	if limit > 0 && len(used) >= limit && !slices.Contains(used, op.Name) {
+		p.Tolerate(Refused) // only the manifest must be refused
+	}
+	if op.Kind == "mount" {
+		s.checkLayer(p, op.From, op.Name, LayersHidden, NotFound)
+		if !s.can(op.User, "pull", op.From) {
+			p.Refuse(Permissions, NotFound)
+		}
+	}
+	p.Commit = func(Result) {
+		s.graces[op.Repo+" "+op.Name] = grace{must: s.world.Now + GCGrace - margin, may: s.world.Now + GCGrace + margin}
+	}
+}
+
+// repairLayer loses the layer Name that From serves, pushes it to Repo, and reads it from From.
+func repairLayer(s *Site, p *Prediction, op Op) {
+	getLayer(s, p, Op{User: op.User, Repo: op.From, Name: op.Name})
+	upload(s, p, op)
+	p.Expect(Repaired)
+	p.Attempt = func() { s.offerLayers(op.Repo, []string{op.Name}) }
+}
+
+// collect runs garbage collection, after which verification of the storage must find no difference.
+func collect(s *Site, p *Prediction, op Op) {
+	s.authorizeCall(p, op.User, "administer", "**")
+	p.Expect(LayersKept)
+	p.Commit = func(Result) { s.touchAll("collection") }
+}
+
+func (s *Site) touchAll(feature string) {
+	for repo, r := range s.Repos {
+		for _, image := range slices.Concat(keys(r.Manifests), r.trashed()) {
+			s.touch(feature, repo, image)
+		}
+	}
+}
+
+// sleep lets N seconds pass.
+func sleep(s *Site, p *Prediction, op Op) {
+	p.Commit = func(Result) { s.world.Now += op.Duration() }
+}
+
+func restart(s *Site, p *Prediction, _ Op) {
+	p.Commit = func(Result) {
+		s.world.downtime += 6 * time.Second // an idle node records its clock every 5 s
+		s.touchAll("time")
+	}
+}

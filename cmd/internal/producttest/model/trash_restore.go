@@ -1,0 +1,130 @@
+package model
+
+import "slices"
+
+// latest returns the newest selected value of each tag, and of each manifest that had no tag.
+func (r *Repo) latest(selected func(Former) bool) (values []Former) {
+	for _, f := range slices.Backward(r.History) {
+		same := func(v Former) bool { return v.Tag == f.Tag && (f.Tag != "" || v.Image == f.Image) }
+		if selected(f) && !slices.ContainsFunc(values, same) {
+			values = append(values, f)
+		}
+	}
+	return values
+}
+
+// findFormer authorizes a restore into an existing repository, and returns the selected values of the newest repository that has any.
+func (s *Site) findFormer(p *Prediction, op Op, selected func(Former) bool) (*Repo, []Former) {
+	if !s.authorizeCall(p, op.User, "push", op.Repo) {
+		return nil, nil
+	}
+	for _, r := range s.lives(op.User, op.Repo) {
+		if values := r.latest(selected); len(values) > 0 && s.Repos[op.Repo] != nil {
+			return r, values
+		}
+	}
+	p.Refuse(Absent, NotFound, Refused)
+	return nil, nil
+}
+
+// checkRestore adds the reasons not to restore a value. The write has the referrers that were not deleted before the value ended.
+func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former) Write {
+	r := s.repo(op.Repo)
+	w := Write{Via: "trash", User: op.User, Repo: op.Repo, Tag: f.Tag, Image: f.Image, With: slices.Clone(Images[f.Image].Children)}
+	for _, other := range from.History {
+		if other.Held && other.Ended >= f.Ended && slices.Contains(withChildren(f.Image), Images[other.Image].Subject) {
+			w.With = append(w.With, other.Image)
+		}
+	}
+	if !f.Held && !r.Manifests[f.Image] {
+		p.Refuse(Restorable, Refused, NotFound)
+	}
+	switch current := r.Tags[f.Tag].Image; {
+	case current == f.Image:
+		w.Tag = ""
+	case current != "" && op.Mode != "overwrite":
+		p.Refuse(NewerPush, Refused)
+	}
+	if w.Tag != "" || len(without(w.images(), keys(r.Manifests))) > 0 {
+		s.checkWrite(p, w)
+	}
+	return w
+}
+
+// restoreTag restores the previous value of Tag, or its last value with Image.
+func restoreTag(s *Site, p *Prediction, op Op) {
+	from, values := s.findFormer(p, op, func(f Former) bool { return f.Tag == op.Tag && (op.Image == "" || f.Image == op.Image) })
+	s.restoreValues(p, op, from, values)
+}
+
+// restoreManifest restores Image with the tags that it has had.
+func restoreManifest(s *Site, p *Prediction, op Op) {
+	from, values := s.findFormer(p, op, func(f Former) bool { return f.Image == op.Image })
+	s.restoreValues(p, op, from, values)
+}
+
+// restoreValues predicts a restore in which each value succeeds or fails separately. It is refused if all of them fail.
+func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) {
+	var writes []Write
+	var references []string
+	var certain []bool
+	var refusal Prediction
+	for _, f := range values {
+		var one Prediction
+		w := s.checkRestore(&one, op, from, f)
+		if one.Refused() {
+			refusal = one
+			continue
+		}
+		writes, references = append(writes, w), append(references, Reference(f.Tag, f.Image))
+		certain = append(certain, len(one.failures) == 0)
+	}
+	if len(writes) == 0 {
+		for _, reason := range refusal.reasons {
+			p.Refuse(reason, append(refusal.failures, Refused)...)
+		}
+		return
+	}
+	if s.exceedsQuota(writes...) { // the values compete for the quota, in any order
+		clear(certain)
+	}
+	p.Expect(Restorable)
+	for i, w := range writes {
+		p.Allow(references[i])
+		if certain[i] && w.Tag != "" {
+			p.Expect(Restorable, references[i])
+		}
+	}
+	if len(p.values) == 0 && (refusal.Refused() || slices.Contains(certain, false)) {
+		p.Tolerate(Refused)
+	}
+	p.Commit = func(r Result) {
+		for i, w := range writes {
+			if certain[i] || slices.Contains(r.Values, references[i]) {
+				s.write(w)
+			}
+		}
+	}
+}
+
+// restoreRepo restores the most recently deleted repository of the name. If the name is in use, the trash keeps its copy.
+func restoreRepo(s *Site, p *Prediction, op Op) {
+	if !s.authorizeCall(p, op.User, "push", op.Repo) {
+		return
+	}
+	deleted, exists := s.Deleted[op.Repo], s.Repos[op.Repo] != nil
+	from := &Repo{}
+	if len(deleted) > 0 && slices.Contains(s.lives(op.User, op.Repo), deleted[len(deleted)-1]) {
+		from = deleted[len(deleted)-1]
+	}
+	values := from.latest(func(f Former) bool { return f.Ended == from.Ended })
+	if len(values) == 0 {
+		s.checkExists(p, op.Repo)
+		p.Expect(Restorable)
+		return
+	}
+	s.restoreValues(p, op, from, values)
+	if !exists && !s.frozen(op.Repo) && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
+		p.Attempt = func() { s.Repos[op.Repo], s.Deleted[op.Repo] = from, deleted[:len(deleted)-1] }
+	}
+}

@@ -1,0 +1,120 @@
+package producttest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"testing/synctest"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+func init() {
+	executors["gc"] = collect
+	executors["repair-layer"] = repairLayer
+	executors["upload"] = func(ctx context.Context, c *call) ([]string, error) { return nil, c.upload(ctx, layerOf(c.Name)) }
+	executors["get-layer"] = func(ctx context.Context, c *call) ([]string, error) {
+		return nil, c.download(ctx, c.Repo, layerOf(c.Name))
+	}
+	executors["mount"] = func(ctx context.Context, c *call) ([]string, error) {
+		res, err := c.request(ctx, http.MethodPost, "/blobs/uploads/?from="+c.From+"&mount="+blobDigest(layerOf(c.Name)), nil, nil)
+		if res.Status == http.StatusAccepted {
+			err = connect.NewError(connect.CodeNotFound, errors.New("the registry asks for an upload"))
+		}
+		return nil, err
+	}
+	executors["restart"] = func(ctx context.Context, c *call) ([]string, error) { return nil, c.site.Restart(ctx) }
+	executors["sleep"] = func(context.Context, *call) ([]string, error) { return nil, nil } // the driver follows the model's clock
+}
+
+func (c *call) upload(ctx context.Context, blob []byte) error {
+	res, err := c.request(ctx, http.MethodPost, "/blobs/uploads/", nil, nil)
+	if err != nil {
+		return err
+	}
+	location, err := url.Parse(res.Header.Get("Location"))
+	if err != nil {
+		return err
+	}
+	query := location.Query()
+	query.Set("digest", blobDigest(blob))
+	_, err = checkStatus(c.client.Request(ctx, http.MethodPut, location.Path+"?"+query.Encode(), nil, blob))
+	return err
+}
+
+func (c *call) download(ctx context.Context, repo string, blob []byte) error {
+	res, err := checkStatus(c.client.Request(ctx, http.MethodGet, "/v2/"+repo+"/blobs/"+blobDigest(blob), nil, nil))
+	if err == nil && !bytes.Equal(res.Body, blob) {
+		return fmt.Errorf("blob %s has other content", blobDigest(blob))
+	}
+	return err
+}
+
+func collect(ctx context.Context, c *call) (differences []string, _ error) {
+	api := site.API(c.client, adminv1connect.NewCollectionServiceClient)
+	if _, err := receive(api.RunCycle(ctx, &adminv1.RunCycleRequest{Wait: true})); err != nil {
+		return nil, err
+	}
+	messages, err := receive(api.VerifyStore(ctx, &adminv1.VerifyStoreRequest{}))
+	for _, m := range messages {
+		if d := m.GetDifference(); d != nil && d.GetKind() != "orphan" {
+			differences = append(differences, d.String())
+		}
+	}
+	return differences, err
+}
+
+// repairLayer loses a layer only after it has seen that the user can read and push it. It puts the lost files back at the end, because
+// backups refer to them.
+func repairLayer(ctx context.Context, c *call) (_ []string, err error) {
+	layer := layerOf(c.Name)
+	if err := c.download(ctx, c.From, layer); err != nil {
+		return nil, err
+	}
+	if err := c.upload(ctx, layer); err != nil {
+		return nil, err
+	}
+	synctest.Wait()
+	lost, err := removeCopies(c.site.StoreDir, layer)
+	defer func() {
+		for _, path := range lost {
+			err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, layer, 0o600))
+		}
+	}()
+	if err != nil {
+		return nil, err
+	}
+	if err := c.download(ctx, c.From, layer); outcomeOf(err) != model.NotFound {
+		return []string{fmt.Sprint("pull of the lost layer: ", err)}, nil
+	}
+	if err := c.upload(ctx, layer); err != nil {
+		return []string{fmt.Sprint("push of the lost layer: ", err)}, nil
+	}
+	return nil, c.download(ctx, c.From, layer)
+}
+
+func removeCopies(dir string, content []byte) (removed []string, _ error) {
+	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		stored, err := os.ReadFile(path)
+		if err != nil || !bytes.Equal(stored, content) {
+			return err
+		}
+		removed = append(removed, path)
+		return os.Remove(path)
+	})
+	return removed, err
+}
