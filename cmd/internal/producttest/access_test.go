@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() {
+func accessExecutors(executors executorTable) {
 	executors["create-project"] = func(ctx context.Context, c *call) ([]string, error) {
 		return done(c.projects().CreateProject(ctx, &adminv1.CreateProjectRequest{Project: c.Project}))
 	}
@@ -30,13 +30,14 @@ func init() {
 	}
 	executors["set-rule"] = func(ctx context.Context, c *call) ([]string, error) {
 		return c.editAccessFile(ctx, "rules", func(p *metav1.Policy) {
-			p.Rules = slices.DeleteFunc(p.Rules, func(r *metav1.Rule) bool { return r.GetName() == c.Name })
+			p.Rules = slices.DeleteFunc(p.Rules, func(r *metav1.Rule) bool { return r.GetName() == c.Name || strings.HasPrefix(r.GetName(), "own-") })
 			if c.Role != "" {
 				rule := &metav1.Rule{Name: c.Name, Who: []string{c.Subject}, Role: c.Role, Repositories: []string{c.Repo}, Tags: strings.Fields(c.Tag)}
 				p.Rules = append(p.Rules, rule)
 			}
 		})
 	}
+	executors["add-project-rule"] = addProjectRule
 	executors["list-permissions"] = func(ctx context.Context, c *call) ([]string, error) {
 		res, err := c.access().ListVerbs(ctx, &adminv1.ListVerbsRequest{Repositories: c.Repo})
 		return res.GetVerbs(), err
@@ -57,5 +58,18 @@ func (c *call) editAccessFile(ctx context.Context, section string, edit func(*me
 		return nil, err
 	}
 	edit(res.GetPolicy())
-	return done(c.access().ApplyPolicy(ctx, &adminv1.ApplyPolicyRequest{Policy: res.GetPolicy(), Sections: []string{section}}))
+	req := &adminv1.ApplyPolicyRequest{Policy: res.GetPolicy(), Sections: []string{section}, KeepDelegatedAfter: new(uint64)}
+	return done(c.access().ApplyPolicy(ctx, req))
+}
+
+func addProjectRule(ctx context.Context, c *call) ([]string, error) {
+	res, err := c.access().ListVerbs(ctx, &adminv1.ListVerbsRequest{Repositories: "**"})
+	if err != nil || slices.Contains(res.GetVerbs(), "administer") {
+		return nil, err
+	}
+	rule := &metav1.Rule{Name: "own-" + c.Project, Who: []string{"user:ben"}, Role: "pinner", Repositories: []string{c.Project + "/**"}}
+	return c.editAccessFile(ctx, "rules", func(p *metav1.Policy) {
+		p.Rules = slices.DeleteFunc(p.Rules, func(r *metav1.Rule) bool { return r.GetName() == rule.GetName() })
+		p.Rules = append(p.Rules, rule)
+	})
 }

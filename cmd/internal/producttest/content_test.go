@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-func init() {
+func contentExecutors(executors executorTable) {
 	executors["push"] = push
 	executors["pull"] = pull
 	executors["inventory"] = inventory

@@ -14,27 +14,36 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
 )
 
-// executors has a function for each kind of operation. It returns the values of the response in the model's names. It only translates:
-// all expectations are in the model.
-var executors = map[string]func(context.Context, *call) ([]string, error){}
+// executorTable has a function for each kind of operation, which returns the values of the response in the model's names. It only
+// translates: all expectations are in the model.
+type executorTable map[string]func(context.Context, *call) ([]string, error)
 
-// configurers adapt the configuration of the sites to the operations of a run.
-var configurers []func(*site.Config, []model.Op)
+func allExecutors() executorTable {
+	executors := executorTable{}
+	for _, add := range []func(executorTable){
+		accessExecutors, contentExecutors, trashExecutors, secretsExecutors, protectionExecutors,
+		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors,
+	} {
+		add(executors)
+	}
+	return executors
+}
 
 // settleTime is the time that jobs get after each step, to finish the work that the step gave them.
 const settleTime = time.Second
 
 // driver executes operations, and has the model check their results.
 type driver struct {
-	world   *site.World
-	model   *model.World
-	started time.Time
-	used    [model.Sites]bool // the sites to probe
-	logins  [model.Sites]map[string]*login
-	tokens  map[string]string         // a registry token for each secret
-	plans   map[string]*retentionPlan // by project
-	runs    map[string]uint64         // the last retention run that deleted in each repository
-	flows   flowsDriver
+	world     *site.World
+	model     *model.World
+	executors executorTable
+	started   time.Time
+	used      [model.Sites]bool // the sites to probe
+	logins    [model.Sites]map[string]*login
+	tokens    map[string]string         // a registry token for each secret
+	plans     map[string]*retentionPlan // by project
+	runs      map[string]uint64         // the last retention run that deleted in each repository
+	flows     flowsDriver
 }
 
 // call is an operation with its site, and a client of its user.
@@ -50,15 +59,12 @@ func siteConfig(ops []model.Op) site.Config {
 		return map[string]string{"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String()}
 	}
 	config := site.Config{Users: []string{"ann", "ben"}, Settings: settings(), PeerSettings: settings()}
-	for _, configure := range configurers {
-		configure(&config, ops)
-	}
 	return config
 }
 
 func newDriver(w *site.World) *driver {
 	return &driver{
-		world: w, model: model.New(), started: time.Now(), logins: [model.Sites]map[string]*login{{}, {}},
+		world: w, model: model.New(), executors: allExecutors(), started: time.Now(), logins: [model.Sites]map[string]*login{{}, {}},
 		tokens: map[string]string{}, plans: map[string]*retentionPlan{}, runs: map[string]uint64{},
 	}
 }
@@ -98,7 +104,7 @@ func (d *driver) probe(ctx context.Context, all bool) error {
 }
 
 func (d *driver) execute(ctx context.Context, op model.Op) error {
-	run := executors[op.Kind]
+	run := d.executors[op.Kind]
 	if run == nil {
 		return fmt.Errorf("no executor for %s", op)
 	}

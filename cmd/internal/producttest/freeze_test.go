@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-func init() {
+func freezeExecutors(executors executorTable) {
 	executors["freeze"], executors["unfreeze"] = setFreeze, setFreeze
 	executors["list-freezes"] = func(ctx context.Context, c *call) (values []string, _ error) {
 		res, err := site.API(c.client, adminv1connect.NewCareServiceClient).ListFreezes(ctx, &adminv1.ListFreezesRequest{})

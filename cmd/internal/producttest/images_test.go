@@ -22,9 +22,6 @@ type artifact struct {
 	blobs     [][]byte
 }
 
-// builders creates the artifacts that need particular content, such as signatures.
-var builders = map[string]func() *artifact{}
-
 var artifacts sync.Map // by name
 
 func artifactOf(name string) *artifact {
@@ -36,9 +33,6 @@ func artifactOf(name string) *artifact {
 }
 
 func buildArtifact(name string) *artifact {
-	if build := builders[name]; build != nil {
-		return build()
-	}
 	describe := func(mediaType string, content []byte, more string) string {
 		return fmt.Sprintf(`{"mediaType":%q,"digest":%q,"size":%d%s}`, mediaType, blobDigest(content), len(content), more)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-func init() {
+func pinExecutors(executors executorTable) {
 	executors["pin"], executors["unpin"] = setPin, setPin
 	executors["list-pins"] = func(ctx context.Context, c *call) (values []string, _ error) {
 		pages, err := receive(site.API(c.client, adminv1connect.NewPinServiceClient).ListPins(ctx, &adminv1.ListPinsRequest{}))

@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() {
+func protectionExecutors(executors executorTable) {
 	executors["set-protection"] = func(ctx context.Context, c *call) ([]string, error) {
 		if c.Project == "" {
 			return c.replaceProtection(ctx, protectionOf(c.Op))

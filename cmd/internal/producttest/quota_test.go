@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func init() {
+func quotaExecutors(executors executorTable) {
 	executors["set-quota"], executors["delete-quota"] = setQuota, setQuota
 	executors["usage"] = func(ctx context.Context, c *call) ([]string, error) {
 		res, err := site.API(c.client, adminv1connect.NewQuotaServiceClient).ListQuotas(ctx, &adminv1.ListQuotasRequest{})

@@ -14,7 +14,7 @@ import (
 
 type retentionPlan = adminv1.ApplyRetentionRequest
 
-func init() {
+func retentionExecutors(executors executorTable) {
 	executors["set-retention"] = setRetention
 	executors["run-retention"] = runRetention
 	executors["plan-retention"] = func(ctx context.Context, c *call) ([]string, error) {

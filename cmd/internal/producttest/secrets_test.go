@@ -16,7 +16,7 @@ import (
 // login is a robot's secret or a personal token.
 type login struct{ name, secret string }
 
-func init() {
+func secretsExecutors(executors executorTable) {
 	executors["create-robot"] = func(ctx context.Context, c *call) ([]string, error) {
 		res, err := c.access().CreateRobot(ctx, &adminv1.CreateRobotRequest{Name: c.Name, Role: c.Role, Lifetime: c.ttl()})
 		return c.keepSecret(ctx, res.GetIssued(), err)

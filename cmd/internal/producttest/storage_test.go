@@ -20,10 +20,15 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-func init() {
+func storageExecutors(executors executorTable) {
 	executors["gc"] = collect
 	executors["repair-layer"] = repairLayer
-	executors["upload"] = func(ctx context.Context, c *call) ([]string, error) { return nil, c.upload(ctx, layerOf(c.Name)) }
+	executors["upload"] = func(ctx context.Context, c *call) ([]string, error) {
+		if c.Image != "" {
+			return nil, c.upload(ctx, artifactOf(c.Image).blobs[0])
+		}
+		return nil, c.upload(ctx, layerOf(c.Name))
+	}
 	executors["get-layer"] = func(ctx context.Context, c *call) ([]string, error) {
 		return nil, c.download(ctx, c.Repo, layerOf(c.Name))
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-func init() {
+func trashExecutors(executors executorTable) {
 	for _, kind := range []string{"restore-tag", "restore-manifest", "restore-repo"} {
 		executors[kind] = func(ctx context.Context, c *call) ([]string, error) {
 			return c.undelete(ctx, &adminv1.RestoreRequest{Repositories: c.Repo, Tag: c.Tag, Digest: digestOf(c.Image), Move: c.Mode == "overwrite"})

@@ -19,8 +19,8 @@ var roles = map[string][]string{
 	"pinner":     {"list", "pin"},
 }
 
-func init() {
-	register(Feature{
+func accessFeature() Feature {
+	return Feature{
 		Name: "access", Always: true,
 		Setup: func(g *Gen) (ops []Op) {
 			for _, project := range Projects {
@@ -40,6 +40,7 @@ func init() {
 				return Op{Project: g.project(), Subject: g.subject(), Role: pick(g, g.role(), g.role(), "")}
 			}},
 			{Name: "set-rule", Weight: 2, Predict: setRule, Generate: generateRule},
+			{Name: "add-project-rule", Weight: 1, Predict: addProjectRule, Generate: inProject},
 			{Name: "list-permissions", Read: true, Predict: listPermissions},
 		},
 		Probes: func(s *Site) (ops []Op) {
@@ -50,7 +51,7 @@ func init() {
 			}
 			return ops
 		},
-	})
+	}
 }
 
 func inProject(g *Gen) Op { return Op{Project: g.project()} }
@@ -182,6 +183,18 @@ func setRule(s *Site, p *Prediction, op Op) {
 	}
 }
 
+// addProjectRule makes ben a pinner of Project in a project admin's file. The rule survives the operator's files, which omit it.
+// The driver does nothing for a registry-wide admin, whose file would take the rule over.
+func addProjectRule(s *Site, p *Prediction, op Op) {
+	if s.authorizeCall(p, op.User, "administer", op.Project+"/**") && !s.can(op.User, "administer", "**") {
+		p.Commit = func(Result) {
+			s.Rules["own-"+op.Project] = Rule{Subject: "user:ben", Role: "pinner", Repos: op.Project + "/**"}
+		}
+	} else if _, exists := s.Rules["own-"+op.Project]; exists {
+		p.Tolerate(OK) // an unchanged file needs no permission
+	}
+}
+
 // changeMember gives Subject a role in Project, or removes it if Role is empty.
 func changeMember(s *Site, p *Prediction, op Op) {
 	if s.administer(p, op.User, op.Project) && op.Role == "" && s.Rules[op.Project+" "+op.Subject].Role == "" {
@@ -221,7 +234,7 @@ func deleteProject(s *Site, p *Prediction, op Op) {
 	if len(s.reposOf(op.Project)) > 0 || s.hasTrash(op.Project) {
 		p.Refuse(Durable, Refused)
 	}
-	for _, f := range features {
+	for _, f := range s.world.features {
 		if f.Reserved != nil && f.Reserved(s, op.Project) && !s.can(op.User, "administer", "**") {
 			p.Refuse(OperatorSettings, Refused)
 		}
@@ -229,7 +242,7 @@ func deleteProject(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) {
 		delete(s.Projects, op.Project)
 		maps.DeleteFunc(s.Rules, func(_ string, r Rule) bool { return projectOf(r.Repos) == op.Project })
-		for _, f := range features {
+		for _, f := range s.world.features {
 			if f.DeleteProject != nil {
 				f.DeleteProject(s, op.Project)
 			}

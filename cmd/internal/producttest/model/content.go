@@ -10,8 +10,8 @@ const (
 	Absent      Invariant = "a request fails if its object is missing, or its name is taken"
 )
 
-func init() {
-	register(Feature{
+func contentFeature() Feature {
+	return Feature{
 		Name: "content", Always: true,
 		Kinds: []Kind{
 			{Name: "push", Weight: 20, Predict: push, Generate: generatePush},
@@ -29,7 +29,7 @@ func init() {
 			{Name: "catalog", Read: true, Predict: catalog},
 		},
 		Probes: contentProbes,
-	})
+	}
 }
 
 func onRepo(g *Gen) Op { return Op{Repo: g.repo()} }
@@ -87,11 +87,16 @@ func contentProbes(s *Site) (ops []Op) {
 	return ops
 }
 
-// Parts returns the operations that a client performs for op, which succeed or fail separately: it pushes platforms before their index.
+// Parts returns the requests that a client sends for op, which succeed or fail separately. It pushes platforms before their index, and
+// a configuration, which creates the repository, before its image.
 func (op Op) Parts() (parts []Op) {
-	if op.Kind == "push" && op.Mode != "bare" {
-		for _, child := range Images[op.Image].Children {
-			parts = append(parts, Op{Kind: "push", Site: op.Site, User: op.User, Repo: op.Repo, Image: child})
+	switch children := Images[op.Image].Children; {
+	case op.Kind != "push":
+	case len(children) == 0:
+		parts = []Op{{Kind: "upload", Site: op.Site, User: op.User, Repo: op.Repo, Image: op.Image}}
+	case op.Mode != "bare":
+		for _, child := range children {
+			parts = append(parts, Op{Kind: "push", Site: op.Site, User: op.User, Repo: op.Repo, Image: child}.Parts()...)
 		}
 	}
 	return append(parts, op)
@@ -164,7 +169,7 @@ func (s *Site) checkWrite(p *Prediction, w Write) {
 		p.Refuse(Permissions, Refused)
 	}
 	s.checkMove(p, w.User, w.Repo, w.Tag, w.Image)
-	for _, f := range features {
+	for _, f := range s.world.features {
 		if f.CheckWrite != nil {
 			f.CheckWrite(s, p, w)
 		}
@@ -193,7 +198,7 @@ func (s *Site) write(w Write) {
 		r.Tags[w.Tag] = tag
 		delete(s.Tombstones, w.Repo+":"+w.Tag)
 	}
-	for _, f := range features {
+	for _, f := range s.world.features {
 		if f.Written != nil {
 			f.Written(s, w)
 		}
@@ -224,7 +229,7 @@ func pull(s *Site, p *Prediction, op Op) {
 		p.Refuse(Absent, NotFound)
 		return
 	}
-	for _, f := range features {
+	for _, f := range s.world.features {
 		if f.CheckPull != nil {
 			f.CheckPull(s, p, op, image)
 		}

@@ -44,20 +44,13 @@ type Kind struct {
 	Predict func(s *Site, p *Prediction, op Op)
 }
 
-var (
-	features []Feature
-	kinds    = map[string]Kind{}
-)
-
-func register(f Feature) {
-	features = append(features, f)
-	for _, k := range f.Kinds {
-		kinds[k.Name] = k
+// Features returns all features, in the order in which their functions are called.
+func Features() []Feature {
+	return []Feature{
+		accessFeature(), contentFeature(), trashFeature(), timeFeature(), secretsFeature(), protectionFeature(),
+		pinsFeature(), freezesFeature(), quotasFeature(), retentionFeature(), collectionFeature(),
 	}
 }
-
-// Features returns all features.
-func Features() []Feature { return slices.Clone(features) }
 
 // keys returns the keys in order, so that a seed always generates the same operations.
 func keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -15,8 +15,8 @@ type Freeze struct {
 	Until        time.Duration
 }
 
-func init() {
-	register(Feature{
+func freezesFeature() Feature {
+	return Feature{
 		Name: "freezes",
 		Kinds: []Kind{
 			{Name: "freeze", Weight: 2, Predict: freeze, Generate: func(g *Gen) Op { return Op{Repo: g.pattern(), N: pick(g, 25, 60)} }},
@@ -29,7 +29,7 @@ func init() {
 		DeleteProject: func(s *Site, project string) {
 			maps.DeleteFunc(s.Freezes, func(_ string, f Freeze) bool { return projectOf(f.Repos) == project })
 		},
-	})
+	}
 }
 
 func (s *Site) frozen(repo string) bool {

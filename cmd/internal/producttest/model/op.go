@@ -3,7 +3,7 @@
 // It imports no Pontoon package, so it cannot share a mistake with the product. Operations are plain data and are legal in any state,
 // so any subsequence of a run is a run. The model follows an observed result only where a Prediction explicitly allows several.
 //
-// A feature joins with one file that calls register, and one file in the parent directory that executes its operations.
+// A feature joins with one file that Features lists, and one file in the parent directory that executes its operations.
 package model
 
 import (

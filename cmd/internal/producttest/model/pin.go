@@ -15,8 +15,8 @@ type Pin struct {
 	Until time.Duration
 }
 
-func init() {
-	register(Feature{
+func pinsFeature() Feature {
+	return Feature{
 		Name: "pins",
 		Kinds: []Kind{
 			{Name: "pin", Weight: 4, Predict: pin, Generate: func(g *Gen) Op {
@@ -33,7 +33,7 @@ func init() {
 				maps.DeleteFunc(r.Pins, func(_ string, pin Pin) bool { return s.passed(pin.Until) })
 			}
 		},
-	})
+	}
 }
 
 // pinned reports whether an image or one of its platforms has a pin.

@@ -12,8 +12,8 @@ const (
 	OperatorSettings Invariant = "a project admin cannot undo a registry-wide admin's settings"
 )
 
-func init() {
-	register(Feature{
+func protectionFeature() Feature {
+	return Feature{
 		Name: "protection",
 		Kinds: []Kind{
 			{Name: "set-protection", Weight: 3, Predict: setProtection, Generate: func(g *Gen) Op {
@@ -34,7 +34,7 @@ func init() {
 				return projectOf(repo) == project && !s.immutable("", repo, tag)
 			})
 		},
-	})
+	}
 }
 
 func protectionOwner(g *Gen) Op {

@@ -8,8 +8,8 @@ import (
 // WithinQuota is promised by admin/quotas.md. No deletion consults a quota, so the model also predicts that quotas never block one.
 const WithinQuota Invariant = "usage is exact, and no write exceeds a quota"
 
-func init() {
-	register(Feature{
+func quotasFeature() Feature {
+	return Feature{
 		Name: "quotas",
 		Kinds: []Kind{
 			{Name: "set-quota", Weight: 3, Predict: setQuota, Generate: generateQuota},
@@ -31,7 +31,7 @@ func init() {
 			}
 		},
 		DeleteProject: func(s *Site, project string) { delete(s.Quotas, project) },
-	})
+	}
 }
 
 // generateQuota chooses a limit close to the usage.

@@ -23,8 +23,8 @@ type plan struct {
 	tags []string // REPOSITORY:TAG
 }
 
-func init() {
-	register(Feature{
+func retentionFeature() Feature {
+	return Feature{
 		Name: "retention",
 		Kinds: []Kind{
 			{Name: "set-retention", Weight: 5, Predict: setRetention, Generate: generateRetention},
@@ -42,7 +42,7 @@ func init() {
 		DeleteProject: func(s *Site, project string) {
 			maps.DeleteFunc(s.Retention, func(key string, _ RetentionRule) bool { return projectOf(key) == project })
 		},
-	})
+	}
 }
 
 func generateRetention(g *Gen) Op {

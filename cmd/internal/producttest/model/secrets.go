@@ -8,14 +8,14 @@ import (
 // Revocation is promised by admin/auth/README.md and admin/robot-accounts.md.
 const Revocation Invariant = "a revoked, rotated, expired or disabled login does not work"
 
-func init() {
+func secretsFeature() Feature {
 	robot := func(g *Gen) Op { return Op{Name: g.project() + "/ci"} }
 	withSecret := func(g *Gen, op Op) Op {
 		names := []string{"s1", "s2", "s3", "s4"}
 		op.Secret, op.N = prefer(g, without(names, keys(g.Site.Secrets)), names...), pick(g, 0, 0, 90)
 		return op
 	}
-	register(Feature{
+	return Feature{
 		Name: "secrets",
 		Kinds: []Kind{
 			{Name: "create-robot", Weight: 3, Predict: createRobot, Generate: func(g *Gen) Op {
@@ -53,7 +53,7 @@ func init() {
 				}
 			}
 		},
-	})
+	}
 }
 
 func (s *Site) valid(secret *Secret) bool {

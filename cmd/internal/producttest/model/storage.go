@@ -17,10 +17,10 @@ var layers = []string{"base", "a", "b", "c", "sbom"}
 // grace has the times until which a repository must and may have a layer that none of its manifests references.
 type grace struct{ must, may time.Duration }
 
-func init() {
+func collectionFeature() Feature {
 	onLayer := func(g *Gen) Op { return Op{Repo: g.repo(), Name: pick(g, layers...)} }
 	between := func(g *Gen) Op { return Op{Repo: g.repo(), From: g.repo(), Name: pick(g, layers...)} }
-	register(Feature{
+	return Feature{
 		Name: "collection",
 		Kinds: []Kind{
 			{Name: "gc", Weight: 5, Predict: collect, Generate: func(*Gen) Op { return Op{} }},
@@ -42,8 +42,11 @@ func init() {
 				s.offerLayers(repo, layersOf(keys(r.Manifests)))
 			}
 		},
-	})
-	register(Feature{
+	}
+}
+
+func timeFeature() Feature {
+	return Feature{
 		Name: "time", Always: true,
 		Kinds: []Kind{
 			{Name: "sleep", Weight: 3, Read: true, Predict: sleep, Generate: func(g *Gen) Op {
@@ -51,7 +54,7 @@ func init() {
 			}},
 			{Name: "restart", Weight: 1, Predict: restart, Generate: func(*Gen) Op { return Op{User: Operator} }},
 		},
-	})
+	}
 }
 
 // offerLayers records that a repository may have layers for the next gc.grace.
@@ -79,7 +82,8 @@ func getLayer(s *Site, p *Prediction, op Op) {
 	}
 }
 
-// upload uploads the layer Name, or mounts it from From. A mount that is answered with an upload counts as not found.
+// upload uploads the configuration of Image or the layer Name, or mounts the layer from From.
+// A mount that is answered with an upload counts as not found.
 func upload(s *Site, p *Prediction, op Op) {
 	if !s.authorize(p, op.User, "push", op.Repo) {
 		return
@@ -97,6 +101,7 @@ func upload(s *Site, p *Prediction, op Op) {
 		}
 	}
 	p.Commit = func(Result) {
+		s.Repos[op.Repo] = s.repo(op.Repo)
 		s.graces[op.Repo+" "+op.Name] = grace{must: s.world.Now + GCGrace - margin, may: s.world.Now + GCGrace + margin}
 	}
 }

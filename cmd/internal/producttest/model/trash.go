@@ -18,7 +18,7 @@ type Former struct {
 	Held         bool // still in the trash
 }
 
-func init() {
+func trashFeature() Feature {
 	former := func(g *Gen) (string, Former) {
 		repo := g.repo()
 		var all []Former
@@ -27,7 +27,7 @@ func init() {
 		}
 		return repo, prefer(g, all, Former{Tag: "v1", Image: "a"})
 	}
-	register(Feature{
+	return Feature{
 		Name: "trash", Always: true,
 		Kinds: []Kind{
 			{Name: "restore-tag", Weight: 4, Predict: restoreTag, Generate: func(g *Gen) Op {
@@ -44,7 +44,7 @@ func init() {
 			{Name: "restore-repo", Weight: 2, Predict: restoreRepo, Generate: func(g *Gen) Op {
 				return Op{Repo: prefer(g, keys(g.Site.Deleted), Repos...), Mode: pick(g, "", "overwrite")}
 			}},
-			{Name: "empty-trash", Weight: 1, Predict: emptyTrash, Generate: onRepo},
+			{Name: "empty-trash", Weight: 1, Predict: emptyTrash, Generate: func(g *Gen) Op { return Op{Repo: g.pattern()} }},
 			{Name: "list-trash", Weight: 1, Read: true, Predict: listTrash, Generate: onRepo},
 		},
 		Probes: func(*Site) []Op { return forEachRepo("list-trash") },
@@ -56,7 +56,7 @@ func init() {
 				r.release(func(f Former) bool { return s.passed(f.Until) })
 			}
 		},
-	})
+	}
 }
 
 func forEachRepo(kind string) (ops []Op) {
@@ -159,18 +159,28 @@ func listTrash(s *Site, p *Prediction, op Op) {
 	}
 }
 
+// emptyTrash empties the trash of the pattern Repo. It fails if it skips a frozen repository, but still empties the others.
 func emptyTrash(s *Site, p *Prediction, op Op) {
 	if !s.authorizeCall(p, op.User, "administer", op.Repo) {
 		return
 	}
-	lives := filter(s.lives(op.User, op.Repo), func(r *Repo) bool { return len(r.trashed()) > 0 })
-	if len(lives) > 0 {
-		s.checkNotFrozen(p, op.Repo, "")
-	} else if s.Repos[op.Repo] == nil {
+	var emptied []*Repo
+	for _, repo := range slices.Concat(keys(s.Repos), keys(s.Deleted)) {
+		for _, r := range s.lives(op.User, repo) {
+			switch {
+			case !match(op.Repo, repo) || len(r.trashed()) == 0:
+			case s.frozen(repo):
+				p.Refuse(Frozen, Refused)
+			default:
+				emptied = append(emptied, r)
+			}
+		}
+	}
+	if len(emptied) == 0 && s.Repos[op.Repo] == nil {
 		p.Tolerate(NotFound)
 	}
-	p.Commit = func(Result) {
-		for _, r := range lives {
+	p.Attempt = func() {
+		for _, r := range emptied {
 			r.release(func(Former) bool { return true })
 		}
 	}

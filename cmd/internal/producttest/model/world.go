@@ -24,6 +24,8 @@ type World struct {
 	Accepted map[string]int // writes by kind
 	Rejected map[string]int
 
+	features  []Feature
+	kinds     map[string]Kind
 	deadlines []time.Duration
 	downtime  time.Duration              // by which deadlines may be late
 	touched   map[string]map[string]bool // the features that affected each image of a repository
@@ -48,6 +50,12 @@ type Site struct {
 // New returns the state of new sites, in which only Operator has permissions.
 func New() *World {
 	w := &World{Accepted: map[string]int{}, Rejected: map[string]int{}, touched: map[string]map[string]bool{}, probed: map[Op]string{}}
+	w.features, w.kinds = Features(), map[string]Kind{}
+	for _, f := range w.features {
+		for _, k := range f.Kinds {
+			w.kinds[k.Name] = k
+		}
+	}
 	for i := range w.Sites {
 		w.Sites[i] = &Site{
 			Content: newContent(), Access: newAccess(), Flows: newFlows(), world: w, index: i,
@@ -69,7 +77,7 @@ func (w *World) Step(op Op, r Result) *Violation {
 	if r.Outcome == OK {
 		counts = w.Accepted
 	}
-	if !kinds[op.Kind].Read {
+	if !w.kinds[op.Kind].Read {
 		counts[op.Kind]++
 	}
 	return nil
@@ -77,12 +85,12 @@ func (w *World) Step(op Op, r Result) *Violation {
 
 func (w *World) predict(op Op) *Prediction {
 	s, p := w.Sites[op.Site], &Prediction{}
-	for _, f := range features {
+	for _, f := range w.features {
 		if f.Intercept != nil && f.Intercept(s, p, op) {
 			return p
 		}
 	}
-	kinds[op.Kind].Predict(s, p, op)
+	w.kinds[op.Kind].Predict(s, p, op)
 	return p
 }
 
@@ -96,7 +104,7 @@ func (w *World) Advance(now time.Duration) {
 	}
 	w.deadlines = slices.DeleteFunc(w.deadlines, func(d time.Duration) bool { return d < now })
 	w.Now = now
-	for _, f := range features {
+	for _, f := range w.features {
 		for _, s := range w.Sites {
 			if f.Settle != nil {
 				f.Settle(s)
@@ -135,13 +143,13 @@ func (w *World) Probes(all bool) []Op {
 func (w *World) allProbes() []Op {
 	var probes []Op
 	for _, s := range w.Sites {
-		for _, f := range features {
+		for _, f := range w.features {
 			if f.Probes == nil {
 				continue
 			}
 			for _, op := range f.Probes(s) {
 				op.Site = s.index
-				if !slices.ContainsFunc(features, func(f Feature) bool { return f.SkipProbe != nil && f.SkipProbe(s, op) }) {
+				if !slices.ContainsFunc(w.features, func(f Feature) bool { return f.SkipProbe != nil && f.SkipProbe(s, op) }) {
 					probes = append(probes, op)
 				}
 			}
