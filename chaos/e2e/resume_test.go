@@ -13,6 +13,8 @@ import (
 
 // TestClientsGoOnWhereTheyWereCut pushes and pulls with real clients through a proxy that cuts the first large transfers.
 // Clients that support resuming must use range requests, and all must end up with the complete image.
+//
+//test:docker
 func TestClientsGoOnWhereTheyWereCut(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
