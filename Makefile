@@ -113,7 +113,7 @@ test: ## test the product's packages, with real nodes (FRESH=1 ignores cached re
 check: test ## run everything that CI runs: make test, S3, Azure, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser
 	@$(STEPS) -j2 tools previous faults
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint) \
-		test-system race-ci test-services test-stores test-mistakes terraform lint compatibility kube test-tools format proto-check mod-check
+		test-system race-ci test-services test-stores test-mistakes terraform lint replay compatibility kube test-tools format proto-check mod-check
 
 # blobs/s3 and the tests marked //test:check need the S3 server, Azurite or root. test-unit omits them, and test-services runs them.
 test-unit:
@@ -138,7 +138,7 @@ test-mistakes:
 test-tools:
 	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/...
 
-race: install-test ## run all concurrent tests with the race detector
+race: install-test build ## run all concurrent tests with the race detector
 	$(SCRATCH) .ci/race all -parallel $(PARALLEL)
 
 race-ci:
@@ -171,6 +171,9 @@ lint: install-lint ## run golangci-lint on all code, and actionlint on the workf
 compatibility: build previous ## fail if a Go name, command, flag, setting, JSON field, route or metric of a release is missing
 	@.ci/releases | go run ./cmd/released $(BIN)
 
+replay: ## fail if a release and the current code apply a log differently
+	@$(MEMORY) .ci/replay $(BIN)
+
 proto-check:
 	@.ci/protos
 
@@ -182,22 +185,46 @@ mod-check:
 
 ## Long tests
 
-soak: build faults previous ## run chaos/soak (or PART=chaos/soak/FOLDER alone), then make browser, make test at full length, and make race
-	@.ci/install test soak browser
-	$(E2E) -timeout 2h -parallel 1 ./$(or $(PART),chaos/soak/...)
-	$(if $(PART),,@$(MAKE) browser && $(MAKE) test BRIEF= && $(MAKE) test-services test-system test-tools kube race)
+# Each item of SOAK and NIGHTLY is the arguments of one call of make, and one job of .github/workflows/nightly.yml.
+PARTS   = $(sort $(shell find chaos/soak -name '*_test.go' -exec dirname {} +))
+SOAK    = $(foreach part,$(PARTS),'soak PART=$(part)') 'product DURATION=1h' browser test-full race
+NIGHTLY = $(SOAK) conformance docker containerd chaos chaos-exhibits dialects traces sim fuzz
+
+nightly-jobs: ## list the arguments of make for each nightly job
+	@printf '%s\n' $(NIGHTLY)
+
+soak: build faults previous ## run each folder of chaos/soak, an hour of make product, and make browser, test-full and race (PART=chaos/soak/FOLDER runs one folder)
+ifdef PART
+	@.ci/install test soak
+	$(E2E) -timeout 2h -parallel 1 ./$(PART)
+else
+	@failed=; for part in $(SOAK); do $(MAKE) $$part || failed+=" 'make $$part'"; done; \
+	[ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
+endif
+
+test-full: tools build faults previous ## as root: run the tests of the product's packages and the end-to-end tests of make check at full length
+	@$(MAKE) test BRIEF=
+	@$(MAKE) test-services test-system test-tools kube
+
+docker: e2e-tools build faults ## as root: push, pull and log in with Docker and all other clients, while leaders are killed and connections are cut
+	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/soak/clients
+	run=$$(.ci/marked docker chaos/e2e); LONG=1 $(E2E) -timeout 30m ./chaos/e2e -run "$$run"
+
+containerd: e2e-tools build faults ## as root: test agents, pull-through caches and offline pulls with containerd, and Docker Content Trust
+	LONG=1 $(E2E) -timeout 1h -parallel 1 ./chaos/containerd
 
 e2e: e2e-tools build faults previous ## as root: run the long tests with every client, 1 GiB layers, KILLS (20) leaders and CYCLES (25) of membership changes
 	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/e2e -kills=$(KILLS)
-	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/soak/{clients,leader} ./chaos/containerd
-	@LONG=1 $(MAKE) churn drill
+	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/soak/leader
+	@LONG=1 $(MAKE) docker containerd churn drill
 	@$(MAKE) runbook dialects installs e2e-compose e2e-kubernetes
 
-chaos: install-test build faults previous ## inject faults under load for DURATION (5m); the last line is the result (SEED, FAULTS=kill-leader,..., BALANCED=1, DIR)
+chaos: install-test build faults previous ## inject faults under load for DURATION (5m); the last line is the result (SEED, FAULTS=kill-leader,..., BALANCED=1, DIR, PAUSES=4 for less load)
 	$(E2E) -timeout 1h -parallel 1 ./chaos/soak/upgrade -seed=$(or $(SEED),0)
 	go test -c -o $(BIN)/chaos.test ./chaos
 	@run=$$(.ci/marked chaos chaos); exec $(BIN)/chaos.test -test.run "$$run" -test.v -test.timeout 0 -chaos.duration=$(or $(DURATION),5m) \
-		-chaos.seed=$(or $(SEED),0) -chaos.faults=$(FAULTS) -chaos.dir=$(abspath $(DIR)) $(if $(BALANCED),-chaos.balanced)
+		-chaos.seed=$(or $(SEED),0) -chaos.faults=$(FAULTS) -chaos.dir=$(abspath $(DIR)) $(if $(BALANCED),-chaos.balanced) \
+		$(if $(PAUSES),-chaos.pauses=$(PAUSES))
 
 chaos-exhibits: install-test ## check that the tests detect each defect in chaos/exhibits (ONLY=regexp)
 	env -u PONTOON_TEST_BIN go run ./chaos/exhibits $(if $(ONLY),-only='$(ONLY)')
@@ -251,6 +278,10 @@ conformance: install-test build ## run the OCI conformance suite TIMES (20) time
 dialects: install-test ## test storage, garbage collection and backups against a simulation of each S3 service
 	run=$$(.ci/marked dialects blobs/s3 cmd/internal/*); \
 	go test -count=1 -timeout 2h $$(grep -rlx //test:dialects blobs cmd | xargs dirname | sed 's,^,./,') -run "$$run" -dialects
+
+product: ## compare the whole product with its model on new seeds for DURATION (5m), and save each failure as a test (SEED)
+	run=$$(.ci/marked product cmd/internal/producttest); $(MEMORY) $(E2E) -timeout 0 ./cmd/internal/producttest -run "$$run" \
+		-product.duration=$(or $(DURATION),5m) -product.seed=$(or $(SEED),0) -product.save=testdata
 
 sim: ## simulate NODES (3) nodes with faults for DURATION (1h) of simulated time (SEED)
 	run=$$(.ci/marked sim cluster); go test -count=1 -v -timeout 1h ./cluster -run "$$run" \
