@@ -32,7 +32,7 @@ func simulatedPair(t *testing.T, sender, receiver func(*Config)) *Instance {
 
 func oneSecondForSnapshots(c *Config) { c.SnapshotTimeout = time.Second }
 
-func sendFrames(from *Instance, frames int, data io.Reader) error {
+func installFrames(from *Instance, frames int, data io.Reader) error {
 	return from.InstallSnapshot("node-b", "node-b", snapshotRequest(frames*frameSize), new(raft.InstallSnapshotResponse), data)
 }
 
@@ -61,13 +61,13 @@ func TestSnapshotTimesOutOnlyWithoutProgress(t *testing.T) {
 		})
 		data := noise(frameSize)
 		slow := &trickle{data: data, n: 12, every: 900 * time.Millisecond}
-		must(t, sendFrames(from, 12, io.LimitReader(slow, 12*frameSize)))
+		must(t, installFrames(from, 12, io.LimitReader(slow, 12*frameSize)))
 		if len(got) != 12*frameSize {
 			t.Errorf("%d bytes arrived", len(got))
 		}
 
 		stalled := &trickle{data: data, n: 2, every: 1100 * time.Millisecond}
-		if err := sendFrames(from, 2, io.LimitReader(stalled, 2*frameSize)); err == nil {
+		if err := installFrames(from, 2, io.LimitReader(stalled, 2*frameSize)); err == nil {
 			t.Error("a snapshot that stalled for longer than the timeout was installed")
 		}
 	})
@@ -84,7 +84,7 @@ func TestSnapshotToStalledReceiverTimesOut(t *testing.T) {
 			}
 		})
 		began := time.Now()
-		err := sendFrames(from, 64, bytes.NewReader(make([]byte, 64*frameSize)))
+		err := installFrames(from, 64, bytes.NewReader(make([]byte, 64*frameSize)))
 		if took := time.Since(began); !errors.Is(err, errStalled) || took != time.Second {
 			t.Errorf("got %v after %v, want a stall after 1s", err, took)
 		}
