@@ -42,6 +42,7 @@ var (
 // TestSeeds compares the product with the model.
 //
 //test:product
+//test:replay
 func TestSeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")

@@ -17,4 +17,4 @@ type Simulation interface {
 }
 
 // simulatedTimeScale slows down Raft's timers, which cost CPU time and have no purpose on a single node.
-const simulatedTimeScale = 20
+const simulatedTimeScale = 3

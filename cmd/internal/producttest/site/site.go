@@ -27,6 +27,9 @@ import (
 // timeout limits a start and a request, in simulated time.
 const timeout = 10 * time.Minute
 
+// firstStart is how long a new site takes to start. The time of its election is random, and must not shift the later steps.
+const firstStart = 6 * time.Second
+
 const configTemplate = `version: 0.1
 log: {level: $level, fields: {site: $name}}
 cluster: {datadir: "$dir/data", secretfile: "$dir/secret", disk: {minfree: 0, ballast: 0}}
@@ -86,9 +89,11 @@ func (w *World) openSite(ctx context.Context, name string, settings map[string]s
 	if err := s.createSecret(); err != nil {
 		return nil, err
 	}
+	started := time.Now().Add(firstStart)
 	if err := s.Start(ctx); err != nil {
 		return nil, err
 	}
+	time.Sleep(time.Until(started))
 	return s, nil
 }
 
