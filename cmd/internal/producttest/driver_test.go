@@ -1,10 +1,13 @@
 package producttest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strconv"
 	"testing/synctest"
 	"time"
 
@@ -23,6 +26,7 @@ func allExecutors() executorTable {
 	for _, add := range []func(executorTable){
 		accessExecutors, contentExecutors, trashExecutors, secretsExecutors, protectionExecutors,
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors,
+		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors,
 	} {
 		add(executors)
 	}
@@ -43,7 +47,6 @@ type driver struct {
 	tokens    map[string]string         // a registry token for each secret
 	plans     map[string]*retentionPlan // by project
 	runs      map[string]uint64         // the last retention run that deleted in each repository
-	flows     flowsDriver
 }
 
 // call is an operation with its site, and a client of its user.
@@ -54,15 +57,28 @@ type call struct {
 	client *site.Client
 }
 
+// asOperator returns the same call through the admin socket.
+func (c *call) asOperator() *call {
+	return &call{Op: c.Op, driver: c.driver, site: c.site, client: c.site.Operator()}
+}
+
 func siteConfig(ops []model.Op) site.Config {
 	settings := func() map[string]string {
 		return map[string]string{"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String()}
 	}
 	config := site.Config{Users: []string{"ann", "ben"}, Settings: settings(), PeerSettings: settings()}
+	uses := func(kind string) bool {
+		return slices.ContainsFunc(ops, func(op model.Op) bool { return op.Kind == kind })
+	}
+	config.Scanner = uses("set-vulnerability-rule")
+	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup"))
 	return config
 }
 
 func newDriver(w *site.World) *driver {
+	for image, severity := range model.Severities {
+		w.Scanner.Set(digestOf(image), severity)
+	}
 	return &driver{
 		world: w, model: model.New(), executors: allExecutors(), started: time.Now(), logins: [model.Sites]map[string]*login{{}, {}},
 		tokens: map[string]string{}, plans: map[string]*retentionPlan{}, runs: map[string]uint64{},
@@ -104,7 +120,7 @@ func (d *driver) probe(ctx context.Context, all bool) error {
 }
 
 func (d *driver) execute(ctx context.Context, op model.Op) error {
-	run := d.executors[op.Kind]
+	run := d.executors[cmp.Or(op.Via, op.Kind)]
 	if run == nil {
 		return fmt.Errorf("no executor for %s", op)
 	}

@@ -37,6 +37,9 @@ func buildArtifact(name string) *artifact {
 		return fmt.Sprintf(`{"mediaType":%q,"digest":%q,"size":%d%s}`, mediaType, blobDigest(content), len(content), more)
 	}
 	image := model.Images[name]
+	if image.Key != "" {
+		return buildSignature(image)
+	}
 	var parts []string
 	for i, child := range image.Children {
 		platform := fmt.Sprintf(`,"platform":{"os":"linux","architecture":%q}`, []string{"amd64", "arm64"}[i])

@@ -40,15 +40,17 @@ type Kind struct {
 	Read   bool // not counted as a write
 	// Generate returns random arguments. Kind and Site are set for it, and so is User if it is empty.
 	Generate func(g *Gen) Op
-	// Predict fills in the prediction. Only Prediction.Commit may change the state.
+	// Predict fills in the prediction. Only Prediction.Commit may change the state. It is nil if Generate returns only other kinds.
 	Predict func(s *Site, p *Prediction, op Op)
 }
 
 // Features returns all features, in the order in which their functions are called.
 func Features() []Feature {
 	return []Feature{
+		cachesFeature(), // first, because the other probes depend on what a cache has fetched
 		accessFeature(), contentFeature(), trashFeature(), timeFeature(), secretsFeature(), protectionFeature(),
 		pinsFeature(), freezesFeature(), quotasFeature(), retentionFeature(), collectionFeature(),
+		signaturesFeature(), scansFeature(), promotionFeature(), mirrorsFeature(), applyFeature(), backupFeature(),
 	}
 }
 

@@ -29,10 +29,11 @@ type Image struct {
 	Layers   []string
 	Children []string // the platforms of an index
 	Subject  string   // the image that a referrer is attached to
+	Key      string   // the key that made a signature
 }
 
 // Images has all manifests by name.
-var Images = map[string]Image{
+var Images = withSignatures(map[string]Image{
 	"a":       {Layers: []string{"base", "a"}},
 	"b":       {Layers: []string{"base", "b"}},
 	"c":       {Layers: []string{"c"}},
@@ -40,7 +41,7 @@ var Images = map[string]Image{
 	"bc":      {Children: []string{"b", "c"}},
 	"sbom-a":  {Layers: []string{"sbom"}, Subject: "a"},
 	"sbom-ab": {Layers: []string{"sbom"}, Subject: "ab"},
-}
+})
 
 // withChildren returns the platforms of an image, and then the image.
 func withChildren(image string) []string { return append(slices.Clone(Images[image].Children), image) }

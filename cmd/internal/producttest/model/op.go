@@ -30,6 +30,7 @@ type Op struct {
 	Secret  string `json:"secret,omitempty"`
 	Mode    string `json:"mode,omitempty"`
 	N       int    `json:"n,omitempty"`
+	Via     string `json:"via,omitempty"` // the executor, if it is not that of Kind
 }
 
 func (op Op) String() string { return string(marshal(op)) }

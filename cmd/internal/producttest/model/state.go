@@ -9,12 +9,16 @@ type Content struct {
 	Freezes   map[string]Freeze
 	Quotas    map[string]Quota // by project, or *
 	Retention map[string]RetentionRule
+	Caches    map[string]*Cache  // by project
+	Mirrors   map[string]*Mirror // by project
+	Scanned   map[string]bool    // the images that must have a report
 }
 
 func newContent() Content {
 	return Content{
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
+		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{},
 	}
 }
 
@@ -24,6 +28,7 @@ type Repo struct {
 	Manifests map[string]bool // by image
 	History   []Former        // oldest first
 	Pins      map[string]Pin
+	Cached    *Cached // nil unless a cache has filled the repository
 
 	// A deleted repository has the time of its deletion, its deadline in the trash, and the rules at its deletion.
 	Ended, Until time.Duration
@@ -43,25 +48,30 @@ type Tag struct {
 type Write struct {
 	Via              string // the feature: content, trash, promotion and so on
 	User             string // empty for a write that needs no permission
+	From             string // the source of a promotion
 	Repo, Tag, Image string
 	With             []string // platforms and referrers that are added too
 }
 
 // Access is the state that a restore from a backup takes from the newest state.
 type Access struct {
-	Projects    map[string]bool       // created projects
-	Rules       map[string]Rule       // access rules by name, and members by "PROJECT SUBJECT"
-	Protections map[string]Protection // by NAME or PROJECT/NAME
-	Tombstones  map[string]string     // the last image of a deleted immutable REPOSITORY:TAG
-	Robots      map[string]string     // roles by PROJECT/NAME
-	Secrets     map[string]*Secret    // by the name that Op.User and Op.Secret use
-	Disabled    map[string]string     // by subject: the pattern whose admins may enable it
+	Projects    map[string]bool          // created projects
+	Rules       map[string]Rule          // access rules by name, and members by "PROJECT SUBJECT"
+	Protections map[string]Protection    // by NAME or PROJECT/NAME
+	Tombstones  map[string]string        // the last image of a deleted immutable REPOSITORY:TAG
+	Robots      map[string]string        // roles by PROJECT/NAME
+	Secrets     map[string]*Secret       // by the name that Op.User and Op.Secret use
+	Disabled    map[string]string        // by subject: the pattern whose admins may enable it
+	Policies    map[string]PolicyRule    // by PROJECT/KIND, or /KIND for the registry
+	Revocations map[string]string        // by "PATTERN NAME": the pattern whose admins may delete the revocation
+	Exemptions  map[string]time.Duration // deadlines by pattern
 }
 
 func newAccess() Access {
 	return Access{
 		Projects: map[string]bool{}, Rules: map[string]Rule{}, Protections: map[string]Protection{}, Tombstones: map[string]string{},
 		Robots: map[string]string{}, Secrets: map[string]*Secret{}, Disabled: map[string]string{},
+		Policies: map[string]PolicyRule{}, Revocations: map[string]string{}, Exemptions: map[string]time.Duration{},
 	}
 }
 

@@ -66,6 +66,10 @@ func (s *Site) offerLayers(repo string, names []string) {
 
 // checkLayer predicts a refusal if the repository cannot have a layer, and tolerates one if it need not.
 func (s *Site) checkLayer(p *Prediction, repo, layer string, reason Invariant, outcome Outcome) {
+	if s.isCache(repo) {
+		s.fetchLayer(p, repo)
+		return
+	}
 	switch g := s.graces[repo+" "+layer]; {
 	case slices.Contains(layersOf(keys(s.repo(repo).Manifests)), layer), !s.passed(g.must):
 	case g.may == 0 || s.passed(g.may+s.world.downtime):
@@ -110,6 +114,10 @@ func upload(s *Site, p *Prediction, op Op) {
 func repairLayer(s *Site, p *Prediction, op Op) {
 	getLayer(s, p, Op{User: op.User, Repo: op.From, Name: op.Name})
 	upload(s, p, op)
+	if s.isCache(op.From) { // a cache fetches a lost layer again
+		p.promise = ""
+		return
+	}
 	p.Expect(Repaired)
 	p.Attempt = func() { s.offerLayers(op.Repo, []string{op.Name}) }
 }

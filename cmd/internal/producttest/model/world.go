@@ -37,7 +37,6 @@ type World struct {
 type Site struct {
 	Content
 	Access
-	Flows
 
 	world     *World
 	index     int
@@ -45,6 +44,12 @@ type Site struct {
 	plans     map[string]*plan         // by project
 	runs      map[string]time.Duration // the last retention run that deleted in each repository
 	recovered time.Duration            // the last restore from a backup
+	backup    *snapshot
+	paused    bool                // after a restore from a backup
+	linkDown  bool                // the second site is unreachable
+	contacted time.Duration       // the last request of a cache to its upstream
+	fetching  map[string][]string // by repository: the values of list-fetched that a cache may have added
+	copies    map[string]*tagCopy // by REPOSITORY:TAG
 }
 
 // New returns the state of new sites, in which only Operator has permissions.
@@ -58,7 +63,7 @@ func New() *World {
 	}
 	for i := range w.Sites {
 		w.Sites[i] = &Site{
-			Content: newContent(), Access: newAccess(), Flows: newFlows(), world: w, index: i,
+			Content: newContent(), Access: newAccess(), world: w, index: i, fetching: map[string][]string{}, copies: map[string]*tagCopy{},
 			graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
 		}
 	}

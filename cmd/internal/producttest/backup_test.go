@@ -1,0 +1,53 @@
+package producttest
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// archiveTime is the time within which the leader archives a write.
+const archiveTime = 3 * time.Second
+
+func backupExecutors(executors executorTable) {
+	var snapshot string // the last one of the running cluster
+	executors["backup"] = func(ctx context.Context, c *call) (_ []string, err error) {
+		snapshot, err = c.site.Backup(ctx)
+		return nil, err
+	}
+	executors["restore-backup"] = func(ctx context.Context, c *call) ([]string, error) {
+		name := snapshot
+		if name == "" {
+			return nil, connect.NewError(connect.CodeNotFound, errors.New("the cluster has no snapshot"))
+		}
+		if c.Mode == "latest" {
+			name = ""
+		}
+		snapshot = ""
+		time.Sleep(archiveTime)
+		return nil, c.site.Restore(ctx, name)
+	}
+	executors["resume"] = resume
+}
+
+func resume(ctx context.Context, c *call) ([]string, error) {
+	res, err := site.API(c.client, adminv1connect.NewResumeServiceClient).ResumeCluster(ctx, &adminv1.ResumeClusterRequest{})
+	values := []string{strconv.FormatBool(res.GetResumed())}
+	if !res.GetResumed() {
+		return values, err
+	}
+	collection := site.API(c.site.Operator(), adminv1connect.NewCollectionServiceClient)
+	status, err := collection.GetCollection(ctx, &adminv1.GetCollectionRequest{})
+	if err != nil {
+		return nil, err
+	}
+	_, err = receive(collection.AdoptStore(ctx, &adminv1.AdoptStoreRequest{From: status.GetMark().GetCluster()}))
+	return values, err
+}

@@ -1,0 +1,86 @@
+package model
+
+import "slices"
+
+// RoundTrip is promised by admin/configuration-from-git.md.
+const RoundTrip Invariant = "applying an export changes nothing"
+
+// applyFeature makes the changes of other features through `pontoon apply`, and expects the results of their direct calls.
+func applyFeature() Feature {
+	return Feature{
+		Name: "apply",
+		Kinds: []Kind{
+			{Name: "apply-object", Weight: 10, Generate: generateApply},
+			{Name: "apply-robot", Weight: 5, Predict: applyRobot, Generate: func(g *Gen) Op {
+				project := g.project()
+				return Op{Name: project + "/ci", Role: g.role(), Secret: project + pick(g, "-git1", "-git1", "-git2")}
+			}},
+			{Name: "apply-export", Weight: 2, Predict: applyExport, Generate: func(*Gen) Op { return Op{User: Operator} }},
+		},
+		Intercept: predictApply,
+	}
+}
+
+func generateApply(g *Gen) Op {
+	supported := []string{
+		"set-member", "set-quota", "delete-quota", "set-protection", "delete-protection", "set-signature-rule", "set-vulnerability-rule",
+		"set-cache", "delete-cache", "set-mirror", "delete-mirror",
+	}
+	var kinds []Kind
+	for _, f := range g.Site.world.features {
+		kinds = append(kinds, filter(f.Kinds, func(k Kind) bool { return g.enabled[f.Name] && slices.Contains(supported, k.Name) })...)
+	}
+	op := Op{Kind: "delete-robot", Name: g.project() + "/ci"}
+	if g.chance(80) {
+		k := pick(g, kinds...)
+		op = k.Generate(g)
+		op.Kind = k.Name
+	}
+	op.Via = "apply"
+	return op
+}
+
+func predictApply(s *Site, p *Prediction, op Op) bool {
+	if op.Via != "apply" {
+		return false
+	}
+	s.world.kinds[op.Kind].Predict(s, p, op)
+	if slices.Equal(p.reasons, []Invariant{Absent}) { // the deletion of a missing object is ignored
+		*p = Prediction{}
+	}
+	return true
+}
+
+// applyRobot creates or updates the robot Name, and supplies Secret, which has the same value each time.
+func applyRobot(s *Site, p *Prediction, op Op) {
+	if !s.administer(p, op.User, projectOf(op.Name)) {
+		return
+	}
+	old := s.Secrets[op.Secret]
+	if old != nil && (old.Revoked || old.Until != 0) {
+		p.Refuse(Revocation, Refused)
+	}
+	p.Commit = func(Result) {
+		s.Projects[projectOf(op.Name)] = true
+		s.Robots[op.Name] = op.Role
+		if old == nil || old.Deleted {
+			s.revokeAll("robot:" + op.Name)
+			s.issue(op.Secret, Secret{Subject: "robot:" + op.Name})
+		}
+	}
+}
+
+// applyExport exports all objects and applies the file. It lists the objects whose settings change: only stopped mirrors restart.
+func applyExport(s *Site, p *Prediction, op Op) {
+	stopped := filter(keys(s.Mirrors), s.stopped)
+	p.Expect(RoundTrip)
+	for _, project := range stopped {
+		p.Expect(RoundTrip, project+"/mirror")
+	}
+	p.Commit = func(Result) {
+		s.touchAll("apply")
+		for _, project := range stopped {
+			s.Mirrors[project].Creator = op.User
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Exists is the value of list-fetched for a repository that exists.
+const Exists = "exists"
+
+func pullThroughCache(s *Site, p *Prediction, op Op) {
+	if !s.authorize(p, op.User, "pull", op.Repo) {
+		return
+	}
+	after, image := s.fetch(p, op)
+	if p.Refused() {
+		return
+	}
+	s.checkPoliciesOnPull(p, op, after, image)
+	p.Expect(CacheFollows, image)
+	p.Commit = func(Result) {
+		s.touchAs(op.User, "content", op.Repo, image)
+		for _, m := range withChildren(image) {
+			s.store(op.Repo, "", m)
+			if s.online(op.Repo) && s.quota(projectOf(op.Repo)).Layers == 0 {
+				s.Repos[op.Repo].Cached.Complete[m] = true
+			}
+		}
+		if s.online(op.Repo) && s.tagFits(op.Repo, op.Tag) {
+			s.store(op.Repo, op.Tag, image)
+		}
+	}
+}
+
+// online reports whether a cache can fetch into a repository.
+func (s *Site) online(repo string) bool {
+	return s.cacheOf(repo) != nil && !s.linkDown && !s.frozen(repo)
+}
+
+func (s *Site) tagFits(repo, tag string) bool {
+	_, tags := s.used(projectOf(repo))
+	limit := s.quota(projectOf(repo)).Tags
+	return limit == 0 || tags < limit || s.repo(repo).Tags[tag].Image != ""
+}
+
+func (s *Site) checkAllowed(p *Prediction, repo string) bool {
+	cache := s.cacheOf(repo)
+	if cache != nil && !match(cache.Allow, repo) {
+		p.Refuse(CacheAllowed, Refused)
+		return false
+	}
+	return true
+}
+
+// fetchLayer predicts a request for a layer. The model does not track which layers a cache has.
+func (s *Site) fetchLayer(p *Prediction, repo string) {
+	p.Tolerate(NotFound, Refused, Unavailable)
+	if s.checkAllowed(p, repo) {
+		p.Attempt = func() { s.mayFetch(repo) }
+	}
+}
+
+// fetch predicts which image a cache serves for Tag or Image. It returns the repository as it is with all parts of that image, and with
+// the tags that were served without being cached, because policies apply to them too.
+func (s *Site) fetch(p *Prediction, op Op) (after *Repo, image string) {
+	r, upstream := s.repo(op.Repo), s.world.Sites[1].repo(op.Repo)
+	after, state := clone(r), cmp.Or(r.Cached, &Cached{})
+	if !s.checkAllowed(p, op.Repo) {
+		return after, ""
+	}
+	image = cmp.Or(op.Image, r.Tags[op.Tag].Image)
+	if s.online(op.Repo) {
+		if op.Tag != "" {
+			image = s.followTag(p, op.Repo, op.Tag)
+		}
+		for _, whole := range append(r.parents(image), image) {
+			for _, m := range upstream.closure(whole) {
+				after.Manifests[m] = true
+			}
+		}
+		p.Attempt = func() { s.recordFetch(op, image) }
+	}
+	switch {
+	case !after.Manifests[image] && s.online(op.Repo):
+		p.Refuse(Absent, NotFound)
+	case !after.Manifests[image]:
+		p.Refuse(Absent, NotFound, Refused, Unavailable)
+	case s.online(op.Repo) && s.quota(projectOf(op.Repo)).Layers > 0:
+		s.touch("quotas", op.Repo, image)
+		p.Tolerate(Refused, Unavailable)
+	case !s.online(op.Repo) && !state.Complete[image]:
+		p.Tolerate(NotFound, Refused, Unavailable)
+	}
+	for tag, served := range state.Served {
+		after.Tags[tag] = Tag{Image: served}
+	}
+	after.Tags[op.Tag] = Tag{Image: image}
+	return after, image
+}
+
+// followTag returns the upstream's image, unless a rule keeps the cached tag from moving or from being deleted.
+func (s *Site) followTag(p *Prediction, repo, tag string) string {
+	r := s.repo(repo)
+	cached, latest := r.Tags[tag].Image, s.world.Sites[1].repo(repo).Tags[tag].Image
+	var change Prediction
+	switch {
+	case latest != "":
+		s.checkMove(&change, "", repo, tag, latest)
+	case s.cacheOf(repo).KeepRemovedTags:
+		return cached
+	default:
+		s.checkDeleteTag(&change, "", repo, tag)
+	}
+	if r.Cached != nil && latest != "" && cmp.Or(r.Cached.Served[tag], latest) != latest && s.immutable("", repo, tag) {
+		change.Refuse(TagProtection)
+	}
+	if !change.Refused() {
+		return latest
+	}
+	if cached == "" && latest != "" {
+		p.Refuse(TagProtection, Refused)
+	}
+	return cached
+}
+
+// recordFetch applies the effects that a request has even if a policy then denies it.
+func (s *Site) recordFetch(op Op, image string) {
+	r, upstream := s.repo(op.Repo), s.world.Sites[1].repo(op.Repo)
+	for _, whole := range append(r.parents(image), image, upstream.Tags[op.Tag].Image) {
+		for _, m := range upstream.closure(whole) {
+			s.mayFetch(op.Repo, Reference("", m))
+		}
+	}
+	s.contacted = s.world.Now
+	switch {
+	case op.Tag == "":
+	case image == "" && r.Tags[op.Tag].Image != "":
+		s.deleteTag(op.Repo, op.Tag)
+		r.History[len(r.History)-1].Held = false
+	case image == "":
+	case s.tagFits(op.Repo, op.Tag):
+		s.mayFetch(op.Repo, Reference(op.Tag, image))
+	default:
+		s.touch("quotas", op.Repo, image)
+		s.store(op.Repo, "", image)
+		s.Repos[op.Repo].Cached.Served[op.Tag] = image
+	}
+}
+
+func (s *Site) mayFetch(repo string, references ...string) {
+	s.contacted = s.world.Now
+	s.fetching[repo] = slices.Concat(s.fetching[repo], references, []string{Exists})
+}
+
+// store adds an image, if there is one, to a repository of a cache.
+func (s *Site) store(repo, tag, image string) {
+	r := s.repo(repo)
+	s.Repos[repo] = r
+	r.Cached = cmp.Or(r.Cached, &Cached{Served: map[string]string{}, Complete: map[string]bool{}})
+	delete(r.Cached.Served, tag)
+	if image != "" && r.Tags[tag].Image != image {
+		s.write(Write{Via: "caches", Repo: repo, Tag: tag, Image: image})
+	}
+}
+
+// listFetched is like inventory, and learns which of the optional fetches have happened.
+func listFetched(s *Site, p *Prediction, op Op) {
+	r, optional := s.repo(op.Repo), s.fetching[op.Repo]
+	p.Expect(CacheContents)
+	p.Allow(optional...)
+	if s.Repos[op.Repo] != nil {
+		p.Expect(CacheContents, Exists)
+	}
+	for _, image := range keys(r.Manifests) {
+		p.Expect(CacheContents, Reference("", image))
+	}
+	for _, tag := range keys(r.Tags) {
+		if slices.ContainsFunc(optional, func(v string) bool { return strings.HasPrefix(v, tag+"=") }) {
+			p.Allow(Reference(tag, r.Tags[tag].Image))
+		} else {
+			p.Expect(CacheContents, Reference(tag, r.Tags[tag].Image))
+		}
+	}
+	p.Commit = func(result Result) {
+		for _, value := range result.Values {
+			tag, image := parseReference(value)
+			s.store(op.Repo, tag, image)
+		}
+		if r.Cached != nil {
+			maps.DeleteFunc(r.Cached.Complete, func(image string, _ bool) bool { return !r.Manifests[image] })
+		}
+		// Only manifests are fetched in the background.
+		s.fetching[op.Repo] = filter(optional, func(v string) bool { return !strings.Contains(v, "=") && !s.passed(s.contacted+retryTime) })
+	}
+}
+
+func parseReference(value string) (tag, image string) {
+	tag, image, _ = strings.Cut(strings.Replace(value, "@", "=", 1), "=")
+	return tag, image
+}

@@ -1,0 +1,127 @@
+package model
+
+import (
+	"slices"
+	"strings"
+)
+
+// SigningKeys has the names of the keys. The image KEY-IMAGE is a signature.
+var SigningKeys = []string{"k1", "k2"}
+
+func withSignatures(images map[string]Image) map[string]Image {
+	for _, key := range SigningKeys {
+		for _, image := range Taggable {
+			images[key+"-"+image] = Image{Subject: image, Key: key}
+		}
+	}
+	return images
+}
+
+// signaturesFeature also has the functions that both kinds of policy rules share.
+func signaturesFeature() Feature {
+	return Feature{
+		Name: "signatures", Setup: addReaders,
+		Kinds: []Kind{
+			{Name: "push-signature", Weight: 8, Generate: func(g *Gen) Op {
+				repo := g.repo()
+				return Op{Kind: "push", Repo: repo, Image: g.key() + "-" + g.taggable(repo)}
+			}},
+			{Name: "set-signature-rule", Weight: 4, Predict: setPolicyRule, Generate: func(g *Gen) Op {
+				return generatePolicyRule(g, g.key(), pick(g, "", "refuse", "refuse"))
+			}},
+			{Name: "revoke", Weight: 3, Predict: revoke, Generate: func(g *Gen) Op {
+				repo := g.repo()
+				return Op{Repo: pick(g, repo, g.pattern()), Name: pick(g, g.key(), g.taggable(repo), g.taggable(repo))}
+			}},
+			{Name: "unrevoke", Weight: 1, Predict: revoke, Generate: func(g *Gen) Op {
+				pattern, name, _ := strings.Cut(prefer(g, keys(g.Site.Revocations), "** k1"), " ")
+				return Op{Repo: pattern, Name: name}
+			}},
+			{Name: "policy-status", Read: true, Predict: policyStatus},
+		},
+		Probes:     policyProbes,
+		CheckWrite: checkPoliciesOnTag,
+		CheckPull: func(s *Site, p *Prediction, op Op, image string) {
+			s.checkPoliciesOnPull(p, op, s.repo(op.Repo), image)
+		},
+		DeleteProject: func(s *Site, project string) {
+			deleteKeysOf(s.Policies, project)
+			deleteKeysOf(s.Revocations, project)
+		},
+	}
+}
+
+func (g *Gen) key() string { return pick(g, SigningKeys[0], pick(g, SigningKeys...)) }
+
+// taggable is like image, but returns no referrer.
+func (g *Gen) taggable(repo string) string {
+	return prefer(g, filter(Taggable, func(image string) bool { return g.Site.repo(repo).Manifests[image] }), Taggable...)
+}
+
+// revoke creates or deletes the revocation of the key or image Name in the pattern Repo.
+func revoke(s *Site, p *Prediction, op Op) {
+	if !s.authorizeCall(p, op.User, "administer", op.Repo) {
+		return
+	}
+	key := op.Repo + " " + op.Name
+	owner, exists := s.Revocations[key]
+	if exists && !s.can(op.User, "administer", owner) {
+		p.Refuse(OperatorSettings, Refused)
+	}
+	if op.Kind == "revoke" {
+		p.Commit = func(Result) { s.Revocations[key] = s.scope(op.User, op.Repo) }
+		return
+	}
+	if !exists {
+		p.Refuse(Absent, NotFound)
+	}
+	p.Commit = func(Result) { delete(s.Revocations, key) }
+}
+
+// revoked reports whether one of the keys or images is revoked in one of the repositories.
+func (s *Site) revoked(names []string, repos ...string) bool {
+	for key := range s.Revocations {
+		pattern, name, _ := strings.Cut(key, " ")
+		if slices.Contains(names, name) && slices.ContainsFunc(repos, func(repo string) bool { return match(pattern, repo) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// signed reports whether the manifests include a signature of the image, or of its index, that none of the repositories has revoked.
+func (s *Site) signed(key, image string, manifests []string, repos ...string) bool {
+	s.touch("signatures", repos[0], image)
+	if s.revoked(append(withChildren(image), key), repos...) {
+		return false
+	}
+	return slices.ContainsFunc(manifests, func(whole string) bool {
+		return slices.Contains(withChildren(whole), image) && slices.Contains(manifests, key+"-"+whole) && !s.revoked([]string{whole}, repos...)
+	})
+}
+
+// signedForWrite evaluates a signature rule for a write, after which the repository has the given manifests.
+func (s *Site) signedForWrite(key string, w Write, manifests []string) compliance {
+	switch {
+	case !s.signed(key, w.Image, manifests, w.Repo, w.From):
+		return unmet
+	case s.signed(key, w.Image, keys(s.repo(w.Repo).Manifests), w.Repo, w.From):
+		return met
+	case w.From != "" && slices.Contains(w.With, key+"-"+w.Image):
+		return met
+	}
+	return undecided // content that arrives together with its tag has not been verified
+}
+
+// revocationOf returns whether a rollback passes the revocations. The model does not track which signatures an image once had.
+func (s *Site) revocationOf(key string, w Write) compliance {
+	switch {
+	case key == "":
+		return met
+	case s.revoked(withChildren(w.Image), w.Repo, w.From):
+		return unmet
+	case s.revoked(slices.Concat(SigningKeys, []string{"ab", "bc"}), w.Repo, w.From):
+		return undecided
+	}
+	return met
+}

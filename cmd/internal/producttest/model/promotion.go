@@ -1,0 +1,44 @@
+package model
+
+import "slices"
+
+func promotionFeature() Feature {
+	return Feature{Name: "promotion", Kinds: []Kind{{Name: "promote", Weight: 10, Predict: promote, Generate: func(g *Gen) Op {
+		from := prefer(g, keys(g.Site.Repos), Repos...)
+		op := pick(g, Op{FromTag: g.tag(from)}, Op{Image: g.taggable(from)})
+		op.From, op.Repo, op.Tag = from, pick(g, Repos...), pick(g, Tags...)
+		return op
+	}}}}
+}
+
+// promote tags the image FromTag or Image of From as Repo:Tag. See runbooks/promote.md.
+func promote(s *Site, p *Prediction, op Op) {
+	if !s.authorizeCall(p, op.User, "pull", op.From) || !s.authorize(p, op.User, "push", op.Repo) {
+		return
+	}
+	source, image := s.repo(op.From), op.Image
+	if op.FromTag != "" {
+		image = source.Tags[op.FromTag].Image
+	}
+	if s.isCache(op.From) {
+		pull := Op{Repo: op.From, Image: image}
+		if image == "" {
+			pull.Tag = op.FromTag
+		}
+		source, image = s.fetch(p, pull)
+	}
+	if !source.Manifests[image] {
+		p.Refuse(Absent, NotFound, Refused)
+		return
+	}
+	w := Write{
+		Via: "promotion", User: op.User, From: op.From, Repo: op.Repo, Tag: op.Tag, Image: image,
+		With: slices.Concat(Images[image].Children, source.closure(image)),
+	}
+	s.checkWrite(p, w)
+	p.Expect(Durable, image)
+	p.Commit = func(Result) {
+		s.touch("promotion", op.From, image)
+		s.write(w)
+	}
+}
