@@ -320,7 +320,7 @@ func TestReadsWorkWhenAllDisksAreLow(t *testing.T) {
 		}
 		refusesAndReads := func(nodes []*testNode) {
 			t.Helper()
-			eventually(t, "write", func() error { // the outcome is unknown until a new leader is elected
+			eventually(t, "write", func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
 				_, err := nodes[0].Propose(ctx, putNode("x", "a:1"))
@@ -358,6 +358,7 @@ func TestReadsWorkWhenAllDisksAreLow(t *testing.T) {
 		}
 		leader, followers := leaderOf(t, nodes)
 		wires.isolate(leader.advertise)
+		leaderOf(t, followers) // Their campaign delay is longer than Hold.
 		refusesAndReads(followers)
 		wires.heal()
 		free.Store(500 * mib)
