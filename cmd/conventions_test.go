@@ -27,7 +27,7 @@ const module = "github.com/pontoon-registry/pontoon"
 const maxLines = 500
 
 // maxDepth limits the folder depth of hand-written Go code; cluster/transport has depth two. Folders named internal, and
-// the groups of tests in chaos/soak and chaos/perf, do not count.
+// the groups of tests in chaos/soak, chaos/perf and cmd/internal/producttest, do not count.
 const maxDepth = 2
 
 // topLevel lists the names allowed in the root folder, in addition to names that start with a dot.
@@ -43,6 +43,8 @@ var topLevel = []string{
 var (
 	externalReference = regexp.MustCompile(`\bR-[A-Z]+[0-9]+\b|\b[Ii]ssues? #?[0-9]+\b|\b[Tt]he survey\b`)
 	page              = regexp.MustCompile(`[\w./:-]*\w\.md\b`)
+	// referenceHints has a substring of every match of these patterns, which are too slow to run on the whole tree.
+	referenceHints = []string{"R-", "ssue", "survey", ".md"}
 )
 
 func TestTheTreeFollowsTheConventions(t *testing.T) {
@@ -123,7 +125,7 @@ func (c *checker) checkReferences(tree fs.FS) error {
 			pages = append(pages, "/"+name)
 		}
 		if utf8.Valid(text) {
-			texts[name] = string(text)
+			texts[name] = linesWithReferenceHints(string(text))
 		}
 		return nil
 	})
@@ -143,6 +145,17 @@ func (c *checker) checkReferences(tree fs.FS) error {
 		}
 	}
 	return nil
+}
+
+// linesWithReferenceHints returns the lines of text that contain one of referenceHints.
+func linesWithReferenceHints(text string) string {
+	var kept strings.Builder
+	for line := range strings.Lines(text) {
+		if slices.ContainsFunc(referenceHints, func(hint string) bool { return strings.Contains(line, hint) }) {
+			kept.WriteString(line)
+		}
+	}
+	return kept.String()
 }
 
 // checkMakefile checks that only make quick passes -short to go test.
@@ -312,7 +325,9 @@ func isSharedLeaf(dir, imported string) bool {
 }
 
 // flatten removes the folders that do not count towards the depth of a package.
-var flatten = strings.NewReplacer("/internal/", "/", "chaos/soak/", "chaos/", "chaos/perf/", "chaos/", "chaos/kube/", "chaos/").Replace
+var flatten = strings.NewReplacer(
+	"/internal/producttest/", "/", "/internal/", "/", "chaos/soak/", "chaos/", "chaos/perf/", "chaos/", "chaos/kube/", "chaos/",
+).Replace
 
 func matches(patterns []string, pkg string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool {
