@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -16,12 +17,18 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cmd/access"
 	"github.com/pontoon-registry/pontoon/cmd/adopt"
 	"github.com/pontoon-registry/pontoon/cmd/audit"
 	"github.com/pontoon-registry/pontoon/cmd/browse"
+	"github.com/pontoon-registry/pontoon/cmd/caching"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/doctor"
+	"github.com/pontoon-registry/pontoon/cmd/due"
 	"github.com/pontoon-registry/pontoon/cmd/events"
 	"github.com/pontoon-registry/pontoon/cmd/importer"
 	"github.com/pontoon-registry/pontoon/cmd/lifecycle"
@@ -36,8 +43,11 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/verdict"
 	"github.com/pontoon-registry/pontoon/cmd/webhook"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // embedder is a program that builds its commands with the deprecated packages. It logs the calls to the node and to its own
@@ -175,5 +185,54 @@ func TestReleasedAccessFileFunctionsAreInverse(t *testing.T) {
 	}
 	if text, err := access.Format(file.Policy, false); err != nil || !strings.Contains(string(text), "user:ann") {
 		t.Errorf("got %q, %v", text, err)
+	}
+}
+
+func TestReleasedTasksReportsATaskThatNeverRan(t *testing.T) {
+	store, err := kv.OpenMemory()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = store.Close() }()
+	ledger, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = ledger.Close() }()
+	c := &config.Config{GC: config.GCConfig{Enabled: true, Schedule: "0 3 * * *"}}
+	if got := due.Tasks(c, ledger, time.Now()); !got["gc"] || got["backup"] {
+		t.Errorf("got %v, want only gc to be due", got)
+	}
+}
+
+func TestReleasedOpenAndJoinReturnTheStores(t *testing.T) {
+	old := config.OldStoreConfig{Name: "old"}
+	old.Storage.Filesystem.RootDirectory = t.TempDir()
+	opened, err := stores.Open(t.Context(), []config.OldStoreConfig{old}, stores.Own{}, func(string) stores.Watcher { return nil })
+	if err != nil || len(opened.Stores) != 1 {
+		t.Fatalf("got %v, %v", opened, err)
+	}
+	defer func() { _ = opened.Close() }()
+	settings := &metav1.Settings{Grace: 1, UploadLifetime: 1}
+	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "a", Settings: settings, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = node.Close() }()
+	joined := stores.Join(adopted.Config{Ledger: node, Stores: opened.Stores, Log: slog.New(slog.DiscardHandler)}, node)
+	if _, err := joined.Source("old"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestReleasedNewReturnsACache(t *testing.T) {
+	settings := &metav1.Settings{Grace: 1, UploadLifetime: 1}
+	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Name: "a", Settings: settings, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = node.Close() }()
+	if c, err := caching.New(cache.Config{Dir: t.TempDir()}, node, caching.Layers{Ledger: node}); c == nil || err != nil {
+		t.Errorf("got %v, %v", c, err)
 	}
 }

@@ -1,7 +1,10 @@
-package setup
+package docs
 
 import (
 	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,6 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
+
+	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
 // decodeEnvoy rejects unknown fields and violations of Envoy's API rules, including those inside each typed_config.
@@ -40,28 +45,32 @@ func decodeEnvoy(text string) (*bootstrapv3.Bootstrap, error) {
 }
 
 func TestEnvoyConfigConformsToAPI(t *testing.T) {
-	shipped, dir := contentOf(t, "../../../deploy/envoy.yaml"), t.TempDir()
-	p := &Plan{
-		Hosts: []string{"a.example.com", "no", "2001:db8::1"}, Names: []string{"192.0.2.10"}, Store: Store{Mount: "/mnt"}, User: "ann", Balancer: envoy, Dir: dir,
+	dir := t.TempDir()
+	out, err := exec.CommandContext(t.Context(), harness.Binary(t), "setup", "--hosts", "a.example.com,no,2001:db8::1",
+		"--name", "192.0.2.10", "--mount", "/mnt", "--user", "ann", "--balancer", "envoy", "--dir", dir).CombinedOutput()
+	if err != nil {
+		t.Fatalf("pontoon setup: %v\n%s", err, out)
 	}
-	_, err := p.Run(nil, nil, true)
-	must(t, err)
-	for discovery, text := range map[string]string{"STATIC": shipped, "STRICT_DNS": contentOf(t, dir, "envoy.yaml")} {
+	generated, err := os.ReadFile(filepath.Join(dir, "envoy.yaml"))
+	harness.Must(t, err)
+	shipped, err := os.ReadFile(harness.RepoPath("deploy/envoy.yaml"))
+	harness.Must(t, err)
+	for discovery, text := range map[string]string{"STATIC": string(shipped), "STRICT_DNS": string(generated)} {
 		b, err := decodeEnvoy(text)
-		must(t, err)
+		harness.Must(t, err)
 		nodes := b.GetStaticResources().GetClusters()[0]
 		filter := &tcpv3.TcpProxy{}
-		must(t, b.GetStaticResources().GetListeners()[0].GetFilterChains()[0].GetFilters()[0].GetTypedConfig().UnmarshalTo(filter))
+		harness.Must(t, b.GetStaticResources().GetListeners()[0].GetFilterChains()[0].GetFilters()[0].GetTypedConfig().UnmarshalTo(filter))
 		if filter.GetCluster() != nodes.GetName() || nodes.GetType().String() != discovery || len(nodes.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()) != 3 {
 			t.Errorf("clients do not reach three nodes by %s:\n%s", discovery, text)
 		}
 
 		// Both connections start with a PROXY header. Client traffic then passes unchanged, and the health check uses TLS.
 		socket, check, match := &proxyv3.ProxyProtocolUpstreamTransport{}, nodes.GetHealthChecks()[0], nodes.GetTransportSocketMatches()[0]
-		must(t, nodes.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
-		must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&rawv3.RawBuffer{}))
-		must(t, match.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
-		must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&tlsv3.UpstreamTlsContext{}))
+		harness.Must(t, nodes.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
+		harness.Must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&rawv3.RawBuffer{}))
+		harness.Must(t, match.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
+		harness.Must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&tlsv3.UpstreamTlsContext{}))
 		if !proto.Equal(check.GetTransportSocketMatchCriteria(), match.GetMatch()) || check.GetHttpHealthCheck().GetPath() != "/readyz" {
 			t.Errorf("the check does not ask /readyz over TLS: %v", check)
 		}
@@ -69,7 +78,7 @@ func TestEnvoyConfigConformsToAPI(t *testing.T) {
 	for right, wrong := range map[string]string{
 		"lb_policy": "policy", "idle_timeout": "idle", "port_value: 5000": "port_value: 70000", "max_connect_attempts: 3": "max_connect_attempts: 0",
 	} {
-		if _, err := decodeEnvoy(strings.Replace(shipped, right, wrong, 1)); err == nil {
+		if _, err := decodeEnvoy(strings.Replace(string(shipped), right, wrong, 1)); err == nil {
 			t.Errorf("%q passes in place of %q", wrong, right)
 		}
 	}
