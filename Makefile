@@ -198,7 +198,7 @@ nightly-jobs: ## list the arguments of make for each nightly job
 
 soak: build faults previous ## run each folder of chaos/soak, an hour of make product, and make browser, test-full and race (PART=chaos/soak/FOLDER runs one folder)
 ifdef PART
-	@.ci/install test soak
+	@.ci/install test soak browser
 	$(E2E) -timeout 2h -parallel 1 ./$(PART)
 else
 	@failed=; for part in $(SOAK); do $(MAKE) $$part || failed+=" 'make $$part'"; done; \
