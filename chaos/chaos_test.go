@@ -24,6 +24,7 @@ var (
 	chaosDir      = flag.String("chaos.dir", "", "folder for what a run of TestChaos leaves; empty: one in the folder for temporary files, with the seed in its name")
 	chaosFaults   = flag.String("chaos.faults", "", "only these faults, with commas between; empty: all that have a weight")
 	chaosBalanced = flag.Bool("chaos.balanced", false, "measure availability: no client of TestChaos asks a node itself, all go through HAProxy, and no two faults overlap")
+	chaosPauses   = flag.Int("chaos.pauses", 1, "factor for the pauses of the busiest clients and of polling; a higher one lowers the load")
 	chaosScale    = flag.Float64("chaos.scale", 2, "what the ten seconds are multiplied by in which a cluster is healthy after its faults: servers, clients and checkers share a machine")
 )
 
@@ -82,6 +83,7 @@ type chaosRun struct {
 	healed      []time.Duration
 	history     *os.File
 	effects     []check.Effect // the event log at the end (I9)
+	configured  uint64         // the log index at which the configuration was complete
 	trimmed     bool           // the oldest events are no longer kept
 }
 
@@ -148,9 +150,11 @@ func (r *chaosRun) start() {
 	r.t.Helper()
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	janitor := r.workload.newClient(0)
+	r.configurePolicies(janitor)
 	fixed := smallManifest("fixed", 0)
 	if !r.poll(harness.SettleTimeout, func(ctx context.Context) bool {
-		_, err := exchange(ctx, janitor.client, r.testbed.cluster.URL(), request{method: http.MethodPut, path: "/v2/fixed/manifests/" + harness.DigestOf(fixed), header: contentType(harness.MediaManifest), body: fixed})
+		_, err := exchange(ctx, janitor.client, "https://"+r.testbed.cluster.BalancerAddr,
+			putManifest("fixed", harness.DigestOf(fixed), fixed))
 		return err == nil && janitor.pushBlob(ctx, "fixed", harness.EmptyConfig) && janitor.put(ctx, "fixed", fixed)
 	}) {
 		r.t.Fatal("the first push does not succeed")
@@ -177,6 +181,13 @@ func (r *chaosRun) start() {
 	come(imagePullers, func(v *workloadClient, _ int) { v.runPuller(r.ctx, r.images) })
 	come(2, func(v *workloadClient, _ int) { v.runLister(r.ctx, r.images) })
 	come(1, func(v *workloadClient, _ int) { v.runReferrers(r.ctx) })
+	come(len(grantKinds), func(v *workloadClient, i int) { v.runRevocations(r.ctx, i) })
+	come(2, func(v *workloadClient, _ int) { v.runProtectedTags(r.ctx) })
+	come(2, func(v *workloadClient, _ int) { v.runQuota(r.ctx, tagQuotaRepo) })
+	come(2, func(v *workloadClient, _ int) { v.runQuota(r.ctx, byteQuotaRepo) })
+	come(1, func(v *workloadClient, _ int) { v.runRetainedTags(r.ctx) })
+	come(1, func(v *workloadClient, _ int) { v.runMirroredTags(r.ctx) })
+	r.group.Go(r.requestRetention)
 	r.group.Go(func() { r.watcher.run(r.ctx) })
 	r.group.Go(func() { r.gc.run(r.ctx) })
 	if r.testbed.replica != nil {
@@ -198,6 +209,11 @@ func (r *chaosRun) start() {
 func (r *chaosRun) exercisedEnough() bool {
 	if r.watcher == nil {
 		return false
+	}
+	for _, f := range r.workload.policies.findings() {
+		if f.Judged+f.Broken == 0 && f.Rule != "I20 convergence" { // convergence is checked at the end
+			return false
+		}
 	}
 	r.images.mu.Lock()
 	count := r.images.count
@@ -226,77 +242,9 @@ func (r *chaosRun) poll(during time.Duration, holds func(context.Context) bool) 
 		if holds(ctx) {
 			return true
 		}
-		harness.Sleep(ctx, 50*time.Millisecond)
+		pause(ctx, 50*time.Millisecond)
 	}
 	return false
-}
-
-// checkRecovery checks that the cluster recovers in time after all faults are healed (I11), and then leaves it undisturbed
-// briefly.
-func (r *chaosRun) checkRecovery() {
-	r.t.Helper()
-	began, bound := time.Now(), time.Duration(float64(recoveryLimit)*(*chaosScale))
-	var err error
-	well := false
-	for left := bound; !well && left > 0; left = bound - harness.Stalls.Elapsed(began) {
-		well = r.poll(left, func(context.Context) bool { err = r.checkServing(); return err == nil })
-	}
-	if !well {
-		r.workload.violation("I11", "%v after the last fault was healed: %v", bound, err)
-		if !r.poll(harness.SettleTimeout, func(context.Context) bool { err = r.checkServing(); return err == nil }) {
-			r.t.Fatalf("the cluster does not heal: %v", err)
-		}
-	}
-	healed := harness.Stalls.Elapsed(began)
-	r.healed = append(r.healed, healed)
-	for _, n := range r.testbed.cluster.Nodes {
-		r.watcher.recovered(check.Recovery{Node: n.Name, Healthy: healed})
-	}
-	if !r.poll(harness.SettleTimeout, func(context.Context) bool { err = r.checkTolerance(); return err == nil }) {
-		r.workload.violation("I11", "%v after it was healthy: %v", harness.SettleTimeout, err)
-	}
-	r.testbed.route()
-	harness.Sleep(r.ctx, calmTime)
-}
-
-// checkServing returns nil if every node is ready, has caught up with the others, and accepts a write.
-func (r *chaosRun) checkServing() error {
-	highest := uint64(0)
-	for _, n := range r.testbed.cluster.Nodes {
-		if _, err := harness.HTTPGet("http://"+n.DebugAddr+"/readyz", time.Second); err != nil {
-			return fmt.Errorf("%s is not ready: %w", n.Name, err)
-		}
-		s, err := n.State()
-		if err != nil {
-			return err
-		}
-		highest = max(highest, s.Applied)
-	}
-	if _, err := r.testbed.findLeader(0); err != nil {
-		return err
-	}
-	for i, n := range r.testbed.cluster.Nodes {
-		v := r.epochs.janitor
-		body := smallManifest("calm "+n.Name, int(time.Now().UnixNano()))
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		err := expectStatus(http.StatusCreated)(exchange(ctx, v.client, n.URL(), request{method: http.MethodPut,
-			path: fmt.Sprintf("/v2/fixed/manifests/calm%d", i), header: contentType(harness.MediaManifest), body: body}))
-		if err == nil {
-			err = expectStatus(http.StatusAccepted)(exchange(ctx, v.client, n.URL(), request{method: http.MethodDelete, path: "/v2/fixed/manifests/" + harness.DigestOf(body)}))
-		}
-		cancel()
-		if err != nil {
-			return fmt.Errorf("write through %s: %w", n.Name, err)
-		}
-		s, err := n.State()
-		if err != nil {
-			return err
-		}
-		if s.Applied < highest {
-			return fmt.Errorf("%s has applied %d, another %d before", n.Name, s.Applied, highest)
-		}
-	}
-	return nil
 }
 
 // expectStatus returns a function that turns any other status into an error.
@@ -307,20 +255,6 @@ func expectStatus(status int) func(harness.Response, error) error {
 		}
 		return err
 	}
-}
-
-// checkTolerance returns nil if every node reports that the cluster tolerates a failure.
-func (r *chaosRun) checkTolerance() error {
-	for _, n := range r.testbed.cluster.Nodes {
-		tolerance, err := n.Metric("pontoon_failure_tolerance")
-		if err != nil {
-			return err
-		}
-		if tolerance < 1 {
-			return fmt.Errorf("%s says that no node may fail", n.Name)
-		}
-	}
-	return nil
 }
 
 // stopWorkload stops the workload and waits for it.

@@ -27,11 +27,13 @@ func (r *chaosRun) finalChecks() {
 	for _, m := range r.images.inState(unknown) { // delete the images whose state is unknown
 		v.deleteUnknown(ctx, r.images, m)
 	}
+	r.finishPolicies(ctx, v)
 	images := r.images.inState(present)
 	for _, n := range d.Nodes {
 		r.pullAll(n, images)
 	}
 	audit, last := check.NewAudit(), smallManifest("the last change", 0)
+	audit.Configured, audit.Retained = r.configured, retainedRepo
 	if !r.poll(harness.SettleTimeout, func(ctx context.Context) bool { return v.put(ctx, "fixed", last) }) {
 		t.Fatal("the last push does not succeed")
 	}
@@ -77,7 +79,7 @@ func (r *chaosRun) pullAll(n *harness.Node, images []*poolImage) {
 	var group sync.WaitGroup
 	for p := range parallel {
 		group.Go(func() {
-			from := harness.NewClient(n.URL())
+			from := r.testbed.registryClient(n.Addr, true)
 			defer from.HTTP.CloseIdleConnections()
 			for i := p; i < len(images); i += parallel {
 				m := images[i]
@@ -102,7 +104,7 @@ func (r *chaosRun) checkRestore(images []*poolImage, audit *check.Audit) {
 		r.workload.violation("backup", "a backup at the end: %v", err)
 		return
 	}
-	beside := r.testbed.cluster.Sibling("drill", harness.NoBackupsConfig)
+	beside := r.testbed.cluster.Sibling("drill", r.testbed.security.yaml+harness.NoBackupsConfig)
 	beside.Restore("latest")
 	beside.StartFirst()
 	r.pullAll(beside.Nodes[0], images)
@@ -162,7 +164,7 @@ func (r *chaosRun) checkBucket(ctx context.Context, images []*poolImage) {
 func (r *chaosRun) checkLeaks() {
 	r.t.Helper()
 	for _, n := range r.testbed.cluster.Nodes {
-		body, err := harness.HTTPGet("http://"+n.DebugAddr+"/metrics", 5*time.Second)
+		body, err := readDebug(n, "/metrics")
 		if err != nil {
 			r.t.Errorf("metrics of %s at the end: %v", n.Name, err)
 			continue

@@ -10,8 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
 // completeIndex returns the log index up to which the replica's marker reports it as complete, or 0.
@@ -47,7 +45,7 @@ func (r *chaosRun) watchReplica(ctx context.Context) {
 		if reported = slices.DeleteFunc(reported, func(index uint64) bool { return index < oldest }); len(reported) > 0 {
 			r.verifyReplica(reported[0])
 		}
-		harness.Sleep(ctx, 3*time.Second)
+		pause(ctx, 3*time.Second)
 	}
 }
 

@@ -29,6 +29,9 @@
 //	epochs ─► chaos/check                       tags, sets and locks are used for 12 s, checked, and then deleted
 //	all writers ─► recorder ─► chaos/check      every write request is compared with the audit log at the end (I14)
 //
+// The nodes require TLS and a login. Further clients revoke secrets, members and access rules, compete for protected tags and
+// for quotas, and push tags that retention deletes or that a mirror copies to a second registry (I16 to I20).
+//
 // Meanwhile, garbage collection runs with trash and grace periods of seconds, and backups are taken. At the end:
 //
 //   - All nodes have the same state, and the event log shows that no request took effect twice (I9).
@@ -51,5 +54,8 @@
 // # Limitations
 //
 //   - TestChaos does not use the binaries of earlier releases, which cannot inject faults and have an older command version.
+//   - A late recovery does not count for I11 if the time that the nodes waited for a CPU explains it. The output then says
+//     EXCUSED. On a busy machine, lower the request rate with -chaos.pauses.
+//   - The mirror's target, and the network to it, are not subject to faults.
 //   - Power cuts and full disks require root and loop devices. Without them, the test logs that and runs the other faults.
 package chaos

@@ -36,7 +36,7 @@ func (y *epochRunner) work(ctx context.Context, v *workloadClient, between time.
 		s := y.enter()
 		what(v, ctx, s, i)
 		s.using.Done()
-		harness.Sleep(ctx, between)
+		pause(ctx, between)
 	}
 }
 
@@ -85,7 +85,7 @@ func (y *epochRunner) checkEpochs() {
 }
 
 // unmodeledRepos are the repository names under which the history records operations that no model checks.
-var unmodeledRepos = []string{"anchors", "uploads", "images", "referrers", "calm", "sentinel"}
+var unmodeledRepos = []string{"anchors", "uploads", "images", "referrers", "calm", "sentinel", policyHistory}
 
 // sweep deletes all manifests that were written in checked epochs, whether or not the write was acknowledged. It keeps a few
 // epochs while the run lasts, so that there is data to lose; the deletion detects such a loss.
@@ -118,7 +118,8 @@ func (y *epochRunner) remove(ctx context.Context, s *epoch) {
 				y.janitor.retryUntilCertain(ctx, func() bool {
 					asked, cancel := context.WithTimeout(ctx, requestTimeout)
 					defer cancel()
-					a, err := exchange(asked, y.janitor.client, "http://"+y.workload.testbed.cluster.BalancerAddr, request{method: http.MethodDelete, path: path})
+					a, err := exchange(asked, y.janitor.client, "https://"+y.workload.testbed.cluster.BalancerAddr,
+						request{method: http.MethodDelete, path: path})
 					certain := err == nil && (a.Status == http.StatusAccepted || a.Status == http.StatusNotFound)
 					if first && certain {
 						y.workload.countCheck("I1")

@@ -28,7 +28,7 @@ func TestEachFaultIsSurvived(t *testing.T) {
 	seed := cmp.Or(*chaosSeed, rand.Uint64N(1<<32))
 	t.Logf("-chaos.seed=%d hits the same nodes again", seed)
 	a := newTestbed(t, createRunDir(t, harness.LogDir(t), seed), seed, kinds)
-	l := loadgen.StartTagLoad(t, a.cluster)
+	l := loadgen.StartTagLoadWith(t, a.cluster, a.registryClient)
 	for i, f := range kinds {
 		if err := l.WaitForProgress(30 * time.Second); err != nil { // so that the fault has data to lose
 			t.Fatal(err)

@@ -192,7 +192,7 @@ func stallLogReader(ctx context.Context, a *testbed, rng *rand.Rand) (func(conte
 		ctx, cancel := context.WithTimeout(ctx, time.Minute) // a busy machine may have no leader for a while
 		defer cancel()
 		for _, n := range a.cluster.Nodes {
-			if err := checkWritable(ctx, n); err != nil {
+			if err := a.checkWritable(ctx, n); err != nil {
 				return fmt.Errorf("while nobody reads the log of %s: %s takes no write: %w", leader.Name, n.Name, err)
 			}
 		}
@@ -202,12 +202,14 @@ func stallLogReader(ctx context.Context, a *testbed, rng *rand.Rand) (func(conte
 }
 
 // checkWritable retries until the node accepts a write that leaves nothing behind: it starts and cancels an upload.
-func checkWritable(ctx context.Context, n *harness.Node) error {
-	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+func (a *testbed) checkWritable(ctx context.Context, n *harness.Node) error {
+	client, base := a.httpClient(a.robot, false, false), "https://"+n.Addr
+	client.Timeout = 5 * time.Second
 	for {
-		begun, err := exchange(ctx, client, n.URL(), request{method: http.MethodPost, path: "/v2/unread/blobs/uploads/"})
+		begun, err := exchange(ctx, client, base, request{method: http.MethodPost, path: "/v2/unread/blobs/uploads/"})
 		if err = expectStatus(http.StatusAccepted)(begun, err); err == nil {
-			err = expectStatus(http.StatusNoContent)(exchange(ctx, client, n.URL(), request{method: http.MethodDelete, path: begun.Header.Get("Location")}))
+			err = expectStatus(http.StatusNoContent)(exchange(ctx, client, base,
+				request{method: http.MethodDelete, path: begun.Header.Get("Location")}))
 		}
 		if err == nil || ctx.Err() != nil {
 			return err

@@ -113,7 +113,7 @@ func (a *testbed) takeFollower(rng *rand.Rand) (*harness.Node, error) {
 
 // fillLog pushes enough manifests to fill the Raft log, and returns their digests.
 func (a *testbed) fillLog(ctx context.Context, salt uint64) (digests []string, err error) {
-	r := a.requests.Client(a.cluster.URL())
+	r := a.registryClient(a.cluster.BalancerAddr, true)
 	defer r.HTTP.CloseIdleConnections()
 	config := []byte("{}")
 	if err := retry(ctx, func() error { return r.PushBlob(ctx, stormRepo, config) }); err != nil {
@@ -135,7 +135,7 @@ func (a *testbed) fillLog(ctx context.Context, salt uint64) (digests []string, e
 
 // deleteManifests deletes the manifests of a storm, so that the state does not grow with every storm.
 func (a *testbed) deleteManifests(ctx context.Context, digests []string) error {
-	r := a.requests.Client(a.cluster.URL())
+	r := a.registryClient(a.cluster.BalancerAddr, true)
 	defer r.HTTP.CloseIdleConnections()
 	for _, digest := range digests {
 		if err := retry(ctx, func() error {

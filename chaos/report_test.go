@@ -47,6 +47,7 @@ func (r *chaosRun) close() {
 	left := r.workload.history.Take(nil)
 	o.Findings = check.JoinFindings(o.Findings, check.CheckInvariants(&check.Facts{Operations: left, Absences: r.testbed.absences.since(r.workload.history.Began())}))
 	o.Findings = check.JoinFindings(o.Findings, r.workload.observed())
+	o.Findings = check.JoinFindings(o.Findings, r.workload.policies.findings())
 	o.Notes = []string{fmt.Sprintf("-chaos.seed=%d -chaos.duration=%v -chaos.faults=%s", r.nemesis.plan.seed, r.duration, *chaosFaults),
 		r.images.count.String(), fmt.Sprintf("faults: %v; found nobody to harm: %v", r.nemesis.kinds, r.nemesis.missed)}
 	o.History = r.workload.history.Flush()
@@ -69,8 +70,12 @@ func (r *chaosRun) close() {
 		r.t.Error(err)
 		verdict.Void = append(verdict.Void, "the report could not be written")
 	}
-	for _, one := range o.Violations()[:min(30, len(o.Violations()))] {
-		r.t.Errorf("%v\n\t%s", one, strings.Join(one.Evidence, "\n\t"))
+	printed := map[string]int{} // by rule, so that a frequent violation does not hide the others
+	for _, one := range o.Violations() {
+		printed[one.Rule]++
+		if printed[one.Rule] <= 15 {
+			r.t.Errorf("%v\n\t%s", one, strings.Join(one.Evidence, "\n\t"))
+		}
 	}
 	if !verdict.Passed() {
 		r.t.Errorf("%v", verdict.Verdict)
@@ -116,7 +121,7 @@ func writeReport(o *check.Outcomes, dir string) error {
 
 // requiredInvariants are the invariants that a run of at least minFullRun must have exercised.
 var requiredInvariants = []string{"tags", "manifests", "locks", "I1", "I2", "I3", "I4", "I5", "I6 nodes", "I6 answers", "I8", "I9 requests", "I9 writes", "I11", "I12", "I13",
-	"I14 nodes", "I14 clients", "I14 verify"}
+	"I14 nodes", "I14 clients", "I14 verify", "I16", "I17", "I18", "I19", "I20 content", "I20 convergence"}
 
 // minFullRun is the minimum duration of a run that is VOID if it has not exercised enough.
 const minFullRun = time.Minute

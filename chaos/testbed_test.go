@@ -18,7 +18,7 @@ import (
 )
 
 // testbed is the environment of TestChaos: three voters and a non-voter, a bucket on an S3 server, and HAProxy with slots
-// for more nodes.
+// for more nodes. The nodes require TLS and a login.
 type testbed struct {
 	t       testing.TB
 	cluster *harness.Cluster
@@ -27,6 +27,9 @@ type testbed struct {
 	mesh    *proxy.Mesh   // proxies between the nodes, and from each node to the store
 	dir     string        // holds the logs, the history and the report
 	replica *replicaStore // nil unless a fault needs it
+
+	security security
+	robot    harness.Account // has the same permissions as pushUser
 
 	// Only the test's goroutine uses taken and claimed.
 	taken   []*harness.Node // nodes under a fault
@@ -61,6 +64,7 @@ func newTestbed(t testing.TB, dir string, seed uint64, kinds []fault) *testbed {
 			t.Error(err)
 		}
 	})
+	a.security = newSecurity(t)
 	var replicaYAML string
 	if slices.ContainsFunc(kinds, func(f fault) bool { return f.replica }) {
 		a.replica = newReplicaStore(t, dir)
@@ -72,18 +76,22 @@ func newTestbed(t testing.TB, dir string, seed uint64, kinds []fault) *testbed {
 	}
 	a.cluster = harness.NewCluster(t, a.bucket, harness.Options{
 		InitialNodes: 4, MaxNodes: testbedSlots, DrainDelay: drain, NoAccessLog: true,
-		VolumeMiB:   512,
+		VolumeMiB: 512, TLS: true, Certificate: a.security.certificate,
 		ClusterYAML: []string{"voters: 3", "log: {size: 1MiB}", "disk: {minfree: 32MiB, ballast: 16MiB}"},
-		Env:         []string{"GOMAXPROCS=1"},
+		Env:         []string{"GOMAXPROCS=1", "REGISTRY_HTTP_PROXYPROTOCOL_TRUSTED=[127.0.0.1/32]"},
 		LogDir:      dir, DataDir: filepath.Join(dir, "data"),
 		Storage: a.storage, BeforeNodeStart: a.connect,
-		ExtraYAML: replicaYAML + fmt.Sprintf("gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: %v\n  orphans: 6s\n  schedule: never\n"+
-			"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\naudit:\n  rotate: 5s\ntrash:\n  keep: %v\n"+
-			"cache:\n  size: 2MiB\n  minfree: 0\n", // below the working set, and too small to free cluster.disk.minfree on a full disk
+		ExtraYAML: a.security.yaml + harness.LoopbackEgressConfig + replicaYAML + fmt.Sprintf(
+			"gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: %v\n  orphans: 6s\n  schedule: never\n"+
+				"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\n  verify: {interval: 30s}\n"+
+				"audit:\n  rotate: 5s\ntrash:\n  keep: %v\n"+
+				"cache:\n  size: 2MiB\n  minfree: 0\n", // below the working set, and too small to free cluster.disk.minfree on a full disk
 			testbedGrace, testbedDelay, testbedUploadTTL, testbedTrashKeep),
 	})
 	a.route()
 	a.cluster.WaitHealthy(harness.SettleTimeout)
+	harness.Must(t, a.cluster.Nodes[0].ApplyFirstRules(accessFile))
+	a.robot = a.cluster.Nodes[0].RotateRobot("ci")
 	a.publish()
 	return a
 }

@@ -37,6 +37,8 @@ const sentinelClass = "sentinel"
 const (
 	pollInterval = 500 * time.Millisecond
 	pollTimeout  = 2 * time.Second
+	// leaderWait is how long a node with access rules waits for a leader before it uses its last known permissions.
+	leaderWait = 3 * time.Second
 )
 
 func newWatcher(c *workload, fixed string) *watcher {
@@ -47,7 +49,7 @@ func newWatcher(c *workload, fixed string) *watcher {
 func (w *watcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.pollAll()
-		harness.Sleep(ctx, pollInterval)
+		pause(ctx, pollInterval)
 	}
 }
 
@@ -105,7 +107,7 @@ func (w *watcher) facts() *check.Facts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return &check.Facts{States: w.states, Leaders: w.leaders, Recoveries: w.healed,
-		Bounds: check.Bounds{Heal: time.Duration(float64(recoveryLimit) * (*chaosScale))}}
+		Bounds: check.Bounds{Heal: recoveryBound()}}
 }
 
 // checkMetrics checks a node's metrics for panics and divergence, and records its leadership (I8). Leadership counts only if two
@@ -154,11 +156,11 @@ func readMetrics(body []byte) map[string]float64 {
 // others (I13). That is checked only while all active faults are confined.
 func (w *watcher) sentinel(d endpoint) {
 	judged, asked := w.mustServe(d), time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), leaderWait+5*time.Second)
 	defer cancel()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := w.workload.testbed.httpClient(w.workload.testbed.robot, false, false)
 	o := check.Operation{Client: -1, Node: d.name, Class: sentinelClass, Kind: "sentinel", Repo: "sentinel", Input: w.fixed, Call: w.workload.history.Now()}
-	a, err := exchange(ctx, client, "http://"+d.addr, request{method: http.MethodGet, path: w.fixed, header: acceptManifests})
+	a, err := exchange(ctx, client, "https://"+d.addr, request{method: http.MethodGet, path: w.fixed, header: acceptManifests})
 	o.Status, o.Outcome, o.Return = a.Status, check.Judge(check.ManifestGet, a.Status, err), w.workload.history.Now()
 	if err != nil {
 		o.Error = err.Error()
@@ -215,7 +217,7 @@ func (l *collector) run(ctx context.Context) {
 			l.failed[clienttools.LastLines([]byte(err.Error()), 1)]++
 		}
 		l.mu.Unlock()
-		harness.Sleep(ctx, time.Second)
+		pause(ctx, time.Second)
 	}
 }
 

@@ -153,8 +153,11 @@ func (v *workloadClient) runOwner(ctx context.Context, s *imagePool, id int) {
 	for i := id; i < len(s.images); i += imageWorkers {
 		own = append(own, s.images[i])
 	}
-	for ctx.Err() == nil {
+	for i := 0; ctx.Err() == nil; i++ {
 		m := own[v.rng.IntN(len(own))]
+		if i < 3 { // push, delete and push one image first, so that a slow machine also gets that far
+			m = own[0]
+		}
 		switch state, _ := s.stateOf(m); {
 		case !s.isSettled(m):
 		case state != present:
@@ -165,7 +168,7 @@ func (v *workloadClient) runOwner(ctx context.Context, s *imagePool, id int) {
 				v.pushImage(ctx, s, m)
 			}
 		}
-		harness.Sleep(ctx, 100*time.Millisecond)
+		pause(ctx, 100*time.Millisecond)
 	}
 }
 
@@ -303,7 +306,7 @@ func (v *workloadClient) runPuller(ctx context.Context, s *imagePool) {
 	for ctx.Err() == nil {
 		m := s.images[v.rng.IntN(len(s.images))]
 		v.pullImage(ctx, s, m, m.tag)
-		harness.Sleep(ctx, 60*time.Millisecond)
+		pause(ctx, 60*time.Millisecond)
 	}
 }
 
@@ -392,7 +395,7 @@ func (v *workloadClient) runLister(ctx context.Context, s *imagePool) {
 				}
 			}
 		}
-		harness.Sleep(ctx, 150*time.Millisecond)
+		pause(ctx, 150*time.Millisecond)
 	}
 }
 

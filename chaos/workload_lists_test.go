@@ -54,7 +54,7 @@ func (v *workloadClient) runReferrers(ctx context.Context) {
 			return
 		}
 		v.checkReferrers(ctx, repo, harness.DigestOf(subject), harness.DigestOf(body), false)
-		harness.Sleep(ctx, 200*time.Millisecond)
+		pause(ctx, 200*time.Millisecond)
 	}
 }
 

@@ -121,8 +121,9 @@ func smallManifest(who string, number int) []byte {
 
 func contentType(mediaType string) http.Header { return http.Header{"Content-Type": {mediaType}} }
 
-// pushBlob uploads a small blob with POST and PUT, and reports whether that succeeded.
-func (v *workloadClient) pushBlob(ctx context.Context, repo string, content []byte) bool {
+// pushBlob uploads a small blob with POST and PUT, and reports whether that succeeded. The PUT may also get
+// one of the statuses in denials.
+func (v *workloadClient) pushBlob(ctx context.Context, repo string, content []byte, denials ...int) bool {
 	begin := v.workload.uploading()
 	a, o := v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: "upload-open", Repo: "uploads"},
 		request{method: http.MethodPost, path: "/v2/" + repo + "/blobs/uploads/"})
@@ -132,7 +133,7 @@ func (v *workloadClient) pushBlob(ctx context.Context, repo string, content []by
 	}
 	_, o = v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: check.BlobPut, Repo: "uploads", Key: repo, Input: harness.DigestOf(content)},
 		request{method: http.MethodPut, path: harness.WithQuery(a.Header.Get("Location"), "digest="+harness.DigestOf(content)), header: contentType("application/octet-stream"), body: content})
-	v.checkStatus(o, begin.allowedStatuses(http.StatusCreated)...)
+	v.checkStatus(o, append(begin.allowedStatuses(http.StatusCreated), denials...)...)
 	return o.Status == http.StatusCreated
 }
 
@@ -228,7 +229,7 @@ func (v *workloadClient) checkStatus(o check.Operation, statuses ...int) {
 	switch o.Status {
 	case 0, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return
-	case http.StatusInternalServerError: // the admin socket uses Connect's code "unknown" for a lock call with an unknown outcome
+	case http.StatusInternalServerError: // the admin API uses Connect's code "unknown" for a call with an unknown outcome
 		if strings.Contains(o.Error, "KIND_OUTCOME_UNKNOWN") {
 			return
 		}

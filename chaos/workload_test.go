@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/check"
-	"github.com/pontoon-registry/pontoon/chaos/internal/audittrail"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
@@ -28,6 +27,8 @@ type workload struct {
 	// judgement holds the results of the models so far. It belongs to the checking goroutine, and afterwards to the test.
 	judgement *check.Judgement
 	rules     []check.Finding // likewise, the results of the invariants on the history
+	policies  policyLog
+	mirror    *harness.Client // reads the mirror's target
 	findings
 }
 
@@ -89,13 +90,16 @@ type workloadClient struct {
 	client   *http.Client
 }
 
-// newClient returns the client with the id. Every second one reuses its connections.
+// newClient returns the client with the id. The ids cycle through all combinations of reused or new connections, registry
+// tokens or Basic authentication, and a robot or a user.
 func (c *workload) newClient(id int) *workloadClient {
-	return &workloadClient{workload: c, id: id, rng: rand.New(rand.NewPCG(uint64(id), 5)), client: &http.Client{
-		Transport:     audittrail.RecordingTransport{Transport: &http.Transport{MaxIdleConnsPerHost: 8, DisableCompression: true, DisableKeepAlives: id%2 == 1}, Recorder: c.testbed.requests},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	keepAlive, tokens, account := id%2 == 0, id/2%2 == 1, []harness.Account{c.testbed.robot, pushUser}[id/4%2]
+	client := c.testbed.httpClient(account, tokens, keepAlive)
+	return &workloadClient{workload: c, id: id, rng: rand.New(rand.NewPCG(uint64(id), 5)), client: client}
 }
+
+// pause waits between two operations of a client or a poller.
+func pause(ctx context.Context, d time.Duration) { harness.Sleep(ctx, d*time.Duration(*chaosPauses)) }
 
 // close closes the client's connections.
 func (v *workloadClient) close() { v.client.CloseIdleConnections() }
@@ -132,15 +136,15 @@ func (v *workloadClient) do(ctx context.Context, o check.Operation, r request) (
 		}
 		addr = d.addr
 	}
-	return v.send(ctx, v.client, "http://"+addr, o, r)
+	return v.send(ctx, addr, o, r)
 }
 
-// send is do for a given HTTP client and base URL.
-func (v *workloadClient) send(ctx context.Context, client *http.Client, base string, o check.Operation, r request) (harness.Response, check.Operation) {
+// send is do for a given address. It is safe for concurrent use.
+func (v *workloadClient) send(ctx context.Context, addr string, o check.Operation, r request) (harness.Response, check.Operation) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 	o.Client, o.Call = v.id, v.workload.history.Now()
-	a, err := exchange(ctx, client, base, r)
+	a, err := exchange(ctx, v.client, "https://"+addr, r)
 	o.Return = v.workload.history.Now()
 	o.Status, o.Outcome = a.Status, check.Judge(o.Kind, a.Status, err)
 	if err != nil {
@@ -159,7 +163,7 @@ func (v *workloadClient) send(ctx context.Context, client *http.Client, base str
 	case o.Status == http.StatusPreconditionFailed:
 		o.Output = currentDigest(a.Body)
 	}
-	v.workload.history.Add(o)
+	v.workload.record(o)
 	return a, o
 }
 

@@ -45,6 +45,11 @@ type Trail struct {
 // Audit checks I14: every node's audit trail contains each accepted change once, in order, and nothing else. Trails are
 // added one at a time, because those of a long run do not fit in memory together.
 type Audit struct {
+	// Configured is the revision up to which an operator configured the cluster, without recorded requests.
+	Configured uint64
+	// Retained is the repository, if any, from which retention may delete. I19 checks those deletions.
+	Retained string
+
 	all   map[Place]*Change
 	spans []span
 	nodes Finding
@@ -97,7 +102,7 @@ func (a *Audit) Add(t Trail) {
 // arguments have the same meaning as in Facts.
 func (a *Audit) Findings(asks []Ask, effects []Effect, trimmed bool) []Finding {
 	all := slices.SortedFunc(maps.Values(a.all), func(x, y *Change) int { return x.compare(y.Place) })
-	clients, acknowledged := checkAuditRequests(all, asks)
+	clients, acknowledged := a.checkRequests(all, asks)
 	upTo := func(p Place) int {
 		i, _ := slices.BinarySearchFunc(all, p, func(c *Change, p Place) int { return cmp.Or(c.compare(p), -1) })
 		return i

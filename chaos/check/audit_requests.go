@@ -21,11 +21,13 @@ type Ask struct {
 	Token        uint64
 	Call, Return time.Duration
 	Outcome      Outcome
+	// Admin marks a call that changes permissions. Only its Action, which can be any, describes the change.
+	Admin bool
 }
 
-// checkAuditRequests checks I14 by matching audit records with client requests. It also returns the position of the last
+// checkRequests checks I14 by matching audit records with client requests. It also returns the position of the last
 // acknowledged change.
-func checkAuditRequests(all []*Change, asks []Ask) (_ Finding, acknowledged Place) {
+func (a *Audit) checkRequests(all []*Change, asks []Ask) (_ Finding, acknowledged Place) {
 	r := &replay{
 		Finding: Finding{Rule: "I14 clients", Text: "the audit trail has what clients were told was done, and nothing else", Judged: len(asks)},
 		tags:    map[[2]string]string{}, tagged: map[[2]string]int{}, lifetimes: map[[2]string][]lifetime{}, repositories: map[string]bool{},
@@ -40,13 +42,19 @@ func checkAuditRequests(all []*Change, asks []Ask) (_ Finding, acknowledged Plac
 	for _, c := range all {
 		ask := byRequest[c.Request]
 		if ask == nil {
-			if !needsNoRequest(c) {
+			deletes := c.Action == "tag.delete" || c.Action == "manifest.delete"
+			switch {
+			case deletes && c.Repository == a.Retained:
+				if !r.apply(c, &Ask{Outcome: Unknown}) {
+					r.violatef(c.Repository, "%v does not follow from the records before it", c)
+				}
+			case c.Revision > a.Configured && !needsNoRequest(c):
 				r.violatef(c.Repository, "nobody asked for %v", c)
 			}
 			continue
 		}
 		records[ask] = append(records[ask], c)
-		if !r.apply(c, ask) {
+		if !ask.Admin && !r.apply(c, ask) {
 			r.violatef(c.Repository, "%v does not follow from the records before it", c)
 		}
 		if ask.Outcome == Done {
@@ -62,7 +70,7 @@ func checkAuditRequests(all []*Change, asks []Ask) (_ Finding, acknowledged Plac
 		switch ask, got := &asks[i], records[&asks[i]]; {
 		case ask.Request == "":
 		case len(got) == 0:
-			if ask.Outcome == Done && !r.changedNothing(ask) {
+			if ask.Outcome == Done && !r.changedNothing(ask) && !ask.mayRepeat(records) {
 				r.violatef(ask.Repository, "acknowledged and not recorded: %+v", *ask)
 			}
 		case ask.Outcome == Refused:
@@ -79,11 +87,34 @@ func checkAuditRequests(all []*Change, asks []Ask) (_ Finding, acknowledged Plac
 // operator, and to locks, which are checked by count.
 func needsNoRequest(c *Change) bool {
 	noun, _, _ := strings.Cut(c.Action, ".")
-	return c.Action == "blob.lose" || slices.Contains([]string{"node", "cluster", "gc", "snapshot", "lock"}, noun)
+	return c.Action == "blob.lose" || c.Action == "retention.run" ||
+		slices.Contains([]string{"node", "cluster", "gc", "snapshot", "lock"}, noun)
+}
+
+// mayRepeat reports whether a is an admin call whose change may already have been made, by a recorded call with an unknown
+// outcome in the minute before it.
+func (a *Ask) mayRepeat(records map[*Ask][]*Change) bool {
+	if !a.Admin {
+		return false
+	}
+	noun, _, _ := strings.Cut(a.Action, ".") // issuing a robot's secret also revokes the previous one
+	for other := range records {
+		recent := other.Call < a.Return && a.Call < other.Return+time.Minute
+		if recent && other.Outcome == Unknown && strings.HasPrefix(other.Action, noun+".") {
+			return true
+		}
+	}
+	return false
 }
 
 // explains reports whether records are exactly one complete effect of the request.
 func (a *Ask) explains(records []*Change) bool {
+	if a.Admin {
+		for a.Action == "secret.issue" && len(records) > 1 && records[0].Action == "secret.revoke" { // a rotation
+			records = records[1:]
+		}
+		return len(records) == 1 && records[0].Action == a.Action
+	}
 	var tags []string
 	own := 0
 	for _, c := range records {

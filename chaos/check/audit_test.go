@@ -134,3 +134,39 @@ func TestAnAuditTrailIsHeldAgainstClientsAndOtherNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestAuditOfConfigurationRetentionAndAdminCalls(t *testing.T) {
+	revoke := func(id string, outcome Outcome) Ask {
+		return Ask{Request: id, Action: "secret.revoke", Admin: true, Outcome: outcome, Call: 200, Return: 205}
+	}
+	revoked, expired := Change{Action: "secret.revoke", Request: "a"}, Change{Action: "manifest.delete", Repository: "r", Before: "Y"}
+	for name, c := range map[string]struct {
+		want, retained string
+		configured     uint64
+		asks           []Ask
+		changes        []Change
+	}{
+		"configuration":    {configured: 100, changes: []Change{revoked}},
+		"later change":     {want: "nobody asked", configured: 1, changes: []Change{revoked}},
+		"retention":        {retained: "r", changes: []Change{expired}},
+		"expired twice":    {want: "does not follow", retained: "r", changes: []Change{expired, expired}},
+		"other repository": {want: "nobody asked", retained: "s", changes: []Change{expired}},
+		"retried call":     {asks: []Ask{revoke("a", Unknown), revoke("b", Done)}, changes: []Change{revoked}},
+		"unrecorded call":  {want: "not recorded", asks: []Ask{revoke("a", Unknown), revoke("b", Done)}},
+		"rotation": {asks: []Ask{{Request: "a", Action: "secret.issue", Admin: true, Outcome: Unknown}},
+			changes: []Change{revoked, {Action: "secret.issue", Request: "a"}}},
+		"denied call":    {want: "refused and recorded", asks: []Ask{revoke("a", Refused)}, changes: []Change{revoked}},
+		"recorded twice": {want: "is recorded as", asks: []Ask{revoke("a", Done)}, changes: []Change{revoked, revoked}},
+	} {
+		r, audit := goodAudit(), NewAudit()
+		audit.Configured, audit.Retained = c.configured, c.retained
+		for _, change := range c.changes {
+			r.then(change)
+		}
+		audit.Add(Trail{Node: "n1", Changes: r.changes})
+		got := (&Outcomes{Findings: audit.Findings(append(r.asks, c.asks...), nil, false)}).Violations()
+		if (len(got) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
+			t.Errorf("%s: got %v, want %q", name, got, c.want)
+		}
+	}
+}

@@ -124,7 +124,7 @@ type Loss struct {
 	Live        []string
 }
 
-// CheckInvariants checks invariants I1 to I13 and returns their findings. Audit checks I14.
+// CheckInvariants checks invariants I1 to I13 and returns their findings. Audit checks I14, and CheckPolicies I16 to I20.
 // chaos/RECORD.md defines these labels.
 func CheckInvariants(f *Facts) []Finding {
 	bounds := f.Bounds

@@ -81,6 +81,8 @@ const (
 	Delete       = "delete"
 	List         = "list"
 	Lock         = "lock"
+	Login        = "login"
+	Administer   = "admin call"
 )
 
 // Operation is one client request and its response. Times are measured from the start of the history.
@@ -143,7 +145,7 @@ func Judge(kind Kind, status int, err error) Outcome {
 // Reads reports whether operations of this kind are read-only.
 func (k Kind) Reads() bool {
 	switch k {
-	case TagGet, ManifestGet, BlobGet, TagList, RepoList, ReferrerList, GuardRead:
+	case TagGet, ManifestGet, BlobGet, TagList, RepoList, ReferrerList, GuardRead, ProtectedGet, QuotaList, RetainedList:
 		return true
 	}
 	return false
@@ -153,7 +155,7 @@ func (k Kind) Reads() bool {
 // that no model understands.
 func (o *Operation) isWrite() bool {
 	switch o.Class {
-	case PutManifest, WriteTag, UploadBlob, Delete, Lock:
+	case PutManifest, WriteTag, UploadBlob, Delete, Lock, Administer:
 		return true
 	}
 	return false

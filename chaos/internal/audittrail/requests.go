@@ -92,8 +92,21 @@ func (n RecordingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 var writePathPattern = regexp.MustCompile(`^/v2/(.+)/(manifests|blobs/uploads)/([^/]*)$`)
 
+// adminActions maps the recorded methods of the admin API to their audit actions.
+var adminActions = map[string]string{
+	"AccessService/ApplyPolicy":          "policy.apply",
+	"AccessService/CreateToken":          "secret.issue",
+	"AccessService/RotateRobot":          "secret.issue",
+	"AccessService/RevokeSecret":         "secret.revoke",
+	"ProjectService/SetProjectMember":    "member.set",
+	"ProjectService/RemoveProjectMember": "member.remove",
+}
+
 // describeRequest returns the change that a request asks for. The action is empty if there is none.
 func describeRequest(r *http.Request) (check.Ask, error) {
+	if method, ok := strings.CutPrefix(r.URL.Path, "/pontoon.admin.v1."); ok {
+		return check.Ask{Action: adminActions[method], Admin: true}, nil
+	}
 	path := writePathPattern.FindStringSubmatch(r.URL.Path)
 	if path == nil {
 		return check.Ask{}, nil

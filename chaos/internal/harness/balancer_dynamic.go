@@ -24,7 +24,7 @@ type DynamicBalancer struct {
 
 var eachServer = regexp.MustCompile(`(?m)^( *server .*)$`)
 
-func newDynamicBalancer(t testing.TB, logs string, count int) *DynamicBalancer {
+func newDynamicBalancer(t testing.TB, logs string, count int, tls bool) *DynamicBalancer {
 	t.Helper()
 	shipped, err := os.ReadFile(ShippedBalancerConfig)
 	if err != nil {
@@ -40,7 +40,7 @@ func newDynamicBalancer(t testing.TB, logs string, count int) *DynamicBalancer {
 	for range count {
 		placeholders = append(placeholders, FreeAddr(t))
 	}
-	config, err := BalancerConfig(string(shipped), s.addr, placeholders, false)
+	config, err := BalancerConfig(string(shipped), s.addr, placeholders, tls)
 	if err != nil {
 		t.Fatal(err)
 	}

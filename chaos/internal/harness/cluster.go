@@ -85,7 +85,7 @@ func NewCluster(t testing.TB, store Store, o Options) *Cluster {
 		d.BalancerAddr = StartBalancer(t, d.LogDir, d.Addrs(), o.TLS)
 		return d
 	}
-	d.DynamicBalancer = newDynamicBalancer(t, d.LogDir, o.MaxNodes)
+	d.DynamicBalancer = newDynamicBalancer(t, d.LogDir, o.MaxNodes, o.TLS)
 	d.BalancerAddr = d.DynamicBalancer.addr
 	for _, n := range d.Nodes {
 		d.DynamicBalancer.Enable(n.Slot, n.Addr)

@@ -16,7 +16,8 @@ import (
 // TagLoad writes and reads tags through the load balancer, and records acknowledged writes and wrong reads.
 type TagLoad struct {
 	t       testing.TB
-	url     string
+	addr    string
+	connect func(addr string, keepAlive bool) *harness.Client
 	config  harness.Descriptor
 	cancel  context.CancelFunc
 	clients sync.WaitGroup
@@ -31,8 +32,18 @@ const tagLoadRepo = "chaos/ledger"
 // StartTagLoad starts four writers, and two readers of the acknowledged tags.
 func StartTagLoad(t testing.TB, d *harness.Cluster) *TagLoad {
 	t.Helper()
-	l := &TagLoad{t: t, url: d.URL(), config: harness.Describe(harness.MediaEmpty, []byte("{}"))}
-	if err := harness.NewClient(l.url).PushBlob(t.Context(), tagLoadRepo, []byte("{}")); err != nil {
+	return StartTagLoadWith(t, d, func(addr string, keepAlive bool) *harness.Client {
+		client := harness.NewClient("http://" + addr)
+		client.HTTP.Transport = &http.Transport{DisableKeepAlives: !keepAlive}
+		return client
+	})
+}
+
+// StartTagLoadWith is StartTagLoad with a function that creates the clients, for a cluster with TLS or logins.
+func StartTagLoadWith(t testing.TB, d *harness.Cluster, connect func(addr string, keepAlive bool) *harness.Client) *TagLoad {
+	t.Helper()
+	l := &TagLoad{t: t, addr: d.BalancerAddr, connect: connect, config: harness.Describe(harness.MediaEmpty, []byte("{}"))}
+	if err := connect(l.addr, false).PushBlob(t.Context(), tagLoadRepo, []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
 	working, end := context.WithCancel(context.Background())
@@ -55,7 +66,8 @@ func (l *TagLoad) Stop() {
 
 // write pushes manifests under new tags, with a new connection for each request.
 func (l *TagLoad) write(ctx context.Context, id int) {
-	r := &harness.Client{BaseURL: l.url, HTTP: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}}
+	r := l.connect(l.addr, false)
+	r.HTTP.Timeout = 5 * time.Second
 	for i := 0; ctx.Err() == nil; i++ {
 		tag := fmt.Sprintf("w%d-%06d", id, i)
 		body := harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/ledger", Config: &l.config,
@@ -72,7 +84,8 @@ func (l *TagLoad) write(ctx context.Context, id int) {
 // read resolves acknowledged tags; half of the reads go to the newest. A response must be the acknowledged digest or a
 // temporary error. A 404 is a violation.
 func (l *TagLoad) read(ctx context.Context) {
-	r := &harness.Client{BaseURL: l.url, HTTP: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}}
+	r := l.connect(l.addr, false)
+	r.HTTP.Timeout = 5 * time.Second
 	for ; ctx.Err() == nil; harness.Sleep(ctx, harness.FullOrBrief(5*time.Millisecond, 25*time.Millisecond)) {
 		l.mu.Lock()
 		if len(l.acks) == 0 {
@@ -133,7 +146,7 @@ func (l *TagLoad) Verify(d *harness.Cluster) {
 	}
 	lost, clients := 0, map[*harness.Node]*harness.Client{}
 	for _, n := range d.Nodes {
-		clients[n] = harness.NewClient(n.URL())
+		clients[n] = l.connect(n.Addr, true)
 		defer clients[n].HTTP.CloseIdleConnections()
 	}
 	for i, w := range l.acks {
