@@ -25,7 +25,8 @@ func applyExecutors(executors executorTable) {
 
 func (c *call) applyObjects(ctx context.Context, req *adminv1.ApplyObjectsRequest) ([]string, error) {
 	req.TakeOver, req.Force = true, true
-	return done(site.API(c.client, adminv1connect.NewObjectServiceClient).ApplyObjects(ctx, req))
+	res, err := site.API(c.client, adminv1connect.NewObjectServiceClient).ApplyObjects(ctx, req)
+	return changedObjects(res), err
 }
 
 // apply executes an operation of another feature.
@@ -100,7 +101,7 @@ func applyRobot(ctx context.Context, c *call) ([]string, error) {
 }
 
 // applyExport runs the commands, so that the objects also pass through the file format.
-func applyExport(ctx context.Context, c *call) (changed []string, _ error) {
+func applyExport(ctx context.Context, c *call) ([]string, error) {
 	exported, err := c.client.Command(ctx, "export")
 	if err != nil {
 		return nil, err
@@ -115,10 +116,14 @@ func applyExport(ctx context.Context, c *call) (changed []string, _ error) {
 	}
 	res := &adminv1.ApplyObjectsResponse{}
 	err = protojson.Unmarshal([]byte(out), res)
+	return changedObjects(res), err
+}
+
+func changedObjects(res *adminv1.ApplyObjectsResponse) (changed []string) {
 	for _, change := range res.GetChanges() {
 		if change.GetAction() != adminv1.ObjectAction_OBJECT_ACTION_TAKE_OVER {
 			changed = append(changed, change.GetObject().GetName())
 		}
 	}
-	return changed, err
+	return changed
 }

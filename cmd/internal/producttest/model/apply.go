@@ -45,8 +45,9 @@ func predictApply(s *Site, p *Prediction, op Op) bool {
 		return false
 	}
 	s.world.kinds[op.Kind].Predict(s, p, op)
-	if slices.Equal(p.reasons, []Invariant{Absent}) { // the deletion of a missing object is ignored
-		*p = Prediction{}
+	if p.Refused() { // apply ignores an unchanged object, and the deletion of one that is missing or hidden
+		p.Tolerate(OK)
+		p.Commit = nil
 	}
 	return true
 }

@@ -144,10 +144,11 @@ func interceptForCache(s *Site, p *Prediction, op Op) bool {
 			pullThroughCache(s, p, op)
 			return true
 		}
-	case "upload", "mount", "repair-layer":
+	case "push", "upload", "mount", "repair-layer":
 		if s.isCache(op.Repo) {
 			s.authorize(p, op.User, "push", op.Repo)
-			p.Refuse(CacheUnmixed, Refused, NotFound)
+			p.Refuse(CacheUnmixed, Refused)
+			s.fetchLayer(p, op.Repo) // the client first checks whether its layers exist
 			return true
 		}
 	case "usage":

@@ -23,7 +23,7 @@ func mirrorsFeature() Feature {
 		Setup: func(g *Gen) []Op {
 			op := generate(g)
 			op.Kind, op.User = "set-mirror", Operator
-			if op.Name == "team/"+Remote {
+			if op.Name == "team/own" {
 				op.User = "ann"
 			}
 			return []Op{op}
@@ -72,7 +72,7 @@ func setMirror(s *Site, p *Prediction, op Op) {
 	s.checkRemote(p, op.User, m.Remote)
 	s.checkRemote(p, op.User, op.Name)
 	if s.Caches[op.Project] != nil {
-		p.Tolerate(Refused) // the mirror would copy nothing
+		p.Tolerate(Refused) // mirrors never copy from a cache
 	}
 	p.Commit = func(Result) {
 		remote, tags, deletes := op.Name, op.Tag, op.Mode == "delete"

@@ -95,7 +95,7 @@ func (p *Prediction) Refuse(reason Invariant, outcomes ...Outcome) {
 	p.Tolerate(outcomes...)
 }
 
-// Tolerate allows the operation to fail, for cases that the manual leaves open.
+// Tolerate allows the operation to fail, for cases that the manual leaves open. OK allows a success without values.
 func (p *Prediction) Tolerate(outcomes ...Outcome) { p.failures = append(p.failures, outcomes...) }
 
 // Refused reports whether the operation must fail.
@@ -113,7 +113,7 @@ func (p *Prediction) Allow(values ...string) { p.optional = append(p.optional, v
 // compare returns the invariant that the result violates, if any, and the expected result.
 func (p *Prediction) compare(r Result) (Invariant, string) {
 	switch {
-	case slices.Contains(p.failures, r.Outcome):
+	case slices.Contains(p.failures, r.Outcome) && (r.Outcome != OK || len(r.Values) == 0):
 		return "", ""
 	case p.Refused():
 		return p.reasons[0], fmt.Sprintf("one of %q", p.failures)

@@ -2,14 +2,14 @@ package model
 
 import "time"
 
-// Remote is a registry-wide remote for the second site, and is not shared. Each project has its own, named PROJECT/peer.
+// Remote is a registry-wide remote for the second site, and is not shared. Each project has its own, named PROJECT/own.
 const Remote = "peer"
 
 // retryTime is the time within which a job retries a remote that has failed.
 const retryTime = 35 * time.Second
 
 func (g *Gen) remote(project string) string {
-	return pick(g, Remote, project+"/"+Remote, project+"/"+Remote)
+	return pick(g, Remote, project+"/own", project+"/own")
 }
 
 // checkRemote predicts a refusal if a project admin creates, changes or deletes an object that uses the registry-wide remote.

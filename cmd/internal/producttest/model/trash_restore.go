@@ -39,6 +39,9 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former) Write {
 	if !f.Held && !r.Manifests[f.Image] {
 		p.Refuse(Restorable, Refused, NotFound)
 	}
+	if from.Cached != nil && s.Repos[op.Repo] != nil {
+		p.Refuse(CacheUnmixed, Refused)
+	}
 	switch current := r.Tags[f.Tag].Image; {
 	case current == f.Image:
 		w.Tag = ""
@@ -124,7 +127,7 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 		return
 	}
 	s.restoreValues(p, op, from, values)
-	if !exists && !s.frozen(op.Repo) && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
+	if !exists && !s.frozen(op.Repo) && !s.isCache(op.Repo) && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
 		p.Attempt = func() { s.Repos[op.Repo], s.Deleted[op.Repo] = from, deleted[:len(deleted)-1] }
 	}
 }
