@@ -285,4 +285,7 @@ func catalog(s *Site, p *Prediction, op Op) {
 	if s.login(p, op.User) {
 		p.Expect(Permissions, filter(keys(s.Repos), func(repo string) bool { return s.can(op.User, "list", repo) })...)
 	}
+	if !p.Refused() && len(p.values) == 0 {
+		p.Tolerate(Refused) // for a user who may list nothing
+	}
 }
