@@ -106,8 +106,11 @@ func (s *Site) canOnTag(user, verb, repo, tag string) bool {
 	grants := func(role, repos string) bool { return match(repos, repo) && slices.Contains(roles[role], verb) }
 	secret := s.Secrets[user]
 	limited := secret != nil && secret.Role != "" && !grants(secret.Role, secret.Repos)
-	if subject == "" || limited {
+	if subject == "" {
 		return false
+	}
+	if limited {
+		subject = Anonymous
 	}
 	for _, r := range s.Rules {
 		if r.grants(subject, verb, repo, tag) {

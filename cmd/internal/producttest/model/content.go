@@ -147,12 +147,12 @@ func push(s *Site, p *Prediction, op Op) {
 	if op.Mode == "if" && r.Tags[op.Tag].Image != op.From {
 		p.Refuse(Conditional, Refused)
 	}
+	if len(without(w.With, keys(r.Manifests))) > 0 && (op.Mode == "bare" || len(p.failures) > 0) { // otherwise Parts has pushed them
+		p.Refuse(Complete, NotFound)
+	}
 	if op.Mode == "bare" {
-		if len(without(w.With, keys(r.Manifests))) > 0 {
-			p.Refuse(Complete, Refused)
-		}
 		for _, layer := range Images[op.Image].Layers {
-			s.checkLayer(p, op.Repo, layer, Complete, Refused)
+			s.checkLayer(p, op.Repo, layer, Complete, NotFound)
 		}
 	} else {
 		p.Attempt = func() { s.offerLayers(op.Repo, Images[op.Image].Layers) }

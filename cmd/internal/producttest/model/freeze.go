@@ -60,7 +60,7 @@ func unfreeze(s *Site, p *Prediction, op Op) {
 	ended := filter(all, func(key string) bool { return match(scope, s.Freezes[key].Owner) })
 	switch own := op.Repo + " " + scope; {
 	case len(all) == 0:
-		p.Refuse(Absent, NotFound)
+		p.Refuse(Absent, NotFound, Refused)
 	case len(ended) == 0:
 		p.Refuse(OperatorSettings, Refused)
 	case slices.Contains(ended, own):

@@ -99,14 +99,27 @@ func upload(s *Site, p *Prediction, op Op) {
 		p.Tolerate(Refused) // only the manifest must be refused
 	}
 	if op.Kind == "mount" {
-		s.checkLayer(p, op.From, op.Name, LayersHidden, NotFound)
-		if !s.can(op.User, "pull", op.From) {
-			p.Refuse(Permissions, NotFound)
-		}
+		s.checkMount(p, op)
 	}
 	p.Commit = func(Result) {
 		s.Repos[op.Repo] = s.repo(op.Repo)
 		s.graces[op.Repo+" "+op.Name] = grace{must: s.world.Now + GCGrace - margin, may: s.world.Now + GCGrace + margin}
+	}
+}
+
+// checkMount predicts that a mount succeeds if From has the layer, and fails if no repository that the user can pull has it.
+func (s *Site) checkMount(p *Prediction, op Op) {
+	possible := false
+	for _, repo := range Repos {
+		var read Prediction
+		getLayer(s, &read, Op{User: op.User, Repo: repo, Name: op.Name})
+		if repo == op.From && len(read.failures) > 0 {
+			p.Tolerate(NotFound)
+		}
+		possible = possible || !read.Refused()
+	}
+	if !possible {
+		p.Refuse(LayersHidden, NotFound)
 	}
 }
 

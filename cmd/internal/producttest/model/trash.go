@@ -79,6 +79,11 @@ func (r *Repo) release(selected func(Former) bool) {
 	r.History = slices.DeleteFunc(r.History, func(f Former) bool { return !f.Held && f.Tag == "" })
 }
 
+// has reports whether a former value is current again.
+func (r *Repo) has(f Former) bool {
+	return r.Manifests[f.Image] && (f.Tag == "" || r.Tags[f.Tag].Image == f.Image)
+}
+
 // trashed returns the manifests that the trash needs.
 func (r *Repo) trashed() (images []string) {
 	for _, f := range r.History {
@@ -149,7 +154,7 @@ func listTrash(s *Site, p *Prediction, op Op) {
 	p.Expect(Restorable)
 	for _, r := range s.lives(op.User, op.Repo) {
 		for _, f := range r.History {
-			if f.Held {
+			if f.Held && !s.repo(op.Repo).has(f) {
 				p.Expect(Restorable, Reference(f.Tag, f.Image))
 			}
 		}
