@@ -204,14 +204,17 @@ func transferLoop(_ context.Context, a *testbed, rng *rand.Rand) (func(context.C
 	return func(context.Context) error { return nil }, fmt.Sprintf("%d among %s", len(steps), names(nodes)), nil
 }
 
-// rotateSecret performs the first half of a rotation of the cluster secret. Healing performs the rest.
+// rotateSecret performs the first half of a rotation of the cluster secret. Healing performs the rest. As for a stolen
+// secret, it does not wait until the registry tokens have expired, so clients must replace them.
 func rotateSecret(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
 	fresh := fmt.Sprintf("rotated-%016x%016x%016x%016x", rng.Uint64(), rng.Uint64(), rng.Uint64(), rng.Uint64())
 	nodes, err := a.takeAllBut(rng, 0)
 	if err != nil {
 		return nil, "", err
 	}
+	a.registryClient(nodes[0].Addr, false).Bearer(a.t, a.robot) // so that a token exists under any workload
 	turns := a.cluster.RotationSteps(fresh)
+	turns[2].Advice = "registry token signed with"
 	turn := func(i int) { a.cluster.ApplyRotationStep(turns[i], a.cluster.Nodes[i%len(a.cluster.Nodes)]) }
 	turn(0)
 	turn(1)
