@@ -58,6 +58,7 @@ func TestAPlatformIsPulledUnderTheTagsOfItsIndexes(t *testing.T) {
 	c.pulls("", revoked, "quiet") // the exemption of an index covers nested platforms
 }
 
+//test:no-replay
 func TestOtherTagsDoNotHideARuleFromAPullByDigest(t *testing.T) {
 	for n, withoutProd := range map[int]string{100: "quiet", 1500: "quiet", tagsAtPull + 1: "denied"} {
 		c := newAdmissionFixture(t, "")
@@ -141,6 +142,7 @@ func TestTagCannotRollBackAfterSignaturesAreDeleted(t *testing.T) {
 	c.expect(c.move(d), "denied")
 }
 
+//test:no-replay
 func TestPullIsDeniedWhenPolicyCheckReachesALimit(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	many := c.indexOf(c.images(maxPlatforms + 1)...)

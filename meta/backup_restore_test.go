@@ -335,6 +335,7 @@ func TestInterruptedRestoreIsRejected(t *testing.T) {
 // After any prefix of a restore's batches, the store has the imported state or the new state, or cannot be opened.
 //
 //test:norace
+//test:no-replay
 func TestRestoreIsAtomicAcrossPowerFailure(t *testing.T) {
 	w := aWorld(t, 5)
 	refused := 0

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"bytes"
 	"testing"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -9,21 +8,6 @@ import (
 
 const protectExceptRC = `apply_policy {sections: "protect" policy {
 	protections {name: "releases" repositories: "**" tags: "v*" except_tags: "v*-rc" move: "nobody"}}}`
-
-// The logs have the format of releasedLogs. Each sets one field of version 10 in its commands at version 9, and has the hashes
-// that release 18b9dbf computed. Release be82395c computes other hashes for 11 of them.
-func TestNewerFieldsAreAppliedAsByTheReleaseThatLacksThem(t *testing.T) {
-	for n, log := range readRecordedLogs(t, "testdata/newer-fields-18b9dbf.log.gz") {
-		s := newState(t)
-		for _, e := range log {
-			results := mustApply(t, s, e.LogEntry)
-			if _, hash := s.Hash(); !bytes.HasPrefix(hash, e.hash) {
-				t.Errorf("log %d differs at index %d, with the results %.500v", n, e.Index, results)
-				break
-			}
-		}
-	}
-}
 
 func TestStoredExceptTagsApplyFromVersion10(t *testing.T) {
 	l := newTimeline(t)

@@ -34,6 +34,8 @@ type recordedEntry struct {
 // TestReleasedLogsReplayToTheSameHashes checks META-7 for a cluster whose upgrade is not finalized. If it fails, a change
 // in Apply is not guarded by the cluster's command version, and this build would diverge from a released node in the same
 // cluster.
+//
+//test:no-replay
 func TestReleasedLogsReplayToTheSameHashes(t *testing.T) {
 	t.Run("18b9dbf", func(t *testing.T) { replayRecordedLogs(t, releasedLogs, 0) })
 	// Two logs use fields of version 10 at version 9, where Apply follows 18b9dbf. They replay as a backup does: see Replayer.

@@ -184,6 +184,7 @@ func TestAPromotionWritesTagsAsAPushDoes(t *testing.T) {
 	}
 }
 
+//test:no-replay
 func TestTagsThatShareTooManyManifestsAreNotMeasured(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=7\nterm n=1")

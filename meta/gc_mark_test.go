@@ -64,6 +64,7 @@ func crowded(t *testing.T, rng *rand.Rand) *State {
 // The merge of ranges must agree with individual lookups, for any page size.
 //
 //test:norace
+//test:no-replay
 func TestMarkAgreesWithIndividualLookups(t *testing.T) {
 	unneeded, untagged := 0, 0
 	for seed := range uint64(40) {

@@ -128,6 +128,7 @@ func (s *protectionSim) changed(tag string, was, is serving) (moved, dropped boo
 // This test checks META-10. Each of the patches chaos/exhibits/guard-* removes one check and must make it fail.
 //
 //test:norace
+//test:no-replay
 func TestNoInterleavingGetsRoundAProtectedTag(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(6) {

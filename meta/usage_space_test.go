@@ -101,6 +101,7 @@ func modelSpace(all []modelImage, m Measurement, name string) Space {
 	return Space{name, buffered & others, buffered &^ others & held, buffered &^ others &^ held, heldHere &^ buffered &^ others}
 }
 
+//test:no-replay
 func TestSpaceMatchesBruteForceModel(t *testing.T) {
 	for seed := range uint64(8) {
 		s := newStoryRunner(t)

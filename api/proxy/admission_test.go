@@ -181,6 +181,7 @@ func newPullCase(w *testCluster) pullCase {
 
 func (c pullCase) publish() { c.up.AddIndex("app", "v1", c.platform.Descriptor) }
 
+//test:no-replay
 func TestEveryRouteAppliesEveryReasonForDenial(t *testing.T) {
 	for _, reason := range denialReasons {
 		for _, state := range cacheStates {

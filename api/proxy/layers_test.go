@@ -60,6 +60,7 @@ func TestAllNodesStreamFromOneDownload(t *testing.T) {
 }
 
 //test:race
+//test:no-replay
 func TestConcurrentPullsShareOneDownload(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 1 << 10, 0} {
 		run(t, func(w *testCluster) {
@@ -152,6 +153,8 @@ func TestLongOutageAbortsPullsCleanly(t *testing.T) {
 
 // TestCorruptDownloadIsNeverServedCompletely verifies that no node completes a full or range response with bytes that do
 // not match the digest, even after a resumed download (PROXY-3).
+//
+//test:no-replay
 func TestCorruptDownloadIsNeverServedCompletely(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 0} {
 		for _, resumed := range []bool{false, true} {

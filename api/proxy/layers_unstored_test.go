@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+//test:no-replay
 func TestAnUnstorableLayerIsServedAtAnyTime(t *testing.T) {
 	for cause, arrange := range map[string]func(*testCluster){
 		"storage quota":      func(w *testCluster) { w.setQuota(&metav1.Quota{Bytes: 1}) },

@@ -27,6 +27,7 @@ func withUpstream(o remotetest.Options) func(*testCluster) {
 	}
 }
 
+//test:no-replay
 func TestPullThroughEveryProfile(t *testing.T) {
 	for _, profile := range remotetest.Profiles() {
 		t.Run(profile.Name+"/login", func(t *testing.T) {

@@ -1,0 +1,5 @@
+package lifecycle
+
+import "github.com/pontoon-registry/pontoon/meta/replaytest"
+
+var _ = replaytest.Record()

@@ -1,0 +1,5 @@
+package meta
+
+import "github.com/pontoon-registry/pontoon/meta/replaytest"
+
+var _ = replaytest.Record()
