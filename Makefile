@@ -11,7 +11,7 @@ VERSION ?= $(shell git -c safe.directory='*' describe --tags --always --dirty 2>
 LDFLAGS := -s -w -X main.release=$(VERSION)
 
 export PATH    := $(BIN):$(shell go env GOPATH)/bin:$(PATH):/usr/sbin
-# With fewer garbage collections, large packages compile a fifth faster. -toolexec keeps the setting away from the tests.
+# With fewer garbage collections, large packages compile a fifth faster. -toolexec keeps the setting away from end-to-end tests.
 export GOFLAGS := -buildvcs=false '-toolexec=env GOGC=400' $(if $(FRESH),-count=1) $(LEAN)
 export PONTOON_TEST_BIN := $(BIN)
 # Releases are built without cgo, and everything else shares their build cache. Only the race detector needs cgo.
@@ -118,12 +118,13 @@ check: test ## run everything that CI runs: make test, S3, Azure, lint, generate
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint) \
 		test-system race-ci test-services test-stores test-mistakes terraform lint replay compatibility kube test-tools format proto-check mod-check
 
-# blobs/s3 and the tests marked //test:check need the S3 server, Azurite or root. test-unit omits them, and test-services runs them.
+# blobs/s3 and the tests marked //test:check need the S3 server, Azurite or root, or they test a test tool.
+# test-unit omits them, and test-services runs them.
 test-unit:
-	@unit=$(UNIT); skip=$$(.ci/marked check $$unit); $(MEMORY) $(TEST) -p $(PACKAGES) -skip "$$skip" $$unit
-	@echo "Passed. The tests that need an S3 server, Azurite or root did not run: make test-services and make check run them."
+	@unit=$(UNIT); skip=$$(.ci/marked check $$unit); $(MEMORY) GOGC=400 $(TEST) -p $(PACKAGES) -skip "$$skip" $$unit
+	@echo "Passed. Left to make check: the tests that need an S3 server, Azurite or root, and the tests of the test tools."
 
-test-services: install-test ## as root: run the tests of the product's packages that need an S3 server, Azurite or mounts
+test-services: install-test ## as root: run the tests that make test omits: those with an S3 server, Azurite or mounts, and those of test tools
 	$(MEMORY) $(TEST) ./blobs/s3
 	@unit=$(UNIT); run=$$(.ci/marked check $$unit); \
 		folders=$$(find $$unit -maxdepth 1 -name '*_test.go' | xargs grep -lE "^func $${run:1:-1}\(" | xargs dirname | sort -u); \

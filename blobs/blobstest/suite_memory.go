@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"io"
 	"runtime"
+	"runtime/debug"
 	"testing"
 )
 
@@ -13,6 +14,7 @@ func testMemory(t *testing.T, f Fixture) {
 	if f.Stream == 0 {
 		return
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // Fixture.Heap assumes the default
 	ctx := testContext(t)
 	s := f.Nodes[0]
 	var before runtime.MemStats
