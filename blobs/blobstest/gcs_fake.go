@@ -31,6 +31,8 @@ const fakeGCSInstall = "go install github.com/fsouza/fake-gcs-server@v1.56.1"
 //   - It ignores start-after, so the proxy filters listings.
 //   - It has no multipart uploads, so the dialect (StartGCS) serves them, and the proxy stores each completed object.
 //   - It cannot delete several objects at once, so the proxy responds with NotImplemented.
+//   - It blocks all other requests while it receives an object, so the proxy receives the whole object first. Otherwise a PUT
+//     that streams other objects would deadlock.
 //
 // It checks no tokens, signatures, permissions or write rates. Only the dialect covers these.
 func StartFakeGCS(t testing.TB, more ...string) GCSServer {
@@ -60,13 +62,30 @@ func StartFakeGCS(t testing.TB, more ...string) GCSServer {
 			writeError(w, http.StatusBadRequest, "NotImplemented", "fake-gcs-server does not implement this request.")
 		case r.Method == http.MethodPut:
 			r.URL.RawQuery = "X-Goog-Algorithm=none"
-			fallthrough
+			serveSpooled(w, r, proxy)
 		default:
 			proxy.ServeHTTP(w, r)
 		}
 	})
 	serveUntilCleanup(t, front)
 	return dialect.GCSServer
+}
+
+// serveSpooled receives the whole body of r before it calls next. It uses a file, because the suite measures the heap.
+func serveSpooled(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	file, err := os.CreateTemp("", "fake-gcs-")
+	if err != nil {
+		writeError(w, http.StatusInternalServerError, "InternalError", err.Error())
+		return
+	}
+	defer func() { _ = os.Remove(file.Name()) }()
+	defer file.Close()
+	size, err := io.Copy(file, r.Body)
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+	r.Body = io.NopCloser(io.NewSectionReader(file, 0, size))
+	next.ServeHTTP(w, r)
 }
 
 // moveOut removes the object that r names from the dialect, if it has it, and uploads it to the endpoint.
