@@ -6,8 +6,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -19,7 +19,7 @@ import (
 var (
 	mistakesSeed     = flag.Uint64("mistakes.seed", 0, "selects the batch of pairs, their order and their details; 0: a random seed")
 	mistakesPairs    = flag.String("mistakes.pairs", "", "replaces the batch: all, or a list such as store-full+key-replaced,exchanged")
-	mistakesParallel = flag.Int("mistakes.parallel", 4*runtime.GOMAXPROCS(0), "the number of pairs that run at once")
+	mistakesParallel = flag.Int("mistakes.parallel", 0, "the number of pairs that run at once; 0: twice the value of -parallel")
 )
 
 const (
@@ -49,7 +49,7 @@ func TestPairsOfMistakes(t *testing.T) {
 		seed = 1 + rand.Uint64N(1_000_000)
 	}
 	var running sync.WaitGroup
-	slots := make(chan struct{}, max(1, *mistakesParallel))
+	slots := make(chan struct{}, concurrentPairs(t))
 	for _, pair := range selectPairs(seed) {
 		slots <- struct{}{}
 		running.Go(func() {
@@ -59,6 +59,17 @@ func TestPairsOfMistakes(t *testing.T) {
 		harness.Sleep(t.Context(), 2*time.Second) // Pairs in lockstep would all need the CPU at once.
 	}
 	running.Wait()
+}
+
+// concurrentPairs returns the number of pairs that run at once. Each pair runs at least four nodes, which lose their leader if
+// they get too little CPU time.
+func concurrentPairs(t *testing.T) int {
+	if *mistakesParallel > 0 {
+		return *mistakesParallel
+	}
+	parallel, err := strconv.Atoi(flag.Lookup("test.parallel").Value.String())
+	harness.Must(t, err)
+	return 2 * parallel
 }
 
 func TestConsecutiveSeedsCoverEveryPair(t *testing.T) {
