@@ -11,14 +11,26 @@ func applyFeature() Feature {
 		Name: "apply",
 		Kinds: []Kind{
 			{Name: "apply-object", Weight: 10, Generate: generateApply},
-			{Name: "apply-robot", Weight: 5, Predict: applyRobot, Generate: func(g *Gen) Op {
-				project := g.project()
-				return Op{Name: project + "/ci", Role: g.role(), Secret: project + pick(g, "-git1", "-git1", "-git2")}
-			}},
+			{Name: "apply-robot", Weight: 2, Predict: applyRobot, Generate: generateRobot},
+			{Name: "change-robot-by-hand", Weight: 2, Workflow: changeRobotByHand},
 			{Name: "apply-export", Weight: 2, Predict: applyExport, Generate: func(*Gen) Op { return Op{User: Operator} }},
 		},
 		Intercept: predictApply,
 	}
+}
+
+func generateRobot(g *Gen) Op {
+	project := g.project()
+	return Op{Kind: "apply-robot", Name: project + "/ci", Role: g.role(), Secret: project + pick(g, "-git1", "-git2")}
+}
+
+// changeRobotByHand applies the same file before and after other changes.
+func changeRobotByHand(g *Gen) {
+	op := generateRobot(g)
+	op.User = pick(g, Operator, "ann")
+	g.emit(op)
+	g.some(50, pick(g, "rotate-robot", "revoke-robot"), "delete-robot")
+	g.emit(op)
 }
 
 func generateApply(g *Gen) Op {
@@ -31,7 +43,7 @@ func generateApply(g *Gen) Op {
 		kinds = append(kinds, filter(f.Kinds, func(k Kind) bool { return g.enabled[f.Name] && slices.Contains(supported, k.Name) })...)
 	}
 	op := Op{Kind: "delete-robot", Name: g.project() + "/ci"}
-	if g.chance(80) {
+	if g.chance(90) {
 		k := pick(g, kinds...)
 		op = k.Generate(g)
 		op.Kind = k.Name

@@ -31,12 +31,13 @@ type Cached struct {
 
 func cachesFeature() Feature {
 	return Feature{
-		Name: "caches",
+		Name: "caches", Setup: addReaders,
 		Kinds: []Kind{
-			{Name: "set-cache", Weight: 2, Predict: setCache, Generate: generateCache},
+			{Name: "set-cache", Weight: 1, Predict: setCache, Generate: generateCache},
 			{Name: "delete-cache", Weight: 1, Predict: setCache, Generate: inProject},
-			{Name: "use-cache", Weight: 30, Generate: generateCacheUse},
-			{Name: "set-link", Weight: 2, Predict: setLink, Generate: generateLink},
+			{Name: "start-cache", Weight: 3, Workflow: startCache},
+			{Name: "use-cache", Weight: 20, Workflow: useCache},
+			{Name: "set-link", Weight: 1, Predict: setLink, Generate: generateLink},
 			{Name: "list-fetched", Read: true, Predict: listFetched},
 		},
 		Intercept: interceptForCache,
@@ -73,45 +74,51 @@ func (s *Site) pushedRepos(project string) []string {
 	return filter(s.reposOf(project), func(repo string) bool { return s.Repos[repo].Cached == nil })
 }
 
-// generateCache usually first deletes the repositories that are in the way.
 func generateCache(g *Gen) Op {
 	project := g.project()
-	for _, repo := range g.Site.pushedRepos(project) {
-		deletion := Op{Kind: "delete-repo", User: Operator, Repo: repo}
-		if g.chance(90) && !g.Site.world.predict(deletion).Refused() {
-			g.emit(deletion)
-		}
-	}
-	allow := pick(g, "**", "**", "**", project+"/app", project+"/lib")
+	allow := prefer(g, []string{"**", project + "/app"}, project+"/lib")
 	return Op{Project: project, Name: g.remote(project), Repo: allow, Mode: pick(g, "", "", "keep-removed-tags")}
 }
 
-// generateCacheUse pulls through a cache or changes its upstream. It pushes while there is no cache.
-func generateCacheUse(g *Gen) Op {
-	repos := filter(append([]string{Repos[0], Repos[0]}, Repos...), g.Site.isCache)
-	if len(repos) == 0 {
-		op := generatePush(g)
-		op.Kind = "push"
-		return op
+// startCache replaces the repositories of a project with a cache, under some of the rules that a cache must obey.
+func startCache(g *Gen) {
+	s, cache := g.Site, generateCache(g)
+	if len(s.Caches) > 0 || len(s.Repos) == 0 {
+		return
 	}
-	repo, upstream := pick(g, repos...), g.Site.world.Sites[1]
-	tags := keys(upstream.repo(repo).Tags)
-	if g.chance(25 * len(tags)) {
-		op := Op{Kind: "pull", User: pick(g, "", Anonymous), Repo: repo, Tag: prefer(g, tags, Tags...), Mode: pick(g, "", "head")}
-		if g.chance(20) {
-			op.Tag, op.Image = "", g.taggable(repo)
-		}
-		return op
+	g.some(60, "set-protection")
+	for _, repo := range s.pushedRepos(cache.Project) {
+		g.emit(Op{Kind: "delete-repo", User: Operator, Repo: repo})
 	}
-	g.Site = upstream
-	op := Op{Kind: "push", User: Operator, Repo: repo, Tag: prefer(g, without(Tags, tags), Tags...), Image: pick(g, Taggable...)}
+	cache.Kind, cache.User = "set-cache", Operator
+	g.emit(cache)
+	if len(s.Caches) > 0 {
+		g.some(60, "set-quota", "set-signature-rule")
+	}
+}
+
+// useCache may change a tag of the upstream, and then pulls it through the cache.
+func useCache(g *Gen) {
+	repo, tag := g.repo(), pick(g, Tags...)
+	if !g.Site.isCache(repo) {
+		return
+	}
+	image := g.Site.world.Sites[1].repo(repo).Tags[tag].Image
+	upstream := func(kind, tag, image string) {
+		g.emit(Op{Kind: kind, Site: 1, User: Operator, Repo: repo, Tag: tag, Image: image})
+	}
 	switch {
-	case len(tags) > 1 && g.chance(20):
-		op.Kind, op.Tag, op.Image = "delete-tag", g.tag(repo), ""
-	case len(tags) > 1 && g.enabled["signatures"] && g.chance(40):
-		op.Tag, op.Image = "", g.key()+"-"+g.taggable(repo)
+	case image == "" || g.chance(20):
+		image = pick(g, Taggable...)
+		upstream("push", tag, image)
+	case g.chance(15):
+		upstream("delete-tag", tag, "")
+	case g.chance(30):
+		upstream("push", "", g.key()+"-"+image)
 	}
-	return op
+	op := pick(g, Op{Tag: tag}, Op{Tag: tag, Mode: "head"}, Op{Tag: tag, Mode: "head"}, Op{Image: pick(g, withChildren(image)...)})
+	op.Kind, op.Repo, op.User = "pull", repo, pick(g, Anonymous, g.user())
+	g.emit(op)
 }
 
 // setCache sets or deletes the cache of Project, which has the remote Name and allows the pattern Repo.

@@ -40,6 +40,8 @@ type Kind struct {
 	Read   bool // not counted as a write
 	// Generate returns random arguments. Kind and Site are set for it, and so is User if it is empty.
 	Generate func(g *Gen) Op
+	// Workflow, if set, replaces Generate. It emits a series of operations of other kinds, which single choices would rarely produce.
+	Workflow func(g *Gen)
 	// Predict fills in the prediction. Only Prediction.Commit may change the state. It is nil if Generate returns only other kinds.
 	Predict func(s *Site, p *Prediction, op Op)
 }

@@ -37,7 +37,12 @@ func Generate(seed uint64, steps int) []Op {
 		}
 	}
 	for end := len(g.ops) + steps; len(g.ops) < end; {
-		g.next(pick(g, weighted...))
+		g.Site = w.Sites[0]
+		if k := pick(g, weighted...); k.Workflow != nil {
+			k.Workflow(g)
+		} else {
+			g.next(k)
+		}
 	}
 	return g.ops
 }
@@ -64,6 +69,15 @@ func (g *Gen) next(k Kind) {
 		if len(p.reasons) == reasons || (guarded && g.chance(50)) || g.chance(1) {
 			g.emit(op)
 			return
+		}
+	}
+}
+
+// some emits an operation of each kind with a probability, even if its feature is not enabled.
+func (g *Gen) some(percent int, kinds ...string) {
+	for _, name := range kinds {
+		if g.chance(percent) {
+			g.next(g.Site.world.kinds[name])
 		}
 	}
 }

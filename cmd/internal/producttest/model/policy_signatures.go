@@ -22,14 +22,14 @@ func signaturesFeature() Feature {
 	return Feature{
 		Name: "signatures", Setup: addReaders,
 		Kinds: []Kind{
-			{Name: "push-signature", Weight: 8, Generate: func(g *Gen) Op {
+			{Name: "push-signature", Weight: 4, Generate: func(g *Gen) Op {
 				repo := g.repo()
 				return Op{Kind: "push", Repo: repo, Image: g.key() + "-" + g.taggable(repo)}
 			}},
 			{Name: "set-signature-rule", Weight: 4, Predict: setPolicyRule, Generate: func(g *Gen) Op {
 				return generatePolicyRule(g, g.key(), pick(g, "", "refuse", "refuse"))
 			}},
-			{Name: "revoke", Weight: 3, Predict: revoke, Generate: func(g *Gen) Op {
+			{Name: "revoke", Weight: 1, Predict: revoke, Generate: func(g *Gen) Op {
 				repo := g.repo()
 				return Op{Repo: pick(g, repo, g.pattern()), Name: pick(g, g.key(), g.taggable(repo), g.taggable(repo))}
 			}},
@@ -37,6 +37,7 @@ func signaturesFeature() Feature {
 				pattern, name, _ := strings.Cut(prefer(g, keys(g.Site.Revocations), "** k1"), " ")
 				return Op{Repo: pattern, Name: name}
 			}},
+			{Name: "release", Weight: 5, Workflow: release},
 			{Name: "policy-status", Read: true, Predict: policyStatus},
 		},
 		Probes:     policyProbes,
@@ -49,6 +50,22 @@ func signaturesFeature() Feature {
 			deleteKeysOf(s.Revocations, project)
 		},
 	}
+}
+
+// release follows the pipeline of admin/policies.md: it pushes an image, signs it and promotes it. It may revoke a part in between.
+func release(g *Gen) {
+	from, to, tag, image := pick(g, Repos...), g.repo(), pick(g, Tags...), pick(g, Taggable...)
+	rules := filter(g.Site.policyRules(to, tag), func(rule PolicyRule) bool { return rule.Key != "" })
+	if len(rules) == 0 {
+		g.some(50, "set-signature-rule")
+		return
+	}
+	key := pick(g, rules...).Key
+	g.emit(Op{Kind: "push", User: Operator, Repo: from, Image: image}, Op{Kind: "push", User: Operator, Repo: from, Image: key + "-" + image})
+	if g.chance(40) {
+		g.emit(Op{Kind: "revoke", User: Operator, Repo: pick(g, from, from, to), Name: prefer(g, withChildren(image), key)})
+	}
+	g.emit(Op{Kind: "promote", User: Operator, From: from, Image: image, Repo: to, Tag: tag})
 }
 
 func (g *Gen) key() string { return pick(g, SigningKeys[0], pick(g, SigningKeys...)) }
