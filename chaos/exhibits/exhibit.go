@@ -17,7 +17,7 @@ import (
 //	Breaks: the behavior that the patch breaks
 //	Rule:   the invariant that it violates
 //	Run:    the command that must fail, run without a shell
-//	Fails:  a regular expression that the command's output must match
+//	Fails:  a regular expression that the command's output must match; a group named report is printed
 //	Within: the command's timeout
 //
 // A blank line, an optional explanation and the diff follow.
@@ -113,4 +113,13 @@ func (e *exhibit) checkDetected(o outcome) string {
 		return fmt.Sprintf("it fails (%v), but by other words than %q", o.err, e.fails)
 	}
 	return ""
+}
+
+// report returns a colon and the text that the group named report matches in output, or "" if there is none.
+func (e *exhibit) report(output string) string {
+	match, group := e.fails.FindStringSubmatch(output), e.fails.SubexpIndex("report")
+	if match == nil || group < 0 {
+		return ""
+	}
+	return ": " + match[group]
 }

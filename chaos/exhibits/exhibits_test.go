@@ -118,7 +118,7 @@ func change(from, to, run string) string {
 	if strings.Contains(from, "two") {
 		at, before, after = "@@ -3,3 +3,3 @@\n", " func one() int { return 1 }\n \n", ""
 	}
-	return "Breaks: something\nRule: X1\nRun: " + run + "\nFails: one is [0-9]+\nWithin: 10m\n\n" +
+	return "Breaks: something\nRule: X1\nRun: " + run + "\nFails: one is (?P<report>[0-9]+)\nWithin: 10m\n\n" +
 		"diff --git a/one.go b/one.go\n--- a/one.go\n+++ b/one.go\n" + at + before + "-" + from + "\n+" + to + "\n" + after
 }
 
@@ -130,7 +130,7 @@ func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
 	}
 	const one, two, run = "func one() int { return 1 }", "func two() int { return 2 }", "go test . -count=1"
 	for name, c := range map[string]struct{ patch, want string }{
-		"seen":          {change(one, "func one() int { return 3 }", run), "caught\n1 of 1 caught"},
+		"seen":          {change(one, "func one() int { return 3 }", run), "caught: 3\n1 of 1 caught"},
 		"not seen":      {change(two, "func two() int { return 3 }", run), "NOT CAUGHT: the command passes"},
 		"other words":   {change(one, `func one() int { panic("one is what?") }`, run), "NOT CAUGHT: it fails"},
 		"no go":         {change(one, "func one() int { return x }", run), "NOT CAUGHT: the tests do not build"},

@@ -115,7 +115,7 @@ const outputTail = 4000
 
 // printResult prints one row of the result table.
 func (r *runner) printResult(e *exhibit, problem string, took time.Duration, output string) {
-	verdict := "caught"
+	verdict := "caught" + e.report(output)
 	if problem != "" {
 		verdict = "NOT CAUGHT: " + problem
 	}

@@ -1,6 +1,7 @@
 package producttest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,18 +13,26 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
 )
 
-// adminMethods returns all methods of the admin API, such as "PinService/SetPin".
-func adminMethods() (names []string) {
+// adminDescriptors returns all methods of the admin API, in a fixed order.
+func adminDescriptors() (methods []protoreflect.MethodDescriptor) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("pontoon.admin.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
 			service := file.Services().Get(i)
 			for j := range service.Methods().Len() {
-				names = append(names, fmt.Sprintf("%s/%s", service.Name(), service.Methods().Get(j).Name()))
+				methods = append(methods, service.Methods().Get(j))
 			}
 		}
 		return true
 	})
-	slices.Sort(names)
+	slices.SortFunc(methods, func(a, b protoreflect.MethodDescriptor) int { return cmp.Compare(a.FullName(), b.FullName()) })
+	return methods
+}
+
+// adminMethods returns the names of all admin methods, such as "PinService/SetPin".
+func adminMethods() (names []string) {
+	for _, method := range adminDescriptors() {
+		names = append(names, fmt.Sprintf("%s/%s", method.Parent().Name(), method.Name()))
+	}
 	return names
 }
 
@@ -62,11 +71,14 @@ func pairGaps(features []model.Feature, pairs map[[2]string]int) (gaps []string)
 	return gaps
 }
 
+// isWrite is false for reads, and for kinds that only generate operations of other kinds.
+func isWrite(k model.Kind) bool { return !k.Read && k.Predict != nil }
+
 // kindGaps describes the kinds of writes that were never accepted.
 func kindGaps(accepted map[string]int) (gaps []string) {
 	for _, f := range model.Features() {
 		for _, k := range f.Kinds {
-			if !k.Read && k.Weight > 0 && accepted[k.Name] == 0 {
+			if isWrite(k) && accepted[k.Name] == 0 {
 				gaps = append(gaps, k.Name+" was never accepted: generate valid arguments more often")
 			}
 		}

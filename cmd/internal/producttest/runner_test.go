@@ -177,7 +177,7 @@ func (s *seedSearch) printSummary() {
 	for _, f := range model.Features() {
 		table += "\n" + f.Name + ":"
 		for _, k := range f.Kinds {
-			if !k.Read {
+			if isWrite(k) {
 				table += fmt.Sprintf("  %s %d/%d", k.Name, s.accepted[k.Name], s.rejected[k.Name])
 			}
 		}
