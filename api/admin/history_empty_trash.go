@@ -17,16 +17,17 @@ import (
 )
 
 func (h historyService) EmptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest) (*adminv1.EmptyTrashResponse, error) {
-	out, err := h.emptyTrash(ctx, req, true)
+	out, err := h.emptyTrash(ctx, req, false)
 	if err == nil && out.GetValues() == 0 {
 		err = h.checkNameExists(ctx, req.GetRepositories())
 	}
 	return out, err
 }
 
-// emptyTrash releases the values that req selects. Unless reused is true, it skips deleted repositories whose name was
-// reused.
-func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest, reused bool) (*adminv1.EmptyTrashResponse, error) {
+// emptyTrash releases the values that req selects. If justDeleted is true, it completes the permanent deletion of a repository, and
+// skips earlier repositories of that name.
+func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest, justDeleted bool,
+) (*adminv1.EmptyTrashResponse, error) {
 	d, err := parseTagAndDigest(req.GetTag(), req.GetDigest())
 	if err != nil {
 		return nil, err
@@ -61,8 +62,9 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 			return nil
 		}
 		// A deleted repository that the caller cannot see still counts for the quota, so emptying the whole project
-		// includes it.
-		if project == "" || req.GetTag() != "" || d != "" {
+		// includes it. So does a permanent deletion, whose caller was authorized to delete the repository.
+		wholeProject := project != "" && req.GetTag() == "" && d == ""
+		if !wholeProject && !justDeleted {
 			if _, visible, err := h.isVisible(ctx, life); !visible {
 				return err
 			}
@@ -72,7 +74,7 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 			if !value.Claims() || value.GetEnded().GetIndex() > out.GetIndex() || d != "" && d != meta.Digest(value.GetDigest()) {
 				return
 			}
-			if !reused && v.History().NameReused(life) {
+			if justDeleted && v.History().NameReused(life) {
 				return
 			}
 			if rejection := v.Frozen(life.Repository); rejection != nil { // continue: pushes to other repositories may need the space

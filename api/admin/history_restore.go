@@ -94,7 +94,11 @@ func (r *restoreCall) reportNothingFound(ctx context.Context) error {
 	}
 	var unchanged bool
 	err := viewAsCaller(ctx, r.ledger, repoPattern(r.GetRepositories()).name(), func(v callerView) (err error) {
-		unchanged, err = v.History().Stands(v.id, r.GetRepositories(), r.at)
+		at := r.at
+		if r.wantsDeletedRepositories() { // earlier deletions left nothing to restore, so only existence matters
+			at = meta.Point{Index: v.Index()}
+		}
+		unchanged, err = v.History().Stands(v.id, r.GetRepositories(), at)
 		return err
 	})
 	if err != nil || !unchanged {

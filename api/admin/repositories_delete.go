@@ -80,7 +80,7 @@ func (r *repositoryService) RemoveRepository(ctx context.Context, req *adminv1.R
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REPOSITORY,
 			"repository %s: was deleted, but not permanently, because it was pushed to or restored in the meantime: see `pontoon trash list`", req.GetName())
 	}
-	emptied, err := r.emptyTrash(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()}, false)
+	emptied, err := r.emptyTrash(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()}, true)
 	out.Erasure = emptied.GetErasure()
 	return out, err
 }
