@@ -55,6 +55,7 @@ type call struct {
 	*driver
 	site   *site.Site
 	client *site.Client
+	detail string // for failure messages, if the call succeeds
 }
 
 // asOperator returns the same call through the admin socket.
@@ -137,7 +138,7 @@ func (d *driver) execute(ctx context.Context, op model.Op) error {
 		d.advance(0)
 	}
 	values, err := run(ctx, c)
-	result := model.Result{Outcome: outcomeOf(err), Values: values}
+	result := model.Result{Outcome: outcomeOf(err), Values: values, Detail: c.detail}
 	if err != nil {
 		result.Detail = err.Error()
 	}

@@ -26,7 +26,7 @@ func retentionExecutors(executors executorTable) {
 	}
 	executors["undo-retention"] = func(ctx context.Context, c *call) ([]string, error) {
 		const unknownRun = 1
-		return c.undelete(ctx, &adminv1.RestoreRequest{Repositories: c.Repo, Run: cmp.Or(c.runs[c.Repo], unknownRun)})
+		return c.undelete(ctx, &adminv1.RestoreRequest{Repositories: c.Repo, Run: cmp.Or(c.runs[c.Repo], unknownRun), Move: c.Mode == "overwrite"})
 	}
 	executors["list-retention"] = func(ctx context.Context, c *call) (names []string, _ error) {
 		res, err := c.retention().GetRetention(ctx, &adminv1.GetRetentionRequest{})

@@ -49,6 +49,9 @@ func (c *call) undelete(ctx context.Context, req *adminv1.RestoreRequest) (value
 			values = append(values, model.Reference(r.GetValue().GetTag(), nameOf(r.GetValue().GetDigest())))
 		}
 	}
+	if refusals != nil {
+		c.detail = refusals.Error()
+	}
 	if err == nil && len(values) == 0 && refusals != nil {
 		err = connect.NewError(connect.CodeFailedPrecondition, refusals)
 	}

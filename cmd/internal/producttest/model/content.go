@@ -22,7 +22,7 @@ func contentFeature() Feature {
 			}},
 			{Name: "delete-tag", Weight: 4, Predict: removeTag, Generate: withMode(onTag, "", "", "api", "batch", "permanent")},
 			{Name: "delete-manifest", Weight: 4, Predict: removeManifest, Generate: withMode(onImage, "", "api", "recursive", "permanent")},
-			{Name: "delete-repo", Weight: 1, Predict: removeRepo, Generate: withMode(onRepo, "", "", "permanent")},
+			{Name: "delete-repo", Weight: 2, Predict: removeRepo, Generate: withMode(onRepo, "", "", "permanent")},
 			{Name: "inventory", Read: true, Predict: inventory},
 			{Name: "list-tags", Read: true, Predict: listTags},
 			{Name: "referrers", Read: true, Predict: listReferrers},

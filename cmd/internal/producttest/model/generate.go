@@ -51,7 +51,7 @@ func Generate(seed uint64, steps int) []Op {
 func (g *Gen) next(k Kind) {
 	w := g.Site.world
 	reasons := 0
-	if g.chance(25) {
+	if g.chance(12) {
 		reasons = 1
 	}
 	for range 12 {
@@ -66,7 +66,7 @@ func (g *Gen) next(k Kind) {
 		}
 		p := w.predict(op)
 		guarded := len(p.reasons) == 1 && !slices.Contains([]Invariant{Permissions, Revocation, Absent}, p.reasons[0])
-		if len(p.reasons) == reasons || (guarded && g.chance(50)) || g.chance(1) {
+		if len(p.reasons) == reasons || (guarded && g.chance(40)) || (reasons > 0 && g.chance(5)) {
 			g.emit(op)
 			return
 		}

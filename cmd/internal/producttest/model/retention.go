@@ -26,11 +26,18 @@ type plan struct {
 func retentionFeature() Feature {
 	return Feature{
 		Name: "retention",
+		Setup: func(g *Gen) []Op {
+			op := generateRetention(g)
+			op.Kind, op.User = "set-retention", Operator
+			return []Op{op}
+		},
 		Kinds: []Kind{
-			{Name: "set-retention", Weight: 5, Predict: setRetention, Generate: generateRetention},
+			{Name: "set-retention", Weight: 3, Predict: setRetention, Generate: generateRetention},
 			{Name: "plan-retention", Weight: 2, Read: true, Predict: planRetention, Generate: inProject},
 			{Name: "run-retention", Weight: 4, Predict: runRetention, Generate: withMode(inProject, "", "saved")},
-			{Name: "undo-retention", Weight: 2, Predict: undoRetention, Generate: onRepo},
+			{Name: "undo-retention", Weight: 2, Predict: undoRetention, Generate: func(g *Gen) Op {
+				return Op{Repo: prefer(g, keys(g.Site.runs), Repos...), Mode: pick(g, "", "overwrite")}
+			}},
 			{Name: "list-retention", Read: true, Predict: func(s *Site, p *Prediction, _ Op) {
 				p.Expect(OperatorSettings, keys(s.Retention)...)
 			}},

@@ -50,7 +50,7 @@ func timeFeature() Feature {
 		Name: "time", Always: true,
 		Kinds: []Kind{
 			{Name: "sleep", Weight: 3, Read: true, Predict: sleep, Generate: func(g *Gen) Op {
-				return Op{User: Operator, N: pick(g, 20, 70, 70, 150)}
+				return Op{User: Operator, N: pick(g, 20, 20, 70, 100)}
 			}},
 			{Name: "restart", Weight: 1, Predict: restart, Generate: func(*Gen) Op { return Op{User: Operator} }},
 		},

@@ -42,7 +42,8 @@ func trashFeature() Feature {
 				return Op{Repo: repo, Image: f.Image, Mode: pick(g, "", "overwrite")}
 			}},
 			{Name: "restore-repo", Weight: 2, Predict: restoreRepo, Generate: func(g *Gen) Op {
-				return Op{Repo: prefer(g, keys(g.Site.Deleted), Repos...), Mode: pick(g, "", "overwrite")}
+				deleted := filter(Repos, func(repo string) bool { return len(g.Site.Deleted[repo]) > 0 })
+				return Op{Repo: prefer(g, deleted, Repos...), Mode: pick(g, "", "overwrite")}
 			}},
 			{Name: "empty-trash", Weight: 1, Predict: emptyTrash, Generate: func(g *Gen) Op { return Op{Repo: g.pattern()} }},
 			{Name: "list-trash", Weight: 1, Read: true, Predict: listTrash, Generate: onRepo},

@@ -9,7 +9,7 @@ import (
 // The settings that the sites must have.
 const (
 	Sites     = 2
-	TrashKeep = 5 * time.Minute
+	TrashKeep = 3 * time.Minute
 	GCGrace   = time.Minute
 	GCDelay   = time.Minute
 )
