@@ -281,7 +281,7 @@ func (c *checker) checkImports(name, dir string, file *ast.File, test bool) {
 	}
 	if test {
 		more, _ := entryFor(allowedTestImports, dir)
-		allowed = append(slices.Clone(allowed), more...)
+		allowed = slices.Concat(allowed, more, []string{"meta/replaytest"}) // any test may record its logs
 	}
 	for _, spec := range file.Imports {
 		imported, err := strconv.Unquote(spec.Path.Value)

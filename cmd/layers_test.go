@@ -14,7 +14,7 @@ var allowedImports = map[string][]string{
 	"meta/health":             {},
 	"meta/units":              {},
 	"meta/retention":          {"meta/policy", "meta/units", "proto/*"},
-	"meta":                    {"meta/kv", "meta/policy", "meta/retention", "meta/units", "proto/*"},
+	"meta":                    {"meta/internal/applyhook", "meta/kv", "meta/policy", "meta/retention", "meta/units", "proto/*"},
 	"blobs/*":                 {"blobs"},
 	"cluster/transport":       {"proto/*", "cluster/pace"},
 	"cluster/pulse":           {"cluster/transport"},
@@ -124,6 +124,15 @@ var allowedImports = map[string][]string{
 	"deploy/terraform":        {"blobs/pemfile", "cmd/remote", "meta/policy", "meta/units", "proto/*"},
 	"api/internal/uploadid":   {"meta", "meta/policy"},
 	"meta/healthtest":         {"meta", "meta/kv"},
+
+	"meta/internal/applyhook":        {},
+	"meta/internal/applylog":         {"meta", "meta/kv", "proto/*"},
+	"meta/internal/replay":           {"meta", "meta/internal/applyhook", "proto/*"},
+	"meta/replaytest":                {"meta/internal/applyhook"},
+	"cmd/internal/producttest":       {},
+	"cmd/internal/memnet":            {},
+	"cmd/internal/producttest/site":  {"api", "api/*", "cluster", "cluster/*", "cmd/*", "proto/*"},
+	"cmd/internal/producttest/model": {},
 }
 
 // sharedLeaves maps a package to the path prefix of the packages that may import it, unless they are deterministic.
@@ -134,6 +143,9 @@ var sharedLeaves = map[string]string{
 // allowedTestImports lists the additional imports of each package's tests: real components of lower layers (meta.Solo,
 // blobs/mem) and shared test suites.
 var allowedTestImports = map[string][]string{
+	"meta/internal/replay":     {"meta/kv"},
+	"cmd/internal/producttest": {"cmd/*", "cluster/signtest", "proto/*"},
+
 	"meta":                  {"blobs", "blobs/mem"},
 	"blobs/*":               {"blobs/blobstest", "blobs/mem"},
 	"blobs/ahead":           {"blobs/*"},
@@ -151,6 +163,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/anomaly":       {"meta/kv"},
 	"cluster/trust":         {"cluster/trusttest"},
 	"cmd/internal/agent":    {"cmd/internal/agentapi"},
+	"cmd/internal/server":   {"cmd/internal/memnet"},
 	"cmd/internal/setup":    {"cluster/trusttest"},
 	"cmd/internal/tracing":  {"blobs/mem", "cluster/trusttest"},
 	"cmd/internal/importer": {"api/admin", "api/oci", "blobs/mem", "blobs/remotetest", "meta/kv", "proto/*"},
