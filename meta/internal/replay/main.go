@@ -18,6 +18,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"iter"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,10 +73,13 @@ func run(recordings, bin string, releases []string, brief bool) (err error) {
 		return err
 	}
 	recorded, stored := shortestFirst(recorded), shortestFirst(slices.Concat(stories, released))
-	var failures []string
 	if brief {
-		recorded, stored = dissimilar(recorded, scenarioEntries), dissimilar(stored, 0)
+		recorded, stored = scenarios(recorded), dissimilar(stored, 0)
 	}
+	for source, logs := range bySource(recorded) {
+		fmt.Printf("%s: %d logs\n", source, len(logs))
+	}
+	var failures []string
 	for _, c := range slices.Backward(checkers) {
 		c.brief = brief
 		if err := c.run(recorded, stored); err != nil {
@@ -113,4 +118,27 @@ func newCheckers(out io.Writer, current *build, releases []*build, excuses strin
 func shortestFirst(logs []raftLog) []raftLog {
 	slices.SortStableFunc(logs, func(a, b raftLog) int { return len(a.entries) - len(b.entries) })
 	return logs
+}
+
+// scenarios omits the long logs that resemble shorter logs of the same test binary.
+func scenarios(recorded []raftLog) (selected []raftLog) {
+	for _, logs := range bySource(recorded) {
+		selected = append(selected, dissimilar(logs, scenarioEntries)...)
+	}
+	return shortestFirst(selected)
+}
+
+// bySource iterates over the sources in alphabetical order, with their logs.
+func bySource(logs []raftLog) iter.Seq2[string, []raftLog] {
+	groups := map[string][]raftLog{}
+	for _, log := range logs {
+		groups[log.source] = append(groups[log.source], log)
+	}
+	return func(yield func(string, []raftLog) bool) {
+		for _, source := range slices.Sorted(maps.Keys(groups)) {
+			if !yield(source, groups[source]) {
+				return
+			}
+		}
+	}
 }
