@@ -23,16 +23,22 @@ func accessExecutors(executors executorTable) {
 	}
 	executors["set-member"] = func(ctx context.Context, c *call) ([]string, error) {
 		if c.Role == "" {
-			return done(c.projects().RemoveProjectMember(ctx, &adminv1.RemoveProjectMemberRequest{Project: c.Project, Subject: c.Subject, Force: true}))
+			return done(c.projects().RemoveProjectMember(ctx, &adminv1.RemoveProjectMemberRequest{
+				Project: c.Project, Subject: c.Subject, Force: true,
+			}))
 		}
 		req := &adminv1.SetProjectMemberRequest{Project: c.Project, Subject: c.Subject, Role: c.Role, Force: true}
 		return done(c.projects().SetProjectMember(ctx, req))
 	}
 	executors["set-rule"] = func(ctx context.Context, c *call) ([]string, error) {
 		return c.editAccessFile(ctx, "rules", func(p *metav1.Policy) {
-			p.Rules = slices.DeleteFunc(p.Rules, func(r *metav1.Rule) bool { return r.GetName() == c.Name || strings.HasPrefix(r.GetName(), "own-") })
+			p.Rules = slices.DeleteFunc(p.Rules, func(r *metav1.Rule) bool {
+				return r.GetName() == c.Name || strings.HasPrefix(r.GetName(), "own-")
+			})
 			if c.Role != "" {
-				rule := &metav1.Rule{Name: c.Name, Who: []string{c.Subject}, Role: c.Role, Repositories: []string{c.Repo}, Tags: strings.Fields(c.Tag)}
+				rule := &metav1.Rule{
+					Name: c.Name, Who: []string{c.Subject}, Role: c.Role, Repositories: []string{c.Repo}, Tags: strings.Fields(c.Tag),
+				}
 				p.Rules = append(p.Rules, rule)
 			}
 		})

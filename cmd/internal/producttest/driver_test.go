@@ -25,7 +25,7 @@ func allExecutors() executorTable {
 	executors := executorTable{}
 	for _, add := range []func(executorTable){
 		accessExecutors, contentExecutors, trashExecutors, secretsExecutors, protectionExecutors,
-		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors,
+		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
 		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors,
 	} {
 		add(executors)
@@ -65,7 +65,9 @@ func (c *call) asOperator() *call {
 
 func siteConfig(ops []model.Op) site.Config {
 	settings := func() map[string]string {
-		return map[string]string{"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String()}
+		return map[string]string{
+			"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String(),
+		}
 	}
 	config := site.Config{Users: []string{"ann", "ben"}, Settings: settings(), PeerSettings: settings()}
 	uses := func(kind string) bool {

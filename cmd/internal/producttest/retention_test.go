@@ -26,7 +26,9 @@ func retentionExecutors(executors executorTable) {
 	}
 	executors["undo-retention"] = func(ctx context.Context, c *call) ([]string, error) {
 		const unknownRun = 1
-		return c.undelete(ctx, &adminv1.RestoreRequest{Repositories: c.Repo, Run: cmp.Or(c.runs[c.Repo], unknownRun), Move: c.Mode == "overwrite"})
+		return c.undelete(ctx, &adminv1.RestoreRequest{
+			Repositories: c.Repo, Run: cmp.Or(c.runs[c.Repo], unknownRun), Move: c.Mode == "overwrite",
+		})
 	}
 	executors["list-retention"] = func(ctx context.Context, c *call) (names []string, _ error) {
 		res, err := c.retention().GetRetention(ctx, &adminv1.GetRetentionRequest{})
@@ -57,11 +59,15 @@ func setRetention(ctx context.Context, c *call) ([]string, error) {
 		return nil, err
 	}
 	policy := &metav1.RetentionPolicy{Rules: []*metav1.RetentionRule{rule}}
-	return done(c.retention().SetRetention(ctx, &adminv1.SetRetentionRequest{Project: c.Project, Revision: current.GetRevision(), Policy: policy}))
+	return done(c.retention().SetRetention(ctx, &adminv1.SetRetentionRequest{
+		Project: c.Project, Revision: current.GetRevision(), Policy: policy,
+	}))
 }
 
 func (c *call) planRetention(ctx context.Context) (*retentionPlan, error) {
-	pages, err := receive(c.retention().PlanRetention(ctx, &adminv1.PlanRetentionRequest{Repositories: c.Project + "/**", OnlyRemoved: true}))
+	pages, err := receive(c.retention().PlanRetention(ctx, &adminv1.PlanRetentionRequest{
+		Repositories: c.Project + "/**", OnlyRemoved: true,
+	}))
 	plan := &retentionPlan{}
 	for _, page := range pages {
 		plan.Plan, plan.Verdicts = page.GetSummary(), append(plan.Verdicts, page.GetVerdicts()...)

@@ -26,7 +26,9 @@ func secretsExecutors(executors executorTable) {
 		return c.keepSecret(ctx, res.GetIssued(), err)
 	}
 	executors["create-token"] = func(ctx context.Context, c *call) ([]string, error) {
-		res, err := c.access().CreateToken(ctx, &adminv1.CreateTokenRequest{Role: c.Role, Repositories: strings.Fields(c.Repo), Lifetime: c.ttl()})
+		res, err := c.access().CreateToken(ctx, &adminv1.CreateTokenRequest{
+			Role: c.Role, Repositories: strings.Fields(c.Repo), Lifetime: c.ttl(),
+		})
 		return c.keepSecret(ctx, res.GetIssued(), err)
 	}
 	executors["delete-robot"] = func(ctx context.Context, c *call) ([]string, error) {

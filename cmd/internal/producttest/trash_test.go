@@ -15,7 +15,9 @@ import (
 func trashExecutors(executors executorTable) {
 	for _, kind := range []string{"restore-tag", "restore-manifest", "restore-repo"} {
 		executors[kind] = func(ctx context.Context, c *call) ([]string, error) {
-			return c.undelete(ctx, &adminv1.RestoreRequest{Repositories: c.Repo, Tag: c.Tag, Digest: digestOf(c.Image), Move: c.Mode == "overwrite"})
+			return c.undelete(ctx, &adminv1.RestoreRequest{
+				Repositories: c.Repo, Tag: c.Tag, Digest: digestOf(c.Image), Move: c.Mode == "overwrite",
+			})
 		}
 	}
 	executors["empty-trash"] = func(ctx context.Context, c *call) ([]string, error) {

@@ -41,6 +41,7 @@ func accessFeature() Feature {
 			}},
 			{Name: "set-rule", Weight: 2, Predict: setRule, Generate: generateRule},
 			{Name: "add-project-rule", Weight: 1, Predict: addProjectRule, Generate: inProject},
+			reportKind(),
 			{Name: "list-permissions", Read: true, Predict: listPermissions},
 		},
 		Probes: func(s *Site) (ops []Op) {
@@ -63,7 +64,9 @@ func (g *Gen) role() string {
 }
 
 func generateRule(g *Gen) Op {
-	op := Op{User: Operator, Name: pick(g, "first", "second"), Subject: g.subject(), Role: pick(g, g.role(), g.role(), ""), Repo: g.pattern()}
+	op := Op{
+		User: Operator, Name: pick(g, "first", "second"), Subject: g.subject(), Role: pick(g, g.role(), g.role(), ""), Repo: g.pattern(),
+	}
 	switch op.Role {
 	case "developer", "maintainer":
 		op.Tag = pick(g, "", "v*", "dev")

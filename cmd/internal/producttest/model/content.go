@@ -257,6 +257,17 @@ func inventory(s *Site, p *Prediction, op Op) {
 	for _, image := range keys(r.Manifests) {
 		p.Expect(Durable, Reference("", image))
 	}
+	for _, image := range s.leftovers[op.Repo] {
+		p.Allow(Reference("", image))
+	}
+	p.Commit = func(result Result) {
+		for _, image := range without(s.leftovers[op.Repo], keys(r.Manifests)) {
+			if slices.Contains(result.Values, Reference("", image)) {
+				s.write(Write{Via: "trash", Repo: op.Repo, Image: image})
+			}
+		}
+		delete(s.leftovers, op.Repo)
+	}
 }
 
 // Reference returns TAG=IMAGE, or @IMAGE without a tag.

@@ -13,7 +13,9 @@ func quotasFeature() Feature {
 		Name: "quotas",
 		Kinds: []Kind{
 			{Name: "set-quota", Weight: 3, Predict: setQuota, Generate: generateQuota},
-			{Name: "delete-quota", Weight: 1, Predict: deleteQuota, Generate: func(g *Gen) Op { return Op{Project: pick(g, "*", g.project())} }},
+			{Name: "delete-quota", Weight: 1, Predict: deleteQuota, Generate: func(g *Gen) Op {
+				return Op{Project: pick(g, "*", g.project())}
+			}},
 			{Name: "usage", Read: true, Predict: usage},
 		},
 		Probes: func(*Site) (ops []Op) {

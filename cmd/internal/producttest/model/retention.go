@@ -44,7 +44,9 @@ func retentionFeature() Feature {
 		},
 		Probes: func(*Site) []Op { return []Op{{Kind: "list-retention", User: Operator}} },
 		Reserved: func(s *Site, project string) bool {
-			return slices.ContainsFunc(keys(s.Retention), func(key string) bool { return projectOf(key) == project && s.Retention[key].RegistryWide })
+			return slices.ContainsFunc(keys(s.Retention), func(key string) bool {
+				return projectOf(key) == project && s.Retention[key].RegistryWide
+			})
 		},
 		DeleteProject: func(s *Site, project string) {
 			maps.DeleteFunc(s.Retention, func(key string, _ RetentionRule) bool { return projectOf(key) == project })

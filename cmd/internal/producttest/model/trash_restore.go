@@ -69,12 +69,15 @@ func restoreManifest(s *Site, p *Prediction, op Op) {
 // restoreValues predicts a restore in which each value succeeds or fails separately. It is refused if all of them fail.
 func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) {
 	var writes []Write
-	var references []string
+	var references, verified []string
 	var certain []bool
 	var refusal Prediction
 	for _, f := range values {
 		var one Prediction
 		w := s.checkRestore(&one, op, from, f)
+		if from != s.Repos[op.Repo] && s.Repos[op.Repo] != nil && len(s.policyRules(op.Repo, f.Tag)) > 0 {
+			verified = append(verified, w.images()...) // like a push, the image stays if its tag is denied
+		}
 		if one.Refused() {
 			refusal = one
 			continue
@@ -82,6 +85,7 @@ func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) 
 		writes, references = append(writes, w), append(references, Reference(f.Tag, f.Image))
 		certain = append(certain, len(one.failures) == 0)
 	}
+	p.Attempt = func() { s.leftovers[op.Repo] = verified }
 	if len(writes) == 0 {
 		for _, reason := range refusal.reasons {
 			p.Refuse(reason, append(refusal.failures, Refused)...)

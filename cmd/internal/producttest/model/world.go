@@ -43,6 +43,7 @@ type Site struct {
 	graces    map[string]grace         // by "REPOSITORY LAYER"
 	plans     map[string]*plan         // by project
 	runs      map[string]time.Duration // the last retention run that deleted in each repository
+	leftovers map[string][]string      // by repository: the manifests that the last step may have added
 	recovered time.Duration            // the last restore from a backup
 	backup    *snapshot
 	paused    bool                // after a restore from a backup
@@ -64,7 +65,7 @@ func New() *World {
 	for i := range w.Sites {
 		w.Sites[i] = &Site{
 			Content: newContent(), Access: newAccess(), world: w, index: i, fetching: map[string][]string{}, copies: map[string]*tagCopy{},
-			graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
+			leftovers: map[string][]string{}, graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
 		}
 	}
 	return w
