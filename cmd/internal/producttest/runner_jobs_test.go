@@ -14,7 +14,7 @@ import (
 const healthyJobs model.Invariant = "a job reports a problem only if it has one"
 
 // jobProblemCauses lists, for a job, the kinds of operations after which it may report a problem.
-var jobProblemCauses = map[string][]string{"mirrors": {"set-mirror"}}
+var jobProblemCauses = map[string][]string{"mirrors": {"set-mirror"}, "proxy-fetch": {"set-link"}}
 
 // checkJobs returns a violation if a job reports a problem that the operations do not explain.
 func checkJobs(ctx context.Context, w *site.World, ops []model.Op) error {

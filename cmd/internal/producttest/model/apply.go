@@ -69,6 +69,9 @@ func applyRobot(s *Site, p *Prediction, op Op) {
 	if !s.administer(p, op.User, projectOf(op.Name)) {
 		return
 	}
+	if s.subject(op.User) == "robot:"+op.Name {
+		p.Tolerate(Refused, Unauthenticated) // each change is authorized after the previous one
+	}
 	old := s.Secrets[op.Secret]
 	if old != nil && (old.Revoked || old.Until != 0) {
 		p.Refuse(Revocation, Refused)
@@ -85,10 +88,10 @@ func applyRobot(s *Site, p *Prediction, op Op) {
 
 // applyExport exports all objects and applies the file. It lists the objects whose settings change: only stopped mirrors restart.
 func applyExport(s *Site, p *Prediction, op Op) {
-	stopped := filter(keys(s.Mirrors), s.stopped)
+	stopped := filter(keys(s.Mirrors), s.restartable)
 	p.Expect(RoundTrip)
 	for _, project := range stopped {
-		p.Expect(RoundTrip, project+"/mirror")
+		p.Allow(project + "/mirror") // unless it is listed as taken over
 	}
 	p.Commit = func(Result) {
 		s.touchAll("apply")

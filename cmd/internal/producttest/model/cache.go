@@ -36,7 +36,7 @@ func cachesFeature() Feature {
 			{Name: "set-cache", Weight: 1, Predict: setCache, Generate: generateCache},
 			{Name: "delete-cache", Weight: 1, Predict: setCache, Generate: inProject},
 			{Name: "start-cache", Weight: 3, Workflow: startCache},
-			{Name: "use-cache", Weight: 20, Workflow: useCache},
+			{Name: "use-cache", Weight: 60, Workflow: useCache},
 			{Name: "set-link", Weight: 1, Predict: setLink, Generate: generateLink},
 			{Name: "list-fetched", Read: true, Predict: listFetched},
 		},
@@ -80,35 +80,40 @@ func generateCache(g *Gen) Op {
 	return Op{Project: project, Name: g.remote(project), Repo: allow, Mode: pick(g, "", "", "keep-removed-tags")}
 }
 
-// startCache replaces the repositories of a project with a cache, under some of the rules that a cache must obey.
+// startCache replaces the repositories of a project with a cache, whose tags may be protected.
 func startCache(g *Gen) {
 	s, cache := g.Site, generateCache(g)
 	if len(s.Caches) > 0 || len(s.Repos) == 0 {
 		return
 	}
-	g.some(60, "set-protection")
+	g.some(50, "set-protection")
 	for _, repo := range s.pushedRepos(cache.Project) {
 		g.emit(Op{Kind: "delete-repo", User: Operator, Repo: repo})
 	}
 	cache.Kind, cache.User = "set-cache", Operator
 	g.emit(cache)
-	if len(s.Caches) > 0 {
-		g.some(60, "set-quota", "set-signature-rule")
-	}
 }
 
-// useCache may change a tag of the upstream, and then pulls it through the cache.
+// useCache may change a tag of the upstream, its cached copy and the rules, and then pulls the tag through the cache.
 func useCache(g *Gen) {
-	repo, tag := g.repo(), pick(g, Tags...)
+	repo, tag := g.repo(), pick(g, Tags[0], pick(g, Tags...))
 	if !g.Site.isCache(repo) {
 		return
+	}
+	g.some(20, "set-protection")
+	if g.Site.repo(repo).Tags[tag].Image != "" && g.chance(50) {
+		g.emit(Op{Kind: "delete-tag", User: Operator, Repo: repo, Tag: tag})
+	}
+	g.some(40, "set-quota")
+	if g.enabled["signatures"] {
+		g.some(40, "set-signature-rule")
 	}
 	image := g.Site.world.Sites[1].repo(repo).Tags[tag].Image
 	upstream := func(kind, tag, image string) {
 		g.emit(Op{Kind: kind, Site: 1, User: Operator, Repo: repo, Tag: tag, Image: image})
 	}
 	switch {
-	case image == "" || g.chance(20):
+	case image == "" || g.chance(40):
 		image = pick(g, Taggable...)
 		upstream("push", tag, image)
 	case g.chance(15):
@@ -117,7 +122,7 @@ func useCache(g *Gen) {
 		upstream("push", "", g.key()+"-"+image)
 	}
 	op := pick(g, Op{Tag: tag}, Op{Tag: tag, Mode: "head"}, Op{Tag: tag, Mode: "head"}, Op{Image: pick(g, withChildren(image)...)})
-	op.Kind, op.Repo, op.User = "pull", repo, pick(g, Anonymous, g.user())
+	op.Kind, op.Repo, op.User = "pull", repo, pick(g, Anonymous, Anonymous, g.user())
 	g.emit(op)
 }
 

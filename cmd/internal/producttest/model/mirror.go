@@ -60,6 +60,11 @@ func (s *Site) stopped(project string) bool {
 	return creation.Refused()
 }
 
+// restartable reports whether an apply takes over a mirror without changing its rule.
+func (s *Site) restartable(project string) bool {
+	return s.stopped(project) && !s.Mirrors[project].Paused && !s.paused && s.Caches[project] == nil
+}
+
 // setMirror creates or updates the mirror of Project, with the remote Name and the pattern Tag. Mode delete replicates deletions.
 func setMirror(s *Site, p *Prediction, op Op) {
 	if !s.administer(p, op.User, op.Project) {
@@ -77,7 +82,7 @@ func setMirror(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) {
 		remote, tags, deletes := op.Name, op.Tag, op.Mode == "delete"
 		unchanged := m.Remote == remote && m.Tags == tags && m.Deletes == deletes
-		if op.Via == "" || !unchanged || s.stopped(op.Project) {
+		if op.Via == "" || !unchanged || s.restartable(op.Project) {
 			m.Creator = op.User
 		}
 		m.Remote, m.Tags, m.Deletes = remote, tags, deletes
