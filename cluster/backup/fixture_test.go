@@ -234,6 +234,16 @@ func (w *fixture) tick() {
 	w.must(&metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Limit: 1}}})
 }
 
+// skipHour advances cluster time by an hour. It simulates only the first minute, because a Keeper polls every second.
+func (w *fixture) skipHour() {
+	w.t.Helper()
+	time.Sleep(time.Minute)
+	w.mu.Lock()
+	w.began = w.began.Add(-59 * time.Minute)
+	w.mu.Unlock()
+	w.tick()
+}
+
 // lead runs a Keeper as the leader does. stop simulates the loss of leadership.
 func (w *fixture) lead() (stop func()) {
 	w.t.Helper()

@@ -389,17 +389,16 @@ func TestUnfinishedBackupIsRetiredAfterADay(t *testing.T) {
 			return out
 		}
 		for range 23 {
-			time.Sleep(time.Hour)
-			w.tick()
+			w.skipHour()
 		}
 		synctest.Wait()
 		if s := states(); len(s) != 3 || s[lost] != metav1.BackupState_BACKUP_STATE_OPEN {
 			t.Errorf("after 23 hours: %v", s)
 		}
 		for range 3 {
-			time.Sleep(time.Hour)
-			w.tick()
+			w.skipHour()
 		}
+		time.Sleep(2 * retryMax)
 		synctest.Wait()
 		s := states()
 		if _, exists := s[lost]; exists || s[held] != metav1.BackupState_BACKUP_STATE_OPEN || len(s) != 2 {

@@ -37,7 +37,7 @@ func TestBackupsAreTakenShippedAndRetired(t *testing.T) {
 func scenario(w *fixture) {
 	for n := range 6 {
 		w.write(n)
-		time.Sleep(150 * time.Second)
+		time.Sleep(30 * time.Second)
 		synctest.Wait()
 	}
 }
@@ -50,7 +50,7 @@ func TestNextLeaderResumesInterruptedBackup(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	cfg := Config{Schedule: "@every 10m", Keep: 1}
+	cfg := Config{Schedule: "@every 2m", Keep: 1}
 	calls, proposals := 0, 0
 	withFixture(t, cfg, func(w *fixture) {
 		stop := w.lead()
@@ -123,7 +123,7 @@ func (w *fixture) runWithCrash(arm func(dies func(at int) (before, after error))
 	dead = ctx.Err() != nil
 	die() // the number of steps varies between runs, so the nth may not have been reached
 	stop := <-next
-	time.Sleep(12 * time.Minute) // allows for a scheduled backup, a sweep and retry delays
+	time.Sleep(150 * time.Second) // allows for a scheduled backup, a sweep and retry delays
 	synctest.Wait()
 	stop()
 	w.checkConsistent()

@@ -73,12 +73,12 @@ func (w *fixture) storedNames() (names []string) {
 }
 
 func TestEncryptionContinuesPlainBackups(t *testing.T) {
-	withFixture(t, Config{Schedule: "@every 1h", Keep: 2}, func(w *fixture) {
+	withFixture(t, Config{Schedule: "@every 10m", Keep: 2}, func(w *fixture) {
 		w.emptied = true // The fixture's own checks have no key.
 		node, offline := newKeys(t)
 		stranger, _ := newKeys(t)
 		w.leadWith(crypt.Keys{}, 1, time.Minute)
-		for _, d := range []time.Duration{time.Minute, 90 * time.Minute} { // first only the log is encrypted, then also a snapshot
+		for _, d := range []time.Duration{time.Minute, 15 * time.Minute} { // first only the log is encrypted, then also a snapshot
 			w.leadWith(node, 2, d)
 			applied, _ := w.state.Applied()
 			if index, err := w.loadWith(offline); err != nil || index != applied {
@@ -93,7 +93,7 @@ func TestEncryptionContinuesPlainBackups(t *testing.T) {
 		}
 		for _, keys := range []crypt.Keys{{}, stranger} {
 			before := w.storedNames()
-			w.leadWith(keys, 1, 90*time.Minute)
+			w.leadWith(keys, 1, 15*time.Minute)
 			if after := w.storedNames(); len(after) > len(before) || !strings.Contains(w.lines.String(), "is encrypted") {
 				t.Errorf("a node without the key changed %q to %q", before, after)
 			}

@@ -3,6 +3,7 @@ package gc
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -170,6 +171,22 @@ func sceneCalls(t *testing.T) (calls []string, row *metav1.Cycle) {
 	return calls, row
 }
 
+// faultPoints returns the numbers of the calls at which to inject a fault, starting at 1. These are all calls, unless BRIEF is set.
+// Then the repetitions of a loop are omitted: of equal calls that follow equal calls, only the first and the last remain.
+func faultPoints(calls []string) (numbers []int) {
+	pairs, previous := make([][2]string, len(calls)), ""
+	for i, call := range calls {
+		pairs[i], previous = [2]string{previous, call}, call
+	}
+	for i, pair := range pairs {
+		repeated := slices.Contains(pairs[:i], pair) && slices.Contains(pairs[i+1:], pair)
+		if !repeated || os.Getenv("BRIEF") == "" {
+			numbers = append(numbers, i+1)
+		}
+	}
+	return numbers
+}
+
 func TestCycleCompletesAllPhases(t *testing.T) {
 	calls, row := sceneCalls(t)
 	want := &metav1.CycleCount{
@@ -189,7 +206,7 @@ func TestCycleCompletesAllPhases(t *testing.T) {
 func TestCrashAtAnyCallLosesAndLeaksNothing(t *testing.T) {
 	t.Parallel()
 	calls, undisturbed := sceneCalls(t)
-	for n := 1; n <= len(calls); n++ {
+	for _, n := range faultPoints(calls) {
 		for _, effect := range []bool{false, true} {
 			when := fmt.Sprintf("killed at call %d, %s, effect %v", n, calls[n-1], effect)
 			synctest.Test(t, func(t *testing.T) {
@@ -246,7 +263,7 @@ func checkCounts(t *testing.T, when string, got, want *metav1.CycleCount) {
 func TestErrorAtAnyCallLosesAndLeaksNothing(t *testing.T) {
 	t.Parallel()
 	calls, _ := sceneCalls(t)
-	for n := 1; n <= len(calls); n++ {
+	for _, n := range faultPoints(calls) {
 		for _, effect := range []bool{false, true} {
 			when := fmt.Sprintf("failed at call %d, %s, effect %v", n, calls[n-1], effect)
 			synctest.Test(t, func(t *testing.T) {
@@ -289,7 +306,7 @@ func TestHangingCallTimesOut(t *testing.T) {
 	}
 	t.Parallel()
 	calls, _ := sceneCalls(t)
-	for n := 1; n <= len(calls); n++ {
+	for _, n := range faultPoints(calls) {
 		when := fmt.Sprintf("hanging at call %d, %s", n, calls[n-1])
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
@@ -321,7 +338,11 @@ func TestHangingCallTimesOut(t *testing.T) {
 func TestADeposedCollectorKeepsTheBytesOfADeferredUpload(t *testing.T) {
 	t.Parallel()
 	calls, _ := sceneCalls(t)
-	for n := slices.Index(calls, "propose *metav1.Command_BeginCycle") + 2; n <= len(calls) && !t.Failed(); n++ {
+	begin := slices.Index(calls, "propose *metav1.Command_BeginCycle") + 1
+	for _, n := range faultPoints(calls) {
+		if n <= begin || t.Failed() {
+			continue
+		}
 		synctest.Test(t, func(t *testing.T) {
 			s, data := newScene(t), []byte("deferred")
 			u := &upload{repository: "late/x", id: fmt.Sprintf("%032x", 1)} // on the first page, before a checkpoint can fail

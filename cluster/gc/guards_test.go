@@ -119,7 +119,7 @@ func TestBackupProtectsItsBlobs(t *testing.T) {
 func TestADeposedCollectorDoesNoHarm(t *testing.T) {
 	t.Parallel()
 	calls, undisturbed := sceneCalls(t)
-	for n := 1; n <= len(calls); n++ {
+	for _, n := range faultPoints(calls) {
 		when := fmt.Sprintf("paused before call %d, %s", n, calls[n-1])
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
@@ -196,7 +196,7 @@ func TestConcurrentCollectorsCountDeletesOnce(t *testing.T) {
 //test:norace
 func TestRepushedBlobSurvives(t *testing.T) {
 	calls, _ := sceneCalls(t)
-	for n := 1; n <= len(calls); n++ {
+	for _, n := range faultPoints(calls) {
 		if !strings.HasPrefix(calls[n-1], "propose") && calls[n-1] != "delete" {
 			continue
 		}
