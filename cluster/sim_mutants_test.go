@@ -106,6 +106,7 @@ const simMutantSeeds = 25
 // TestTheSimulationCatches verifies the simulation's checks. Each mutant violates one guarantee, and a few seeds must
 // detect it.
 //
+//test:check
 //test:norace
 func TestTheSimulationCatches(t *testing.T) {
 	for _, m := range []struct {

@@ -75,6 +75,7 @@ var firstSeeds = map[string]uint64{
 
 // TestEachRuleIsNeeded disables one rule at a time, and checks that some simulation then loses needed content.
 //
+//test:check
 //test:norace
 func TestEachRuleIsNeeded(t *testing.T) {
 	if testing.Short() {

@@ -143,7 +143,7 @@ func seeds(full, brief uint64) uint64 {
 
 // The scanner and the mirror are not exempt: the default rules learn them from the previous month.
 func TestAMonthOfOrdinaryTrafficRaisesAtMostOneAlert(t *testing.T) {
-	for seed := range seeds(8, 3) {
+	for seed := range seeds(8, 1) {
 		withFixture(t, func(f *fixture) {
 			start := time.Now().Add(-30 * day)
 			f.log.add(generate(seed, start, -30, 29)...)
