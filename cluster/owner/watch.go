@@ -34,7 +34,11 @@ type Watch struct {
 	lastResult atomic.Pointer[checkResult]
 	// firstDone is closed when the first check has ended, with any outcome.
 	firstDone chan struct{}
-	rollback  rollbackCheck
+	// firstResult is closed when lastResult is first set.
+	firstResult chan struct{}
+	// needsLeader is true if the store responded to the last check, but the metadata was unavailable, as during an election.
+	needsLeader atomic.Bool
+	rollback    rollbackCheck
 
 	// mu is held during a check and guards the fields below.
 	mu sync.Mutex
@@ -115,9 +119,12 @@ const (
 var errStoreUnchecked = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 	"the layer store has not responded since this node started")
 
+// errReadLayers marks an error of a check that came from the metadata, not from the store.
+var errReadLayers = errors.New("read the list of expected layers")
+
 // NewWatch returns a Watch. Checks begin when Run is called.
 func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
-	w := &Watch{cluster: cluster, log: log, firstDone: make(chan struct{})}
+	w := &Watch{cluster: cluster, log: log, firstDone: make(chan struct{}), firstResult: make(chan struct{})}
 	w.SetStore(store)
 	return w
 }
@@ -146,6 +153,7 @@ func (w *Watch) Run(ctx context.Context) error {
 			if err != nil && ctx.Err() == nil {
 				w.log.Debug("failed to determine which cluster owns the store", "error", err)
 			}
+			w.needsLeader.Store(errors.Is(err, errReadLayers) && meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE)
 			if first {
 				first = false
 				close(w.firstDone)
@@ -209,7 +217,9 @@ func (w *Watch) Ready(context.Context) error {
 	}
 	select {
 	case <-w.firstDone:
-		return nil
+		if !w.needsLeader.Load() || w.lastResult.Load() != nil {
+			return w.Right()
+		}
 	default:
 	}
 	if ours, err := w.cluster.Ours(); err == nil && len(ours) == 0 {
@@ -223,10 +233,8 @@ func (w *Watch) Ready(context.Context) error {
 func (w *Watch) Admit(ctx context.Context) error {
 	known := w.lastResult.Load()
 	if known == nil {
-		select {
-		case <-w.firstDone:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := w.waitForFirstCheck(ctx); err != nil {
+			return err
 		}
 		if known = w.lastResult.Load(); known == nil {
 			if err := w.store.Load().Refused(); err != nil {
@@ -240,6 +248,24 @@ func (w *Watch) Admit(ctx context.Context) error {
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", w.store.Load().Hint)
+}
+
+// waitForFirstCheck waits until the first check has ended. If that check only lacked a leader, it also waits briefly for the next.
+func (w *Watch) waitForFirstCheck(ctx context.Context) error {
+	select {
+	case <-w.firstDone:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if !w.needsLeader.Load() {
+		return nil
+	}
+	select {
+	case <-w.firstResult:
+	case <-time.After(2 * retryInterval):
+	case <-ctx.Done():
+	}
+	return nil
 }
 
 // Look checks the store once. An error means that the check was inconclusive, and the previous result remains in effect.
@@ -263,7 +289,7 @@ func (w *Watch) Look(ctx context.Context) error {
 	}
 	layers, err := w.cluster.Layers(ctx)
 	if err != nil {
-		return fmt.Errorf("read the list of expected layers: %w", err)
+		return fmt.Errorf("%w: %w", errReadLayers, err)
 	}
 	marked := slices.Contains(ours, local.owner)
 	if !marked && w.cluster.Moved != nil {
@@ -350,7 +376,11 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 
 // setResult records the result of a check and logs any change.
 func (w *Watch) setResult(result checkResult) {
-	switch before := w.lastResult.Swap(&result); {
+	before := w.lastResult.Swap(&result)
+	if before == nil {
+		close(w.firstResult)
+	}
+	switch {
 	case result.problem != "" && (before == nil || before.problem != result.problem):
 		w.log.Error("this node is not ready, and does not accept or serve layers: " + result.problem)
 	case result.problem == "" && before != nil && before.problem != "":

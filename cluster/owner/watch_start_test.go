@@ -1,0 +1,44 @@
+package owner
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestASlowFirstElectionFailsNoRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		objects, elected := newWeakStore(false, false), make(chan struct{})
+		mustBootstrap(t, objects.open(newLocation("here")), "one")
+		store := Store{Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }, Refused: func() error { return nil }}
+		w := NewWatch(store, Cluster{
+			Ours: func() ([]string, error) { return []string{"one"}, nil },
+			Layers: func(ctx context.Context) ([]Layer, error) {
+				select {
+				case <-elected:
+					return nil, nil
+				case <-ctx.Done():
+					return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no leader")
+				}
+			},
+		}, slog.New(slog.DiscardHandler))
+		go func() { _ = w.Run(t.Context()) }() // Run returns no error, and synctest waits for it.
+
+		<-w.Looked()
+		if w.Ready(t.Context()) == nil {
+			t.Error("the node is ready although it admits no layers yet")
+		}
+		time.AfterFunc(retryInterval/2, func() { close(elected) })
+		if err := w.Admit(t.Context()); err != nil {
+			t.Errorf("a request at the end of the election: %v", err)
+		}
+		if err := w.Ready(t.Context()); err != nil {
+			t.Errorf("after the election: %v", err)
+		}
+	})
+}
