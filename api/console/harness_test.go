@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -47,6 +48,19 @@ func (stubNode) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
 	return &adminv1.GetTrustResponse{}, nil
 }
 
+// sharedLanguages returns languages that mark missing texts. All tests share them, so that each page is parsed only once.
+var sharedLanguages = sync.OnceValues(func() (languages, error) {
+	files, err := readAssets()
+	if err != nil {
+		return nil, err
+	}
+	all, err := readLanguages(files)
+	for _, l := range all {
+		l.fallback = func(key string) string { return "⟦" + key + "⟧" }
+	}
+	return all, err
+})
+
 func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Config)) *harness {
 	t.Helper()
 	g := &harness{t: t, header: http.Header{}}
@@ -78,9 +92,8 @@ func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Con
 		t.Errorf("%s panics: %v\n%s", r.URL, cause, debug.Stack())
 	}})
 	g.must(err)
-	for _, l := range g.console.languages {
-		l.fallback = func(key string) string { return "⟦" + key + "⟧" }
-	}
+	g.console.languages, err = sharedLanguages()
+	g.must(err)
 	g.server = httptest.NewTLSServer(g.console)
 	t.Cleanup(g.server.Close)
 	g.client = g.server.Client()
@@ -131,8 +144,10 @@ func (g *harness) send(method, path, body string) testPage {
 	p := testPage{g.t, res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(content)}
 	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && res.StatusCode/100 != 3 {
 		p.check()
-		if found := unfilled.FindString(p.body); found != "" {
-			g.t.Errorf("%s shows %s", p.url, found)
+		for _, pattern := range unfilled {
+			if found := pattern.FindString(p.body); found != "" {
+				g.t.Errorf("%s shows %s", p.url, found)
+			}
 		}
 	}
 	return p
@@ -143,16 +158,25 @@ var (
 	quoted = regexp.MustCompile(`"[^"]*"`)
 	inline = regexp.MustCompile(`(?i)^<style|^<script>|\s(style|on[a-z]+)=`)
 	// unfilled matches a missing translation, a placeholder without an argument, and a URL that html/template rejected.
-	unfilled = regexp.MustCompile(`⟦[^⟧]*⟧|\{[0-9]\}|ZgotmplZ`)
+	// Patterns with a literal prefix are much faster than one alternation.
+	unfilled = []*regexp.Regexp{regexp.MustCompile(`⟦[^⟧]*⟧`), regexp.MustCompile(`\{[0-9]\}`), regexp.MustCompile(`ZgotmplZ`)}
+	// checkedMarkup holds the pieces of pages that passed check. Most pieces are the same on every page.
+	checkedMarkup sync.Map
 )
 
 // check fails the test if the page contains anything that no page may contain.
 func (p testPage) check() {
 	p.t.Helper()
-	for _, tag := range anyTag.FindAllString(p.body, -1) {
+	for piece := range strings.SplitAfterSeq(p.body, ">") {
+		if _, passed := checkedMarkup.Load(piece); passed {
+			continue
+		}
+		tag := anyTag.FindString(piece)
 		if inline.MatchString(quoted.ReplaceAllString(tag, `""`)) {
 			p.t.Errorf("%s has inline script or style: %s", p.url, tag)
+			continue
 		}
+		checkedMarkup.Store(strings.Clone(piece), true)
 	}
 	if h1, scripts := strings.Count(p.body, "<h1"), strings.Count(p.body, "<script"); h1 != 1 || scripts != 1 {
 		p.t.Errorf("%s has %d h1 and %d scripts, expected one of each", p.url, h1, scripts)

@@ -160,7 +160,9 @@ func TestUntrustedTextIsEscapedOnEveryPage(t *testing.T) {
 	// To cover every field, make every string in every response untrusted. Use Chinese, whose texts also embed them.
 	d.console.api = newAPIClients(foreignResponses{t, d.console.cfg.Operators})
 	d.header.Set("Accept-Language", "zh")
-	d.console.languages.named("zh").fallback = untranslated
+	unmarked, err := readLanguages(d.console.assets)
+	d.must(err)
+	d.console.languages = unmarked
 	for _, paths := range pages {
 		for _, path := range paths {
 			d.isRefusedOrText(d.get(path))
