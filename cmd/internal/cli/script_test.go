@@ -21,6 +21,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/demo"
 )
 
@@ -65,6 +66,9 @@ func runScripts(t *testing.T, withS3OrMounts bool) {
 		RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
 			env.Values[imagesKey{}] = map[scriptImage]*demo.Image{}
+			// Scripts start over a thousand short processes, which would each collect garbage and wake idle threads.
+			env.Setenv("GOMAXPROCS", "1")
+			env.Setenv("GOGC", "400")
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -146,13 +150,18 @@ func images(ts *testscript.TestScript) map[scriptImage]*demo.Image {
 
 // registryURL returns the URL of the script's node.
 func registryURL(ts *testscript.TestScript) string {
-	ts.Check(ts.Exec("pontoon", "status", "-o", "json"))
+	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
+	defer cancel()
+	var out strings.Builder
+	a := newApp(stdio{strings.NewReader(""), &out, io.Discard}, testProcess())
+	socket := filepath.Join(ts.Getenv("REGISTRY_CLUSTER_DATADIR"), config.SocketName)
+	ts.Check(a.execute(ctx, []string{"status", "-o", "json", "--socket", socket}))
 	var s struct {
 		Node struct {
 			RegistryURL string `json:"registryUrl"`
 		} `json:"node"`
 	}
-	ts.Check(json.Unmarshal([]byte(ts.ReadFile("stdout")), &s))
+	ts.Check(json.Unmarshal([]byte(out.String()), &s))
 	return s.Node.RegistryURL
 }
 
