@@ -31,7 +31,9 @@ func accessFeature() Feature {
 				Op{Kind: "set-member", User: Operator, Project: g.project(), Subject: "user:ben", Role: "developer"})
 		},
 		Kinds: []Kind{
-			{Name: "create-project", Weight: 1, Predict: createProject, Generate: inProject},
+			{Name: "create-project", Weight: 1, Predict: createProject, Generate: func(g *Gen) Op {
+				return Op{User: pick(g, Users...), Project: g.project()}
+			}},
 			{Name: "delete-project", Weight: 1, Predict: deleteProject, Generate: inProject},
 			{Name: "set-visibility", Weight: 1, Predict: setVisibility, Generate: func(g *Gen) Op {
 				return Op{Project: g.project(), Mode: pick(g, "public", "private")}
@@ -223,7 +225,10 @@ func (s *Site) setMember(project, subject, role string) {
 
 func setVisibility(s *Site, p *Prediction, op Op) {
 	s.administer(p, op.User, op.Project)
-	p.Commit = func(Result) { s.setMember(op.Project, Anonymous, map[string]string{"public": "viewer"}[op.Mode]) }
+	p.Commit = func(Result) {
+		s.Projects[op.Project] = true
+		s.setMember(op.Project, Anonymous, map[string]string{"public": "viewer"}[op.Mode])
+	}
 }
 
 func createProject(s *Site, p *Prediction, op Op) {

@@ -62,6 +62,11 @@ func setProtection(s *Site, p *Prediction, op Op) {
 	if op.Project != "" && !s.administer(p, op.User, op.Project) {
 		return
 	}
+	next := op.Protection()
+	next.Owner = old.Owner
+	if op.Kind == "set-protection" && op.Via == "" && next == old { // an unchanged protection keeps its owner
+		return
+	}
 	if op.Kind == "delete-protection" {
 		if !exists && op.Project != "" {
 			p.Refuse(Absent, NotFound)
@@ -69,7 +74,6 @@ func setProtection(s *Site, p *Prediction, op Op) {
 		p.Commit = func(Result) { delete(s.Protections, key) }
 	} else {
 		p.Commit = func(Result) {
-			next := op.Protection()
 			next.Owner = s.scope(op.User, op.Repo)
 			s.Protections[key] = next
 			if op.Project != "" {

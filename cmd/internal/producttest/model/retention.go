@@ -84,7 +84,7 @@ func (s *Site) keeps(rule RetentionRule, r *Repo, tag Tag) (keeps, sure bool) {
 	switch rule.Mode {
 	case "after":
 		left := tag.Written + time.Duration(rule.N)*time.Second - s.world.Now
-		return left > 0, left > margin || (left < -margin-s.world.downtime && tag.Written >= s.recovered)
+		return left > 0, left > stepTime || (left < -margin-s.world.downtime && tag.Written >= s.recovered)
 	case "newest":
 		newer := 0
 		for name, other := range r.Tags {

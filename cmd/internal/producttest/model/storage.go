@@ -157,7 +157,7 @@ func sleep(s *Site, p *Prediction, op Op) {
 
 func restart(s *Site, p *Prediction, _ Op) {
 	p.Commit = func(Result) {
-		s.world.downtime += 6 * time.Second // an idle node records its clock every 5 s
+		s.world.downtime += GCGrace / 4 // the lag of the clock is lost
 		s.touchAll("time")
 	}
 }

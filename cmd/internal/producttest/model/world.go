@@ -14,8 +14,13 @@ const (
 	GCDelay   = time.Minute
 )
 
-// margin is the time before and after a deadline in which no step starts, because either result would be correct.
-const margin = 12 * time.Second
+// No step starts close to a deadline, where either result would be correct.
+const (
+	// stepTime is the distance before a deadline.
+	stepTime = 12 * time.Second
+	// margin is the distance after it: the clock of an idle cluster lags by up to a quarter of gc.grace, and cleanup runs every 5 s.
+	margin = GCGrace/4 + 5*time.Second
+)
 
 // World is the state of all sites.
 type World struct {
@@ -104,7 +109,7 @@ func (w *World) predict(op Op) *Prediction {
 func (w *World) Advance(now time.Duration) {
 	slices.Sort(w.deadlines)
 	for _, d := range w.deadlines {
-		if now > d-margin {
+		if now > d-stepTime {
 			now = max(now, d+margin+w.downtime)
 		}
 	}
