@@ -89,6 +89,14 @@ func (s *Site) policyRules(repo string, tags ...string) (rules []PolicyRule) {
 
 // evaluate evaluates a rule for an image, if the repository has the given manifests.
 func (s *Site) evaluate(rule PolicyRule, repo, image string, manifests []string) compliance {
+	if rule.Key != "" && s.revoked(Images[image].Children, repo) {
+		return unmet
+	}
+	return s.evaluateForPull(rule, repo, image, manifests)
+}
+
+// evaluateForPull ignores revoked platforms, whose pulls are checked separately.
+func (s *Site) evaluateForPull(rule PolicyRule, repo, image string, manifests []string) compliance {
 	switch {
 	case rule.Key == "":
 		return s.scanResult(rule, repo, image)
@@ -150,7 +158,7 @@ func (s *Site) checkPoliciesOnPull(p *Prediction, op Op, r *Repo, image string) 
 	for _, rule := range s.policyRules(op.Repo, tags...) {
 		blocksPushers := rule.DenyUnscanned && s.cacheOf(op.Repo) != nil
 		if rule.RefusePulls && (blocksPushers || !s.can(op.User, "push", op.Repo)) {
-			p.require(s.evaluate(rule, op.Repo, image, keys(r.Manifests)), PolicyOnPull)
+			p.require(s.evaluateForPull(rule, op.Repo, image, keys(r.Manifests)), PolicyOnPull)
 		}
 	}
 	if op.Mode != "manifest" {

@@ -109,7 +109,7 @@ func (s *Site) revoked(names []string, repos ...string) bool {
 // signed reports whether the manifests include a signature of the image, or of its index, that none of the repositories has revoked.
 func (s *Site) signed(key, image string, manifests []string, repos ...string) bool {
 	s.touch("signatures", repos[0], image)
-	if s.revoked(append(withChildren(image), key), repos...) {
+	if s.revoked([]string{image, key}, repos...) {
 		return false
 	}
 	return slices.ContainsFunc(manifests, func(whole string) bool {
@@ -120,7 +120,7 @@ func (s *Site) signed(key, image string, manifests []string, repos ...string) bo
 // signedForWrite evaluates a signature rule for a write, after which the repository has the given manifests.
 func (s *Site) signedForWrite(key string, w Write, manifests []string) compliance {
 	switch {
-	case !s.signed(key, w.Image, manifests, w.Repo, w.From):
+	case !s.signed(key, w.Image, manifests, w.Repo, w.From), s.revoked(Images[w.Image].Children, w.Repo, w.From):
 		return unmet
 	case s.signed(key, w.Image, keys(s.repo(w.Repo).Manifests), w.Repo, w.From):
 		return met
