@@ -39,9 +39,6 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former) Write {
 	if !f.Held && !r.Manifests[f.Image] {
 		p.Refuse(Restorable, Refused, NotFound)
 	}
-	if from.Cached != nil && s.Repos[op.Repo] != nil {
-		p.Refuse(CacheUnmixed, Refused)
-	}
 	switch current := r.Tags[f.Tag].Image; {
 	case current == f.Image:
 		w.Tag = ""
@@ -50,6 +47,9 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former) Write {
 	}
 	if w.Tag != "" || len(without(w.images(), keys(r.Manifests))) > 0 {
 		s.checkWrite(p, w)
+		if from.Cached != nil && s.Repos[op.Repo] != nil {
+			p.Refuse(CacheUnmixed, Refused)
+		}
 	}
 	return w
 }
