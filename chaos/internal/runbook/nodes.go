@@ -55,9 +55,10 @@ func upgradeAndRollBack(s *Site, p *docpage.Page) {
 	}
 	s.Configure("")
 	s.RunOnAll("umount /usr/local/bin/pontoon && install " + harness.FirstRelease + " /usr/local/bin/pontoon")
-	for _, h := range s.Hosts { // the first release does not detect these settings
+	for _, h := range s.Hosts { // the first release needs explicit addresses and path style, and has no projects
 		h.EditFile(ConfigPath, "\ncluster:\n", "\ncluster:\n  advertise: "+h.Addr+":7947\n  gossip:\n    advertise: "+h.Addr+":7946\n")
 		h.EditFile(ConfigPath, "  s3:\n", "  s3:\n    forcepathstyle: true\n")
+		h.EditFile(ConfigPath, "projects:\n  forbidanonymouspush: true\n", "")
 	}
 	s.Start()
 	for _, h := range s.Hosts {
