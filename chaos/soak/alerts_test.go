@@ -258,7 +258,7 @@ var untriggeredAlerts = map[string]bool{
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
 	"PontoonUnusualPulls": true, "PontoonPullsNotChecked": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
-	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,
+	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true, "PontoonJiraFails": true,
 	"PontoonReplicaBehind": true, "PontoonReplicaIncomplete": true, "PontoonReplicaFails": true, "PontoonReplicaDeletionHeld": true,
 	"PontoonStandbyBehind": true, "PontoonStandbyFails": true,
 }
