@@ -184,6 +184,7 @@ func listPermissions(s *Site, p *Prediction, op Op) {
 // setRule replaces the rule Name of the operator's file, or deletes it if Role is empty.
 func setRule(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) {
+		maps.DeleteFunc(s.Rules, func(_ string, r Rule) bool { return r.TakenOver })
 		s.Rules[op.Name] = Rule{Subject: op.Subject, Role: op.Role, Repos: op.Repo, Tags: op.Tag}
 		if op.Role == "" {
 			delete(s.Rules, op.Name)
@@ -196,7 +197,8 @@ func setRule(s *Site, p *Prediction, op Op) {
 func addProjectRule(s *Site, p *Prediction, op Op) {
 	if s.authorizeCall(p, op.User, "administer", op.Project+"/**") && !s.can(op.User, "administer", "**") {
 		p.Commit = func(Result) {
-			s.Rules["own-"+op.Project] = Rule{Subject: "user:ben", Role: "pinner", Repos: op.Project + "/**"}
+			name := "own-" + op.Project
+			s.Rules[name] = Rule{Subject: "user:ben", Role: "pinner", Repos: op.Project + "/**", TakenOver: s.Rules[name].TakenOver}
 		}
 	} else if _, exists := s.Rules["own-"+op.Project]; exists {
 		p.Tolerate(OK) // an unchanged file needs no permission

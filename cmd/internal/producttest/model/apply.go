@@ -1,6 +1,9 @@
 package model
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // RoundTrip is promised by admin/configuration-from-git.md.
 const RoundTrip Invariant = "applying an export changes nothing"
@@ -95,6 +98,10 @@ func applyExport(s *Site, p *Prediction, op Op) {
 	}
 	p.Commit = func(Result) {
 		s.touchAll("apply")
+		for name, rule := range s.Rules {
+			rule.TakenOver = strings.HasPrefix(name, "own-")
+			s.Rules[name] = rule
+		}
 		for _, project := range stopped {
 			s.Mirrors[project].Creator = op.User
 		}

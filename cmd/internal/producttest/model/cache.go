@@ -25,7 +25,8 @@ type Cache struct {
 
 // Cached is the additional state of a repository that a cache has filled.
 type Cached struct {
-	Served   map[string]string // the images of the tags that a quota kept from being cached
+	Served   map[string]string // the images of the uncached tags that policies must apply to
+	Uncached []string          // each TAG=IMAGE that a quota kept from being cached
 	Complete map[string]bool   // the images that must be pullable without the upstream
 }
 

@@ -15,7 +15,8 @@ func pullThroughCache(s *Site, p *Prediction, op Op) {
 		return
 	}
 	after, image := s.fetch(p, op)
-	if p.Refused() {
+	s.allowUncached(p, op, image)
+	if p.Refused() || image == "" {
 		return
 	}
 	s.checkPoliciesOnPull(p, op, after, image)
@@ -30,6 +31,22 @@ func pullThroughCache(s *Site, p *Prediction, op Op) {
 		}
 		if s.online(op.Repo) && s.tagFits(op.Repo, op.Tag) {
 			s.store(op.Repo, op.Tag, image)
+		}
+	}
+}
+
+// allowUncached allows for a cache that still remembers the tags that it could not store.
+func (s *Site) allowUncached(p *Prediction, op Op, image string) {
+	for _, reference := range cmp.Or(s.repo(op.Repo).Cached, &Cached{}).Uncached {
+		tag, served := parseReference(reference)
+		if tag != op.Tag && len(s.policyRules(op.Repo, tag)) > 0 {
+			p.Tolerate(Refused, Unavailable)
+		}
+		servesStale := !s.online(op.Repo) || s.cacheOf(op.Repo).KeepRemovedTags
+		if tag == op.Tag && image == "" && op.Mode == "head" && servesStale {
+			p.reasons = filter(p.reasons, func(reason Invariant) bool { return reason != Absent })
+			p.Expect(CacheFollows)
+			p.Allow(served)
 		}
 	}
 }
@@ -113,9 +130,6 @@ func (s *Site) followTag(p *Prediction, repo, tag string) string {
 	default:
 		s.checkDeleteTag(&change, "", repo, tag)
 	}
-	if r.Cached != nil && latest != "" && cmp.Or(r.Cached.Served[tag], latest) != latest && s.immutable("", repo, tag) {
-		change.Refuse(TagProtection)
-	}
 	if !change.Refused() {
 		return latest
 	}
@@ -133,19 +147,33 @@ func (s *Site) recordFetch(op Op, image string) {
 			s.mayFetch(op.Repo, Reference("", m))
 		}
 	}
-	s.contacted = s.world.Now
+	s.mayFetch(op.Repo, cmp.Or(r.Cached, &Cached{}).Uncached...)
 	switch {
 	case op.Tag == "":
 	case image == "" && r.Tags[op.Tag].Image != "":
 		s.deleteTag(op.Repo, op.Tag)
 		r.History[len(r.History)-1].Held = false
 	case image == "":
+		delete(cmp.Or(r.Cached, &Cached{}).Served, op.Tag)
 	case s.tagFits(op.Repo, op.Tag):
 		s.mayFetch(op.Repo, Reference(op.Tag, image))
 	default:
-		s.touch("quotas", op.Repo, image)
-		s.store(op.Repo, "", image)
-		s.Repos[op.Repo].Cached.Served[op.Tag] = image
+		s.serveUncached(op.Repo, op.Tag, image)
+	}
+}
+
+// serveUncached records a tag that exceeds the quota. The cache must remember it only for the rules that exist now.
+func (s *Site) serveUncached(repo, tag, image string) {
+	s.touch("quotas", repo, image)
+	s.store(repo, "", image)
+	state := s.Repos[repo].Cached
+	state.Uncached = append(state.Uncached, Reference(tag, image))
+	delete(state.Served, tag)
+	if len(s.policyRules(repo, tag)) > 0 {
+		state.Served[tag] = image
+	}
+	if s.immutable("", repo, tag) {
+		s.Tombstones[repo+":"+tag] = image
 	}
 }
 

@@ -80,6 +80,7 @@ type Rule struct {
 	Subject, Role, Repos, Tags string
 	Member                     bool
 	Since                      time.Duration // when the member got the role
+	TakenOver                  bool          // from a project admin, by the operator's file
 }
 
 // Protection restricts moves and deletions to one subject or to nobody. An empty subject restricts nothing.
