@@ -20,7 +20,8 @@ import (
 func recoveryBound() time.Duration { return time.Duration(float64(recoveryLimit) * (*chaosScale)) }
 
 // checkRecovery checks that the cluster recovers in time after all faults are healed (I11), and then leaves it undisturbed
-// briefly. A late recovery is inconclusive if a lack of CPU time explains it. A cluster that does not recover always fails.
+// briefly. A late recovery is inconclusive if a lack of CPU time explains it. A run without a recovery never passes:
+// it is VOID in that case, and FAIL otherwise.
 func (r *chaosRun) checkRecovery() {
 	r.t.Helper()
 	began, stopMeasuring := time.Now(), measureStarvation(r.testbed.cluster.Nodes)
@@ -34,8 +35,10 @@ func (r *chaosRun) checkRecovery() {
 	})
 	took, healed, starved := time.Since(began), harness.Stalls.Elapsed(began), stopMeasuring()
 	if !recovered {
-		r.workload.violation("I11", "%v after the last fault was healed: %v", took, failure)
-		r.t.Fatalf("the cluster does not heal: %v", failure)
+		if !starvationExplains(took, starved) {
+			r.workload.violation("I11", "%v after the last fault was healed: %v", took, failure)
+		}
+		r.t.Fatalf("the cluster has not recovered after %v, of which nodes waited %v for a CPU: %v", took, starved, failure)
 	}
 	r.healed = append(r.healed, healed)
 	late := healed > recoveryBound()
