@@ -27,6 +27,7 @@ type event struct {
 type packageRun struct {
 	running []string // oldest first
 	output  []event  // of the package itself, and of unfinished tests
+	passed  string   // the test whose PASS or SKIP line has arrived, but not yet its final event
 }
 
 type report struct {
@@ -74,6 +75,13 @@ func (r *report) addLine(line string) {
 }
 
 func (r *report) addOutput(p *packageRun, e event) {
+	// go test attributes a timeout, a crash or a data race to the parallel test that has just passed (golang/go#57305).
+	if e.Test == p.passed {
+		e.Test = ""
+	}
+	if strings.HasPrefix(e.Output, "--- PASS: "+e.Test+" ") || strings.HasPrefix(e.Output, "--- SKIP: "+e.Test+" ") {
+		p.passed = e.Test
+	}
 	isNotice := strings.Contains(e.Output, "NOT RUN") || strings.Contains(e.Output, "is not tried")
 	if isNotice && !r.notices[e.Output] {
 		r.notices[e.Output] = true
@@ -86,6 +94,7 @@ func (r *report) addOutput(p *packageRun, e event) {
 
 func (r *report) finishTest(p *packageRun, e event) {
 	p.stop(e.Test)
+	p.passed = ""
 	isSubtest := strings.Contains(e.Test, "/")
 	if e.Action == "fail" && isSubtest {
 		return // printed with its parent, whose output may explain it

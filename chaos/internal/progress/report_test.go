@@ -47,6 +47,20 @@ func TestEveryKindOfFailureIsPrinted(t *testing.T) {
 	}
 }
 
+func TestATimeoutAfterAPassingParallelTestIsPrinted(t *testing.T) {
+	const events = `{"Action":"output","Package":"a","Test":"TestA","Output":"--- PASS: TestA (0.00s)\n"}
+{"Action":"output","Package":"a","Test":"TestA","Output":"panic: test timed out\n"}
+{"Action":"pass","Package":"a","Test":"TestA"}
+{"Action":"fail","Package":"a"}
+`
+	var out strings.Builder
+	err := run(strings.NewReader(events), &out)
+	want := "panic: test timed out\nFAILED: a\n"
+	if err != nil || out.String() != want {
+		t.Errorf("got %v and\n%swant\n%s", err, &out, want)
+	}
+}
+
 func TestProgressIsPrintedBeforeTheInputEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, events := io.Pipe()
