@@ -19,8 +19,8 @@ func freezesFeature() Feature {
 	return Feature{
 		Name: "freezes",
 		Kinds: []Kind{
-			{Name: "freeze", Weight: 2, Predict: freeze, Generate: func(g *Gen) Op { return Op{Repo: g.pattern(), N: pick(g, 25, 60)} }},
-			{Name: "unfreeze", Weight: 4, Predict: unfreeze, Generate: func(g *Gen) Op { return Op{Repo: g.pattern()} }},
+			{Name: "freeze", Weight: 4, Predict: freeze, Generate: func(g *Gen) Op { return Op{Repo: g.freezePattern(), N: pick(g, 25, 60)} }},
+			{Name: "unfreeze", Weight: 4, Predict: unfreeze, Generate: func(g *Gen) Op { return Op{Repo: g.freezePattern()} }},
 			{Name: "list-freezes", Read: true, Predict: func(s *Site, p *Prediction, _ Op) { p.Expect(Frozen, keys(s.Freezes)...) }},
 		},
 		Probes:     func(*Site) []Op { return []Op{{Kind: "list-freezes", User: Operator}} },
@@ -30,6 +30,15 @@ func freezesFeature() Feature {
 			maps.DeleteFunc(s.Freezes, func(_ string, f Freeze) bool { return projectOf(f.Repos) == project })
 		},
 	}
+}
+
+// freezePattern usually returns a pattern that is already frozen, so that the freezes of different admins meet.
+func (g *Gen) freezePattern() string {
+	var frozen []string
+	for _, key := range keys(g.Site.Freezes) {
+		frozen = append(frozen, g.Site.Freezes[key].Repos)
+	}
+	return prefer(g, frozen, g.pattern())
 }
 
 func (s *Site) frozen(repo string) bool {
