@@ -75,7 +75,8 @@ func objectsOf(op model.Op) []*adminv1.Object {
 	case "mirror":
 		o.Name, o.Spec = inProject("mirror"), &adminv1.Object_Mirror{Mirror: &adminv1.MirrorSpec{Rule: mirrorRuleOf(op)}}
 	case "vulnerability-rule":
-		o.Name, o.Spec = inProject("scanned"), &adminv1.Object_VulnerabilityRule{VulnerabilityRule: cmp.Or(editPolicy(op, nil).GetGates()...)}
+		rule := cmp.Or(editPolicy(op, nil).GetGates()...)
+		o.Name, o.Spec = inProject("scanned"), &adminv1.Object_VulnerabilityRule{VulnerabilityRule: rule}
 	case "signature-rule":
 		p := editPolicy(op, nil)
 		return []*adminv1.Object{

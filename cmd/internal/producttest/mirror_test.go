@@ -61,7 +61,8 @@ func listCopies(ctx context.Context, c *call) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	values, err := inventory(ctx, &call{Op: model.Op{Repo: model.CopyPrefix + c.Repo}, driver: c.driver, site: peer, client: peer.Operator()})
+	target := &call{Op: model.Op{Repo: model.CopyPrefix + c.Repo}, driver: c.driver, site: peer, client: peer.Operator()}
+	values, err := inventory(ctx, target)
 	if err != nil && outcomeOf(err) != model.NotFound {
 		return nil, err
 	}

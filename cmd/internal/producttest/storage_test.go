@@ -14,7 +14,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -100,13 +99,11 @@ func repairLayer(ctx context.Context, c *call) (_ []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.download(ctx, c.From, layer); outcomeOf(err) != model.NotFound {
-		return []string{fmt.Sprint("pull of the lost layer: ", err)}, nil
-	}
+	whileLost := outcomeOf(c.download(ctx, c.From, layer))
 	if err := c.upload(ctx, layer); err != nil {
 		return []string{fmt.Sprint("push of the lost layer: ", err)}, nil
 	}
-	return nil, c.download(ctx, c.From, layer)
+	return []string{string(whileLost)}, c.download(ctx, c.From, layer)
 }
 
 func removeCopies(dir string, content []byte) (removed []string, _ error) {

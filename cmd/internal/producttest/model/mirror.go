@@ -16,7 +16,9 @@ func mirrorsFeature() Feature {
 	// The model does not track the robots and tokens that have created a mirror.
 	generate := func(g *Gen) Op {
 		project := g.project()
-		return Op{User: pick(g, Users...), Project: project, Name: g.remote(project), Tag: pick(g, "", "", "v*"), Mode: pick(g, "", "delete")}
+		return Op{
+			User: pick(g, Users...), Project: project, Name: g.remote(project), Tag: pick(g, "", "", "v*"), Mode: pick(g, "", "delete"),
+		}
 	}
 	return Feature{
 		Name: "mirrors",

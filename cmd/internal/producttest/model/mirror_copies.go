@@ -72,6 +72,9 @@ func (s *Site) offerChange(m *Mirror, repo, tag string) {
 	if change.At <= s.recovered || (local.Image != "" && local.Pushed < s.recovered) {
 		change.Optional = true // the target may be ahead of a restored cluster
 	}
+	if s.repo(repo).Cached != nil {
+		change.Optional = true // a queued deletion is skipped if the name now belongs to a cache
+	}
 	switch {
 	case s.linkDown:
 		change.Due = now + retryTime + upstreamMemory

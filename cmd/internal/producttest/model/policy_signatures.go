@@ -61,7 +61,8 @@ func release(g *Gen) {
 		return
 	}
 	key := pick(g, rules...).Key
-	g.emit(Op{Kind: "push", User: Operator, Repo: from, Image: image}, Op{Kind: "push", User: Operator, Repo: from, Image: key + "-" + image})
+	g.emit(Op{Kind: "push", User: Operator, Repo: from, Image: image})
+	g.emit(Op{Kind: "push", User: Operator, Repo: from, Image: key + "-" + image})
 	if g.chance(40) {
 		g.emit(Op{Kind: "revoke", User: Operator, Repo: pick(g, from, from, to), Name: prefer(g, withChildren(image), key)})
 	}
@@ -113,7 +114,8 @@ func (s *Site) signed(key, image string, manifests []string, repos ...string) bo
 		return false
 	}
 	return slices.ContainsFunc(manifests, func(whole string) bool {
-		return slices.Contains(withChildren(whole), image) && slices.Contains(manifests, key+"-"+whole) && !s.revoked([]string{whole}, repos...)
+		covers := slices.Contains(withChildren(whole), image)
+		return covers && slices.Contains(manifests, key+"-"+whole) && !s.revoked([]string{whole}, repos...)
 	})
 }
 

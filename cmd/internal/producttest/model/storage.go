@@ -123,15 +123,16 @@ func (s *Site) checkMount(p *Prediction, op Op) {
 	}
 }
 
-// repairLayer loses the layer Name that From serves, pushes it to Repo, and reads it from From.
+// repairLayer loses the layer Name that From serves, pushes it to Repo, and reads it from From. Its value is the outcome of
+// a read while the layer is lost.
 func repairLayer(s *Site, p *Prediction, op Op) {
 	getLayer(s, p, Op{User: op.User, Repo: op.From, Name: op.Name})
 	upload(s, p, op)
 	if s.isCache(op.From) { // a cache fetches a lost layer again
-		p.promise = ""
+		p.Allow(string(OK), string(Unavailable), string(NotFound), string(Refused))
 		return
 	}
-	p.Expect(Repaired)
+	p.Expect(Repaired, string(NotFound))
 	p.Attempt = func() { s.offerLayers(op.Repo, []string{op.Name}) }
 }
 
