@@ -30,6 +30,9 @@ func backupFeature() Feature {
 			if op.Kind == "gc" && s.paused {
 				p.Tolerate(Refused) // the cluster does not own the store
 			}
+			if op.Kind == "repair-layer" && s.orphaned {
+				p.Tolerate(Unavailable) // the cluster does not recognize the store, so it marks no layer as lost
+			}
 			return false
 		},
 	}
@@ -69,6 +72,7 @@ func restoreBackup(s *Site, p *Prediction, op Op) {
 			s.Freezes[key] = f
 		}
 		s.world.downtime += margin
+		s.orphaned = s.paused
 		s.backup, s.paused = nil, true
 		s.touchAll("backup")
 	}
@@ -82,6 +86,6 @@ func resume(s *Site, p *Prediction, op Op) {
 		if s.paused {
 			s.world.Now += margin // for the scans that were paused
 		}
-		s.paused = false
+		s.paused, s.orphaned = false, false
 	}
 }

@@ -173,6 +173,11 @@ func interceptForCache(s *Site, p *Prediction, op Op) bool {
 	return false
 }
 
+// usageUnknown reports whether a quota limits the layers of a project, in which a cache has fetched only some of them.
+func (s *Site) usageUnknown(project string) bool {
+	return s.quota(project).Layers > 0 && len(s.pushedRepos(project)) < len(s.reposOf(project))
+}
+
 // usageOfCache allows fewer layers than the manifests reference, because a cache fetches them on demand.
 func usageOfCache(s *Site, p *Prediction, op Op) {
 	images, tags := s.used(op.Project)

@@ -28,7 +28,9 @@ func quotasFeature() Feature {
 			if s.quota(projectOf(w.Repo)) != (Quota{}) {
 				s.touch("quotas", w.Repo, w.Image)
 			}
-			if s.exceedsQuota(w) {
+			if !s.isCache(w.Repo) && s.usageUnknown(projectOf(w.Repo)) {
+				p.Tolerate(Refused)
+			} else if s.exceedsQuota(w) {
 				p.Refuse(WithinQuota, Refused)
 			}
 		},

@@ -52,6 +52,7 @@ type Site struct {
 	recovered time.Duration            // the last restore from a backup
 	backup    *snapshot
 	paused    bool                // after a restore from a backup
+	orphaned  bool                // restored again before it took ownership of the store
 	linkDown  bool                // the second site is unreachable
 	contacted time.Duration       // the last request of a cache to its upstream
 	fetching  map[string][]string // by repository: the values of list-fetched that a cache may have added
