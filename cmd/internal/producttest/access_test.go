@@ -33,9 +33,7 @@ func accessExecutors(executors executorTable) {
 	executors["set-rule"] = func(ctx context.Context, c *call) ([]string, error) {
 		return c.editAccessFile(ctx, "rules", func(p *metav1.Policy) {
 			p.Rules = slices.DeleteFunc(p.Rules, func(r *metav1.Rule) bool {
-				// The file omits the rules of project admins, until applying an export has taken them over.
-				delegated := strings.HasPrefix(r.GetName(), "own-") && c.model.Accepted["apply-export"] == 0
-				return r.GetName() == c.Name || delegated
+				return r.GetName() == c.Name || strings.HasPrefix(r.GetName(), "own-")
 			})
 			if c.Role != "" {
 				rule := &metav1.Rule{

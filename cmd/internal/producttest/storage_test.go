@@ -81,7 +81,7 @@ func collect(ctx context.Context, c *call) (differences []string, _ error) {
 
 // repairLayer loses a layer only after it has seen that the user can read and push it. It puts the lost files back at the end, because
 // backups refer to them.
-func repairLayer(ctx context.Context, c *call) (surprises []string, err error) {
+func repairLayer(ctx context.Context, c *call) (_ []string, err error) {
 	layer := layerOf(c.Name)
 	if err := c.download(ctx, c.From, layer); err != nil {
 		return nil, err
