@@ -28,7 +28,7 @@ var (
 )
 
 const (
-	// processTimeout ends a run that hangs, in real time. A run takes about a second.
+	// processTimeout ends a run that hangs, in real time. A run takes a few seconds.
 	processTimeout = 5 * time.Minute
 	// stepTimeout limits a step with its probes, in simulated time.
 	stepTimeout = time.Hour

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// fixedSeeds take about a minute of CPU time.
-	fixedSeeds   = "1-60"
+	// fixedSeeds take about a minute of CPU time. README.md explains how to choose them.
+	fixedSeeds   = "1,2,5,10,14,17,18,22,23,28,30,35,42,51,52,55,61,64,65"
 	stepsPerSeed = 120
 	// coverageSeeds is the number of new seeds from which a search must meet the coverage checks, as the fixed seeds do.
 	coverageSeeds    = 1000
@@ -108,6 +108,7 @@ type seedSearch struct {
 	accepted, rejected map[string]int
 	pairs              map[[2]string]int
 	methods            map[string]bool
+	covering           []uint64            // seeds that were the first to cover a kind, a pair or a method
 	failed             map[string][]uint64 // seeds by the class of their failure
 }
 
@@ -140,6 +141,7 @@ func (s *seedSearch) add(seed uint64, r runResult) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seeds++
+	covered := s.covered()
 	for kind, n := range r.Accepted {
 		s.accepted[kind] += n
 	}
@@ -152,6 +154,9 @@ func (s *seedSearch) add(seed uint64, r runResult) bool {
 	for _, method := range r.Methods {
 		s.methods[method] = true
 	}
+	if s.covered() > covered {
+		s.covering = append(s.covering, seed)
+	}
 	if time.Since(s.printed) >= progressInterval {
 		s.printProgress()
 	}
@@ -162,6 +167,8 @@ func (s *seedSearch) add(seed uint64, r runResult) bool {
 	s.failed[class] = append(s.failed[class], seed)
 	return len(s.failed[class]) == 1 && (!*firstFlag || len(s.failed) == 1)
 }
+
+func (s *seedSearch) covered() int { return len(s.accepted) + len(s.pairs) + len(s.methods) }
 
 func (s *seedSearch) printProgress() {
 	writes := 0
@@ -185,6 +192,7 @@ func (s *seedSearch) printSummary() {
 	s.t.Log(table)
 	s.t.Logf("%d pairs of features touched the same image; %d of %d admin methods were called",
 		len(s.pairs), len(s.methods), len(adminMethods()))
+	s.t.Logf("these seeds alone have the same coverage: %v", s.covering)
 	for _, class := range slices.Sorted(maps.Keys(s.failed)) {
 		seeds := slices.Sorted(slices.Values(s.failed[class]))
 		s.t.Logf("%d seeds fail, first %v: %s", len(seeds), seeds[:min(len(seeds), 10)], class)
