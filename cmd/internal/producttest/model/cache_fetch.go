@@ -109,6 +109,8 @@ func (s *Site) fetch(p *Prediction, op Op) (after *Repo, image string) {
 		p.Tolerate(Refused, Unavailable)
 	case !s.online(op.Repo) && !state.Complete[image]:
 		p.Tolerate(NotFound, Refused, Unavailable)
+	case !s.online(op.Repo) && state.Partial && len(r.closure(image)) > len(withChildren(image)):
+		p.Tolerate(Refused, Unavailable) // a verification or promotion needs the layer of a signature
 	}
 	for tag, served := range state.Served {
 		after.Tags[tag] = Tag{Image: served}
@@ -186,6 +188,7 @@ func (s *Site) store(repo, tag, image string) {
 	r := s.repo(repo)
 	s.Repos[repo] = r
 	r.Cached = cmp.Or(r.Cached, &Cached{Served: map[string]string{}, Complete: map[string]bool{}})
+	r.Cached.Partial = r.Cached.Partial || s.quota(projectOf(repo)).Layers > 0
 	delete(r.Cached.Served, tag)
 	if image != "" && r.Tags[tag].Image != image {
 		s.write(Write{Via: "caches", Repo: repo, Tag: tag, Image: image})
