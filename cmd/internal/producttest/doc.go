@@ -9,5 +9,6 @@
 // # Non-guarantees
 //
 //   - Each site has one node, and operations run one at a time. `make sim` and `make chaos` test Raft and concurrent clients.
+//   - Signatures are referrers, never fallback tags. excusedMethods lists the other gaps in the model.
 //   - Goroutine scheduling is not seeded, so a race with a background job may not repeat.
 package producttest
