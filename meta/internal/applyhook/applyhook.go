@@ -11,6 +11,6 @@ type Entry struct {
 	Before, After [sha256.Size]byte
 }
 
-// Observe, if not nil, is called for each applied entry. It must be set during package initialization, must be safe for
+// Observe is called for each applied entry, if not nil. It must be set during package initialization, must be safe for
 // concurrent use, and must not modify or retain Data.
 var Observe func(Entry)
