@@ -290,11 +290,7 @@ func awaitVoters(t testing.TB, nodes []*testNode) {
 // eventually polls check until it returns nil, and fails the test after a timeout.
 func eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
-	timeout := 3 * time.Minute // In real time, this only ends a hung test.
-	if _, simulated := t.(*bubble); simulated {
-		timeout = time.Minute
-	}
-	deadline := time.Now().Add(timeout)
+	deadline := time.Now().Add(3 * time.Minute) // Some conditions need the minute of cluster.dead.replace.
 	for {
 		err := check()
 		if err == nil {

@@ -126,7 +126,7 @@ func change(from, to, run string) string {
 // expected output.
 func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds packages: make test has it")
+		t.Skip("builds packages: make check has it")
 	}
 	const one, two, run = "func one() int { return 1 }", "func two() int { return 2 }", "go test . -count=1"
 	for name, c := range map[string]struct{ patch, want string }{
@@ -162,7 +162,7 @@ func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
 // catching the defect.
 func TestACommandEndsWithAllThatItStarted(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs commands for seconds: make test has it")
+		t.Skip("runs commands for seconds: make check has it")
 	}
 	here := &tree{dir: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(here.dir, "run"), []byte("#!/bin/sh\necho one is 3\nsleep 60\n"), 0o700); err != nil {
