@@ -118,7 +118,7 @@ func runSteps(ctx context.Context, ops []model.Op, log io.Writer) runResult {
 	r := runResult{Accepted: d.model.Accepted, Rejected: d.model.Rejected, Methods: w.Called()}
 	r.Pairs = slices.Collect(maps.Keys(d.model.Pairs()))
 	if err == nil {
-		err = limited(func(ctx context.Context) error { return checkJobs(ctx, w, ops) })
+		err = limited(func(ctx context.Context) error { return checkJobs(ctx, w, d.model) })
 	}
 	if err := errors.Join(err, w.Close()); err != nil {
 		r.Failure = newRunFailure(err, steps)

@@ -33,6 +33,9 @@ type tagCopy struct {
 func settleMirrors(s *Site) {
 	for _, repo := range Repos {
 		if m := s.Mirrors[projectOf(repo)]; m != nil {
+			if m.Paused || s.paused || s.stopped(projectOf(repo)) {
+				s.world.Disrupted["mirrors"] = true
+			}
 			for _, tag := range Tags {
 				s.queueChange(m, repo, tag)
 				s.offerChange(m, repo, tag)

@@ -34,5 +34,8 @@ func setLink(s *Site, p *Prediction, op Op) {
 			s.world.Now += upstreamMemory
 		}
 		s.linkDown = op.Mode == "down"
+		if s.linkDown {
+			s.world.Disrupted["mirrors"], s.world.Disrupted["proxy-fetch"] = true, true
+		}
 	}
 }

@@ -28,6 +28,8 @@ type World struct {
 	Now      time.Duration  // since the start of the run
 	Accepted map[string]int // writes by kind
 	Rejected map[string]int
+	// Disrupted has the names of the jobs that have had a reason to report a problem.
+	Disrupted map[string]bool
 
 	features  []Feature
 	kinds     map[string]Kind
@@ -62,6 +64,7 @@ type Site struct {
 // New returns the state of new sites, in which only Operator has permissions.
 func New() *World {
 	w := &World{Accepted: map[string]int{}, Rejected: map[string]int{}, touched: map[string]map[string]bool{}, probed: map[Op]string{}}
+	w.Disrupted = map[string]bool{}
 	w.features, w.kinds = Features(), map[string]Kind{}
 	for _, f := range w.features {
 		for _, k := range f.Kinds {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"io"
 	"maps"
 	"net/http"
@@ -71,15 +70,6 @@ type Response struct {
 	Status int
 	Header http.Header
 	Body   []byte
-}
-
-// Code returns the first OCI error code in the body, or "" if there is none.
-func (r Response) Code() string {
-	var body struct{ Errors []struct{ Code string } }
-	if err := json.Unmarshal(r.Body, &body); err != nil || len(body.Errors) == 0 {
-		return ""
-	}
-	return body.Errors[0].Code
 }
 
 // Request sends a request and reads the response. target is a path, or the value of a Location header.

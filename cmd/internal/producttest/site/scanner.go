@@ -22,9 +22,8 @@ const (
 // Scanner is a vulnerability scanner that follows https://github.com/goharbor/pluggable-scanner-spec, version 1.1.
 // It does not pull images, and its reports are ready immediately.
 type Scanner struct {
-	mu         sync.Mutex          // guards the fields below
+	mu         sync.Mutex          // guards severities
 	severities map[string][]string // by manifest digest
-	down       bool
 }
 
 // Set defines the vulnerabilities that later scans find in an image, by their severities, such as "High". Their IDs are
@@ -33,13 +32,6 @@ func (s *Scanner) Set(digest string, severities ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.severities[digest] = severities
-}
-
-// SetDown begins or ends an outage, during which every request fails.
-func (s *Scanner) SetDown(down bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.down = down
 }
 
 func (s *Scanner) handler() http.Handler {
@@ -52,10 +44,6 @@ func (s *Scanner) handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.down {
-			respond(w, http.StatusInternalServerError, adapterType("error"), `{"error": {"message": "simulated outage"}}`)
-			return
-		}
 		mux.ServeHTTP(w, req)
 	})
 }
