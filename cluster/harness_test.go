@@ -290,7 +290,7 @@ func awaitVoters(t testing.TB, nodes []*testNode) {
 // eventually polls check until it returns nil, and fails the test after a timeout.
 func eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(3 * time.Minute) // Some conditions need the minute of cluster.dead.replace.
+	deadline := time.Now().Add(3 * time.Minute) // longer than the default of cluster.dead.replace
 	for {
 		err := check()
 		if err == nil {

@@ -6,7 +6,7 @@ import "testing"
 func TestUnreachableMemberDoesNotBlockJoin(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, wires := formWith(t, 3, &testMark{}, func(int, *Config) {}, func(*Node) {})
+		nodes, wires := formWith(t, 3, &testMark{}, shortDeadReplace, func(*Node) {})
 		// Gossip still reaches the node, but RPCs do not.
 		wires.isolate(nodes[2].advertise)
 		leader, _ := leaderOf(t, nodes[:2])

@@ -86,6 +86,7 @@ func TestRollingDiskReplacementKeepsData(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
+		awaitMembers(t, nodes, nil) // a founding member votes before its name is in the address book
 		roundTrip(t, nodes[0], nodes[1], "before:1")
 		leader, _ := leaderOf(t, nodes)
 		first := slices.Index(nodes, leader)

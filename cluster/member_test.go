@@ -595,7 +595,7 @@ func TestOrphanedAddressBookEntryIsRemoved(t *testing.T) {
 func TestAJoinWaitsForTheQuorum(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes := trio(t)
+		nodes, _ := formWith(t, 3, &testMark{}, shortDeadReplace, func(*Node) {})
 		leader, followers := leaderOf(t, nodes)
 		leader.halt(t)
 		followers[0].halt(t)
