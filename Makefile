@@ -41,7 +41,7 @@ TEST     = .ci/test -timeout 30m -parallel $(PARALLEL)
 E2E      = go test -count=1 -vet=off -v -p 1
 PARALLEL := 4
 # make test compiles or tests this many packages at once.
-PACKAGES := 3
+PACKAGES := 4
 MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS)
 
 TIMES  ?= 20
