@@ -65,11 +65,14 @@ func (f *fetcher) describeTag(ctx context.Context, tag string, known *metav1.Tag
 		return head, err
 	}
 	d, err := f.digestOf(tag, head)
-	if err != nil || f.wasJustConfirmed(known, d) {
+	if err != nil {
 		return head, err
 	}
-	if err := f.noteTag(ctx, &metav1.NoteUpstreamTag{Tag: tag, Digest: d.Bytes(), MediaType: head.MediaType, Size: head.Size}); err != nil {
-		f.reportNotStored(ctx, "tag "+tag, err)
+	if !f.wasJustConfirmed(known, d) {
+		note := &metav1.NoteUpstreamTag{Tag: tag, Digest: d.Bytes(), MediaType: head.MediaType, Size: head.Size}
+		if err := f.noteTag(ctx, note); err != nil {
+			f.reportNotStored(ctx, "tag "+tag, err)
+		}
 	}
 	f.cacheDescribedTags(ctx, d) // the repository may already have the manifest
 	return head, nil
