@@ -89,7 +89,7 @@ var table = map[string]kind{
 	"agents":         {"Maintains the list of agents", "see `pontoon agent list`", warns},
 	"proxy-fetch":    {"Fills pull-through caches", checkCaches, warns},
 	"jira":           {"Updates Jira issues", "check Jira and the settings under jira", warns},
-	"mirrors":        {"Replicates images to and from other registries", "check the other registry; see `pontoon mirror list`", warns},
+	"mirrors":        {"Replicates images to and from other registries", "see `pontoon mirror list`", warns},
 	"preheat":        {"Applies preheat rules", "see `pontoon agent list`", warns},
 	"proxy-eviction": {"Evicts images from pull-through caches", checkCaches, warns},
 	"pull-events":    {"Delivers pull events to webhooks", checkHooks, warns},
