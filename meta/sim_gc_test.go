@@ -26,7 +26,7 @@ var rules = []string{
 //test:norace
 func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes a quarter of a minute: make test has it")
+		t.Skip("takes a quarter of a minute: make check has it")
 	}
 	seen := map[string]int{}
 	worlds, share := uint64(40), 1
@@ -70,6 +70,7 @@ func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 var firstSeeds = map[string]uint64{
 	"GC-1 running": 36, "GC-1 ended": 1, "GC-7 cycle": 18,
 	"GC-1": 3, "GC-2": 4, "GC-5": 12, "GC-6 index": 1, "GC-6 opened": 10, "GC-6 delay": 4, "GC-7 order": 1, "GC-7 epoch": 4, "GC-8 manifests": 4, "GC-8 left": 2,
+	"GC-7 cycle": 297,
 	"GC-9 owner": 4, "GC-9 swept": 15, "GC-9 point": 24, "GC-9 halt": 52, "META-4 walk": 2, "META-4 first": 3, "META-4 subjects": 1,
 }
 
