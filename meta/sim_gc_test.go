@@ -68,9 +68,8 @@ func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 // firstSeeds has a known failing seed for each rule that few seeds exercise. The search starts there to save time, and
 // may find another.
 var firstSeeds = map[string]uint64{
-	"GC-1 running": 36, "GC-1 ended": 1, "GC-7 cycle": 18,
+	"GC-1 running": 36, "GC-1 ended": 1, "GC-7 cycle": 297,
 	"GC-1": 3, "GC-2": 4, "GC-5": 12, "GC-6 index": 1, "GC-6 opened": 10, "GC-6 delay": 4, "GC-7 order": 1, "GC-7 epoch": 4, "GC-8 manifests": 4, "GC-8 left": 2,
-	"GC-7 cycle": 297,
 	"GC-9 owner": 4, "GC-9 swept": 15, "GC-9 point": 24, "GC-9 halt": 52, "META-4 walk": 2, "META-4 first": 3, "META-4 subjects": 1,
 }
 
