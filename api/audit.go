@@ -87,7 +87,8 @@ func (s *Server) audit(r *http.Request, res *response) {
 	case action == "", status == statusClientClosed:
 		return
 	case status < http.StatusBadRequest:
-		if outcome = "accepted"; !strings.HasSuffix(action, ".pull") && action != "manifest.head" {
+		outcome = "accepted"
+		if !strings.HasSuffix(action, ".pull") && action != "manifest.head" {
 			return
 		}
 	case status == http.StatusUnauthorized && !deniedByRule:
@@ -162,7 +163,8 @@ func (rt route) fillAuditRecord(record *auditv1.Record, r *http.Request, respons
 	}
 	switch {
 	case rt.byTag():
-		if record.Tags = []string{rt.reference}; record.GetOutcome() == "accepted" {
+		record.Tags = []string{rt.reference}
+		if record.GetOutcome() == "accepted" {
 			record.Digest = responseHeader.Get("Docker-Content-Digest")
 		}
 	case rt.handler != metrics.HandlerChunk:

@@ -35,7 +35,8 @@ func (c *requestContext) deadlineContext() context.Context {
 	defer c.mu.Unlock()
 	if c.timed.Load() == nil {
 		t := &timedContext{}
-		if t.Context, t.cancel = context.WithDeadlineCause(c.Context, c.deadline, ErrDeadline); c.finished {
+		t.Context, t.cancel = context.WithDeadlineCause(c.Context, c.deadline, ErrDeadline)
+		if c.finished {
 			t.cancel()
 		}
 		c.timed.Store(t)

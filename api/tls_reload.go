@@ -56,7 +56,8 @@ func (r *tlsReloader) reload() error {
 func (r *tlsReloader) loadLocked() error {
 	conf, err := r.cfg.load()
 	r.metrics.HTTP.TLSReloaded(err)
-	if r.loadErr = err; err != nil {
+	r.loadErr = err
+	if err != nil {
 		return err
 	}
 	r.current.Store(conf)

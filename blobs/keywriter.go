@@ -24,7 +24,8 @@ func CopyExactly(ctx context.Context, w io.Writer, r io.Reader, size int64) erro
 	buffer := make([]byte, min(size+1, 256<<10))
 	for left := size; ctx.Err() == nil; {
 		n, err := r.Read(buffer)
-		if left -= int64(n); left < 0 {
+		left -= int64(n)
+		if left < 0 {
 			return fmt.Errorf("the content has more than %d bytes: %w", size, ErrCorrupt)
 		}
 		if _, err := w.Write(buffer[:n]); err != nil {

@@ -99,7 +99,8 @@ func (s *resumingReader) advance(n int64) {
 // reopen opens the remainder of the stream after the error cause. If it fails, the stream ends.
 func (s *resumingReader) reopen(cause error) error {
 	for {
-		if s.tries++; s.tries > maxRetries {
+		s.tries++
+		if s.tries > maxRetries {
 			return cause
 		}
 		if !sleepWithJitter(s.ctx, retryDelay<<(s.tries-1)) {

@@ -25,7 +25,8 @@ func DiscardDeparted(path string) (id string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if id = removedNodeID(path); id == "" { // another process discarded it first
+	id = removedNodeID(path)
+	if id == "" { // another process discarded it first
 		return "", nil
 	}
 	// Delete the identity last, so that after a crash it still permits deleting the rest.

@@ -70,7 +70,8 @@ func (t *trustReports) fetchAll(ctx context.Context) []MemberTrust {
 	var wg sync.WaitGroup
 	for i, s := range servers {
 		m := &out[i]
-		if m.Node = book[string(s.ID)]; m.Node == nil {
+		m.Node = book[string(s.ID)]
+		if m.Node == nil {
 			m.Node = &metav1.Node{Id: string(s.ID)}
 		}
 		wg.Go(func() { m.Report, m.Err = t.fetch(ctx, m.GetId()) })
@@ -172,7 +173,8 @@ func uploadsBegunBy(v *meta.View, at time.Time) (n uint32, err error) {
 	for after := ""; ; {
 		rows, more, err := v.Uploads(after, page)
 		for _, u := range rows {
-			if after = u.ID; u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED && u.GetOpened().GetWallTime() <= at.UnixNano() {
+			after = u.ID
+			if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED && u.GetOpened().GetWallTime() <= at.UnixNano() {
 				n++
 			}
 		}

@@ -157,7 +157,8 @@ func (a Access) Repositories(rights policy.Rights, after string, n int) (names [
 			name := strings.TrimSuffix(begin+string(rest), "\x00")
 			return name, rights.Allows(policy.List, name) && a.r.decode(rest, value, &row) && !row.GetDeleting()
 		})
-		if names = append(names, page...); more || err != nil {
+		names = append(names, page...)
+		if more || err != nil {
 			return names, more, err
 		}
 	}

@@ -74,7 +74,8 @@ func (ev *evaluator) blocking(tag string, d Digest) (ids []string) {
 	for _, rule := range admissionRules(ev.policy, ev.system, ev.repository) {
 		if g, ok := rule.(*metav1.Gate); ok && (tag == "" || appliesToTag(rule, tag)) {
 			sc := &scanCheck{evaluator: ev, rule: g, image: d, enough: maxFindingsRead}
-			if sc.checkReports(); ev.budget < 0 || sc.truncated {
+			sc.checkReports()
+			if ev.budget < 0 || sc.truncated {
 				return nil
 			}
 			found = append(found, sc.Findings...)
@@ -86,7 +87,8 @@ func (ev *evaluator) blocking(tag string, d Digest) (ids []string) {
 		if slices.ContainsFunc(ids, func(other string) bool { return strings.EqualFold(other, id) }) {
 			continue
 		}
-		if ids = append(ids, id); len(ids) > maxSuggested {
+		ids = append(ids, id)
+		if len(ids) > maxSuggested {
 			return nil
 		}
 	}

@@ -23,7 +23,8 @@ func walkRelatives(d Digest, next func(from Digest, n int) []Digest) relatives {
 	r, seen, left := relatives{all: []Digest{d}}, map[Digest]bool{d: true}, maxRelatives
 	for i := 0; i < len(r.all); i++ {
 		for _, linked := range next(r.all[i], left+1) {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				r.cut = true
 				return r
 			}

@@ -58,7 +58,8 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 			continue
 		}
 		r := ev.rulingAtPull(rule, d, &projectBudget)
-		if p.Evaluated = true; !matches {
+		p.Evaluated = true
+		if !matches {
 			r.Why += " (the rule applies because the image has too many tags or indexes to check)"
 		}
 		if r.failedOpen() {

@@ -58,7 +58,8 @@ func (v *View) Summary(repository string, d Digest, now int64) (s Summary, err e
 			unscannable = unscannable && isUnscannable(r)
 			s.count(r)
 		}
-		switch s.Platforms++; {
+		s.Platforms++
+		switch {
 		case scanned:
 			s.Scanned++
 		case unscannable:
@@ -85,7 +86,8 @@ func (v *View) signatureStatus(repository string, d Digest, now int64) (state st
 	ev, best := v.evaluator(repository, now), Unmet
 	for _, s := range ev.policy.GetSigners() {
 		standing := ev.signedBy(s, d).standing
-		if best = min(best, standing); standing == Met {
+		best = min(best, standing)
+		if standing == Met {
 			signers = append(signers, s.GetName())
 		}
 	}
@@ -167,7 +169,8 @@ func (v *View) WalkTags(at *TagCursor, prefix string, include func(repository st
 				return false, err
 			}
 			for _, tag := range tags {
-				if at.Tag, n = tag.Name, n-1; SubjectOfTag(tag.Name) != "" {
+				at.Tag, n = tag.Name, n-1
+				if SubjectOfTag(tag.Name) != "" {
 					continue
 				}
 				if err := each(at.Repository, tag); err != nil {
@@ -198,7 +201,8 @@ func (v *View) Unwatched(p *metav1.VerdictPolicy) (gates []string, err error) {
 // scannedPatterns returns the patterns of the repositories that have a scanner.
 func (r *rows) scannedPatterns() (patterns []string) {
 	for _, s := range r.scanners() {
-		if patterns = append(patterns, s.GetRepositories()...); len(s.GetRepositories()) == 0 {
+		patterns = append(patterns, s.GetRepositories()...)
+		if len(s.GetRepositories()) == 0 {
 			return []string{policy.Everything}
 		}
 	}

@@ -127,7 +127,8 @@ func (v *View) AnomalyAlerts(n int) (alerts []*metav1.AnomalyAlert, more bool, e
 		if !v.read(indexKey(nil, rangeAnomalyAlert, next-1), a) {
 			break
 		}
-		if more = len(alerts) == n; !more {
+		more = len(alerts) == n
+		if !more {
 			alerts = append(alerts, a)
 		}
 	}

@@ -88,7 +88,8 @@ func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], er
 	var all []sortedRow[[]byte]
 	search, row, read := newSearch(q), &metav1.Repository{}, 0
 	b.scanListable(project, nil, false, func(name, value []byte) ([]byte, bool) {
-		if read++; search.matches(name) && b.v.decode(name, value, row) {
+		read++
+		if search.matches(name) && b.v.decode(name, value, row) {
 			all = append(all, sortedRow[[]byte]{rankedKey(q.Order, string(name), row), bytes.Clone(value)})
 		}
 		return nil, read <= q.sortLimit()
@@ -180,7 +181,8 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 	sums, read := map[string]*metav1.Usage{}, 0
 	b.scanListable(only, nil, false, func(name, value []byte) (skipPrefix []byte, _ bool) {
 		project, row := ProjectOf(string(name)), &metav1.Repository{}
-		if read++; b.ListsAll(project) {
+		read++
+		if b.ListsAll(project) {
 			if sums[project] == nil {
 				sums[project] = b.v.usage(project)
 			}

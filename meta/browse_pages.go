@@ -109,13 +109,16 @@ func readPage[V, T any](l sortedList[V], q Query, item func(name string, value V
 	l.iterate(bound, descending != backward, func(sortKey []byte, value V) bool {
 		found := search.matches(l.name(sortKey))
 		full := len(p.Items) >= q.Size || found && len(p.Items) > 0 && q.Full != nil && q.Full()
-		if left--; left < 0 || found && full {
-			if p.Unfinished, onward = !full, l.token(last); backward {
+		left--
+		if left < 0 || found && full {
+			p.Unfinished, onward = !full, l.token(last)
+			if backward {
 				onward = "<" + l.token(sortKey)
 			}
 			return false
 		}
-		if last = append(last[:0], sortKey...); found {
+		last = append(last[:0], sortKey...)
+		if found {
 			if it, ok := item(string(l.name(sortKey)), value); ok {
 				p.Items = append(p.Items, it)
 			}

@@ -66,7 +66,8 @@ func (t *change) postpone(c cleanupTask, deadline int64) {
 func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 	l, rest := cutLife(c.key[1:])
 	name, _ := cutName(c.key[1:])
-	switch t.cause = c.cause; c.key[0] {
+	t.cause = c.cause
+	switch c.key[0] {
 	case rangeHistory:
 		t.trash().release(t.formerValue(c.key), metav1.Release_RELEASE_WINDOW)
 	case rangeHeld:
@@ -76,7 +77,8 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 	case rangeManifest:
 		return t.deleteIfUnused(name, Digest(rest))
 	case rangePendingDeletion:
-		if t.cause = new(metav1.Cause); t.read(bytes.Clone(c.key), t.cause) {
+		t.cause = new(metav1.Cause)
+		if t.read(bytes.Clone(c.key), t.cause) {
 			t.buf.del(c.key)
 			return t.deleteIfUnused(name, Digest(rest))
 		}

@@ -67,7 +67,8 @@ func (t *txn) finish(pushed string) (err error) {
 	}
 	t.runCleanup()
 	before, q := &rows{src: kvSource{t.buf.base}, decoder: t.decoder}, quotas{&t.contents}
-	if q.meterWrites(before); pushed != "" {
+	q.meterWrites(before)
+	if pushed != "" {
 		err = q.enforce(before, pushed)
 	}
 	t.fail(before.err)

@@ -43,7 +43,8 @@ func isComponent(s string) bool {
 		if n == 0 {
 			return false
 		}
-		if s = s[n:]; s == "" {
+		s = s[n:]
+		if s == "" {
 			return true
 		}
 		n = separatorLength(s)

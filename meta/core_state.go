@@ -165,7 +165,8 @@ func (s *State) release(m *readSnapshot) {
 
 // dropLocked drops one reference to a snapshot. The caller must call the returned function after releasing mu.
 func (s *State) dropLocked(m *readSnapshot) (end func() error) {
-	if m.refs--; m.refs > 0 {
+	m.refs--
+	if m.refs > 0 {
 		return func() error { return nil }
 	}
 	return func() error {

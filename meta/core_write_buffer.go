@@ -142,7 +142,8 @@ func (b *writeBuffer) set(key, value []byte) { b.add(write{key: string(key), val
 func (b *writeBuffer) del(key []byte) { b.add(write{key: string(key), del: true}) }
 
 func (b *writeBuffer) add(w write) {
-	if b.writes[w.key] = w; b.index != nil {
+	b.writes[w.key] = w
+	if b.index != nil {
 		b.index.add(w.key)
 	}
 }

@@ -79,7 +79,8 @@ func (t *change) trimEvents(c *metav1.TrimEvents) (*metav1.Result, error) {
 	var keys [][]byte
 	more := false
 	t.scanRange(low, high, func(k, _ []byte) bool {
-		if more = len(keys) >= n; !more {
+		more = len(keys) >= n
+		if !more {
 			keys = append(keys, append([]byte(nil), k...))
 		}
 		return !more

@@ -163,7 +163,8 @@ func (t cycles) advanceCycle(c *metav1.AdvanceCycle) (*metav1.Result, error) {
 	if c.GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED {
 		run.Outcome, run.Ended, run.Cursor = c.GetOutcome(), t.stamp(), nil
 		t.archiveCycle(row, run)
-		if row.Running = nil; t.system.GetVersion() >= versionOfSafeguards {
+		row.Running = nil
+		if t.system.GetVersion() >= versionOfSafeguards {
 			row.LastEnded = t.index
 		}
 	}

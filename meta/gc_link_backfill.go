@@ -55,7 +55,8 @@ func (t cycles) linkManifests(c *metav1.LinkManifests) (*metav1.Result, error) {
 	}
 	var linked, work int64
 	for _, m := range c.GetManifests() {
-		if work += int64(len(m.GetBlobs())); work > MaxReferences {
+		work += int64(len(m.GetBlobs()))
+		if work > MaxReferences {
 			return nil, tooLarge(metav1.Noun_NOUN_MANIFEST, "manifests: got more than %d references", MaxReferences)
 		}
 		done, err := t.linkManifest(m)
@@ -130,7 +131,8 @@ func (v *View) Unlinked(after Digest, limit, visit int) (rows []UnlinkedBody, ne
 	prefix := prefixKey(nil, rangeManifestBody)
 	next, done = after, true
 	v.scan(prefix, afterDigest(prefix, after), func(k, value []byte) bool {
-		if done = len(rows) < limit && visited < int64(visit); !done {
+		done = len(rows) < limit && visited < int64(visit)
+		if !done {
 			return false
 		}
 		visited++

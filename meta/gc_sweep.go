@@ -120,7 +120,8 @@ func (v *View) Condemned(store, after string, n int) (rows []CondemnedKey, next 
 	last := []byte(after)
 	done = true
 	v.scan(prefix, afterName(prefix, after), func(k, value []byte) bool {
-		if done = len(rows) < n && visited < condemnedVisit; !done {
+		done = len(rows) < n && visited < condemnedVisit
+		if !done {
 			return false
 		}
 		visited++

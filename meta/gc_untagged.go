@@ -149,7 +149,8 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 			t.dropFallbackTags(repository, d, t.startGrace)
 		}
 		n++
-		if work += int64(manifestCost(row)); work >= maxStep {
+		work += int64(manifestCost(row))
+		if work >= maxStep {
 			return countResult(n, i+1 < len(digests)), nil
 		}
 	}
@@ -216,7 +217,8 @@ func (s *manifestMarker) check(key string) (out UntaggedManifest, deletable bool
 		v.checkVisible(out.Repository, metav1.Noun_NOUN_REPOSITORY) != nil {
 		return out, false
 	}
-	if out.Manifest = v.manifest(out.Repository, out.Digest); out.Manifest == nil {
+	out.Manifest = v.manifest(out.Repository, out.Digest)
+	if out.Manifest == nil {
 		return out, false
 	}
 	out.Why, deletable = v.collectible(out.Repository, out.Digest, out.Manifest, v.ClusterTime(), v.system)

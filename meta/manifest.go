@@ -256,7 +256,8 @@ func (t *txn) retainBody(d Digest, c *metav1.PutManifest) {
 func (t *txn) releaseBody(d Digest) {
 	body := &metav1.ManifestBody{}
 	t.read(digestKey(nil, rangeManifestBody, d), body)
-	if body.Repositories--; body.Repositories <= 0 {
+	body.Repositories--
+	if body.Repositories <= 0 {
 		t.del(digestKey(nil, rangeManifestBody, d))
 		reports{&t.change}.scheduleCleanupOf(d)
 		return

@@ -83,7 +83,8 @@ func (t *txn) recordCopy(repository string, d Digest, row, old *metav1.Manifest,
 	if t.system.GetVersion() < versionOfSafeguards {
 		return
 	}
-	if row.Copy = copied; copied != nil || old.GetCopy() == nil && CopyOf(old) == nil {
+	row.Copy = copied
+	if copied != nil || old.GetCopy() == nil && CopyOf(old) == nil {
 		return
 	}
 	row.Copy = &metav1.ManifestCopy{} // an empty record keeps CopyOf from falling back to the actor of the first push

@@ -185,7 +185,8 @@ func (t mirrors) clearFailures(m *metav1.Mirror) {
 	for _, s := range t.mirrorFailures(m.GetName()) {
 		t.del(mirrorFailureKey(m.GetName(), s.GetTask()))
 	}
-	if m.Setbacks, m.Revision = 0, t.index; m.GetProgress() != nil {
+	m.Setbacks, m.Revision = 0, t.index
+	if m.GetProgress() != nil {
 		m.Progress.Owed = 0
 	}
 }

@@ -47,7 +47,8 @@ func (t mirrors) update(c *metav1.UpdateMirror) (*metav1.Result, error) {
 	runs := int64(0)
 	running := m.GetProgress().GetRunning() != nil
 	if needsComparison(old, rule) && (rule.GetEvents() || rule.GetSchedule() != "" || running) {
-		if m.Asked, runs = t.stamp(), 1; running { // the run may have passed tags that the new rule selects
+		m.Asked, runs = t.stamp(), 1
+		if running { // the run may have passed tags that the new rule selects
 			m.Progress.Running = nil
 		}
 	}

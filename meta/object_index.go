@@ -148,7 +148,8 @@ func (t *change) dropStaleSources() {
 			prefixes = append(prefixes, prefixKey(nil, rangeDelegated))
 		}
 		for _, kind := range kinds {
-			if prefixes = append(prefixes, append(sourcePrefix(kind), namePrefix(name)...)); name != "" {
+			prefixes = append(prefixes, append(sourcePrefix(kind), namePrefix(name)...))
+			if name != "" {
 				prefixes = append(prefixes, addName(sourcePrefix(kind), name))
 			}
 		}

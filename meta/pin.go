@@ -103,7 +103,8 @@ func (p pins) checkImage(withAncestors bool, manifests ...Digest) error {
 			return append(p.parents(p.repository, d, maxWalk), Digest(p.manifest(p.repository, d).GetSubject()))
 		})
 	}
-	if manifests = reachable(manifests, repositoryRows{p.rows, p.repository}.children); len(manifests) > maxWalk {
+	manifests = reachable(manifests, repositoryRows{p.rows, p.repository}.children)
+	if len(manifests) > maxWalk {
 		return p.checkUnpinned("")
 	}
 	for _, d := range manifests {

@@ -304,7 +304,8 @@ func (t *txn) updateProject(c *metav1.UpdateProject) (*metav1.Result, error) {
 // the caller, if the caller may list something in them. A non-empty only selects a single project.
 func (a Access) visibleProjects(rights policy.Rights, only string) (names []string) {
 	if rights.Allows(policy.List, policy.Everything) {
-		if names = []string{only}; only == "" {
+		names = []string{only}
+		if only == "" {
 			names = a.rules.ProjectNames()
 		}
 		names = slices.DeleteFunc(names, func(name string) bool { return a.rules.Project(name) == nil })

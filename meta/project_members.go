@@ -161,7 +161,8 @@ func (t *txn) setProjectProtection(c *metav1.SetProjectProtection) (*metav1.Resu
 	}
 	i, old := findEntry(row.GetProtections(), (*metav1.Protection).GetName, next.GetName())
 	label, deleting := name+"/"+clip(next.GetName()), c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_DELETE
-	switch next.Owner = old.GetOwner(); {
+	next.Owner = old.GetOwner()
+	switch {
 	case deleting && old == nil:
 		return nil, unknown(metav1.Noun_NOUN_POLICY, "immutable tags %q: not found", label)
 	case old != nil && c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_CREATE:
@@ -202,7 +203,8 @@ func (a Access) wasAdmin(id policy.Identity, repository string, deleted *metav1.
 		})
 		rules = rules.WithProjects(map[string]*metav1.Project{name: {Name: name, Members: members}})
 		secret, _ := a.Secret(id.Subject, id.Secret)
-		if id.Source = cmp.Or(id.Source, secret.GetSource()); a.checkExternalLogin(&id) != nil { // sets the user's groups
+		id.Source = cmp.Or(id.Source, secret.GetSource())
+		if a.checkExternalLogin(&id) != nil { // sets the user's groups
 			return false
 		}
 	}

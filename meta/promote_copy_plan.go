@@ -49,7 +49,8 @@ func (c *copyPlan) addImage(d Digest, depth int) {
 		return
 	}
 	row := c.row(d)
-	if c.seen[d] = true; row == nil {
+	c.seen[d] = true
+	if row == nil {
 		return // Apply decides whether the index may be sparse
 	}
 	for _, child := range row.GetChildren() {

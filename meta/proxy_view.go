@@ -60,7 +60,8 @@ func (r *rows) proxied(repository string) (*Proxied, error) {
 // A proxy for ** would fetch any name. If it has namespaces, any other ns is therefore KIND_UNKNOWN: an image of another
 // registry must not come from this upstream.
 func (p Proxies) Named(ns, name string) (string, error) {
-	if ns = strings.ToLower(ns); len(ns) <= maxName && !hasNUL(ns) {
+	ns = strings.ToLower(ns)
+	if len(ns) <= maxName && !hasNUL(ns) {
 		if row := lookup[metav1.ProxyNamespace](&p.v.rows, nameKey(p.v.key[:0], rangeNamespace, ns)); row != nil {
 			prefix := proxyPrefix(row.GetRepositories())
 			name = prefix + strings.TrimPrefix(name, prefix)

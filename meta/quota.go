@@ -121,7 +121,8 @@ func (t quotas) addShare(project string, blob Digest, references, holds int64) {
 	add(-row.GetSize())
 	row.References += references
 	row.Holds += holds
-	if add(row.GetSize()); used != 0 || held != 0 {
+	add(row.GetSize())
+	if used != 0 || held != 0 {
 		m := t.meter(project)
 		m.Used, m.Held = m.GetUsed()+used, m.GetHeld()+held
 		t.putMeter(project, m)
@@ -266,7 +267,8 @@ const maxRefundFactor = 4
 func (t quotas) refund(repository string, size int64) int64 {
 	s := t.standing(repository)
 	m := t.meterAt(s.Project, t.system, t.clock)
-	if size = min(size, s.Unnamed, maxRefundFactor*min(s.unreferencedLimit(), maxLimit)-m.GetForgiven()); size <= 0 {
+	size = min(size, s.Unnamed, maxRefundFactor*min(s.unreferencedLimit(), maxLimit)-m.GetForgiven())
+	if size <= 0 {
 		return 0
 	}
 	m.Unnamed, m.Forgiven = m.GetUnnamed()-size, m.GetForgiven()+size

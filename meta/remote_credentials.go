@@ -47,7 +47,8 @@ func restrictedFields(row *metav1.Remote) *metav1.Remote {
 func (t remotes) eventSubject(row *metav1.Remote) string {
 	subject := row.GetName() + " " + clip(row.GetUrl())
 	if e := row.GetEcr(); e != nil && t.system.GetVersion() >= versionOfSafeguards {
-		if subject += " ecr"; e.GetRole() != "" {
+		subject += " ecr"
+		if e.GetRole() != "" {
 			subject += " " + clip(e.GetRole())
 		}
 	}

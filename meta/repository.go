@@ -144,7 +144,8 @@ func (t *txn) continueDeletion(name string) (work int) {
 	}
 	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_WITH_REPOSITORY}
 	result, err := t.dropRows(name, cleanupStep)
-	if t.fail(err); result.GetCount().GetMore() {
+	t.fail(err)
+	if result.GetCount().GetMore() {
 		t.scheduleCleanup(nameKey(nil, rangeRepository, name))
 	}
 	return int(result.GetCount().GetRows())

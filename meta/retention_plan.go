@@ -63,7 +63,8 @@ func (r Retention) JudgeSome(pattern, after string, pause func() error) (out []J
 			j, err = r.Judge(name, pause)
 			out = append(out, j)
 		}
-		if work += 1 + j.Tags; work >= maxWalk/2 {
+		work += 1 + j.Tags
+		if work >= maxWalk/2 {
 			next = name
 		}
 		return err == nil && next == ""
@@ -79,12 +80,14 @@ func (r Retention) Judge(repository string, pause func() error) (Judgement, erro
 	if len(j.Rules) == 0 || r.v.repository(repository).GetDeleting() {
 		return j, r.v.err
 	}
-	if r.Schedule = r.ScheduleFor(policy.CommonProject(repository)); r.project != "" && strings.Contains(repository, "/") {
+	r.Schedule = r.ScheduleFor(policy.CommonProject(repository))
+	if r.project != "" && strings.Contains(repository, "/") {
 		j.selfScheduled = rules[shared:]
 	}
 	s := &throttledScan{r: &r.v.rows, repository: repository, pause: pause}
 	j.Verdicts = s.readTags(r.v.skippedSince)
-	if j.Tags = len(j.Verdicts); r.once {
+	j.Tags = len(j.Verdicts)
+	if r.once {
 		j.Verdicts = slices.DeleteFunc(j.Verdicts, func(v *Verdict) bool { return s.step() && !retention.Names(j.Rules[0], v.Name) })
 	}
 	tags := make([]*retention.Tag, len(j.Verdicts))
@@ -125,7 +128,8 @@ type throttledScan struct {
 
 // step counts one unit of work, pauses if that is due, and reports whether to continue.
 func (s *throttledScan) step() bool {
-	if s.steps++; s.steps%pauseEvery == 0 && s.err == nil {
+	s.steps++
+	if s.steps%pauseEvery == 0 && s.err == nil {
 		s.err = s.pause()
 	}
 	return s.err == nil && s.r.err == nil

@@ -164,7 +164,8 @@ func (t runs) setPolicies(c *metav1.SetRetention) (*metav1.Result, error) {
 // storePolicies writes the changed policies as the next revision. rules are the old and new values of the changed rules.
 func (t runs) storePolicies(s *metav1.RetentionState, policies retention.Policies, changed []string, rules []*metav1.RetentionRule, registryFile bool) {
 	projects := slices.Clone(changed)
-	if s.ProjectChanges++; registryFile || slices.ContainsFunc(rules, func(r *metav1.RetentionRule) bool { return retention.Project(r) == "" }) {
+	s.ProjectChanges++
+	if registryFile || slices.ContainsFunc(rules, func(r *metav1.RetentionRule) bool { return retention.Project(r) == "" }) {
 		s.ProjectChanges = 0
 	} else {
 		for _, rule := range rules { // including those in the registry's policy
@@ -191,7 +192,8 @@ func (t runs) storePolicies(s *metav1.RetentionState, policies retention.Policie
 
 // reviseState records a change of the policy that a state belongs to.
 func (t runs) reviseState(s *metav1.RetentionState, revision uint64, schedule string) {
-	if s.Revision, s.Set = revision, t.stamp(); s.GetTrusted() == nil {
+	s.Revision, s.Set = revision, t.stamp()
+	if s.GetTrusted() == nil {
 		s.Trusted, s.Incarnation = t.stamp(), t.system.GetIncarnation()
 	}
 	if schedule != s.GetSchedule() {
@@ -214,7 +216,8 @@ func (t runs) beginProjectRun(project string, run *metav1.Run) {
 	if run.GetRepositories() == retention.Scope(project) && !run.GetOnce() {
 		s.Trusted, s.Incarnation, s.Waiting = t.stamp(), t.system.GetIncarnation(), nil
 	}
-	if s.RunIds = append(s.RunIds, t.index); len(s.GetRunIds()) > projectRunsKept {
+	s.RunIds = append(s.RunIds, t.index)
+	if len(s.GetRunIds()) > projectRunsKept {
 		t.del(projectRunKey(s.GetRunIds()[0]))
 		s.RunIds = s.RunIds[1:]
 	}

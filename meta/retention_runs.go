@@ -158,7 +158,8 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 	if project != "" {
 		t.beginProjectRun(project, run)
 	} else {
-		if s.Runs++; s.GetRuns() > runsKept {
+		s.Runs++
+		if s.GetRuns() > runsKept {
 			t.del(t.first(prefixKey(nil, rangeRun), prefixKey(nil, rangeRun+1)))
 			s.Runs--
 		}
@@ -171,7 +172,8 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 
 // run returns a run and its key if the actor administers its repositories, and otherwise KIND_UNKNOWN.
 func (t runs) run(id uint64) (row *metav1.Run, key []byte, err error) {
-	if row, key = t.retentionRun(id); row == nil || !t.rights.Allows(policy.Administer, row.GetRepositories()) {
+	row, key = t.retentionRun(id)
+	if row == nil || !t.rights.Allows(policy.Administer, row.GetRepositories()) {
 		return nil, nil, unknown(metav1.Noun_NOUN_RETENTION, "run %d: not found in your projects", id)
 	}
 	return row, key, nil
@@ -187,7 +189,8 @@ func (t runs) endRun(c *metav1.EndRun) (*metav1.Result, error) {
 		s.Scheduled, s.Waiting = t.stamp(), c.GetWaiting()[:min(len(c.GetWaiting()), MaxWaiting)]
 		t.put(retentionStateKey(project), s)
 	}
-	if row.Ended = cmp.Or(row.GetEnded(), t.stamp()); c.GetUndone() {
+	row.Ended = cmp.Or(row.GetEnded(), t.stamp())
+	if c.GetUndone() {
 		row.Undone = t.stamp()
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_UNDO_RETENTION, Subject: fmt.Sprint(c.GetRun())})
 	}

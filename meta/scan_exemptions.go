@@ -45,7 +45,8 @@ func stripTitle(id string) string {
 // ExemptionID returns a vulnerability's ID without its title, for use in a suggested command that creates an exemption.
 // It returns the placeholder "ID" if the ID is not safe to paste into a shell.
 func ExemptionID(id string) string {
-	if id = stripTitle(id); id == "" || strings.Trim(strings.ToLower(id), "abcdefghijklmnopqrstuvwxyz0123456789-_.:") != "" || id[0] == '-' {
+	id = stripTitle(id)
+	if id == "" || strings.Trim(strings.ToLower(id), "abcdefghijklmnopqrstuvwxyz0123456789-_.:") != "" || id[0] == '-' {
 		return "ID"
 	}
 	return id
@@ -211,7 +212,8 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 	case len(all) >= maxExemptions:
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))
 	default:
-		if e.Set = t.stamp(); t.system.GetVersion() >= versionOfSafeguards {
+		e.Set = t.stamp()
+		if t.system.GetVersion() >= versionOfSafeguards {
 			e.ByRegistryAdmin = t.rights.Allows(policy.Administer, policy.Everything)
 		}
 		i, _ := slices.BinarySearchFunc(all, e.GetId(), byVulnerability)

@@ -46,7 +46,8 @@ func isScanned(results []scanResult) (done bool) {
 		if isUnscannable(r.report) {
 			continue
 		}
-		if done = r.report.GetScanned() != nil; !done {
+		done = r.report.GetScanned() != nil
+		if !done {
 			return false
 		}
 	}
@@ -88,7 +89,8 @@ func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResu
 func (sc *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Digest) {
 	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: sc.repository, Digest: platform.Bytes()}
 	if !sc.predatesCommand(platform) {
-		if want.Repository = sc.from; sc.from == "" || !appliesTo(s.GetRepositories(), sc.from) {
+		want.Repository = sc.from
+		if sc.from == "" || !appliesTo(s.GetRepositories(), sc.from) {
 			gaps.unreachable = true
 			return
 		}

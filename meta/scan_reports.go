@@ -225,7 +225,8 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 }
 
 func addNewFinding(added *metav1.NewFindings, f *metav1.Finding) {
-	if added.Count++; len(added.GetWorst()) < maxFindingsListed {
+	added.Count++
+	if len(added.GetWorst()) < maxFindingsListed {
 		added.Worst = append(added.Worst, &metav1.NewFinding{
 			Id: f.GetId(), Package: f.GetPackage(), Version: f.GetVersion(), Fixed: f.GetFixed(), Severity: SeverityName(f.GetSeverity()),
 		})
@@ -306,7 +307,8 @@ func countFinding(row *metav1.Report, f *metav1.Finding, n int32) {
 		row.Counts = slices.Insert(row.GetCounts(), i, &metav1.FindingCount{Severity: f.GetSeverity(), Fixable: f.GetFixed() != "", Oldest: f.GetFirstSeen()})
 	}
 	c := row.GetCounts()[i]
-	if c.Count, c.Oldest = c.GetCount()+n, min(c.GetOldest(), f.GetFirstSeen()); c.GetCount() == 0 {
+	c.Count, c.Oldest = c.GetCount()+n, min(c.GetOldest(), f.GetFirstSeen())
+	if c.GetCount() == 0 {
 		row.Counts = slices.Delete(row.GetCounts(), i, i+1)
 	}
 }

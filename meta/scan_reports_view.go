@@ -73,10 +73,12 @@ func (v *View) Reports(after Digest, n int) (rows []ReportItem, more bool, err e
 	}
 	v.scanRange(low, prefixEnd(prefixKey(nil, rangeReport)), func(k, value []byte) bool {
 		it := ReportItem{Report: &metav1.Report{}}
-		if it.Digest, _ = cutDigest(k[1:]); it.Digest != after {
+		it.Digest, _ = cutDigest(k[1:])
+		if it.Digest != after {
 			after, n = it.Digest, n-1
 		}
-		if more = n < 0; !more && v.decode(k, value, it.Report) {
+		more = n < 0
+		if !more && v.decode(k, value, it.Report) {
 			rows = append(rows, it)
 		}
 		return !more
@@ -138,11 +140,13 @@ func diffFindings(rows, found []*metav1.Finding, step func() *metav1.PutReport) 
 	replaced := map[*metav1.Finding]bool{}
 	for _, f := range found {
 		old := left[findingName(f)]
-		if replaced[old] = true; proto.Equal(old, f) {
+		replaced[old] = true
+		if proto.Equal(old, f) {
 			continue
 		}
 		s := step()
-		if s.Add = append(s.Add, f); old != nil {
+		s.Add = append(s.Add, f)
+		if old != nil {
 			s.Remove = append(s.Remove, old)
 		}
 	}

@@ -142,7 +142,8 @@ func (v *View) RequestedImages(r *metav1.ScanRequest, scanned []string, after Im
 		if len(v.manifest(repository, Digest(rest)).GetChildren()) == 0 {
 			add(repository, Digest(rest))
 		}
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			next = ImageRef{repository, Digest(rest)}
 		}
 		return nil, n > 0

@@ -92,7 +92,8 @@ func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
 		after = append(addName(nil, repository), d...)
 	}
 	b.v.usePrivateCache()
-	if s.indexed = b.v.searchIndexed(); q.Unscanned || !s.indexed {
+	s.indexed = b.v.searchIndexed()
+	if q.Unscanned || !s.indexed {
 		s.walk(after, -1, func(string, Digest) bool { return true })
 	} else if after = s.walk(after, cmp.Or(q.lookups, directLookups), s.hasTerms); after != nil {
 		s.searchCandidates(after)
@@ -116,7 +117,8 @@ func (s *imageSearch) scannersOf(repository string) []string {
 func (s *imageSearch) walk(after []byte, n int, mayMatch func(repository string, d Digest) bool) (last []byte) {
 	s.scanPullable(rangeManifest, s.query.Scope, after, func(repository string, rest, _ []byte) (skip, more bool) {
 		more = !mayMatch(repository, Digest(rest)) || s.examine(repository, Digest(rest))
-		if n--; more && n == 0 {
+		n--
+		if more && n == 0 {
 			last, more = append(addName(nil, repository), rest...), false
 		}
 		return !s.query.Unscanned && len(s.scannersOf(repository)) == 0, more
@@ -147,7 +149,8 @@ func (s *imageSearch) searchCandidates(after []byte) {
 	isCandidate := func(repository string, d Digest) bool {
 		return slices.ContainsFunc(candidates[d], func(scanner string) bool { return slices.Contains(s.scannersOf(repository), scanner) })
 	}
-	if after = s.walk(after, cmp.Or(s.query.steps, 1+stepsPerCandidate*len(candidates)), isCandidate); after == nil {
+	after = s.walk(after, cmp.Or(s.query.steps, 1+stepsPerCandidate*len(candidates)), isCandidate)
+	if after == nil {
 		return
 	}
 	for _, key := range s.manifestKeys(candidates, after) {
@@ -246,7 +249,8 @@ func (s *imageSearch) matching(image *FoundImage, scanner string, n int) (all []
 		f := &metav1.Finding{}
 		s.v.decode(k, value, f)
 		statement := WithStatement(statements, f)
-		if f.Vex, f.VexHonoured = statement.GetVex(), statement.GetVexHonoured(); s.filter.words != "" || !f.GetVexHonoured() {
+		f.Vex, f.VexHonoured = statement.GetVex(), statement.GetVexHonoured()
+		if s.filter.words != "" || !f.GetVexHonoured() {
 			all = append(all, f)
 		}
 		return len(all) < n

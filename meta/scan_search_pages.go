@@ -96,7 +96,8 @@ func (p *searchPage[T]) examine(token string, find func() (T, bool)) (more bool)
 		p.Next = p.examined
 		return false
 	}
-	if p.examined = token; found {
+	p.examined = token
+	if found {
 		p.Items = append(p.Items, item)
 	}
 	return true

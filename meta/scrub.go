@@ -96,7 +96,8 @@ func (t scrubs) noteScrub(c *metav1.NoteScrub) (*metav1.Result, error) {
 		for slice := from.GetSlice(); slice < to.GetSlice(); slice++ {
 			row.Checked[slice], pass.SliceBegan = pass.GetSliceBegan(), c.GetBegan()
 		}
-		if pass.Cursor = to; to.GetSlice() == ScrubSlices {
+		pass.Cursor = to
+		if to.GetSlice() == ScrubSlices {
 			pass.Ended = t.stamp()
 			row.Last, row.Running, row.Queued = pass, t.newScrubPass(row.GetQueued()), false
 		}
@@ -192,7 +193,8 @@ func (v *View) ScrubLayers(from *metav1.ScrubCursor, end uint32, n int) (layers 
 		low = keyAfter(digestKey(nil, rangeBlob, Digest(after)))
 	}
 	v.scanRange(low, sliceStart(end), func(k, value []byte) bool {
-		if more = len(layers) == n; more {
+		more = len(layers) == n
+		if more {
 			return false
 		}
 		l := ScrubLayer{Digest: Digest(k[1:]), Blob: &metav1.Blob{}}
@@ -225,7 +227,8 @@ func (v *View) AffectedImages(d Digest, n int) (names []string, more bool, err e
 	var queue []manifest
 	seen := map[manifest]bool{}
 	add := func(m manifest) bool {
-		if more = more || len(queue) == maxManifests; !more && !seen[m] {
+		more = more || len(queue) == maxManifests
+		if !more && !seen[m] {
 			seen[m], queue = true, append(queue, m)
 		}
 		return !more

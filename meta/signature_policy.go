@@ -139,10 +139,12 @@ func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling 
 	if rule.GetAll() {
 		signers = strings.Join(r.Signers, " and ")
 	}
-	if r.Revoked = revocation != nil; r.Revoked && !slices.Contains(reasons, revocationReason(revocation)) {
+	r.Revoked = revocation != nil
+	if r.Revoked && !slices.Contains(reasons, revocationReason(revocation)) {
 		reasons = append(reasons, revocationReason(revocation))
 	}
-	switch r.Why = "its signature by " + signers + " is not verified yet"; {
+	r.Why = "its signature by " + signers + " is not verified yet"
+	switch {
 	case r.Standing == Unmet, r.Revoked && len(r.wanted) == 0 && !ev.pulling: // no verification could override the revocation
 		r.Standing, r.Why, r.wanted = Unmet, fmt.Sprintf("it needs a signature by %s, and %s", signers, strings.Join(reasons, ", and ")), nil
 	case r.Revoked:
@@ -217,7 +219,8 @@ func (ev *evaluator) enclosingIndexes(s *signatureInfo) []Digest {
 			all = append(all, ev.parents(ev.repository, all[i], 1+maxCovering-len(all))...)
 		}
 	}
-	if s.found = true; len(all) > 1 && !ev.describesOtherImage(s.digest, ev.manifest(ev.repository, s.digest)) {
+	s.found = true
+	if len(all) > 1 && !ev.describesOtherImage(s.digest, ev.manifest(ev.repository, s.digest)) {
 		s.above = all[1:]
 	}
 	return s.above

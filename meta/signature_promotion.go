@@ -77,7 +77,8 @@ func registryPart(row *metav1.Verdict, registry *metav1.VerdictPolicy) *metav1.V
 	foreign := func(j *metav1.Judgement) bool {
 		return len(j.GetSigner()) > 0 && (j.GetSignerName() == "" || policyProject(j.GetSignerName()) != "")
 	}
-	if row.Former = slices.DeleteFunc(row.GetFormer(), foreign); !slices.ContainsFunc(row.GetSigners(), foreignID) {
+	row.Former = slices.DeleteFunc(row.GetFormer(), foreign)
+	if !slices.ContainsFunc(row.GetSigners(), foreignID) {
 		return row
 	}
 	row.Signers = slices.DeleteFunc(row.GetSigners(), foreignID)

@@ -207,7 +207,8 @@ func editOffline(store *kv.Store, action string, edit func(*View, *txn) error) (
 		}
 	}
 	w.flush()
-	if w.fail(w.batch.Discard()); w.err != nil {
+	w.fail(w.batch.Discard())
+	if w.err != nil {
 		return fmt.Errorf("%s: %w", action, w.err)
 	}
 	return nil

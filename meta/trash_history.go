@@ -238,12 +238,14 @@ func (t trash) release(v Value, reason metav1.Release) {
 	for _, k := range claimKeys(v.Life, v.Key, v.FormerValue) {
 		t.del(k)
 	}
-	if v.Release = reason; v.Tag == "" {
+	v.Release = reason
+	if v.Tag == "" {
 		t.buf.del(v.Key)
 	} else {
 		t.put(bytes.Clone(v.Key), v.FormerValue)
 	}
-	if t.claimEnded(v.Life, Digest(v.GetDigest())); !endedByMove(v.FormerValue) {
+	t.claimEnded(v.Life, Digest(v.GetDigest()))
+	if !endedByMove(v.FormerValue) {
 		t.enqueue(v.Life, Digest(v.GetDigest()))
 	}
 }

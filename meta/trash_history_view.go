@@ -69,7 +69,8 @@ func (p Point) Before(s *metav1.Stamp) bool {
 // Life returns the current Life of a repository. If there is none, it returns the last Life that had begun at the given
 // point, with its row, provided that the caller was and still is its admin. Otherwise it returns KIND_UNKNOWN.
 func (h History) Life(id policy.Identity, repository string, at Point) (l Life, former *metav1.FormerLife, err error) {
-	if l = h.v.life(repository); h.active(repository) {
+	l = h.v.life(repository)
+	if h.active(repository) {
 		return l, nil, h.v.err
 	}
 	if l.Created == 0 {
@@ -165,7 +166,8 @@ func (h History) Of(l Life, tag, token string, n int) (values []Value, next stri
 		values = append(values, Value{Life: l, Tag: tag, Key: make([]byte, positionSize), FormerValue: h.v.valueOf(l.Repository, row)})
 	}
 	former, more, err := h.Values(l, tag, append(addName(l.key(rangeHistory, ""), tag), position...), n-len(values))
-	if values = append(values, former...); err == nil && len(values) == 0 && token == "" {
+	values = append(values, former...)
+	if err == nil && len(values) == 0 && token == "" {
 		return nil, "", unknown(metav1.Noun_NOUN_TAG, "tag %s: has no history in repository %s", clip(tag), clip(l.Repository))
 	}
 	if more {

@@ -60,7 +60,8 @@ func (h History) HeldBlobs(after Digest, visit int) (sizes []int64, next Digest,
 		if key == nil {
 			return sizes, "", h.v.err
 		}
-		if after, _ = cutDigest(key[1:]); !h.v.referenced(after) {
+		after, _ = cutDigest(key[1:])
+		if !h.v.referenced(after) {
 			sizes = append(sizes, h.v.blob(after).GetSize())
 		}
 	}
@@ -74,7 +75,8 @@ func (h History) HeldFor(after []byte, visit int) (left int64, next []byte, err 
 		if l, d, by := cutClaim(k[1:]); bytes.HasPrefix(by, []byte{rangeHistory}) && h.v.has(l.key(rangeHeld, d)) {
 			left = max(left, h.v.formerValue(by).GetUntil()-h.v.now())
 		}
-		if visit--; visit <= 0 {
+		visit--
+		if visit <= 0 {
 			next = bytes.Clone(k)
 		}
 		return next == nil

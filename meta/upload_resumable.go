@@ -26,7 +26,8 @@ func (v *View) FurthestUpload(prefix string) (id string, err error) {
 			return "", err
 		}
 		for _, u := range page {
-			if after = u.ID; !strings.HasPrefix(u.ID, prefix) {
+			after = u.ID
+			if !strings.HasPrefix(u.ID, prefix) {
 				return id, nil
 			}
 			if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED && v.ClusterTime() < u.GetExpires() && u.GetOffset() > offset {

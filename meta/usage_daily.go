@@ -142,7 +142,8 @@ func (d Days) Due(number int64) (due bool, err error) {
 // Of returns one day of a project or of AllProjects. Used and Held are 0 unless Measured is true.
 func (d Days) Of(project string, number int64) (*metav1.Day, error) {
 	row := d.v.dayRow(number, project)
-	if row.Measured = d.v.dayRow(number, AllProjects).GetMeasured(); !row.GetMeasured() {
+	row.Measured = d.v.dayRow(number, AllProjects).GetMeasured()
+	if !row.GetMeasured() {
 		row.Used, row.Held = 0, 0
 	}
 	return row, d.v.err

@@ -157,7 +157,8 @@ func (s *measurer) liveScope(name []byte) *spaceScope {
 	}
 	repository := string(name)
 	if s.rights.Allows(policy.Pull, repository) && !s.v.repository(repository).GetDeleting() {
-		if scope = s.newScope(repository); scope.selected {
+		scope = s.newScope(repository)
+		if scope.selected {
 			scope.claimed = s.claimed(repository)
 		}
 		if scope.selected && s.By == ByTag && s.Image == "" {
@@ -270,7 +271,8 @@ func (s *measurer) collectBuckets(c *cursor, r byte, d Digest, scopeOf func(name
 func (s *measurer) touch(buckets []*bucket) {
 	s.countLinks(len(buckets) / bucketsPerLink)
 	for _, b := range buckets {
-		if s.step(); b.round != s.round {
+		s.step()
+		if b.round != s.round {
 			b.round, s.touched = s.round, append(s.touched, b)
 		}
 	}

@@ -16,7 +16,8 @@ const (
 
 // countLinks counts followed links, and fails the measurement at the limit.
 func (s *measurer) countLinks(links int) {
-	if s.links += links; s.links > maxLinks && s.err == nil {
+	s.links += links
+	if s.links > maxLinks && s.err == nil {
 		s.err = tooLarge(metav1.Noun_NOUN_TAG, "%s: too many images share the same manifests to measure each tag (more than %d links): "+
 			"use --by repository, or a narrower pattern", s.Repositories, maxLinks)
 	}

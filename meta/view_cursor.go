@@ -33,7 +33,8 @@ func newCursor(v *View, low, high []byte) *cursor {
 // nextKeys returns the first n keys of a range from low on, without the prefix byte, and whether more follow.
 func nextKeys(v *View, low []byte, n int) (keys []string, more bool) {
 	v.scanRange(low, prefixKey(nil, low[0]+1), func(k, _ []byte) bool {
-		if more = len(keys) >= n; !more {
+		more = len(keys) >= n
+		if !more {
 			keys = append(keys, string(k[1:]))
 		}
 		return !more

@@ -223,7 +223,8 @@ func (t webhooks) resend(c *metav1.ResendNotices) (*metav1.Result, error) {
 func (t webhooks) recount(w *metav1.Webhook) {
 	w.SetAside, w.Again = 0, 0
 	for _, s := range t.deadLetters(w.GetName()) {
-		if w.SetAside++; s.GetAgain() {
+		w.SetAside++
+		if s.GetAgain() {
 			w.Again++
 		}
 	}

@@ -192,7 +192,8 @@ func (a *accessService) ListRevisions(ctx context.Context, req *adminv1.ListRevi
 		reviewed, read := v.reviewScope(), 0
 		p, err := v.Access().Policy(cmp.Or(from, v.rules().Policy().GetRevision()))
 		for err == nil && p.GetRevision() > 0 {
-			if read += proto.Size(p); len(out.GetRevisions()) == n || read > maxRevisionPageBytes {
+			read += proto.Size(p)
+			if len(out.GetRevisions()) == n || read > maxRevisionPageBytes {
 				out.NextPageToken = strconv.FormatUint(p.GetRevision(), 10)
 				break
 			}

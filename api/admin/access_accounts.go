@@ -152,7 +152,8 @@ func (v callerView) pageSubjects(req pageRequest, kind string, subjects []string
 		return "", err
 	}
 	subjects = filter(distinct(subjects), func(s string) bool { return strings.HasPrefix(s, kind) && s > req.GetPageToken() && v.maySeeSecrets(s) })
-	if slices.Sort(subjects); len(subjects) > n {
+	slices.Sort(subjects)
+	if len(subjects) > n {
 		subjects, next = subjects[:n], subjects[n-1]
 	}
 	for _, subject := range subjects {

@@ -270,7 +270,8 @@ func (t checkTarget) grant(v callerView, known accounts, subject string) (*admin
 		}
 	}
 	for rule := range rights.Rules(t.repository) { // list all rules, because each must be changed to remove a permission
-		if out.Rules = distinct(append(out.Rules, rule.GetName())); len(out.GetRules()) == maxNamesInMessage {
+		out.Rules = distinct(append(out.Rules, rule.GetName()))
+		if len(out.GetRules()) == maxNamesInMessage {
 			out.Notes = append(out.Notes, "may have more rules")
 			break
 		}

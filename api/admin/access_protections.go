@@ -71,7 +71,8 @@ func (r policyReview) unprotectedTags(former ...*metav1.Protection) (out []strin
 	for _, was := range former {
 		for repository, tag := range r.tagsIn(was.GetRepositories()) {
 			if policy.Protects(was, tag) && r.losesProtection(was, members, repository, tag) {
-				if out = distinct(append(out, repository+":"+tag)); len(out) > maxNamesInMessage {
+				out = distinct(append(out, repository+":"+tag))
+				if len(out) > maxNamesInMessage {
 					return append(out[:maxNamesInMessage], "and more")
 				}
 			}
@@ -93,7 +94,8 @@ func (r policyReview) tagsIn(patterns []string) iter.Seq2[string, string] {
 				for last := ""; !r.pastDeadline(); {
 					tags, more, err := r.Tags(repository, last, step)
 					for _, tag := range tags {
-						if last = tag.Name; !yield(repository, last) {
+						last = tag.Name
+						if !yield(repository, last) {
 							return
 						}
 					}

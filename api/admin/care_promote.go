@@ -58,7 +58,8 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		}
 	}
 	out := &adminv1.PromoteResponse{Digest: p.Digest.String(), Before: plan.Before.String(), Manifests: plan.Manifests, AttachedTags: plan.AttachedTags}
-	if out.Warnings = warnings; err == nil && !req.GetPreview() {
+	out.Warnings = warnings
+	if err == nil && !req.GetPreview() {
 		out.Warnings = append(warnings, promotionWarnings(ctx, c.ledger, p)...)
 	}
 	return out, err
@@ -98,7 +99,8 @@ func (v callerView) checkNotFrozen(repository string) error {
 	if err == nil {
 		return nil
 	}
-	if v.Foresee(max(0, time.Now().UnixNano()-v.WallTime())); v.Frozen(repository) == nil {
+	v.Foresee(max(0, time.Now().UnixNano()-v.WallTime()))
+	if v.Frozen(repository) == nil {
 		return nil
 	}
 	return err

@@ -62,7 +62,8 @@ func (s descriptionService) SetDescription(ctx context.Context, req *adminv1.Set
 
 // normalizeText removes a byte order mark and converts line ends to LF. A text of only white space becomes empty.
 func normalizeText(text string) string {
-	if text = strings.TrimPrefix(text, "\uFEFF"); strings.TrimSpace(text) == "" {
+	text = strings.TrimPrefix(text, "\uFEFF")
+	if strings.TrimSpace(text) == "" {
 		return ""
 	}
 	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)

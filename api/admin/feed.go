@@ -126,7 +126,8 @@ func (f *feedService) addReaders(subject string, n int) error {
 			"a node allows %d event readers for each login, and %d in total: stop one, or use another node", maxReadersPerLogin, maxReaders)
 	}
 	f.total += n
-	if f.readers[subject] += n; f.readers[subject] == 0 {
+	f.readers[subject] += n
+	if f.readers[subject] == 0 {
 		delete(f.readers, subject)
 	}
 	return nil
@@ -163,7 +164,8 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 	}
 	incarnation := incarnationID(system)
 	undone := w.incarnation != "" && w.incarnation != incarnation
-	if w.incarnation = incarnation; undone && w.at.Index > v.Index() {
+	w.incarnation = incarnation
+	if undone && w.at.Index > v.Index() {
 		w.at = meta.EndOf(v.Index())
 	}
 	switch {
@@ -183,7 +185,8 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 	}
 	from := w.at
 	events, more, err := v.Events(from, maxPageSize)
-	if w.begun, w.at = true, meta.EndOf(v.Index()); more {
+	w.begun, w.at = true, meta.EndOf(v.Index())
+	if more {
 		w.at = events[len(events)-1].EventCursor
 	}
 	for i, e := range events {

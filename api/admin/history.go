@@ -204,7 +204,8 @@ func (h historyService) eachLifeAfter(ctx context.Context, pattern string, after
 		var lives []meta.Life
 		err = viewAsCaller(ctx, h.ledger, in.name(), func(v callerView) (err error) {
 			lives, err = v.History().Lives(in.prefix(), after, defaultPageSize)
-			if more = len(lives) == defaultPageSize; more {
+			more = len(lives) == defaultPageSize
+			if more {
 				after = lives[len(lives)-1]
 			}
 			lives = slices.DeleteFunc(lives, func(l meta.Life) bool {
@@ -266,7 +267,8 @@ func valueOf(v *meta.View, value meta.Value) *adminv1.Value {
 		Since: actOf(value.GetSince()), Restored: value.GetRestored(), Ended: actOf(value.GetEnded()), Run: value.GetRun(), Rule: value.GetRule(),
 		Restorable: v.History().Restorable(value) && !v.Proxies().BlocksRestore(value), NameReused: v.History().NameReused(value.Life),
 	}
-	if out.Ending, out.Released = value.Words(); value.Claims() {
+	out.Ending, out.Released = value.Words()
+	if value.Claims() {
 		out.HeldUntil = timestamppb.New(time.Unix(0, v.WallTimeOf(value.GetUntil())))
 	}
 	return out

@@ -78,7 +78,8 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 				return
 			}
 			if rejection := v.Frozen(life.Repository); rejection != nil { // continue: pushes to other repositories may need the space
-				if frozen = cmp.Or(frozen, rejection); len(left) <= maxNamesInMessage && !slices.Contains(left, life.Repository) {
+				frozen = cmp.Or(frozen, rejection)
+				if len(left) <= maxNamesInMessage && !slices.Contains(left, life.Repository) {
 					left = append(left, life.Repository)
 				}
 				return
@@ -123,7 +124,8 @@ func (l Lifecycle) erasure(v callerView) (*adminv1.Erasure, error) {
 		if b.GetState() == metav1.BackupState_BACKUP_STATE_RETIRED {
 			continue
 		}
-		if out.Snapshots++; b.GetHold() {
+		out.Snapshots++
+		if b.GetHold() {
 			out.HeldSnapshots = append(out.HeldSnapshots, b.ID)
 		}
 	}

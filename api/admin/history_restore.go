@@ -125,7 +125,8 @@ func (r *restoreCall) validate(ctx context.Context) error {
 		return invalid(metav1.Noun_NOUN_CURSOR, "expected at most one of an index, a time and a run, and a tag or a digest only with one repository")
 	}
 	return viewAsCaller(ctx, r.ledger, in.name(), func(v callerView) error {
-		if r.index = v.Index(); r.GetMove() {
+		r.index = v.Index()
+		if r.GetMove() {
 			r.seen = cmp.Or(r.GetSeen(), r.index)
 		}
 		if r.at.Index > r.index {
@@ -268,7 +269,8 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 	if now != d {
 		c.Replaces = now.String()
 	}
-	if c.err = c.plan(v, value, l); c.err == nil && l.GetPreview() && len(c.steps) == 1 {
+	c.err = c.plan(v, value, l)
+	if c.err == nil && l.GetPreview() && len(c.steps) == 1 {
 		if l.former != nil {
 			c.steps = slices.Insert(c.steps, 0, l.repositoryCommand(false))
 		}
@@ -299,7 +301,8 @@ func (r *valueRestore) plan(v callerView, value meta.Value, l *lifeRestore) erro
 			}
 		}
 	}
-	if r.Unchanged = r.GetUnchanged() && r.GetManifests()+r.GetAttachedTags() == 0; r.GetUnchanged() {
+	r.Unchanged = r.GetUnchanged() && r.GetManifests()+r.GetAttachedTags() == 0
+	if r.GetUnchanged() {
 		r.steps = nil
 	}
 	return err
@@ -308,7 +311,8 @@ func (r *valueRestore) plan(v callerView, value meta.Value, l *lifeRestore) erro
 // flush restores the values of the current page, and sends the results.
 func (l *lifeRestore) flush(ctx context.Context) error {
 	page := l.page
-	if l.page = nil; len(page) == 0 {
+	l.page = nil
+	if len(page) == 0 {
 		return nil
 	}
 	if !l.GetPreview() {

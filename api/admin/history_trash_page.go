@@ -66,10 +66,12 @@ func (p *trashPager) addLife(ctx context.Context, life meta.Life, after []byte) 
 				if listed && p.room == 0 || p.visits == 0 {
 					return errPageFull
 				}
-				if p.visits, p.last, after = p.visits-1, value.Key, value.Key; !listed {
+				p.visits, p.last, after = p.visits-1, value.Key, value.Key
+				if !listed {
 					continue
 				}
-				if p.room--; former == nil {
+				p.room--
+				if former == nil {
 					p.out.Values = append(p.out.Values, valueOf(v.View, value))
 					continue
 				}

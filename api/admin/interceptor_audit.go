@@ -91,11 +91,13 @@ func describeCall(r *auditv1.Record, request any) {
 			r.Action = "freeze.end"
 		}
 	case *adminv1.SetExemptionRequest:
-		if request = q.GetExemption(); q.GetExemption().GetUntil() == nil {
+		request = q.GetExemption()
+		if q.GetExemption().GetUntil() == nil {
 			r.Action = "exemption.end"
 		}
 	case *adminv1.SetRevocationRequest:
-		if request = q.GetRevocation(); q.GetLift() {
+		request = q.GetRevocation()
+		if q.GetLift() {
 			r.Action = "revocation.end"
 		}
 	case *adminv1.DisableSubjectRequest:

@@ -277,7 +277,8 @@ func (c *objectCall) nextCommand(steps []objectStep) (command *metav1.Command, n
 		if n > 0 && !steps[n-1].joined && (objects > c.objectsPerCommand || size > bytesPerCommand) {
 			break
 		}
-		if batch.Steps = append(batch.Steps, steps[n].step); steps[n].changesPolicy {
+		batch.Steps = append(batch.Steps, steps[n].step)
+		if steps[n].changesPolicy {
 			batch.PolicyRevision = &steps[0].policyRevision
 		}
 	}

@@ -22,7 +22,8 @@ func planDeletions(ctx context.Context, p *objectPlan) error {
 		}
 	}
 	keep := func(c *objectChange, reason string) {
-		if delete(p.deleted, c.objectRef); requested[c.objectRef] == nil {
+		delete(p.deleted, c.objectRef)
+		if requested[c.objectRef] == nil {
 			p.addKept(c, reason)
 			p.warnOfKeptAccess(c)
 			return
@@ -30,7 +31,8 @@ func planDeletions(ctx context.Context, p *objectPlan) error {
 		p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_IN_USE, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME, "cannot be deleted: %s", reason))
 	}
 	for _, c := range p.sortedDeletions() {
-		if p.unwanted[c.objectRef] = true; c.kind == metav1.ObjectKind_OBJECT_KIND_PROJECT {
+		p.unwanted[c.objectRef] = true
+		if c.kind == metav1.ObjectKind_OBJECT_KIND_PROJECT {
 			if _, err := p.before.try(ctx, deleteProjectCommand(c.name)); meta.KindOf(err) == metav1.Kind_KIND_PRECONDITION {
 				keep(c, err.Error())
 				p.markUnconditional(c)
@@ -94,7 +96,8 @@ func (p *objectPlan) planDeletion(c *objectChange) {
 		p.reject(c, invalid(metav1.Noun_NOUN_POLICY, "cannot be deleted, because that would give every user full access"))
 		return
 	}
-	if c.stored = p.reader.get(c.objectRef); c.stored == nil {
+	c.stored = p.reader.get(c.objectRef)
+	if c.stored == nil {
 		return
 	}
 	switch scope := p.reader.scope(c.stored); {
@@ -131,7 +134,8 @@ func (p *objectPlan) planPrune() error {
 			if !own[sources[name]] || p.input[c.objectRef] != nil || p.skips(c.objectRef) {
 				continue
 			}
-			if c.stored = p.reader.get(c.objectRef); c.stored == nil {
+			c.stored = p.reader.get(c.objectRef)
+			if c.stored == nil {
 				continue
 			}
 			if scope := p.reader.scope(c.stored); scope.changeableBy(p.view.rights) {
@@ -218,7 +222,8 @@ func (p *objectPlan) describeUsers(c *objectChange, users []*adminv1.Object) str
 			hidden = true
 		}
 	}
-	if slices.Sort(labels); hidden {
+	slices.Sort(labels)
+	if hidden {
 		labels = append(labels, "objects that you may not see")
 	}
 	if len(labels) == 0 {

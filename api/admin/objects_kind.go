@@ -169,7 +169,8 @@ func changedFields(stored, want *adminv1.Object, sameSecret func(field, value st
 		name, same := string(field.Name()), false
 		switch secret, isSecret := secretIn(next, field); {
 		case isSecret && (secret == nil || secret.Value == nil):
-			if same = true; secret.GetStored() && !was.Has(field) {
+			same = true
+			if secret.GetStored() && !was.Has(field) {
 				missing := invalid(metav1.Noun_NOUN_SECRET, "%s: this registry does not have the secret: supply its value", name)
 				return nil, &conflictError{error: missing, onlySecret: want.GetRobot() != nil}
 			}

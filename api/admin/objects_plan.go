@@ -156,7 +156,8 @@ func (p *objectPlan) warn(warnings ...string) { p.out.Warnings = append(p.out.Wa
 // than deletions must exist. It returns the result of the last command. If the step is rejected, run reports the problem for the
 // change that the error names, or else for the first, and returns false.
 func (p *objectPlan) run(changes []*objectChange, commands ...*metav1.Command) (result *metav1.Result, ok bool) {
-	if p.err = cmp.Or(p.err, p.canceled()); p.err != nil {
+	p.err = cmp.Or(p.err, p.canceled())
+	if p.err != nil {
 		return nil, false
 	}
 	step := &metav1.ObjectStep{Commands: commands}
@@ -367,7 +368,8 @@ func describeChanges(_ context.Context, p *objectPlan) error {
 		}
 		sum := sha256.Sum256(encoded)
 		whole.Write(sum[:])
-		if c.digest = string(sum[:]); c.want != nil {
+		c.digest = string(sum[:])
+		if c.want != nil {
 			c.shown.After = p.show(after, after.get(c.objectRef))
 		}
 		p.out.Changes = append(p.out.Changes, c.shown)

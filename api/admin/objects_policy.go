@@ -101,7 +101,8 @@ func (groupKind) uses(_ *meta.View, o *adminv1.Object) []objectRef {
 type accessRuleKind struct{}
 
 func (accessRuleKind) normalize(o *adminv1.Object) error {
-	if o.GetAccessRule().Name = ""; o.GetName() == policy.InitialName {
+	o.GetAccessRule().Name = ""
+	if o.GetName() == policy.InitialName {
 		return errors.New("name: is reserved for the rule that a new cluster starts with: choose another")
 	}
 	return checkPolicyEntry(&metav1.Policy{Rules: []*metav1.Rule{renamed(o.GetAccessRule(), o.GetName())}})
@@ -186,7 +187,8 @@ func editEntries[T namedEntry](entries []T) entryEditor[T] {
 
 // set makes a change. spec is the wanted entry, without a name.
 func (e entryEditor[T]) set(c *objectChange, spec T) {
-	if delete(e, c.name); c.want != nil {
+	delete(e, c.name)
+	if c.want != nil {
 		e[c.name] = renamed(spec, c.name)
 	}
 }
@@ -223,12 +225,14 @@ func (s projectService) writePolicy(_ context.Context, p *objectPlan) error {
 		case metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE:
 			command.EndInitial = true
 		default:
-			if robots.set(c, policyRobot(c.want)); c.want == nil {
+			robots.set(c, policyRobot(c.want))
+			if c.want == nil {
 				command.ForgetRobots = append(command.ForgetRobots, c.name)
 			}
 		}
 	}
-	if p.checkNamedRobots(robots); len(p.problems) > 0 {
+	p.checkNamedRobots(robots)
+	if len(p.problems) > 0 {
 		return nil
 	}
 	command.Policy = &metav1.Policy{Groups: groups.sorted(), Rules: rules.sorted(), Protections: protections.sorted(), Robots: robots.sorted()}

@@ -249,7 +249,8 @@ func (s projectService) writeImmutableTags(_ context.Context, p *objectPlan) err
 		}
 	}
 	review := policyReview{callerView: p.before, before: p.before.rules(), after: p.view.rules(), deadline: s.reviewDeadline()}
-	if former = filter(former, review.isWeakened); len(former) > 0 {
+	former = filter(former, review.isWeakened)
+	if len(former) > 0 {
 		p.warn(lostProtectionWarnings(review.unprotectedTags(former...))...)
 	}
 	return nil

@@ -76,7 +76,8 @@ func (r *objectReader) show(o *adminv1.Object, rights policy.Rights) *adminv1.Ob
 	o, scope := proto.CloneOf(o), r.scope(o)
 	o.InProject, o.Owner = scope.project, r.shownOwner(refOf(o))
 	for _, secret := range secretsOf(o) {
-		if secret.Value = nil; !scope.changeableBy(rights) {
+		secret.Value = nil
+		if !scope.changeableBy(rights) {
 			secret.Fingerprint = ""
 		}
 	}

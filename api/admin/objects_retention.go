@@ -34,7 +34,8 @@ func (retentionRuleKind) normalize(o *adminv1.Object) error {
 	s := o.GetRetentionRule()
 	project, name := splitObjectName(o.GetName())
 	r := cmp.Or(s.GetRule(), &metav1.RetentionRule{})
-	if s.Rule, r.Name = r, ""; project == "" {
+	s.Rule, r.Name = r, ""
+	if project == "" {
 		s.RegistryFile = nil
 	} else if len(r.GetRepositories()) == 0 {
 		r.Repositories = []string{retention.Scope(project)}

@@ -162,7 +162,8 @@ func (robotKind) scope(v *meta.View, o *adminv1.Object) objectScope {
 	rules, subject := v.Access().Rules(), policy.KindRobot+o.GetName()
 	project, _ := splitObjectName(o.GetName())
 	s := projectScope(project)
-	if s.create = s.change; rules.Robot(subject) != nil {
+	s.create = s.change
+	if rules.Robot(subject) != nil {
 		s.review, s.change = rules.Owner(subject), rules.Reach(subject)
 	}
 	return s
@@ -247,7 +248,8 @@ func (p *objectPlan) writeLogin(c *objectChange, commands ...*metav1.Command) {
 		}})
 	}
 	secret, err := secretCommands(p.view.View, c)
-	if commands = append(commands, secret...); err != nil {
+	commands = append(commands, secret...)
+	if err != nil {
 		p.reject(c, err)
 	} else if len(commands) > 0 {
 		p.runOne(c, commands...)

@@ -45,12 +45,14 @@ func (verdictKind) normalize(o *adminv1.Object) error {
 	}
 	p := &metav1.VerdictPolicy{}
 	if s := o.GetSigner(); s != nil {
-		if normalizeSigner(s); slices.ContainsFunc(signerTexts(s), func(text *string) bool { return strings.Contains(*text, "PRIVATE KEY") }) {
+		normalizeSigner(s)
+		if slices.ContainsFunc(signerTexts(s), func(text *string) bool { return strings.Contains(*text, "PRIVATE KEY") }) {
 			return errors.New("contains a private key: give only the public key or the certificates")
 		}
 	}
 	if r := o.GetSignatureRule(); r != nil {
-		if r.Name = ""; len(r.GetRepositories()) == 0 {
+		r.Name = ""
+		if len(r.GetRepositories()) == 0 {
 			r.Repositories = whole
 		}
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(r.GetSigners()))) { // writePolicies checks that they exist
@@ -58,7 +60,8 @@ func (verdictKind) normalize(o *adminv1.Object) error {
 		}
 	}
 	if g := o.GetVulnerabilityRule(); g != nil {
-		if g.Name = ""; len(g.GetRepositories()) == 0 {
+		g.Name = ""
+		if len(g.GetRepositories()) == 0 {
 			g.Repositories = whole
 		}
 	}
@@ -125,7 +128,8 @@ func addVerdictEntry(p *metav1.VerdictPolicy, o *adminv1.Object) {
 
 // verdictPolicyOf returns a copy of a project's policy, or of the registry's if project is empty. The copy is never nil.
 func verdictPolicyOf(v *meta.View, project string) (p *metav1.VerdictPolicy, err error) {
-	if p = v.VerdictPolicy(); project != "" {
+	p = v.VerdictPolicy()
+	if project != "" {
 		p, err = v.ProjectPolicy(project)
 	}
 	return proto.CloneOf(cmp.Or(p, &metav1.VerdictPolicy{})), err

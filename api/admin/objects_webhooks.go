@@ -42,7 +42,8 @@ type webhookObjectKind struct {
 func (k webhookObjectKind) normalize(o *adminv1.Object) error {
 	s := o.GetWebhook()
 	if project, _ := splitObjectName(o.GetName()); s.GetRepositories() == "" {
-		if s.Repositories = policyScope(project); policy.CheckPattern(s.GetRepositories()) != nil {
+		s.Repositories = policyScope(project)
+		if policy.CheckPattern(s.GetRepositories()) != nil {
 			return invalid(metav1.Noun_NOUN_WEBHOOK, "name: expected PROJECT/NAME or NAME")
 		}
 	}

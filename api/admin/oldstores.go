@@ -46,7 +46,8 @@ func (o oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOld
 		}
 		for i := 0; i < len(rows) && err == nil; i++ {
 			s := oldStoreOf(rows[i])
-			if out.Stores = append(out.Stores, s); !req.GetBrief() {
+			out.Stores = append(out.Stores, s)
+			if !req.GetBrief() {
 				s.Faults, err = lostLayers(v.View, s.GetName())
 			}
 		}

@@ -26,14 +26,16 @@ func (p pinService) ListPins(ctx context.Context, req *adminv1.ListPinsRequest, 
 		err = viewAsCaller(ctx, p.ledger, pattern.name(), func(v callerView) error {
 			page, next, err := v.Pins(pattern.prefix(), after, maxPageSize)
 			for _, pin := range page {
-				if after = pin.Key; pattern.covers(pin.Repository) && v.rights.Allows(policy.List, pin.Repository) {
+				after = pin.Key
+				if pattern.covers(pin.Repository) && v.rights.Allows(policy.List, pin.Repository) {
 					out.Pins = append(out.Pins, &adminv1.Pin{
 						Repository: pin.Repository, Digest: pin.Digest.String(), Name: pin.Name, Set: actOf(pin.GetSet()),
 						Until: timestamppb.New(time.Unix(0, v.WallTimeOf(pin.GetUntil()))),
 					})
 				}
 			}
-			if more = next; err == nil && pattern.name() != "" {
+			more = next
+			if err == nil && pattern.name() != "" {
 				err = pattern.checkMatches(v.View)
 			}
 			return err

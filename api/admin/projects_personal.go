@@ -115,7 +115,8 @@ func personalNames(user string) (names []string) {
 		})
 		base = strings.Trim(base[:min(len(base), maxPersonalName)], "._-")
 	}
-	if names = []string{base}; base == "" {
+	names = []string{base}
+	if base == "" {
 		names, base = nil, "user"
 	}
 	sum := sha256.Sum256([]byte(user))

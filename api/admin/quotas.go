@@ -21,7 +21,8 @@ func (q quotaService) ListQuotas(ctx context.Context, req *adminv1.ListQuotasReq
 	out := &adminv1.ListQuotasResponse{}
 	return out, viewAsCaller(ctx, q.ledger, "", func(v callerView) error {
 		item, err := v.Quotas().Of(req.GetProject())
-		if out.Counting = item.Counting; req.GetProject() != "" {
+		out.Counting = item.Counting
+		if req.GetProject() != "" {
 			out.Projects = append(out.Projects, projectQuotaOf(item))
 			return cmp.Or(v.authorize(policy.List, projectPattern(req.GetProject())), err)
 		}
@@ -29,7 +30,8 @@ func (q quotaService) ListQuotas(ctx context.Context, req *adminv1.ListQuotasReq
 			var page []meta.Standing
 			page, more, err = v.Quotas().List(after, maxPageSize)
 			for _, s := range page {
-				if after = s.Project; !v.rights.Allows(policy.List, projectPattern(s.Project)) {
+				after = s.Project
+				if !v.rights.Allows(policy.List, projectPattern(s.Project)) {
 					continue
 				}
 				if len(out.Projects) == n {
@@ -112,7 +114,8 @@ func lifecycleAdvice(v *meta.View) (out []string, err error) {
 		var page []meta.Standing
 		page, more, err = v.Quotas().List(after, maxPageSize)
 		for _, s := range page {
-			if after = s.Project; s.Warning() != "" && len(out) < maxNamesInMessage {
+			after = s.Project
+			if s.Warning() != "" && len(out) < maxNamesInMessage {
 				out = append(out, s.Warning())
 			}
 		}

@@ -60,7 +60,8 @@ func (r *repositoryService) ListTags(ctx context.Context, req *adminv1.ListTagsR
 		out.Verbs = r.allowedVerbs(v, name)
 		out.Repository, readErr = v.describeRepository(meta.RepositoryItem{Name: name, Repository: row})
 		images, outlines := r.images.Reader(v.View, name), req.GetOutlines() && v.rights.Allows(policy.Pull, name)
-		if q.WithoutAttached = req.GetWithoutAttached(); outlines {
+		q.WithoutAttached = req.GetWithoutAttached()
+		if outlines {
 			q.Full = images.Spent
 		}
 		page, err := meta.TagPage(v.View, name, q, func(it meta.TagItem) *adminv1.Tag {

@@ -70,7 +70,8 @@ func (r retentionService) GetRetention(ctx context.Context, req *adminv1.GetRete
 
 // describeRegistryRetention completes a response whose policy has all rules that the caller may review.
 func describeRegistryRetention(v callerView, current meta.Retention, out *adminv1.GetRetentionResponse) {
-	if out.Revision = current.State.GetRevision(); v.rights.Allows(policy.Review, policy.Everything) { // the last change may belong to another project
+	out.Revision = current.State.GetRevision()
+	if v.rights.Allows(policy.Review, policy.Everything) { // the last change may belong to another project
 		out.Set = actOf(current.State.GetSet())
 	}
 	out.Waiting = current.Waiting(func(project string) bool { return v.rights.Allows(policy.Review, projectPattern(project)) })

@@ -193,7 +193,8 @@ func (p *planCall) sendVerdicts(j meta.Judgement, send func(*adminv1.PlanRetenti
 	for chunk := range slices.Chunk(j.Verdicts, maxPageSize/4) {
 		out.Verdicts = out.Verdicts[:0]
 		for _, v := range chunk {
-			if p.count(j, v); v.Remove || !p.GetOnlyRemoved() {
+			p.count(j, v)
+			if v.Remove || !p.GetOnlyRemoved() {
 				out.Verdicts = append(out.Verdicts, &adminv1.Verdict{
 					Repository: j.Repository, Tag: v.Name, Digest: meta.Digest(v.Image).String(), Revision: v.Revision,
 					Remove: v.Remove, Rule: v.Rule, Reason: v.Reason, Pushed: timestamppb.New(time.Unix(0, v.WallTime)),
@@ -217,8 +218,10 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 		p.countReplaced(j, v)
 		return
 	}
-	if p.summary.Tags++; v.Remove {
-		if p.summary.Removed++; meta.Window(p.system, j.Repository, v.Name) == 0 {
+	p.summary.Tags++
+	if v.Remove {
+		p.summary.Removed++
+		if meta.Window(p.system, j.Repository, v.Name) == 0 {
 			p.permanent++
 		}
 	}
@@ -238,7 +241,8 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 			c.unmatched = slices.DeleteFunc(c.unmatched, func(pattern string) bool { return policy.MatchesTag([]string{pattern}, v.Name) })
 			continue
 		}
-		if c.matched++; v.Remove {
+		c.matched++
+		if v.Remove {
 			c.removed++
 		} else if rule.DeleteAfter != nil && v.Rule != rule.GetName() {
 			c.overruled = cmp.Or(c.overruled, v.Rule)

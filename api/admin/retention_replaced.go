@@ -15,7 +15,8 @@ func (p *planCall) countReplaced(j meta.Judgement, v *meta.Verdict) {
 			c.matched++
 		}
 	}
-	if p.usesPulls = true; !v.Remove {
+	p.usesPulls = true
+	if !v.Remove {
 		return
 	}
 	p.summary.Removed++

@@ -33,7 +33,8 @@ func (s storageService) GetStorage(ctx context.Context, _ *adminv1.GetStorageReq
 		if roles, err = v.StoreRoles(); err != nil {
 			return err
 		}
-		if index = v.Index(); s.scrub != nil {
+		index = v.Index()
+		if s.scrub != nil {
 			scrub, err = s.scrub.Status(v.View, "")
 		}
 		return err

@@ -81,7 +81,8 @@ func (v callerView) usageOf(now meta.Weight, today, n int64) (out []*adminv1.Usa
 			Date:     time.Unix(0, 0).UTC().AddDate(0, 0, int(number)).Format(time.DateOnly),
 			Measured: row.GetMeasured(), Used: row.GetUsed(), Held: row.GetHeld(), Pulls: make([]int64, 24),
 		}
-		if copy(day.Pulls, row.GetPulls()); number == today {
+		copy(day.Pulls, row.GetPulls())
+		if number == today {
 			day.Measured, day.Used, day.Held = true, now.Used, now.Held
 		}
 		out = append(out, day)

@@ -142,7 +142,8 @@ func (e *explanation) addFindings(platform meta.Digest, r *adminv1.ScanReport) e
 			return err
 		}
 		for _, f := range page {
-			if after = f; f.GetSeverity() < e.minSeverity || e.listed == maxFindings {
+			after = f
+			if f.GetSeverity() < e.minSeverity || e.listed == maxFindings {
 				return nil
 			}
 			exemption, err := e.ExemptionFor(e.repository, e.tag, e.image, platform, f, e.now)

@@ -57,7 +57,8 @@ func (p *policyPreview) run(ctx context.Context) (err error) {
 	for done := len(patterns) == 0; !done && err == nil; {
 		var unverified []*adminv1.TagVerdict
 		err = p.viewWithPolicy(nil, func(v *meta.View) (err error) {
-			if p.signers = v.VerdictPolicy().GetSigners(); p.project != "" {
+			p.signers = v.VerdictPolicy().GetSigners()
+			if p.project != "" {
 				if p.signers, err = v.ProjectSigners(p.project); err != nil {
 					return err
 				}
@@ -138,11 +139,13 @@ func (p *policyPreview) tally(line *adminv1.TagVerdict) {
 	if len(line.GetRulings()) == 0 {
 		return
 	}
-	switch p.out.Tags++; worstStanding(line.GetRulings()) {
+	p.out.Tags++
+	switch worstStanding(line.GetRulings()) {
 	case pending:
 		p.out.Pending++
 	case unmet:
-		if p.out.Unmet++; p.out.GetUnmet() <= maxExamples {
+		p.out.Unmet++
+		if p.out.GetUnmet() <= maxExamples {
 			p.out.Examples = append(p.out.Examples, line)
 		}
 	}

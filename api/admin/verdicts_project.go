@@ -81,7 +81,8 @@ func (s projectPolicyService) ListProjectPolicies(ctx context.Context, req *admi
 	out := &adminv1.ListProjectPoliciesResponse{}
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		projects, more, err := v.ProjectsWithPolicy(req.GetPageToken(), n, func(project string) bool { return v.rights.Allows(policy.Review, policyScope(project)) })
-		if out.Projects = projects; more {
+		out.Projects = projects
+		if more {
 			out.NextPageToken = projects[len(projects)-1]
 		}
 		return err

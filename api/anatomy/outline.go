@@ -42,7 +42,8 @@ func (r *Reader) Outline(ctx context.Context, d meta.Digest) (*adminv1.Outline, 
 	var last int64
 	for _, part := range subtree.manifests {
 		pulls, err := r.view.Pulls(r.repository, part.digest)
-		if last = max(last, pulls.GetLastWallTime()); r.found(err) && part == m {
+		last = max(last, pulls.GetLastWallTime())
+		if r.found(err) && part == m {
 			out.Pulls = pulls.GetCount()
 		}
 	}
@@ -132,9 +133,11 @@ func (r *Reader) addPlatforms(t tree, out *adminv1.Outline) {
 		if child.size == 0 { // cached because an index may list the same manifest 256 times
 			child.size = tree{manifests: []*manifest{child}}.size()
 		}
-		switch p.Size = child.size; child.kind() {
+		p.Size = child.size
+		switch child.kind() {
 		case adminv1.ImageKind_IMAGE_KIND_IMAGE:
-			if images++; entry.Platform == nil { // the platform is optional in an index entry
+			images++
+			if entry.Platform == nil { // the platform is optional in an index entry
 				r.deferPlatform(child, p)
 			}
 		case adminv1.ImageKind_IMAGE_KIND_CHART:

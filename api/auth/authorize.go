@@ -213,7 +213,8 @@ func (a *Authenticator) evaluate(v *meta.View, r *http.Request, l *login, requir
 	if l.Subject != policy.Anonymous {
 		l.Name = nameOf(l.Subject, access.Rules())
 	}
-	if l.recorded = l.Secret != "" || l.line != "" && recordsLines(v); l.recorded {
+	l.recorded = l.Secret != "" || l.line != "" && recordsLines(v)
+	if l.recorded {
 		if l.row, err = access.Secret(l.Subject, cmp.Or(l.Secret, l.line)); err != nil {
 			return err
 		}

@@ -81,7 +81,8 @@ func (c *ttlCache[T]) addWithTTL(key credential, value T, ttl time.Duration) {
 			if seen == 0 || entry.until.Before(c.entries[oldest].until) {
 				oldest = k
 			}
-			if seen++; seen == sampleSize {
+			seen++
+			if seen == sampleSize {
 				break
 			}
 		}

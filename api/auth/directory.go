@@ -121,7 +121,8 @@ func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p P
 	if err == nil && !unchanged {
 		err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}})
 	}
-	if p.Groups = nil; err == nil { // groups are read from the account, so they are not cached
+	p.Groups = nil
+	if err == nil { // groups are read from the account, so they are not cached
 		a.directory.valid.add(req.credential, p)
 	}
 	return p, err

@@ -46,7 +46,8 @@ func (c *failureCount) load(ctx context.Context) *metav1.FailedBinds {
 			c.replicated, err = v.Access().FailedBinds(c.entry)
 			return err
 		})
-		if c.shared = err == nil && !stale; c.shared {
+		c.shared = err == nil && !stale
+		if c.shared {
 			return c.replicated
 		}
 	}
@@ -62,7 +63,8 @@ func (c *failureCount) swap(ctx context.Context, seen, next *metav1.FailedBinds)
 	err := c.a.propose(ctx, &metav1.Command{Kind: &metav1.Command_SwapFailedBinds{
 		SwapFailedBinds: &metav1.SwapFailedBinds{Entry: c.entry[:], Seen: seen, Next: next},
 	}})
-	if c.shared = err == nil || meta.KindOf(err) == metav1.Kind_KIND_CONFLICT; err == nil && next == nil {
+	c.shared = err == nil || meta.KindOf(err) == metav1.Kind_KIND_CONFLICT
+	if err == nil && next == nil {
 		c.local.rows.remove(c.entry)
 	}
 	return err == nil

@@ -32,7 +32,8 @@ func (a *Authenticator) Recheck(ctx context.Context) error {
 		}
 		err := a.recheck(ctx)
 		health.Done(ctx, err, time.Now().Add(every))
-		if a.directory.recheckErr.Store(&err); err != nil && ctx.Err() == nil {
+		a.directory.recheckErr.Store(&err)
+		if err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("some LDAP accounts could not be rechecked; their tokens stay valid", "error", err)
 		}
 	}

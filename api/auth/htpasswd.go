@@ -68,7 +68,8 @@ func parseEntry(entry string) (user string, hash []byte, err error) {
 	if !validUser(user) {
 		return "", nil, fmt.Errorf("expected a user name of 1 to %d bytes of UTF-8 without control characters", maxUser)
 	}
-	if text = strings.TrimSpace(text); strings.HasPrefix(text, "$$2") {
+	text = strings.TrimSpace(text)
+	if strings.HasPrefix(text, "$$2") {
 		text = strings.ReplaceAll(text, "$$", "$") // undo Compose's escaping; no hash contains "$$"
 	}
 	if err := validateHash(text); err != nil {

@@ -111,13 +111,15 @@ func (a *Authenticator) exchangeToken(r *http.Request, l *login, c *metav1.Trade
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, sum := policy.NewSecret(l.Subject, random)
-	if c.Subject, c.Secret.Sha256 = l.Subject, sum[:]; err == nil {
+	c.Subject, c.Secret.Sha256 = l.Subject, sum[:]
+	if err == nil {
 		// The actor has no Subject: the node issues the secret on its own authority, and events show the user's name.
 		actor := policy.Identity{Name: l.Name, Method: l.Method, Address: a.cfg.ClientAddress(r)}
 		err = a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_TradeToken{TradeToken: c}})
 	}
 	if token.Person != nil {
-		if a.countLogin(resultOf(err)); err == nil && a.cfg.OnIdentity != nil {
+		a.countLogin(resultOf(err))
+		if err == nil && a.cfg.OnIdentity != nil {
 			a.cfg.OnIdentity(r.Context(), l.Identity)
 		}
 	}
@@ -135,7 +137,8 @@ func (a *Authenticator) revokeExchangedSecret(r *http.Request) error {
 	l := bySecret(user, password)
 	if l != nil {
 		err := a.authorizeLogin(r, l, nil)
-		if a.reportLogin(r, l, err); err != nil {
+		a.reportLogin(r, l, err)
+		if err != nil {
 			return err
 		}
 	}

@@ -91,7 +91,8 @@ func (a *Authenticator) describeNearMatch(rules *policy.Rules, token *IDToken) s
 				differing = append(differing, fmt.Sprintf("%s %.100q", name, strings.Join(token.Claims[name], " ")))
 			}
 		}
-		if slices.Sort(differing); len(matching) > 0 && a.CheckTrust(token.Issuer, matching) == nil {
+		slices.Sort(differing)
+		if len(matching) > 0 && a.CheckTrust(token.Issuer, matching) == nil {
 			return fmt.Sprintf(": %s does not take %s", t.Subject, strings.Join(differing, ", "))
 		}
 	}

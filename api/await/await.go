@@ -125,7 +125,8 @@ func (w *waiter) wait(ctx context.Context, check func(*meta.View) error, denial 
 			if err = check(v); err != nil && !errors.As(err, &e) {
 				return err
 			}
-			if denial = err; !isPending(denial) {
+			denial = err
+			if !isPending(denial) {
 				return nil
 			}
 			wanted, err = v.Unasked(e)

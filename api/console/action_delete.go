@@ -114,7 +114,8 @@ func (c *Console) callDelete(v *visit, d *deletion, seen uint64) (err error) {
 	case "tag":
 		d.TagResult, err = invoke(v, c.api.Repository.RemoveTag,
 			&adminv1.RemoveTagRequest{Repository: d.Repository, Tag: d.Tag, Digest: d.Digest, ForEver: d.Permanent, Preview: preview, Seen: seen})
-		if result = d.TagResult; err == nil {
+		result = d.TagResult
+		if err == nil {
 			d.Digest = d.TagResult.GetTag().GetDigest()
 		}
 	case "image":

@@ -134,7 +134,8 @@ func (c *Console) protect(v *visit) error {
 	next.Name = cmp.Or(v.form("name"), generatedName(project, next))
 	var isTaken bool
 	change, err := c.editProtection(v, project, next.GetName(), false, func(previous *metav1.Protection) (*metav1.Protection, error) {
-		if isTaken = previous != nil && !proto.Equal(previous, next); isTaken {
+		isTaken = previous != nil && !proto.Equal(previous, next)
+		if isTaken {
 			return nil, taken
 		}
 		return next, nil
@@ -181,7 +182,8 @@ func (c *Console) removeProtection(v *visit, seen string) (err error) {
 	}
 	p.Protection.Protection = nil
 	p.Change, err = c.editProtection(v, p.Protection.Project, name, seen == "", func(previous *metav1.Protection) (*metav1.Protection, error) {
-		if p.Protection.Protection = previous; seen != "" && seen != p.Fingerprint() {
+		p.Protection.Protection = previous
+		if seen != "" && seen != p.Fingerprint() {
 			return previous, nil
 		}
 		return nil, nil

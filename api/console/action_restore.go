@@ -90,7 +90,8 @@ func (c *Console) restore(v *visit, p *restorePage, preview bool) error {
 			if !preview && r.GetRefusal() == "" {
 				continue
 			}
-			if p.Truncated = len(p.Rows) == restoreRows; !p.Truncated {
+			p.Truncated = len(p.Rows) == restoreRows
+			if !p.Truncated {
 				p.Rows = append(p.Rows, r)
 			}
 		}
@@ -111,7 +112,8 @@ func (c *Console) findMoment(v *visit, p *restorePage) error {
 
 func (c *Console) showRestore(v *visit) error {
 	p, err := parseRestore(v.query)
-	if p.Index = 0; err == nil && p.Kind() == "image" {
+	p.Index = 0
+	if err == nil && p.Kind() == "image" {
 		err = c.findMoment(v, p)
 	}
 	if err == nil {

@@ -278,7 +278,8 @@ func (c *Console) robotRemoval(v *visit, name string, then func(robotRemovalPage
 
 func (c *Console) removeRobot(v *visit) error {
 	return c.robotRemoval(v, v.form("name"), func(p robotRemovalPage) (err error) {
-		if p.Changed = p.Fingerprint != v.form("seen"); !p.Changed {
+		p.Changed = p.Fingerprint != v.form("seen")
+		if !p.Changed {
 			_, err = invoke(v, c.api.Access.RemoveRobot, &adminv1.RemoveRobotRequest{Name: p.Name, Revision: new(p.Change.GetRevision())})
 			p.Changed = hasCode(err, connect.CodeAborted)
 		}

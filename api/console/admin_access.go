@@ -188,7 +188,8 @@ func (c *Console) accessRuleForm(v *visit, at place) (*page, error) {
 	name, title := entryName(v), v.text("admin.rule.new")
 	old := named(current.GetRules(), name)
 	if name != "" {
-		if title = v.text("admin.edit", name); old == nil {
+		title = v.text("admin.edit", name)
+		if old == nil {
 			return v.gone(at.URL, name)
 		}
 	}
@@ -216,7 +217,8 @@ func (c *Console) accessRuleForm(v *visit, at place) (*page, error) {
 func (v *visit) formSubjects(field string, previous []string) (all []string) {
 	const separators = ",，\r\n"
 	for text := v.form(field); ; {
-		if text = strings.TrimLeft(text, separators+" \t"); text == "" {
+		text = strings.TrimLeft(text, separators+" \t")
+		if text == "" {
 			return all
 		}
 		end := strings.IndexAny(text+",", separators)

@@ -133,7 +133,8 @@ func (c *Console) saveCache(v *visit, at place, old *adminv1.Proxy) (err error) 
 		Allow: v.formList("allow"), Namespaces: splitList(strings.ToLower(v.form("namespaces"))), KeepRemovedTags: v.form("keep_removed") != "",
 	}
 	if prefix := v.form("prefix"); p.Repositories == "" {
-		if p.Repositories = prefix; prefix != policy.Everything {
+		p.Repositories = prefix
+		if prefix != policy.Everything {
 			p.Repositories = strings.TrimSuffix(strings.TrimSuffix(prefix, "/**"), "/") + "/**"
 		}
 	}

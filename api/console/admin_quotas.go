@@ -78,7 +78,8 @@ func (c *Console) quotaForm(v *visit, at place) (*page, error) {
 		if err != nil {
 			return nil, err
 		}
-		if title, fields = v.text("quota.edit", project), nil; project == meta.EachProject {
+		title, fields = v.text("quota.edit", project), nil
+		if project == meta.EachProject {
 			title = v.text("quota.default")
 		}
 		old = current.GetQuota()

@@ -81,7 +81,8 @@ func (c *Console) groupForm(v *visit, at place) (*page, error) {
 	name, title := entryName(v), v.text("admin.group.new")
 	old := named(current.GetGroups(), name)
 	if name != "" {
-		if title = v.text("admin.edit", name); old == nil {
+		title = v.text("admin.edit", name)
+		if old == nil {
 			return v.gone(at.URL, name)
 		}
 	}

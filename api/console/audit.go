@@ -112,7 +112,8 @@ func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPos
 		if err != nil {
 			return nil, end, badRequest("audit.bad.date")
 		}
-		if day = day.AddDate(0, 0, 1); day.Before(until) {
+		day = day.AddDate(0, 0, 1)
+		if day.Before(until) {
 			until, q.Until = day, timestamppb.New(day)
 		}
 	}

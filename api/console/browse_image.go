@@ -127,7 +127,8 @@ func (c *Console) choosePlatform(v *visit, page *imagePage) {
 		return
 	}
 	platform, err := invoke(v, c.api.Browse.DescribeImage, &adminv1.DescribeImageRequest{Repository: page.Head.Repository.Name(), Reference: all[chosen].GetDigest()})
-	if page.ContentProblem = v.problem(err); err == nil {
+	page.ContentProblem = v.problem(err)
+	if err == nil {
 		page.Content = contentOf(all[chosen].GetName(), platform)
 	}
 }

@@ -84,7 +84,8 @@ func (c *Console) tags(v *visit) error {
 	if v.query("attached") != "" {
 		page.Attached = choice{URL: v.with("attached", "", "page", ""), Selected: true}
 	}
-	if page.SelectAll = (choice{URL: v.with("select", "all")}); v.query("select") != "" {
+	page.SelectAll = (choice{URL: v.with("select", "all")})
+	if v.query("select") != "" {
 		page.SelectAll = choice{URL: v.with("select", ""), Selected: true}
 	}
 	_, page.List, _ = strings.Cut(v.with("select", ""), "?")

@@ -71,7 +71,8 @@ func (c *Console) charts(v *visit, project string) *charts {
 		out.Spans[i].Current = out.Spans[i].Days == days
 	}
 	res, err := invoke(v, c.api.Usage.GetUsage, &adminv1.GetUsageRequest{Project: project, Days: days})
-	if out.Problem, out.GapReason = v.problem(err), res.GetGap(); err != nil {
+	out.Problem, out.GapReason = v.problem(err), res.GetGap()
+	if err != nil {
 		return out
 	}
 	if project == "" {
@@ -136,7 +137,8 @@ func (c *charts) drawPulls(days []*adminv1.UsageDay) {
 			} else if hour == 12 && i%2 == 0 {
 				s.label = monthAndDay(d)
 			}
-			if stacks = append(stacks, s); n > 0 {
+			stacks = append(stacks, s)
+			if n > 0 {
 				c.Hours, c.TotalPulls = append(c.Hours, row), c.TotalPulls+n
 			}
 			if n >= c.Busiest.Pulls {

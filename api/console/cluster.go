@@ -74,7 +74,8 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 	})
 	// Check the permission first, because a denied call is recorded in the audit log.
 	allowed, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{})
-	if page.ShowMirrorsAndWebhooks = err != nil || slices.Contains(allowed.GetVerbs(), string(policy.Administer)); err != nil || !page.ShowMirrorsAndWebhooks {
+	page.ShowMirrorsAndWebhooks = err != nil || slices.Contains(allowed.GetVerbs(), string(policy.Administer))
+	if err != nil || !page.ShowMirrorsAndWebhooks {
 		page.MirrorProblem, page.WebhookProblem = v.problem(err), v.problem(err)
 		return
 	}

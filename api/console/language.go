@@ -66,7 +66,8 @@ func readTexts(code string) (map[string]string, error) {
 			return nil, fmt.Errorf("read texts: %w", err)
 		}
 		for i, line := range strings.Split(strings.TrimPrefix(string(content), "\uFEFF"), "\n") {
-			if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			line = strings.TrimSpace(line)
+			if line == "" || line[0] == '#' {
 				continue
 			}
 			key, text, _ := strings.Cut(line, "=")

@@ -97,7 +97,8 @@ func (c *Console) showLogin(v *visit, page loginPage, loginErr error) error {
 		return v.renderAs(http.StatusForbidden, "login", page)
 	}
 	page.Problem = v.problem(loginErr)
-	switch page.Problem.Title = v.text("login.failed"); meta.KindOf(loginErr) {
+	page.Problem.Title = v.text("login.failed")
+	switch meta.KindOf(loginErr) {
 	case metav1.Kind_KIND_UNAUTHENTICATED:
 		// A 401 requires a challenge, which would make the browser open its own login dialog.
 		page.Problem.Status = http.StatusForbidden

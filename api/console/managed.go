@@ -105,7 +105,8 @@ func (p *page) markManaged(v *visit) (hadForm bool) {
 	forms := len(formsIn(p.Body))
 	markElements(p.Body, sources)
 	if s := sources[p.Object]; s != "" {
-		if hideEdits(p.Actions); slices.ContainsFunc(p.Body, isEditForm) { // the other elements and the help describe that form
+		hideEdits(p.Actions)
+		if slices.ContainsFunc(p.Body, isEditForm) { // the other elements and the help describe that form
 			p.Help, p.Body = nil, slices.DeleteFunc(p.Body, func(e element) bool { f, ok := e.(*inputForm); return !ok || !f.Operation })
 		}
 		p.Body = slices.Insert(p.Body, 0, s.explanation())
@@ -141,7 +142,8 @@ func markElements(elements []element, sources map[objectRef]source) {
 			markElements(e.Body, sources)
 			if s := sources[e.Object]; s != "" {
 				hideEdits(e.Actions)
-				if e.Title = (group{e.Title, s}); slices.ContainsFunc(e.Body, isEditForm) {
+				e.Title = (group{e.Title, s})
+				if slices.ContainsFunc(e.Body, isEditForm) {
 					e.Body = append(slices.DeleteFunc(e.Body, isEditForm), s.explanation())
 				}
 				elements[i] = e

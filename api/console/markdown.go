@@ -167,7 +167,8 @@ func (d *document) replaceLink(n ast.Node, target string) {
 
 // decodeTarget resolves the escapes in a link's destination. It returns "" beyond the limits for URLs.
 func (d *document) decodeTarget(destination []byte) string {
-	if d.linkBytes += len(destination); len(destination) > maxURLBytes || d.linkBytes > maxLinkBytes {
+	d.linkBytes += len(destination)
+	if len(destination) > maxURLBytes || d.linkBytes > maxLinkBytes {
 		return ""
 	}
 	return string(util.URLEscape(destination, true))

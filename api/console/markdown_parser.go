@@ -76,7 +76,8 @@ func (l *markerLimit) Parse(block ast.Node, reader text.Reader, _ parser.Context
 	if l.block != block {
 		l.block, l.seen = block, 0
 	}
-	if l.seen++; l.seen <= maxMarkers {
+	l.seen++
+	if l.seen <= maxMarkers {
 		return nil
 	}
 	line, segment := reader.PeekLine()

@@ -44,7 +44,8 @@ func (v *visit) navItems(status int) []navItem {
 		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath}, navItem{Key: "nav.cluster", Icon: "server", Href: clusterPath})
 	}
 	for i := len(all) - 1; i >= 0 && !at(loginPath); i-- {
-		if all[i].Current = at(all[i].Href); all[i].Current {
+		all[i].Current = at(all[i].Href)
+		if all[i].Current {
 			break
 		}
 	}

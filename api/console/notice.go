@@ -94,7 +94,8 @@ func (v *visit) takeNotice() *shownNotice {
 // shorten truncates s to limit characters and marks the cut with an ellipsis.
 func shorten(s string, limit int) string {
 	for i := range s {
-		if limit--; limit < 0 {
+		limit--
+		if limit < 0 {
 			return s[:i] + "…"
 		}
 	}

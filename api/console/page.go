@@ -77,7 +77,8 @@ func (p *page) submit(v *visit, at place, managed bool) error {
 	if responded {
 		return nil
 	}
-	if f.Problem = v.problem(err); err != nil && (f.Problem.Status == http.StatusUnauthorized || f.Problem.Status == http.StatusInternalServerError) {
+	f.Problem = v.problem(err)
+	if err != nil && (f.Problem.Status == http.StatusUnauthorized || f.Problem.Status == http.StatusInternalServerError) {
 		return err
 	}
 	f.keepInput(v)

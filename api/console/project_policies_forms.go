@@ -131,7 +131,8 @@ func (e *policyEditor) signerForm() (*page, error) {
 	f.store = func(name string) (*metav1.VerdictPolicy, error) {
 		s := &metav1.Signer{Name: name, Repositories: v.formList("repositories"), Except: old.GetExcept()}
 		// A policy file also ends each text with one newline, so both give the signer the same ID.
-		if s.Kind = (&metav1.Signer_Key{Key: &metav1.KeySigner{Pem: v.formText("key") + "\n"}}); keyless {
+		s.Kind = (&metav1.Signer_Key{Key: &metav1.KeySigner{Pem: v.formText("key") + "\n"}})
+		if keyless {
 			k := &metav1.KeylessSigner{Issuer: v.form("issuer"), Subject: v.form("subject"), TrustedRoot: v.formText("trusted_root") + "\n"}
 			if v.form("regexp") != "" {
 				k.Subject, k.SubjectPattern = "", k.GetSubject()

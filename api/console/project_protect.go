@@ -48,7 +48,8 @@ func (r protectionRow) RemoveURL(from scope) string {
 func (c *Console) projectProtections(v *visit, project string) (own, inherited []protectionRow, err error) {
 	res, err := invoke(v, c.api.Project.ListProjectProtections, &adminv1.ListProjectProtectionsRequest{Project: project})
 	for _, p := range res.GetProtections() {
-		if p.Owner = nil; len(p.GetRepositories()) == 0 {
+		p.Owner = nil
+		if len(p.GetRepositories()) == 0 {
 			p.Repositories = []string{policy.ProjectPattern(project)}
 		}
 		own = append(own, protectionRow{Protection: p, Project: project})

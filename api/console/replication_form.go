@@ -40,7 +40,8 @@ func (c *Console) mirrorForm(v *visit, at place, old *adminv1.Mirror) *page {
 	}
 	f := &inputForm{ID: "save-mirror", Key: "frame.button.save", Cancel: at.URL, Do: func() error { return c.saveMirror(v, at, old) }}
 	f.Fields, f.More = mirrorFields(r, remotes)
-	if p.Body = []element{f}; old != nil {
+	p.Body = []element{f}
+	if old != nil {
 		p.Title, f.Seen = v.text("mirrors.edit", at.shortName(old.GetName())), fingerprint(old.GetRuleRevision())
 		return p
 	}

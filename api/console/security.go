@@ -134,7 +134,8 @@ func (l securityList) lists() ([]element, error) {
 
 func (l securityList) images() (*adminv1.SearchImagesResponse, error) {
 	req := &adminv1.SearchImagesRequest{Project: l.project, PageSize: listRows, PageToken: l.query("page"), Thorough: l.query("thorough") != ""}
-	if req.Unscanned = l.show == showUnscanned; !req.GetUnscanned() {
+	req.Unscanned = l.show == showUnscanned
+	if !req.GetUnscanned() {
 		req.Search, req.Severity = l.search, l.severity
 	}
 	return invoke(l.visit, l.client.SearchImages, req)

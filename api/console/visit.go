@@ -117,7 +117,8 @@ func link(path string, pairs ...string) string { return linkWith(path, url.Value
 
 func linkWith(path string, query url.Values, pairs []string) string {
 	for ; len(pairs) >= 2; pairs = pairs[2:] {
-		if query.Del(pairs[0]); pairs[1] != "" {
+		query.Del(pairs[0])
+		if pairs[1] != "" {
 			query.Set(pairs[0], pairs[1])
 		}
 	}

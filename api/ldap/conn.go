@@ -59,7 +59,8 @@ func (s *server) dial(ctx context.Context) (*conn, error) {
 		transport = t
 	}
 	c.Conn = goldap.NewConn(transport, secure)
-	if c.Start(); secure || s.cfg.Plain {
+	c.Start()
+	if secure || s.cfg.Plain {
 		return c, nil
 	}
 	// After a response with an unexpected message ID, the library stops reading and would not notice that the socket is

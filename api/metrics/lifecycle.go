@@ -71,7 +71,8 @@ func fullestProjects(quotas meta.Quotas) (projects []meta.Standing, trashBytes i
 			return nil, 0, err
 		}
 		for _, s := range page {
-			if after, trashBytes = s.Project, trashBytes+s.Held; s.Quota != nil && s.Project != meta.EachProject {
+			after, trashBytes = s.Project, trashBytes+s.Held
+			if s.Quota != nil && s.Project != meta.EachProject {
 				projects = append(projects, s)
 			}
 		}

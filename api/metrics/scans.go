@@ -9,7 +9,8 @@ func (r *Registry) ScanCounter() func(scanner, outcome string, took time.Duratio
 	seconds := r.histogram("pontoon_scan_duration_seconds", "Duration of completed scans, including the time in the scanner's own queue.",
 		[]float64{1, 2, 5, 10, 30, 60, 120, 300, 900, 3600}, "scanner")
 	return func(scanner, outcome string, took time.Duration) {
-		if scans.WithLabelValues(scanner, outcome).Inc(); outcome == "done" {
+		scans.WithLabelValues(scanner, outcome).Inc()
+		if outcome == "done" {
 			seconds.WithLabelValues(scanner).Observe(took.Seconds())
 		}
 	}

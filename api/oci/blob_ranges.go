@@ -39,7 +39,8 @@ func parseRanges(header string, size int64) ([]span, rangeResult) {
 	var parts []span
 	left := size
 	for spec := range strings.SplitSeq(list, ",") {
-		if spec = strings.TrimSpace(spec); spec == "" {
+		spec = strings.TrimSpace(spec)
+		if spec == "" {
 			continue // empty list elements are ignored (RFC 9110, 5.6.1.2)
 		}
 		part, ok := parseRange(spec, size)
@@ -50,7 +51,8 @@ func parseRanges(header string, size int64) ([]span, rangeResult) {
 			continue
 		}
 		parts = append(parts, part)
-		if left -= part.length; left < 0 || len(parts) > maxRanges {
+		left -= part.length
+		if left < 0 || len(parts) > maxRanges {
 			return nil, whole
 		}
 	}

@@ -257,7 +257,8 @@ const cacheMissQuorumTimeout = 3 * time.Second
 func (c *call) setStale(stale bool) {
 	header := c.w.Header()
 	header["Warning"] = slices.DeleteFunc(header["Warning"], func(text string) bool { return text == staleWarning })
-	if c.stale = stale; stale {
+	c.stale = stale
+	if stale {
 		header.Add("Warning", staleWarning)
 	}
 }

@@ -43,7 +43,8 @@ func (c *call) placeImportAfterDeletion(written *metav1.Provenance, tags []strin
 // while the cluster's command version does not support push times. The state machine decides whether the caller may set
 // it.
 func (c *call) claimedPushTime() (claim *metav1.PushTime, err error) {
-	if claim = meta.ParsePushed(c.r.Header.Get(meta.HeaderPushed)); claim == nil {
+	claim = meta.ParsePushed(c.r.Header.Get(meta.HeaderPushed))
+	if claim == nil {
 		return nil, nil
 	}
 	err = c.view(false, func(v *meta.View) error {

@@ -141,7 +141,8 @@ func (c *call) proxySignatures(before *manifestInfo) (*manifestInfo, error) {
 		return c.Proxy.FetchSignatures(ctx, c.proxied, before.digest, before.policy.Refusal != nil && !head)
 	})
 	info, err := c.lookupManifest("", before.digest, head)
-	if info.tag = before.tag; info.policy.Refusal != nil && fetchErr != nil {
+	info.tag = before.tag
+	if info.policy.Refusal != nil && fetchErr != nil {
 		info.policy.Refusal = fetchErr
 	}
 	return info, err
@@ -242,14 +243,16 @@ func (l *nameList) proxyTags(all bool, lookupErr error) error {
 	}
 	return l.timeUpstream(func(ctx context.Context) error {
 		tags, doubt, err := l.Proxy.Tags(ctx, l.proxied, false)
-		if l.setStaleHeaders(doubt); err != nil {
+		l.setStaleHeaders(doubt)
+		if err != nil {
 			return err
 		}
 		first, found := slices.BinarySearch(tags, l.last)
 		if found {
 			first++
 		}
-		if tags = tags[first:]; all {
+		tags = tags[first:]
+		if all {
 			l.n = len(tags)
 		}
 		l.names, l.more = append(l.names[:0], tags[:min(l.n, len(tags))]...), len(tags) > l.n
@@ -261,7 +264,8 @@ func (l *nameList) proxyTags(all bool, lookupErr error) error {
 func (l *referrerList) proxyReferrers(at cursor) error {
 	return l.timeUpstream(func(ctx context.Context) error {
 		all, doubt, err := l.Proxy.Referrers(ctx, l.proxied, l.subject, false)
-		if l.setStaleHeaders(doubt); err != nil {
+		l.setStaleHeaders(doubt)
+		if err != nil {
 			return err
 		}
 		l.items, l.size, l.full, l.at = nil, indexOverhead, false, cursor{phase: byTag}

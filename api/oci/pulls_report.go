@@ -112,7 +112,8 @@ func (r *reporter) report(ctx context.Context, all bool) {
 	if err != nil && !r.failing {
 		r.Log.InfoContext(ctx, "pulls cannot be reported now, and are kept", "manifests", len(r.pending.counts), "error", err)
 	}
-	if r.failing = err != nil; r.pending.empty() {
+	r.failing = err != nil
+	if r.pending.empty() {
 		r.pending = pullCounts{}
 		r.removeMarker()
 	}
@@ -142,7 +143,8 @@ func (r *reporter) proposePending(ctx context.Context) error {
 			return err
 		}
 		for _, key := range keys {
-			if delete(r.pending.counts, key); len(r.recent) < maxRecent {
+			delete(r.pending.counts, key)
+			if len(r.recent) < maxRecent {
 				r.recent[key] = true
 			}
 		}

@@ -48,7 +48,8 @@ func (c *call) readsReferrer(read meta.Read) (exempt bool) {
 	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String() // the empty JSON blob is the config of most referrers
 	err = c.Ledger.View(c.r.Context(), read, func(v *meta.View) (err error) {
 		if byName {
-			if exempt = !isUncached(v, c.name, subject); exempt {
+			exempt = !isUncached(v, c.name, subject)
+			if exempt {
 				return nil
 			}
 		}

@@ -150,7 +150,8 @@ func (p *historyPage) add(value meta.Value, event string, stamp *metav1.Stamp) {
 	if stamp.GetIndex() >= p.below || p.digest != "" && p.digest != d || !at.After(p.since) || !p.before.IsZero() && !at.Before(p.before) {
 		return
 	}
-	if p.more = len(p.events) == p.n; p.more {
+	p.more = len(p.events) == p.n
+	if p.more {
 		return
 	}
 	annotations := map[string]string{

@@ -132,7 +132,8 @@ func (c *keyCache) finishFetch(keys *keyset.Set, err error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last.tried, c.last.err = time.Now(), err; err == nil {
+	c.last.tried, c.last.err = time.Now(), err
+	if err == nil {
 		c.last.keys, c.last.fetched = keys, c.last.tried
 	}
 	close(c.flight)

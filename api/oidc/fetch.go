@@ -101,7 +101,8 @@ func (s source) transport() (*transport, error) {
 	}
 	if s.bearerFile != "" {
 		token, err := reread.Text(s.bearerFile)
-		if t.bearer = strings.TrimSpace(string(token)); t.bearer == "" {
+		t.bearer = strings.TrimSpace(string(token))
+		if t.bearer == "" {
 			return nil, fmt.Errorf("bearerfile: %w", cmp.Or(err, fmt.Errorf("%s is empty", s.bearerFile)))
 		}
 	}

@@ -157,7 +157,8 @@ func (p *Proxy) recordHealth(ctx context.Context, proxy *metav1.Proxy, err error
 	if !failed {
 		previous.since = now
 	}
-	if p.failing[pattern] = (upstreamFailure{err, previous.since, now}); err == nil {
+	p.failing[pattern] = (upstreamFailure{err, previous.since, now})
+	if err == nil {
 		delete(p.failing, pattern)
 	}
 	p.mu.Unlock()

@@ -141,7 +141,8 @@ func (s *evictionScan) read(ctx context.Context) error {
 func (s *evictionScan) count(img meta.FetchedImage, n int) {
 	for d, size := range img.Blobs {
 		previous := s.refs[d]
-		if s.refs[d] += n; previous == 0 || s.refs[d] == 0 {
+		s.refs[d] += n
+		if previous == 0 || s.refs[d] == 0 {
 			s.bytes += int64(n) * size
 		}
 	}

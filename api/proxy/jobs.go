@@ -130,10 +130,12 @@ func (js *jobs[T]) end(j *job[T], from *meta.Proxied) {
 	defer js.mu.Unlock()
 	proxy := from.Proxy.GetRepositories()
 	js.total--
-	if j.slots.running--; j.slots.running == 0 {
+	j.slots.running--
+	if j.slots.running == 0 {
 		delete(js.slots, proxy)
 	}
-	switch j.weight = jobWeight; {
+	j.weight = jobWeight
+	switch {
 	case isUnknown(j.err):
 		j.until = now.Add(notFoundTTL)
 	case j.err != nil && !j.forget:

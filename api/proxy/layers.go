@@ -38,7 +38,8 @@ func (f *fetcher) stat(ctx context.Context, d meta.Digest) (int64, error) {
 	defer cancel()
 	size, err := f.client.StatBlob(ctx, f.from.Upstream, godigest.Digest(d.String()))
 	if err == nil && size < 0 { // the upstream sends no Content-Length
-		if size = f.knownSize(ctx, d); size < 0 {
+		size = f.knownSize(ctx, d)
+		if size < 0 {
 			size, err = f.measure(ctx, d)
 		}
 	}
@@ -180,7 +181,8 @@ func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 	lock := fetchLock{fetcher: dl.fetcher, lock: dl.lock, present: present, onHolder: func(node string) { dl.source.set(layerSource{node: node}) }}
 	found, _, err := lock.check(ctx)
 	if !found && err == nil {
-		if dl.arrival = dl.cfg.Cache.Arrive(dl.layer(dl.newArrivalReader)); dl.repo.Resumes(dl.size) && !dl.arrival.Alive() {
+		dl.arrival = dl.cfg.Cache.Arrive(dl.layer(dl.newArrivalReader))
+		if dl.repo.Resumes(dl.size) && !dl.arrival.Alive() {
 			dl.relay = &relay{}
 		}
 		if dl.exceedsQuota(ctx, dl.digest, dl.size) { // a node that does not hold the lock would find out only after lingerTime

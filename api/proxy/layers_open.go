@@ -96,7 +96,8 @@ type pendingRange struct {
 func (r *pendingRange) Ready() error {
 	if r.in == nil && r.err == nil {
 		var in io.ReadCloser
-		if in, r.err = r.open(); r.err == nil {
+		in, r.err = r.open()
+		if r.err == nil {
 			r.in = in.(blobs.Checked)
 		}
 	}

@@ -118,7 +118,8 @@ func (r *layerReader) Read(p []byte) (n int, err error) {
 			n, err = r.in.Read(p)
 		}
 	}
-	if r.offset += int64(n); n > 0 {
+	r.offset += int64(n)
+	if n > 0 {
 		r.markStarted()
 	}
 	return n, err
@@ -186,7 +187,8 @@ func (r *layerReader) receive(p []byte) (int, error) {
 // retryOrFail returns nil if the upstream request should be retried. Otherwise it fails the download for all its readers.
 func (r *layerReader) retryOrFail(err error) error {
 	_ = r.Close() // read-only
-	if r.retries++; errors.Is(err, remote.ErrUnavailable) && r.retries <= maxResumes && sleep(r.ctx, time.Duration(1<<r.retries/4)*time.Second) {
+	r.retries++
+	if errors.Is(err, remote.ErrUnavailable) && r.retries <= maxResumes && sleep(r.ctx, time.Duration(1<<r.retries/4)*time.Second) {
 		return nil
 	}
 	if r.ctx.Err() != nil {

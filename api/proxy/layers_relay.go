@@ -55,7 +55,8 @@ func (r *relay) begin(ctx context.Context, in io.ReadCloser, offset int64) io.Re
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := &relayReader{ReadCloser: in, ctx: ctx, followers: r.followers, credit: relayBurst}
-	if r.followers, r.begun = nil, true; offset > 0 {
+	r.followers, r.begun = nil, true
+	if offset > 0 {
 		out.dropAll()
 	}
 	return out

@@ -49,7 +49,8 @@ func reconcileCommand(want, current *metav1.Proxy) *metav1.Command {
 		c.Kind = &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: current.GetRepositories()}}
 		return c
 	}
-	if want = proto.CloneOf(want); want != nil {
+	want = proto.CloneOf(want)
+	if want != nil {
 		want.Set = current.GetSet()
 	}
 	if proto.Equal(want, current) {
@@ -66,7 +67,8 @@ func (p *Proxy) reconcile(ctx context.Context) error {
 		var c *metav1.Command
 		err := p.viewLocal(ctx, func(v *meta.View) error {
 			all, err := v.Proxies().All()
-			if c = reconcileCommand(p.cfg.Configured, findConfigured(all)); c != nil && err == nil {
+			c = reconcileCommand(p.cfg.Configured, findConfigured(all))
+			if c != nil && err == nil {
 				_, err = v.Try(c)
 			}
 			return err

@@ -61,7 +61,8 @@ func (l fetchLock) fetchOnce(ctx context.Context, fetch func() error) error {
 				return l.fetchLocked(ctx, fetch, release)
 			}
 			if meta.KindOf(err) != metav1.Kind_KIND_CONFLICT {
-				if tries++; tries == lockTries {
+				tries++
+				if tries == lockTries {
 					return err
 				}
 			}

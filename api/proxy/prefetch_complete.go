@@ -172,7 +172,8 @@ func (f *fetcher) completeSignatures(ctx context.Context, subject meta.Digest) e
 		if err == nil && row == nil && !slices.Contains(recorded.GetAbsentTags(), tag) {
 			d, err = f.probeTag(ctx, subject, tag)
 		}
-		if first = cmp.Or(first, err); err == nil && d != "" {
+		first = cmp.Or(first, err)
+		if err == nil && d != "" {
 			signatures = append(signatures, d)
 		}
 	}

@@ -112,7 +112,8 @@ func (w *imageWalk) visit(ctx context.Context, part imagePart) error {
 		d := meta.Digest(row.GetDigest())
 		if w.doubt == "" && (row == nil || !Fresh(w.from, row)) {
 			current, doubt, err := w.ResolveTag(ctx, w.from, tag, row)
-			if w.noteDoubt(doubt, err); err == nil || isAbsentUpstream(err) {
+			w.noteDoubt(doubt, err)
+			if err == nil || isAbsentUpstream(err) {
 				d = current
 			}
 		}

@@ -31,7 +31,8 @@ func (p *Proxy) Count(blob, hit bool, bytes int64) {
 	if blob {
 		c = &p.blobCount
 	}
-	if c.served.Add(uint64(bytes)); hit {
+	c.served.Add(uint64(bytes))
+	if hit {
 		c.hits.Add(1)
 	} else {
 		c.misses.Add(1)

@@ -76,7 +76,8 @@ func (a *Attempt) discard(ctx context.Context, finished ...string) {
 	for _, piece := range a.written.Pieces {
 		keys = append(keys, piece.Key)
 	}
-	if keys = slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return !a.isUnsaved(key) }); len(keys) > 0 {
+	keys = slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return !a.isUnsaved(key) })
+	if len(keys) > 0 {
 		cleanupErr = errors.Join(cleanupErr, a.cfg.Store.Delete(ctx, keys...))
 	}
 	if cleanupErr != nil {

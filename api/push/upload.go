@@ -130,7 +130,8 @@ func (a *Attempt) cancelUpload(ctx context.Context) {
 // endPrivate ends the attempt of a private upload and returns err. It cancels a failed upload. If the cluster did not
 // respond, the upload is left to expire instead: a cancellation would wait just as long, and could overtake a pending commit.
 func (a *Attempt) endPrivate(ctx context.Context, err error) error {
-	if a.Abandon(); err == nil {
+	a.Abandon()
+	if err == nil {
 		return nil
 	}
 	kind := meta.KindOf(err)

@@ -88,7 +88,8 @@ func (s *Server) Verify(token string) (*auth.ForeignToken, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.cachedBytes += len(token); s.cachedBytes > cacheBytes {
+	s.cachedBytes += len(token)
+	if s.cachedBytes > cacheBytes {
 		clear(s.cache)
 		s.cachedBytes = len(token)
 	}

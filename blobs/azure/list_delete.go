@@ -47,7 +47,8 @@ func (s *Store) listPage(ctx context.Context, r pageRequest) (p page, err error)
 		if err == nil && out.Segment == nil {
 			err = errors.New("the response is not a list of blobs: check serviceurl")
 		}
-		if p.items = value(out.Segment).BlobItems; value(out.NextMarker) != "" {
+		p.items = value(out.Segment).BlobItems
+		if value(out.NextMarker) != "" {
 			p.next = out.NextMarker
 		}
 		return err
@@ -90,7 +91,8 @@ func (s *Store) list(ctx context.Context, prefix, after string, limit int32, val
 					return
 				}
 			}
-			if request.marker = p.next; p.next == nil {
+			request.marker = p.next
+			if p.next == nil {
 				return
 			}
 		}
@@ -142,7 +144,8 @@ func (s *Store) deleteAll(ctx context.Context, names []string, validate func(str
 			continue
 		}
 		requests.Go(func() error {
-			if failed[i] = s.deleteBlob(ctx, name); isNoResponse(failed[i]) {
+			failed[i] = s.deleteBlob(ctx, name)
+			if isNoResponse(failed[i]) {
 				stopped.Store(true)
 			}
 			return nil

@@ -101,7 +101,8 @@ func (s AzureServer) create(ctx context.Context, path, query, blobType string, b
 		return err
 	}
 	signed := make([]string, 12) // the method and the standard headers
-	if signed[0] = r.Method; len(body) > 0 {
+	signed[0] = r.Method
+	if len(body) > 0 {
 		signed[3] = strconv.Itoa(len(body))
 	}
 	for _, h := range [][2]string{{"x-ms-blob-type", blobType}, {"x-ms-date", time.Now().UTC().Format(http.TimeFormat)}, {"x-ms-version", "2021-12-02"}} {

@@ -209,7 +209,8 @@ func (g *GCS) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case strings.HasSuffix(r.URL.Path, ":signBlob"):
 		isJSON = true
-		if e = g.authorize("iam.serviceAccounts.signBlob"); e == nil {
+		e = g.authorize("iam.serviceAccounts.signBlob")
+		if e == nil {
 			g.identity.ServeHTTP(w, r)
 		}
 	case g.identity.handles(r):
@@ -267,7 +268,8 @@ func (g *GCS) serveStorage(w http.ResponseWriter, r *http.Request, route func(*h
 func (g *GCS) authenticate(c *gcsCall) *gcsError {
 	switch r := c.r; {
 	case strings.Contains(r.Header.Get("Authorization"), "Credential="+g.AccessKey+"/") || strings.HasPrefix(r.URL.Query().Get("X-Amz-Credential"), g.AccessKey+"/"):
-		if c.vendor = "X-Amz-"; firstChecksumHeader(r) != "" { // as in the dialect sums-break-signatures
+		c.vendor = "X-Amz-"
+		if firstChecksumHeader(r) != "" { // as in the dialect sums-break-signatures
 			return &gcsError{http.StatusForbidden, "SignatureDoesNotMatch", "forbidden", "Invalid argument."}
 		}
 		return nil

@@ -194,11 +194,12 @@ func (g *GCS) putPart(c *gcsCall) *gcsError {
 	if e != nil {
 		return e
 	}
-	if e = g.withUpload(c, func(u *gcsUpload) *gcsError {
+	e = g.withUpload(c, func(u *gcsUpload) *gcsError {
 		u.parts[number].remove()
 		u.parts[number] = part
 		return nil
-	}); e != nil {
+	})
+	if e != nil {
 		part.remove()
 	}
 	return e

@@ -33,7 +33,8 @@ func testAppendKey(t *testing.T, f Fixture) {
 		if read := int64(len(rest) - in.Len()); err != nil || p.Size != s.From.Size+read || read < min(s.Length, int64(len(rest))) || read == s.Size {
 			t.Fatalf("from %d: AppendKey read %d bytes, and returned %d, %v", s.From.Size, read, p.Size, err)
 		}
-		if s.From = p; p.Size < s.Size {
+		s.From = p
+		if p.Size < s.Size {
 			continue
 		}
 		if err := appender.DiscardKey(ctx, s.Key, p); err != nil {

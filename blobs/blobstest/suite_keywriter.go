@@ -46,7 +46,8 @@ func testPutKey(t *testing.T, f Fixture) {
 	}
 	objects := 0
 	for _, err := range store.List(ctx, "", "") {
-		if objects++; err != nil {
+		objects++
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -146,7 +146,8 @@ func (x *index) arrivalByName(name string) *entry {
 
 // release removes a reader from e. When the last reader of an arrival leaves, the arrival is cached or dropped.
 func (c *Cache) release(e *entry) {
-	if e.readers--; e.readers > 0 || !c.isArrival(e) {
+	e.readers--
+	if e.readers > 0 || !c.isArrival(e) {
 		return
 	}
 	c.requests.count(e.digest, len(c.entries))

@@ -189,7 +189,8 @@ func (c *Cache) acquire(layer blobs.Layer, offset, length int64, from fillSource
 	}
 	if e.isComplete() {
 		counter = &c.stats.Hits
-		if confirm = layer.Stat != nil && time.Since(e.confirmed) >= confirmEvery; confirm {
+		confirm = layer.Stat != nil && time.Since(e.confirmed) >= confirmEvery
+		if confirm {
 			e.confirmed = time.Now()
 		}
 	}

@@ -139,7 +139,8 @@ func (p *pace) record(began time.Time, bytes int, limit time.Duration) error {
 	if p.spent >= limit {
 		return errSlow
 	}
-	if p.bytes += bytes; p.bytes >= paceBytes {
+	p.bytes += bytes
+	if p.bytes >= paceBytes {
 		*p = pace{}
 	}
 	return nil

@@ -54,7 +54,8 @@ func (f *fill) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.locked(func() {
-		if f.stop = cancel; f.dropped {
+		f.stop = cancel
+		if f.dropped {
 			cancel()
 		}
 	})
@@ -159,7 +160,8 @@ func (f *fill) create(ctx context.Context) (_ *digester, err error) {
 	f.out, err = callDisk(&c.disk, "create", func() (*os.File, error) {
 		out, err := os.OpenFile(c.path(f.entry), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		var dropped bool
-		if c.locked(func() { dropped = f.dropped }); err == nil && dropped {
+		c.locked(func() { dropped = f.dropped })
+		if err == nil && dropped {
 			discard(out)
 			return nil, context.Canceled
 		}
@@ -193,7 +195,8 @@ func (f *fill) removeVictims(ctx context.Context, later int64) (err error) {
 			return err
 		}
 		c.locked(func() { victim.reserved, c.evicting = victim.reserved+freed, c.evicting-freed })
-		if f.victimBytes -= freed; freed == written {
+		f.victimBytes -= freed
+		if freed == written {
 			f.victims = f.victims[1:]
 		}
 	}

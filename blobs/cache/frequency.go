@@ -27,7 +27,8 @@ func (f *frequency) count(digest string, layers int) {
 	a, b := f.countersFor(digest)
 	n := min(*a, *b, 14) + 1
 	*a, *b = max(*a, n), max(*b, n)
-	if f.counted++; f.counted >= max(256, 8*layers) {
+	f.counted++
+	if f.counted >= max(256, 8*layers) {
 		f.counted = 0
 		for i := range f.counters {
 			f.counters[i] /= 2

@@ -82,7 +82,8 @@ func (c *Cache) maintain(ctx context.Context) {
 		c.cfg.Log.WarnContext(ctx, "failed to remove files from the layer cache", "error", err)
 	}
 	var arrivals int
-	if c.locked(func() { arrivals = len(c.arrivals) }); c.cfg.Size == 0 && arrivals == 0 {
+	c.locked(func() { arrivals = len(c.arrivals) })
+	if c.cfg.Size == 0 && arrivals == 0 {
 		return
 	}
 	if err := c.checkSpace(); err != nil { // dropping entries triggers another round
@@ -198,7 +199,8 @@ func (c *Cache) checkSpace() error {
 // resumable, and otherwise scheduled for removal.
 func (c *Cache) load(ctx context.Context) error {
 	var loaded bool
-	if c.locked(func() { loaded = c.loaded }); loaded {
+	c.locked(func() { loaded = c.loaded })
+	if loaded {
 		return nil
 	}
 	files, err := c.listFiles(ctx)

@@ -236,7 +236,8 @@ func (r *peerReader) read(ctx context.Context, p []byte, offset int64) int {
 		if !errors.Is(err, ErrNotHere) && ctx.Err() == nil && (timeoutIsFailure || !errors.Is(err, errPeerTimeout)) {
 			r.c.backOff(ctx, peer.node, failureBackoff, err)
 		}
-		if r.candidates = r.candidates[1:]; r.supplier != "" {
+		r.candidates = r.candidates[1:]
+		if r.supplier != "" {
 			r.candidates = nil
 		}
 	}
@@ -321,7 +322,8 @@ func (r *peerReader) fetchPiece(ctx context.Context, peer candidate, offset int6
 	began := time.Now()
 	<-r.next.done
 	piece, err := r.next.piece, r.next.err
-	if r.next = nil; err != nil {
+	r.next = nil
+	if err != nil {
 		r.pace.spent += time.Since(began)
 		return err
 	}
@@ -337,7 +339,8 @@ func (r *peerReader) fetchPiece(ctx context.Context, peer candidate, offset int6
 	} else {
 		err = r.pace.record(began, int(max(r.candidates[0].received-seen, 0)), slowPeerTimeout)
 	}
-	if offset += int64(len(piece)); offset == r.size {
+	offset += int64(len(piece))
+	if offset == r.size {
 		return nil
 	}
 	if err == nil {

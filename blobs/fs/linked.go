@@ -50,7 +50,8 @@ func (s *Store) linkPieces(ctx context.Context, attempt blobs.Name, p blobs.Prog
 		if err := s.dir().Link(piece.Key, key+"/"+linkName(offset, piece.Size)); err != nil && !errors.Is(err, iofs.ErrExist) {
 			return "", fmt.Errorf("piece %s: %w", piece.Key, translateError(err))
 		}
-		if offset += piece.Size; i < len(p.Pieces)-1 {
+		offset += piece.Size
+		if i < len(p.Pieces)-1 {
 			s.trim(piece)
 		}
 	}
@@ -210,7 +211,8 @@ func (r *linkedStream) Read(p []byte) (int, error) {
 func (r *linkedStream) SendFile(w io.Writer, n int64) (sent int64, err error) {
 	for sent < n && r.advance() == nil {
 		m, err := r.current.SendFile(w, n-sent)
-		if sent += m; err != nil || m == 0 {
+		sent += m
+		if err != nil || m == 0 {
 			return sent, err
 		}
 	}

@@ -71,7 +71,8 @@ func loadIdentity(c Config) (*identity, error) {
 		case file == "":
 			return metadataIdentity(cmp.Or(host, defaultMetadataHost), defaultIAM), nil
 		}
-		if setting = "keyfile"; c.KeyFile == "" {
+		setting = "keyfile"
+		if c.KeyFile == "" {
 			setting = variable
 		}
 		if strings.ContainsAny(file, "{\n") || len(file) > 1024 { // an error must not quote a key

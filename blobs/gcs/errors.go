@@ -116,7 +116,8 @@ func parseErrorBody(body []byte) (code, message string, ok bool) {
 	case xml.Unmarshal(body, &x) == nil:
 		return printable(x.Code), printable(x.Message + " " + x.Details), true
 	case json.Unmarshal(body, &j) == nil && j.Error.Code != 0:
-		if code = j.Error.Status; len(j.Error.Errors) > 0 {
+		code = j.Error.Status
+		if len(j.Error.Errors) > 0 {
 			code = j.Error.Errors[0].Reason
 		}
 		return printable(code), printable(j.Error.Message), true

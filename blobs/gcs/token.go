@@ -76,7 +76,8 @@ func (id *identity) token(ctx context.Context, t *transport) (string, error) {
 		}
 	}
 	defer func() { <-id.fetching }()
-	if _, due, _ = id.cached(); due {
+	_, due, _ = id.cached()
+	if due {
 		if err := id.refresh(ctx, t); err != nil {
 			return "", err
 		}
@@ -90,7 +91,8 @@ func (id *identity) cached() (token string, due bool, err error) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	now := time.Now()
-	if due = !now.Before(id.nextFetch); now.Before(id.current.Expiry) || id.fetchErr == nil && !due {
+	due = !now.Before(id.nextFetch)
+	if now.Before(id.current.Expiry) || id.fetchErr == nil && !due {
 		return id.current.AccessToken, due, nil
 	}
 	return "", due, id.fetchErr

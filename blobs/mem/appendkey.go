@@ -35,7 +35,8 @@ func (s *Store) appendKey(ctx context.Context, segment blobs.Segment, r io.Reade
 	if err != nil {
 		return p, err
 	}
-	if p.Parts, p.Size = append(slices.Clip(p.Parts), part), p.Size+part.Size; p.Size < segment.Size {
+	p.Parts, p.Size = append(slices.Clip(p.Parts), part), p.Size+part.Size
+	if p.Size < segment.Size {
 		return p, nil
 	}
 	return p, s.complete(segment.Key, p.MultipartID, p.Parts)

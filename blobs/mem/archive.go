@@ -105,7 +105,8 @@ func (a *Archive) Change(name string, change func(body []byte) []byte) {
 	a.s.mu.Lock()
 	defer a.s.mu.Unlock()
 	o := a.s.archived[name]
-	if o.data = change(bytes.Clone(o.data)); o.data == nil {
+	o.data = change(bytes.Clone(o.data))
+	if o.data == nil {
 		delete(a.s.archived, name)
 		return
 	}

@@ -150,7 +150,8 @@ func (s *stream) read(p []byte) (int, error) {
 		return 0, fmt.Errorf("read %s: %w", s.key, err)
 	}
 	s.sum.Write(p)
-	if s.left -= int64(len(p)); s.left > 0 {
+	s.left -= int64(len(p))
+	if s.left > 0 {
 		return len(p), nil
 	}
 	if computed := digest.NewDigest(s.want.Algorithm(), s.sum); computed != s.want {

@@ -174,13 +174,15 @@ type segmentedCopy struct {
 
 func (c *segmentedCopy) run(ctx context.Context, from blobs.Source, l Layer, start checkpoint) error {
 	s, err := c.open(ctx, from, l, start)
-	if c.sourceFailed = err != nil; err != nil {
+	c.sourceFailed = err != nil
+	if err != nil {
 		return err
 	}
 	defer func() { _ = s.Close() }() // read-only, so the error does not matter
 	for {
 		p, err := c.to.AppendKey(ctx, blobs.Segment{Key: c.target.Key, Size: l.Size, From: c.stored, Length: c.segmentLength(l)}, s)
-		if c.sourceFailed = s.failed; err != nil || p.Size == l.Size {
+		c.sourceFailed = s.failed
+		if err != nil || p.Size == l.Size {
 			return err
 		}
 		c.stored = p

@@ -38,7 +38,8 @@ func Normalize(file []byte) []byte {
 	text = beginMarker.ReplaceAll(text, []byte("$1\n$2\n"))
 	var out []byte
 	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSpace(line); len(line) > 0 {
+		line = bytes.TrimSpace(line)
+		if len(line) > 0 {
 			out = append(append(out, line...), '\n')
 		}
 	}

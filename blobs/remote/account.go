@@ -144,7 +144,8 @@ func (a *Account) Offer(_ context.Context, scope string, t Token) {
 
 func (a *Account) storeToken(scope string, cached *cachedToken) {
 	if old := a.tokens[scope]; old != nil {
-		if a.size -= old.size(scope); old.done != nil {
+		a.size -= old.size(scope)
+		if old.done != nil {
 			close(old.done)
 		}
 	}
@@ -152,7 +153,8 @@ func (a *Account) storeToken(scope string, cached *cachedToken) {
 		a.tokens = map[string]*cachedToken{}
 	}
 	a.tokens[scope] = cached
-	if a.size += cached.size(scope); a.size <= maxTokenBytes {
+	a.size += cached.size(scope)
+	if a.size <= maxTokenBytes {
 		return
 	}
 	// Evict expired tokens, and arbitrary others down to half the limit. An evicted token costs only a login.
@@ -178,7 +180,8 @@ func (a *Account) Reserve(_ context.Context, c Cost) Turn {
 		turn.Wait, turn.Refused = a.budget.Refill.Sub(now), true
 	case c.Request && c.Limits.RequestsPerSecond > 0:
 		turn.Wait = max(a.nextRequest.Sub(now), 0)
-		if turn.Refused = turn.Wait > c.Patience; !turn.Refused {
+		turn.Refused = turn.Wait > c.Patience
+		if !turn.Refused {
 			a.nextRequest = now.Add(turn.Wait + seconds(1/c.Limits.RequestsPerSecond))
 		}
 	case c.Bytes > 0 && c.Limits.BytesPerSecond > 0:

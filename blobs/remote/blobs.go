@@ -56,7 +56,8 @@ func (c *Client) StatBlob(ctx context.Context, repository string, d digest.Diges
 	if empty := d == d.Algorithm().FromBytes(nil); empty || !c.skipBlobHead.Load() {
 		resp, err := c.requestBlob(ctx, http.MethodHead, repository, d, "")
 		if err == nil {
-			if resp.discard(); empty || resp.ContentLength > 0 {
+			resp.discard()
+			if empty || resp.ContentLength > 0 {
 				return resp.ContentLength, nil
 			}
 		} else if empty || !isInconclusiveHead(err) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnsupported) {
@@ -173,7 +174,8 @@ func (d *download) next(p []byte) (int, error) {
 		return d.r.Read(p[:min(len(p), d.r.Buffered()-1)])
 	}
 	n, err := d.r.Read(p[:min(int64(len(p)), d.left)])
-	if d.left -= int64(n); d.left == 0 {
+	d.left -= int64(n)
+	if d.left == 0 {
 		return n, io.EOF
 	}
 	if isEOF(err) {

@@ -52,7 +52,8 @@ func (resp *response) htmlError() *Error {
 
 func (resp *response) pageError(body []byte) *Error {
 	e := &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "the response is a web page, not a registry response: " + proxyAdvice}
-	if e.quote = resp.quote(body); e.quote != "" {
+	e.quote = resp.quote(body)
+	if e.quote != "" {
 		e.Message += "; the page says: " + e.quote
 	}
 	return e
@@ -64,7 +65,8 @@ func (resp *response) unexpected(expected string, body []byte) *Error {
 		return resp.pageError(body)
 	}
 	e := &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "the response is not " + expected}
-	if e.quote = resp.quote(body); e.quote != "" {
+	e.quote = resp.quote(body)
+	if e.quote != "" {
 		e.Message += ": " + e.quote
 	} else if resp.ContentLength == 0 {
 		e.Message += ": it is empty"
@@ -146,7 +148,8 @@ func (resp *response) readError() *Error {
 	if !isHTML(resp.Response) || code != "" || errors.Is(e.Kind, ErrLimited) {
 		return e
 	}
-	if e.Message = resp.pageError(body).Message; errors.Is(e.Kind, ErrRejected) || errors.Is(e.Kind, ErrUnsupported) && resp.method != http.MethodHead {
+	e.Message = resp.pageError(body).Message
+	if errors.Is(e.Kind, ErrRejected) || errors.Is(e.Kind, ErrUnsupported) && resp.method != http.MethodHead {
 		e.Kind = ErrUnavailable
 	}
 	return e

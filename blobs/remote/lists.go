@@ -37,7 +37,8 @@ func (c *Client) Tags(ctx context.Context, repository string) iter.Seq2[string, 
 		if err == nil {
 			err = c.listNames(ctx, r, "tags", tagPattern, nil, func(tag string) bool { return yield(tag, nil) })
 		}
-		if c.wrapError(&err, "list the tags of %s", repository); err != nil {
+		c.wrapError(&err, "list the tags of %s", repository)
+		if err != nil {
 			yield("", err)
 		}
 	}
@@ -72,7 +73,8 @@ func (c *Client) References(ctx context.Context, repository string) iter.Seq2[st
 				return nil
 			})
 		}
-		if c.wrapError(&err, "list the tags of %s", repository); err != nil && more {
+		c.wrapError(&err, "list the tags of %s", repository)
+		if err != nil && more {
 			yield("", err)
 		}
 	}
@@ -89,7 +91,8 @@ func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrNotFound) {
 			e.Kind = ErrUnsupported
 		}
-		if c.wrapError(&err, "list the repositories"); err != nil {
+		c.wrapError(&err, "list the repositories")
+		if err != nil {
 			yield("", err)
 		}
 	}
@@ -151,11 +154,13 @@ func (l *nameList) read(resp *response, body []byte) error {
 		return resp.unexpected("a list of "+l.field, body)
 	}
 	l.pages, l.lastPageSize = l.pages+1, len(names)
-	if l.count += len(names); l.count > maxNames {
+	l.count += len(names)
+	if l.count > maxNames {
 		return newError(ErrUnsupported, "the list has more than %d names", maxNames)
 	}
 	for _, name := range names {
-		if l.last = name; len(name) > maxName || l.first[name] || !l.grammar.MatchString(name) {
+		l.last = name
+		if len(name) > maxName || l.first[name] || !l.grammar.MatchString(name) {
 			continue
 		}
 		if len(l.first) < pageSize {

@@ -118,7 +118,8 @@ func (n *negotiation) adapt(ctx context.Context, resp *response, e *Error, creds
 		n.adopt(latest, false)
 		return true
 	case denied && latest.scheme == bearer && !coversScope(n.chal.scope, latest.scope):
-		if n.chal.scope = mergeScopes(latest.scope, n.chal.scope); len(n.chal.scope) > maxChallenge {
+		n.chal.scope = mergeScopes(latest.scope, n.chal.scope)
+		if len(n.chal.scope) > maxChallenge {
 			n.chal.scope = latest.scope
 		}
 		return true
@@ -196,7 +197,8 @@ func (n *negotiation) afterLoginError(ctx context.Context, loginErr error) (_ *r
 		}
 		resp.discard()
 		latest, _ := parseChallenge(resp.Header)
-		if latest.scope = cmp.Or(latest.scope, n.chal.scope); latest.rank() > 1 && sameOrigin(resp.from, n.root) {
+		latest.scope = cmp.Or(latest.scope, n.chal.scope)
+		if latest.rank() > 1 && sameOrigin(resp.from, n.root) {
 			if !latest.sameIssuer(n.chal) {
 				n.adopt(latest, errors.Is(loginErr, ErrUnavailable))
 				return nil, true, loginErr

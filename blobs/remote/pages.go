@@ -82,7 +82,8 @@ func (c *Client) forEachPage(ctx context.Context, r request, continued bool, rea
 		}
 		links[linkSum], bodies[bodySum], continued = true, true, true
 		own.RawQuery, next.User = next.RawQuery, nil
-		if r.url = next; next.RawQuery != "" && isSameRoute(next, &own) {
+		r.url = next
+		if next.RawQuery != "" && isSameRoute(next, &own) {
 			r.url = &own
 		}
 	}

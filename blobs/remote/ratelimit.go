@@ -112,7 +112,8 @@ type throttledReader struct {
 
 func (r *throttledReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p[:min(int64(len(p)), r.portion-r.uncharged)])
-	if r.uncharged += int64(n); r.uncharged == r.portion || r.uncharged > 0 && err != nil {
+	r.uncharged += int64(n)
+	if r.uncharged == r.portion || r.uncharged > 0 && err != nil {
 		err, r.uncharged = cmp.Or(r.charge(r.uncharged), err), 0
 	}
 	return n, err

@@ -64,14 +64,16 @@ func (c *Client) requestReferrers(ctx context.Context, repository string, d dige
 		if size == 0 && r.optional && isMarkup(body) && (r.leavesForWebsite(resp.from) || c.servesPageForAnyRoute(ctx, repository, d)) {
 			return errNoReferrersAPI
 		}
-		if values += countValues(body); values > maxValues {
+		values += countValues(body)
+		if values > maxValues {
 			return tooManyValuesError()
 		}
 		var page v1.Index
 		if json.Unmarshal(trimBOM(body), &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
 			return resp.unexpected("an index", body)
 		}
-		if size += len(body); size > maxPage {
+		size += len(body)
+		if size > maxPage {
 			return newError(ErrUnsupported, "the list has more than %d bytes", maxPage)
 		}
 		c.hasReferrers.Store(true)
@@ -186,7 +188,8 @@ func (c *Client) updateFallbackTag(ctx context.Context, repository string, m Man
 	if err != nil || slices.ContainsFunc(listed, matchesDigest) == add {
 		return err
 	}
-	if listed = slices.DeleteFunc(listed, matchesDigest); add {
+	listed = slices.DeleteFunc(listed, matchesDigest)
+	if add {
 		listed = append(listed, v1.Descriptor{
 			MediaType: m.MediaType, Digest: d, Size: int64(len(m.Body)),
 			ArtifactType: cmp.Or(fields.ArtifactType, fields.Config.MediaType), Annotations: fields.Annotations,

@@ -184,7 +184,8 @@ func New(c Config) (*Client, error) {
 // Docker Hub's names are mapped to its API host. Errors never quote text, which may contain a password.
 func ParseURL(text string) (*url.URL, error) {
 	const expected = "expected https://HOST[:PORT][/PATH]"
-	if text = strings.TrimSpace(text); !strings.Contains(text, "://") {
+	text = strings.TrimSpace(text)
+	if !strings.Contains(text, "://") {
 		text = "https://" + text
 	}
 	u, err := url.Parse(text)

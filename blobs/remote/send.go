@@ -93,7 +93,8 @@ func (resp *response) hasRegistryHeader() bool {
 // confirmNotFound checks that a 404 came from the registry and not, for example, from a load balancer with no route
 // (REMOTE-5).
 func (c *Client) confirmNotFound(ctx context.Context, resp *response, e *Error) error {
-	if e.unconfirmed = !resp.isFromRegistry(e); !e.unconfirmed {
+	e.unconfirmed = !resp.isFromRegistry(e)
+	if !e.unconfirmed {
 		return e
 	}
 	if isHTML(resp.Response) {
@@ -127,7 +128,8 @@ func (c *Client) follow(ctx context.Context, r *request, creds credentials) (*re
 			return nil, newError(ErrUnavailable, "the registry redirects to %s://%s, which is not HTTPS: if it is behind a proxy, configure its public URL", to.Scheme, to.Host)
 		}
 		if !sameOrigin(to, origin) {
-			if creds.header = ""; r.private {
+			creds.header = ""
+			if r.private {
 				return nil, newError(ErrUnavailable, "the token server redirects to %s, and credentials are not sent there", to.Host)
 			}
 		}
@@ -220,7 +222,8 @@ func (c *Client) roundTripOnce(watched context.Context, w *watchdog, r *request,
 	if r.stream != nil {
 		r.stream.stop()
 	}
-	if w.pause(); err != nil {
+	w.pause()
+	if err != nil {
 		defer w.close()
 		return nil, w.translateError(err)
 	}
@@ -323,7 +326,8 @@ type watchedBody struct {
 func (b *watchedBody) Read(p []byte) (int, error) {
 	b.watchdog.reset(1)
 	n, err := b.body.Read(p)
-	if b.watchdog.pause(); err != nil && !isEOF(err) {
+	b.watchdog.pause()
+	if err != nil && !isEOF(err) {
 		err = b.watchdog.translateError(err)
 	}
 	return n, err

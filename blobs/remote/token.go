@@ -41,7 +41,8 @@ func (c *Client) token(ctx context.Context, chal challenge, audience *url.URL, r
 		if e, ok := errors.AsType[*Error](err); ok && e.Status != 0 {
 			t = Token{Status: e.Status, Problem: e.Message, Life: max(e.Wait, failedLoginTTL)}
 		}
-		if c.cfg.Shared.Offer(context.WithoutCancel(ctx), key, t); t.Life <= 0 {
+		c.cfg.Shared.Offer(context.WithoutCancel(ctx), key, t)
+		if t.Life <= 0 {
 			return credentials{}, err
 		}
 	}

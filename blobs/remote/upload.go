@@ -106,7 +106,8 @@ func (u *Uploader) fallBack(ctx context.Context, s *chunkedUpload, rejected bool
 		u.client.wrapError(&err, "push blob %s to %s", s.Digest, s.Repository)
 		return err
 	}
-	if s.cancel(ctx); rejected {
+	s.cancel(ctx)
+	if rejected {
 		u.noChunks.Store(true)
 	}
 	s.Save(UploadSession{})
@@ -164,7 +165,8 @@ func (s *chunkedUpload) registry() string { return s.client.root.String() + s.cl
 
 // run sends chunks until the blob is committed, or until failures persist.
 func (s *chunkedUpload) run(ctx context.Context) error {
-	if s.opened = s.location != nil; s.opened {
+	s.opened = s.location != nil
+	if s.opened {
 		switch done, err := s.locate(ctx); {
 		case isOutage(err) && !errors.Is(err, ErrLimited) && !sameOrigin(s.location, s.client.root):
 			// The registry may have named a wrong public URL, which would fail every later call even after it is corrected.
@@ -188,7 +190,8 @@ func (s *chunkedUpload) run(ctx context.Context) error {
 			return err
 		}
 		reached := max(s.offset, failedAt)
-		if stalls++; reached > furthest {
+		stalls++
+		if reached > furthest {
 			furthest, stalls, s.advanced = reached, 0, true
 		}
 		if stalls == maxStalls || failures == maxFailures {
@@ -334,7 +337,8 @@ func chunkLength(offset, size, preferred, least int64) int64 {
 
 func (s *chunkedUpload) sendChunk(ctx context.Context, length int64, last bool) (*response, error) {
 	content, err := s.From(s.offset)
-	if s.readErr = err; err != nil {
+	s.readErr = err
+	if err != nil {
 		return nil, err
 	}
 	body := &upload{r: s.client.throttle(ctx, io.LimitReader(content, length)), size: length}

@@ -96,7 +96,8 @@ func (c *call) serveDownload() http.HandlerFunc {
 func (c *call) opaquePage(parameter string) http.HandlerFunc {
 	query := c.req.URL.Query()
 	position, ok := strings.CutPrefix(query.Get(parameter), "opaque.")
-	if query.Del("last"); ok {
+	query.Del("last")
+	if ok {
 		query.Set("last", position)
 	}
 	c.req = c.req.Clone(c.req.Context())

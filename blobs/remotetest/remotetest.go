@@ -191,7 +191,8 @@ func (p *repository) referrers(subject digest.Digest) (found []v1.Descriptor) {
 			continue
 		}
 		desc := p.manifests[d].Descriptor
-		if desc.ArtifactType, desc.Annotations = m.ArtifactType, m.Annotations; m.ArtifactType == "" {
+		desc.ArtifactType, desc.Annotations = m.ArtifactType, m.Annotations
+		if m.ArtifactType == "" {
 			desc.ArtifactType = m.Config.MediaType
 		}
 		found = append(found, desc)

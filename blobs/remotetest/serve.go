@@ -236,7 +236,8 @@ func (c *call) serveBlob() http.HandlerFunc {
 }
 
 func (r *Registry) login(req *http.Request) http.HandlerFunc {
-	if r.logins++; !r.hasValidPassword(req) {
+	r.logins++
+	if !r.hasValidPassword(req) {
 		return errorHandler(http.StatusUnauthorized, "UNAUTHORIZED")
 	}
 	token := fmt.Sprintf("token-%d", r.logins)
@@ -304,7 +305,8 @@ func matchesDigest(ref string, body []byte) bool {
 func (c *call) putManifest() http.HandlerFunc {
 	d, tag := digest.FromBytes(c.body), c.ref
 	if strings.Contains(c.ref, ":") {
-		if d, tag = digest.Digest(c.ref), ""; !matchesDigest(c.ref, c.body) {
+		d, tag = digest.Digest(c.ref), ""
+		if !matchesDigest(c.ref, c.body) {
 			return errorHandler(http.StatusBadRequest, "DIGEST_INVALID")
 		}
 	}
@@ -321,7 +323,8 @@ func (c *call) putManifest() http.HandlerFunc {
 		}
 	}
 	c.findOrCreate(c.name).put(tag, c.req.Header.Get("Content-Type"), d, c.body)
-	if c.header.Set("Docker-Content-Digest", d.String()); m.Subject.Digest != "" && !c.options.NoReferrers {
+	c.header.Set("Docker-Content-Digest", d.String())
+	if m.Subject.Digest != "" && !c.options.NoReferrers {
 		c.header.Set("Oci-Subject", m.Subject.Digest.String())
 	}
 	return reply(http.StatusCreated, "", nil)

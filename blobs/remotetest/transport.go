@@ -25,7 +25,8 @@ func (t handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	ctx, cancel := context.WithCancel(req.Context())
 	in := req.Clone(ctx)
-	if in.Host = req.URL.Host; in.Body == nil {
+	in.Host = req.URL.Host
+	if in.Body == nil {
 		in.Body = http.NoBody
 	}
 	pipeReader, pipeWriter := io.Pipe()
@@ -98,7 +99,8 @@ func (w *pipeResponseWriter) WriteHeader(status int) {
 }
 
 func (w *pipeResponseWriter) Write(p []byte) (int, error) {
-	if w.WriteHeader(http.StatusOK); w.head || len(p) == 0 {
+	w.WriteHeader(http.StatusOK)
+	if w.head || len(p) == 0 {
 		return len(p), nil
 	}
 	return w.body.Write(p)

@@ -100,7 +100,8 @@ func (b *bucket) probeBothStyles(ctx context.Context) (inHost, inPath bool, err 
 	defer cancel()
 	var pathProbe sync.WaitGroup
 	pathProbe.Go(func() {
-		if inPath, _ = b.probeStyle(ctx, true); inPath {
+		inPath, _ = b.probeStyle(ctx, true)
+		if inPath {
 			time.AfterFunc(hostGrace, cancel)
 		}
 	})

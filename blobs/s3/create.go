@@ -36,7 +36,8 @@ func (b *bucket) create(ctx context.Context, in *s3.PutObjectInput, body []byte)
 // apply adds the condition to a request, and returns the option for the headers that the SDK lacks.
 func (c condition) apply(in *s3.PutObjectInput) func(*s3.Options) {
 	var headers []string
-	switch in.IfNoneMatch, in.IfMatch = nil, nil; {
+	in.IfNoneMatch, in.IfMatch = nil, nil
+	switch {
 	case !c.absent:
 		in.IfMatch = &c.etag
 	case c.vendorsOnly:

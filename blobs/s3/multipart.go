@@ -29,7 +29,8 @@ func (b *bucket) createMultipart(ctx context.Context, key string) (id string, er
 	}
 	err = b.call(ctx, 0, func(ctx context.Context) error {
 		return b.withChecksumFallback(func(withChecksum bool) error {
-			if input.ChecksumAlgorithm = ""; withChecksum {
+			input.ChecksumAlgorithm = ""
+			if withChecksum {
 				input.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
 			}
 			out, err := b.client.CreateMultipartUpload(ctx, input)
@@ -61,7 +62,8 @@ func (s *Store) uploadPart(ctx context.Context, key, id string, number int32, c 
 			if _, err := b.Seek(0, io.SeekStart); err != nil {
 				return err
 			}
-			if input.Body, input.ChecksumCRC32C, part.Checksum = b, nil, ""; withChecksum {
+			input.Body, input.ChecksumCRC32C, part.Checksum = b, nil, ""
+			if withChecksum {
 				input.ChecksumCRC32C = encodeChecksum(c.CRC32C)
 				part.Checksum = checksumPrefix + *input.ChecksumCRC32C
 			}

@@ -43,7 +43,8 @@ func (b *bucket) put(ctx context.Context, in *s3.PutObjectInput, body io.ReadSee
 		if _, err := body.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		if in.Body, in.ChecksumCRC32C = body, nil; withChecksum {
+		in.Body, in.ChecksumCRC32C = body, nil
+		if withChecksum {
 			in.ChecksumCRC32C = encodeChecksum(crc)
 		}
 		out, err := b.client.PutObject(ctx, in, options...)

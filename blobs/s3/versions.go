@@ -233,7 +233,8 @@ func (b *bucket) deleteAllVersions(ctx context.Context, objects []types.ObjectId
 			if err != nil {
 				return fmt.Errorf("delete %s: %w", *o.Key, err)
 			}
-			if versions = append(versions, v); len(versions) == versionPage {
+			versions = append(versions, v)
+			if len(versions) == versionPage {
 				break
 			}
 		}

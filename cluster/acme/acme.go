@@ -169,7 +169,8 @@ func (k *Keeper) load(ctx context.Context, read meta.Read) (s state, err error) 
 		s.secrets = unseal(k.cfg.Sealer, s.row.GetSealed())
 	}
 	if s.row.GetRevision() >= k.last.row.GetRevision() {
-		if k.last = s; s.certificate != nil {
+		k.last = s
+		if s.certificate != nil {
 			k.served.Store(s.certificate)
 		}
 	}

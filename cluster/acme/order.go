@@ -129,7 +129,8 @@ func (a *attempt) publishChallenges(ctx context.Context, client *protocol.Client
 			return nil, fmt.Errorf("%s: %w", z.Identifier.Value, errNoChallenge)
 		}
 		c := z.Challenges[i]
-		if tokens[z.Identifier.Value] = c.Token; c.Status == protocol.StatusPending {
+		tokens[z.Identifier.Value] = c.Token
+		if c.Status == protocol.StatusPending {
 			untried = append(untried, c)
 		}
 	}

@@ -55,7 +55,8 @@ func (k *Keeper) step(ctx context.Context) error {
 	}
 	health.Progress(ctx)
 	a := &attempt{Keeper: k, before: s, row: proto.CloneOf(s.row), keys: &metav1.AcmeKeys{}}
-	if proto.Merge(a.keys, s.keys); due {
+	proto.Merge(a.keys, s.keys)
+	if due {
 		return a.run(ctx)
 	}
 	if renewal != nil {
@@ -111,7 +112,8 @@ func (a *attempt) begin(ctx context.Context) (counted bool, err error) {
 	if !a.before.resumable(a.cfg) {
 		a.keys.Pending = nil
 	}
-	if counted = !a.now().Before(a.before.nextAttempt()); counted {
+	counted = !a.now().Before(a.before.nextAttempt())
+	if counted {
 		a.row.Attempts++
 		a.row.NextAttempt, a.row.Problem = a.now().Add(a.before.retryDelay(a.cfg)).UnixNano(), ""
 	}

@@ -112,7 +112,8 @@ func (c Config) renewalInfo(ctx context.Context, id string, now time.Time) (_ *w
 			return fmt.Errorf("%w; %w", err, errTemporary)
 		}
 		defer func() { _ = res.Body.Close() }() // the body is only read
-		switch wait = parseRetryAfter(res.Header.Get("Retry-After"), now); {
+		wait = parseRetryAfter(res.Header.Get("Retry-After"), now)
+		switch {
 		case res.StatusCode >= http.StatusInternalServerError, res.StatusCode == http.StatusTooManyRequests:
 			return fmt.Errorf("%s responded with %d; %w", address, res.StatusCode, errTemporary)
 		case res.StatusCode != http.StatusOK:

@@ -38,7 +38,8 @@ func (r *repository) add(ctx context.Context, it item) error {
 	b := &r.batch
 	b.items = append(b.items, it)
 	b.work += 1 + len(it.manifest.GetBlobs()) + len(it.manifest.GetFacts().GetChildren())
-	if b.bytes += len(it.manifest.GetBody()); it.tag != nil {
+	b.bytes += len(it.manifest.GetBody())
+	if it.tag != nil {
 		b.work += len(it.tag.GetFormer())
 	}
 	limit := batchWork
@@ -55,7 +56,8 @@ func (r *repository) add(ctx context.Context, it item) error {
 // repository is rejected, and otherwise skips the rejected items.
 func (r *repository) flush(ctx context.Context) error {
 	items := r.batch.items
-	if r.batch = (batch{}); len(items) == 0 {
+	r.batch = (batch{})
+	if len(items) == 0 {
 		return nil
 	}
 	if err := r.write(ctx, items); !isRejection(err) {
@@ -137,7 +139,8 @@ func (p *pass) propose(ctx context.Context, c *metav1.Command) error {
 		p.lastContention = time.Now()
 	}
 	p.index = result.GetIndex()
-	if p.contended.Store(time.Since(p.lastContention) < time.Second); p.contended.Load() {
+	p.contended.Store(time.Since(p.lastContention) < time.Second)
+	if p.contended.Load() {
 		pace.Sleep(ctx, min(time.Since(began), maxPause))
 	}
 	return nil

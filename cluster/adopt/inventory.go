@@ -36,7 +36,8 @@ func newInventory(name string) *inventory {
 }
 
 func (in *inventory) add(below []string, date int64) {
-	if in.keys++; in.keys > maxKeys || len(below) < 3 {
+	in.keys++
+	if in.keys > maxKeys || len(below) < 3 {
 		return
 	}
 	switch tag := currentTagOf(below); {

@@ -93,7 +93,8 @@ func (l layout) empty(ctx context.Context) (bool, error) {
 // distribution's layout. A repository name may have any depth, but none of its elements begins with an underscore.
 func splitKey(key string) (repository string, below []string) {
 	repository, rest, _ := strings.Cut(strings.TrimPrefix(key, repositories), "/_")
-	switch below = strings.Split("_"+rest, "/"); below[0] {
+	below = strings.Split("_"+rest, "/")
+	switch below[0] {
 	case inLayers, inManifests, inUploads:
 		return repository, below
 	}

@@ -33,7 +33,8 @@ func (p *pass) checkLayout(ctx context.Context) error {
 			return p.diagnoseLayout(ctx, err)
 		}
 		_, below := splitKey(o.Key)
-		if found = true; currentTagOf(below) != "" || p.harbor != nil || p.req.GetWithoutTags() {
+		found = true
+		if currentTagOf(below) != "" || p.harbor != nil || p.req.GetWithoutTags() {
 			return nil
 		}
 	}

@@ -65,7 +65,8 @@ func (r *repository) absent(ctx context.Context, digests []meta.Digest) (out []*
 	err = r.view(ctx, func(v *meta.View) error {
 		for d := range present {
 			_, err := v.Manifest(r.name, d)
-			if present[d] = err == nil; err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+			present[d] = err == nil
+			if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 				return err
 			}
 		}
@@ -74,7 +75,8 @@ func (r *repository) absent(ctx context.Context, digests []meta.Digest) (out []*
 	for i := 0; i < len(digests) && err == nil; i++ {
 		d := digests[i]
 		exists, unprocessed := present[d]
-		if delete(present, d); unprocessed && !exists {
+		delete(present, d)
+		if unprocessed && !exists {
 			out = append(out, &manifest{digest: d})
 		}
 		if exists {
@@ -131,7 +133,8 @@ func (r *repository) adoptManifest(ctx context.Context, m *manifest, depth int) 
 	if _, done := r.done[m.digest]; done { // It was a child of an earlier manifest.
 		return nil
 	}
-	if r.done[m.digest] = m.skip; m.skip == nil {
+	r.done[m.digest] = m.skip
+	if m.skip == nil {
 		return r.add(ctx, item{manifest: m.command(r.manifests[m.digest]), objects: m.objects})
 	}
 	if _, listed := r.manifests[m.digest]; !listed { // The tag or index that refers to the manifest reports the problem.

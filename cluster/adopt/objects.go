@@ -83,7 +83,8 @@ func (p *pass) determineSize(ctx context.Context, o *object, declared int64) err
 		known, err = v.BlobLocation(d)
 		return err
 	})
-	if o.counted.Store(err == nil); err == nil && known.GetSize() == declared {
+	o.counted.Store(err == nil)
+	if err == nil && known.GetSize() == declared {
 		o.row.Size = declared
 		return nil
 	}

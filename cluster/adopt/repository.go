@@ -61,7 +61,8 @@ func (r *repository) adopt(ctx context.Context) error {
 func (r *repository) loadSeen(ctx context.Context) error {
 	err := r.view(ctx, func(v *meta.View) error {
 		system, err := v.System()
-		if r.settings = system.GetSettings(); err == nil {
+		r.settings = system.GetSettings()
+		if err == nil {
 			r.seenManifests, r.seenTags, err = v.Seen(r.req.GetStore()).In(r.name)
 		}
 		return err

@@ -268,7 +268,8 @@ func (s *Stores) setError(errs map[string]error, name string, err error) (change
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed = (errs[name] == nil) != (err == nil)
-	if errs[name] = err; err == nil {
+	errs[name] = err
+	if err == nil {
 		delete(errs, name)
 	}
 	return changed

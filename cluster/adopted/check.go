@@ -175,7 +175,8 @@ func (s *Store) listFirst(ctx context.Context, folder string, n int) (objects []
 		if err != nil {
 			return nil, err
 		}
-		if objects = append(objects, o); len(objects) == n {
+		objects = append(objects, o)
+		if len(objects) == n {
 			break
 		}
 	}
@@ -342,7 +343,8 @@ func (s *Stores) Figures() (f Figures) {
 	for _, row := range rows {
 		f.Served += row.GetServed().GetBlobs()
 		f.Unverified += row.GetUnverified().GetBlobs()
-		if f.Lost += row.GetFaulty().GetBlobs(); !row.IsGivenUp {
+		f.Lost += row.GetFaulty().GetBlobs()
+		if !row.IsGivenUp {
 			f.Exposed += row.GetServed().GetBlobs()
 		}
 	}

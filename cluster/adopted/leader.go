@@ -110,7 +110,8 @@ func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
 	if more {
 		return true
 	}
-	if p.setError(p.jobErrors, p.name, p.lastErr); p.lastErr == nil {
+	p.setError(p.jobErrors, p.name, p.lastErr)
+	if p.lastErr == nil {
 		p.backoff, p.until = 0, time.Time{}
 	} else {
 		p.backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(p.backoff)
@@ -167,7 +168,8 @@ func (p *pass) next(ctx context.Context) (*batch, error) {
 			return err
 		}
 		list := v.UnverifiedIn
-		if b.epoch = system.GetEpoch(); b.row.IsSettling || b.row.IsGone {
+		b.epoch = system.GetEpoch()
+		if b.row.IsSettling || b.row.IsGone {
 			list = v.ServedFrom
 		}
 		b.blobs, b.more, err = list(p.name, p.after, batchBlobs)
@@ -175,7 +177,8 @@ func (p *pass) next(ctx context.Context) (*batch, error) {
 	})
 	var bytes int64
 	for i, blob := range b.blobs {
-		if bytes += blob.GetSize(); i > 0 && bytes > p.cfg.BatchBytes {
+		bytes += blob.GetSize()
+		if i > 0 && bytes > p.cfg.BatchBytes {
 			b.blobs, b.more = b.blobs[:i], true
 			break
 		}

@@ -66,7 +66,8 @@ func (w *windows) add(key windowKey, repository string, at time.Time) int64 {
 	case !known && (w.entries >= maxEntries || len(r.last) >= maxWindowEntries):
 		w.overflow = key.identity
 	default:
-		if r.last[repository] = at; !known {
+		r.last[repository] = at
+		if !known {
 			w.entries++
 		}
 		if at.Before(r.oldest) {
@@ -95,7 +96,8 @@ func (w *windows) prune(r *recentPulls, now time.Time) {
 func (w *windows) expire(now time.Time) {
 	w.expired = now
 	for key, r := range w.all {
-		if w.prune(r, now); len(r.last) == 0 {
+		w.prune(r, now)
+		if len(r.last) == 0 {
 			delete(w.all, key)
 		}
 	}

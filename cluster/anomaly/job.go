@@ -103,7 +103,8 @@ func (j *Job) load(ctx context.Context) (*term, error) {
 			return err
 		}
 		profiles, err := v.PullProfiles()
-		if t.revision, t.progress = state.GetRevision(), state.GetProgress(); t.progress == nil {
+		t.revision, t.progress = state.GetRevision(), state.GetProgress()
+		if t.progress == nil {
 			t.progress = &metav1.AnomalyProgress{Started: time.Now().UnixNano()}
 		}
 		t.detector = newDetector(j.cfg.Rules, time.Unix(0, t.progress.GetStarted()), profiles)
@@ -134,7 +135,8 @@ func (t *term) nextReading() *reading {
 	if t.rebuild {
 		r.since, t.detector.windows = r.since.Add(-window), windows{}
 	}
-	if r.learning = cursor < t.progress.GetStarted() && !t.detector.reportFrom.After(now); r.learning {
+	r.learning = cursor < t.progress.GetStarted() && !t.detector.reportFrom.After(now)
+	if r.learning {
 		r.until = t.detector.reportFrom
 	}
 	return r
@@ -189,7 +191,8 @@ func (t *term) checkCoverage(r *reading) (alerts []*metav1.AnomalyAlert) {
 		}
 		p.IncompleteSince, r.missing = 0, nil
 	case len(r.missing) > 0:
-		if t.incompletePasses++; t.incompletePasses >= missingPasses && len(r.missing) > int(p.GetReportedMissing()) {
+		t.incompletePasses++
+		if t.incompletePasses >= missingPasses && len(r.missing) > int(p.GetReportedMissing()) {
 			alerts = append(alerts, gapAlert(textMissing, r.missing, time.Unix(0, p.GetIncompleteSince()), r.until))
 			p.ReportedMissing = uint32(len(r.missing))
 		}

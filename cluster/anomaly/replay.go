@@ -37,7 +37,8 @@ func (j *Job) Replay(ctx context.Context, req *adminv1.TestAnomalyRulesRequest, 
 		err := j.cfg.Audit.SearchPulls(ctx, r.since, r.until, func(part *adminv1.SearchAuditResponse) error {
 			r.collect(part)
 			for _, record := range part.GetRecords() {
-				if d.observe(record); !r.learning {
+				d.observe(record)
+				if !r.learning {
 					total.Pulls, total.FirstPull = total.GetPulls()+1, cmp.Or(total.GetFirstPull(), record.GetTimestamp())
 				}
 			}

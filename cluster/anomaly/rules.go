@@ -102,7 +102,8 @@ func ParseHours(text string) (h Hours, err error) {
 	}
 	from, to, _ := strings.Cut(fields[1], "-")
 	first, last := weekday(firstName), weekday(lastName)
-	if h.from, h.to = minuteOfDay(from), minuteOfDay(to); min(first, last, h.from, h.to) < 0 || h.from == h.to {
+	h.from, h.to = minuteOfDay(from), minuteOfDay(to)
+	if min(first, last, h.from, h.to) < 0 || h.from == h.to {
 		return h, errHours
 	}
 	for d := first; !h.days[last]; d = (d + 1) % 7 {

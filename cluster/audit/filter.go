@@ -63,7 +63,8 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 		words = append(words, f.network.Addr().String())
 	}
 	for _, word := range words {
-		if word, _, _ = strings.Cut(word, "*"); word != "" && needsNoEscaping(word) {
+		word, _, _ = strings.Cut(word, "*")
+		if word != "" && needsNoEscaping(word) {
 			f.needles = append(f.needles, []byte(word))
 		}
 	}
@@ -107,7 +108,8 @@ func fillRepository(r *Record) *Record {
 	case "freeze.set", "freeze.end", "retention.run":
 		r.Repository = first
 	case "quota.set":
-		if r.Repository = first + "/**"; first == meta.EachProject {
+		r.Repository = first + "/**"
+		if first == meta.EachProject {
 			r.Repository = policy.Everything
 		}
 	}

@@ -87,7 +87,8 @@ func (s *source) list(ctx context.Context, own segmentStore) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	all, err := own.list(ctx)
-	if s.parts = map[segmentID]part{}; err != nil && !errors.Is(err, errBehind) {
+	s.parts = map[segmentID]part{}
+	if err != nil && !errors.Is(err, errBehind) {
 		return err
 	}
 	s.own = own
@@ -195,7 +196,8 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 	}
 	wg.Wait()
 	for i, s := range r.sources {
-		if s.member = errs[i] == nil; !s.member {
+		s.member = errs[i] == nil
+		if !s.member {
 			r.reportMissing("the pulls and denied requests of node %s, unless they are in the backups: %v", s.name, errs[i])
 		}
 	}

@@ -68,7 +68,8 @@ func newQueue() *queue {
 func (t *Trail) Record(r *Record) {
 	stream := requests
 	if r.GetOutcome() == accepted && slices.Contains(pullActions, r.GetAction()) {
-		if stream = pulls; t.cfg.Pulls == "none" || t.cfg.Pulls != "all" && r.GetAction() == "blob.pull" {
+		stream = pulls
+		if t.cfg.Pulls == "none" || t.cfg.Pulls != "all" && r.GetAction() == "blob.pull" {
 			return
 		}
 	}

@@ -148,7 +148,8 @@ func (s *sweeper) enforceMaxSize() error {
 				if size <= s.cfg.MaxSize/10*9 || !copied && !dropUncopied {
 					break
 				}
-				if last, size = segment, size-segment.Size; !copied {
+				last, size = segment, size-segment.Size
+				if !copied {
 					lost += segment.Last - segment.First + 1
 				}
 			}

@@ -48,7 +48,8 @@ func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, sen
 		all = append(all, s.records(ctx, from, requests), s.records(ctx, from, pulls))
 	}
 	for _, record := range merge(append(all, distinct(merge(copies, byPosition))), byTime) {
-		if found = append(found, record); len(found) == maxRecordsPerMessage {
+		found = append(found, record)
+		if len(found) == maxRecordsPerMessage {
 			s.sendNow(ctx)
 		}
 	}
@@ -233,7 +234,8 @@ func distinct(copies iter.Seq2[int, *Record]) iter.Seq[*Record] {
 			if slices.ContainsFunc(seen, func(other *Record) bool { return proto.Equal(r, other) }) {
 				continue
 			}
-			if seen = append(seen, r); !yield(r) {
+			seen = append(seen, r)
+			if !yield(r) {
 				return
 			}
 		}

@@ -117,7 +117,8 @@ func Open(c Config) (_ *Trail, err error) {
 	}
 	if c.MaxSize == 0 {
 		total, err := disk.Total(dir)
-		if c.MaxSize = maxDefaultSize; err == nil && total > 0 {
+		c.MaxSize = maxDefaultSize
+		if err == nil && total > 0 {
 			c.MaxSize = min(total/10, maxDefaultSize)
 		}
 	}

@@ -72,7 +72,8 @@ func (v *verification) addFinding(kind string, s *source, file, format string, a
 		v.faults++
 	}
 	key, detail := [3]string{kind, s.name, file}, fmt.Sprintf(format, args...)
-	if v.reported[key]++; v.reported[key] > maxFindingsPerFile+1 {
+	v.reported[key]++
+	if v.reported[key] > maxFindingsPerFile+1 {
 		return
 	}
 	if v.reported[key] > maxFindingsPerFile {

@@ -119,7 +119,8 @@ func (c Copier) copySegments(ctx context.Context, head uint64, at CopyPosition) 
 			return at, err
 		}
 		at.Segment, at.Index = o.Key, p.Last
-		if copied++; copied == copyBatch {
+		copied++
+		if copied == copyBatch {
 			return at, nil
 		}
 	}

@@ -60,7 +60,8 @@ type LayerSources struct {
 
 // copyTo copies a layer from the first source that has it intact. See copyLayer for the results.
 func (s LayerSources) copyTo(ctx context.Context, to blobs.KeyWriter, l Layer) (defect, err error) {
-	if defect = errLayerMissing; s.Store != nil && !l.GetLost() {
+	defect = errLayerMissing
+	if s.Store != nil && !l.GetLost() {
 		defect, err = copyLayer(ctx, to, l.saved().Key, s.Store, l.at(l.GetKey()))
 	}
 	if defect == nil && err == nil || s.Replica == nil || errors.Is(err, blobs.ErrNoRoom) {
@@ -149,7 +150,8 @@ func (d *Directory) RestoreLayers(ctx context.Context, v *meta.View, own string,
 				commands = append(commands, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: &metav1.OpenCopies{Id: upload, Store: own}}},
 					&metav1.Command{Kind: &metav1.Command_CommitCopies{CommitCopies: moved}})
 			}
-			if upload = NewID(); len(commands) == 0 {
+			upload = NewID()
+			if len(commands) == 0 {
 				return nil
 			}
 			return record(commands...)

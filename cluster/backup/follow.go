@@ -15,7 +15,8 @@ import (
 // before it. After ErrAltered, the state must be discarded. After other errors, the call may be repeated.
 func (l *Log) Follow(ctx context.Context, state *meta.State, from, to CopyPosition) error {
 	applied, _ := state.Applied() // It is below from.Index if the last entries were internal to Raft.
-	if applied = max(applied, from.Index); applied >= to.Index {
+	applied = max(applied, from.Index)
+	if applied >= to.Index {
 		return nil
 	}
 	tail := *l

@@ -165,7 +165,8 @@ func (c *layerChecker) seek(key string) (blobs.Object, bool, error) {
 		if err != nil {
 			return o, false, err
 		}
-		if c.current, c.hasCurrent = o, ok; !ok {
+		c.current, c.hasCurrent = o, ok
+		if !ok {
 			c.next = func() (blobs.Object, error, bool) { return blobs.Object{}, nil, false }
 			return o, false, nil
 		}

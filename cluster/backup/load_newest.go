@@ -107,7 +107,8 @@ func (q *search) load(ctx context.Context, p Place, to Target) (_ *Newest, err e
 	if found.Store, err = q.newStore(); err != nil {
 		return nil, err
 	}
-	if found.Loaded, found.Doubt = Load(ctx, s, found.Store, to, q.progress); errors.Is(found.Doubt, syscall.ENOSPC) {
+	found.Loaded, found.Doubt = Load(ctx, s, found.Store, to, q.progress)
+	if errors.Is(found.Doubt, syscall.ENOSPC) {
 		return nil, found.Doubt
 	}
 	return found, nil

@@ -129,7 +129,8 @@ func removeAll(ctx context.Context, archive blobs.Archive, prefix string, match 
 		if !match(o.Key) {
 			continue
 		}
-		if names = append(names, o.Key); len(names) == batch {
+		names = append(names, o.Key)
+		if len(names) == batch {
 			if err := flush(); err != nil {
 				return err
 			}

@@ -164,7 +164,8 @@ func parseSegment(b []byte) (*Segment, error) {
 		return nil, errors.New("its header is too short or has no valid format")
 	}
 	n := binary.BigEndian.Uint32(b[4:])
-	if b = b[8:]; n > maxHeader || int(n) > len(b) {
+	b = b[8:]
+	if n > maxHeader || int(n) > len(b) {
 		return nil, fmt.Errorf("its header has %d bytes", n)
 	}
 	s := &Segment{}
@@ -177,7 +178,8 @@ func parseSegment(b []byte) (*Segment, error) {
 		}
 		e := meta.LogEntry{Index: binary.BigEndian.Uint64(b), Term: binary.BigEndian.Uint64(b[8:])}
 		size := int64(binary.BigEndian.Uint32(b[16:])) - 1
-		if b = b[entryHeaderSize:]; size > int64(len(b)) {
+		b = b[entryHeaderSize:]
+		if size > int64(len(b)) {
 			return nil, fmt.Errorf("entry %d is truncated", e.Index)
 		}
 		if size >= 0 {

@@ -81,7 +81,8 @@ func (s *Snapshot) Verify(ctx context.Context, progress func(read int64)) error 
 			sum.Write(tail[:over])
 			tail = append(tail[:0], tail[over:]...)
 		}
-		if done += int64(n); progress != nil && n > 0 {
+		done += int64(n)
+		if progress != nil && n > 0 {
 			progress(done)
 		}
 		if errors.Is(err, io.EOF) {

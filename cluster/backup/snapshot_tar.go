@@ -132,7 +132,8 @@ func (t *tarSource) index(size int64) error {
 		if err := t.checkZeros(at+h.Size, end-at-h.Size); err != nil {
 			return err
 		}
-		if at = end; h.Name == manifestName {
+		at = end
+		if h.Name == manifestName {
 			return t.checkTrailer(at, size)
 		}
 	}

@@ -114,7 +114,8 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	for _, a := range usable[:last] {
 		try, cancel := context.WithTimeout(ctx, tryTimeout)
 		conn, err := d.cfg.Dial(try, network, net.JoinHostPort(a.String(), port))
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return conn, nil
 		}
 	}

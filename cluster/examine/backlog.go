@@ -100,7 +100,8 @@ func (b *backlog) done(i image, until time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.failing, i)
-	if b.queue.Unschedule(i); !until.IsZero() {
+	b.queue.Unschedule(i)
+	if !until.IsZero() {
 		b.schedule(i, until)
 	}
 }
@@ -117,7 +118,8 @@ func (b *backlog) fail(i image, err error) (warn bool) {
 	}
 	b.queue.Remove(i) // an event may have queued it meanwhile, and it would delay the others again
 	b.schedule(i, now.Add(f.delay))
-	if warn = !failedBefore && now.Sub(b.warned) >= warnInterval; warn {
+	warn = !failedBefore && now.Sub(b.warned) >= warnInterval
+	if warn {
 		b.warned = now
 	}
 	return warn

@@ -47,7 +47,8 @@ func (t *term) advanceSweep(v *meta.View, s *sweep) error {
 				}
 				s.after = row.Digest
 			}
-			if left -= len(rows); more {
+			left -= len(rows)
+			if more {
 				return nil
 			}
 		}

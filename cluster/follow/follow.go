@@ -122,7 +122,8 @@ func (f *Follower) CatchUp(ctx context.Context) error {
 		if err := f.handle(ctx, b); err != nil {
 			return err
 		}
-		if f.unpublished.Add(int64(len(b.Events))); f.cfg.Node == "" {
+		f.unpublished.Add(int64(len(b.Events)))
+		if f.cfg.Node == "" {
 			err = f.moveCursor(ctx, end)
 		}
 		if err != nil || len(b.Events) < batchSize {

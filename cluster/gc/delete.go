@@ -76,7 +76,8 @@ func forEachPage[T any](ctx context.Context, size int, list func(context.Context
 			}
 			return err
 		}
-		if batch = append(batch, item); len(batch) < size {
+		batch = append(batch, item)
+		if len(batch) < size {
 			continue
 		}
 		timer.Stop()

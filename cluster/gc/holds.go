@@ -217,7 +217,8 @@ func (hc *holdCounter) findTrashExpiry(ctx context.Context) error {
 	var longest int64
 	return hc.forEachView(ctx, func(v *meta.View) (bool, error) {
 		left, next, err := v.History().HeldFor(at, holdsPage)
-		if at, longest = next, max(longest, left); err == nil && at == nil && longest > 0 {
+		at, longest = next, max(longest, left)
+		if err == nil && at == nil && longest > 0 {
 			h.Until = hc.cfg.Now().Add(time.Duration(longest))
 		}
 		return at == nil, err

@@ -41,7 +41,8 @@ func (hc *holdCounter) findUntaggedManifests(ctx context.Context) error {
 // remember keeps only the references of a manifest's row, because annotations may be long and there may be maxUntagged
 // rows.
 func (hc *holdCounter) remember(at manifestRef, row *metav1.Manifest) {
-	if hc.truncated = len(hc.found) >= maxUntagged; hc.truncated || hc.untagged[at] != nil {
+	hc.truncated = len(hc.found) >= maxUntagged
+	if hc.truncated || hc.untagged[at] != nil {
 		return
 	}
 	hc.untagged[at] = &metav1.Manifest{

@@ -174,7 +174,8 @@ func (w *verifier) checkImportedCounters(v *meta.View) error {
 				var page []meta.AdoptedBlob
 				page, more, err = sum.list(s.Name, after, w.limits.page)
 				for _, b := range page {
-					if after = b.Digest; b.GetStore() == s.Name {
+					after = b.Digest
+					if b.GetStore() == s.Name {
 						n, bytes = n+1, bytes+b.GetSize()
 					}
 				}

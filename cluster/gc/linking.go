@@ -90,7 +90,8 @@ func (l *linker) step(ctx context.Context) (done bool, err error) {
 		}
 		all = all[n:]
 	}
-	if l.at = next; done || len(found) > 0 || time.Since(l.lastCheckpoint) >= l.limits.checkpointInterval {
+	l.at = next
+	if done || len(found) > 0 || time.Since(l.lastCheckpoint) >= l.limits.checkpointInterval {
 		return done, l.proposeLinks(ctx, &metav1.LinkManifests{After: next.Bytes(), Done: done})
 	}
 	return false, nil
@@ -100,7 +101,8 @@ func (l *linker) step(ctx context.Context) (done bool, err error) {
 func linkBatchSize(all []*metav1.OptionalBlobs) int {
 	blobs := 0
 	for n, m := range all {
-		if blobs += len(m.GetBlobs()); n > 0 && (n == linkManifests || blobs > meta.MaxReferences) {
+		blobs += len(m.GetBlobs())
+		if n > 0 && (n == linkManifests || blobs > meta.MaxReferences) {
 			return n
 		}
 	}

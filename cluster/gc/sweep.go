@@ -72,7 +72,8 @@ func (c *Collector) findCondemned(ctx context.Context, at string) (p condemnedPa
 	p.next = at
 	bursts := 0
 	err = c.scan(ctx, func(v *meta.View) (more bool, err error) {
-		if bursts++; bursts == 1 {
+		bursts++
+		if bursts == 1 {
 			p.clock = v.ClusterTime()
 			if p.foreign, err = loadForeignKeys(v); err != nil {
 				return false, err
@@ -219,7 +220,8 @@ func (s *sweeper) abortAll(ctx context.Context, due []meta.CondemnedKey) (ready 
 		}
 		s.count.Failed++
 		s.recordTrouble("abort a multipart upload", err)
-		if s.halted = isStoreUnavailable(err); s.halted {
+		s.halted = isStoreUnavailable(err)
+		if s.halted {
 			return nil, nil
 		}
 	}

@@ -124,7 +124,8 @@ func (w *verifier) reportDifference(d Difference) error {
 // checkAborted returns an error if the scratch store has failed or the context is canceled. It checks the context every
 // 1,024 calls.
 func (w *verifier) checkAborted() error {
-	if w.rowsSeen++; w.rowsSeen%1024 == 0 && w.ctx.Err() != nil {
+	w.rowsSeen++
+	if w.rowsSeen%1024 == 0 && w.ctx.Err() != nil {
 		return context.Cause(w.ctx)
 	}
 	return w.scratch.err

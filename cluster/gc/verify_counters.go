@@ -213,7 +213,8 @@ func (w *verifier) checkKeysAndUploads(v *meta.View) error {
 		for _, row := range rows {
 			count, after = count+1, row.ID
 		}
-		if more = hasMore; w.ctx.Err() != nil {
+		more = hasMore
+		if w.ctx.Err() != nil {
 			return w.ctx.Err()
 		}
 	}

@@ -126,7 +126,8 @@ func (w *verifier) checkShares(v *meta.View) error {
 	compare := func(rest []byte, got, want tally) error {
 		project, d := cutName(rest)
 		blob, err := v.StoredBlob(meta.Digest(d))
-		if want.bytes = blob.GetSize(); want.used > 0 {
+		want.bytes = blob.GetSize()
+		if want.used > 0 {
 			w.scratch.add(nameKey(scratchMeter, project), tally{used: want.bytes})
 		} else if want.held > 0 {
 			w.scratch.add(nameKey(scratchMeter, project), tally{held: want.bytes})

@@ -80,7 +80,8 @@ func resolveEntry(ctx context.Context, entry string) resolvedEntry {
 		return h
 	}
 	h.port = port
-	if h.addrs, h.err = LookupHost(ctx, host); h.err != nil {
+	h.addrs, h.err = LookupHost(ctx, host)
+	if h.err != nil {
 		return h
 	}
 	for _, a := range h.addrs {

@@ -54,7 +54,8 @@ func (g *Gossip) joinEntries(ctx context.Context, entries []string) error {
 		if reached[p.addr] || failed[p.addr] != nil {
 			continue
 		}
-		if tried++; tried > maxJoinAddresses || ctx.Err() != nil {
+		tried++
+		if tried > maxJoinAddresses || ctx.Err() != nil {
 			break
 		}
 		if _, err := g.list.Join([]string{p.addr.String()}); err != nil {

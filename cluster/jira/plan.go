@@ -123,7 +123,8 @@ func (p *pass) plan(ctx context.Context, rest func() error) error {
 		// One view covers a whole repository. Otherwise a tag that moves between two vulnerable images could be missed in both.
 		err = p.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 			repository, err = v.Tickets().NextRepository(repository)
-			if more = repository != ""; !more || err != nil {
+			more = repository != ""
+			if !more || err != nil {
 				return err
 			}
 			return cmp.Or(p.planRepository(v, repository, rest), rest())

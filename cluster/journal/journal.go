@@ -178,8 +178,10 @@ func (j *Journal) write(lines []byte) (size int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if size = info.Size(); j.torn && size > j.open.Size {
-		if size = j.open.Size; f.Truncate(size) != nil {
+	size = info.Size()
+	if j.torn && size > j.open.Size {
+		size = j.open.Size
+		if f.Truncate(size) != nil {
 			return 0, fmt.Errorf("%s ends with a partial line and cannot be truncated", f.Name())
 		}
 	}

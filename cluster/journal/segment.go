@@ -92,7 +92,8 @@ func (s *Segment) extendTo(t time.Time) {
 	if s.From.IsZero() || t.Before(s.From) {
 		s.From = t
 	}
-	if t = t.Add(time.Second); t.After(s.To) {
+	t = t.Add(time.Second)
+	if t.After(s.To) {
 		s.To = t
 	}
 }

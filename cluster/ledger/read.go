@@ -285,7 +285,8 @@ func (r *reader) sampleTerms(ctx context.Context, voters []string, missing int, 
 		case err := <-responses:
 			received++
 			if err == nil {
-				if missing--; missing == 0 {
+				missing--
+				if missing == 0 {
 					return nil
 				}
 				continue

@@ -39,7 +39,8 @@ func (s *tagCounts) add(verdicts []*meta.Verdict) {
 		if meta.NamesReplacedImage(v.Name) {
 			continue
 		}
-		if s.tags++; v.Remove {
+		s.tags++
+		if v.Remove {
 			s.removed++
 		}
 	}
@@ -106,7 +107,8 @@ func (k Keeper) runSchedule(ctx context.Context, project string, throttle func()
 	var due bool
 	err := k.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		s, err := v.ProjectSchedule(project)
-		if r.index = v.Index(); err == nil {
+		r.index = v.Index()
+		if err == nil {
 			due, err = k.isDue(s)
 		}
 		if due {

@@ -52,7 +52,8 @@ func (a *attempt) execute(ctx context.Context, p *pair, first *ticket) (out outc
 	a.firstSlot.Store(&release)
 	defer a.releaseFirstSlot()
 	ctx = context.WithValue(ctx, attemptKey{}, a)
-	if out.count, out.err = p.execute(ctx, a.task); out.err != nil && a.interrupted.Err() == nil {
+	out.count, out.err = p.execute(ctx, a.task)
+	if out.err != nil && a.interrupted.Err() == nil {
 		out.outage = p.checkOutage(ctx, out.err)
 	}
 	return out

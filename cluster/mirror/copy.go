@@ -47,7 +47,8 @@ func newPair(local localSide, base *remote.Client) *pair {
 	rule := local.row.GetRule()
 	limited := transfer.ForJob(base, "mirror").Limited(remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()})
 	p := &pair{rule: rule, base: base, local: local, remote: remoteSide{transfer.Remote(limited), limited, !rule.GetPull() && local.snapshot == nil}}
-	if p.source, p.target = p.local, p.remote; rule.GetPull() {
+	p.source, p.target = p.local, p.remote
+	if rule.GetPull() {
 		p.source, p.target = p.target, p.source
 	}
 	c := transfer.Config{Source: p.source, Target: copyTarget{p.target, p}, Dry: local.snapshot != nil, Sent: func(n int64) { local.m.bytes.Add(uint64(n)) }}
@@ -240,7 +241,8 @@ func (p *pair) transfer(ctx context.Context, r route, d meta.Digest) (transfer.R
 
 func (p *pair) copy(ctx context.Context, r route, d meta.Digest, count *metav1.MirrorCount) (changed bool, err error) {
 	result, err := p.transfer(ctx, r, d)
-	if count.Bytes += result.Bytes; result.Changed() && len(result.Notes) > 0 {
+	count.Bytes += result.Bytes
+	if result.Changed() && len(result.Notes) > 0 {
 		p.local.m.cfg.Log.Warn("a mirror copied an image without some of its parts",
 			"mirror", p.local.row.GetName(), "repository", r.local, "digest", d.String(), "why", strings.Join(result.Notes, "; "))
 	}

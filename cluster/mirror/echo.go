@@ -46,7 +46,8 @@ func (p *pair) shorterRoutes(r route) (routes []route) {
 	literal, _, wild := strings.Cut(p.rule.GetRepositories(), "*")
 	head := literal[:strings.LastIndex(literal, "/")+1]
 	for rest, more := strings.TrimPrefix(r.local, head), wild; more; {
-		if _, rest, more = strings.Cut(rest, "/"); more && covers(p.local.row, head+rest) {
+		_, rest, more = strings.Cut(rest, "/")
+		if more && covers(p.local.row, head+rest) {
 			routes = append(routes, p.route(head+rest))
 		}
 	}

@@ -28,7 +28,8 @@ type eventFeed struct {
 // each calls fn with each event that concerns the mirror and its task, until fn returns false.
 func (f *eventFeed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventItem, *metav1.MirrorTask) bool) error {
 	gap, err := job.SkipTrimmed(v, &f.cursor)
-	if f.trimmed = gap != nil; err != nil {
+	f.trimmed = gap != nil
+	if err != nil {
 		return err
 	}
 	f.more, err = job.ReadEvents(v, &f.cursor, pageSize, feedPages, func(e meta.EventItem) bool {
@@ -61,7 +62,8 @@ func taskOf(v *meta.View, row *metav1.Mirror, e meta.EventItem) *metav1.MirrorTa
 		return task
 	case action == metav1.Action_ACTION_PUSH_MANIFEST:
 		m, _ := v.Manifest(e.GetRepository(), meta.Digest(e.GetAfter())) // a deleted manifest is not copied
-		if task.Reference = meta.Digest(m.GetSubject()).String(); task.GetReference() != "" {
+		task.Reference = meta.Digest(m.GetSubject()).String()
+		if task.GetReference() != "" {
 			return task
 		}
 	case rule.GetDeletes() && e.Index > row.GetDeletesAfter() && meta.AskedFor(e.Event) && selects(rule, e.GetTag()) && meta.SubjectOfTag(e.GetTag()) == "":

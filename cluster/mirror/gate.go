@@ -93,7 +93,8 @@ func (g *gate) admits(t *ticket, now time.Time) bool {
 		if h.size/sizeRatio > t.size {
 			continue
 		}
-		if similar++; h.attempt.key.repository == t.attempt.key.repository || now.Sub(h.since) < slowAfter {
+		similar++
+		if h.attempt.key.repository == t.attempt.key.repository || now.Sub(h.since) < slowAfter {
 			competing++
 		}
 	}

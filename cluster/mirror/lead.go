@@ -49,7 +49,8 @@ func (p *pool) poll(ctx context.Context) (active map[string]*metav1.Mirror, all 
 	err = p.m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		rows, err := v.Mirrors().All()
 		for _, row := range rows {
-			if all++; p.m.halted(v, row) == nil {
+			all++
+			if p.m.halted(v, row) == nil {
 				active[row.GetName()] = row
 			}
 		}

@@ -114,7 +114,8 @@ func (p *pool) start(ctx context.Context, w *worker) {
 	p.running.Go(func() {
 		defer close(done)
 		defer stop()
-		if w.parked = w.queue.work(ctx, &p.crowded); w.parked {
+		w.parked = w.queue.work(ctx, &p.crowded)
+		if w.parked {
 			w.due, w.seen = w.queue.nextWork(), meta.EndOf(w.queue.index)
 		}
 	})
@@ -124,7 +125,8 @@ func (p *pool) start(ctx context.Context, w *worker) {
 // the others past the events.
 func (p *pool) wakeParked(v *meta.View) error {
 	from, cursor, events, touched := p.polled, p.polled, 0, map[string]bool{}
-	if p.polled = meta.EndOf(v.Index()); !p.crowded.Load() {
+	p.polled = meta.EndOf(v.Index())
+	if !p.crowded.Load() {
 		return nil
 	}
 	gap, err := job.SkipTrimmed(v, &cursor)

@@ -51,7 +51,8 @@ func (l *runListing) next(ctx context.Context, p *pair, from runPosition) (page 
 	i, _ := slices.BinarySearch(l.repositories, page.repository)
 	for listed := 0; i < len(l.repositories); i++ {
 		if name := l.repositories[i]; name != page.repository {
-			if listed++; listed > pageTasks || len(page.tasks) >= pageTasks {
+			listed++
+			if listed > pageTasks || len(page.tasks) >= pageTasks {
 				return page, nil
 			}
 			page.repository, page.tag = name, ""

@@ -76,7 +76,8 @@ func newQueue(m *Mirrors, row *metav1.Mirror) *queue {
 	for i := range q.requests {
 		q.requests[i].limit = gateLimit
 	}
-	if q.blobs.limit = gateLimit; row.GetRule().GetBytesPerSecond() > 0 {
+	q.blobs.limit = gateLimit
+	if row.GetRule().GetBytesPerSecond() > 0 {
 		q.blobs.limit = limitedGateLimit
 	}
 	q.resumeRun()
@@ -108,7 +109,8 @@ func (q *queue) work(ctx context.Context, crowded *atomic.Bool) (parked bool) {
 			q.m.cfg.Log.Warn("a mirror cannot access the cluster's state; retrying", "mirror", q.row.GetName(), "error", err)
 		}
 		warned = err != nil || warned && !ticked
-		if ticked = false; err == nil && q.feed.more && len(q.entries) < maxQueued {
+		ticked = false
+		if err == nil && q.feed.more && len(q.entries) < maxQueued {
 			continue
 		}
 		select {
@@ -167,7 +169,8 @@ func (q *queue) schedule(ctx context.Context) {
 	for l := range lanes {
 		for len(q.ready[l]) > 0 && q.attempts[l] < limit && len(q.uncommitted) < maxUncommitted {
 			e := q.ready[l][0]
-			if q.ready[l] = q.ready[l][1:]; e.isReady(l) {
+			q.ready[l] = q.ready[l][1:]
+			if e.isReady(l) {
 				q.start(ctx, e)
 			}
 		}

@@ -66,7 +66,8 @@ func (q *queue) probe(ctx context.Context, now time.Time) {
 	q.inBackground(ctx, func() func() {
 		err := p.ping(ctx)
 		return func() {
-			if q.outage.probing = false; err != nil {
+			q.outage.probing = false
+			if err != nil {
 				q.suspend(err)
 			} else {
 				q.outage.down = false
@@ -85,7 +86,8 @@ func (q *queue) updateFailure() {
 	if !lasts {
 		q.outage.text = ""
 	}
-	switch q.state.Failure = cmp.Or(q.outage.text, q.quotas.failure()); {
+	q.state.Failure = cmp.Or(q.outage.text, q.quotas.failure())
+	switch {
 	case q.state.GetFailure() == "":
 		q.state.Failing = 0
 	case q.state.GetFailing() == 0:

@@ -42,7 +42,8 @@ func (q *queue) readSetbacks(v *meta.View, row *metav1.Mirror) error {
 		q.setbacks[keyOf(s.GetTask())] = s
 	}
 	for key := range q.uncommitted {
-		if q.setbacks[key] = previous[key]; previous[key] == nil {
+		q.setbacks[key] = previous[key]
+		if previous[key] == nil {
 			delete(q.setbacks, key)
 		}
 	}
@@ -108,11 +109,13 @@ func (q *queue) recordFailure(a *attempt, err error) {
 	if isTargetFull(err) {
 		q.quotas.failed(a.project, err)
 	}
-	if s.Next = now.UnixNano(); !a.signed {
+	s.Next = now.UnixNano()
+	if !a.signed {
 		s.Next += int64(backoffFor(err).Delay(int(s.GetTries())))
 	}
 	q.m.failures.Add(1)
-	if s.Tries++; s.GetTries() == 1 {
+	s.Tries++
+	if s.GetTries() == 1 {
 		q.m.cfg.Log.Warn("a mirror skipped a tag and will retry it later",
 			"mirror", q.row.GetName(), "repository", a.key.repository, "reference", a.key.reference, "error", err)
 	}

@@ -99,7 +99,8 @@ func (s *quotas) failed(project string, err error) {
 		s.projects[project] = &projectQuota{}
 	}
 	p := s.projects[project]
-	if p.failures, p.err = p.failures+1, err; p.failures == fullAfter {
+	p.failures, p.err = p.failures+1, err
+	if p.failures == fullAfter {
 		p.since, p.probeAt = time.Now(), time.Now().Add(fullBackoff.Initial)
 	}
 	if p.failures >= fullAfter {
@@ -116,7 +117,8 @@ func (s *quotas) succeeded(a *attempt, n *metav1.MirrorCount) (freed bool) {
 	}
 	s.last = nil
 	p := s.projects[a.project]
-	if freed = p != nil && p.probe == a; freed || p != nil && p.failures < fullAfter {
+	freed = p != nil && p.probe == a
+	if freed || p != nil && p.failures < fullAfter {
 		delete(s.projects, a.project)
 	}
 	return freed

@@ -89,7 +89,8 @@ func (q *queue) listPage(ctx context.Context) {
 	q.inBackground(ctx, func() func() {
 		page, err := listing.next(ctx, p, from)
 		return func() {
-			switch r.busy, r.failed = false, err != nil; {
+			r.busy, r.failed = false, err != nil
+			switch {
 			case r != q.run:
 			case err != nil:
 				q.suspend(err)
@@ -107,7 +108,8 @@ func (q *queue) requestPage(r *run, page runPage) {
 	for _, task := range page.tasks {
 		request(task)
 	}
-	if r.position, r.listed = page.runPosition, page.end; !r.listed {
+	r.position, r.listed = page.runPosition, page.end
+	if !r.listed {
 		return
 	}
 	q.scheduled = nextRunAfter(q.row.GetRule(), time.Now().UnixNano())

@@ -102,7 +102,8 @@ func (q *queue) request(d demand) *entry {
 	listed := e.wanted != nil && e.isReady(e.wanted.lane) && e.wanted.lane <= d.lane
 	q.order++
 	d.order = q.order
-	if e.wanted, e.blocked = e.wanted.merge(d), false; !listed {
+	e.wanted, e.blocked = e.wanted.merge(d), false
+	if !listed {
 		q.enqueue(e)
 	}
 	if a := e.running; a != nil && d.lane < a.lane && !a.begun.Load() { // move it to the faster lane
@@ -166,7 +167,8 @@ func (q *queue) finish(e *entry, out outcome) {
 	default:
 		e.wanted = a.merge(*e.wanted)
 	}
-	if q.enqueue(e); e.wanted == nil {
+	q.enqueue(e)
+	if e.wanted == nil {
 		delete(q.entries, e.key)
 	}
 	q.recheckAttachments(a)
@@ -176,7 +178,8 @@ func (q *queue) finish(e *entry, out outcome) {
 func (q *queue) recheckAttachments(ended *attempt) {
 	for _, e := range q.entries {
 		if i := slices.Index(e.overtaken, ended); i >= 0 {
-			if e.overtaken, e.recheck = slices.Delete(e.overtaken, i, i+1), true; e.blocked {
+			e.overtaken, e.recheck = slices.Delete(e.overtaken, i, i+1), true
+			if e.blocked {
 				e.blocked = false
 				q.enqueue(e)
 			}

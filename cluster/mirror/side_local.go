@@ -150,7 +150,8 @@ func (s localSide) Manifest(ctx context.Context, repository string, d meta.Diges
 	var large *metav1.Blob
 	err := s.read(ctx, repository, func(v *meta.View) error {
 		row, err := v.Manifest(repository, d)
-		switch m.MediaType = row.GetMediaType(); {
+		m.MediaType = row.GetMediaType()
+		switch {
 		case err != nil:
 		case row.GetLarge():
 			large, err = v.BlobLocation(d)

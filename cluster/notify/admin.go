@@ -76,7 +76,8 @@ func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook 
 	case p.GetHindrance() != "":
 		w.State, w.Reason = "failing", "on the leader: "+p.GetHindrance()
 	case p.GetFailure() != "":
-		if w.State, w.Reason = "failing", p.GetFailure(); row.GetSetAside() >= meta.MaxSetAside {
+		w.State, w.Reason = "failing", p.GetFailure()
+		if row.GetSetAside() >= meta.MaxSetAside {
 			w.Reason += ", and no more events can be dead-lettered"
 		}
 	}
@@ -144,7 +145,8 @@ func (n *Notifier) Figures() Figures {
 		rows, err := v.Webhooks().All()
 		for _, row := range rows {
 			w := n.Describe(v, row)
-			if f.Lag, f.SetAside = max(f.Lag, w.GetLag().AsDuration()), f.SetAside+int(w.GetSetAside()); w.GetState() == "stopped" || w.GetState() == "paused" {
+			f.Lag, f.SetAside = max(f.Lag, w.GetLag().AsDuration()), f.SetAside+int(w.GetSetAside())
+			if w.GetState() == "stopped" || w.GetState() == "paused" {
 				f.Halted++
 			}
 		}

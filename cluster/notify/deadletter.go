@@ -46,7 +46,8 @@ func (r *retryRound) recordDelivery(n *metav1.Notice, o outcome) {
 // recordIdle must be called when there is no new event. It starts a new round once pause has passed since the last
 // failure.
 func (r *retryRound) recordIdle(pause time.Duration) {
-	if r.acceptedAction = ""; time.Since(r.last) >= pause {
+	r.acceptedAction = ""
+	if time.Since(r.last) >= pause {
 		r.failed = nil
 	}
 }
@@ -111,7 +112,8 @@ func (c *sender) resend(ctx context.Context, e delivery) error {
 		for wait := c.n.pacer.reserve(e.hook, 0); wait > 0 && ctx.Err() == nil; wait = c.n.pacer.reserve(e.hook, 0) {
 			c.sleep(ctx, wait)
 		}
-		if o = c.n.send(ctx, e.hook, e.followUpMessage); o.accepted {
+		o = c.n.send(ctx, e.hook, e.followUpMessage)
+		if o.accepted {
 			accepted = e.followUp
 		} else {
 			c.round.acceptedAction = "" // the receiver now has an outdated digest, so one failure must not end the retries

@@ -200,7 +200,8 @@ func findings(v *meta.View, e *metav1.Event) *payload.Findings {
 	report, _ := v.ReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), out.Scanner)
 	out.Took = time.Duration(report.GetDuration())
 	for _, c := range report.GetCounts() {
-		if out.Totals[meta.SeverityName(c.GetSeverity())] += c.GetCount(); c.GetFixable() {
+		out.Totals[meta.SeverityName(c.GetSeverity())] += c.GetCount()
+		if c.GetFixable() {
 			out.Fixable += c.GetCount()
 		}
 	}

@@ -114,7 +114,8 @@ func (t *term) poll(ctx context.Context, v *meta.View) error {
 	}
 	for _, row := range rows {
 		id := identityOf(row)
-		if next[id] = t.senders[id]; next[id] == nil {
+		next[id] = t.senders[id]
+		if next[id] == nil {
 			if next[id], err = newSender(t.Notifier, v, row); err != nil {
 				return err
 			}
@@ -144,7 +145,8 @@ func summarizeEvents(v *meta.View, from meta.EventCursor) (eventSummary, error) 
 		return recent, err
 	}
 	more, err := job.ReadEvents(v, &cursor, tailPageSize, tailPages, func(e meta.EventItem) bool {
-		if recent.events++; meta.WebhookAction(e.GetAction()) != "" {
+		recent.events++
+		if meta.WebhookAction(e.GetAction()) != "" {
 			recent.add(e.GetRepository())
 		}
 		return true
@@ -187,9 +189,11 @@ func (c *sender) activate(v *meta.View, row *metav1.Webhook, recent eventSummary
 		default:
 		}
 	}
-	if c.progress.Hindrance = ""; targetErr != nil { // its filters are unknown on this node, so any event counts as waiting
+	c.progress.Hindrance = ""
+	if targetErr != nil { // its filters are unknown on this node, so any event counts as waiting
 		next, _, _ := v.Events(c.cursor, 1) // summarizeEvents has already reported an unreadable state
-		if c.progress.Hindrance = targetErr.Error(); c.progress.GetWaiting() == 0 && len(next) > 0 {
+		c.progress.Hindrance = targetErr.Error()
+		if c.progress.GetWaiting() == 0 && len(next) > 0 {
 			c.progress.Waiting = time.Now().UnixNano()
 		}
 	}

@@ -44,7 +44,8 @@ func (n *Notifier) NormalizeSpec(s *adminv1.WebhookSpec) (err error) {
 
 func headerLines(text string) (lines []string) {
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" {
+		line = strings.TrimSpace(line)
+		if line != "" {
 			lines = append(lines, line)
 		}
 	}

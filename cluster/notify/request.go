@@ -76,7 +76,8 @@ func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome
 		o.summary = describeError(err, h.Timeout)
 	}
 	n.pacer.postpone(h, retryAfter)
-	if o.accepted = status/100 == 2 || status/100 == 3 && isConfigured(h.row); o.accepted { // as in distribution
+	o.accepted = status/100 == 2 || status/100 == 3 && isConfigured(h.row)
+	if o.accepted { // as in distribution
 		n.delivered.Add(1)
 	} else {
 		n.failed.Add(1)

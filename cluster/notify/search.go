@@ -54,7 +54,8 @@ func (s *search) searchEvents(v *meta.View, h *hook) error {
 			break
 		}
 		action := meta.WebhookAction(e.GetAction())
-		if s.end = h.shouldDeliver(action, e.Event) && awaitsRestore(v, e); s.end {
+		s.end = h.shouldDeliver(action, e.Event) && awaitsRestore(v, e)
+		if s.end {
 			return err
 		}
 		s.cursor, s.read = e.EventCursor, s.read+1
@@ -64,7 +65,8 @@ func (s *search) searchEvents(v *meta.View, h *hook) error {
 		s.notice = &metav1.Notice{Id: e.ID(), Action: action, Event: e.Event}
 		return err
 	}
-	if s.end = !more; s.end {
+	s.end = !more
+	if s.end {
 		s.cursor = meta.EndOf(v.Index())
 	}
 	return err
@@ -104,7 +106,8 @@ func (s *search) searchTags(v *meta.View, h *hook) error {
 		return err
 	}
 	for _, tag := range page {
-		if position.Tag = tag.Name; meta.EndOf(tag.GetRevision()).Compare(s.cursor) <= 0 || tag.GetRevision() > position.GetThrough().GetIndex() {
+		position.Tag = tag.Name
+		if meta.EndOf(tag.GetRevision()).Compare(s.cursor) <= 0 || tag.GetRevision() > position.GetThrough().GetIndex() {
 			continue
 		}
 		if s.notice, err = h.catchUpNotice(v, position.GetRepository(), tag, nil); err != nil || s.notice != nil {

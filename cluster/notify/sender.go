@@ -169,7 +169,8 @@ func (c *sender) advanceCursor(result search, accepted *metav1.Notice) {
 // recordAccepted records a delivery and selects the next probe. It must be called for every event that the receiver
 // accepts, because resending an older event as the probe could move a tag back at the receiver.
 func recordAccepted(p *metav1.WebhookProgress, n *metav1.Notice) {
-	if p.Delivered = time.Now().UnixNano(); p.GetAccepted() == nil || isBlobEvent(p.GetAccepted()) || !isBlobEvent(n) {
+	p.Delivered = time.Now().UnixNano()
+	if p.GetAccepted() == nil || isBlobEvent(p.GetAccepted()) || !isBlobEvent(n) {
 		p.Accepted = n
 	}
 }
@@ -182,11 +183,13 @@ func isBlobEvent(n *metav1.Notice) bool { return strings.HasPrefix(n.GetAction()
 func (c *sender) deliver(ctx context.Context, e delivery) bool {
 	o, undeliverable := c.n.send(ctx, e.hook, e.message), false
 	if !o.accepted && ctx.Err() == nil {
-		if c.recordFailure(e, o); c.shouldProbe(e, o) && e.row.GetSetAside() < meta.MaxSetAside {
+		c.recordFailure(e, o)
+		if c.shouldProbe(e, o) && e.row.GetSetAside() < meta.MaxSetAside {
 			o, undeliverable = c.probe(ctx, e, o)
 		}
 	}
-	if c.round.recordDelivery(e.notice, o); ctx.Err() == nil {
+	c.round.recordDelivery(e.notice, o)
+	if ctx.Err() == nil {
 		c.recordResult(e.notice, o)
 	}
 	switch {
@@ -219,11 +222,13 @@ func (c *sender) sleep(ctx context.Context, delay time.Duration) bool {
 func (c *sender) recordFailure(e delivery, o outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.progress.Failure = o.summary; c.progress.GetFailing() == 0 {
+	c.progress.Failure = o.summary
+	if c.progress.GetFailing() == 0 {
 		c.suspectSince = time.Now()
 		c.progress.Failing = c.suspectSince.UnixNano()
 	}
-	if c.failures++; c.failures == probeRounds { // isolated failures are not logged
+	c.failures++
+	if c.failures == probeRounds { // isolated failures are not logged
 		c.n.cfg.Log.Warn("a webhook delivery failed; retrying", "webhook", c.name, "event", e.notice.GetId(), "why", o.summary)
 	}
 }
@@ -257,7 +262,8 @@ func (c *sender) probe(ctx context.Context, e delivery, first outcome) (o outcom
 		if !c.n.send(ctx, e.hook, e.probe).accepted {
 			return first, false
 		}
-		if o = c.n.send(ctx, e.hook, e.message); o.status != first.status {
+		o = c.n.send(ctx, e.hook, e.message)
+		if o.status != first.status {
 			return o, false
 		}
 	}

@@ -111,7 +111,8 @@ func (n *Notifier) mergeTarget(old *metav1.Webhook, req *adminv1.UpdateWebhookRe
 	}
 	var kept []string
 	if keeps("secret") {
-		if t.Secret = stored.secret; t.GetSecret() != "" {
+		t.Secret = stored.secret
+		if t.GetSecret() != "" {
 			kept = append(kept, "--secret-file or --no-secret")
 		}
 	}
@@ -182,7 +183,8 @@ func parseTarget(given *adminv1.WebhookTarget) (target, error) {
 	t := target{URL: given.GetUrl(), Secret: given.GetSecret(), Headers: http.Header{}}
 	for _, line := range given.GetHeaders() {
 		name, value, _ := strings.Cut(line, ":")
-		if value = strings.TrimSpace(value); value == "" {
+		value = strings.TrimSpace(value)
+		if value == "" {
 			return t, errHeader
 		}
 		// net/http would drop these headers. Host is not supported, because it would expose other sites behind an address

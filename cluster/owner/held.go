@@ -111,7 +111,8 @@ func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 			}
 			return nil
 		}
-		if last = err; !needsReread(err) {
+		last = err
+		if !needsReread(err) {
 			break
 		}
 		// The next attempt reads whether the write took effect.
@@ -164,7 +165,8 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	case err != nil:
 		return MarkSeen{}, err
 	default:
-		if s.relation = o.relationTo(self); s.relation == foreign {
+		s.relation = o.relationTo(self)
+		if s.relation == foreign {
 			s.Held = fmt.Errorf("%w: %s", ErrNotOwner, o.describeOwner(self))
 		} else {
 			m.checkProtection(ctx, &s)

@@ -72,7 +72,8 @@ func (p *proof) run(ctx context.Context, test, again func(context.Context) error
 		return context.Cause(ctx)
 	}
 	if p.done {
-		if test = again; test == nil || p.result != nil {
+		test = again
+		if test == nil || p.result != nil {
 			return p.result
 		}
 	}
@@ -111,7 +112,8 @@ func repeatRace(rounds int, round func() error) error {
 		if err := round(); err != nil {
 			return err
 		}
-		if rounds--; rounds == 0 || time.Since(began) > raceTime {
+		rounds--
+		if rounds == 0 || time.Since(began) > raceTime {
 			return nil
 		}
 	}

@@ -236,7 +236,8 @@ func (w *Watch) Admit(ctx context.Context) error {
 		if err := w.waitForFirstCheck(ctx); err != nil {
 			return err
 		}
-		if known = w.lastResult.Load(); known == nil {
+		known = w.lastResult.Load()
+		if known == nil {
 			if err := w.store.Load().Refused(); err != nil {
 				return err
 			}

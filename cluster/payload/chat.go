@@ -72,10 +72,12 @@ func chatText(m Message) (title string, lines []string) {
 	}
 	size := 0
 	for _, line := range all {
-		if line = oneLine(line, maxLine); line == "" {
+		line = oneLine(line, maxLine)
+		if line == "" {
 			continue
 		}
-		if size += len(slackEscaper.Replace(line)) + 1; size > maxText {
+		size += len(slackEscaper.Replace(line)) + 1
+		if size > maxText {
 			lines = append(lines, "…")
 			break
 		}

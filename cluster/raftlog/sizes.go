@@ -102,7 +102,8 @@ func (z *sizeIndex) shrink(s *segment, oldCount, newCount uint64) {
 func (z *sizeIndex) tail(bytes int64) uint64 {
 	at, sum := z.next, int64(0)
 	for i := len(z.segments) - 1; i >= 0; i-- {
-		if sum += z.segments[i].bytes; sum > bytes {
+		sum += z.segments[i].bytes
+		if sum > bytes {
 			break
 		}
 		at = z.segments[i].first

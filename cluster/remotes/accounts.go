@@ -105,7 +105,8 @@ func (s sharedAccount) Token(ctx context.Context, scope, refused string) (remote
 	}
 	for range pendingRounds {
 		res := callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ClaimToken, &clusterv1.ClaimTokenRequest{Account: s.name, Scope: scope, Refused: refused})
-		if t = tokenOf(res.GetToken()); !res.GetPending() {
+		t = tokenOf(res.GetToken())
+		if !res.GetPending() {
 			break
 		}
 	}

@@ -343,7 +343,8 @@ type unknownObjects struct {
 }
 
 func (u *unknownObjects) add(ctx context.Context, o blobs.Object) error {
-	if u.objects = append(u.objects, o); len(u.objects) < pageSize {
+	u.objects = append(u.objects, o)
+	if len(u.objects) < pageSize {
 		return nil
 	}
 	return u.flush(ctx)
@@ -367,7 +368,8 @@ func (u *unknownObjects) flush(ctx context.Context) error {
 		}
 		return nil
 	})
-	if u.objects = u.objects[:0]; err != nil || len(note.GetUnknown()) == 0 {
+	u.objects = u.objects[:0]
+	if err != nil || len(note.GetUnknown()) == 0 {
 		return err
 	}
 	return u.note(ctx, note)

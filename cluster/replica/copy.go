@@ -81,7 +81,8 @@ func (c *layerCopier) dispatch(ctx context.Context) error {
 			return err
 		}
 		for _, l := range page {
-			if after = l.ReplicaCopy; !c.start(ctx, l) {
+			after = l.ReplicaCopy
+			if !c.start(ctx, l) {
 				more = false
 				break
 			}
@@ -154,7 +155,8 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 	c.workers.Go(func() {
 		defer close(finished)
 		c.run(ctx, id, l)
-		if <-c.slots; l.size > largeLayer {
+		<-c.slots
+		if l.size > largeLayer {
 			<-c.large
 		}
 	})

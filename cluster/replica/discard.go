@@ -81,7 +81,8 @@ func (r *Replica) checkSwapCopied(ctx context.Context, roles *metav1.StoreRoles)
 			return err
 		}
 		for _, l := range page {
-			if after = l.ReplicaCopy; l.size < 0 || l.released || l.GetStore() != r.cfg.PrimaryName {
+			after = l.ReplicaCopy
+			if l.size < 0 || l.released || l.GetStore() != r.cfg.PrimaryName {
 				continue
 			}
 			if _, err := r.cfg.Primary.Blobs.Stat(ctx, l.GetKey()); err != nil {

@@ -48,7 +48,8 @@ func (r *Replica) Lead(ctx context.Context) error {
 		if time.Since(began) > heartbeatInterval {
 			delay, logged = 0, ""
 		}
-		if delay = retryDelay.Next(delay); err != nil && ctx.Err() == nil && err.Error() != logged {
+		delay = retryDelay.Next(delay)
+		if err != nil && ctx.Err() == nil && err.Error() != logged {
 			logged = err.Error()
 			r.cfg.Log.WarnContext(ctx, "replication to the replica has stopped; retrying", "replica", r.cfg.Replica.Location, "error", err)
 		}
@@ -251,7 +252,8 @@ func (t *term) copyLog(ctx context.Context) error {
 	position, err = t.backups.CopyNewest(ctx, rows, archived.Head, position)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.position = position; position.Index > 0 && position.Index >= archived.Head && archived.Through >= max(1, t.log.Index) {
+	t.position = position
+	if position.Index > 0 && position.Index >= archived.Head && archived.Through >= max(1, t.log.Index) {
 		t.log = Moment{archived.Through, archived.Time}
 	}
 	return err

@@ -181,7 +181,8 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			if err != nil {
 				return err
 			}
-			if s.Pending, more = s.Pending+len(page), hasMore; more {
+			s.Pending, more = s.Pending+len(page), hasMore
+			if more {
 				after = page[len(page)-1]
 			}
 		}

@@ -130,7 +130,8 @@ func (m *maintenance) eachExpired(ctx context.Context, oldest uint64, fn func(co
 			return err
 		})
 		for _, d := range page {
-			if after = d.GetKey(); d.GetIndex() <= oldest {
+			after = d.GetKey()
+			if d.GetIndex() <= oldest {
 				expired = append(expired, d)
 			}
 		}
@@ -177,7 +178,8 @@ func (m *maintenance) countLive(ctx context.Context) (layers, bytes int64, err e
 			var page []storedLayer
 			page, more, err = m.readLayers(ctx, store, after)
 			for _, l := range page {
-				if after = l.key; l.size >= 0 {
+				after = l.key
+				if l.size >= 0 {
 					layers, bytes = layers+1, bytes+l.size
 				}
 			}

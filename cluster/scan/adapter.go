@@ -156,7 +156,8 @@ func (a *adapter) pollReport(ctx context.Context, path, accept string) (response
 	for pause, next, retries := minReportPoll, minReportPoll, 0; pace.Sleep(ctx, next); {
 		r, err := a.call(ctx, path, accept, nil, maxReport)
 		pause = min(pause+pause/2, maxReportPoll)
-		switch next = pause; {
+		next = pause
+		switch {
 		case r.status == http.StatusFound:
 			if seconds, err := strconv.Atoi(r.refreshAfter); err == nil && seconds > 0 {
 				next = time.Duration(min(seconds, int(maxReportPoll/time.Second))) * time.Second

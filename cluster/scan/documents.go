@@ -158,7 +158,8 @@ func (s *search) searchPlatform(platform meta.Digest) error {
 		if err = cmp.Or(err, readErr); err != nil {
 			return err
 		}
-		if s.read++; s.exhausted() {
+		s.read++
+		if s.exhausted() {
 			s.addPlaceholder(platform, math.MaxUint64, fmt.Errorf("the image has more than %d indexes and attachments", maxSearched))
 			return nil
 		}
@@ -181,7 +182,8 @@ func (s *search) addPlaceholder(manifest meta.Digest, pushed uint64, reason erro
 
 // searchManifest adds the documents among the layers of a manifest.
 func (s *search) searchManifest(d meta.Digest, place string) error {
-	if s.read++; s.exhausted() {
+	s.read++
+	if s.exhausted() {
 		return nil
 	}
 	row, err := s.v.Manifest(s.template.repository, d)
@@ -192,7 +194,8 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 		s.addPlaceholder(d, row.GetPushed().GetIndex(), fmt.Errorf("its manifest is larger than %d KiB", meta.MaxInlineBody>>10))
 	}
 	if place == "" {
-		if place = "tag"; len(row.GetSubject()) > 0 {
+		place = "tag"
+		if len(row.GetSubject()) > 0 {
 			place = "referrer"
 		}
 	}

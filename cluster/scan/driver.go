@@ -167,7 +167,8 @@ func (m *checkedList[T]) UnmarshalJSON(raw []byte) error {
 		if !item.isValid() {
 			return fmt.Errorf("item %d of a list has no name or id", len(*m)+1)
 		}
-		if *m = append(*m, item); len(*m) > maxItems {
+		*m = append(*m, item)
+		if len(*m) > maxItems {
 			return fmt.Errorf("a list has more than %d items", maxItems)
 		}
 	}

@@ -127,7 +127,8 @@ func (p *pipeline) run(ctx context.Context) {
 	backoff := job.Backoff{Initial: recheckDelay, Max: p.Check}
 	for next := backoff.Next(0); ctx.Err() == nil; {
 		pause := next
-		if next = backoff.Next(next); p.checkHealth(ctx) {
+		next = backoff.Next(next)
+		if p.checkHealth(ctx) {
 			pause, next = p.Check, backoff.Next(0)
 			p.refreshDatabase()
 		}

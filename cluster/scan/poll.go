@@ -100,7 +100,8 @@ func (t *term) queueEvent(v *meta.View, e *metav1.Event) error {
 		}
 		return nil
 	case metav1.Action_ACTION_PUT_TAG, metav1.Action_ACTION_DELETE_TAG:
-		if image = meta.SubjectOfTag(e.GetTag()); image == "" {
+		image = meta.SubjectOfTag(e.GetTag())
+		if image == "" {
 			image = meta.Digest(e.GetAfter())
 		}
 	case metav1.Action_ACTION_PUSH_MANIFEST:
@@ -164,7 +165,8 @@ func (t *term) publishStatus(ctx context.Context, old []*metav1.Scanner) error {
 			Warning: previous.GetWarning(), Failures: previous.GetFailures(),
 		}
 		if h := p.health.Load(); h != nil {
-			if row.Trouble = h.downReason; h.product != "" {
+			row.Trouble = h.downReason
+			if h.product != "" {
 				row.Program = meta.Line(h.product, maxProduct)
 			}
 			if database := p.database(h); !database.IsZero() {

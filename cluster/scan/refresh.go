@@ -32,7 +32,8 @@ type refresher struct {
 func (r *refresher) setSample(item workItem, scanned bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.sample = item; scanned {
+	r.sample = item
+	if scanned {
 		r.last = time.Now()
 	}
 }

@@ -97,10 +97,12 @@ func (p *pipeline) advanceRequests(v *meta.View, requests []*metav1.ScanRequest)
 	pending, active := map[requestKey]bool{}, 0
 	for _, r := range requests {
 		key := keyOf(r)
-		if pending[key] = true; active == maxActiveRequests || p.progress[key].done() {
+		pending[key] = true
+		if active == maxActiveRequests || p.progress[key].done() {
 			continue
 		}
-		if active++; p.progress[key] == nil {
+		active++
+		if p.progress[key] == nil {
 			p.progress[key] = &requestProgress{}
 		}
 		if err := p.advanceRequest(v, r, p.progress[key]); err != nil {
@@ -128,7 +130,8 @@ func (p *pipeline) advanceRequest(v *meta.View, r *metav1.ScanRequest, at *reque
 	for _, image := range images {
 		item := workItem{image.Repository, image.Digest}
 		p.requested.add(item, r.GetAsked().GetIndex())
-		if at.batch = append(at.batch, item); !p.queue.Add(item, priority) {
+		at.batch = append(at.batch, item)
+		if !p.queue.Add(item, priority) {
 			p.requested.remove(item, r.GetAsked().GetIndex())
 			return nil // the queue is full, so a later poll repeats the batch
 		}

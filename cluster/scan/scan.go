@@ -179,7 +179,8 @@ func (s *Scans) Lead(ctx context.Context) error {
 		if err != nil && !failing && ctx.Err() == nil {
 			t.Log.Warn("scanning cannot read changes from the metadata store; retrying", "error", err)
 		}
-		if failing = err != nil; !failing && len(t.pipelines) == 0 {
+		failing = err != nil
+		if !failing && len(t.pipelines) == 0 {
 			return nil
 		}
 		if !pace.Wait(ctx, pollInterval) {

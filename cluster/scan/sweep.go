@@ -161,7 +161,8 @@ func (p *pipeline) taggedImages(repository string) lister {
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {
 		rows, more, err := v.Tags(repository, after, pageSize)
 		for _, row := range rows {
-			if after = row.Name; p.isRecent(row.GetPushed().GetWallTime()) || v.Gated(repository, after) {
+			after = row.Name
+			if p.isRecent(row.GetPushed().GetWallTime()) || v.Gated(repository, after) {
 				images = append(images, meta.Digest(row.GetDigest()))
 			}
 		}
@@ -174,7 +175,8 @@ func pinnedImages(repository string) lister {
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {
 		rows, more, err := v.Pins(repository, after, pageSize)
 		for _, row := range rows {
-			if after = row.Key; row.Repository != repository { // the pins of repositories with longer names follow
+			after = row.Key
+			if row.Repository != repository { // the pins of repositories with longer names follow
 				return images, false, err
 			}
 			images = append(images, row.Digest)

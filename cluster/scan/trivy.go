@@ -51,7 +51,8 @@ func (y *trivy) info(ctx context.Context) (scannerInfo, error) {
 	server := y.env["TRIVY_SERVER"]
 	if (server == "" || y.env["TRIVY_JAVA_DB_REPOSITORY"] != "") && y.lockForUpdate() {
 		y.updateErr, y.updated = y.update(ctx), time.Now()
-		if y.database.Unlock(); y.updateErr != nil {
+		y.database.Unlock()
+		if y.updateErr != nil {
 			y.updated = y.updated.Add(updateRetry - updateInterval)
 		}
 	}

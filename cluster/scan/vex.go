@@ -33,7 +33,8 @@ func (d *document) mergeStatements(all []statement, byID map[string][]*metav1.Fi
 	for _, s := range all {
 		each := int64(digestCost + matchCost(s.Products, len(d.subjects)) + matchCost(s.Subcomponents, len(d.subjects)))
 		for _, id := range s.Vulnerability {
-			if cost += each * int64(len(byID[strings.ToUpper(id)])); cost > maxMatchCost {
+			cost += each * int64(len(byID[strings.ToUpper(id)]))
+			if cost > maxMatchCost {
 				return errors.New("it has too many statements and products for the vulnerabilities of this image")
 			}
 		}

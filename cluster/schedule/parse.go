@@ -26,7 +26,8 @@ func Parse(text string) (*Schedule, error) {
 	text = strings.TrimSpace(text)
 	if strings.HasPrefix(text, "TZ=") || strings.HasPrefix(text, "CRON_TZ=") {
 		zone, rest, _ := strings.Cut(text, " ")
-		if text = strings.TrimSpace(rest); text == "" {
+		text = strings.TrimSpace(rest)
+		if text == "" {
 			return nil, errors.New("a time zone needs a schedule after it, such as CRON_TZ=Europe/Berlin 30 3 * * *")
 		}
 		if err := s.setZone(zone[strings.Index(zone, "=")+1:]); err != nil {
@@ -134,7 +135,8 @@ func (f field) readRange(text string) (numbers set, all bool, err error) {
 	bounds, stepText, stepped := strings.Cut(text, "/")
 	firstText, lastText, ranged := strings.Cut(bounds, "-")
 	first, last, step := f.lowest, f.highest, 1
-	if all = firstText == "*" || firstText == "?"; !all {
+	all = firstText == "*" || firstText == "?"
+	if !all {
 		if first, err = f.number(firstText); err != nil {
 			return 0, false, err
 		}

@@ -95,12 +95,14 @@ func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) 
 	}
 	var bytes int64
 	for i, l := range layers {
-		if bytes += l.GetSize(); i > 0 && bytes > j.batchBytes {
+		bytes += l.GetSize()
+		if i > 0 && bytes > j.batchBytes {
 			layers, more = layers[:i], true
 			break
 		}
 	}
-	if b.layers, b.epoch = layers, system.GetEpoch(); more {
+	b.layers, b.epoch = layers, system.GetEpoch()
+	if more {
 		b.to = layers[len(layers)-1].Cursor()
 	}
 	if j.cfg.Replica != nil {
@@ -169,7 +171,8 @@ func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
 			return storeErr
 		}
 		if attempt == layerAttempts {
-			if b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(err)); storeErr != nil {
+			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(err))
+			if storeErr != nil {
 				b.mu.Lock()
 				b.skipped[l.GetStore()] = err
 				b.mu.Unlock()

@@ -159,7 +159,8 @@ func (j *Job) step(ctx context.Context, progressed time.Time, limit int) (layers
 func (j *Job) checkAndRecord(ctx context.Context, b *batch, progressed time.Time) error {
 	note, err := b.run(ctx)
 	if err != nil {
-		if note.Problem = b.problem; b.problem == "" && time.Since(progressed) >= reportAfter && ctx.Err() == nil {
+		note.Problem = b.problem
+		if b.problem == "" && time.Since(progressed) >= reportAfter && ctx.Err() == nil {
 			note.Problem = errorText(err)
 			j.cfg.Log.WarnContext(ctx, "the scrub is paused; retrying", "error", err)
 		} else if len(note.GetFindings()) == 0 && note.GetTotals().GetRepaired() == 0 {
@@ -198,7 +199,8 @@ func (j *Job) nextBatch(ctx context.Context, limit int) (b *batch, create bool, 
 			if paused, err := v.Paused(); paused || err != nil { // The cluster may be a drill, next to the original.
 				return err
 			}
-			if end = j.dueSlices(pass.GetStarted(), v.ClusterTime()); end <= pass.GetCursor().GetSlice() {
+			end = j.dueSlices(pass.GetStarted(), v.ClusterTime())
+			if end <= pass.GetCursor().GetSlice() {
 				return nil
 			}
 		}

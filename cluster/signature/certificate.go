@@ -51,7 +51,8 @@ func (c certificateVerifier) verify(_ context.Context, s *parsedSignature) (matc
 	chain, err := c.chainAt(now, given)
 	validNow := err == nil
 	if !validNow { // The certificate may be the signer's, but expired or not yet valid.
-		if chain, _ = c.chainAt(leaf.NotBefore, given); chain == nil {
+		chain, _ = c.chainAt(leaf.NotBefore, given)
+		if chain == nil {
 			return match{}, fmt.Errorf("has a certificate of %q that does not lead to the roots, which need the intermediates too: %w", leaf.Issuer, err)
 		}
 	}

@@ -25,7 +25,8 @@ type keylessVerifier struct {
 }
 
 func newKeylessVerifier(s *metav1.KeylessSigner) (k keylessVerifier, err error) {
-	if k.issuer = strings.TrimSpace(s.GetIssuer()); k.issuer == "" {
+	k.issuer = strings.TrimSpace(s.GetIssuer())
+	if k.issuer == "" {
 		return k, errors.New("issuer: is empty, expected one such as https://token.actions.githubusercontent.com")
 	}
 	if k.subject, err = readSubject(s.GetSubject(), s.GetSubjectPattern()); err != nil {

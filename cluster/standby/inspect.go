@@ -122,7 +122,8 @@ func (in *inspection) compare(ctx context.Context, prefix string, nextPage pager
 		for _, last = range page {
 			key := replicaKey(last)
 			for listing && listed.Key < key {
-				if listed, err, listing = next(); err != nil {
+				listed, err, listing = next()
+				if err != nil {
 					return err
 				}
 			}

@@ -114,7 +114,8 @@ func lookFor(ctx context.Context, replica blobs.Source, layers []meta.AdoptedBlo
 	for i, l := range layers {
 		stats.Go(func() error {
 			size, err := replica.Stat(ctx, key(l))
-			if found[i] = err == nil && size == l.GetSize(); errors.Is(err, blobs.ErrNotFound) {
+			found[i] = err == nil && size == l.GetSize()
+			if errors.Is(err, blobs.ErrNotFound) {
 				return nil
 			}
 			return err
@@ -156,7 +157,8 @@ func (m *Missing) prepare(ctx context.Context, store *kv.Store, replica blobs.So
 					return nil, err
 				}
 				after = page[len(page)-1].Digest
-				if page = slices.DeleteFunc(page, func(l meta.AdoptedBlob) bool { return missing[l.Digest] }); !complete {
+				page = slices.DeleteFunc(page, func(l meta.AdoptedBlob) bool { return missing[l.Digest] })
+				if !complete {
 					page, _, err = lookFor(ctx, replica, page, importedKey)
 				}
 				return digestsOf(page), err

@@ -43,7 +43,8 @@ func (ic *imageCopy) run(ctx context.Context) (err error) {
 		}
 	}
 	tag, err := ic.planTag(ctx, cmp.Or(ic.ToTag, ic.Tag), d)
-	if ic.result.Digest, ic.result.Was = d, tag.Was; err != nil {
+	ic.result.Digest, ic.result.Was = d, tag.Was
+	if err != nil {
 		return err
 	}
 	return ic.copyTree(ctx, d, tag, 0)
@@ -178,7 +179,8 @@ func (ic *imageCopy) attachments(ctx context.Context) (all []attachment, err err
 }
 
 func (ic *imageCopy) count(manifests int) error {
-	if ic.found += manifests; ic.found > maxManifests {
+	ic.found += manifests
+	if ic.found > maxManifests {
 		return fmt.Errorf("%w: it has more than %d children and referrers", ErrBounds, maxManifests)
 	}
 	return nil

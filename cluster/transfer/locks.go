@@ -43,7 +43,8 @@ func (l *digestLocks) addUsers(d meta.Digest, n int) (held chan struct{}) {
 		l.locks[d] = &digestLock{held: make(chan struct{}, 1)}
 	}
 	lock := l.locks[d]
-	if lock.users += n; lock.users == 0 {
+	lock.users += n
+	if lock.users == 0 {
 		delete(l.locks, d)
 	}
 	return lock.held

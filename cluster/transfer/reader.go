@@ -96,7 +96,8 @@ func (r *blobReader) close() error {
 	r.cancel()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closeStream(); errors.Is(r.err, context.Canceled) {
+	r.closeStream()
+	if errors.Is(r.err, context.Canceled) {
 		return nil
 	}
 	return r.err
@@ -131,15 +132,18 @@ func (r *blobReader) next(p []byte) (n int, err error) {
 		timeout = minResumeTimeout
 	}
 	p = p[:min(int64(len(p)), r.size-r.offset)]
-	if r.err = r.retry(timeout, func() (err error) { n, err = r.receive(p); return err }); r.err != nil {
+	r.err = r.retry(timeout, func() (err error) { n, err = r.receive(p); return err })
+	if r.err != nil {
 		return 0, r.err
 	}
-	if r.offset += int64(n); r.offset > r.hashed {
+	r.offset += int64(n)
+	if r.offset > r.hashed {
 		_, _ = r.sum.Write(p[n-int(r.offset-r.hashed) : n]) // never fails
 		r.hashed = r.offset
 	}
 	if r.offset == r.size {
-		if r.err = r.verify(); r.err != nil {
+		r.err = r.verify()
+		if r.err != nil {
 			return 0, r.err
 		}
 	}
@@ -162,7 +166,8 @@ func (r *blobReader) receive(p []byte) (int, error) {
 			return 0, fmt.Errorf("%w: got %d bytes, expected %d", remote.ErrCorrupt, r.offset, r.size)
 		} else if err != nil {
 			r.closeStream()
-			if r.resumes++; fresh || !Passing(err) {
+			r.resumes++
+			if fresh || !Passing(err) {
 				return 0, err
 			}
 			if r.resumes > maxResumes+r.offset/bytesPerResume {

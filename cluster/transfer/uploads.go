@@ -114,7 +114,8 @@ func (u *Uploads) load(ctx context.Context, id sessionID) (s session) {
 func (u *Uploads) remember(id sessionID, s session) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if delete(u.sessions, id); s.Upload.Location == "" {
+	delete(u.sessions, id)
+	if s.Upload.Location == "" {
 		return
 	}
 	u.sessions[id] = s

@@ -135,7 +135,8 @@ func (o *operatorCerts) readRoots(file string) error {
 	}
 	for text = pemfile.Normalize(text); ; {
 		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
+		block, text = pem.Decode(text)
+		if block == nil {
 			break
 		}
 		if block.Type != "CERTIFICATE" {

@@ -291,7 +291,8 @@ func Load(path string, h Host) (*Loaded, error) {
 }
 
 func findConfig(path string, h Host) (string, error) {
-	if path = cmp.Or(path, h.Getenv(PathVariable)); path != "" {
+	path = cmp.Or(path, h.Getenv(PathVariable))
+	if path != "" {
 		return path, nil
 	}
 	_, err := os.Stat(SystemConfig)

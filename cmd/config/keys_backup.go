@@ -151,7 +151,8 @@ func (c *Config) backupDriver(p *parser) string {
 func (c *Config) resolveBackup(p *parser) {
 	b, driver := &c.Backup, c.backupDriver(p)
 	named := p.backupDrivers()
-	if b.ownBucket = len(named) > 0; b.Directory != "" {
+	b.ownBucket = len(named) > 0
+	if b.Directory != "" {
 		named = append([]string{"directory"}, named...)
 	}
 	if len(named) > 1 {

@@ -19,7 +19,8 @@ func markerKeys(c *Config) (keys []key) {
 			if slices.Contains([]string{"memory", "equalparts", "storageclass", "maxcalls", "maxconcurrency", "readtimeout"}, lastOf(name)) {
 				continue
 			}
-			if k.doc = "The same as storage." + name + ", for the marker location."; name == "filesystem.rootdirectory" {
+			k.doc = "The same as storage." + name + ", for the marker location."
+			if name == "filesystem.rootdirectory" {
 				k.doc = "Directory that keeps the ownership marker. Every node must mount it."
 			}
 			keys = append(keys, k)
@@ -32,7 +33,8 @@ func markerKeys(c *Config) (keys []key) {
 func (c *Config) resolveMarkers(p *parser) {
 	for i, store := range []*StorageConfig{&c.Storage, &c.Replica.Storage} {
 		location := &c.markers[i]
-		if location.Driver = p.choose(markerSections[i], "", drivers...); location.Driver != "" {
+		location.Driver = p.choose(markerSections[i], "", drivers...)
+		if location.Driver != "" {
 			store.Marker = location
 		}
 	}

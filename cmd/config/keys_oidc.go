@@ -93,7 +93,8 @@ func (v *issuers) readEntry(p *parser, section string, n *yaml.Node) {
 	if item.named(join(section, "people")) {
 		e.People = &people
 	}
-	if e = e.Settled(); e.People != nil {
+	e = e.Settled()
+	if e.People != nil {
 		people = *e.People
 	}
 	for _, key := range item.keys {

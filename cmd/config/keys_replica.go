@@ -32,7 +32,8 @@ func replicaKeys(c *ReplicaConfig) []key {
 	}
 	for _, k := range driverKeys("replica", &c.Storage) {
 		name := strings.TrimPrefix(k.path, "replica.")
-		if k.doc = "The same as storage." + name + ", for the replica."; name == "filesystem.rootdirectory" {
+		k.doc = "The same as storage." + name + ", for the replica."
+		if name == "filesystem.rootdirectory" {
 			k.doc = "Directory of the replica. Required for a filesystem replica."
 		}
 		if lastOf(name) == "memory" {

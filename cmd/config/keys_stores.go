@@ -53,7 +53,8 @@ func (c *OldStoreConfig) keys(section string) []key {
 		} else if k.class == supported {
 			k.doc = "The same as " + k.path + ", for this store."
 		}
-		if k.path, _ = strings.CutPrefix(k.path, "storage."); k.path == "s3.objectacl" {
+		k.path, _ = strings.CutPrefix(k.path, "storage.")
+		if k.path == "s3.objectacl" {
 			k.class, k.doc = ignored, "this store is read-only"
 		}
 		if slices.Contains(drivers, driver) || removedDrivers[driver] != "" {
@@ -89,7 +90,8 @@ func (c *OldStoreConfig) resolve(p *parser, section string, mainStorage StorageC
 		c.Own, c.Storage = true, c.Storage.WithStore(mainStorage)
 		return
 	}
-	switch c.Storage.Driver = named[0]; {
+	c.Storage.Driver = named[0]
+	switch {
 	case len(named) > 1:
 		p.problem(section, "both %s and %s are set, expected one", named[1], named[0])
 	case c.Storage.IsBucket():

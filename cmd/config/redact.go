@@ -135,7 +135,8 @@ func printable(v any) any {
 		return out
 	case map[string][]string:
 		for name, values := range v { // v is a copy
-			if v[name], _ = printable(values).([]string); redact.Name(name) {
+			v[name], _ = printable(values).([]string)
+			if redact.Name(name) {
 				v[name] = []string{redacted}
 			}
 		}

@@ -22,7 +22,8 @@ func (c *Config) resolve(p *parser) {
 	c.resolveMarkers(p)
 	c.Auth.resolve(p)
 	plain := c.HTTP.TLS.Mode == "none" // set explicitly
-	if c.HTTP.TLS.Mode = p.chooseTLS(c.HTTP.Addr); !plain {
+	c.HTTP.TLS.Mode = p.chooseTLS(c.HTTP.Addr)
+	if !plain {
 		c.resolveACME(p)
 	}
 	if c.Storage.Filesystem.RootDirectory == "" {

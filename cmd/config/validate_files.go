@@ -221,7 +221,8 @@ func (v *validator) checkNodes(ctx context.Context) {
 			v.reject("cluster.secretfile", v.withSecretRemedy(err))
 			return
 		}
-		if secrets = read; warning != "" && v.occasion == Asked {
+		secrets = read
+		if warning != "" && v.occasion == Asked {
 			v.notice("cluster.secretfile", "%s", warning)
 		}
 	}

@@ -264,7 +264,8 @@ func (l list) set(n *yaml.Node) error {
 	switch n.Kind {
 	case yaml.ScalarNode:
 		for s := range strings.SplitSeq(n.Value, ",") {
-			if s = strings.TrimSpace(s); s != "" {
+			s = strings.TrimSpace(s)
+			if s != "" {
 				items = append(items, s)
 			}
 		}

@@ -39,7 +39,8 @@ func (s *sections) acceptsSubpath(rest []string) bool {
 func (s *sections) setAt(rest []string, input string) {
 	entry, leaf := newParser(s.blank(rest[0])), parseStructured(input)
 	if key, below := entry.find(rest); key != nil {
-		if leaf = entry.nodeFor(key, input); len(below) > 1 { // a map key may contain underscores: 0_PEOPLE_ALLOW_GROUPS_DIRECT
+		leaf = entry.nodeFor(key, input)
+		if len(below) > 1 { // a map key may contain underscores: 0_PEOPLE_ALLOW_GROUPS_DIRECT
 			rest = append(slices.Clone(rest[:len(rest)-len(below)]), strings.Join(below, "_"))
 		}
 	}
@@ -86,7 +87,8 @@ func (s *sections) merge(p *parser, section string, item *parser) {
 			value = redacted
 		}
 		if parent := parentOf(key.path); parent != section {
-			if into, _ = entry[lastOf(parent)].(map[string]any); into == nil {
+			into, _ = entry[lastOf(parent)].(map[string]any)
+			if into == nil {
 				into = map[string]any{}
 				entry[lastOf(parent)] = into
 			}

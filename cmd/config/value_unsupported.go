@@ -78,7 +78,8 @@ func (u *unsupportedValue) enabled() bool {
 // hasEnabledValue reports whether n contains a value that is neither empty nor false, under subpath if that is given. It
 // visits each node once, because aliases can form cycles.
 func hasEnabledValue(n *yaml.Node, subpath []string, seen map[*yaml.Node]bool) bool {
-	if n = Resolve(n); seen[n] || empty(n) {
+	n = Resolve(n)
+	if seen[n] || empty(n) {
 		return false
 	}
 	seen[n] = true

@@ -110,7 +110,8 @@ func faultyList[T any](f *Faults, point, prefix string, all iter.Seq2[T, error])
 		goOn := true
 		err := f.aroundStore(point, prefix, func() error {
 			for v, err := range all {
-				if goOn = yield(v, err); !goOn {
+				goOn = yield(v, err)
+				if !goOn {
 					return nil
 				}
 			}

@@ -179,7 +179,8 @@ func (a *archive) scan(ctx context.Context, in *tar.Reader, place func(*tar.Head
 		if err != nil && !errors.Is(err, tar.ErrInsecurePath) {
 			return archiveError(err)
 		}
-		if names += len(h.Name) + len(h.Linkname); entries >= maxEntries || names > maxNames {
+		names += len(h.Name) + len(h.Linkname)
+		if entries >= maxEntries || names > maxNames {
 			return fmt.Errorf("the archive has more than %d entries, or %s of names: unpack it, and import the folder", maxEntries, units.Bytes(maxNames))
 		}
 		name, m := cleanName(h.Name), member{kind: h.Typeflag, size: h.Size}
@@ -204,7 +205,8 @@ func (a *archive) scan(ctx context.Context, in *tar.Reader, place func(*tar.Head
 
 // cleanName returns the path to which tar would extract name, or "" if it is outside the archive.
 func cleanName(name string) string {
-	if name = path.Clean(strings.TrimLeft(name, "/")); !fs.ValidPath(name) {
+	name = path.Clean(strings.TrimLeft(name, "/"))
+	if !fs.ValidPath(name) {
 		return ""
 	}
 	return name

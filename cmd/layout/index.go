@@ -34,7 +34,8 @@ type entry struct {
 
 // load reads the layout at the root or, if there is none, all layouts in subdirectories.
 func (l *Layout) load(ctx context.Context, c Config) (err error) {
-	if l.folders = []string{"."}; !l.has(ocispec.ImageIndexFile) {
+	l.folders = []string{"."}
+	if !l.has(ocispec.ImageIndexFile) {
 		if l.folders, err = l.findLayouts(ctx); err != nil {
 			return err
 		}
@@ -148,7 +149,8 @@ func parseName(name string) (e entry) {
 		return entry{tag: name}
 	}
 	if host, rest, ok := strings.Cut(name, "/"); ok && (host == "localhost" || strings.ContainsAny(host, ".:")) {
-		if name = rest; host == "docker.io" || host == "index.docker.io" {
+		name = rest
+		if host == "docker.io" || host == "index.docker.io" {
 			name = strings.TrimPrefix(name, "library/")
 		}
 	}

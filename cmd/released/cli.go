@@ -109,7 +109,8 @@ func (w *commandWalk) visit(ctx context.Context, path []string, parentHelp strin
 	}
 	// For an unknown subcommand, cobra prints an error or the parent's help. A help topic has no usage section.
 	name, present := strings.Join(append([]string{"pontoon"}, path...), " "), is != parentHelp && strings.Contains(is, "Usage:\n")
-	if w.commands.add(name, present); !present {
+	w.commands.add(name, present)
+	if !present {
 		return nil
 	}
 	for _, flag := range listedFlags(was) {

@@ -84,7 +84,8 @@ func Reach(ctx context.Context, c Config) (*Client, error) {
 		return nil, err
 	}
 	if base.Scheme == "" {
-		if base.Scheme = "https"; !hasCA && Loopback(base) && isPlainHTTP(ctx, base.Host) {
+		base.Scheme = "https"
+		if !hasCA && Loopback(base) && isPlainHTTP(ctx, base.Host) {
 			base.Scheme = "http"
 		}
 	}

@@ -106,7 +106,8 @@ func (r *reader) settings(top yamlfile.Section) {
 	if n := top["approve_above"]; n != nil {
 		digits, ok := strings.CutSuffix(n.Value, "%")
 		percent, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 32)
-		if r.Policy.ApproveAbove = int32(percent); !ok || err != nil || percent < 1 || percent > 100 {
+		r.Policy.ApproveAbove = int32(percent)
+		if !ok || err != nil || percent < 1 || percent > 100 {
 			r.Unexpected(n, "approve_above", "1% to 100%")
 		}
 	}

@@ -71,7 +71,8 @@ func Difference(from, to *metav1.RetentionPolicy) (text string, lacks bool) {
 	var out strings.Builder
 	compare := func(head string, before, after fields) {
 		removed, added := before.without(after, "-"), after.without(before, "+")
-		if lacks = lacks || removed != ""; removed+added != "" {
+		lacks = lacks || removed != ""
+		if removed+added != "" {
 			out.WriteString(head + "\n" + removed + added)
 		}
 	}

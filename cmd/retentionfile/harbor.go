@@ -115,7 +115,8 @@ func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 	keep := &metav1.RetentionRule{
 		Name: fmt.Sprintf("harbor.%s.%d", r.Project, number), Repositories: rest.GetRepositories(), ExceptRepositories: rest.GetExceptRepositories(),
 	}
-	if keep.Tags, keep.ExceptTags = r.tags(n, s); r.template(n, s, keep) {
+	keep.Tags, keep.ExceptTags = r.tags(n, s)
+	if r.template(n, s, keep) {
 		r.add(n, keep)
 	} else {
 		r.warn("Harbor's rule %d retains nothing: all tags in its repositories are deleted unless another rule keeps them", number)
@@ -131,7 +132,8 @@ func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 func (r *reader) template(n *yaml.Node, s yamlfile.Section, keep *metav1.RetentionRule) bool {
 	counting := []string{"latestPushedK", "latestPulledN", "latestActiveK", "nDaysSinceLastPush", "nDaysSinceLastPull", "lastXDays"}
 	name := r.oneOf(n, s, "template", append(counting, "always", "nothing")...)
-	if keep.KeepAlways = name == "always"; !slices.Contains(counting, name) {
+	keep.KeepAlways = name == "always"
+	if !slices.Contains(counting, name) {
 		return keep.GetKeepAlways()
 	}
 	params := r.object("params", s["params"], counting...)

@@ -26,7 +26,8 @@ func Difference(from, to *metav1.VerdictPolicy) (text string, lacks bool) {
 			sign = "-"
 		}
 		removed, added := without(before[name], after[name], "-"), without(after[name], before[name], "+")
-		if lacks = lacks || removed != ""; removed+added != "" {
+		lacks = lacks || removed != ""
+		if removed+added != "" {
 			out.WriteString(sign + " " + name + "\n" + removed + added)
 		}
 	}

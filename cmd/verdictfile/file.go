@@ -71,7 +71,8 @@ func ParseFor(project, path string, body []byte) (*File, error) {
 	}
 	r := &reader{project: project, folder: filepath.Dir(path), lines: map[[2]string]int{}, signers: map[string][]string{}}
 	r.Reader = Kind.Parse(path, body, "the keys signers, require and gates")
-	if r.rejectPrivateKeys(); r.Err() != nil {
+	r.rejectPrivateKeys()
+	if r.Err() != nil {
 		return nil, r.Err()
 	}
 	p, top := &metav1.VerdictPolicy{Source: string(r.Body)}, r.Section("", r.Root, "signers", "require", "gates")
@@ -156,7 +157,8 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 	q.All = key == "signed_by_all"
 	for _, signer := range r.Patterns(s, key, func(string) error { return nil }) {
 		names, known := r.signers[r.localName(signer)]
-		switch q.Signers = append(q.Signers, names...); {
+		q.Signers = append(q.Signers, names...)
+		switch {
 		case !known && r.partial:
 			q.Signers = append(q.Signers, r.localName(signer))
 		case !known:
@@ -177,12 +179,14 @@ func (r *reader) gate(n *yaml.Node) *metav1.Gate {
 		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
 		DenyUnscanned: r.choice(s, "unscanned", "allow", "deny"), DenyProjectExemptions: r.choice(s, "project_exemptions", "allow", "deny"),
 	}
-	if g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity")); g.GetSeverity() == 0 && s["severity"] != nil {
+	g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity"))
+	if g.GetSeverity() == 0 && s["severity"] != nil {
 		r.Unexpected(s["severity"], "severity", "the lowest severity to deny: critical, high, medium, low or negligible")
 	}
 	if n := s["grace"]; n != nil {
 		grace, err := config.ParseDuration(n.Value)
-		if g.GraceDays = uint32(grace / day); err != nil || grace < 0 || grace%day != 0 {
+		g.GraceDays = uint32(grace / day)
+		if err != nil || grace < 0 || grace%day != 0 {
 			r.Unexpected(n, "grace", "whole days, such as 7d")
 		}
 	}

@@ -146,7 +146,8 @@ func (r *reader) notation(name string, s yamlfile.Section) []*metav1.Signer {
 	}
 	for _, signer := range all {
 		statement := strings.Trim(invalidNameChars.ReplaceAllString(strings.ToLower(signer.GetName()), "-"), "-")
-		if signer.Name = name; len(all) > 1 {
+		signer.Name = name
+		if len(all) > 1 {
 			signer.Name += "-" + statement
 		}
 	}

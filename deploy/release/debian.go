@@ -47,7 +47,8 @@ func (r *release) writePackage(p *program) error {
 		{name: "debian-binary", content: []byte("2.0\n")}, {name: "control.tar.gz", content: controlArchive}, {name: "data.tar.gz", content: data},
 	} {
 		deb = fmt.Appendf(deb, "%-16s%-12d0     0     100644  %-10d`\n", member.name, r.date.Unix(), len(member.content))
-		if deb = append(deb, member.content...); len(deb)%2 == 1 {
+		deb = append(deb, member.content...)
+		if len(deb)%2 == 1 {
 			deb = append(deb, '\n')
 		}
 	}

@@ -58,7 +58,8 @@ func readProgram(ctx context.Context, dir, binary string) (_ *program, err error
 	for _, s := range p.info.Settings {
 		built[s.Key] = s.Value
 	}
-	switch p.os, p.arch = built["GOOS"], built["GOARCH"]; {
+	p.os, p.arch = built["GOOS"], built["GOARCH"]
+	switch {
 	case built["CGO_ENABLED"] != "0":
 		return nil, fmt.Errorf("%s was built with cgo, and the image has no C library: set CGO_ENABLED=0", binary)
 	case built["-tags"] != "":

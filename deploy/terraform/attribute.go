@@ -58,7 +58,8 @@ func (a attribute) identity() attribute {
 
 // or sets the default of a text, or of a set with one element.
 func (a attribute) or(fallback string) attribute {
-	if a.fallback = textValue(fallback); a.typ.Is(textSet) {
+	a.fallback = textValue(fallback)
+	if a.typ.Is(textSet) {
 		a.fallback = textSetValue([]string{fallback})
 	}
 	a.doc += fmt.Sprintf(" Defaults to `%s`.", fallback)

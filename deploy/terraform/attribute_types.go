@@ -53,7 +53,8 @@ func parsePublicFile(s string) (string, error) {
 
 // cleanFile removes what editors add. It would otherwise change a signer's identity, and all images would be verified again.
 func cleanFile(s string) string {
-	if s = strings.TrimSpace(strings.NewReplacer("\ufeff", "", "\r\n", "\n").Replace(s)); s == "" {
+	s = strings.TrimSpace(strings.NewReplacer("\ufeff", "", "\r\n", "\n").Replace(s))
+	if s == "" {
 		return ""
 	}
 	return s + "\n"
@@ -68,7 +69,8 @@ func choice[T ~int32](name string, field *T, words []string, doc string) attribu
 		return words[*field]
 	}, func(s string) error {
 		i := slices.Index(words, strings.ToLower(s))
-		if *field = T(i); i < 0 {
+		*field = T(i)
+		if i < 0 {
 			return unexpected(s, "one of "+strings.TrimPrefix(strings.Join(words, ", "), ", "))
 		}
 		return nil
@@ -78,7 +80,8 @@ func choice[T ~int32](name string, field *T, words []string, doc string) attribu
 // either returns an attribute that is the word off or the word on.
 func either(name string, field *bool, off, on, doc string) attribute {
 	return formatted(name, func() string { return map[bool]string{false: off, true: on}[*field] }, func(s string) error {
-		if *field = strings.EqualFold(s, on); !*field && !strings.EqualFold(s, off) {
+		*field = strings.EqualFold(s, on)
+		if !*field && !strings.EqualFold(s, off) {
 			return unexpected(s, off+" or "+on)
 		}
 		return nil
@@ -90,7 +93,8 @@ func texts(name string, field *[]string, doc string) attribute {
 		name: name, doc: doc, typ: textSet,
 		get: func() tftypes.Value { return textSetValue(*field) },
 		set: func(v tftypes.Value) error {
-			if *field = textsOf(v); slices.Contains(*field, "") {
+			*field = textsOf(v)
+			if slices.Contains(*field, "") {
 				return errors.New("has an element that is empty or null")
 			}
 			return nil
@@ -117,7 +121,8 @@ func number[T int32 | int64 | float64](name string, field *T, doc string) attrib
 				return err
 			}
 			n, _ := exact.Float64()
-			if *field = T(n); n < 0 || math.IsInf(n, 0) || float64(*field) != n {
+			*field = T(n)
+			if n < 0 || math.IsInf(n, 0) || float64(*field) != n {
 				return fmt.Errorf("%g is negative, too large or not a whole number", n)
 			}
 			return nil
@@ -129,7 +134,8 @@ func number[T int32 | int64 | float64](name string, field *T, doc string) attrib
 func quantity(name string, field *int64, format func(int64) string, parse func(string) (int64, bool), expected, doc string) attribute {
 	return formatted(name, func() string { return format(*field) }, func(s string) error {
 		n, ok := parse(s)
-		if *field = n; !ok || n < 0 {
+		*field = n
+		if !ok || n < 0 {
 			return unexpected(s, expected)
 		}
 		return nil

@@ -70,7 +70,8 @@ func newClient(ctx context.Context, config clientConfig) (*client, error) {
 		if err != nil {
 			return nil, err
 		}
-		if config.username, config.password = stored.Username, stored.Password; config.username == "" {
+		config.username, config.password = stored.Username, stored.Password
+		if config.username == "" {
 			return nil, fmt.Errorf("no credentials for %s: set username and password in the provider block, set %s and %s, or run `docker login %[1]s`",
 				registry.Host(), variableOf("username"), variableOf("password"))
 		}

@@ -34,7 +34,8 @@ var memberKind = kind{
 		project, subject, _ := strings.Cut(o.GetName(), "/")
 		return []attribute{
 			formatted("project", func() string { return project }, func(s string) error {
-				if project, o.Name = s, s+"/"; strings.Contains(s, "/") {
+				project, o.Name = s, s+"/"
+				if strings.Contains(s, "/") {
 					return unexpected(s, "the name of a project")
 				}
 				return nil

@@ -52,7 +52,8 @@ var cacheKind = kind{
 		keep.warn = units.MinutesWarning
 		return []attribute{
 			formatted("prefix", func() string { return strings.TrimSuffix(o.GetName(), "/**") }, func(s string) error {
-				if o.Name = s; s != "**" {
+				o.Name = s
+				if s != "**" {
 					o.Name = strings.TrimSuffix(strings.TrimSuffix(s, "/**"), "/") + "/**"
 				}
 				return nil

@@ -76,7 +76,8 @@ func jsonFile(name string, field *string, doc string) attribute {
 		sorted, _ := json.Marshal(document) // decoded JSON can always be encoded
 		return string(sorted)
 	}, func(s string) error {
-		if *field = cleanFile(s); !json.Valid([]byte(*field)) {
+		*field = cleanFile(s)
+		if !json.Valid([]byte(*field)) {
 			return errors.New("expected JSON: use the function file() or jsonencode()")
 		}
 		return nil
@@ -168,7 +169,8 @@ var vulnerabilityRuleKind = kind{
 			boolean("ignore_unfixed", &g.IgnoreUnfixed, "Ignores vulnerabilities that have no fix."),
 			formatted("grace", func() string { return formatDuration(int64(g.GetGraceDays()) * units.Day) }, func(s string) error {
 				n, ok := units.ParseDuration(s)
-				if g.GraceDays = uint32(n / units.Day); !ok || n < 0 || n%units.Day != 0 {
+				g.GraceDays = uint32(n / units.Day)
+				if !ok || n < 0 || n%units.Day != 0 {
 					return unexpected(s, "whole days, such as 7d")
 				}
 				return nil

@@ -90,7 +90,8 @@ var retentionScheduleKind = kind{
 			}, func(text string) error {
 				digits, ok := strings.CutSuffix(text, "%")
 				percent, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 32)
-				if s.ApproveAbove = int32(percent); !ok || err != nil || percent < 1 || percent > 100 {
+				s.ApproveAbove = int32(percent)
+				if !ok || err != nil || percent < 1 || percent > 100 {
 					return unexpected(text, "1% to 100%")
 				}
 				return nil

@@ -74,7 +74,8 @@ func checkProjects[T interface{ GetRepositories() []string }](section string, en
 			patterns[project(p)]++
 		}
 		for _, name := range projects(e.GetRepositories()) {
-			if patterns[name] += tagPatterns(e); patterns[name] > limit {
+			patterns[name] += tagPatterns(e)
+			if patterns[name] > limit {
 				return fmt.Errorf("the %s of %.80q exceed the limit of %d repository and tag patterns: combine patterns with *", section, name, limit)
 			}
 		}
@@ -209,7 +210,8 @@ func (e editor) replaceRules() error {
 func (e editor) replaceProtections() (err error) {
 	old, given := byName(e.next.GetProtections()), e.change.GetPolicy().GetProtections()
 	for _, p := range given {
-		if p.Owner = old[p.GetName()].GetOwner(); !proto.Equal(p, old[p.GetName()]) {
+		p.Owner = old[p.GetName()].GetOwner()
+		if !proto.Equal(p, old[p.GetName()]) {
 			p.Owner = e.widen(p.GetRepositories())
 		}
 	}

@@ -169,7 +169,8 @@ func generalize(patterns []string) []string {
 			patterns[i] = project(p) + "/**"
 		}
 	}
-	if patterns = sortedSet(patterns); len(patterns) > maxOwnerPatterns {
+	patterns = sortedSet(patterns)
+	if len(patterns) > maxOwnerPatterns {
 		return []string{Everything}
 	}
 	return patterns

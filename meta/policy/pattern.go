@@ -92,7 +92,8 @@ func glob(pattern, s string) bool {
 	}
 	s, ok := strings.CutPrefix(s, part)
 	for ok {
-		if part, pattern, more = strings.Cut(pattern, "*"); !more {
+		part, pattern, more = strings.Cut(pattern, "*")
+		if !more {
 			return strings.HasSuffix(s, part)
 		}
 		_, s, ok = strings.Cut(s, part)

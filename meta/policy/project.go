@@ -155,7 +155,8 @@ func (r *Rules) WithProjects(rows map[string]*metav1.Project) *Rules {
 	for name, row := range rows { // the order has no effect, because the lists are sorted below
 		old, shard := index.byName.get(name), index.byName.own(name, &copiedNames)
 		var compiled compiledProject
-		if delete(shard, name); row != nil {
+		delete(shard, name)
+		if row != nil {
 			compiled = compiledProject{row, Compile(policyOf(row))}
 			shard[name] = compiled
 		}
@@ -177,7 +178,8 @@ func (r *Rules) WithProjects(rows map[string]*metav1.Project) *Rules {
 	}
 	for key, names := range removed {
 		shard := index.naming.own(key, &copiedNaming)
-		if shard[key] = slices.DeleteFunc(slices.Clone(shard[key]), func(name string) bool { return slices.Contains(names, name) }); len(shard[key]) == 0 {
+		shard[key] = slices.DeleteFunc(slices.Clone(shard[key]), func(name string) bool { return slices.Contains(names, name) })
+		if len(shard[key]) == 0 {
 			delete(shard, key)
 		}
 	}
@@ -189,7 +191,8 @@ func (x *projectIndex) tally(c compiledProject, n int) {
 	if c.row == nil {
 		return
 	}
-	if x.count += n; len(c.rules.policy.GetRules())+len(c.rules.robots) > 0 {
+	x.count += n
+	if len(c.rules.policy.GetRules())+len(c.rules.robots) > 0 {
 		x.granting += n
 	}
 }

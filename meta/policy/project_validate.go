@@ -200,7 +200,8 @@ func EndExemptions(p *metav1.Protection, gone func(principal string) bool) {
 		if len(*exempt) == 0 {
 			continue
 		}
-		if *exempt = slices.DeleteFunc(*exempt, gone); len(*exempt) == 0 {
+		*exempt = slices.DeleteFunc(*exempt, gone)
+		if len(*exempt) == 0 {
 			*exempt = []string{Nobody}
 		}
 	}

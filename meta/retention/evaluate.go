@@ -100,7 +100,8 @@ func Judge(rules []*metav1.RetentionRule, tags []*Tag, now int64, step func()) {
 	for _, r := range rules {
 		matched = matched[:0]
 		for _, t := range tags {
-			if step(); Names(r, t.Name) {
+			step()
+			if Names(r, t.Name) {
 				matched = append(matched, t)
 			}
 		}

@@ -28,7 +28,8 @@ func Labels(rules []*metav1.RetentionRule) map[string]string {
 		shared[r.GetName()] = shared[r.GetName()] || first[r.GetName()] != FullName(r)
 	}
 	for _, r := range rules {
-		if labels[FullName(r)] = r.GetName(); shared[r.GetName()] {
+		labels[FullName(r)] = r.GetName()
+		if shared[r.GetName()] {
 			labels[FullName(r)] = FullName(r)
 		}
 	}

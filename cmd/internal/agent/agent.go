@@ -166,7 +166,8 @@ func (a *Agent) Run(ctx context.Context, local, peers net.Listener) error {
 
 // serve runs an HTTP server until ctx is done. Open responses then end at once: containerd and peers resume them elsewhere.
 func (a *Agent) serve(ctx context.Context, l net.Listener, conf *tls.Config, handler http.Handler) error {
-	if l = netutil.LimitListener(l, maxConnections); conf != nil {
+	l = netutil.LimitListener(l, maxConnections)
+	if conf != nil {
 		l = tls.NewListener(l, conf)
 	}
 	server := &http.Server{

@@ -69,7 +69,8 @@ func (s *stripe) report(next int64, elapsed time.Duration) *agentv1.Stripe {
 	defer s.mu.Unlock()
 	r := &agentv1.Stripe{Next: next, Failed: s.failed, Corrupt: s.corrupt, Saturated: s.arriving > elapsed/2}
 	if s.source != nil {
-		if r.Source = grant.Registry; s.source.peer != nil {
+		r.Source = grant.Registry
+		if s.source.peer != nil {
 			r.Source = s.source.peer.GetId()
 		}
 	}
@@ -96,7 +97,8 @@ func (t *transfer) announceUntilDone(ctx context.Context) {
 			return
 		}
 		t.a.locked(func() { t.a.stats.TrackerFailures++ })
-		if failures++; failures < announceAttempts && time.Since(last) < announceTimeout {
+		failures++
+		if failures < announceAttempts && time.Since(last) < announceTimeout {
 			sleep(ctx, announceRetry, nil)
 			continue
 		}

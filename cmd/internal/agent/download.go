@@ -80,7 +80,8 @@ func (t *transfer) download(ctx context.Context, index int) error {
 		case err == nil || errors.Is(err, errMoved):
 			continue
 		case from.peer != nil:
-			if peerFailures++; errors.Is(err, errStarved) { // the fault is further up, and the tracker has not repaired it
+			peerFailures++
+			if errors.Is(err, errStarved) { // the fault is further up, and the tracker has not repaired it
 				peerFailures = maxPeerFailures
 			}
 			t.recordPeerFailure(ctx, s, from, err)
@@ -112,7 +113,8 @@ func (t *transfer) recordPeerFailure(ctx context.Context, s *stripe, from *sourc
 		s.locked(func() { s.failed, s.corrupt = from.peer.GetId(), corrupt })
 	}
 	t.a.locked(func() {
-		if t.a.stats.PeerFailures++; corrupt {
+		t.a.stats.PeerFailures++
+		if corrupt {
 			t.a.stats.CorruptChunks++
 		}
 	})

@@ -73,7 +73,8 @@ func (a *Agent) copyLayer(ctx context.Context, w io.Writer, layer grant.Layer, t
 	defer cancel(nil)
 	timer := time.AfterFunc(firstByteTimeout, func() { cancel(fmt.Errorf("got no data for %v", firstByteTimeout)) })
 	in, err := a.cache.Open(ctx, a.source(layer, ticket), 0, layer.Size)
-	if timer.Stop(); err != nil {
+	timer.Stop()
+	if err != nil {
 		return err
 	}
 	defer in.Close()

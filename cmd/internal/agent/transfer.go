@@ -71,7 +71,8 @@ func (a *Agent) openReader(ctx context.Context, layer grant.Layer, ticket string
 	if c == nil {
 		return nil, fmt.Errorf("%w: another download of %s has failed or has passed that position", blobs.ErrUnavailable, layer.Digest)
 	}
-	if t.readers++; isNew {
+	t.readers++
+	if isNew {
 		a.transfers[layer] = t
 		a.downloads++
 		a.started <- t
@@ -144,13 +145,15 @@ func (t *transfer) run(ctx context.Context) {
 // finish releases the window. It reports whether the agent continues to relay the layer from its cache.
 func (t *transfer) finish() (holds bool) {
 	_, complete := t.a.cache.Has(t.layer.Digest)
-	if holds = complete && t.signatures != nil && t.isComplete(); holds {
+	holds = complete && t.signatures != nil && t.isComplete()
+	if holds {
 		t.window.update(func() { t.window.frames = nil })
 	}
 	t.a.locked(func() {
 		close(t.a.freed)
 		t.a.downloads, t.a.freed = t.a.downloads-1, make(chan struct{})
-		if holds = holds && len(t.a.transfers) <= maxTransfers; holds {
+		holds = holds && len(t.a.transfers) <= maxTransfers
+		if holds {
 			t.finished = time.Now()
 		} else if t.a.transfers[t.layer] == t {
 			delete(t.a.transfers, t.layer) // connected children keep reading the window
@@ -204,7 +207,8 @@ func (r *reader) Close() error {
 	r.t.window.removeCursor(r.cursor)
 	r.cursor = nil
 	r.t.a.locked(func() {
-		if r.t.readers--; r.t.readers == 0 {
+		r.t.readers--
+		if r.t.readers == 0 {
 			close(r.t.closed)
 		}
 	})

@@ -144,7 +144,8 @@ func (w *window) put(ctx context.Context, i int64, f grant.Frame) (consuming tim
 			break
 		}
 		began := time.Now()
-		if w.await(ctx, timeout); byLocal {
+		w.await(ctx, timeout)
+		if byLocal {
 			consuming += time.Since(began)
 		}
 	}

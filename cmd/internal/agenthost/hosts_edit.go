@@ -106,7 +106,8 @@ func (h Host) load(f folder) (hostsFile, error) {
 		return hostsFile{server: certificateFiles(f.dir)}, nil
 	}
 	other, err := readFolder(shadowed)
-	if other.hasFolder = true; err != nil {
+	other.hasFolder = true
+	if err != nil {
 		return hostsFile{}, err
 	}
 	settings, err := h.load(other)

@@ -56,7 +56,8 @@ func (b *Bucket) Renew(ctx context.Context, c Config) (changed bool, err error) 
 	}
 	next := b.config.withCredentials(c)
 	wanted := next.credentials()
-	if changed = wanted != b.inUse; !changed && !wanted.external {
+	changed = wanted != b.inUse
+	if !changed && !wanted.external {
 		return false, nil
 	}
 	if err := tryCredentials(ctx, next); err != nil {

@@ -68,7 +68,8 @@ func (a *app) revokeSecret(cmd *cobra.Command, subject, id string) error {
 		if err != nil {
 			return fmt.Errorf("read standard input: %w", err)
 		}
-		if id = secretID(string(text)); id == "" {
+		id = secretID(string(text))
+		if id == "" {
 			return usageErrorf(cmd, "standard input must contain exactly one complete secret, starting with pontoonrobot or pontoontoken")
 		}
 	}

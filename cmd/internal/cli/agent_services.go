@@ -56,7 +56,8 @@ func (s agentServices) run(ctx context.Context, local, peers net.Listener) error
 	}
 	s.monitor.Check(ctx)
 	group.Go(func() {
-		if s.monitor.Run(ctx); s.options.cleanupOnExit { // this must not wait for an agent that hangs
+		s.monitor.Run(ctx)
+		if s.options.cleanupOnExit { // this must not wait for an agent that hangs
 			_, errs[1] = s.monitor.Host.Remove()
 		}
 	})

@@ -50,7 +50,8 @@ func newAudit(a *app) *cobra.Command {
 			err = source.Search(cmd.Context(), q, func(part *adminv1.SearchAuditResponse) error {
 				missing, losses = append(missing, part.GetMissing()...), append(losses, part.GetLosses()...)
 				for _, r := range part.GetRecords() {
-					if shown++; a.wantsJSON() {
+					shown++
+					if a.wantsJSON() {
 						fmt.Fprintf(out, "%s\n", trail.JSON.Encode(r))
 						continue
 					}
@@ -135,7 +136,8 @@ func auditCell(s string) string {
 type singleValue struct{ value *string }
 
 func (v singleValue) Set(text string) error {
-	if text = strings.TrimSpace(text); text == "" || *v.value != "" {
+	text = strings.TrimSpace(text)
+	if text == "" || *v.value != "" {
 		return errors.New("expected a single non-empty value")
 	}
 	*v.value = text

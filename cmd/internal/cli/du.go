@@ -28,7 +28,8 @@ func newDu(a *app) *cobra.Command {
 		Args:    rangeArgs(0, 1), PreRunE: nonEmptyFlags("by"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var image bool
-			if req.Repositories, req.Digest, image = strings.Cut(optionalArg(args), "@"); image && req.GetDigest() == "" {
+			req.Repositories, req.Digest, image = strings.Cut(optionalArg(args), "@")
+			if image && req.GetDigest() == "" {
 				return usageErrorf(cmd, "got %q, expected a digest after the @", args[0])
 			}
 			res, err := streamAll(cmd.Context(), a, careService, careClient.MeasureSpace, req)

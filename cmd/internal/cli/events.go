@@ -32,7 +32,8 @@ func newEvents(a *app) *cobra.Command {
 		Example: "  pontoon events --follow --action tag.push 'team/**'\n  pontoon events --after 4711.2 -o json",
 		Args:    cobra.ArbitraryArgs, PreRunE: nonEmptyFlags("after", "action"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if req.Repositories = args; req.GetFollow() {
+			req.Repositories = args
+			if req.GetFollow() {
 				req.After = cmp.Or(req.GetAfter(), "now")
 			}
 			for _, name := range args {

@@ -43,7 +43,8 @@ func newFreezeCreate(a *app) *cobra.Command {
 			if req.Ttl, err = parseLifetime(cmd, "freeze", duration, until); err != nil {
 				return err
 			}
-			if req.Repositories = args[0]; req.GetReason() == "" {
+			req.Repositories = args[0]
+			if req.GetReason() == "" {
 				return usageErrorf(cmd, "--reason is required: it is shown to clients whose writes are rejected")
 			}
 			return a.setFreeze(cmd, req, "froze")
@@ -82,7 +83,8 @@ func (a *app) setFreeze(cmd *cobra.Command, req *adminv1.SetFreezeRequest, actio
 		return err
 	}
 	return a.show(res, func(w io.Writer) {
-		if verb.Say(w, "%s %s at index %d", action, req.GetRepositories(), res.GetIndex()); len(res.GetFreezes()) > 0 {
+		verb.Say(w, "%s %s at index %d", action, req.GetRepositories(), res.GetIndex())
+		if len(res.GetFreezes()) > 0 {
 			a.writeFreezes(w, res.GetFreezes())
 		}
 		verb.Warn(w, res.GetWarnings())

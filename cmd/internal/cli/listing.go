@@ -54,7 +54,8 @@ func readList[T any](cmd *cobra.Command, a *app, l listFlags, needsNewNode bool,
 			size = min(size, l.limit-len(all))
 		}
 		items, next, err := page(order, int32(size), token)
-		if all = append(all, items...); l.limit > 0 && len(all) >= l.limit {
+		all = append(all, items...)
+		if l.limit > 0 && len(all) >= l.limit {
 			next = ""
 		}
 		return next, err

@@ -157,7 +157,8 @@ func sharingImages(l *adminv1.Layer) string {
 		}
 		names = append(names, name)
 	}
-	if names = slices.Compact(names); l.GetMoreSharers() {
+	names = slices.Compact(names)
+	if l.GetMoreSharers() {
 		names = append(names, "and more")
 	}
 	return verb.Cell(names...)

@@ -57,7 +57,8 @@ func (mf *mirrorFlags) applyTo(cmd *cobra.Command, rule *metav1.MirrorRule) (err
 		rule.RequestsPerSecond = mf.requests
 	}
 	if f.Changed("overwrite") {
-		if rule.Overwrite = metav1.Overwrite(slices.Index(objectfile.OverwriteModes, mf.overwrite)); rule.GetOverwrite() < 0 {
+		rule.Overwrite = metav1.Overwrite(slices.Index(objectfile.OverwriteModes, mf.overwrite))
+		if rule.GetOverwrite() < 0 {
 			return fmt.Errorf("--overwrite: got %q, expected older, always or never", mf.overwrite)
 		}
 	}

@@ -37,7 +37,8 @@ func newMirrorList(a *app) *cobra.Command {
 			}
 			res.Mirrors = inProject(req.GetProject(), res.GetMirrors())
 			return a.show(res, func(w io.Writer) {
-				if a.writeMirrors(w, res); cmp.Or(args...) != "" {
+				a.writeMirrors(w, res)
+				if cmp.Or(args...) != "" {
 					a.writeMirrorDetails(w, res.GetMirrors()[0])
 				}
 			})
@@ -83,7 +84,8 @@ func (a *app) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 		}
 	}
 	a.writeTable(w, "NAME\tSOURCE\tTARGET\tDELETES\tSTATE\tEVENTS BEHIND\tLAG\tFAILED\tLAST RUN", rows)
-	if verb.Warn(w, warnings); len(failures) > 0 {
+	verb.Warn(w, warnings)
+	if len(failures) > 0 {
 		verb.Say(w, "")
 		a.writeTable(w, "FAILED\tTAG\tSINCE\tNEXT TRY\tWHY", failures)
 	}

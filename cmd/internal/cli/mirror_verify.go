@@ -29,7 +29,8 @@ func newMirrorVerify(a *app) *cobra.Command {
 			lastProgress := time.Now()
 			err := stream(cmd.Context(), a, mirrorService, mirrorClient.VerifyMirror, req, func(next *adminv1.VerifyMirrorResponse) error {
 				found := append(all.GetDifferences(), next.GetDifferences()...)
-				if all, next.Differences = next, found[:min(len(found), maxMirrorDifferences)]; time.Since(lastProgress) >= mirrorProgressInterval {
+				all, next.Differences = next, found[:min(len(found), maxMirrorDifferences)]
+				if time.Since(lastProgress) >= mirrorProgressInterval {
 					lastProgress = time.Now()
 					verb.Say(cmd.ErrOrStderr(), "so far %s", formatMirrorComparison(all))
 				}
@@ -60,10 +61,12 @@ func (a *app) writeMirrorDifferences(w io.Writer, r *adminv1.VerifyMirrorRespons
 			d.GetRepository(), verb.Cell(d.GetTag()), d.GetKind(), short(d.GetHere()), short(d.GetThere()), verb.Cell(d.GetNewer()), verb.Cell(d.GetReason()),
 		})
 	}
-	if slices.SortFunc(rows, slices.Compare); len(rows) > 0 {
+	slices.SortFunc(rows, slices.Compare)
+	if len(rows) > 0 {
 		a.writeTable(w, "REPOSITORY\tTAG\tIS\tHERE\tTHERE\tNEWER\tWHY", rows)
 	}
-	if verb.Say(w, "tags at index %d: %s", r.GetIndex(), formatMirrorComparison(r)); r.GetEventsBehind() > 0 {
+	verb.Say(w, "tags at index %d: %s", r.GetIndex(), formatMirrorComparison(r))
+	if r.GetEventsBehind() > 0 {
 		verb.Say(w, "%s had not been replicated yet", verb.Count(r.GetEventsBehind(), "event"))
 	}
 }

@@ -33,7 +33,8 @@ func (w *escapingWriter) Write(p []byte) (int, error) {
 		}
 	}
 	w.partial = strings.Clone(text[end:])
-	if text = text[:end]; w.edit != nil {
+	text = text[:end]
+	if w.edit != nil {
 		text = w.edit(text)
 	}
 	if _, err := io.WriteString(w.dst, escapeLines(text)); err != nil {

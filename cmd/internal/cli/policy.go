@@ -66,7 +66,8 @@ func parseImageOrPattern(cmd *cobra.Command, text string, needImage bool) (repos
 	if !tagged && !digested && !needImage {
 		return name, "", nil
 	}
-	if reference = cmp.Or(digest, tag); reference == "" || digested != strings.Contains(digest, ":") || strings.Contains(tag, "/") || meta.ParseRepository(name) != nil {
+	reference = cmp.Or(digest, tag)
+	if reference == "" || digested != strings.Contains(digest, ":") || strings.Contains(tag, "/") || meta.ParseRepository(name) != nil {
 		return "", "", usageErrorf(cmd, "got %.200q, expected REPOSITORY:TAG or REPOSITORY@DIGEST, without a host", text)
 	}
 	return name, reference, nil

@@ -117,7 +117,8 @@ func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) stri
 	if preview.GetPending() > 0 {
 		fmt.Fprintf(w, "; %d must be verified or scanned first", preview.GetPending())
 	}
-	if verb.Say(w, ""); preview.GetPullsRefused() > 0 {
+	verb.Say(w, "")
+	if preview.GetPullsRefused() > 0 {
 		verb.Say(w, "PULLS OF %d OF THEM WOULD BE DENIED, including pulls for running workloads", preview.GetPullsRefused())
 	} else if preview.GetUnmet() > 0 {
 		verb.Say(w, "those tags are kept, and can be pulled with a warning")

@@ -144,7 +144,8 @@ func vulnerabilityNote(f *adminv1.Vulnerability) string {
 
 func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag string) {
 	image, allMet := res.GetImage(), true
-	if verb.Say(w, ""); len(image.GetRulings()) == 0 {
+	verb.Say(w, "")
+	if len(image.GetRulings()) == 0 {
 		verb.Say(w, "no policy rule applies to this image")
 	}
 	for _, r := range image.GetRulings() {
@@ -160,7 +161,8 @@ func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag stri
 		if r.GetExempt()+r.GetInGrace() > 0 {
 			verb.Say(w, "  ignored: %d exempt, %d in their grace period", r.GetExempt(), r.GetInGrace())
 		}
-		if allMet = allMet && r.GetStanding() == ruleMet; r.GetStanding() != ruleMet && res.GetStanding() != ruleMet {
+		allMet = allMet && r.GetStanding() == ruleMet
+		if r.GetStanding() != ruleMet && res.GetStanding() != ruleMet {
 			verb.Say(w, "  %s", suggestFix(res, r))
 		}
 	}

@@ -78,7 +78,8 @@ func (a *app) showProjectPolicy(ctx context.Context, project string) error {
 	text = shownRegistryRules.ReplaceAllString(text, "")
 	rules, _ := verdictfile.Difference(nil, res.GetRegistry())
 	return a.show(res, func(w io.Writer) {
-		if fmt.Fprint(w, text); rules == "" {
+		fmt.Fprint(w, text)
+		if rules == "" {
 			return
 		}
 		fmt.Fprint(w, "\n"+registryRulesHeading)

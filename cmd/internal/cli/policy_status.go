@@ -46,7 +46,8 @@ func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, e
 	return &cobra.Command{
 		Use: name + " [REPOSITORY|PATTERN]", Short: summary, Example: example, Args: rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if req.Repositories = cmp.Or(args...); req.GetVulnerability() != "" { // the node reads each tag's vulnerabilities
+			req.Repositories = cmp.Or(args...)
+			if req.GetVulnerability() != "" { // the node reads each tag's vulnerabilities
 				req.PageSize = 50
 			}
 			all, err := callPages(cmd.Context(), a, verdictService, verdictClient.ListVerdicts, req)

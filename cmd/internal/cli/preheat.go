@@ -55,11 +55,13 @@ func (a *app) preheat(ctx context.Context, req *adminv1.PreheatRequest) (last *a
 	defer p.end()
 	err = stream(ctx, a, agentService.withTimeout(noTimeout), agentClient.Preheat, req, func(m *adminv1.PreheatResponse) error {
 		text := "resolving the image"
-		if last = m; m.GetDigest() != "" {
+		last = m
+		if m.GetDigest() != "" {
 			text = fmt.Sprintf("preheating: %d of %s done, %d failed, %s of %s", m.GetDoneHosts(), verb.Count(m.GetTotalHosts(), "host"),
 				m.GetFailedHosts(), units.Bytes(m.GetDoneBytes()), units.Bytes(m.GetTotalBytes()))
 		}
-		if p.show(text); p.draw == nil && !a.wantsJSON() && time.Since(logged) >= preheatLogInterval {
+		p.show(text)
+		if p.draw == nil && !a.wantsJSON() && time.Since(logged) >= preheatLogInterval {
 			logged = time.Now()
 			verb.Say(a.err, "%s", text)
 		}

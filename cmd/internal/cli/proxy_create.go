@@ -87,7 +87,8 @@ func (pf *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 
 func cleanList(given []string, clean func(string) string) (out []string) {
 	for _, word := range given {
-		if word = clean(word); word != "" {
+		word = clean(word)
+		if word != "" {
 			out = append(out, word)
 		}
 	}

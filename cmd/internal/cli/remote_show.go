@@ -50,7 +50,8 @@ func (a *app) writeRemote(w io.Writer, r *adminv1.Remote) {
 	}
 	if e := r.GetEcr(); e != nil {
 		line("login", "ECR in "+e.GetRegion()+", with the AWS credentials of each node")
-		if line("role", e.GetRole()); e.GetHasExternalId() {
+		line("role", e.GetRole())
+		if e.GetHasExternalId() {
 			line("external ID", "set")
 		}
 	} else {

@@ -91,7 +91,8 @@ func (r *restorer) preview(cmd *cobra.Command) (bool, error) {
 	if ok, err := r.app.confirmChange(cmd, r.consent, res, restoredText("would restore", res)); !ok {
 		return false, cmp.Or(err, r.rejectedError(res))
 	}
-	if r.req.Seen = res.GetIndex(); r.req.GetTag() != "" {
+	r.req.Seen = res.GetIndex()
+	if r.req.GetTag() != "" {
 		r.req.Digest = res.GetRestored()[0].GetValue().GetDigest() // the tag's previous image may change meanwhile
 	}
 	return true, nil

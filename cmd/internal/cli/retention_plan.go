@@ -52,7 +52,8 @@ func newRetentionPlan(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if res.Summary.Warnings = append(warnings, res.Summary.Warnings...); out != "" {
+			res.Summary.Warnings = append(warnings, res.Summary.Warnings...)
+			if out != "" {
 				if err := writePlanFile(out, res); err != nil {
 					return err
 				}

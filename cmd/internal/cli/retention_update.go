@@ -112,7 +112,8 @@ func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) er
 		warnings = append(warnings, fmt.Sprintf("the file omits rules that you may not remove (%d), such as %s. They are kept",
 			len(kept), retention.FullName(kept[0])))
 	}
-	if verb.Warn(cmd.ErrOrStderr(), warnings); tried.GetRevision() == revision {
+	verb.Warn(cmd.ErrOrStderr(), warnings)
+	if tried.GetRevision() == revision {
 		return d.app.show(&adminv1.SetRetentionResponse{Revision: revision}, func(w io.Writer) {
 			verb.Say(w, "nothing to change: the rules stay at revision %d", revision)
 		})

@@ -42,7 +42,8 @@ func (t *layerTally) add(l backup.LayerResult) {
 	case l.Wrong != nil && l.GetLost():
 		t.Lost++
 	case l.Wrong != nil:
-		if t.MissingCount++; len(t.Missing) < maxListedLayers {
+		t.MissingCount++
+		if len(t.Missing) < maxListedLayers {
 			t.Missing = append(t.Missing, newMissingLayer(l.Layer))
 		}
 	case l.Copied:

@@ -131,7 +131,8 @@ func (a *app) unpackTemporary(ctx context.Context, from *openedSnapshot) (_ *tem
 // edit closes the state while fn changes its store.
 func (s *temporaryState) edit(fn func(*kv.Store) error) error {
 	err := s.State.Close()
-	if s.State = nil; err == nil {
+	s.State = nil
+	if err == nil {
 		err = fn(s.store)
 	}
 	if err == nil {

@@ -89,7 +89,8 @@ func (s *snapshotSource) currentCluster(ctx context.Context, m replica.Marker) s
 			current = append(current, id)
 		}
 	}
-	if current = slices.Compact(current); len(current) != 1 {
+	current = slices.Compact(current)
+	if len(current) != 1 {
 		return ""
 	}
 	return current[0]

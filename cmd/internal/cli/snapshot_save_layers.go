@@ -67,7 +67,8 @@ func (a *app) saveWithLayers(ctx context.Context, opts snapshotSaveOptions) (err
 		return errors.Join(err, a.discardSnapshot(ctx, saved.ID))
 	}
 	res, recordErr := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, &adminv1.CompleteSnapshotRequest{Written: saved.written, Name: saved.Name})
-	if verb.Warn(a.err, res.GetWarnings()); recordErr != nil { // The backup does not depend on the record.
+	verb.Warn(a.err, res.GetWarnings())
+	if recordErr != nil { // The backup does not depend on the record.
 		verb.Warn(a.err, []string{fmt.Sprintf("the backup is complete, but `pontoon snapshot list` will not show it as complete: %v", recordErr)})
 	}
 	return errors.Join(err, a.showSavedDirectory(saved, opts.prune))

@@ -215,7 +215,8 @@ type snapshotSource struct {
 
 // decryptWith makes s decrypt what it reads.
 func (s *snapshotSource) decryptWith(keys crypt.Keys) {
-	if s.keys = keys; s.archive != nil {
+	s.keys = keys
+	if s.archive != nil {
 		s.archive = keys.Archive(s.archive)
 	}
 }

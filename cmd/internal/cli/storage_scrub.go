@@ -98,7 +98,8 @@ func (a *app) waitForScrub(ctx context.Context, index uint64) (*adminv1.ScrubSta
 			if s.GetRunning().GetIndex() < index {
 				text = "waiting for an earlier pass: " + describeScrubProgress(s.GetRunning())
 			}
-			if p.show(text); p.draw == nil && !a.wantsJSON() && time.Since(logged) >= scrubLogInterval {
+			p.show(text)
+			if p.draw == nil && !a.wantsJSON() && time.Since(logged) >= scrubLogInterval {
 				logged = time.Now()
 				verb.Say(a.err, "%s", text)
 			}
@@ -122,7 +123,8 @@ func (a *app) showScrubResult(ctx context.Context, s *adminv1.ScrubStatus) error
 	}
 	err := a.show(s, func(w io.Writer) {
 		writeDamagedLayers(w, s)
-		if verb.Say(w, "checked %s", describeScrubTotals(s.GetLast())); s.GetDamagedLayers() == 0 {
+		verb.Say(w, "checked %s", describeScrubTotals(s.GetLast()))
+		if s.GetDamagedLayers() == 0 {
 			verb.Say(w, "no damage remains")
 		}
 	})

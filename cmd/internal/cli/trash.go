@@ -74,7 +74,8 @@ func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyT
 	text := func(action string) func(io.Writer) {
 		return func(w io.Writer) {
 			verb.Say(w, "%s %s of %s from the trash", action, verb.Count(res.GetValues(), "value"), target)
-			if a.writeErasure(w, res.GetErasure()); res.GetErasure().GetRemains() != "" {
+			a.writeErasure(w, res.GetErasure())
+			if res.GetErasure().GetRemains() != "" {
 				verb.Warn(w, []string{res.GetErasure().GetRemains()})
 			}
 		}

@@ -84,7 +84,8 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 		}
 	}
 	a.writeTable(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tCREATOR\tSTATE\tLAG\tDEAD-LETTERED\tDELIVERED\tOPTIONS", rows)
-	if verb.Warn(w, warnings); len(events) > 0 {
+	verb.Warn(w, warnings)
+	if len(events) > 0 {
 		verb.Say(w, "")
 		a.writeTable(w, "DEAD-LETTERED\tTIME\tACTION\tREPOSITORY\tTAG\tWHY", events)
 	}

@@ -154,7 +154,8 @@ func (l *Log) List(ctx context.Context, subject string) (*adminv1.ListDenialsRes
 	calls.Wait()
 	out := &adminv1.ListDenialsResponse{}
 	for _, res := range responses {
-		if out.Denials = append(out.Denials, res.GetDenials()...); res == nil {
+		out.Denials = append(out.Denials, res.GetDenials()...)
+		if res == nil {
 			out.MissingNodes++
 		}
 	}

@@ -51,10 +51,12 @@ func (n *Node) checkMember(ctx context.Context, m *adminv1.Member) memberResult 
 		return result
 	}
 	peer, err := n.dial(m.GetId())
-	if result.err = err; err != nil {
+	result.err = err
+	if err != nil {
 		return result
 	}
-	if result.clock, result.err = measureClock(ctx, n.Now, peer.now); result.err == nil {
+	result.clock, result.err = measureClock(ctx, n.Now, peer.now)
+	if result.err == nil {
 		result.checkup, result.err = peer.Checkup(ctx, &checkupv1.CheckupRequest{})
 	}
 	return result
@@ -131,7 +133,8 @@ func diagnoseSharedSettings(all []memberResult) (out findings) {
 			slices.Sort(names)
 			values = append(values, `"`+value+`" on `+strings.Join(names, ","))
 		}
-		if slices.Sort(values); len(values) > 1 {
+		slices.Sort(values)
+		if len(values) > 1 {
 			out = append(out, warning("config", "%s is %s: make it the same on all nodes", setting, strings.Join(values, ", "))...)
 		}
 	}

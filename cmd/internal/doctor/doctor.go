@@ -87,7 +87,8 @@ func (d Diagnosis) queryNode(ctx context.Context) (result nodeResult) {
 	if err != nil {
 		return nodeResult{err: err, dialFailed: true}
 	}
-	if result.response, result.err = doctor.Examine(ctx, &adminv1.ExamineRequest{}); result.err == nil || d.Remote {
+	result.response, result.err = doctor.Examine(ctx, &adminv1.ExamineRequest{})
+	if result.err == nil || d.Remote {
 		return result
 	}
 	if connect.CodeOf(result.err) == connect.CodeFailedPrecondition && d.Standby != nil {

@@ -85,7 +85,8 @@ func (n *Node) checkLink(ctx context.Context, p peer) *checkupv1.Link {
 		ports = append(ports, func() string { return probeTCP(ctx, p.gossip.String()) }, func() string {
 			responded := parallelMap([]string{p.id, ""}, func(id string) bool { return respondsToPing(g, id, p.gossip) })
 			byPeer, byAnyNode := responded[0], responded[1]
-			if l.Gossips, replaced = byPeer, byAnyNode && !byPeer; byPeer || byAnyNode {
+			l.Gossips, replaced = byPeer, byAnyNode && !byPeer
+			if byPeer || byAnyNode {
 				return ""
 			}
 			return "UDP " + p.gossip.String() + " does not respond, or its responses are blocked"

@@ -17,7 +17,8 @@ func statusWithRetry(ctx context.Context, getStatus func(context.Context) (*admi
 		if err != nil || s != nil && ctx.Err() != nil { // an interrupted request reports all members as unreachable
 			break
 		}
-		if s = next; !slices.ContainsFunc(s.GetMembers(), func(m *adminv1.Member) bool { return !m.GetReachable() }) {
+		s = next
+		if !slices.ContainsFunc(s.GetMembers(), func(m *adminv1.Member) bool { return !m.GetReachable() }) {
 			break
 		}
 	}

@@ -119,12 +119,14 @@ func (p *preheat) addHosts(ctx context.Context, hosts string) error {
 				continue
 			}
 			h := &adminv1.PreheatHost{Id: a.GetId(), Name: a.GetName(), Platform: cmp.Or(p.req.GetPlatform(), a.GetPlatform()), State: StateOffline}
-			if p.hosts, p.byID[h.GetId()] = append(p.hosts, h), h; a.GetOnline() {
+			p.hosts, p.byID[h.GetId()] = append(p.hosts, h), h
+			if a.GetOnline() {
 				group := cmp.Or(p.groups[h.GetPlatform()], &agentv1.FillGroup{})
 				h.State, group.Agents, p.groups[h.GetPlatform()] = stateRunning, append(group.Agents, h.GetId()), group
 			}
 		}
-		if req.PageToken = page.GetNextPageToken(); req.GetPageToken() == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.GetPageToken() == "" {
 			return nil
 		}
 	}
@@ -144,7 +146,8 @@ func (p *preheat) addLayers(ctx context.Context, image oci.Image, platform strin
 	}
 	for _, id := range group.GetAgents() {
 		h := p.byID[id]
-		if h.TotalBytes = size; problem != "" {
+		h.TotalBytes = size
+		if problem != "" {
 			h.State, h.Error = StateFailed, problem
 		}
 	}
@@ -169,7 +172,8 @@ func (p *preheat) run(ctx context.Context, send func(*adminv1.PreheatResponse) e
 			}
 			return err
 		})
-		if p.removeFinished(); err == nil && len(p.groups) > 0 {
+		p.removeFinished()
+		if err == nil && len(p.groups) > 0 {
 			if err = send(p.progress()); err == nil {
 				err = p.sleep(ctx, fillInterval)
 			}

@@ -133,7 +133,8 @@ func (r *reporter) runTask(ctx context.Context, t *agentv1.Task, ticket string) 
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if t.Finished, t.Permanent = true, permanent; err != nil {
+	t.Finished, t.Permanent = true, permanent
+	if err != nil {
 		t.Error = err.Error()
 	}
 	select {

@@ -181,7 +181,8 @@ func cleanReport(req *agentv1.ReportRequest) *agentv1.ReportRequest {
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(in.GetLabels())) {
 		value := in.GetLabels()[key]
-		if size += len(key) + len(value); size > maxLabelBytes || len(s.GetLabels()) == maxLabels {
+		size += len(key) + len(value)
+		if size > maxLabelBytes || len(s.GetLabels()) == maxLabels {
 			s.Problem = cmp.Or(s.GetProblem(), fmt.Sprintf("some labels are ignored: the limits are %d labels and %d bytes", maxLabels, maxLabelBytes))
 			break
 		}

@@ -125,7 +125,8 @@ func (p *hostFill) result(id string) *adminv1.PreheatHost {
 		out.DoneBytes += layer.doneBytes
 	}
 	if p.isFinished() {
-		if out.State = StateDone; p.problem != "" {
+		out.State = StateDone
+		if p.problem != "" {
 			out.State = StateFailed
 		}
 	}
@@ -144,7 +145,8 @@ func (p *hostFill) update(preheat string, tasks []*agentv1.Task) {
 			p.doneBytes += layer.Size
 			return true
 		}
-		if layer.failures++; layer.failures < maxAttempts && !t.GetPermanent() {
+		layer.failures++
+		if layer.failures < maxAttempts && !t.GetPermanent() {
 			return false
 		}
 		p.problem = cmp.Or(p.problem, fmt.Sprintf("layer %.19s (%s): %s", layer.Digest, units.Bytes(layer.Size), t.GetError()))

@@ -109,7 +109,8 @@ func (r *ruleRunner) readEvents(ctx context.Context, v *meta.View) error {
 	for ctx.Err() == nil {
 		events, more, err := v.Events(*r.cursor, eventPage)
 		for _, e := range events {
-			if *r.cursor = e.EventCursor; e.GetAction() != metav1.Action_ACTION_PUT_TAG || meta.SubjectOfTag(e.GetTag()) != "" {
+			*r.cursor = e.EventCursor
+			if e.GetAction() != metav1.Action_ACTION_PUT_TAG || meta.SubjectOfTag(e.GetTag()) != "" {
 				continue
 			}
 			p := push{repository: e.GetRepository(), tag: e.GetTag(), pushed: time.Unix(0, e.GetWallTime())}
@@ -142,7 +143,8 @@ func cursorAt(v *meta.View, t time.Time) (_ meta.EventCursor, err error) {
 
 // enqueue adds a push in place of an earlier push of its tag. If the queue is full, it drops the oldest entry.
 func (r *ruleRunner) enqueue(ctx context.Context, p push) {
-	if r.queue = append(slices.DeleteFunc(r.queue, p.hasSameTag), p); len(r.queue) > maxQueuedPushes {
+	r.queue = append(slices.DeleteFunc(r.queue, p.hasSameTag), p)
+	if len(r.queue) > maxQueuedPushes {
 		r.cfg.Log.WarnContext(ctx, "a rule did not preheat an image, because too many are waiting", "repository", r.queue[0].repository, "tag", r.queue[0].tag)
 		r.failed.Add(1)
 		reportResult(ctx, r.queue[0], errors.New("too many images are waiting"))
@@ -174,7 +176,8 @@ func (f *Fleet) attempt(leading context.Context, tag push) *push {
 	if rejection, ok := errors.AsType[*meta.Error](err); ok && rejection.Kind != metav1.Kind_KIND_UNAVAILABLE {
 		record.Outcome, record.Reason = "refused", rejection.Message
 	}
-	if f.cfg.Audit(record); err == nil {
+	f.cfg.Audit(record)
+	if err == nil {
 		err = p.run(ctx, func(*adminv1.PreheatResponse) error { return nil })
 	}
 	if leading.Err() == nil {

@@ -148,7 +148,8 @@ func (imp Importer) FromLayout(ctx context.Context, path, as string, stdin io.Re
 		return err
 	}
 	c, tagged := layout.Config{Path: path, Stdin: stdin}, false
-	if c.Repository, c.Tag, tagged = strings.Cut(as, ":"); as != "" && meta.ParseRepository(c.Repository) != nil || tagged && meta.ParseTag(c.Tag) != nil {
+	c.Repository, c.Tag, tagged = strings.Cut(as, ":")
+	if as != "" && meta.ParseRepository(c.Repository) != nil || tagged && meta.ParseTag(c.Tag) != nil {
 		return invalidf("--as: got %q, expected NAME or NAME:TAG, the name in lower case and without a registry", as)
 	}
 	target, err := imp.openTarget(ctx) // fail early: unpacking an archive may take long

@@ -140,7 +140,8 @@ func imageName(im transfer.Image) string {
 func (r *report) update(change func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if change(); time.Since(r.lastDrawn) >= progressInterval {
+	change()
+	if time.Since(r.lastDrawn) >= progressInterval {
 		r.lastDrawn = time.Now()
 		r.show(fmt.Sprintf("%s: repository %d of %d, %s, %s sent, %d compared, %s", r.phase, r.repository, r.repositories,
 			verb.Count(r.Images, "image"), units.Bytes(r.bytesSent), r.Equal, verb.Count(len(r.Problems), "problem")))
@@ -209,7 +210,8 @@ func (r *report) problem(name string, err error) (streak int) {
 		}
 		r.reported[name] = true
 		problem := issue{sanitize(name), classify(err), sanitize(err.Error())}
-		if r.unavailableStreak++; problem.Kind != kindUnavailable {
+		r.unavailableStreak++
+		if problem.Kind != kindUnavailable {
 			r.unavailableStreak = 0
 		}
 		r.Problems, streak = append(r.Problems, problem), r.unavailableStreak
@@ -229,7 +231,8 @@ func (r *report) isReported(im transfer.Image) bool {
 func (r *report) end(cause error) error {
 	r.clear()
 	err := r.finalError(cause)
-	if r.Complete = err == nil; cause != nil {
+	r.Complete = err == nil
+	if cause != nil {
 		r.Error = sanitize(cause.Error())
 	}
 	if r.showJSON != nil {

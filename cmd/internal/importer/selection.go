@@ -90,7 +90,8 @@ type nameMapping struct {
 }
 
 func parseNameMapping(prefix string, renames []string) (n nameMapping, err error) {
-	if n.prefix = strings.TrimSuffix(prefix, "/"); prefix != "" {
+	n.prefix = strings.TrimSuffix(prefix, "/")
+	if prefix != "" {
 		if err := meta.ParseRepository(n.prefix); err != nil {
 			return n, fmt.Errorf("--prefix: %w", err)
 		}

@@ -121,7 +121,8 @@ func (r Registry) Logout(ctx context.Context) (removed, revoked bool, err error)
 	erased, failure := files.erase(ctx, r.Host())
 	for _, c := range erased {
 		wasRevoked, err := r.revoke(ctx, c)
-		if revoked = revoked || wasRevoked; err != nil && failure == nil {
+		revoked = revoked || wasRevoked
+		if err != nil && failure == nil {
 			failure = fmt.Errorf("the stored credentials were removed, but the secret stays valid until it expires: %s", err.Error())
 		}
 	}

@@ -127,7 +127,8 @@ func nameVariables(all []Placeholder) {
 		uses[name(p)]++
 	}
 	for i, p := range all {
-		if all[i].Variable = name(p); uses[name(p)] > 1 {
+		all[i].Variable = name(p)
+		if uses[name(p)] > 1 {
 			all[i].Variable += fmt.Sprintf("_%.6X", sha256.Sum256([]byte(p.Variable)))
 		}
 		p.node.Value = all[i].Variable

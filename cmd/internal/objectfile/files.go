@@ -70,7 +70,8 @@ func (f *finder) walk(dir string) error {
 	if err != nil {
 		return err
 	}
-	if f.visits += len(entries); f.visits > maxDirectoryEntries {
+	f.visits += len(entries)
+	if f.visits > maxDirectoryEntries {
 		return fmt.Errorf("%s: found more than %d files: specify a directory that contains only the registry's configuration", dir, maxDirectoryEntries)
 	}
 	origin := f.paths[len(f.paths)-1]

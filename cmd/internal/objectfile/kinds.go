@@ -93,7 +93,8 @@ func Label(id metav1.ObjectKind, name string) string {
 // keyOfField returns the key that sets a field of the API, such as rule.remote.
 func keyOfField(o *adminv1.Object, field string) string {
 	key, _, _ := strings.Cut(strings.TrimPrefix(field, "rule."), ".")
-	switch key = cmp.Or(findKind(kindOf(o)).keys[key], key); {
+	key = cmp.Or(findKind(kindOf(o)).keys[key], key)
+	switch {
 	case key == "signed_by" && o.GetSignatureRule().GetAll():
 		return "signed_by_all"
 	case key == "source" && o.GetMirror().GetRule().GetPull():

@@ -61,7 +61,8 @@ func formatAccessRule(m mapping, o *adminv1.Object) {
 }
 
 func parseInitialRule(e *entry) []*adminv1.Object {
-	if e.keys = (yamlfile.Section{sectionInitial: e.node}); !e.flag(sectionInitial) {
+	e.keys = (yamlfile.Section{sectionInitial: e.node})
+	if !e.flag(sectionInitial) {
 		return nil
 	}
 	return one(policy.InitialName, &adminv1.Object{Spec: &adminv1.Object_InitialRule{InitialRule: &adminv1.InitialRuleSpec{Removed: true}}})

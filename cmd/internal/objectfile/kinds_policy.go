@@ -27,7 +27,8 @@ func retentionRule(spec *adminv1.RetentionRuleSpec) []*adminv1.Object {
 
 func formatRetentionRule(m mapping, o *adminv1.Object) {
 	rule := proto.CloneOf(o.GetRetentionRule().GetRule())
-	if rule.Name = strings.TrimPrefix(o.GetName(), retention.Project(rule)+"/"); retention.FullName(rule) != o.GetName() {
+	rule.Name = strings.TrimPrefix(o.GetName(), retention.Project(rule)+"/")
+	if retention.FullName(rule) != o.GetName() {
 		rule.Name = o.GetName()
 	}
 	m.include(retentionfile.FormatRule(rule))
@@ -42,7 +43,8 @@ func formatRetentionSchedule(m mapping, o *adminv1.Object) {
 // policy returns the policy that the entry belongs to, and the prefix of its objects' names.
 func (e *entry) policy() (p *verdictfile.Entries, prefix string) {
 	project := e.file.Project
-	if e.peek(); e.keys["name"] != nil {
+	e.peek()
+	if e.keys["name"] != nil {
 		if before, _, ok := strings.Cut(e.keys["name"].Value, "/"); ok {
 			project = before
 		}

@@ -114,7 +114,8 @@ func SetMirrorRoute(rule *metav1.MirrorRule, source, target string) error {
 	if strings.Contains(source+" "+target, "://") {
 		return errors.New("got a URL, expected the name of a remote before the colon: create one with `pontoon remote create`")
 	}
-	if rule.Pull = strings.Contains(source, ":"); rule.GetPull() == strings.Contains(target, ":") {
+	rule.Pull = strings.Contains(source, ":")
+	if rule.GetPull() == strings.Contains(target, ":") {
 		return errors.New("exactly one of SOURCE and TARGET must start with REMOTE:; to select tags, use --tag")
 	}
 	if rule.GetPull() {

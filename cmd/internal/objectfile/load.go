@@ -123,7 +123,8 @@ func Load(paths []string, o Options) *Set {
 	files, l, total := found.files, &loader{o, map[string]*verdictfile.Entries{}, map[string]bool{}}, 0
 	for _, f := range files {
 		f.loader = l
-		if total += f.read(); total > maxTotalBytes {
+		total += f.read()
+		if total > maxTotalBytes {
 			return &Set{Problems: []config.Problem{{Text: fmt.Sprintf("the files are longer than %d MiB together", maxTotalBytes>>20)}}, incomplete: true}
 		}
 	}
@@ -148,7 +149,8 @@ func Load(paths []string, o Options) *Set {
 // read splits the file into documents, and returns its size.
 func (f *file) read() int {
 	body, err := yamlfile.Read(f.path, f.Stdin, yamlfile.MaxBytes)
-	if f.folder = folderOf(f.path); f.path == Stdin {
+	f.folder = folderOf(f.path)
+	if f.path == Stdin {
 		f.path = stdinName
 	}
 	if err != nil {

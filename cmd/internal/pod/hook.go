@@ -63,7 +63,8 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 		case next.action == remove:
 			_, rejected = withTimeout(ctx, requestTimeout, node.RemoveMember, &adminv1.RemoveMemberRequest{Node: next.member})
 		case next.action == leave:
-			if _, rejected = withTimeout(ctx, requestTimeout, node.LeaveCluster, &adminv1.LeaveClusterRequest{DryRun: true}); rejected == nil {
+			_, rejected = withTimeout(ctx, requestTimeout, node.LeaveCluster, &adminv1.LeaveClusterRequest{DryRun: true})
+			if rejected == nil {
 				return forceLeave(ctx, node)
 			}
 		}

@@ -64,7 +64,8 @@ func (c *Census) listPods(ctx context.Context, api *apiServer) error {
 			next, err = c.readPage(body)
 			return err
 		})
-		if cancel(); err != nil || next == "" {
+		cancel()
+		if err != nil || next == "" {
 			return err
 		}
 	}

@@ -41,7 +41,8 @@ func Parse(text string) (s Selector, err error) {
 		} else {
 			key, c.negated = strings.CutPrefix(key, "!")
 		}
-		if c.key = strings.TrimSpace(key); c.key == "" || strings.ContainsAny(c.key, " \t!*|()<>") {
+		c.key = strings.TrimSpace(key)
+		if c.key == "" || strings.ContainsAny(c.key, " \t!*|()<>") {
 			return nil, fmt.Errorf("got %.80q, expected KEY=VALUE, KEY!=VALUE, KEY or !KEY, as in name=gpu-*,zone=a|b", part)
 		}
 		s = append(s, c)

@@ -35,7 +35,8 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	c.Mirrors, c.Sides = r.mirrors, r.mirrors
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
 	c.Stores, c.Adopter, c.Storage, c.Scrub = r.legacyStores, r.newAdopter(), r, r.scrubSchedule()
-	if c.Preheaters = r.cfg.Agents.Preheat; r.fleet != nil {
+	c.Preheaters = r.cfg.Agents.Preheat
+	if r.fleet != nil {
 		c.Agents = r.fleet
 	}
 	if r.cfg.Auth.Login() {

@@ -34,7 +34,8 @@ func (r *registry) openAgents(ociConfig *oci.Config) {
 	if host != nil {
 		c.Dial = func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) }
 	}
-	if r.agents = agentapi.New(c); host != nil {
+	r.agents = agentapi.New(c)
+	if host != nil {
 		r.agents.RegisterTracker(host.Registrar())
 	}
 	ociConfig.AgentRedirect = r.agents.Redirect
@@ -62,10 +63,12 @@ func (r *registry) openFleet(context.Context) error {
 	if host != nil {
 		c.Dial = func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) }
 	}
-	if r.fleet = fleet.New(c); host != nil {
+	r.fleet = fleet.New(c)
+	if host != nil {
 		r.fleet.Register(host.Registrar())
 	}
-	if addLeaderJob(r.node, "agents", r.fleet.Lead); len(c.Rules) > 0 {
+	addLeaderJob(r.node, "agents", r.fleet.Lead)
+	if len(c.Rules) > 0 {
 		addLeaderJob(r.node, "preheat", r.fleet.RunRules)
 	}
 	return r.metrics.WatchFleet(r.fleet.Stats)

@@ -17,7 +17,8 @@ func (r *registry) openAnomalies(context.Context) error {
 		return err
 	}
 	c.Ledger, c.Audit, c.Log = r.ledger, r.audit, r.log
-	if r.anomalies = anomaly.New(c); c.Enabled {
+	r.anomalies = anomaly.New(c)
+	if c.Enabled {
 		addLeaderJob(r.node, "anomaly", r.anomalies.Run)
 	}
 	return r.metrics.WatchAnomalies(r.anomalyStats)

@@ -32,7 +32,8 @@ func (g *garbageCollection) Plan(ctx context.Context, forgetEpochs []string, yie
 	if err != nil {
 		return err
 	}
-	if sum.Problem = g.wrongStoreReason(); sum.Problem == "" {
+	sum.Problem = g.wrongStoreReason()
+	if sum.Problem == "" {
 		mark, err := g.mark.Look(ctx)
 		if err != nil {
 			return fmt.Errorf("read the ownership marker: %w", err)
@@ -216,7 +217,8 @@ func (g *garbageCollection) prepareTakeOwnership(ctx context.Context, req *admin
 func (g *garbageCollection) maxSweptIndex(ctx context.Context) (index uint64, err error) {
 	err = g.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		oldest, hasBackup, err := v.OldestRestorable()
-		if index = v.Index(); hasBackup {
+		index = v.Index()
+		if hasBackup {
 			index = min(index, max(oldest, 1)-1)
 		}
 		return err

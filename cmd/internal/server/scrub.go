@@ -19,7 +19,8 @@ import (
 
 // openScrub registers the scrub's leader job and metrics. It also lets `gc take-ownership` restock a new store.
 func (r *registry) openScrub(context.Context) error {
-	if r.gc.hasReplica = r.hasReplica(); r.backup.archive != nil {
+	r.gc.hasReplica = r.hasReplica()
+	if r.backup.archive != nil {
 		r.gc.backups = r.backup
 	}
 	addLeaderJob(r.node, "scrub", r.roles.restarting(r.runScrub))

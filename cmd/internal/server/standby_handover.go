@@ -28,7 +28,8 @@ func (h *handover) lend(ctx context.Context, c *api.Config) (err error) {
 	if h.registry, err = listenToLend(ctx, cmp.Or(c.Network, "tcp"), c.Addr); err != nil {
 		return fmt.Errorf("http.addr: %w", err)
 	}
-	if c.Listener = h.registry; c.DebugAddr == "none" {
+	c.Listener = h.registry
+	if c.DebugAddr == "none" {
 		return nil
 	}
 	if h.debug, err = listenToLend(ctx, "tcp", c.DebugAddr); err != nil {
@@ -43,7 +44,8 @@ func (h *handover) configure(c *api.Config) {
 	if h == nil {
 		return
 	}
-	if c.Listener = h.registry.Listener; h.debug != nil {
+	c.Listener = h.registry.Listener
+	if h.debug != nil {
 		c.DebugListener = h.debug.Listener
 	}
 }
@@ -55,7 +57,8 @@ func (h *handover) take(ctx context.Context, ready func(context.Context) error) 
 	}
 	for ready(ctx) != nil && pace.Sleep(ctx, 50*time.Millisecond) {
 	}
-	if h.registry.takeBack(); h.debug != nil {
+	h.registry.takeBack()
+	if h.debug != nil {
 		h.debug.takeBack()
 	}
 	h.stop()
@@ -107,7 +110,8 @@ func (l *lentListener) Accept() (conn net.Conn, err error) {
 
 // Close implements net.Listener.
 func (l *lentListener) Close() error {
-	if l.closeOnce.Do(func() { close(l.closed) }); l.taken.Load() {
+	l.closeOnce.Do(func() { close(l.closed) })
+	if l.taken.Load() {
 		return nil
 	}
 	return l.Listener.Close()

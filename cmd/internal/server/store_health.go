@@ -80,7 +80,8 @@ func (h *storeHealth) Observe(c blobs.Call) {
 func (h *storeHealth) record(access *accessHealth, err error) {
 	reason := ""
 	if err != nil {
-		if reason = h.explain(err); reason == "" {
+		reason = h.explain(err)
+		if reason == "" {
 			return // specific to this request, or no response, which the circuit breaker handles
 		}
 	}
@@ -180,7 +181,8 @@ func (h *storeHealth) runProbe(ctx context.Context) {
 	err := h.probe(limited)
 	reason := ""
 	if err != nil {
-		if reason = h.explain(err); reason == "" {
+		reason = h.explain(err)
+		if reason == "" {
 			return // an error that is not a rejection, such as no response, which the circuit breaker handles
 		}
 	}

@@ -74,7 +74,8 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 		pr.askText(&p.User, "First user", "", checkUser)
 	}
 	for !p.Standby && p.PasswordFile == "" && pr.err == nil {
-		if p.password = pr.askSecret("Password (empty: one is generated)"); p.password == "" || p.password == pr.askSecret("Again") {
+		p.password = pr.askSecret("Password (empty: one is generated)")
+		if p.password == "" || p.password == pr.askSecret("Again") {
 			break
 		}
 		pr.reject(errors.New("the passwords do not match"))

@@ -27,7 +27,8 @@ func (s *swarm) updateMedianSpeed() {
 		}
 	}
 	s.medianSpeed = 0
-	if slices.Sort(speeds); len(speeds) >= minSamples {
+	slices.Sort(speeds)
+	if len(speeds) >= minSamples {
 		s.medianSpeed = speeds[len(speeds)/2]
 	}
 }
