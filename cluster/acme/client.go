@@ -30,7 +30,13 @@ func (c Config) client(accountKey []byte) (*protocol.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &protocol.Client{Key: key, DirectoryURL: c.Directory, UserAgent: userAgent, RetryBackoff: retryBadNonce, HTTPClient: c.httpClient()}, nil
+	return &protocol.Client{
+		Key:          key,
+		DirectoryURL: c.Directory,
+		UserAgent:    userAgent,
+		RetryBackoff: retryBadNonce,
+		HTTPClient:   c.httpClient(),
+	}, nil
 }
 
 func (c Config) httpClient() *http.Client {
@@ -68,7 +74,8 @@ var errAccountClosed = errors.New("the CA no longer accepts the account")
 // only once.
 func (c Config) register(ctx context.Context, client *protocol.Client) error {
 	account, err := client.GetReg(ctx, "")
-	if e, ok := errors.AsType[*protocol.Error](err); ok && e.ProblemType == "urn:ietf:params:acme:error:unauthorized" { // RFC 8555, section 7.3.6
+	// RFC 8555, section 7.3.6
+	if e, ok := errors.AsType[*protocol.Error](err); ok && e.ProblemType == "urn:ietf:params:acme:error:unauthorized" {
 		return fmt.Errorf("%w: %w", errAccountClosed, err)
 	}
 	if err == nil && (account.Status == protocol.StatusDeactivated || account.Status == protocol.StatusRevoked) {

@@ -31,7 +31,8 @@ func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("order: %w", err)
 	}
-	if order.Status == protocol.StatusPending || order.Status == protocol.StatusInvalid { // the authorizations of an invalid order hold the reason
+	// The authorizations of an invalid order hold the reason.
+	if order.Status == protocol.StatusPending || order.Status == protocol.StatusInvalid {
 		if err := a.authorize(ctx, client, order); err != nil {
 			return nil, fmt.Errorf("validate the host names (their port 443 must reach the nodes by TCP passthrough): %w", err)
 		}
@@ -74,7 +75,8 @@ func (a *attempt) account(ctx context.Context) (*protocol.Client, error) {
 func (a *attempt) order(ctx context.Context, client *protocol.Client, mayOrder bool) (*protocol.Order, error) {
 	if pending := a.keys.GetPending(); pending != nil {
 		order, err := client.GetOrder(ctx, pending.GetUrl())
-		if failed := isPermanent(err) || err == nil && order.Status == protocol.StatusInvalid; !failed || !mayOrder {
+		failed := isPermanent(err) || (err == nil && order.Status == protocol.StatusInvalid)
+		if !failed || !mayOrder {
 			return order, err
 		}
 	}
@@ -86,7 +88,13 @@ func (a *attempt) order(ctx context.Context, client *protocol.Client, mayOrder b
 	if err != nil {
 		return nil, err
 	}
-	a.keys.Pending = &metav1.AcmeOrder{Directory: a.cfg.Directory, Hosts: a.cfg.Hosts, Url: order.URI, Key: key, ClusterId: a.before.system.GetClusterId()}
+	a.keys.Pending = &metav1.AcmeOrder{
+		Directory: a.cfg.Directory,
+		Hosts:     a.cfg.Hosts,
+		Url:       order.URI,
+		Key:       key,
+		ClusterId: a.before.system.GetClusterId(),
+	}
 	return order, a.save(ctx, "")
 }
 
@@ -114,7 +122,9 @@ func (a *attempt) authorize(ctx context.Context, client *protocol.Client, order 
 
 // publishChallenges commits the challenge tokens (ACME-1) and returns the challenges that the CA has not been asked to
 // validate.
-func (a *attempt) publishChallenges(ctx context.Context, client *protocol.Client, order *protocol.Order) (untried []*protocol.Challenge, _ error) {
+func (a *attempt) publishChallenges(
+	ctx context.Context, client *protocol.Client, order *protocol.Order,
+) (untried []*protocol.Challenge, _ error) {
 	tokens := map[string]string{}
 	for _, url := range order.AuthzURLs {
 		z, err := client.GetAuthorization(ctx, url)

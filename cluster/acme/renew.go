@@ -125,9 +125,11 @@ func (a *attempt) fail(ctx context.Context, cause error) error {
 		a.keys.Pending = nil
 	}
 	// The text comes from the CA and is printed on terminals, so sanitize it.
-	a.row.Problem = fmt.Sprintf("%.1000s", strings.Join(strings.FieldsFunc(strings.ToValidUTF8(cause.Error(), "?"), unicode.IsControl), " "))
+	parts := strings.FieldsFunc(strings.ToValidUTF8(cause.Error(), "?"), unicode.IsControl)
+	a.row.Problem = fmt.Sprintf("%.1000s", strings.Join(parts, " "))
 	a.row.NextAttempt = max(a.row.GetNextAttempt(), a.now().Add(retryAfter(cause)).UnixNano())
-	a.cfg.Log.Warn("failed to obtain a certificate from the ACME CA", "attempt", a.row.GetAttempts(), "error", cause, "next", time.Unix(0, a.row.GetNextAttempt()))
+	a.cfg.Log.Warn("failed to obtain a certificate from the ACME CA",
+		"attempt", a.row.GetAttempts(), "error", cause, "next", time.Unix(0, a.row.GetNextAttempt()))
 	return a.save(ctx, "")
 }
 

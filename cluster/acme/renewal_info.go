@@ -53,8 +53,11 @@ func (k *Keeper) checkRenewalInfo(ctx context.Context, s state) *metav1.AcmeRene
 	if errors.Is(err, errTemporary) {
 		wait = max(wait, job.Backoff{Initial: minInfoInterval, Max: defaultInfoInterval}.Delay(k.info.failures))
 		k.info.failures++
-	} else if k.info.failures = 0; wait == 0 {
-		wait = defaultInfoInterval
+	} else {
+		k.info.failures = 0
+		if wait == 0 {
+			wait = defaultInfoInterval
+		}
 	}
 	k.info.next = now.Add(wait)
 	if err != nil && ctx.Err() == nil {
@@ -129,7 +132,8 @@ func (c Config) renewalInfo(ctx context.Context, id string, now time.Time) (_ *w
 	}
 	w := response.SuggestedWindow
 	if w.Start.IsZero() || !w.End.After(w.Start) {
-		return nil, wait, fmt.Errorf("got the window from %s to %s, expected an end after its start", formatTime(w.Start), formatTime(w.End))
+		return nil, wait, fmt.Errorf("got the window from %s to %s, expected an end after its start",
+			formatTime(w.Start), formatTime(w.End))
 	}
 	return &w, wait, nil
 }

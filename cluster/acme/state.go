@@ -31,7 +31,8 @@ type state struct {
 
 // matchesConfig reports whether an order is from the configured CA and covers at least the configured hosts.
 func matchesConfig(o *metav1.AcmeOrder, c Config) bool {
-	return o.GetDirectory() == c.Directory && !slices.ContainsFunc(c.Hosts, func(h string) bool { return !slices.Contains(o.GetHosts(), h) })
+	isMissing := func(h string) bool { return !slices.Contains(o.GetHosts(), h) }
+	return o.GetDirectory() == c.Directory && !slices.ContainsFunc(c.Hosts, isMissing)
 }
 
 func lifetime(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) }
@@ -55,7 +56,8 @@ func (s state) renewalDue(now time.Time) bool {
 
 // suggestsEarlyRenewal reports whether the CA's window has made a renewal due in the first tenth of the lifetime.
 func (s state) suggestsEarlyRenewal(now time.Time) bool {
-	return s.keys.GetServed().GetRenewal() != nil && s.renewalDue(now) && now.Sub(s.certificate.Leaf.NotBefore) < lifetime(s.certificate.Leaf)/10
+	return s.keys.GetServed().GetRenewal() != nil && s.renewalDue(now) &&
+		now.Sub(s.certificate.Leaf.NotBefore) < lifetime(s.certificate.Leaf)/10
 }
 
 func (s state) supported() bool {
@@ -127,9 +129,11 @@ func (s state) describeNextStep(c Config, now time.Time) string {
 	case !s.supported():
 		return "finalize the upgrade first"
 	case now.Before(s.heldUntil()):
-		return "this cluster was restored and may be a recovery test, so it orders no certificate before " + formatTime(s.heldUntil()) + sooner
+		return "this cluster was restored and may be a recovery test, " +
+			"so it orders no certificate before " + formatTime(s.heldUntil()) + sooner
 	case s.row.GetProblem() != "":
-		return fmt.Sprintf("attempt %d failed: %s; the next is at %s%s", s.row.GetAttempts(), s.row.GetProblem(), formatTime(s.nextAttempt()), sooner)
+		return fmt.Sprintf("attempt %d failed: %s; the next is at %s%s",
+			s.row.GetAttempts(), s.row.GetProblem(), formatTime(s.nextAttempt()), sooner)
 	case s.interrupted(c):
 		return "an order is in progress"
 	case now.Before(s.nextAttempt()):

@@ -132,8 +132,8 @@ func (f Figures) Err() error {
 		return nil
 	}
 	need := f.MinFree + f.MinFree/4 + max(f.Wanted-f.Ballast, 0)
-	return fmt.Errorf("disk full: %s has %d bytes (%s) free; free up space until it has %d (%s), as cluster.disk.minfree and cluster.disk.ballast "+
-		"require; the node then resumes automatically",
+	return fmt.Errorf("disk full: %s has %d bytes (%s) free; "+
+		"free up space until it has %d (%s), as cluster.disk.minfree and cluster.disk.ballast require; the node then resumes automatically",
 		f.Path, f.Free, mebibytes(f.Free), need, mebibytes(need))
 }
 
@@ -147,8 +147,9 @@ func (s *Space) RoomFor(size int64) error {
 		return err
 	}
 	if f.MinFree > 0 && f.usable()-size < f.MinFree/4 {
-		return fmt.Errorf("disk full: %s has %d bytes (%s) free, but a snapshot of %d bytes (%s) must be stored next to the current state: free up space; "+
-			"the leader resends the snapshot automatically",
+		return fmt.Errorf("disk full: %s has %d bytes (%s) free, "+
+			"but a snapshot of %d bytes (%s) must be stored next to the current state: "+
+			"free up space; the leader resends the snapshot automatically",
 			f.Path, f.Free, mebibytes(f.Free), size, mebibytes(size))
 	}
 	return nil

@@ -116,7 +116,7 @@ func (f *Follower) CatchUp(ctx context.Context) error {
 	}
 	for ctx.Err() == nil {
 		b, end, err := f.readBatch(ctx)
-		if err != nil || b.Missed == nil && len(b.Events) == 0 {
+		if err != nil || (b.Missed == nil && len(b.Events) == 0) {
 			return err
 		}
 		if err := f.handle(ctx, b); err != nil {
@@ -169,7 +169,8 @@ func (f *Follower) handle(ctx context.Context, b Batch) (err error) {
 		return err
 	}
 	if m := b.Missed; m != nil && m.After != (meta.EventCursor{}) {
-		f.cfg.Log.Warn("events were trimmed before an event consumer read them", "follower", f.cfg.Name, "after", m.After.Index, "through", m.Through.Index, "until", m.Until)
+		f.cfg.Log.Warn("events were trimmed before an event consumer read them",
+			"follower", f.cfg.Name, "after", m.After.Index, "through", m.Through.Index, "until", m.Until)
 	}
 	return nil
 }
@@ -185,7 +186,7 @@ func (f *Follower) publishCursor(ctx context.Context) {
 	err := f.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		stored, found, err := v.Followers().Cursor(f.cfg.Node, f.cfg.Name)
 		overdue := f.unpublished.Load() >= publishAfter || time.Since(f.publishedAt) >= publishInterval
-		due = v.Followers().Possible() && (!found || overdue && at.Compare(stored) > 0)
+		due = v.Followers().Possible() && (!found || (overdue && at.Compare(stored) > 0))
 		return err
 	})
 	if err == nil && due && f.moveCursor(ctx, at) == nil {

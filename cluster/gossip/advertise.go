@@ -56,8 +56,8 @@ func FindOwn(ctx context.Context, join []string, listen string, last ...string) 
 			return Found{At: a.Addr().String(), How: "it is the previous address, and none can be derived from cluster.join now"}, nil
 		}
 	}
-	return Found{}, fmt.Errorf("%w: no entry of cluster.join is an address of this host or has a route from one (%s): set cluster.advertise to the "+
-		"address where other nodes reach it", ErrNowhere, describeFailures(resolved))
+	return Found{}, fmt.Errorf("%w: no entry of cluster.join is an address of this host or has a route from one (%s): "+
+		"set cluster.advertise to the address where other nodes reach it", ErrNowhere, describeFailures(resolved))
 }
 
 // findSoleAddress handles an empty join list. It succeeds only if this host has exactly one global unicast address.
@@ -66,8 +66,8 @@ func findSoleAddress(own []netip.Addr) (Found, error) {
 	if len(own) == 1 {
 		return Found{At: own[0].String(), How: "it is the only address of this host"}, nil
 	}
-	return Found{}, fmt.Errorf("cluster.addr listens on all addresses, this host has %v, and cluster.join is empty: set cluster.advertise to the address "+
-		"where other nodes reach this node", own)
+	return Found{}, fmt.Errorf("cluster.addr listens on all addresses, this host has %v, and cluster.join is empty: "+
+		"set cluster.advertise to the address where other nodes reach this node", own)
 }
 
 // resolveEntry resolves a join entry and finds the source address of the route to each of its addresses. Connecting a UDP
@@ -128,11 +128,11 @@ func chooseAddress(join []resolvedEntry, own []netip.Addr, gossipPort string) (F
 	loopback := !slices.ContainsFunc(join, func(h resolvedEntry) bool {
 		return len(h.addrs) == 0 || slices.ContainsFunc(h.addrs, func(a netip.Addr) bool { return !a.IsLoopback() })
 	})
-	usable := func(a netip.Addr) bool { return a.IsGlobalUnicast() || loopback && a.IsLoopback() }
+	usable := func(a netip.Addr) bool { return a.IsGlobalUnicast() || (loopback && a.IsLoopback()) }
 	var named, listening []netip.Addr
 	for _, h := range join {
 		i := slices.IndexFunc(h.addrs, func(a netip.Addr) bool {
-			return IsOwn(a, own) && (usable(a) || a.Is4() && a.IsLinkLocalUnicast())
+			return IsOwn(a, own) && (usable(a) || (a.Is4() && a.IsLinkLocalUnicast()))
 		})
 		if i < 0 {
 			continue
@@ -148,7 +148,8 @@ func chooseAddress(join []resolvedEntry, own []netip.Addr, gossipPort string) (F
 	if len(named) > 0 {
 		f := Found{At: named[0].String(), How: "it is listed in cluster.join"}
 		if other := slices.IndexFunc(named, func(a netip.Addr) bool { return a != named[0] }); other > 0 {
-			f.Warning = fmt.Sprintf("cluster.join lists this host as both %v and %v: the first is advertised unless cluster.advertise is set",
+			f.Warning = fmt.Sprintf("cluster.join lists this host as both %v and %v: "+
+				"the first is advertised unless cluster.advertise is set",
 				named[0], named[other])
 		}
 		return f, true
@@ -201,5 +202,5 @@ func IsUnspecified(hostport string) bool {
 		return false
 	}
 	a, err := netip.ParseAddr(host)
-	return host == "" || err == nil && a.Unmap().IsUnspecified()
+	return host == "" || (err == nil && a.Unmap().IsUnspecified())
 }

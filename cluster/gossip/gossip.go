@@ -128,8 +128,17 @@ func Open(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip keys: %w", err)
 	}
-	g := &Gossip{cfg: cfg, keyring: keyring, meta: meta, changed: make(chan struct{}, 1), duplicates: make(chan string, 1), moves: make(chan Peer, movesBuffer),
-		peers: make(map[string]Peer), overrides: make(map[string]Move), logged: make(map[string]bool)}
+	g := &Gossip{
+		cfg:        cfg,
+		keyring:    keyring,
+		meta:       meta,
+		changed:    make(chan struct{}, 1),
+		duplicates: make(chan string, 1),
+		moves:      make(chan Peer, movesBuffer),
+		peers:      make(map[string]Peer),
+		overrides:  make(map[string]Move),
+		logged:     make(map[string]bool),
+	}
 	mc, err := g.memberlistConfig()
 	if err != nil {
 		return nil, err
@@ -186,7 +195,8 @@ func encodeMeta(m PeerMeta) ([]byte, error) {
 		return nil, fmt.Errorf("gossip meta: %w", err)
 	}
 	if len(b) > memberlist.MetaMaxSize {
-		return nil, fmt.Errorf("gossip meta is %d bytes, must be at most %d: shorten the name (%d bytes), node address (%d) or release (%d)",
+		return nil, fmt.Errorf("gossip meta is %d bytes, must be at most %d: "+
+			"shorten the name (%d bytes), node address (%d) or release (%d)",
 			len(b), memberlist.MetaMaxSize, len(m.Name), len(m.NodeAddr), len(m.Release))
 	}
 	return b, nil

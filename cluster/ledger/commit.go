@@ -94,7 +94,8 @@ func (c *committer) finish(g group) {
 // classify converts a Raft error. The result is KIND_UNAVAILABLE if the entry was certainly not appended, which is safe
 // to retry, and KIND_OUTCOME_UNKNOWN otherwise.
 func classify(err error) error {
-	for _, notAppended := range []error{raft.ErrNotLeader, raft.ErrLeadershipTransferInProgress, raft.ErrEnqueueTimeout, raft.ErrAbortedByRestore} {
+	rejections := []error{raft.ErrNotLeader, raft.ErrLeadershipTransferInProgress, raft.ErrEnqueueTimeout, raft.ErrAbortedByRestore}
+	for _, notAppended := range rejections {
 		if errors.Is(err, notAppended) {
 			return refusal.Unavailable("the command was not accepted: %v", err)
 		}
@@ -130,7 +131,8 @@ func encodeGroup(clusterTime, wallTime int64, calls []*call) []byte {
 // a kind that is too new would stop the older nodes (META-7).
 func checkCommand(encoded []byte, permit func(*metav1.Command) error) error {
 	if len(encoded) > meta.MaxCommand {
-		return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE, "the command has %d bytes, the limit is %d", len(encoded), meta.MaxCommand)
+		return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE, "the command has %d bytes, the limit is %d",
+			len(encoded), meta.MaxCommand)
 	}
 	var c metav1.Command
 	if err := proto.Unmarshal(encoded, &c); err != nil {

@@ -128,7 +128,8 @@ func (l *Ledger) Take(ctx context.Context, commands [][]byte) (outcomes []*clust
 func (l *Ledger) TakeRequest(ctx context.Context, r *clusterv1.ProposeRequest) (outcomes []*clusterv1.Outcome, last uint64, err error) {
 	commands, parents := r.GetCommands(), r.GetTraceparents()
 	if len(commands) > batchCommands {
-		return nil, 0, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_CLUSTER, "%d commands in one call, the limit is %d", len(commands), batchCommands)
+		return nil, 0, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_CLUSTER, "%d commands in one call, the limit is %d",
+			len(commands), batchCommands)
 	}
 	calls := make([]*call, len(commands))
 	for i, command := range commands {

@@ -112,7 +112,8 @@ func (p *proposer) commitAndWait(ctx context.Context, c *metav1.Command) (*metav
 	err = p.Wait(ctx, result.GetIndex())
 	endSpan(span, outcome{result, err})
 	if err != nil {
-		return nil, resent, refusal.UnknownOutcome("the command has index %d, but this node did not reach it in time: %v", result.GetIndex(), err)
+		return nil, resent, refusal.UnknownOutcome("the command has index %d, but this node did not reach it in time: %v",
+			result.GetIndex(), err)
 	}
 	return result, resent, nil
 }
@@ -191,7 +192,8 @@ func (p *proposer) register(ctx context.Context) error {
 	case p.registering <- struct{}{}:
 		defer func() { <-p.registering }()
 	case <-ctx.Done():
-		return refusal.Unavailable("register this node's origin: waiting for another command that is registering it: %v", context.Cause(ctx))
+		return refusal.Unavailable("register this node's origin: waiting for another command that is registering it: %v",
+			context.Cause(ctx))
 	}
 	for attempt := 1; !p.origin.isRegistered(); attempt++ {
 		// Registration is idempotent, so it needs no sequence.

@@ -72,7 +72,8 @@ func (q *queue) put(c *call) error {
 		return fmt.Errorf("%w (%w)", refusal.Unavailable("this node is shutting down"), errStopped)
 	}
 	if q.bytes+len(c.command) > queueBytes {
-		return refusal.Unavailable("%d commands of %d bytes are already queued, the limit is %d bytes: try again", len(q.calls), q.bytes, queueBytes)
+		return refusal.Unavailable("%d commands of %d bytes are already queued, the limit is %d bytes: try again",
+			len(q.calls), q.bytes, queueBytes)
 	}
 	if len(q.calls) > 0 && c.queued.Sub(q.calls[0].queued) > queueAge {
 		return refusal.Unavailable("commands have waited for more than %v: try again", queueAge)

@@ -265,7 +265,9 @@ func (r *reader) sampleTerms(ctx context.Context, voters []string, missing int, 
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	responses, queried, failed := make(chan error, len(voters)), 0, error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
+	responses := make(chan error, len(voters))
+	queried := 0
+	failed := error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
 	queryNext := func() {
 		if queried < len(voters) {
 			id := voters[queried]
@@ -323,5 +325,6 @@ func (r *reader) checkTerm(ctx context.Context, id string, term uint64) error {
 }
 
 func laterTermError(id string, nodeTerm, leaderTerm uint64) error {
-	return refusal.Unavailable("node %s is in term %d, but the queried leader is in term %d: it may have lost leadership", id, nodeTerm, leaderTerm)
+	return refusal.Unavailable("node %s is in term %d, but the queried leader is in term %d: it may have lost leadership",
+		id, nodeTerm, leaderTerm)
 }

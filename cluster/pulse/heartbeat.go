@@ -45,7 +45,12 @@ type heartbeater struct {
 }
 
 func newHeartbeater(p *Pulse, term uint64) *heartbeater {
-	return &heartbeater{pulse: p, term: term, completed: make(chan struct{}), response: raft.AppendEntriesResponse{Term: term, Success: true}}
+	return &heartbeater{
+		pulse:     p,
+		term:      term,
+		completed: make(chan struct{}),
+		response:  raft.AppendEntriesResponse{Term: term, Success: true},
+	}
 }
 
 // waitUntilDue blocks until the next heartbeat is due or done is closed. Heartbeats are aligned to multiples of the

@@ -91,7 +91,7 @@ func (p *Pulse) recordHeartbeat(leader string, term uint64) {
 // isLeader reports whether this node is still the leader of term, as far as it knows.
 func (p *Pulse) isLeader(term uint64) bool {
 	r := p.cfg.Raft()
-	return r == nil || r.State() == raft.Leader && r.CurrentTerm() == term
+	return r == nil || (r.State() == raft.Leader && r.CurrentTerm() == term)
 }
 
 // recordResponse records a follower's response, so that time spent as the leader does not count as a gap.
@@ -163,7 +163,7 @@ func (p *Pulse) onPreVote(ctx context.Context, req *raft.RequestPreVoteRequest) 
 		return // Raft denies the request, because it has a leader
 	}
 	index, term, err := lastEntry(r)
-	if err == nil && (req.LastLogTerm > term || req.LastLogTerm == term && req.LastLogIndex >= index) {
+	if err == nil && (req.LastLogTerm > term || (req.LastLogTerm == term && req.LastLogIndex >= index)) {
 		p.deferTo(string(req.ID)) // only an up-to-date candidate can win
 	}
 }

@@ -72,7 +72,9 @@ func (t *Transport) fromCurrentLeader(r *raft.AppendEntriesRequest) bool {
 var errDeposed = errors.New("this node is no longer the leader")
 
 // AppendEntries implements raft.Transport.
-func (t *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) AppendEntries(
+	id raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if !transport.IsHeartbeat(args) {
 		return t.Instance.AppendEntries(id, at, args, resp)
 	}
@@ -145,7 +147,9 @@ func (t *Transport) quorumLost(r *raft.Raft) bool {
 }
 
 // RequestPreVote implements raft.WithPreVote. It staggers the request as described in the package documentation.
-func (t *Transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Transport) RequestPreVote(
+	id raft.ServerID, at raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	delay := time.NewTimer(t.preVoteDelay())
 	defer delay.Stop()
 	select {
@@ -153,7 +157,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, args
 	case <-t.Done():
 	}
 	r := t.pulse.cfg.Raft()
-	if r != nil && r.State() != raft.Candidate || !t.pulse.beginPreVote() { // a leader or a preferred candidate appeared meanwhile
+	if (r != nil && r.State() != raft.Candidate) || !t.pulse.beginPreVote() { // a leader or a preferred candidate appeared meanwhile
 		*resp = raft.RequestPreVoteResponse{Term: args.Term}
 		return nil
 	}
@@ -163,7 +167,9 @@ func (t *Transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, args
 }
 
 // RequestVote implements raft.Transport.
-func (t *Transport) RequestVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *Transport) RequestVote(
+	id raft.ServerID, at raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	t.pulse.recordCandidacy(args.Term, args.LeadershipTransfer)
 	return t.Instance.RequestVote(id, at, args, resp)
 }

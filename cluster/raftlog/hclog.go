@@ -38,7 +38,12 @@ func slogLevel(level hclog.Level) slog.Level {
 
 // noisyMessages are logged at debug level. They repeat several times a second while a node is down, and the node's own
 // messages on failure tolerance are more informative.
-var noisyMessages = []string{"failed to heartbeat to", "failed to contact", "Error when computing next state", "Failed to reconcile current state"}
+var noisyMessages = []string{
+	"failed to heartbeat to",
+	"failed to contact",
+	"Error when computing next state",
+	"Failed to reconcile current state",
+}
 
 func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevel(level)

@@ -35,16 +35,17 @@ func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 		return fmt.Errorf("read last index of the log: %w", err)
 	}
 	if first > w.GetIndex()+1 {
-		return fmt.Errorf("the log begins at entry %d but the state only reaches entry %d: the state was lost or rolled back; do not copy files back, "+
-			"replace this node: empty its data directory and let it join as a new node", first, w.GetIndex())
+		return fmt.Errorf("the log begins at entry %d but the state only reaches entry %d: the state was lost or rolled back; "+
+			"do not copy files back, replace this node: empty its data directory and let it join as a new node", first, w.GetIndex())
 	}
 	term, err := logs.GetUint64([]byte(TermKey))
 	if err != nil && err.Error() != "not found" { // the library identifies this error by its text
 		return fmt.Errorf("read current term: %w", err)
 	}
-	if applied > 0 && term < w.GetTerm() || applied > 0 && last == 0 && term == 0 {
-		return fmt.Errorf("the state has applied entry %d but the log and its votes are lost (term %d, the state's is %d): the node could vote twice; "+
-			"replace it: empty its data directory and let it join as a new node", applied, term, w.GetTerm())
+	votesLost := term < w.GetTerm() || (last == 0 && term == 0)
+	if applied > 0 && votesLost {
+		return fmt.Errorf("the state has applied entry %d but the log and its votes are lost (term %d, the state's is %d): "+
+			"the node could vote twice; replace it: empty its data directory and let it join as a new node", applied, term, w.GetTerm())
 	}
 	if w.GetIndex() > 0 {
 		if last, err = repairLog(logs, w, first, last); err != nil {
@@ -52,8 +53,8 @@ func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 		}
 	}
 	if applied > last {
-		return fmt.Errorf("the state has applied entry %d but the log ends at %d: acknowledged entries were lost from the log; replace this node: empty its "+
-			"data directory and let it join as a new node", applied, last)
+		return fmt.Errorf("the state has applied entry %d but the log ends at %d: acknowledged entries were lost from the log; "+
+			"replace this node: empty its data directory and let it join as a new node", applied, last)
 	}
 	return nil
 }

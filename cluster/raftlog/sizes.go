@@ -194,5 +194,5 @@ func (s *Store) Matches(index, term uint64) bool {
 // w's index and term, or starts right after that index.
 func (s *Store) Continues(w *metav1.Witness) bool {
 	first, err := s.FirstIndex()
-	return s.Matches(w.GetIndex(), w.GetTerm()) || err == nil && first == w.GetIndex()+1
+	return s.Matches(w.GetIndex(), w.GetTerm()) || (err == nil && first == w.GetIndex()+1)
 }

@@ -183,7 +183,7 @@ func (t *tailStore) tailRange() (first, last uint64) {
 func (t *tailStore) FirstIndex() (uint64, error) {
 	first, _ := t.tailRange()
 	flushed, err := t.Disk.FirstIndex()
-	if flushed == 0 || first != 0 && first < flushed {
+	if flushed == 0 || (first != 0 && first < flushed) {
 		return first, err
 	}
 	return flushed, err

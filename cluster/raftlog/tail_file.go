@@ -122,7 +122,8 @@ func readTail(path string, generation uint64) (logs []*raft.Log, err error) {
 		return nil, err
 	}
 	if len(file) < tailBytes {
-		return nil, corruptionError(path, fmt.Errorf("it holds the newest entries and has %d bytes, but should have %d", len(file), tailBytes))
+		return nil, corruptionError(path, fmt.Errorf("it holds the newest entries and has %d bytes, but should have %d",
+			len(file), tailBytes))
 	}
 	for at, end := 0, 0; at < tailBytes; at = max(end, at+blockBytes) {
 		body, ok := cutRecord(file[at:], generation)
@@ -138,7 +139,8 @@ func readTail(path string, generation uint64) (logs []*raft.Log, err error) {
 		end += wholeBlocks(recordHead + len(body))
 	}
 	if len(logs) == 0 {
-		return nil, corruptionError(path, errors.New("it has no records of the generation that log.db refers to, so acknowledged entries were lost from the log"))
+		return nil, corruptionError(path, errors.New("it has no records of the generation that log.db refers to, "+
+			"so acknowledged entries were lost from the log"))
 	}
 	return logs, nil
 }

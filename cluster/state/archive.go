@@ -51,10 +51,12 @@ func listArchiveFiles(dir string) ([]archiveFile, error) {
 // checkFileName accepts only simple names, so that a file cannot escape its directory.
 func checkFileName(name string) error {
 	plain := func(r rune) bool {
-		return r == '.' || r == '-' || r == '_' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
+		alphanumeric := ('0' <= r && r <= '9') || ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+		return r == '.' || r == '-' || r == '_' || alphanumeric
 	}
 	if name == "" || len(name) > 100 || name[0] == '.' || strings.ContainsFunc(name, func(r rune) bool { return !plain(r) }) {
-		return fmt.Errorf("file name %.120q: must be 1 to 100 letters, digits, dots, dashes and underscores, and not begin with a dot", name)
+		return fmt.Errorf("file name %.120q: must be 1 to 100 letters, digits, dots, dashes and underscores, and not begin with a dot",
+			name)
 	}
 	return nil
 }
@@ -86,7 +88,7 @@ func (a *archiveReader) Read(p []byte) (int, error) {
 	for {
 		if a.part != nil {
 			n, err := a.part.Read(p)
-			if n > 0 || !errors.Is(err, io.EOF) && err != nil {
+			if n > 0 || (!errors.Is(err, io.EOF) && err != nil) {
 				return n, err
 			}
 			if errors.Is(err, io.EOF) {

@@ -119,7 +119,8 @@ func (c *Checkpoints) create(path string) (*checkpoint, error) {
 	if err := c.state.Checkpoint(path); err != nil {
 		return nil, err
 	}
-	store, err := kv.Open(path, kv.Options{Still: true, Fatal: c.fatal}) // Still disables compactions, which would take longer than sending the copy
+	// Still disables compactions, which would take longer than sending the copy.
+	store, err := kv.Open(path, kv.Options{Still: true, Fatal: c.fatal})
 	if err != nil {
 		return nil, err
 	}

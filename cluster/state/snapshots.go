@@ -52,7 +52,9 @@ func metaOf(w *metav1.Witness) *raft.SnapshotMeta {
 
 // Create durably records that the state contains all entries up to index, which Raft has already applied. Raft compacts
 // the log only afterwards, so the log never starts later than right after the witness.
-func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshotStore) Create(
+	_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
 	w := &metav1.Witness{Index: index, Term: term, Configuration: raft.EncodeConfiguration(c), ConfigurationIndex: configIndex}
 	if err := s.state.SetWitness(w); err != nil {
 		err = fmt.Errorf("compact the log up to %d: %w", index, err)

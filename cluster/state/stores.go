@@ -81,12 +81,13 @@ func Path(dataDir string) (string, error) {
 	}
 	at := strings.TrimSpace(string(name))
 	if at != FirstStore && (!strings.HasPrefix(at, storePrefix) || at != filepath.Base(at)) {
-		return "", fmt.Errorf("find the state: %s in %s names %q, which is not a metadata store; replace this node: empty its data directory and let it join "+
-			"as a new node", PointerFile, dataDir, at)
+		return "", fmt.Errorf("find the state: %s in %s names %q, which is not a metadata store; "+
+			"replace this node: empty its data directory and let it join as a new node", PointerFile, dataDir, at)
 	}
 	path := filepath.Join(dataDir, at)
 	if _, err := os.Stat(path); err != nil {
-		return "", fmt.Errorf("find the state: %s names a metadata store that is missing: %w; replace this node: empty its data directory and let it join as a new node", PointerFile, err)
+		return "", fmt.Errorf("find the state: %s names a metadata store that is missing: %w; "+
+			"replace this node: empty its data directory and let it join as a new node", PointerFile, err)
 	}
 	return path, nil
 }
@@ -139,7 +140,8 @@ func (s *Stores) removeStale() error {
 	}
 	for _, e := range entries {
 		name := e.Name()
-		stale := name == outgoingName || (name == FirstStore || strings.HasPrefix(name, storePrefix)) && name != filepath.Base(s.path)
+		isStore := name == FirstStore || strings.HasPrefix(name, storePrefix)
+		stale := name == outgoingName || (isStore && name != filepath.Base(s.path))
 		if stale {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
 		}

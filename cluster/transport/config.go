@@ -195,8 +195,10 @@ func (c *Config) validate() error {
 		return fmt.Errorf("transport config: MaxAppend is %d, must be at least %d", c.MaxAppend, frameSize)
 	case c.MaxConns < 1:
 		return fmt.Errorf("transport config: MaxConns is %d, must be at least 1", c.MaxConns)
-	case min(c.HeartbeatTimeout, c.VoteTimeout, c.HandTimeout, c.AppendTimeout, c.SnapshotTimeout, c.InstallTimeout, c.SilentAfter, c.RecheckEvery, c.DrainTimeout) < 0:
-		return errors.New("transport config: HeartbeatTimeout, VoteTimeout, HandTimeout, AppendTimeout, SnapshotTimeout, InstallTimeout, SilentAfter, RecheckEvery and DrainTimeout must not be negative")
+	case min(c.HeartbeatTimeout, c.VoteTimeout, c.HandTimeout, c.AppendTimeout, c.SnapshotTimeout,
+		c.InstallTimeout, c.SilentAfter, c.RecheckEvery, c.DrainTimeout) < 0:
+		return errors.New("transport config: HeartbeatTimeout, VoteTimeout, HandTimeout, AppendTimeout, SnapshotTimeout, InstallTimeout, " +
+			"SilentAfter, RecheckEvery and DrainTimeout must not be negative")
 	}
 	return nil
 }

@@ -97,13 +97,22 @@ func (n *nodeCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.A
 }
 
 // identify authenticates the peer and registers the connection for periodic verification (TRANSPORT-8).
-func (n *nodeCredentials) identify(conn net.Conn, info credentials.AuthInfo, localCert string, until time.Time) (net.Conn, credentials.AuthInfo, error) {
+func (n *nodeCredentials) identify(
+	conn net.Conn, info credentials.AuthInfo, localCert string, until time.Time,
+) (net.Conn, credentials.AuthInfo, error) {
 	t, ok := info.(credentials.TLSInfo)
 	if !ok {
 		_ = conn.Close()
 		return nil, nil, fmt.Errorf("identify peer: handshake gave %T, not TLS", info)
 	}
-	s := &authConn{Conn: conn, all: &n.host.authConns, state: t.State, localCert: localCert, dialer: n.conn, end: End{Accepted: n.conn == nil}}
+	s := &authConn{
+		Conn:      conn,
+		all:       &n.host.authConns,
+		state:     t.State,
+		localCert: localCert,
+		dialer:    n.conn,
+		end:       End{Accepted: n.conn == nil},
+	}
 	if n.conn != nil {
 		s.end.Dialled = n.conn.peer.nodeID
 	}

@@ -63,7 +63,12 @@ func (p *peerConn) newClientConn() (*clientConn, error) {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true}),
 		// With gRPC's default backoff, reconnecting after a partition could take two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 800 * time.Millisecond},
+			Backoff: backoff.Config{
+				BaseDelay:  50 * time.Millisecond,
+				Multiplier: 1.6,
+				Jitter:     0.2,
+				MaxDelay:   800 * time.Millisecond,
+			},
 			MinConnectTimeout: dialTimeout + clientHandshakeTimeout,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(cfg.MaxMessage), grpc.MaxCallSendMsgSize(cfg.MaxMessage)),
@@ -105,7 +110,9 @@ func (p *peerConn) Invoke(ctx context.Context, method string, args, reply any, o
 }
 
 // NewStream implements grpc.ClientConnInterface.
-func (p *peerConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (p *peerConn) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	n, err := p.acquire()
 	if err != nil {
 		return nil, err
@@ -186,14 +193,18 @@ func (c *clientConn) drain(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-func (c *clientConn) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (c *clientConn) unary(
+	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
 	start := time.Now()
 	err := invoke(c.peer.host.withIdentity(ctx), method, req, reply, cc, opts...)
 	c.closeIfUnresponsive(start, err)
 	return err
 }
 
-func (c *clientConn) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *clientConn) stream(
+	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	start := time.Now()
 	opts = append(opts, grpc.OnFinish(func(err error) { c.closeIfUnresponsive(start, err) }))
 	return open(c.peer.host.withIdentity(ctx), desc, cc, method, opts...)

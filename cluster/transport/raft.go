@@ -143,7 +143,9 @@ func IsHeartbeat(r *raft.AppendEntriesRequest) bool {
 }
 
 // AppendEntries implements raft.Transport.
-func (i *Instance) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (i *Instance) AppendEntries(
+	id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if IsHeartbeat(args) {
 		return i.call(id, Control, i.raft.host.cfg.HeartbeatTimeout, func(ctx context.Context, c raftv1.RaftServiceClient) error {
 			return i.sendHeartbeat(ctx, c, id, args, resp)
@@ -199,7 +201,13 @@ func (i *Instance) retryUntilDeadline(ctx context.Context, call func() error) er
 	}
 }
 
-func appendUnary(ctx context.Context, c raftv1.RaftServiceClient, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, opts ...grpc.CallOption) error {
+func appendUnary(
+	ctx context.Context,
+	c raftv1.RaftServiceClient,
+	args *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+	opts ...grpc.CallOption,
+) error {
 	w, err := c.AppendEntries(ctx, appendToWire(args), opts...)
 	if err != nil {
 		return err
@@ -208,7 +216,14 @@ func appendUnary(ctx context.Context, c raftv1.RaftServiceClient, args *raft.App
 	return nil
 }
 
-func appendStream(ctx context.Context, c raftv1.RaftServiceClient, args *raft.AppendEntriesRequest, size int, resp *raft.AppendEntriesResponse, opts ...grpc.CallOption) error {
+func appendStream(
+	ctx context.Context,
+	c raftv1.RaftServiceClient,
+	args *raft.AppendEntriesRequest,
+	size int,
+	resp *raft.AppendEntriesResponse,
+	opts ...grpc.CallOption,
+) error {
 	stream, err := c.AppendEntriesStream(ctx, opts...)
 	if err != nil {
 		return err
@@ -226,7 +241,9 @@ func appendStream(ctx context.Context, c raftv1.RaftServiceClient, args *raft.Ap
 }
 
 // RequestVote implements raft.Transport.
-func (i *Instance) RequestVote(id raft.ServerID, _ raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (i *Instance) RequestVote(
+	id raft.ServerID, _ raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	return i.call(id, Control, i.raft.host.cfg.VoteTimeout, func(ctx context.Context, c raftv1.RaftServiceClient) error {
 		w, err := c.RequestVote(ctx, voteToWire(args))
 		if err != nil {
@@ -238,7 +255,9 @@ func (i *Instance) RequestVote(id raft.ServerID, _ raft.ServerAddress, args *raf
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (i *Instance) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (i *Instance) RequestPreVote(
+	id raft.ServerID, _ raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	return i.call(id, Control, i.raft.host.cfg.VoteTimeout, func(ctx context.Context, c raftv1.RaftServiceClient) error {
 		w, err := c.RequestPreVote(ctx, preVoteToWire(args))
 		if err != nil {

@@ -33,7 +33,13 @@ func entryFromWire(e *raftv1.Entry) (*raft.Log, error) {
 	if e.GetType() > math.MaxUint8 {
 		return nil, fmt.Errorf("entry %d: type is %d, must be at most %d", e.GetIndex(), e.GetType(), math.MaxUint8)
 	}
-	l := &raft.Log{Index: e.GetIndex(), Term: e.GetTerm(), Type: raft.LogType(e.GetType()), Data: e.GetData(), Extensions: e.GetExtensions()}
+	l := &raft.Log{
+		Index:      e.GetIndex(),
+		Term:       e.GetTerm(),
+		Type:       raft.LogType(e.GetType()),
+		Data:       e.GetData(),
+		Extensions: e.GetExtensions(),
+	}
 	if at := e.GetAppendedAt(); at != nil {
 		if err := at.CheckValid(); err != nil {
 			return nil, fmt.Errorf("entry %d: appended_at: %w", e.GetIndex(), err)
@@ -129,7 +135,12 @@ func voteResponseToWire(r *raft.RequestVoteResponse) *raftv1.RequestVoteResponse
 }
 
 func voteResponseFromWire(w *raftv1.RequestVoteResponse) raft.RequestVoteResponse {
-	return raft.RequestVoteResponse{RPCHeader: headerFromWire(w.GetHeader()), Term: w.GetTerm(), Peers: w.GetPeers(), Granted: w.GetGranted()}
+	return raft.RequestVoteResponse{
+		RPCHeader: headerFromWire(w.GetHeader()),
+		Term:      w.GetTerm(),
+		Peers:     w.GetPeers(),
+		Granted:   w.GetGranted(),
+	}
 }
 
 func preVoteToWire(r *raft.RequestPreVoteRequest) *raftv1.RequestPreVoteRequest {

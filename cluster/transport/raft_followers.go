@@ -115,7 +115,13 @@ func (r *Raft) Uninformed(term, index uint64) []string {
 }
 
 // sendHeartbeat sends a heartbeat and records its acknowledgement.
-func (i *Instance) sendHeartbeat(ctx context.Context, c raftv1.RaftServiceClient, id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (i *Instance) sendHeartbeat(
+	ctx context.Context,
+	c raftv1.RaftServiceClient,
+	id raft.ServerID,
+	args *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+) error {
 	sent := time.Now()
 	err := appendUnary(ctx, c, args, resp)
 	if err == nil && resp.Success {

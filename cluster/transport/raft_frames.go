@@ -178,7 +178,8 @@ func (p *partialRequest) add(f *raftv1.AppendEntriesStreamRequest) error {
 
 func (p *partialRequest) finish() (*raft.AppendEntriesRequest, error) {
 	if uint32(len(p.req.Entries)) != p.count || p.got != p.size {
-		return nil, fmt.Errorf("stream ended after %d entries and %d bytes, %d and %d were announced", len(p.req.Entries), p.got, p.count, p.size)
+		return nil, fmt.Errorf("stream ended after %d entries and %d bytes, %d and %d were announced",
+			len(p.req.Entries), p.got, p.count, p.size)
 	}
 	return p.req, nil
 }

@@ -39,7 +39,8 @@ func (r *Raft) Learn(ctx context.Context, c Commit) {
 // processed the request or ctx is canceled.
 func (i *Instance) Follow(ctx context.Context, leader string, term uint64) {
 	id := []byte(leader)
-	_, _ = i.deliver(ctx, &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}, Term: term})
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}
+	_, _ = i.deliver(ctx, &raft.AppendEntriesRequest{RPCHeader: header, Term: term})
 }
 
 // Stand makes the local Raft start an election immediately, as in a leadership transfer, so other nodes vote even if they

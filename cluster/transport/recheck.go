@@ -163,12 +163,13 @@ func (h *Host) recheckAll(ctx context.Context, drains *sync.WaitGroup) {
 		current := s.dialer != nil && s.dialer.peer.isCurrent(s.dialer)
 		switch {
 		case err != nil:
-			h.cfg.Log.Warn("an open connection is no longer trusted", "peer", s.end.describe(), "remote", s.RemoteAddr().String(), "error", err)
+			h.cfg.Log.Warn("an open connection is no longer trusted",
+				"peer", s.end.describe(), "remote", s.RemoteAddr().String(), "error", err)
 			if !current {
 				_ = s.Close() // its users get an error
 				continue
 			}
-		case !current || s.localCert == localCert && (!j.Outgoing || s.dialer.peer.renewalPostponed()):
+		case !current || (s.localCert == localCert && (!j.Outgoing || s.dialer.peer.renewalPostponed())):
 			continue
 		}
 		renewals.Go(func() error { h.renew(ctx, s, err != nil, drains); return nil })
@@ -188,12 +189,13 @@ func (h *Host) renew(ctx context.Context, s *authConn, untrusted bool, drains *s
 	up := next.connect(ctx)
 	unchanged := !up
 	if auth := next.authenticated.Load(); up && auth != nil {
-		unchanged = auth.localCert == s.localCert && slices.EqualFunc(auth.state.PeerCertificates, s.state.PeerCertificates, (*x509.Certificate).Equal)
+		unchanged = auth.localCert == s.localCert &&
+			slices.EqualFunc(auth.state.PeerCertificates, s.state.PeerCertificates, (*x509.Certificate).Equal)
 	}
 	if unchanged {
 		peer.postponeRenewal(renewBackoffRounds * h.cfg.RecheckEvery)
 	}
-	if unchanged && !untrusted || !peer.replace(old, next) {
+	if (unchanged && !untrusted) || !peer.replace(old, next) {
 		_ = next.cc.Close() // it was never used
 		return
 	}

@@ -32,7 +32,9 @@ var errStalled = errors.New("the snapshot made no progress")
 
 // InstallSnapshot implements raft.Transport. It returns when the peer has installed the snapshot or found that it does
 // not need it.
-func (i *Instance) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (i *Instance) InstallSnapshot(
+	id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	cfg := &i.raft.host.cfg
 	if err := cfg.Gate(); err != nil {
 		return fmt.Errorf("send a snapshot to node %s: %w", id, err)
@@ -111,7 +113,9 @@ func (s *raftService) PullSnapshot(_ *raftv1.PullSnapshotRequest, stream raftv1.
 
 // Pull requests a snapshot from a node and passes it to take, which must read data to io.EOF before trusting it. The
 // transfer is aborted if ctx is canceled or after SnapshotTimeout without progress.
-func (r *Raft) Pull(ctx context.Context, nodeID string, take func(ctx context.Context, req *raft.InstallSnapshotRequest, data io.Reader) error) error {
+func (r *Raft) Pull(
+	ctx context.Context, nodeID string, take func(ctx context.Context, req *raft.InstallSnapshotRequest, data io.Reader) error,
+) error {
 	cc, err := r.host.Conn(nodeID, Bulk)
 	if err != nil {
 		return err

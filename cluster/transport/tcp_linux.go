@@ -21,7 +21,8 @@ func tcpAcked(c net.Conn, within time.Duration) bool {
 	}
 	var info *unix.TCPInfo
 	var sockoptErr error
-	if err := raw.Control(func(fd uintptr) { info, sockoptErr = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }); err != nil || sockoptErr != nil {
+	readInfo := func(fd uintptr) { info, sockoptErr = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }
+	if err := raw.Control(readInfo); err != nil || sockoptErr != nil {
 		return false
 	}
 	return info.Unacked == 0 || time.Duration(info.Last_ack_recv)*time.Millisecond < within

@@ -72,7 +72,8 @@ func expiryWarning(o *operatorCerts, now time.Time) (slog.Level, string) {
 	}
 	switch {
 	case left <= 0:
-		return slog.LevelError, fmt.Sprintf("%s expired at %s: the other nodes reject this node; %s", subject, o.expires.Format(time.RFC3339), advice)
+		return slog.LevelError, fmt.Sprintf("%s expired at %s: the other nodes reject this node; %s",
+			subject, o.expires.Format(time.RFC3339), advice)
 	case left < min(expiryWarn, leaf.NotAfter.Sub(leaf.NotBefore)/3):
 		return slog.LevelWarn, fmt.Sprintf("%s expires in %s: %s", subject, left.Round(time.Hour), advice)
 	}

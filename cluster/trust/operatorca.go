@@ -116,8 +116,9 @@ func readOperatorCA(c OperatorCA, now time.Time) (*operatorCerts, error) {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		j, expires, err := o.verify(chain, usage, now)
 		if err != nil {
-			return nil, fmt.Errorf("cluster.tls.certificate %s would be rejected by the other nodes: %w (it must be signed by cluster.tls.ca, for both "+
-				"serverAuth and clientAuth, for a name in cluster.tls.names)", c.Certificate, err)
+			return nil, fmt.Errorf("cluster.tls.certificate %s would be rejected by the other nodes: %w "+
+				"(it must be signed by cluster.tls.ca, for both serverAuth and clientAuth, for a name in cluster.tls.names)",
+				c.Certificate, err)
 		}
 		o.name, o.issuerID, o.expires = j.Name, j.By, expires
 	}
@@ -173,11 +174,17 @@ func (o *operatorCerts) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage
 	for _, c := range chain[1:] {
 		intermediates.AddCert(c)
 	}
-	chains, err := leaf.Verify(x509.VerifyOptions{Roots: o.roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
+	chains, err := leaf.Verify(x509.VerifyOptions{
+		Roots:         o.roots,
+		Intermediates: intermediates,
+		CurrentTime:   now,
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+	})
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &unknown):
-		return transport.Judgement{}, time.Time{}, fmt.Errorf("the certificate for %q is not signed by an authority in cluster.tls.ca (%s), but by %q",
+		return transport.Judgement{}, time.Time{}, fmt.Errorf(
+			"the certificate for %q is not signed by an authority in cluster.tls.ca (%s), but by %q",
 			leaf.DNSNames, strings.Join(o.ids, ", "), leaf.Issuer)
 	case err != nil:
 		return transport.Judgement{}, time.Time{}, fmt.Errorf("the certificate for %q: %w (are the clocks right?)", leaf.DNSNames, err)
@@ -186,7 +193,11 @@ func (o *operatorCerts) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage
 		if o.matches(strings.ToLower(name)) {
 			found := chains[0]
 			by := authorityID(found[len(found)-1])
-			return transport.Judgement{Name: strings.ToLower(name), By: by, Outgoing: by != o.issuerID || expiresSoon(leaf, now)}, latestExpiry(chains), nil
+			return transport.Judgement{
+				Name:     strings.ToLower(name),
+				By:       by,
+				Outgoing: by != o.issuerID || expiresSoon(leaf, now),
+			}, latestExpiry(chains), nil
 		}
 	}
 	return transport.Judgement{}, time.Time{}, fmt.Errorf("the certificate is for %q, none of which is in cluster.tls.names (%s)",

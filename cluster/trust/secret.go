@@ -63,9 +63,10 @@ func ReadSecretFile(path string) (secrets []string, warning string, err error) {
 		warning = fmt.Sprintf("cluster secret %s has only %d characters: generate one with `pontoon cluster secret`", path, len(secrets[0]))
 	}
 	if foundBOM {
-		warning = strings.TrimSuffix(fmt.Sprintf("cluster secret %s has a byte order mark (BOM), which some Windows editors add. The BOM is part of the "+
-			"secret, so nodes whose file lacks it do not trust this node. If the other nodes lack it, save the file as UTF-8 without BOM; if the "+
-			"cluster already uses it, keep it until you rotate the secret; %s", path, warning), "; ")
+		warning = strings.TrimSuffix(fmt.Sprintf("cluster secret %s has a byte order mark (BOM), which some Windows editors add. "+
+			"The BOM is part of the secret, so nodes whose file lacks it do not trust this node. If the other nodes lack it, "+
+			"save the file as UTF-8 without BOM; if the cluster already uses it, keep it until you rotate the secret; %s",
+			path, warning), "; ")
 	}
 	return secrets, warning, nil
 }

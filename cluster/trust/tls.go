@@ -180,7 +180,8 @@ func (t *Trust) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (transpor
 		id, err := certifiedNode(leaf)
 		return transport.Judgement{NodeID: id, Name: id, By: ca.id, Outgoing: i > 0 || expiresSoon(leaf, t.now())}, err
 	}
-	return transport.Judgement{}, errors.New("the peer does not have this cluster's secret: its certificate is signed with a different secret")
+	return transport.Judgement{}, errors.New("the peer does not have this cluster's secret: " +
+		"its certificate is signed with a different secret")
 }
 
 // certifiedNode returns the node ID in a derived certificate.

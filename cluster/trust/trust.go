@@ -122,7 +122,10 @@ func (t *Trust) Reload(secrets []string) error {
 		t.state.Store(s)
 		return nil
 	}
-	s.leaf = &renewingCert{now: func() time.Time { return t.now() }, issue: func(now time.Time) (*tls.Certificate, error) { return s.nodes[0].issueNode(t.nodeID, now) }}
+	s.leaf = &renewingCert{
+		now:   func() time.Time { return t.now() },
+		issue: func(now time.Time) (*tls.Certificate, error) { return s.nodes[0].issueNode(t.nodeID, now) },
+	}
 	if _, err := s.leaf.get(); err != nil {
 		return err
 	}
@@ -225,7 +228,10 @@ func (t *Trust) RenewedPublicCertificate(names []string) (func(*tls.ClientHelloI
 		defer mu.Unlock()
 		if s := t.state.Load(); source != s {
 			source = s
-			leaf = &renewingCert{now: t.now, issue: func(now time.Time) (*tls.Certificate, error) { return s.public[0].issuePublic(names, now) }}
+			leaf = &renewingCert{
+				now:   t.now,
+				issue: func(now time.Time) (*tls.Certificate, error) { return s.public[0].issuePublic(names, now) },
+			}
 		}
 		return leaf.get()
 	}
