@@ -75,7 +75,9 @@ type pass struct {
 // Adopt runs one import pass on behalf of the caller in by, whom Apply authorizes. It calls send with progress about once
 // a second, from one goroutine at a time, and once more before it returns. Skipped items are reported through send and
 // are not an error.
-func (a *Adopter) Adopt(ctx context.Context, req *adminv1.AdoptRequest, by *metav1.Envelope, send func(*adminv1.AdoptResponse) error) error {
+func (a *Adopter) Adopt(
+	ctx context.Context, req *adminv1.AdoptRequest, by *metav1.Envelope, send func(*adminv1.AdoptResponse) error,
+) error {
 	p := &pass{
 		Adopter: a, req: req, by: by, pattern: cmp.Or(req.GetRepositories(), policy.Everything),
 		reading: semaphore.NewWeighted(readers), proposing: semaphore.NewWeighted(1), report: report{send: send},
@@ -113,7 +115,8 @@ func (p *pass) run(ctx context.Context) error {
 			listed.Store(in.name, true)
 			g.Go(func() error { return p.adoptRepository(working, in) })
 		}
-		if err := forEachParallel(working, splitListing(seen), func(ctx context.Context, s keyRange) error { return p.list(ctx, s, start) }); err != nil {
+		list := func(ctx context.Context, s keyRange) error { return p.list(ctx, s, start) }
+		if err := forEachParallel(working, splitListing(seen), list); err != nil {
 			return err
 		}
 		for _, name := range seen {

@@ -159,7 +159,9 @@ func (r *repository) count(it item) error {
 	n := &adminv1.AdoptCounts{}
 	switch {
 	case it.forget != "":
-		return r.reportSkip(it.forget.String(), skipf(noteDeleted, "it was deleted at the source. Only its tags are deleted here; to delete the manifest, use pontoon manifest delete"), nil)
+		deleted := skipf(noteDeleted,
+			"it was deleted at the source. Only its tags are deleted here; to delete the manifest, use pontoon manifest delete")
+		return r.reportSkip(it.forget.String(), deleted, nil)
 	case it.manifest.GetFacts() != nil:
 		n.Manifests = 1
 	case it.tag == nil:

@@ -87,7 +87,8 @@ func (p *pass) list(ctx context.Context, s keyRange, found func(*inventory)) err
 	addKey := func(o blobs.Object) {
 		p.report.listed.Add(1)
 		name, below := splitKey(o.Key)
-		if below == nil || (in == nil || name != in.name) && !p.covers(name) {
+		otherRepository := in == nil || name != in.name
+		if below == nil || (otherRepository && !p.covers(name)) {
 			return
 		}
 		if in != nil && name != in.name {

@@ -41,8 +41,8 @@ func (p *pass) checkLayout(ctx context.Context) error {
 	if !found {
 		return p.diagnoseLayout(ctx, nil)
 	}
-	return p.unsupportedStore("has repositories but no tags. Harbor keeps tags in its database: if this is Harbor's store, add Harbor as a remote (pontoon remote " +
-		"create) and pass its name with --harbor. Otherwise, use --without-tags")
+	return p.unsupportedStore("has repositories but no tags. Harbor keeps tags in its database: if this is Harbor's store, " +
+		"add Harbor as a remote (pontoon remote create) and pass its name with --harbor. Otherwise, use --without-tags")
 }
 
 // diagnoseLayout returns an error that identifies a store whose listing had no repositories or failed immediately.
@@ -56,7 +56,8 @@ func (p *pass) diagnoseLayout(ctx context.Context, listErr error) error {
 	if err = cmp.Or(listErr, err); err != nil {
 		return p.unsupportedStore(fmt.Sprintf("cannot be listed: %v", err))
 	}
-	return p.unsupportedStore("has nothing under " + repositories + ": use the bucket and rootdirectory from distribution's own configuration")
+	return p.unsupportedStore("has nothing under " + repositories +
+		": use the bucket and rootdirectory from distribution's own configuration")
 }
 
 // identifyKey returns what a key reveals about its store's layout, with advice. It returns "" for most keys.
@@ -68,10 +69,11 @@ func identifyKey(key string) string {
 	case deepKey.MatchString(key):
 		return "points inside distribution's keys: its rootdirectory must end before " + root
 	case path.Base(key) == "oci-layout", zotKey.MatchString(key):
-		return "holds OCI layouts written by zot and cannot be imported in place, because zot may leave duplicates of a layer empty: copy from the running " +
-			"zot with pontoon import registry, or from a directory with pontoon import layout"
+		return "holds OCI layouts written by zot and cannot be imported in place, because zot may leave duplicates of a layer empty: " +
+			"copy from the running zot with pontoon import registry, or from a directory with pontoon import layout"
 	case quayKey.MatchString(key):
-		return "belongs to Quay, which keeps manifests and tags only in its database: copy from the running Quay with pontoon import registry"
+		return "belongs to Quay, which keeps manifests and tags only in its database: " +
+			"copy from the running Quay with pontoon import registry"
 	}
 	return ""
 }

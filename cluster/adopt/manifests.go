@@ -154,7 +154,8 @@ func (r *repository) adoptChildren(ctx context.Context, m *manifest, depth int) 
 	}
 	for _, child := range m.facts.Children {
 		if skip := r.done[child]; skip != nil {
-			m.skip = skipf(skip.kind, "its manifest %s: %s; set validation.manifests.sparse to allow indexes with missing manifests", child, skip.reason)
+			m.skip = skipf(skip.kind, "its manifest %s: %s; set validation.manifests.sparse to allow indexes with missing manifests",
+				child, skip.reason)
 			break
 		}
 	}
@@ -164,8 +165,14 @@ func (r *repository) adoptChildren(ctx context.Context, m *manifest, depth int) 
 func (m *manifest) command(date int64) *metav1.AdoptManifest {
 	f, size := m.facts, int64(len(m.body))
 	c := &metav1.AdoptManifest{Digest: m.digest.Bytes(), Date: date, Facts: &metav1.Manifest{
-		MediaType: f.MediaType, Size: size, Subject: f.Subject.Bytes(), ArtifactType: f.ArtifactType,
-		Blobs: packDigests(f.Blobs), Children: packDigests(f.Children), OptionalBlobs: packDigests(f.Optional), Large: size > meta.MaxInlineBody,
+		MediaType:     f.MediaType,
+		Size:          size,
+		Subject:       f.Subject.Bytes(),
+		ArtifactType:  f.ArtifactType,
+		Blobs:         packDigests(f.Blobs),
+		Children:      packDigests(f.Children),
+		OptionalBlobs: packDigests(f.Optional),
+		Large:         size > meta.MaxInlineBody,
 	}}
 	for _, o := range m.objects {
 		c.Blobs = append(c.Blobs, o.row)

@@ -89,7 +89,8 @@ func (p *pass) determineSize(ctx context.Context, o *object, declared int64) err
 		return nil
 	}
 	return p.read(ctx, func() (err error) {
-		if o.row.Size, err = p.store.source.Stat(ctx, key); err != nil || o.row.GetSize() == declared && declared > 0 {
+		o.row.Size, err = p.store.source.Stat(ctx, key)
+		if err != nil || (o.row.GetSize() == declared && declared > 0) {
 			return err
 		}
 		content, err := p.store.source.Open(ctx, key, 0, o.row.GetSize())

@@ -75,7 +75,12 @@ func addCounts(into, n *adminv1.AdoptCounts) {
 func (r *report) note(repository, reference string, skip *skipError) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.notes = append(r.notes, &adminv1.AdoptNote{Repository: sanitize(repository), Reference: sanitize(reference), Kind: skip.kind, Reason: sanitize(skip.reason)})
+	r.notes = append(r.notes, &adminv1.AdoptNote{
+		Repository: sanitize(repository),
+		Reference:  sanitize(reference),
+		Kind:       skip.kind,
+		Reason:     sanitize(skip.reason),
+	})
 	if len(r.notes) < maxNotes {
 		return nil
 	}
@@ -118,10 +123,12 @@ func (p *pass) warn(ctx context.Context) error {
 		err = cmp.Or(err, readErr)
 		if period := units.Duration(meta.AdoptedStay); wrote {
 			if len(rules) > 0 {
-				warnings = append(warnings, "retention keeps imported tags for "+period+", and then applies its rules to them: check `pontoon retention plan` before that")
+				warnings = append(warnings, "retention keeps imported tags for "+period+", and then applies its rules to them: "+
+					"check `pontoon retention plan` before that")
 			}
 			if p.Untagged {
-				warnings = append(warnings, "gc.untagged is on: imported manifests without a tag are deleted after "+period+", unless they are tagged or pinned by then")
+				warnings = append(warnings, "gc.untagged is on: imported manifests without a tag are deleted after "+period+
+					", unless they are tagged or pinned by then")
 			}
 		}
 		if err != nil || !p.req.GetDryRun() {
@@ -143,8 +150,9 @@ func (p *pass) harborWarnings() []string {
 	case stale > 0:
 		return []string{fmt.Sprintf("skipped tags that are in the store but no longer in Harbor: %d", stale)}
 	case p.harbor == nil && tagless+dangling > 0 && !p.req.GetWithoutTags():
-		return []string{fmt.Sprintf("repositories without a tag: %d; tags whose manifest is missing: %d. If this is Harbor's store, its tags are stale or "+
-			"missing, and deleted images are still in it: use --harbor", tagless, dangling)}
+		return []string{fmt.Sprintf("repositories without a tag: %d; tags whose manifest is missing: %d. "+
+			"If this is Harbor's store, its tags are stale or missing, and deleted images are still in it: use --harbor",
+			tagless, dangling)}
 	}
 	return nil
 }
@@ -156,8 +164,11 @@ func overQuota(v *meta.View, projects map[string]growth) (warnings []string, err
 			return nil, err
 		}
 		g, q := projects[project], s.Quota
-		if q.GetBytes() > 0 && s.Used+g.bytes > q.GetBytes() || q.GetTags() > 0 && s.Tags+g.tags > q.GetTags() {
-			warnings = append(warnings, fmt.Sprintf("project %s would have at least %s and %d tags, which exceeds its quota: raise the quota first with pontoon quota update",
+		exceedsBytes := q.GetBytes() > 0 && s.Used+g.bytes > q.GetBytes()
+		exceedsTags := q.GetTags() > 0 && s.Tags+g.tags > q.GetTags()
+		if exceedsBytes || exceedsTags {
+			warnings = append(warnings, fmt.Sprintf("project %s would have at least %s and %d tags, which exceeds its quota: "+
+				"raise the quota first with pontoon quota update",
 				project, units.Bytes(s.Used+g.bytes), s.Tags+g.tags))
 		}
 	}

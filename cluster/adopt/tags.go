@@ -80,7 +80,8 @@ func (r *repository) changedTags(ctx context.Context) ([]*change, error) {
 }
 
 func sameTag(a, b *metav1.SeenTag) bool {
-	return bytes.Equal(a.GetDigest(), b.GetDigest()) && a.GetDate() == b.GetDate() && a.GetSettled() == b.GetSettled() && a.GetHarbor() == b.GetHarbor()
+	return bytes.Equal(a.GetDigest(), b.GetDigest()) && a.GetDate() == b.GetDate() &&
+		a.GetSettled() == b.GetSettled() && a.GetHarbor() == b.GetHarbor()
 }
 
 // readTag returns the tag's value in the old registry, or nil if it was deleted (ADOPT-4). A tag that exists but was
@@ -136,7 +137,8 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 				case c.course == meta.TagDeleted && r.keys == 0 && r.harbor == nil:
 					// Distribution never removes a repository's folder, so an operator removed it, typically after moving
 					// its clients to Pontoon.
-					c.skip = skipf(noteKept, "the whole repository was deleted at the source, and its tags are kept here; to delete them, use pontoon repo delete")
+					c.skip = skipf(noteKept, "the whole repository was deleted at the source, and its tags are kept here; "+
+						"to delete them, use pontoon repo delete")
 				}
 			}
 			return nil
@@ -186,8 +188,9 @@ func (r *repository) formerValues(c *change) []*metav1.SeenTag {
 	values := slices.DeleteFunc(r.history[c.GetName()], func(v *metav1.SeenTag) bool {
 		d := meta.Digest(v.GetDigest())
 		skip, done := r.done[d]
-		return d == c.digest() || d == meta.Digest(seen.GetDigest()) || v.GetDate() < seen.GetDate() || skip != nil || !done && !r.seenManifests[d] ||
-			v.GetDate() == seen.GetDate() && r.seenManifests[d] // Timestamps may be whole seconds.
+		return d == c.digest() || d == meta.Digest(seen.GetDigest()) || v.GetDate() < seen.GetDate() || skip != nil ||
+			(!done && !r.seenManifests[d]) ||
+			(v.GetDate() == seen.GetDate() && r.seenManifests[d]) // Timestamps may be whole seconds.
 	})
 	slices.SortStableFunc(values, func(a, b *metav1.SeenTag) int { return cmp.Compare(a.GetDate(), b.GetDate()) })
 	return values[max(0, len(values)-maxFormer):]

@@ -64,7 +64,7 @@ type Store struct {
 
 // isAt reports whether one of the recorded locations is the store's.
 func (s *Store) isAt(places []string) bool {
-	return slices.ContainsFunc(places, func(p string) bool { return p == s.Place || s.Normalize != nil && s.Normalize(p) == s.Place })
+	return slices.ContainsFunc(places, func(p string) bool { return p == s.Place || (s.Normalize != nil && s.Normalize(p) == s.Place) })
 }
 
 // Peer is another member of the cluster. Conn is nil if the member cannot be dialed.
@@ -154,7 +154,8 @@ type storeReader struct {
 func (sr storeReader) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	r, err := sr.Source.Open(ctx, key, offset, length)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, blobs.ErrUnavailable) {
-		if size, checkErr := sr.Stat(ctx, key); checkErr != nil || offset <= size { // Otherwise the object is too short, which the caller detects.
+		// An offset beyond the size means that the object is too short, which the caller detects.
+		if size, checkErr := sr.Stat(ctx, key); checkErr != nil || offset <= size {
 			err = fmt.Errorf("store %s: %w: %w", sr.store.Name, blobs.ErrUnavailable, err)
 		}
 	}
@@ -193,7 +194,8 @@ func (s *Stores) Decide(ctx context.Context, by *metav1.Envelope, name string, v
 		for _, seen := range s.observeAll(ctx, name, nil) {
 			if !seen.silent && seen.GetProblem() == "" {
 				err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE,
-					"store %s: is not lost, node %s can read it at %s; run `pontoon import migrate %[1]s` to copy its layers", name, seen.node, seen.GetPlace())
+					"store %s: is not lost, node %s can read it at %s; run `pontoon import migrate %[1]s` to copy its layers",
+					name, seen.node, seen.GetPlace())
 			}
 		}
 	}
@@ -216,8 +218,8 @@ func (s *Stores) Deletable(ctx context.Context, name string) (blobs.Old, error) 
 	case !row.IsGivenUp:
 		return nil, fmt.Errorf("store %s: was not decommissioned", name)
 	case !store.isAt(row.GetPlaces()):
-		return nil, fmt.Errorf("store %s: is %s on this node, but was decommissioned at another location; if it is the same store, run `pontoon import "+
-			"decommission %[1]s` again", name, store.Place)
+		return nil, fmt.Errorf("store %s: is %s on this node, but was decommissioned at another location; "+
+			"if it is the same store, run `pontoon import decommission %[1]s` again", name, store.Place)
 	}
 	return store.Blobs, nil
 }
@@ -227,7 +229,8 @@ func (s *Stores) view(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	defer cancel()
 	return s.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
 		if v.Stale() && !read.Local {
-			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: cannot confirm that the state is current")
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER,
+				"no quorum: cannot confirm that the state is current")
 		}
 		return fn(v)
 	})

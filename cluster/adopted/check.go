@@ -83,7 +83,8 @@ func (s *Stores) checkStore(ctx context.Context, name string) (*Store, error) {
 	}
 	if len(known.served) > 0 && ctx.Err() == nil && s.setError(s.unreadable, name, err) {
 		if err != nil {
-			s.cfg.Log.ErrorContext(ctx, "this node cannot read an imported store: pulls of its layers fail on this node", "store", name, "error", err)
+			s.cfg.Log.ErrorContext(ctx, "this node cannot read an imported store: pulls of its layers fail on this node",
+				"store", name, "error", err)
 		} else {
 			s.cfg.Log.InfoContext(ctx, "this node can read an imported store again", "store", name)
 		}
@@ -142,7 +143,8 @@ func (s *Store) checkFingerprint(ctx context.Context, want fingerprint) error {
 		}
 	}
 	if len(served) > 0 && !knownPlace {
-		return fmt.Errorf("store %s (%s) has none of the layers that were imported from %s: check its location. The store of a different registry needs a different name",
+		return fmt.Errorf("store %s (%s) has none of the layers that were imported from %s: check its location. "+
+			"The store of a different registry needs a different name",
 			s.Name, s.Place, strings.Join(want.places, ", "))
 	}
 	// Links remain even if the old registry or garbage collection has deleted every layer.
@@ -154,8 +156,8 @@ func (s *Store) checkFingerprint(ctx context.Context, want fingerprint) error {
 	case err != nil && !errors.Is(err, blobs.ErrNotFound):
 		return fmt.Errorf("store %s (%s) cannot be read: %w", s.Name, s.Place, err)
 	case len(objects) == 0:
-		return fmt.Errorf("store %s (%s) has nothing below %s: check that it is mounted and is distribution's rootdirectory. For other layouts, such as zot "+
-			"and Quay, use `pontoon import registry`", s.Name, s.Place, folder)
+		return fmt.Errorf("store %s (%s) has nothing below %s: check that it is mounted and is distribution's rootdirectory. "+
+			"For other layouts, such as zot and Quay, use `pontoon import registry`", s.Name, s.Place, folder)
 	}
 	return nil
 }
@@ -234,7 +236,8 @@ func (s *Stores) observeAll(ctx context.Context, name string, keys []string) []o
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, checkTimeout+time.Second)
 			defer cancel()
-			seen, err := clusterv1.NewAdoptedServiceClient(p.Conn).LookAtAdopted(ctx, &clusterv1.LookAtAdoptedRequest{Store: name, Keys: keys})
+			request := &clusterv1.LookAtAdoptedRequest{Store: name, Keys: keys}
+			seen, err := clusterv1.NewAdoptedServiceClient(p.Conn).LookAtAdopted(ctx, request)
 			all[1+i] = observation{seen, p.Name, err != nil}
 		})
 	}
@@ -270,7 +273,8 @@ func (s *Stores) agreedLocations(ctx context.Context, name string) (places []str
 		case seen.GetProblem() != "":
 			return nil, reject("node %s: %s", seen.node, seen.GetProblem())
 		case !slices.Equal(seen.GetSizes(), all[0].GetSizes()):
-			return nil, reject("store %s: node %s sees different layers in %s than node %s in %s; every node needs the same bucket or mount",
+			return nil, reject("store %s: node %s sees different layers in %s than node %s in %s; "+
+				"every node needs the same bucket or mount",
 				name, seen.node, seen.GetPlace(), s.cfg.Node, store.Place)
 		case !slices.Contains(places, seen.GetPlace()):
 			places = append(places, seen.GetPlace())
@@ -288,7 +292,8 @@ func (s *Stores) MayBeLost(ctx context.Context, name, key string, size int64) er
 	}
 	has := func(seen observation) bool { return slices.Equal(seen.GetSizes(), []int64{size}) }
 	if i := slices.IndexFunc(all, has); i > 0 {
-		return fmt.Errorf("store %s: node %s has %s in %s, but this node does not find it in %s", name, all[i].node, key, all[i].GetPlace(), all[0].GetPlace())
+		return fmt.Errorf("store %s: node %s has %s in %s, but this node does not find it in %s",
+			name, all[i].node, key, all[i].GetPlace(), all[0].GetPlace())
 	}
 	return nil
 }

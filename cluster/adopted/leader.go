@@ -85,7 +85,7 @@ func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
 	if decision := max(row.GetSettling().GetMade().GetIndex(), row.GetGone().GetMade().GetIndex()); decision != p.lastDecision {
 		p.lastDecision, p.after, p.until, p.backoff = decision, "", time.Time{}, 0
 	}
-	if row.GetServed().GetBlobs() == 0 || row.GetUnverified().GetBlobs() == 0 && !row.IsSettling && !row.IsGone {
+	if row.GetServed().GetBlobs() == 0 || (row.GetUnverified().GetBlobs() == 0 && !row.IsSettling && !row.IsGone) {
 		p.after, p.lastErr, p.backoff = "", nil, 0
 		p.setError(p.jobErrors, p.name, nil)
 		return false
@@ -116,7 +116,8 @@ func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
 	} else {
 		p.backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(p.backoff)
 		p.until = time.Now().Add(p.backoff)
-		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying", "store", p.name, "in", p.backoff, "error", p.lastErr)
+		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying",
+			"store", p.name, "in", p.backoff, "error", p.lastErr)
 	}
 	p.after, p.lastErr = "", nil
 	return false
@@ -197,7 +198,7 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	}
 	worker := storeWorker{p, store, b}
 	// A server-side copy of an unverified blob is read back, which cannot be resumed. So a large one is verified first.
-	if !b.row.IsSettling || p.isLarge(b) && b.blobs[0].Unverified && store.Copy != nil {
+	if !b.row.IsSettling || (p.isLarge(b) && b.blobs[0].Unverified && store.Copy != nil) {
 		return worker.each(ctx, worker.verify)
 	}
 	if err := p.cfg.Admit(ctx); err != nil {
@@ -205,7 +206,8 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	}
 	id, isOpen, err := p.uploadFor(ctx, b)
 	if err == nil && !isOpen {
-		err = p.propose(ctx, nil, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: &metav1.OpenCopies{Id: id, Store: p.cfg.OwnName}}})
+		open := &metav1.OpenCopies{Id: id, Store: p.cfg.OwnName}
+		err = p.propose(ctx, nil, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: open}})
 	}
 	if err != nil {
 		return fmt.Errorf("open an upload for copies: %w", err)

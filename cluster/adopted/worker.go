@@ -112,7 +112,12 @@ func (sw storeWorker) migrate(ctx context.Context, blob meta.AdoptedBlob, upload
 }
 
 // attempt tries one copy method under a unique name (BLOB-6), and deletes the partial result if it fails.
-func (sw storeWorker) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, method func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error)) (string, error) {
+func (sw storeWorker) attempt(
+	ctx context.Context,
+	blob meta.AdoptedBlob,
+	upload string,
+	method func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error),
+) (string, error) {
 	to := blobs.Name{Epoch: sw.batch.epoch, Upload: upload, Attempt: job.NewID()}
 	key, err := method(ctx, blob, to)
 	if err != nil && !errors.Is(err, blobs.ErrUnsupported) {

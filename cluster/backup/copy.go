@@ -182,7 +182,7 @@ func (c Copier) CopySnapshots(ctx context.Context, rows []meta.BackupItem) error
 func (c Copier) CopyOlderLog(ctx context.Context, at CopyPosition) error {
 	return c.CopyMissing(ctx, Prefix+c.ClusterID+"/", func(name string) bool {
 		p, ok := parseName(name)
-		return ok && p.First > 0 && (p.Incarnation < c.Incarnation || p.Incarnation == c.Incarnation && p.Last <= at.Index)
+		return ok && p.First > 0 && (p.Incarnation < c.Incarnation || (p.Incarnation == c.Incarnation && p.Last <= at.Index))
 	}, nil)
 }
 
@@ -317,7 +317,7 @@ func (c Copier) Expire(ctx context.Context, oldest uint64, predecessors []string
 	expired := func(name string) bool {
 		p, ok := parseName(name)
 		return ok && (p.ClusterID != c.ClusterID || p.Incarnation < c.Incarnation ||
-			p.Incarnation == c.Incarnation && (p.First > 0 && p.Last <= oldest || p.First == 0 && p.Index < oldest))
+			(p.Incarnation == c.Incarnation && ((p.First > 0 && p.Last <= oldest) || (p.First == 0 && p.Index < oldest))))
 	}
 	for _, id := range append(slices.Clone(predecessors), c.ClusterID) {
 		// Manifests are deleted first, so that a partly deleted snapshot is not seen as complete.

@@ -92,7 +92,8 @@ func LockDirectory(ctx context.Context, path string) (*Directory, error) {
 		return nil, errors.Join(err, d.Close())
 	}
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("lock %s: is another `pontoon snapshot save` writing to it? %w", path, err), lock.Close(), d.Close())
+		lockErr := fmt.Errorf("lock %s: is another `pontoon snapshot save` writing to it? %w", path, err)
+		return nil, errors.Join(lockErr, lock.Close(), d.Close())
 	}
 	d.lock = lock
 	return d, nil
@@ -127,7 +128,12 @@ func (d *Directory) Snapshots() (all []SavedSnapshot, err error) {
 			return nil, err
 		}
 		all = append(all, SavedSnapshot{
-			Path: d.snapshotPath(e.Name()), ClusterID: m[2], Incarnation: number(m[3]), Index: number(m[4]), Size: info.Size(), sequence: number(m[1]),
+			Path:        d.snapshotPath(e.Name()),
+			ClusterID:   m[2],
+			Incarnation: number(m[3]),
+			Index:       number(m[4]),
+			Size:        info.Size(),
+			sequence:    number(m[1]),
 		})
 	}
 	slices.SortFunc(all, func(a, b SavedSnapshot) int { return cmp.Compare(a.sequence, b.sequence) })
@@ -148,7 +154,8 @@ func (d *Directory) Newest(clusterID string) (SavedSnapshot, error) {
 	if len(all) > 0 {
 		return SavedSnapshot{}, fmt.Errorf("%w: %s has none of cluster %s", ErrNoSnapshot, d.path, clusterID)
 	}
-	return SavedSnapshot{}, fmt.Errorf("%w: %s has no complete snapshot, because `pontoon snapshot save --layers` has not finished", ErrNoSnapshot, d.path)
+	return SavedSnapshot{}, fmt.Errorf("%w: %s has no complete snapshot, because `pontoon snapshot save --layers` has not finished",
+		ErrNoSnapshot, d.path)
 }
 
 // CreateSnapshot creates the file for the next snapshot, which readers ignore until Publish.
@@ -227,7 +234,8 @@ func (d *Directory) Prune(ctx context.Context, v *meta.View) (deleted int64, err
 // may be from a drill while the older ones are from the real cluster.
 func (d *Directory) checkPrunable(v *meta.View, older []SavedSnapshot) error {
 	if d.lacking > 0 && len(older) > 0 {
-		return fmt.Errorf("the new snapshot lacks %d layers, and an older one may be complete: push the layers again, or delete their images", d.lacking)
+		return fmt.Errorf("the new snapshot lacks %d layers, and an older one may be complete: "+
+			"push the layers again, or delete their images", d.lacking)
 	}
 	system, systemErr := v.System()
 	paused, err := v.Paused()
@@ -235,7 +243,8 @@ func (d *Directory) checkPrunable(v *meta.View, older []SavedSnapshot) error {
 		return err
 	}
 	if paused && slices.ContainsFunc(older, func(s SavedSnapshot) bool { return s.ClusterID != system.GetClusterId() }) {
-		return errors.New("this cluster was restored and is paused, and older snapshots belong to another cluster: unless this is a drill, run `pontoon cluster resume`")
+		return errors.New("this cluster was restored and is paused, and older snapshots belong to another cluster: " +
+			"unless this is a drill, run `pontoon cluster resume`")
 	}
 	return nil
 }

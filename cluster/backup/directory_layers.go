@@ -64,7 +64,7 @@ func (s LayerSources) copyTo(ctx context.Context, to blobs.KeyWriter, l Layer) (
 	if s.Store != nil && !l.GetLost() {
 		defect, err = copyLayer(ctx, to, l.saved().Key, s.Store, l.at(l.GetKey()))
 	}
-	if defect == nil && err == nil || s.Replica == nil || errors.Is(err, blobs.ErrNoRoom) {
+	if (defect == nil && err == nil) || s.Replica == nil || errors.Is(err, blobs.ErrNoRoom) {
 		return defect, err
 	}
 	switch copyDefect, copyErr := copyLayer(ctx, to, l.saved().Key, s.Replica, l.at(meta.ReplicaKey(l.GetKey()))); {
@@ -78,7 +78,9 @@ func (s LayerSources) copyTo(ctx context.Context, to blobs.KeyWriter, l Layer) (
 
 // SaveLayers copies the layers that the state has in the named store to d, and verifies their digests. It keeps the copies that
 // d has if they are intact, or with quick, if they have the right size. It calls each for every layer.
-func (d *Directory) SaveLayers(ctx context.Context, v *meta.View, storeName string, from LayerSources, quick bool, each func(LayerResult)) error {
+func (d *Directory) SaveLayers(
+	ctx context.Context, v *meta.View, storeName string, from LayerSources, quick bool, each func(LayerResult),
+) error {
 	return eachLayerBatch(ctx, v, storeName, func(ctx context.Context, _ int, l *LayerResult) (err error) {
 		if l.Wrong, err = checkLayer(ctx, d.layers, l.saved(), !quick); err != nil || l.Wrong == nil {
 			return err
@@ -109,7 +111,9 @@ func (d *Directory) CheckLayers(ctx context.Context, v *meta.View, own string, d
 // RestoreLayers copies every layer of a restored state from d to the store to, whose name is own, unless that store has it intact.
 // Layers keep their keys, except those that were imported in place or marked as lost, which get keys in the state's epoch. It passes
 // the commands that move those, and that mark missing layers as lost, to record. It calls each for every layer.
-func (d *Directory) RestoreLayers(ctx context.Context, v *meta.View, own string, to LayerStore, record func(...*metav1.Command) error, each func(LayerResult)) error {
+func (d *Directory) RestoreLayers(
+	ctx context.Context, v *meta.View, own string, to LayerStore, record func(...*metav1.Command) error, each func(LayerResult),
+) error {
 	system, err := v.System()
 	if err != nil {
 		return err
@@ -141,13 +145,19 @@ func (d *Directory) RestoreLayers(ctx context.Context, v *meta.View, own string,
 				switch {
 				case l.Wrong != nil && l.GetLost():
 				case l.Wrong != nil:
-					commands = append(commands, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: storeName, Key: l.GetKey()}}})
+					mark := &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: storeName, Key: l.GetKey()}
+					commands = append(commands, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: mark}})
 				case storeName != own || l.GetLost():
-					moved.Blobs = append(moved.Blobs, &metav1.CopiedBlob{Digest: l.Digest.Bytes(), Size: l.GetSize(), Key: target(i, l.Layer)})
+					moved.Blobs = append(moved.Blobs, &metav1.CopiedBlob{
+						Digest: l.Digest.Bytes(),
+						Size:   l.GetSize(),
+						Key:    target(i, l.Layer),
+					})
 				}
 			}
 			if len(moved.Blobs) > 0 {
-				commands = append(commands, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: &metav1.OpenCopies{Id: upload, Store: own}}},
+				open := &metav1.OpenCopies{Id: upload, Store: own}
+				commands = append(commands, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: open}},
 					&metav1.Command{Kind: &metav1.Command_CommitCopies{CommitCopies: moved}})
 			}
 			upload = NewID()
@@ -190,7 +200,13 @@ func eachStore(v *meta.View, own string, fn func(storeName string) error) error 
 
 // eachLayerBatch reads the layers that the state has in a store in batches, so its memory use is constant. For each batch, it calls
 // process concurrently for the layers, with their position in the batch, and then done.
-func eachLayerBatch(ctx context.Context, v *meta.View, storeName string, process func(context.Context, int, *LayerResult) error, done func([]LayerResult) error) error {
+func eachLayerBatch(
+	ctx context.Context,
+	v *meta.View,
+	storeName string,
+	process func(context.Context, int, *LayerResult) error,
+	done func([]LayerResult) error,
+) error {
 	for after, more := "", true; more; {
 		var rows []meta.ObjectItem
 		var err error

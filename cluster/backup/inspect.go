@@ -142,7 +142,7 @@ func merge[T any](a, b func(after string) ([]T, bool, error), name func(T) strin
 		switch {
 		case x == nil && y == nil:
 			return nil
-		case y == nil || x != nil && name(*x) < name(*y):
+		case y == nil || (x != nil && name(*x) < name(*y)):
 			y = nil
 		case x == nil || name(*y) < name(*x):
 			x = nil

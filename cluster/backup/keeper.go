@@ -214,7 +214,8 @@ func (k *Keeper) readState(ctx context.Context, read meta.Read) (*backupState, e
 		if err != nil {
 			return err
 		}
-		s.clusterID, s.incarnation, s.version, s.clock = system.GetClusterId(), system.GetIncarnation(), system.GetVersion(), v.ClusterTime()
+		s.clusterID, s.incarnation = system.GetClusterId(), system.GetIncarnation()
+		s.version, s.clock = system.GetVersion(), v.ClusterTime()
 		s.paused, _ = v.Paused() // The next call returns the error.
 		s.rows, err = v.Backups()
 		return err
@@ -253,7 +254,8 @@ func (k *Keeper) reportVerified(s *backupState) {
 // latest returns the complete snapshot in the archive with the highest index, or nil if there is none.
 func (s *backupState) latest() (last *meta.BackupItem) {
 	for i, b := range s.rows {
-		if b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && (last == nil || b.GetIndex() > last.GetIndex()) {
+		archived := b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
+		if archived && (last == nil || b.GetIndex() > last.GetIndex()) {
 			last = &s.rows[i]
 		}
 	}

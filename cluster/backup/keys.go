@@ -74,11 +74,11 @@ func (a *keyCheckedArchive) Put(ctx context.Context, name string, body []byte) e
 // CheckLogKey returns crypt.ErrNoKey if the last log segment that Load may need for the target cannot be decrypted. That happens
 // if encryption was enabled, or the key was changed, after the snapshot. It leaves all other errors to Load.
 func (s *Snapshot) CheckLogKey(ctx context.Context, to Target) error {
-	if s.log == nil || to.Index != 0 && to.Index <= s.manifest.Index {
+	if s.log == nil || (to.Index != 0 && to.Index <= s.manifest.Index) {
 		return nil
 	}
 	all, _ := s.log.Segments(ctx)
-	all = slices.DeleteFunc(all, func(l Listed) bool { return l.Last <= s.manifest.Index || to.Index != 0 && l.First > to.Index })
+	all = slices.DeleteFunc(all, func(l Listed) bool { return l.Last <= s.manifest.Index || (to.Index != 0 && l.First > to.Index) })
 	if len(all) == 0 {
 		return nil
 	}

@@ -158,7 +158,8 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func (l *loader) importSnapshot(store *kv.Store) error {
 	if m := l.snapshot.Manifest(); m.CommandVersion > meta.NewestVersion {
-		return fileError(l.snapshot.source.fullName(manifestName), ErrNewerFormat, "command version %d, this release reads %d", m.CommandVersion, meta.NewestVersion)
+		return fileError(l.snapshot.source.fullName(manifestName), ErrNewerFormat, "command version %d, this release reads %d",
+			m.CommandVersion, meta.NewestVersion)
 	}
 	rows := l.snapshot.Rows(l.ctx)
 	return errors.Join(meta.Import(store, l.trackProgress(rows)), rows.Close())
@@ -174,10 +175,13 @@ func (l *loader) checkManifest() error {
 	}
 	file := l.snapshot.source.fullName(manifestName)
 	if v.Index() != m.Index || v.Term() != m.Term || hex.EncodeToString(v.Hash()) != m.Chain {
-		return fileError(file, ErrAltered, "it names index %d of term %d, but its rows are from index %d, term %d, or from a different history", m.Index, m.Term, v.Index(), v.Term())
+		return fileError(file, ErrAltered,
+			"it names index %d of term %d, but its rows are from index %d, term %d, or from a different history",
+			m.Index, m.Term, v.Index(), v.Term())
 	}
 	if system.GetClusterId() != m.ClusterID || system.GetIncarnation() != m.Incarnation || system.GetEpoch() != m.Epoch {
-		return fileError(file, ErrOtherCluster, "it names cluster %s, incarnation %d, but its rows are from %s, %d", m.ClusterID, m.Incarnation, system.GetClusterId(), system.GetIncarnation())
+		return fileError(file, ErrOtherCluster, "it names cluster %s, incarnation %d, but its rows are from %s, %d",
+			m.ClusterID, m.Incarnation, system.GetClusterId(), system.GetIncarnation())
 	}
 	return nil
 }
@@ -185,7 +189,7 @@ func (l *loader) checkManifest() error {
 // replay applies the log entries after the snapshot, up to the target.
 func (l *loader) replay() error {
 	log, from := l.snapshot.Log(), l.snapshot.Manifest().Index
-	if log == nil || l.to.Index != 0 && l.to.Index <= from {
+	if log == nil || (l.to.Index != 0 && l.to.Index <= from) {
 		return nil
 	}
 	return l.replayFrom(log, from)
@@ -297,14 +301,23 @@ func (l *loader) apply() error {
 func (l *loader) result() *Loaded {
 	v := l.state.View()
 	defer v.Close()
-	return &Loaded{Snapshot: l.snapshot.Manifest(), Index: v.Index(), Term: v.Term(), WallTime: v.WallTime(), Replayed: l.status.Entries, reachedEnd: l.to == Target{}}
+	return &Loaded{
+		Snapshot:   l.snapshot.Manifest(),
+		Index:      v.Index(),
+		Term:       v.Term(),
+		WallTime:   v.WallTime(),
+		Replayed:   l.status.Entries,
+		reachedEnd: l.to == Target{},
+	}
 }
 
 // checkReached returns an error if the archive ended before the target, because lost entries cannot be distinguished from
 // entries that never existed.
 func (l *loader) checkReached() error {
 	at := l.result()
-	short := l.to.Index != 0 && at.Index != l.to.Index || l.to.WallTime != 0 && at.WallTime != l.to.WallTime
+	missedIndex := l.to.Index != 0 && at.Index != l.to.Index
+	missedTime := l.to.WallTime != 0 && at.WallTime != l.to.WallTime
+	short := missedIndex || missedTime
 	if !short || l.passedTarget {
 		return nil
 	}

@@ -23,7 +23,9 @@ type Newest struct {
 // LoadNewest loads the newest state of the cluster to which s belongs, from the archive that contains s (BACKUP-7).
 // current is the result of loading s. newStore returns an empty store for each attempt, and may discard the previous one.
 // Unreadable data is reported in Doubt, whereas a full disk and the cancellation of ctx are errors. progress may be nil.
-func LoadNewest(ctx context.Context, s *Snapshot, current *Loaded, newStore func() (*kv.Store, error), progress func(Progress)) (*Newest, error) {
+func LoadNewest(
+	ctx context.Context, s *Snapshot, current *Loaded, newStore func() (*kv.Store, error), progress func(Progress),
+) (*Newest, error) {
 	if s.Log() == nil {
 		return &Newest{Loaded: current, Doubt: errors.New("a snapshot file has no record of changes made after it was saved")}, nil
 	}

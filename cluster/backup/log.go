@@ -161,7 +161,8 @@ func (l *Log) Read(ctx context.Context, s Listed) (*Segment, error) {
 		return nil, fmt.Errorf("read log: %w", err)
 	}
 	if out.ClusterID != l.clusterID || out.Incarnation != l.incarnation {
-		return nil, fmt.Errorf("read log: %w", fileError(s.Name, ErrOtherCluster, "it names cluster %s, incarnation %d", out.ClusterID, out.Incarnation))
+		mismatch := fileError(s.Name, ErrOtherCluster, "it names cluster %s, incarnation %d", out.ClusterID, out.Incarnation)
+		return nil, fmt.Errorf("read log: %w", mismatch)
 	}
 	if out.After+1 != s.First || out.Through != s.Last {
 		return nil, fmt.Errorf("read log: %w", fileError(s.Name, ErrAltered, "it holds entries %d to %d", out.After+1, out.Through))

@@ -20,7 +20,8 @@ const cleanupTimeout = 5 * time.Second
 func (k *Keeper) Request(ctx context.Context, by *metav1.Envelope, hold bool) (id string, err error) {
 	if k.cfg.Archive == nil {
 		return "", meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP,
-			"no backup storage is configured: set backup.enabled and backup.directory, backup.s3, backup.azure or backup.gcs, or specify a file")
+			"no backup storage is configured: "+
+				"set backup.enabled and backup.directory, backup.s3, backup.azure or backup.gcs, or specify a file")
 	}
 	id = NewID()
 	if err := k.proposeAs(ctx, by, openBackup(id, PlaceArchive, hold)); err != nil {
@@ -33,7 +34,9 @@ func (k *Keeper) Request(ctx context.Context, by *metav1.Envelope, hold bool) (i
 // record, which protects the snapshot's layers from garbage collection, and passes its ID to opened before writing the
 // first byte. The caller proposes CompleteBackup once the file is safely stored. On an error, the backup is retired.
 // SaveFile works on any node.
-func (k *Keeper) SaveFile(ctx context.Context, by *metav1.Envelope, hold bool, opened func(id string) error, w io.Writer) (id string, out *Written, err error) {
+func (k *Keeper) SaveFile(
+	ctx context.Context, by *metav1.Envelope, hold bool, opened func(id string) error, w io.Writer,
+) (id string, out *Written, err error) {
 	id = NewID()
 	if err := k.proposeAs(ctx, by, openBackup(id, PlaceFile, hold)); err != nil {
 		return "", nil, fmt.Errorf("open backup: %w", err)

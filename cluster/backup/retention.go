@@ -24,7 +24,7 @@ func (k *Keeper) retainStep(ctx context.Context, s *backupState) (changed bool, 
 		changed = true
 	}
 	for _, b := range s.rows {
-		if b.GetState() != metav1.BackupState_BACKUP_STATE_RETIRED || b.GetPlace() == PlaceArchive && k.cfg.Archive == nil {
+		if b.GetState() != metav1.BackupState_BACKUP_STATE_RETIRED || (b.GetPlace() == PlaceArchive && k.cfg.Archive == nil) {
 			continue // Without an archive, this node cannot delete the backup's objects.
 		}
 		if err := k.forget(ctx, s, b); err != nil {

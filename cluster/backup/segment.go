@@ -65,7 +65,7 @@ func (s *Segment) check() error {
 	switch {
 	case s.ClusterID == "" || s.After >= s.Through || len(s.Entries) == 0:
 		return errors.New("cluster id or range is out of bounds")
-	case err != nil || len(chain) != 0 && len(chain) != sha256.Size:
+	case err != nil || (len(chain) != 0 && len(chain) != sha256.Size):
 		return errors.New("the head of the hash chain is invalid")
 	case s.Entries[len(s.Entries)-1].Index != s.Through:
 		return fmt.Errorf("the last entry is not %d", s.Through)
@@ -84,7 +84,8 @@ func (s *Segment) check() error {
 type segmentEncoder struct{ z *zstd.Encoder }
 
 func newSegmentEncoder() (*segmentEncoder, error) {
-	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
+	z, err := zstd.NewWriter(nil,
+		zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
 	if err != nil {
 		return nil, fmt.Errorf("create compressor: %w", err)
 	}

@@ -87,7 +87,7 @@ func (s *shipper) lag() time.Duration {
 func (s *shipper) reportLag() {
 	applied, _ := s.k.cfg.Log.State()
 	switch {
-	case s.waitingSince.IsZero() || s.headKnown && applied <= s.head:
+	case s.waitingSince.IsZero() || (s.headKnown && applied <= s.head):
 		s.k.cfg.Metrics.BackupLag(0, 0)
 	case !s.headKnown: // The number of entries is unknown until the head is found.
 		s.k.cfg.Metrics.BackupLag(0, s.lag())
@@ -127,13 +127,13 @@ func (s *shipper) step(ctx context.Context) error {
 // shipOne archives one segment. more reports whether entries remain.
 func (s *shipper) shipOne(ctx context.Context) (more bool, err error) {
 	applied, _ := s.k.cfg.Log.State()
-	if applied <= s.head || applied == s.idleThrough && time.Since(s.lastShipped) < idleInterval {
+	if applied <= s.head || (applied == s.idleThrough && time.Since(s.lastShipped) < idleInterval) {
 		return false, nil
 	}
 	entries, chain, err := s.k.cfg.Log.Entries(s.head, segmentBytes)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		s.k.cfg.Logger.Error("the log was compacted before it was archived: taking a full backup now; point-in-time restore is not possible between the "+
-			"previous backup and this one", "from", s.head, "to", applied, "error", err)
+		s.k.cfg.Logger.Error("the log was compacted before it was archived: taking a full backup now; "+
+			"point-in-time restore is not possible between the previous backup and this one", "from", s.head, "to", applied, "error", err)
 		s.head, s.waitingSince = applied, time.Time{}
 		s.k.setLogFrom(applied)
 		return false, nil
@@ -234,7 +234,8 @@ func (s *shipper) put(ctx context.Context, segment *Segment) error {
 
 // checkExisting checks that an existing segment has the same entries as ours.
 func (s *shipper) checkExisting(ctx context.Context, name string, ours *Segment) error {
-	archived, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, Listed{Name: name, First: ours.After + 1, Last: ours.Through})
+	listed := Listed{Name: name, First: ours.After + 1, Last: ours.Through}
+	archived, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, listed)
 	if err != nil {
 		return err
 	}
@@ -249,8 +250,8 @@ func (s *shipper) checkSameEntries(name string, archived *Segment, ours []meta.L
 		same = a.Index == b.Index && a.Term == b.Term && bytes.Equal(a.Data, b.Data)
 	}
 	if !same {
-		return fileError(name, ErrOtherCluster, "another cluster with id %s writes here, such as a copy of this cluster's disks: stop it, or give this "+
-			"cluster a different backup location", s.clusterID)
+		return fileError(name, ErrOtherCluster, "another cluster with id %s writes here, such as a copy of this cluster's disks: "+
+			"stop it, or give this cluster a different backup location", s.clusterID)
 	}
 	return nil
 }

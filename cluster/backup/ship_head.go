@@ -38,8 +38,9 @@ func (s *shipper) findHead(ctx context.Context) (ready bool, err error) {
 	from, head := lastContiguousRange(all)
 	switch {
 	case head > applied:
-		return false, fmt.Errorf("%w: the archive has the log up to entry %d, this cluster has %d: another cluster with id %s writes here; stop it, or give "+
-			"this cluster a different backup location", ErrOtherCluster, head, applied, s.clusterID)
+		return false, fmt.Errorf("%w: the archive has the log up to entry %d, this cluster has %d: "+
+			"another cluster with id %s writes here; stop it, or give this cluster a different backup location",
+			ErrOtherCluster, head, applied, s.clusterID)
 	case head == 0:
 		from, head = s.firstPosition(rows, viewIndex)
 	default:

@@ -82,7 +82,9 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 	all = slices.DeleteFunc(all, func(s Stored) bool {
 		named := sel.Name == "" || strings.TrimSuffix(s.Folder, "/") == strings.TrimSuffix(sel.Name, "/") ||
 			strings.HasSuffix(strings.TrimSuffix(s.Folder, "/"), "/"+strings.Trim(sel.Name, "/"))
-		return !s.Complete || !named || sel.Incarnation != 0 && s.Incarnation != sel.Incarnation || sel.MaxIndex != 0 && s.Index > sel.MaxIndex
+		otherIncarnation := sel.Incarnation != 0 && s.Incarnation != sel.Incarnation
+		tooNew := sel.MaxIndex != 0 && s.Index > sel.MaxIndex
+		return !s.Complete || !named || otherIncarnation || tooNew
 	})
 	if err := checkSingleCluster(all); err != nil {
 		return nil, err

@@ -63,7 +63,8 @@ func (s *Snapshot) Close() error { return s.source.Close() }
 // compression window in memory (BACKUP-4). ctx applies to all reads. The caller must close the stream.
 func (s *Snapshot) Rows(ctx context.Context) io.ReadCloser {
 	chunks := &chunkReader{ctx: ctx, s: s}
-	plain, err := zstd.NewReader(chunks, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(2*compressionWindow))
+	plain, err := zstd.NewReader(chunks,
+		zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(2*compressionWindow))
 	return &rowsReader{s: s, chunks: chunks, plain: plain, err: err}
 }
 
@@ -93,7 +94,8 @@ func (s *Snapshot) Verify(ctx context.Context, progress func(read int64)) error 
 		}
 	}
 	if !bytes.Equal(tail, sum.Sum(nil)) {
-		return fmt.Errorf("verify snapshot: %w", fileError(s.source.fullName(manifestName), ErrAltered, "the checksum of all rows does not match"))
+		mismatch := fileError(s.source.fullName(manifestName), ErrAltered, "the checksum of all rows does not match")
+		return fmt.Errorf("verify snapshot: %w", mismatch)
 	}
 	return nil
 }

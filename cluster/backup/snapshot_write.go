@@ -58,7 +58,8 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 	}
 	c := &chunkWriter{ctx: ctx, to: to, buf: make([]byte, 0, chunkSize), progress: progress}
 	// With one goroutine, the same input gives the same bytes (BACKUP-2) and no goroutine can leak.
-	packed, err := zstd.NewWriter(c, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
+	packed, err := zstd.NewWriter(c,
+		zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
 	if err != nil {
 		return nil, fmt.Errorf("begin snapshot: %w", err)
 	}

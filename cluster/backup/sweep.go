@@ -51,8 +51,9 @@ func (k *Keeper) sweep(ctx context.Context) error {
 			return err
 		}
 		if incarnation > s.incarnation {
-			return fmt.Errorf("%w: the archive has backups of incarnation %d of cluster %s, this is incarnation %d: a copy of this cluster was recovered "+
-				"elsewhere; decide which of the two to keep", ErrOtherCluster, incarnation, s.clusterID, s.incarnation)
+			return fmt.Errorf("%w: the archive has backups of incarnation %d of cluster %s, this is incarnation %d: "+
+				"a copy of this cluster was recovered elsewhere; decide which of the two to keep",
+				ErrOtherCluster, incarnation, s.clusterID, s.incarnation)
 		}
 		if err := k.sweepLog(ctx, s, incarnation, kept[incarnation]); err != nil {
 			return err
@@ -72,7 +73,8 @@ func (k *Keeper) recordMissing(before *backupState, stored []Stored) {
 		}
 		if !slices.ContainsFunc(stored, func(snapshot Stored) bool { return snapshot.Folder == b.GetName() && snapshot.Complete }) {
 			k.missing[b.ID] = true
-			k.cfg.Logger.Error("a completed backup is missing from the backup storage; check whether the location was changed or emptied", "backup", b.ID, "name", b.GetName())
+			k.cfg.Logger.Error("a completed backup is missing from the backup storage; check whether the location was changed or emptied",
+				"backup", b.ID, "name", b.GetName())
 		}
 	}
 }

@@ -56,7 +56,8 @@ func (k *Keeper) dueReason(s *backupState, now time.Time) string {
 	s = s.without(k.missing)
 	var opened *metav1.Stamp // when the latest complete backup was opened
 	for _, b := range s.rows {
-		if b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && b.GetOpened().GetIndex() >= opened.GetIndex() {
+		archived := b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
+		if archived && b.GetOpened().GetIndex() >= opened.GetIndex() {
 			opened = b.GetOpened()
 		}
 	}
@@ -64,7 +65,8 @@ func (k *Keeper) dueReason(s *backupState, now time.Time) string {
 		return "no backup exists"
 	}
 	if last := s.latest(); last.GetIndex() < k.minSnapshotIndex() {
-		return fmt.Sprintf("the archived log continues from index %d, after the last backup at index %d", k.minSnapshotIndex(), last.GetIndex())
+		return fmt.Sprintf("the archived log continues from index %d, after the last backup at index %d",
+			k.minSnapshotIndex(), last.GetIndex())
 	}
 	if p, ok := parseName(s.latest().GetName() + manifestName); !ok || p.Incarnation != s.incarnation {
 		return "the last backup was taken before the cluster was recovered"
@@ -109,7 +111,8 @@ func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 			return err
 		}
 		place = snapshotPlace(system, v.Index(), id)
-		w, err = write(ctx, v, k.cfg.Release, &idempotentSink{bucketSink{k.cfg.Archive, place.Folder}}, func(int64) { health.Progress(ctx) })
+		sink := &idempotentSink{bucketSink{k.cfg.Archive, place.Folder}}
+		w, err = write(ctx, v, k.cfg.Release, sink, func(int64) { health.Progress(ctx) })
 		return err
 	})
 	if err != nil || w == nil {
@@ -120,7 +123,14 @@ func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 	}
 	m := w.Manifest
 	err = k.propose(ctx, &metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
-		Id: id, Index: m.Index, Term: m.Term, ClusterTime: m.ClusterTime, WallTime: m.WallTime, Name: place.Folder, Size: w.Size, Sha256: w.SHA256,
+		Id:          id,
+		Index:       m.Index,
+		Term:        m.Term,
+		ClusterTime: m.ClusterTime,
+		WallTime:    m.WallTime,
+		Name:        place.Folder,
+		Size:        w.Size,
+		Sha256:      w.SHA256,
 	}}})
 	if meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
 		return nil // Another leader completed it, or it was retired. The sweep removes this copy.

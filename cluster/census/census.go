@@ -149,7 +149,9 @@ func (p *pass) countImage(v *meta.View, repository string, d meta.Digest) error 
 	p.seen[d] = true
 	s, err := v.Summary(repository, d, p.now)
 	p.Signatures[s.Signatures]++
-	p.Scanned, p.Unscannable, p.Unscanned = p.Scanned+s.Scanned, p.Unscannable+s.Unscannable, p.Unscanned+s.Platforms-s.Scanned-s.Unscannable
+	p.Scanned += s.Scanned
+	p.Unscannable += s.Unscannable
+	p.Unscanned += s.Platforms - s.Scanned - s.Unscannable
 	for severity := metav1.Severity_SEVERITY_CRITICAL; severity >= 0; severity-- {
 		if s.Findings[severity] > 0 {
 			p.Findings[meta.SeverityName(severity)]++

@@ -67,7 +67,15 @@ func New(cfg Config) (*Collector, error) {
 	}
 	return &Collector{
 		cfg: cfg, schedule: schedule, failedCycle: new(atomic.Uint64),
-		limits:        stepLimits{page: 1000, rowsPerView: 25_000, rowsPerCommand: 10, keysPerForget: 100, rowsPerBurst: 500, pauseFactor: 3, checkpointInterval: time.Second},
+		limits: stepLimits{
+			page:               1000,
+			rowsPerView:        25_000,
+			rowsPerCommand:     10,
+			keysPerForget:      100,
+			rowsPerBurst:       500,
+			pauseFactor:        3,
+			checkpointInterval: time.Second,
+		},
 		deleteLimiter: rate.NewLimiter(rate.Limit(cfg.DeletesPerSecond), cfg.DeletesPerSecond),
 	}, nil
 }

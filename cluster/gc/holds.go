@@ -65,7 +65,17 @@ func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err 
 	hc := &holdCounter{Collector: &unpaced, sums: map[Holder]*Hold{}, untagged: map[manifestRef]*metav1.Manifest{}}
 	counting, cancel := context.WithTimeout(ctx, holdsTimeout)
 	defer cancel()
-	for _, count := range []func(context.Context) error{hc.countBackups, hc.countUploads, hc.countCondemned, hc.countTrash, hc.countUnneeded, hc.findUntaggedManifests, hc.countUntagged, hc.findTrashExpiry} {
+	steps := []func(context.Context) error{
+		hc.countBackups,
+		hc.countUploads,
+		hc.countCondemned,
+		hc.countTrash,
+		hc.countUnneeded,
+		hc.findUntaggedManifests,
+		hc.countUntagged,
+		hc.findTrashExpiry,
+	}
+	for _, count := range steps {
 		if err = count(counting); err != nil {
 			break
 		}

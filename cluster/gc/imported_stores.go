@@ -182,8 +182,11 @@ func (w *verifier) checkImportedCounters(v *meta.View) error {
 				err = cmp.Or(err, w.ctx.Err())
 			}
 			if err == nil && (n != sum.recorded.GetBlobs() || bytes != sum.recorded.GetBytes()) {
-				err = w.reportDifference(Difference{Kind: Counter, Detail: fmt.Sprintf("the counters of store %s show %d %s layers of %d bytes, the actual values are %d and %d",
-					s.Name, sum.recorded.GetBlobs(), sum.label, sum.recorded.GetBytes(), n, bytes)})
+				err = w.reportDifference(Difference{
+					Kind: Counter,
+					Detail: fmt.Sprintf("the counters of store %s show %d %s layers of %d bytes, the actual values are %d and %d",
+						s.Name, sum.recorded.GetBlobs(), sum.label, sum.recorded.GetBytes(), n, bytes),
+				})
 			}
 		}
 	}

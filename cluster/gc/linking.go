@@ -130,7 +130,8 @@ func (l *linker) optionalBlobs(ctx context.Context, b meta.UnlinkedBody) (out []
 	}
 	facts, err := meta.ParseManifest(b.MediaType, b.Body)
 	if err != nil {
-		l.cfg.Log.Warn("garbage collection: a stored manifest cannot be read; non-distributable layers that only it references may be deleted", "manifest", b.Digest.String(), "error", err)
+		l.cfg.Log.Warn("garbage collection: a stored manifest cannot be read; "+
+			"non-distributable layers that only it references may be deleted", "manifest", b.Digest.String(), "error", err)
 		return nil, nil
 	}
 	if len(facts.Optional) == 0 {
@@ -171,6 +172,7 @@ func (l *linker) readLargeBody(ctx context.Context, d meta.Digest) (body []byte,
 	if ownershipErr := l.raise(ctx, 0); ownershipErr != nil {
 		return nil, fmt.Errorf("read manifest %s (if it is lost, push it again or delete it): %w", d, errors.Join(err, ownershipErr))
 	}
-	l.cfg.Log.Warn("garbage collection: a manifest is missing from the store; non-distributable layers that only it references may be deleted", "manifest", d.String(), "error", err)
+	l.cfg.Log.Warn("garbage collection: a manifest is missing from the store; "+
+		"non-distributable layers that only it references may be deleted", "manifest", d.String(), "error", err)
 	return nil, nil
 }

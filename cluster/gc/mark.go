@@ -34,7 +34,9 @@ func (r *cycleRun) runUntagged(ctx context.Context) error {
 	}
 }
 
-func (c *Collector) findUntagged(ctx context.Context, at meta.UntaggedCursor) (found []meta.UntaggedManifest, next meta.UntaggedCursor, done bool, err error) {
+func (c *Collector) findUntagged(
+	ctx context.Context, at meta.UntaggedCursor,
+) (found []meta.UntaggedManifest, next meta.UntaggedCursor, done bool, err error) {
 	f, err := findRows(ctx, c, at, c.limits.rowsPerCommand, (*meta.View).Untagged)
 	return f.rows, f.next, f.done, err
 }
@@ -87,7 +89,9 @@ func (r *cycleRun) runMark(ctx context.Context) error {
 	}
 }
 
-func (c *Collector) findUnneeded(ctx context.Context, at meta.Digest) (found []meta.UnneededBlob, next meta.Digest, done bool, visited int64, err error) {
+func (c *Collector) findUnneeded(
+	ctx context.Context, at meta.Digest,
+) (found []meta.UnneededBlob, next meta.Digest, done bool, visited int64, err error) {
 	f, err := findRows(ctx, c, at, min(c.limits.rowsPerCommand, c.batchSize()), (*meta.View).Unneeded)
 	return f.rows, f.next, f.done, f.visited, err
 }
@@ -105,6 +109,7 @@ func (r *cycleRun) condemn(ctx context.Context, found []meta.UnneededBlob) error
 	for _, b := range found {
 		c.Digests = append(c.Digests, b.Digest.Bytes())
 	}
-	_, err := r.proposeAction(ctx, "mark blobs for deletion from "+found[0].Digest.String(), &metav1.Command{Kind: &metav1.Command_CondemnBlobs{CondemnBlobs: c}})
+	command := &metav1.Command{Kind: &metav1.Command_CondemnBlobs{CondemnBlobs: c}}
+	_, err := r.proposeAction(ctx, "mark blobs for deletion from "+found[0].Digest.String(), command)
 	return err
 }

@@ -58,7 +58,9 @@ func (c *Collector) viewInCycle(ctx context.Context, fn func(*meta.View) error) 
 }
 
 // filterOrphanObjects returns the listed objects that may be deleted.
-func (c *Collector) filterOrphanObjects(ctx context.Context, view viewer, epoch string, listed []blobs.Object) (orphans []blobs.Object, err error) {
+func (c *Collector) filterOrphanObjects(
+	ctx context.Context, view viewer, epoch string, listed []blobs.Object,
+) (orphans []blobs.Object, err error) {
 	cutoff := c.cfg.Now().Add(-c.cfg.OrphanAge)
 	err = view(ctx, func(v *meta.View) error {
 		for _, o := range listed {
@@ -106,7 +108,9 @@ func (c *Collector) isOrphan(v *meta.View, s listedEntry, cutoff time.Time) (boo
 
 // filterOrphanMultiparts returns the listed multipart uploads that may be aborted. Uploads under a key that is marked for
 // deletion are left to the sweep phase.
-func (c *Collector) filterOrphanMultiparts(ctx context.Context, view viewer, epoch string, listed []blobs.Multipart) (orphans []blobs.Multipart, err error) {
+func (c *Collector) filterOrphanMultiparts(
+	ctx context.Context, view viewer, epoch string, listed []blobs.Multipart,
+) (orphans []blobs.Multipart, err error) {
 	cutoff := c.cfg.Now().Add(-c.cfg.OrphanAge)
 	err = view(ctx, func(v *meta.View) error {
 		for _, m := range listed {

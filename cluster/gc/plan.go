@@ -140,7 +140,8 @@ func (p *planner) planKeys(ctx context.Context) error {
 				item.Reason = "it is under another cluster's epoch, which is kept unless you run `pontoon gc take-ownership --delete-epoch`"
 			case row.Stay.IsDue():
 				item.What = DeleteKey
-				item.Reason = fmt.Sprintf("marked for deletion at index %d; the deletion delay has passed and no backup needs it", row.GetIndex())
+				item.Reason = fmt.Sprintf("marked for deletion at index %d; the deletion delay has passed and no backup needs it",
+					row.GetIndex())
 			}
 			if err := p.report(item); err != nil {
 				return err

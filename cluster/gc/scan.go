@@ -50,7 +50,8 @@ func findRows[Row, Place any](ctx context.Context, c *Collector, at Place, limit
 ) (scanResult[Row, Place], error) {
 	f := scanResult[Row, Place]{next: at}
 	err := c.scan(ctx, func(v *meta.View) (bool, error) {
-		rows, next, done, visited, err := search(v, f.next, limit-len(f.rows), min(c.limits.rowsPerBurst, c.limits.rowsPerView-int(f.visited)))
+		maxRows := min(c.limits.rowsPerBurst, c.limits.rowsPerView-int(f.visited))
+		rows, next, done, visited, err := search(v, f.next, limit-len(f.rows), maxRows)
 		f = scanResult[Row, Place]{append(f.rows, rows...), next, done, f.visited + visited}
 		return !done && len(f.rows) < limit && int(f.visited) < c.limits.rowsPerView, err
 	})

@@ -134,9 +134,15 @@ func (w *verifier) checkAborted() error {
 // checkMetadata checks the internal consistency of the metadata.
 func (w *verifier) checkMetadata(v *meta.View) error {
 	for _, step := range []func(*meta.View) error{
-		w.collectManifests, w.collectTrash, w.collectTags, w.collectGraces, // primary data
-		w.checkReferences, w.checkAbsentBlobs, w.checkChildren, w.checkReferrers, w.checkTagged, w.checkGraced, w.checkTrashReferences, w.checkTrashChildren, // derived rows
-		w.checkLinks, w.checkRepositories, w.checkProjects, w.checkMeters, w.checkBodyCounts, w.checkBlobs, w.checkKeysAndUploads, w.checkImportedCounters,
+		// primary data
+		w.collectManifests, w.collectTrash, w.collectTags, w.collectGraces,
+
+		// derived rows
+		w.checkReferences, w.checkAbsentBlobs, w.checkChildren, w.checkReferrers, w.checkTagged, w.checkGraced,
+		w.checkTrashReferences, w.checkTrashChildren,
+
+		w.checkLinks, w.checkRepositories, w.checkProjects, w.checkMeters, w.checkBodyCounts,
+		w.checkBlobs, w.checkKeysAndUploads, w.checkImportedCounters,
 	} {
 		if err := step(v); err != nil {
 			return err
@@ -146,5 +152,6 @@ func (w *verifier) checkMetadata(v *meta.View) error {
 }
 
 func errStale() error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "garbage collection: no quorum: cannot confirm that the state is current")
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER,
+		"garbage collection: no quorum: cannot confirm that the state is current")
 }

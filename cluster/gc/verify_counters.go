@@ -17,7 +17,12 @@ func (w *verifier) collectTags(v *meta.View) error {
 		w.scratch.set(addName(nameDigestKey(scratchTagged, repository, d), tag), nil)
 		w.scratch.add(nameKey(scratchSum, repository), tally{tags: 1})
 		if _, exists := w.scratch.get(linkKey(scratchNeed, meta.Link{Blob: d, Repository: repository, Manifest: d})); !exists {
-			return w.reportDifference(Difference{Kind: Dangling, Repository: repository, Manifest: d, Detail: "tag " + tag + " points to a manifest that does not exist"})
+			return w.reportDifference(Difference{
+				Kind:       Dangling,
+				Repository: repository,
+				Manifest:   d,
+				Detail:     "tag " + tag + " points to a manifest that does not exist",
+			})
 		}
 		return nil
 	})
@@ -84,7 +89,12 @@ func (w *verifier) checkLinks(v *meta.View) error {
 		needed := len(value) > 0 && value[0] == 1
 		switch {
 		case blob == nil:
-			return w.reportDifference(Difference{Kind: Dangling, Repository: repository, Blob: d, Detail: "the repository needs the blob, but the blob is missing from the metadata"})
+			return w.reportDifference(Difference{
+				Kind:       Dangling,
+				Repository: repository,
+				Blob:       d,
+				Detail:     "the repository needs the blob, but the blob is missing from the metadata",
+			})
 		case blob.GetLost() && needed:
 			if err := w.reportDifference(Difference{Kind: Lost, Repository: repository, Blob: d, Key: blob.GetKey(),
 				Detail: "manifests need the blob, but its content is lost; push it again to repair it"}); err != nil {
@@ -100,7 +110,11 @@ func (w *verifier) checkLinks(v *meta.View) error {
 func (w *verifier) checkRepositories(v *meta.View) error {
 	missing := func(rest []byte) error {
 		name, _ := cutName(rest)
-		return w.reportDifference(Difference{Kind: Counter, Repository: name, Detail: "the repository has metadata rows but does not exist"})
+		return w.reportDifference(Difference{
+			Kind:       Counter,
+			Repository: name,
+			Detail:     "the repository has metadata rows but does not exist",
+		})
 	}
 	return w.scratch.compare(scratchSum, missing, func(found func([]byte) ([]byte, bool, error)) error {
 		return v.EachRepository(func(name string, row *metav1.Repository) error {
@@ -113,7 +127,8 @@ func (w *verifier) checkRepositories(v *meta.View) error {
 			}
 			sum := decodeTally(value)
 			got := tally{bytes: row.GetBytes(), manifests: row.GetManifests(), tags: row.GetTags()}
-			w.scratch.add(nameKey(scratchProject, meta.ProjectOf(name)), tally{repositories: 1, bytes: sum.bytes, manifests: sum.manifests, tags: sum.tags})
+			total := tally{repositories: 1, bytes: sum.bytes, manifests: sum.manifests, tags: sum.tags}
+			w.scratch.add(nameKey(scratchProject, meta.ProjectOf(name)), total)
 			return w.checkCounters(name, "repository "+name, got, sum)
 		})
 	})
@@ -160,7 +175,11 @@ func (w *verifier) checkBodyCounts(v *meta.View) error {
 				return err
 			}
 			if got, want := row.GetRepositories(), decodeTally(value).manifests; got != want {
-				return w.reportDifference(Difference{Kind: Counter, Manifest: d, Detail: fmt.Sprintf("the reference count of the manifest body is %d, but %d repositories have it", got, want)})
+				return w.reportDifference(Difference{
+					Kind:     Counter,
+					Manifest: d,
+					Detail:   fmt.Sprintf("the reference count of the manifest body is %d, but %d repositories have it", got, want),
+				})
 			}
 			return nil
 		})
@@ -175,14 +194,24 @@ func (w *verifier) checkBlobs(v *meta.View) error {
 		}
 		w.sum.Blobs++
 		if _, err := w.source(row.GetStore()); err != nil && !row.GetLost() {
-			return w.reportDifference(Difference{Kind: Key, Blob: d, Key: row.GetKey(), Detail: "the blob is in store " + row.GetStore() + ", which is not configured on this node"})
+			return w.reportDifference(Difference{
+				Kind:   Key,
+				Blob:   d,
+				Key:    row.GetKey(),
+				Detail: "the blob is in store " + row.GetStore() + ", which is not configured on this node",
+			})
 		}
 		object, err := v.Object(row.GetStore(), row.GetKey())
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			return err
 		}
 		if meta.Digest(object.GetLive().GetDigest()) != d {
-			return w.reportDifference(Difference{Kind: Key, Blob: d, Key: row.GetKey(), Detail: "the blob's key is not recorded as belonging to the blob; garbage collection may delete it"})
+			return w.reportDifference(Difference{
+				Kind:   Key,
+				Blob:   d,
+				Key:    row.GetKey(),
+				Detail: "the blob's key is not recorded as belonging to the blob; garbage collection may delete it",
+			})
 		}
 		return nil
 	})
@@ -223,7 +252,10 @@ func (w *verifier) checkKeysAndUploads(v *meta.View) error {
 		return err
 	}
 	if system.GetUploads() != count {
-		return w.reportDifference(Difference{Kind: Counter, Detail: fmt.Sprintf("the cluster's counter shows %d uploads, the actual number is %d", system.GetUploads(), count)})
+		return w.reportDifference(Difference{
+			Kind:   Counter,
+			Detail: fmt.Sprintf("the cluster's counter shows %d uploads, the actual number is %d", system.GetUploads(), count),
+		})
 	}
 	return nil
 }
@@ -245,7 +277,12 @@ func (w *verifier) checkKeyOwner(v *meta.View, row meta.ObjectItem) error {
 			return err
 		}
 		if blob.GetKey() != row.Key || blob.GetStore() != w.cfg.StoreName {
-			return w.reportDifference(Difference{Kind: Key, Blob: d, Key: row.Key, Detail: "the key is recorded as belonging to the blob, but the blob does not use it: it will never be deleted"})
+			return w.reportDifference(Difference{
+				Kind:   Key,
+				Blob:   d,
+				Key:    row.Key,
+				Detail: "the key is recorded as belonging to the blob, but the blob does not use it: it will never be deleted",
+			})
 		}
 	case row.GetUploading() != nil:
 		u, err := v.StoredUpload(row.GetUploading().GetUpload())
@@ -253,7 +290,11 @@ func (w *verifier) checkKeyOwner(v *meta.View, row meta.ObjectItem) error {
 			return err
 		}
 		if u == nil || u.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
-			return w.reportDifference(Difference{Kind: Key, Key: row.Key, Detail: "the key belongs to an upload that is not open: it will never be deleted"})
+			return w.reportDifference(Difference{
+				Kind:   Key,
+				Key:    row.Key,
+				Detail: "the key belongs to an upload that is not open: it will never be deleted",
+			})
 		}
 	}
 	if _, _, err := blobs.ParseKey(row.Key); err != nil {

@@ -58,7 +58,9 @@ type bodyReader func(meta.Digest) ([]byte, error)
 
 // parseManifest reads and parses a manifest's body. If the body is missing or invalid, it reports a difference and
 // returns the references in the manifest's row instead. inline reads a body that is not stored as a blob.
-func (w *verifier) parseManifest(v *meta.View, repository string, d meta.Digest, row *metav1.Manifest, inline bodyReader) (*meta.Facts, error) {
+func (w *verifier) parseManifest(
+	v *meta.View, repository string, d meta.Digest, row *metav1.Manifest, inline bodyReader,
+) (*meta.Facts, error) {
 	body, err := w.manifestBody(v, d, row, inline)
 	if err != nil && !isDataError(err) {
 		return nil, fmt.Errorf("read manifest %s: %w", d, err)

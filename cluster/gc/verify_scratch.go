@@ -154,7 +154,9 @@ func (s *scratch) each(kind byte, fn func(rest, value []byte) error) error {
 // compare merges the scratch rows of a kind with the metadata rows. walk must call found with each metadata key in order;
 // found returns the scratch value and whether the scratch store has the key. missing is called for each key that only the
 // scratch store has.
-func (s *scratch) compare(kind byte, missing func(rest []byte) error, walk func(found func(rest []byte) (value []byte, both bool, err error)) error) error {
+func (s *scratch) compare(
+	kind byte, missing func(rest []byte) error, walk func(found func(rest []byte) (value []byte, both bool, err error)) error,
+) error {
 	s.flush()
 	if s.err != nil {
 		return s.err

@@ -142,9 +142,20 @@ func (w *verifier) confirmMismatch(live liveKey) error {
 		return err
 	}
 	if !missing {
-		return w.reportDifference(Difference{Kind: Size, Blob: live.digest, Key: live.key, Detail: fmt.Sprintf("the store has %d bytes, the metadata records %d", size, live.size)})
+		return w.reportDifference(Difference{
+			Kind:   Size,
+			Blob:   live.digest,
+			Key:    live.key,
+			Detail: fmt.Sprintf("the store has %d bytes, the metadata records %d", size, live.size),
+		})
 	}
-	if err := w.reportDifference(Difference{Kind: Missing, Blob: live.digest, Key: live.key, Detail: fmt.Sprintf("its content (%d bytes) is missing from the store", live.size)}); err != nil {
+	difference := Difference{
+		Kind:   Missing,
+		Blob:   live.digest,
+		Key:    live.key,
+		Detail: fmt.Sprintf("its content (%d bytes) is missing from the store", live.size),
+	}
+	if err := w.reportDifference(difference); err != nil {
 		return err
 	}
 	return w.markLost(live)
@@ -212,7 +223,8 @@ func (w *verifier) checkOrphans(listed []blobs.Object, cycleStart *metav1.Stamp)
 		w.sum.OrphanBytes += o.Size
 	}
 	for _, o := range overdue {
-		if err := w.reportDifference(Difference{Kind: Orphan, Key: o.Key, Detail: "it is not in the metadata, and the last cycle did not delete it"}); err != nil {
+		difference := Difference{Kind: Orphan, Key: o.Key, Detail: "it is not in the metadata, and the last cycle did not delete it"}
+		if err := w.reportDifference(difference); err != nil {
 			return err
 		}
 	}

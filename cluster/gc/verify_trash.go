@@ -17,7 +17,8 @@ func (w *verifier) collectTrash(v *meta.View) error {
 	}
 	return v.History().EachHeld(func(l meta.Life, d meta.Digest, row *metav1.HeldManifest) error {
 		w.sum.Manifests++
-		facts, err := w.parseManifest(v, l.Repository, d, row.GetManifest(), func(meta.Digest) ([]byte, error) { return row.GetBody(), nil })
+		readBody := func(meta.Digest) ([]byte, error) { return row.GetBody(), nil }
+		facts, err := w.parseManifest(v, l.Repository, d, row.GetManifest(), readBody)
 		if err != nil {
 			return err
 		}
@@ -63,8 +64,15 @@ func (w *verifier) collectTrashReference(v *meta.View, l meta.Life, manifest, d 
 		return w.reportDifference(Difference{Kind: Dangling, Repository: l.Repository, Manifest: manifest, Blob: d,
 			Detail: "a manifest in the trash needs the blob, but the blob is missing from the metadata"})
 	case blob.GetLost():
-		return w.reportDifference(Difference{Kind: Lost, Repository: l.Repository, Manifest: manifest, Blob: d, Key: blob.GetKey(),
-			Detail: "a manifest in the trash needs the blob, but its content is lost; push it again to repair it, or discard the manifest with `pontoon trash empty`"})
+		return w.reportDifference(Difference{
+			Kind:       Lost,
+			Repository: l.Repository,
+			Manifest:   manifest,
+			Blob:       d,
+			Key:        blob.GetKey(),
+			Detail: "a manifest in the trash needs the blob, but its content is lost; " +
+				"push it again to repair it, or discard the manifest with `pontoon trash empty`",
+		})
 	}
 	return nil
 }
@@ -77,7 +85,12 @@ func repositoryOf(life string) string {
 func (w *verifier) checkTrashReferences(v *meta.View) error {
 	describe := func(rest []byte) Difference {
 		l := cutLink(rest)
-		return Difference{Repository: repositoryOf(l.Repository), Manifest: l.Manifest, Blob: l.Blob, Detail: "a manifest in the trash needs the blob"}
+		return Difference{
+			Repository: repositoryOf(l.Repository),
+			Manifest:   l.Manifest,
+			Blob:       l.Blob,
+			Detail:     "a manifest in the trash needs the blob",
+		}
 	}
 	return w.checkDerivedRows(scratchHold, describe, func(found func([]byte) error) error {
 		return v.History().EachHold(func(l meta.Link) error { return found(linkKey(scratchHold, l)) })
@@ -88,7 +101,11 @@ func (w *verifier) checkTrashChildren(v *meta.View) error {
 	describe := func(rest []byte) Difference {
 		life, rest := cutName(rest)
 		child, index := cutDigest(rest)
-		return Difference{Repository: repositoryOf(life), Manifest: meta.Digest(index), Detail: "an index in the trash references manifest " + child.String()}
+		return Difference{
+			Repository: repositoryOf(life),
+			Manifest:   meta.Digest(index),
+			Detail:     "an index in the trash references manifest " + child.String(),
+		}
 	}
 	return w.checkDerivedRows(scratchClaim, describe, func(found func([]byte) error) error {
 		return v.History().EachHeldChild(func(l meta.Life, child, index meta.Digest) error {
@@ -111,8 +128,12 @@ func (w *verifier) checkMeters(v *meta.View) error {
 			return nil
 		}
 		project, _ := cutName(rest)
-		return w.reportDifference(Difference{Kind: Counter, Detail: fmt.Sprintf(
-			"the counters of project %s show %d bytes used and %d in the trash; the actual values are %d and %d", project, got.used, got.held, want.used, want.held)})
+		return w.reportDifference(Difference{
+			Kind: Counter,
+			Detail: fmt.Sprintf(
+				"the counters of project %s show %d bytes used and %d in the trash; the actual values are %d and %d",
+				project, got.used, got.held, want.used, want.held),
+		})
 	}
 	return w.compareTallies(scratchMeter, compare, func(found func([]byte, tally) error) error {
 		return v.Quotas().EachMeter(func(project string, row *metav1.Meter) error {
@@ -135,20 +156,28 @@ func (w *verifier) checkShares(v *meta.View) error {
 		if err != nil || got == want {
 			return err
 		}
-		return w.reportDifference(Difference{Kind: Counter, Blob: meta.Digest(d), Detail: fmt.Sprintf(
-			"the counters of project %s show the blob with %d bytes, %d live manifests and %d in the trash; the actual values are %d, %d and %d",
-			project, got.bytes, got.used, got.held, want.bytes, want.used, want.held)})
+		return w.reportDifference(Difference{
+			Kind: Counter,
+			Blob: meta.Digest(d),
+			Detail: fmt.Sprintf(
+				"the counters of project %s show the blob with %d bytes, %d live manifests and %d in the trash; "+
+					"the actual values are %d, %d and %d",
+				project, got.bytes, got.used, got.held, want.bytes, want.used, want.held),
+		})
 	}
 	return w.compareTallies(scratchShare, compare, func(found func([]byte, tally) error) error {
 		return v.Quotas().EachShare(func(project string, blob meta.Digest, row *metav1.Share) error {
-			return found(nameDigestKey(scratchShare, project, blob), tally{bytes: row.GetSize(), used: row.GetReferences(), held: row.GetHolds()})
+			share := tally{bytes: row.GetSize(), used: row.GetReferences(), held: row.GetHolds()}
+			return found(nameDigestKey(scratchShare, project, blob), share)
 		})
 	})
 }
 
 // compareTallies calls compare for each row of a kind that exists in the scratch store or in the metadata. A missing row
 // has a zero tally.
-func (w *verifier) compareTallies(kind byte, compare func(rest []byte, got, want tally) error, walk func(found func([]byte, tally) error) error) error {
+func (w *verifier) compareTallies(
+	kind byte, compare func(rest []byte, got, want tally) error, walk func(found func([]byte, tally) error) error,
+) error {
 	missing := func(rest []byte) error {
 		value, _ := w.scratch.get(append([]byte{kind}, rest...))
 		return compare(rest, tally{}, decodeTally(value))

@@ -1,7 +1,8 @@
 // Package lifecycle provides the leader jobs for the trash, retention and usage history.
 //
 // [Keeper.Tidy] expires trash entries, pins and freezes, and keeps the trash within its quotas. [Keeper.Retain] runs
-// retention on the schedules of the registry and of projects, one run at a time. [Keeper.Measure] records each project's storage usage once a day.
+// retention on the schedules of the registry and of projects, one run at a time.
+// [Keeper.Measure] records each project's storage usage once a day.
 //
 // # Guarantees
 //

@@ -227,7 +227,8 @@ func (r *retentionRun) apply(ctx context.Context, throttle func() error) error {
 		}
 	}
 	if len(end.Waiting) > 0 {
-		r.Log.Warn("retention skipped these projects because it would delete too much; to confirm, use pontoon retention run", "projects", end.Waiting)
+		r.Log.Warn("retention skipped these projects because it would delete too much; to confirm, use pontoon retention run",
+			"projects", end.Waiting)
 	}
 	r.Log.Info("retention run finished", "run", r.id, "repositories", retention.Scope(r.project), "removed", removed)
 	_, err := r.propose(ctx, "retention", &metav1.Command{Kind: &metav1.Command_EndRun{EndRun: end}})

@@ -36,7 +36,8 @@ func (k Keeper) measure(ctx context.Context, day int64) error {
 	})
 	for throttle := pace.Rest(ctx); due && err == nil; {
 		var result *metav1.Result
-		result, err = k.propose(ctx, "usage", &metav1.Command{Kind: &metav1.Command_MeasureDay{MeasureDay: &metav1.MeasureDay{Number: day}}})
+		measure := &metav1.MeasureDay{Number: day}
+		result, err = k.propose(ctx, "usage", &metav1.Command{Kind: &metav1.Command_MeasureDay{MeasureDay: measure}})
 		due, err = result.GetCount().GetMore(), cmp.Or(err, throttle())
 	}
 	return err

@@ -130,21 +130,23 @@ func (m *HeldMark) logTakeover(previous, current Ownership) {
 	case previous.SweptThrough == 0:
 		m.log.Info("took over the ownership marker after a recovery", "incarnation", current.Incarnation)
 	default:
-		m.log.Warn("took over the ownership marker after a recovery: log entries that are now lost may have caused layers to be deleted; find them with "+
-			"pontoon gc verify --mark-lost", "incarnation", current.Incarnation, "swept_through", previous.SweptThrough)
+		m.log.Warn("took over the ownership marker after a recovery: log entries that are now lost may have caused layers to be deleted; "+
+			"find them with pontoon gc verify --mark-lost", "incarnation", current.Incarnation, "swept_through", previous.SweptThrough)
 	}
 }
 
 // needsReread reports whether a write of the marker lost a race or has an unknown outcome, so that the marker must be
 // read again.
 func needsReread(err error) bool {
-	return errors.Is(err, blobs.ErrChanged) || errors.Is(err, blobs.ErrExists) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrUnavailable)
+	return errors.Is(err, blobs.ErrChanged) || errors.Is(err, blobs.ErrExists) ||
+		errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrUnavailable)
 }
 
 // Look reads the marker and compares it with this cluster's identity. An error means that the ownership is unknown.
 func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	if m.objects == nil {
-		return m.record(MarkSeen{At: time.Now(), Missing: true, Held: fmt.Errorf("%w: the store does not support the ownership marker %s", ErrNotOwner, MarkName)}), nil
+		unsupported := fmt.Errorf("%w: the store does not support the ownership marker %s", ErrNotOwner, MarkName)
+		return m.record(MarkSeen{At: time.Now(), Missing: true, Held: unsupported}), nil
 	}
 	self, err := m.identity(ctx)
 	if err != nil {
@@ -221,15 +223,19 @@ func (s MarkSeen) Problem() string {
 	case s.awaitsOperator():
 		return fmt.Sprintf("%v. If no other cluster uses this store, run: pontoon gc take-ownership", s.Held)
 	case errors.Is(s.Held, errNoMark) && s.isReplica:
-		return fmt.Sprintf("%v: the store is a replica. In a drill or on a temporary node, do nothing: taking ownership ends the replication. "+
+		return fmt.Sprintf("%v: the store is a replica. "+
+			"In a drill or on a temporary node, do nothing: taking ownership ends the replication. "+
 			"If the cluster that replicated to it is permanently gone, run: pontoon gc take-ownership", s.Held)
 	case errors.Is(s.Held, errNoMark): // Look has checked that the store supports a marker.
-		return fmt.Sprintf("%v: it was removed, or an earlier release could not write it. If no other cluster uses this store, run: pontoon gc take-ownership", s.Held)
+		return fmt.Sprintf("%v: it was removed, or an earlier release could not write it. "+
+			"If no other cluster uses this store, run: pontoon gc take-ownership", s.Held)
 	case s.relation == foreign && s.Ownership.Cluster != "":
-		return fmt.Sprintf("%v. This is expected if this cluster is a copy of that cluster; if that cluster is permanently gone, run: pontoon gc take-ownership --from %s",
+		return fmt.Sprintf("%v. This is expected if this cluster is a copy of that cluster; "+
+			"if that cluster is permanently gone, run: pontoon gc take-ownership --from %s",
 			s.Held, s.Ownership.Cluster)
 	case errors.Is(s.Held, blobs.ErrCorrupt):
-		return fmt.Sprintf("%v: inspect the marker, and remove it if no other cluster uses this store; then run: pontoon gc take-ownership", s.Held)
+		return fmt.Sprintf("%v: inspect the marker, and remove it if no other cluster uses this store; then run: pontoon gc take-ownership",
+			s.Held)
 	}
 	return s.Held.Error()
 }

@@ -55,10 +55,12 @@ func compareSweptIndex(o Ownership, incarnation, index uint64) lineage {
 	case o.SweptThrough == 0:
 		return lineage{}
 	case o.Incarnation != incarnation:
-		return lineage{fmt.Sprintf("cluster %s was recovered: its incarnation %d has collected garbage in it up to index %d of its own log, and this state is from incarnation %d",
+		return lineage{fmt.Sprintf("cluster %s was recovered: "+
+			"its incarnation %d has collected garbage in it up to index %d of its own log, and this state is from incarnation %d",
 			o.Cluster, o.Incarnation, o.SweptThrough, incarnation)}
 	case o.SweptThrough > index:
-		return lineage{fmt.Sprintf("cluster %s has collected garbage in it up to index %d, which is after index %d", o.Cluster, o.SweptThrough, index)}
+		return lineage{fmt.Sprintf("cluster %s has collected garbage in it up to index %d, which is after index %d",
+			o.Cluster, o.SweptThrough, index)}
 	}
 	return lineage{}
 }

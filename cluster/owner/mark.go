@@ -35,7 +35,8 @@ func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
 		return nil
 	}
 	if errors.Is(err, blobs.ErrUnsupported) && !isDefect(err) { // A defect is that of a marker location, which the operator can correct.
-		m.log.Warn("the store does not support conditional writes: no ownership marker can protect it from a second cluster, so nothing will ever be deleted from it")
+		m.log.Warn("the store does not support conditional writes: " +
+			"no ownership marker can protect it from a second cluster, so nothing will ever be deleted from it")
 		return nil
 	}
 	if !errors.Is(err, blobs.ErrExists) {
@@ -46,7 +47,8 @@ func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
 		return err
 	}
 	if owner != clusterID || ownerEpoch != epoch {
-		return fmt.Errorf("claim the store: it belongs to cluster %s (according to %s): join that cluster, or use another bucket or directory", owner, MarkName)
+		return fmt.Errorf("claim the store: it belongs to cluster %s (according to %s): "+
+			"join that cluster, or use another bucket or directory", owner, MarkName)
 	}
 	return nil
 }

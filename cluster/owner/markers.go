@@ -176,7 +176,8 @@ func (m *Markers) explain(err error) error {
 type locationAdvice string
 
 func (a locationAdvice) Error() string {
-	return fmt.Sprintf("on every node, set %s.s3 to a bucket with conditional writes, or %[1]s.filesystem.rootdirectory to a directory that all nodes mount", string(a))
+	return fmt.Sprintf("on every node, set %s.s3 to a bucket with conditional writes, "+
+		"or %[1]s.filesystem.rootdirectory to a directory that all nodes mount", string(a))
 }
 
 func (m *Markers) explainLocation(err error) error {

@@ -78,7 +78,8 @@ type danglingError struct {
 }
 
 func (e *danglingError) Error() string {
-	return fmt.Sprintf("%s. If the marker is permanently lost, and no other cluster uses this store, delete its object _objects/%s", e.problem, e.name)
+	return fmt.Sprintf("%s. If the marker is permanently lost, and no other cluster uses this store, delete its object _objects/%s",
+		e.problem, e.name)
 }
 
 // follow reads the target of the pointer p, whose stored form is anchor.
@@ -106,7 +107,8 @@ func (m *Markers) follow(ctx context.Context, name string, p pointer, anchor []b
 		body, version, err = l.Markers.Get(ctx, targetPrefix+p.ID)
 	}
 	if errors.Is(err, blobs.ErrNotFound) {
-		return nil, "", dangling("the marker is kept in %q (%s), but this node does not find it there: check that every node mounts or reaches the same location", l.Name, setting)
+		return nil, "", dangling("the marker is kept in %q (%s), but this node does not find it there: "+
+			"check that every node mounts or reaches the same location", l.Name, setting)
 	}
 	return body, p.version(version), m.explainLocation(err)
 }

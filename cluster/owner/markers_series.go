@@ -138,7 +138,8 @@ func (s *series) listNewest(ctx context.Context, id string) (uint64, error) {
 		if err != nil {
 			return 0, err
 		}
-		if rest, err := strconv.ParseUint(strings.TrimPrefix(o.Key, prefix), 10, 64); err == nil && o.Key == seriesName(id, lastNumber-rest) {
+		rest, err := strconv.ParseUint(strings.TrimPrefix(o.Key, prefix), 10, 64)
+		if err == nil && o.Key == seriesName(id, lastNumber-rest) {
 			return lastNumber - rest, nil
 		}
 	}

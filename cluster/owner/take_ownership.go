@@ -52,7 +52,8 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 			"take ownership: got --from %s, but the store has no ownership marker: omit --from to create a new marker", from)
 	case !s.Missing && from == "":
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"take ownership: the store belongs to cluster %s: if that cluster is gone, or must never delete again, use --from %s", a.From, a.From)
+			"take ownership: the store belongs to cluster %s: if that cluster is gone, or must never delete again, use --from %s",
+			a.From, a.From)
 	case from != a.From:
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
 			"take ownership: got --from %s, but the store belongs to cluster %s", from, a.From)
@@ -91,13 +92,15 @@ func (m *HeldMark) Adopt(ctx context.Context, a Adoption, floor uint64) (MarkSee
 	s, err := m.take(ctx, a.Seen, floor)
 	switch {
 	case err == nil:
-		m.log.Warn("took ownership of the store: this cluster now deletes from it", "from", a.From, "swept_through", s.Ownership.SweptThrough)
+		m.log.Warn("took ownership of the store: this cluster now deletes from it",
+			"from", a.From, "swept_through", s.Ownership.SweptThrough)
 		return s, nil
 	case errors.Is(err, ErrNotOwner):
 		return s, takeOwnershipError(err)
 	case needsReread(err) && !errors.Is(err, blobs.ErrUnavailable):
 		return s, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"take ownership: the ownership marker changed in the meantime, so cluster %s is still collecting garbage: stop it, then try again", cmp.Or(a.From, "(unknown)"))
+			"take ownership: the ownership marker changed in the meantime, so cluster %s is still collecting garbage: "+
+				"stop it, then try again", cmp.Or(a.From, "(unknown)"))
 	}
 	return s, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 		"take ownership: %s: the marker may or may not have been written; it is safe to try again", err)

@@ -248,7 +248,8 @@ func (w *Watch) Admit(ctx context.Context) error {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", w.store.Load().Hint)
+		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details",
+		w.store.Load().Hint)
 }
 
 // waitForFirstCheck waits until the first check has ended. If that check only lacked a leader, it also waits briefly for the next.
@@ -465,7 +466,8 @@ func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	}
 	for _, o := range w.cluster.Others(ctx, []string{key}) {
 		if len(o.sizes) == 1 && o.sizes[0] == size {
-			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s", o.Node, o.store, w.store.Load().Place, w.store.Load().Ask)
+			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s",
+				o.Node, o.store, w.store.Load().Place, w.store.Load().Ask)
 		}
 	}
 	return nil

@@ -48,8 +48,8 @@ func evaluateStore(ours []string, local Sight, others []Sight, layers []Layer) c
 	for _, o := range others {
 		silent = silent || o.Silent
 		if !marked && slices.Contains(ours, o.owner) {
-			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: node %s sees the ownership marker %s in %s, but this node does "+
-				"not see it in %s", o.Node, MarkName, o.store, local.store)}
+			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: "+
+				"node %s sees the ownership marker %s in %s, but this node does not see it in %s", o.Node, MarkName, o.store, local.store)}
 		}
 	}
 	missing := 0
@@ -59,7 +59,8 @@ func evaluateStore(ours []string, local Sight, others []Sight, layers []Layer) c
 		}
 		missing++
 		if holder := majorityHolder(i, l.size, local, others); holder != nil {
-			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: node %s has layers in %s that this node does not find in %s",
+			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: "+
+				"node %s has layers in %s that this node does not find in %s",
 				holder.Node, holder.store, local.store)}
 		}
 	}
@@ -98,7 +99,7 @@ func majorityHolder(i int, size int64, local Sight, others []Sight) (holder *Sig
 			lack++
 		}
 	}
-	if have > lack || have == lack && leaderHas {
+	if have > lack || (have == lack && leaderHas) {
 		return holder
 	}
 	return nil

@@ -55,7 +55,12 @@ type layerCopier struct {
 }
 
 func newLayerCopier(t *term) *layerCopier {
-	return &layerCopier{term: t, slots: make(chan struct{}, copyWorkers), large: make(chan struct{}, largeWorkers), taken: map[copyID]bool{}}
+	return &layerCopier{
+		term:  t,
+		slots: make(chan struct{}, copyWorkers),
+		large: make(chan struct{}, largeWorkers),
+		taken: map[copyID]bool{},
+	}
 }
 
 // queuedLayer is a queued copy with its size. The size is -1 if the layer is lost or has been deleted.
@@ -278,7 +283,8 @@ func (r *Replica) markLost(ctx context.Context, store string, source blobs.Sourc
 		return nil // The key is no longer live.
 	}
 	if err == nil {
-		r.cfg.Log.ErrorContext(ctx, "blob is lost, and the replica has no intact copy: push it again, to any repository", "digest", l.Digest, "key", l.Key)
+		r.cfg.Log.ErrorContext(ctx, "blob is lost, and the replica has no intact copy: push it again, to any repository",
+			"digest", l.Digest, "key", l.Key)
 	}
 	return err
 }

@@ -86,7 +86,8 @@ func (r *Replica) checkSwapCopied(ctx context.Context, roles *metav1.StoreRoles)
 				continue
 			}
 			if _, err := r.cfg.Primary.Blobs.Stat(ctx, l.GetKey()); err != nil {
-				return fmt.Errorf("layer %s may be only in %s: put that store into the replica section: %w", meta.Digest(l.GetDigest()), roles.GetReplica(), err)
+				return fmt.Errorf("layer %s may be only in %s: put that store into the replica section: %w",
+					meta.Digest(l.GetDigest()), roles.GetReplica(), err)
 			}
 		}
 	}

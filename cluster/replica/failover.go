@@ -59,7 +59,7 @@ func TakeMarker(ctx context.Context, objects blobs.Objects, node string, force b
 		own.From = m.Source()
 		m.Owner, m.Failover = owner.Ownership{Cluster: failoverOwner}, &own
 		_, err = m.Write(ctx, objects, version)
-		if attempt == maxFailoverWrites || !errors.Is(err, blobs.ErrChanged) && !errors.Is(err, blobs.ErrUnavailable) {
+		if attempt == maxFailoverWrites || (!errors.Is(err, blobs.ErrChanged) && !errors.Is(err, blobs.ErrUnavailable)) {
 			return m, err
 		}
 	}
@@ -118,6 +118,7 @@ func (r *Replica) freezeIfFailedOver(ctx context.Context, system *metav1.System,
 	if err != nil {
 		return fmt.Errorf("freeze all repositories after the failover to the standby site: %w", err)
 	}
-	return fmt.Errorf("the standby node %.64q took over at %s: all repositories are frozen, and nothing is copied to the replica or deleted from it",
+	return fmt.Errorf("the standby node %.64q took over at %s: "+
+		"all repositories are frozen, and nothing is copied to the replica or deleted from it",
 		failover.Node, failover.Time.Format(time.RFC3339))
 }

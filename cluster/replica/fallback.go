@@ -72,7 +72,7 @@ func (s fallbackSource) Presign(ctx context.Context, key string, lifetime time.D
 func (s fallbackSource) Stat(ctx context.Context, key string) (int64, error) {
 	size, err := s.Source.Stat(ctx, key)
 	layer, live := s.r.liveLayer(ctx, s.name, key)
-	if !live || ctx.Err() != nil || err == nil && size == layer.Size && !s.r.damaged.has(key) {
+	if !live || ctx.Err() != nil || (err == nil && size == layer.Size && !s.r.damaged.has(key)) {
 		return size, err
 	}
 	if err == nil || isDamage(err) {

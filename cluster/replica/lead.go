@@ -144,7 +144,8 @@ func (r *Replica) runTerm(ctx context.Context) error {
 		if err := propose(ctx, r.cfg.Ledger, setReplica(t.id)); err != nil {
 			return fmt.Errorf("start replication: %w", err)
 		}
-		r.cfg.Log.InfoContext(ctx, "comparing the replica with the metadata, and copying the layers that it lacks", "replica", r.cfg.Replica.Location)
+		r.cfg.Log.InfoContext(ctx, "comparing the replica with the metadata, and copying the layers that it lacks",
+			"replica", r.cfg.Replica.Location)
 	}
 	r.recordMarker(marker, nil)
 	t.predecessors, t.position, t.log, t.complete, t.held = marker.Predecessors, marker.Backups, marker.Log, marker.Complete, marker.Held

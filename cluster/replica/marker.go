@@ -167,7 +167,8 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 	case m.Owner.Cluster != system.GetRestored().GetClusterId():
 		return m, "", foreignError(m)
 	case age < takeoverAfter+m.Idle:
-		return m, "", fmt.Errorf("cluster %s, from which this one was restored, still uses the replica: replication starts %v after it has stopped",
+		return m, "", fmt.Errorf("cluster %s, from which this one was restored, still uses the replica: "+
+			"replication starts %v after it has stopped",
 			m.Owner.Cluster, takeoverAfter+m.Idle)
 	default:
 		all := append(m.Predecessors, owner.Ownership{Cluster: m.Owner.Cluster, Epoch: m.Owner.Epoch})
@@ -206,7 +207,8 @@ func explainUnsupported(err error) error {
 }
 
 func foreignError(m Marker) error {
-	return fmt.Errorf("the replica belongs to cluster %.64q, incarnation %d (according to %s): nothing is copied to it or deleted from it. "+
+	return fmt.Errorf("the replica belongs to cluster %.64q, incarnation %d (according to %s): "+
+		"nothing is copied to it or deleted from it. "+
 		"Choose another bucket or directory, or delete that object if the other cluster no longer exists",
 		m.Owner.Cluster, m.Owner.Incarnation, MarkerName)
 }

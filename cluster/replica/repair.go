@@ -117,7 +117,8 @@ func (r *Replica) repairIfDamaged(ctx context.Context, l paced.Layer) error {
 		})
 	}
 	if err == nil && live {
-		r.cfg.Log.WarnContext(ctx, "repairing a blob in the primary store", "digest", l.Digest, "key", l.Key, "missing", fault == paced.Missing)
+		r.cfg.Log.WarnContext(ctx, "repairing a blob in the primary store",
+			"digest", l.Digest, "key", l.Key, "missing", fault == paced.Missing)
 		err = r.Repair(ctx, l)
 	}
 	if errors.Is(err, ErrNoCopy) { // The reader cannot confirm the damage itself, because it gets no unverified bytes.

@@ -98,7 +98,10 @@ type Replica struct {
 // New returns a Replica. It starts no goroutines.
 func New(c Config) *Replica {
 	return &Replica{
-		cfg: c, reader: paced.NewReader(c.BytesPerSecond), damaged: damagedKeys{wake: make(chan struct{}, 1)}, comparing: make(chan struct{}, 1),
+		cfg:       c,
+		reader:    paced.NewReader(c.BytesPerSecond),
+		damaged:   damagedKeys{wake: make(chan struct{}, 1)},
+		comparing: make(chan struct{}, 1),
 	}
 }
 
@@ -144,7 +147,8 @@ func (r *Replica) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 	defer cancel()
 	return r.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
 		if v.Stale() && !read.Local {
-			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: cannot confirm that the state is current")
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER,
+				"no quorum: cannot confirm that the state is current")
 		}
 		return fn(v)
 	})

@@ -96,7 +96,8 @@ func (r *Replica) isStartable(ctx context.Context) bool {
 func (r *Replica) problems(ctx context.Context) []string {
 	s := r.status(ctx, 1)
 	if s.Held.Layers > 0 {
-		s.Problems = append(s.Problems, fmt.Sprintf("the deletion of %d layers waits for approval: see `pontoon storage status`", s.Held.Layers))
+		s.Problems = append(s.Problems, fmt.Sprintf("the deletion of %d layers waits for approval: see `pontoon storage status`",
+			s.Held.Layers))
 	}
 	if lag := time.Since(s.Complete.Time); s.Complete.Index > 0 && lag > maxLag {
 		s.Problems = append(s.Problems, fmt.Sprintf("the replica is %v behind: see `pontoon storage status`", lag.Round(time.Minute)))

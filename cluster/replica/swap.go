@@ -34,7 +34,8 @@ func (r *Replica) CheckSwap(ctx context.Context) error {
 		if retention, err := versions.Retention(ctx); err != nil {
 			return err
 		} else if retention > 0 {
-			return errors.New("the replica locks new objects, so garbage collection could not free space there: remove its default retention")
+			return errors.New("the replica locks new objects, so garbage collection could not free space there: " +
+				"remove its default retention")
 		}
 	}
 	return r.cfg.Owns(ctx)
@@ -150,7 +151,7 @@ func (r *Replica) undoCanceledSwap(ctx context.Context, self owner.Ownership) er
 	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
 	defer cancel()
 	m, _, err := ReadMarker(ctx, r.cfg.Replica.Objects)
-	if errors.Is(err, blobs.ErrNotFound) || err == nil && !m.Source().Same(self) {
+	if errors.Is(err, blobs.ErrNotFound) || (err == nil && !m.Source().Same(self)) {
 		return nil
 	}
 	if err != nil {
@@ -174,7 +175,8 @@ func (r *Replica) undoCanceledSwap(ctx context.Context, self owner.Ownership) er
 	if err != nil || roles == nil || isSwapping(roles) || roles.GetPrimary() == r.cfg.Replica.Location {
 		return err
 	}
-	r.cfg.Log.InfoContext(ctx, "deleting the ownership marker that a canceled swap has left in the replica", "replica", r.cfg.Replica.Location)
+	r.cfg.Log.InfoContext(ctx, "deleting the ownership marker that a canceled swap has left in the replica",
+		"replica", r.cfg.Replica.Location)
 	return r.cfg.Replica.DeleteObject(ctx, owner.MarkName)
 }
 

@@ -164,7 +164,8 @@ func (m *maintenance) needsApproval(ctx context.Context, approved, oldest uint64
 	exceeds := func(part, rest int64) bool {
 		return float64(part)*100 > float64(part+rest)*float64(m.cfg.MaxDeletePercent)
 	}
-	if err != nil || due.Layers <= smallDeletion && layers > 0 || !exceeds(due.Layers, layers) && !exceeds(due.Bytes, bytes) {
+	small := due.Layers <= smallDeletion && layers > 0
+	if err != nil || small || (!exceeds(due.Layers, layers) && !exceeds(due.Bytes, bytes)) {
 		return HeldDeletion{}, err
 	}
 	return due, nil

@@ -41,7 +41,7 @@ type protector struct {
 
 // isDue reports whether a pass is due. It also is if the snapshot has disappeared, which suggests a mass deletion.
 func (p *protector) isDue(ctx context.Context, hasBackups bool) (bool, error) {
-	if !time.Now().Before(p.due) || hasBackups && !p.sawBackups {
+	if !time.Now().Before(p.due) || (hasBackups && !p.sawBackups) {
 		return true, nil
 	}
 	if p.snapshot.Folder == "" || time.Since(p.probed) < heartbeatInterval {
@@ -80,11 +80,12 @@ func (p *protector) run(ctx context.Context) error {
 	// A missing permission for one task must not prevent the other.
 	undeleted, undeleteErr := versions.UndeleteData(ctx)
 	if undeleted > 0 && undeleteErr == nil {
-		p.cfg.Log.WarnContext(ctx, "another program deleted objects from the replica, and they were undeleted: find out who has its credentials",
+		p.cfg.Log.WarnContext(ctx,
+			"another program deleted objects from the replica, and they were undeleted: find out who has its credentials",
 			"replica", p.cfg.Replica.Location, "objects", undeleted)
 	}
 	hadSnapshot := p.snapshot.Folder != ""
-	expectsSnapshot := hadSnapshot || position.Index > 0 && !p.sawBackups
+	expectsSnapshot := hadSnapshot || (position.Index > 0 && !p.sawBackups)
 	snapshotErr := p.findSnapshot(ctx)
 	retention, err := versions.Retention(ctx)
 	if err == nil {
@@ -101,7 +102,8 @@ func (p *protector) run(ctx context.Context) error {
 		interval = min(interval, time.Minute)
 	}
 	// isDue cannot detect a deletion that began during this pass if it removed the snapshot, or preceded the first one.
-	if hasSnapshot := p.snapshot.Folder != ""; expectsSnapshot && !hasSnapshot || !hadSnapshot && hasSnapshot {
+	hasSnapshot := p.snapshot.Folder != ""
+	if (expectsSnapshot && !hasSnapshot) || (!hadSnapshot && hasSnapshot) {
 		interval = min(interval, heartbeatInterval)
 	}
 	p.due, p.sawBackups = began.Add(interval), position.Index > 0

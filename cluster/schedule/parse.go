@@ -96,7 +96,8 @@ var (
 
 func (s *Schedule) readFields(texts []string) error {
 	if len(texts) != 5 {
-		return fmt.Errorf("got %d fields, expected 5 (minute, hour, day of the month, month, day of the week), or an interval such as '@every 6h'", len(texts))
+		return fmt.Errorf("got %d fields, expected 5 (minute, hour, day of the month, month, day of the week), "+
+			"or an interval such as '@every 6h'", len(texts))
 	}
 	var all [5]bool
 	for i, into := range []struct {

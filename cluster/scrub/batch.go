@@ -83,9 +83,19 @@ func (o *outages) record(store string, failing bool) time.Duration {
 func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) (*batch, error) {
 	j.starts.ignoreUpTo(v.Index())
 	pass := row.GetRunning()
-	b := &batch{Job: j, to: &metav1.ScrubCursor{Slice: end}, problem: row.GetProblem(), requested: pass.GetRequested(), skipped: map[string]error{}, note: &metav1.NoteScrub{
-		Pass: pass.GetStarted().GetIndex(), From: pass.GetCursor(), Began: time.Now().UnixNano(), Totals: &metav1.ScrubTotals{},
-	}}
+	b := &batch{
+		Job:       j,
+		to:        &metav1.ScrubCursor{Slice: end},
+		problem:   row.GetProblem(),
+		requested: pass.GetRequested(),
+		skipped:   map[string]error{},
+		note: &metav1.NoteScrub{
+			Pass:   pass.GetStarted().GetIndex(),
+			From:   pass.GetCursor(),
+			Began:  time.Now().UnixNano(),
+			Totals: &metav1.ScrubTotals{},
+		},
+	}
 	layers, more, layersErr := v.ScrubLayers(pass.GetCursor(), end, limit)
 	system, systemErr := v.System()
 	replica, replicaErr := v.Replica()
@@ -127,7 +137,8 @@ func (b *batch) run(ctx context.Context) (*metav1.NoteScrub, error) {
 		return b.note, err
 	}
 	if err == nil && len(b.badCopies) > 0 {
-		err = b.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteReplica{NoteReplica: &metav1.NoteReplica{Id: b.replicaID, Missing: b.badCopies}}})
+		note := &metav1.NoteReplica{Id: b.replicaID, Missing: b.badCopies}
+		err = b.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteReplica{NoteReplica: note}})
 	}
 	if err != nil {
 		return b.note, err
@@ -165,7 +176,8 @@ func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
 			return nil
 		}
 		storeErr := b.probe(ctx, l, err)
-		if errors.Is(storeErr, errImportedStore) && ctx.Err() == nil && (b.outages.record(l.GetStore(), true) >= importedOutage || b.requested) {
+		if errors.Is(storeErr, errImportedStore) && ctx.Err() == nil &&
+			(b.outages.record(l.GetStore(), true) >= importedOutage || b.requested) {
 			err = fmt.Errorf("not checked, because %w", storeErr)
 		} else if storeErr != nil {
 			return storeErr
@@ -210,7 +222,13 @@ func (b *batch) probe(ctx context.Context, l meta.ScrubLayer, failure error) err
 func (b *batch) addFinding(l meta.ScrubLayer, fault metav1.ScrubFault, text string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.note.Findings = append(b.note.Findings, &metav1.ScrubFinding{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey(), Fault: fault, Error: text})
+	b.note.Findings = append(b.note.Findings, &metav1.ScrubFinding{
+		Digest: l.Digest.Bytes(),
+		Store:  l.GetStore(),
+		Key:    l.GetKey(),
+		Fault:  fault,
+		Error:  text,
+	})
 }
 
 // addIntact records that a layer is intact. repaired is true if it was damaged or marked as lost.

@@ -25,7 +25,8 @@ func layerAt(key string, l meta.ScrubLayer) paced.Layer {
 // resuming returns a reader that continues a large layer where an earlier attempt of this pass has stopped. where is
 // "replica" or "layer".
 func (b *batch) resuming(where string) *paced.Reader {
-	return b.reader.Resuming(job.Checkpoints{Ledger: b.cfg.Ledger, Actor: actor, Scope: fmt.Sprint(where, " in pass ", b.note.GetPass())}, b.batchBytes)
+	checkpoints := job.Checkpoints{Ledger: b.cfg.Ledger, Actor: actor, Scope: fmt.Sprint(where, " in pass ", b.note.GetPass())}
+	return b.reader.Resuming(checkpoints, b.batchBytes)
 }
 
 // check reads a layer, repairs it if necessary, and records the result. After an error, it has recorded nothing.
@@ -141,11 +142,16 @@ func (b *batch) repairImported(ctx context.Context, l meta.ScrubLayer) error {
 	if err := errors.Join(b.reader.Verify(ctx, b.cfg.Primary, layerAt(name.Key(0), l)), b.cfg.Admit(ctx)); err != nil {
 		return err
 	}
-	commit := &metav1.CommitCopies{Id: name.Upload, From: l.GetStore(), Blobs: []*metav1.CopiedBlob{{Digest: l.Digest.Bytes(), Size: l.GetSize(), Key: name.Key(0)}}}
+	commit := &metav1.CommitCopies{
+		Id:    name.Upload,
+		From:  l.GetStore(),
+		Blobs: []*metav1.CopiedBlob{{Digest: l.Digest.Bytes(), Size: l.GetSize(), Key: name.Key(0)}},
+	}
 	if err := b.propose(ctx, &metav1.Command{Kind: &metav1.Command_CommitCopies{CommitCopies: commit}}); err != nil {
 		return fmt.Errorf("commit the copy: %w", err)
 	}
-	b.cfg.Log.WarnContext(ctx, "repaired a blob of an imported store from the replica; it is now in the primary store", "digest", l.Digest.String(), "store", l.GetStore())
+	b.cfg.Log.WarnContext(ctx, "repaired a blob of an imported store from the replica; it is now in the primary store",
+		"digest", l.Digest.String(), "store", l.GetStore())
 	return nil
 }
 
@@ -156,7 +162,7 @@ func (b *batch) checkCopy(ctx context.Context, l meta.ScrubLayer) {
 		return
 	}
 	fault, err := b.resuming("replica").Check(ctx, b.cfg.Replica.Blobs, layerAt(meta.ReplicaKey(l.GetKey()), l))
-	if err == nil && (fault == paced.Intact || fault == paced.Missing && !b.replicaFull) {
+	if err == nil && (fault == paced.Intact || (fault == paced.Missing && !b.replicaFull)) {
 		return
 	}
 	if b.cfg.Replica.Probe(ctx) != nil { // The replica's own status reports the outage.
@@ -164,10 +170,12 @@ func (b *batch) checkCopy(ctx context.Context, l meta.ScrubLayer) {
 		return
 	}
 	if err != nil {
-		b.cfg.Log.WarnContext(ctx, "the scrub failed to read a blob in the replica", "digest", l.Digest.String(), "key", l.GetKey(), "error", err)
+		b.cfg.Log.WarnContext(ctx, "the scrub failed to read a blob in the replica",
+			"digest", l.Digest.String(), "key", l.GetKey(), "error", err)
 		return
 	}
-	b.cfg.Log.WarnContext(ctx, "a blob is missing or damaged in the replica, and is copied again", "digest", l.Digest.String(), "key", l.GetKey())
+	b.cfg.Log.WarnContext(ctx, "a blob is missing or damaged in the replica, and is copied again",
+		"digest", l.Digest.String(), "key", l.GetKey())
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.badCopies = append(b.badCopies, &metav1.ReplicaCopy{Store: l.GetStore(), Key: l.GetKey()})

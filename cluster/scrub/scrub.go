@@ -81,7 +81,7 @@ type Schedule struct {
 }
 
 // Enabled reports whether scheduled passes advance in a cluster with the given state, which may be nil.
-func (s Schedule) Enabled(row *metav1.Scrub) bool { return s.On || !s.Off && row.GetOnByDefault() }
+func (s Schedule) Enabled(row *metav1.Scrub) bool { return s.On || (!s.Off && row.GetOnByDefault()) }
 
 // Job is the scrub's leader job.
 type Job struct {
@@ -148,7 +148,8 @@ func (j *Job) step(ctx context.Context, progressed time.Time, limit int) (layers
 	b, create, err := j.nextBatch(ctx, limit)
 	switch {
 	case create:
-		return 0, true, j.propose(ctx, &metav1.Command{Kind: &metav1.Command_RequestScrub{RequestScrub: &metav1.RequestScrub{Scheduled: true}}})
+		request := &metav1.RequestScrub{Scheduled: true}
+		return 0, true, j.propose(ctx, &metav1.Command{Kind: &metav1.Command_RequestScrub{RequestScrub: request}})
 	case err != nil || b == nil:
 		return 0, false, err // Other jobs report an unreadable state.
 	}
@@ -173,10 +174,12 @@ func (j *Job) checkAndRecord(ctx context.Context, b *batch, progressed time.Time
 	for _, f := range note.GetFindings() {
 		switch digest := meta.Digest(f.GetDigest()).String(); f.GetFault() {
 		case metav1.ScrubFault_SCRUB_FAULT_MISSING, metav1.ScrubFault_SCRUB_FAULT_CORRUPT:
-			j.cfg.Log.ErrorContext(ctx, "the scrub found a lost blob: push it again, to any repository; `pontoon storage status` lists the affected tags",
+			j.cfg.Log.ErrorContext(ctx,
+				"the scrub found a lost blob: push it again, to any repository; `pontoon storage status` lists the affected tags",
 				"digest", digest, "store", f.GetStore(), "key", f.GetKey(), "fault", faultNames[f.GetFault()])
 		case metav1.ScrubFault_SCRUB_FAULT_ERROR:
-			j.cfg.Log.ErrorContext(ctx, "the scrub failed to read or repair a blob", "digest", digest, "store", f.GetStore(), "key", f.GetKey(), "error", f.GetError())
+			j.cfg.Log.ErrorContext(ctx, "the scrub failed to read or repair a blob",
+				"digest", digest, "store", f.GetStore(), "key", f.GetKey(), "error", f.GetError())
 		}
 	}
 	return err
@@ -186,7 +189,7 @@ func (j *Job) checkAndRecord(ctx context.Context, b *batch, progressed time.Time
 func (j *Job) nextBatch(ctx context.Context, limit int) (b *batch, create bool, err error) {
 	err = j.view(ctx, func(v *meta.View) error {
 		row, err := v.Scrub()
-		if err != nil || !row.GetRunning().GetRequested() && !j.cfg.Schedule.Enabled(row) {
+		if err != nil || (!row.GetRunning().GetRequested() && !j.cfg.Schedule.Enabled(row)) {
 			return err
 		}
 		system, err := v.System()

@@ -91,7 +91,13 @@ func (s Schedule) Status(v *meta.View, after meta.Digest) (*adminv1.ScrubStatus,
 	out.MoreDamaged = more
 	for _, f := range findings {
 		d := meta.Digest(f.GetDigest())
-		l := &adminv1.DamagedLayer{Digest: d.String(), Store: f.GetStore(), Key: f.GetKey(), Fault: faultNames[f.GetFault()], Error: f.GetError()}
+		l := &adminv1.DamagedLayer{
+			Digest: d.String(),
+			Store:  f.GetStore(),
+			Key:    f.GetKey(),
+			Fault:  faultNames[f.GetFault()],
+			Error:  f.GetError(),
+		}
 		if l.Images, l.MoreImages, err = v.AffectedImages(d, maxImages); err != nil {
 			return nil, err
 		}

@@ -66,7 +66,8 @@ func (s *Standby) Failover(ctx context.Context, o Options) (*Report, error) {
 	}
 	report, err := s.finishFailover(ctx, m, o.Preview)
 	if err != nil && !o.Preview && !errors.Is(err, replica.ErrFailedOver) {
-		return nil, fmt.Errorf("the replica has been taken from the old cluster, but the failover did not finish: %w. Run it again with --force", err)
+		return nil, fmt.Errorf("the replica has been taken from the old cluster, but the failover did not finish: %w. "+
+			"Run it again with --force", err)
 	}
 	return report, err
 }
@@ -124,8 +125,8 @@ func (s *Standby) checkPlanned(ctx context.Context) error {
 func (s *Standby) checkNoOwner(ctx context.Context) error {
 	id, err := s.storeOwner(ctx)
 	if id != "" {
-		return fmt.Errorf("the store is already the primary store of cluster %.64q: after a failover, join that cluster with cluster.join. "+
-			"Otherwise, set storage to that cluster's replica", id)
+		return fmt.Errorf("the store is already the primary store of cluster %.64q: "+
+			"after a failover, join that cluster with cluster.join. Otherwise, set storage to that cluster's replica", id)
 	}
 	return err
 }
@@ -141,7 +142,8 @@ func (s *Standby) catchUp(ctx context.Context, m replica.Marker) (warnings []str
 		warnings = append(warnings, "the last changes in the replica cannot be applied, and are lost: "+err.Error())
 	}
 	if m.Complete.Index == 0 {
-		warnings = append(warnings, "the replica is not complete, so images that are not listed may lack layers: run `pontoon gc verify` after the failover")
+		warnings = append(warnings,
+			"the replica is not complete, so images that are not listed may lack layers: run `pontoon gc verify` after the failover")
 	}
 	if s.current.isAhead(m) && m.Complete.Index > 0 {
 		warnings = append(warnings, errRolledBack.Error())
@@ -174,7 +176,8 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	}
 	report.Cluster = claim.Owner.Cluster
 	if err := s.takeOwnership(ctx, claim); err != nil {
-		report.Warnings = append(report.Warnings, "run `pontoon gc take-ownership`, because the other standby nodes join only then: "+err.Error())
+		report.Warnings = append(report.Warnings,
+			"run `pontoon gc take-ownership`, because the other standby nodes join only then: "+err.Error())
 	}
 	if err := s.removePendingClaim(); err != nil {
 		report.Warnings = append(report.Warnings, err.Error())
@@ -231,7 +234,8 @@ func (s *Standby) checkNotSuperseded(ctx context.Context, own *replica.Failover)
 	case f == nil:
 		return errors.New("the replica's ownership marker has been replaced")
 	case f.Node != own.Node || !f.Time.Equal(own.Time):
-		return fmt.Errorf("%w, on node %.64q, and replaces this one: empty the data directory of this node, and restart it", replica.ErrFailedOver, f.Node)
+		return fmt.Errorf("%w, on node %.64q, and replaces this one: empty the data directory of this node, and restart it",
+			replica.ErrFailedOver, f.Node)
 	}
 	return s.checkNoOwner(ctx)
 }

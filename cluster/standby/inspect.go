@@ -40,8 +40,9 @@ func (s *Standby) inspect(ctx context.Context, v *meta.View, report *Report) (*M
 	limited, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	if err := s.findOlder(limited, in); err != nil {
-		report.Warnings = append(report.Warnings, fmt.Sprintf("the search for older layers ended after %d layers (%v), so other images may "+
-			"lack layers: before a planned failover, %s; after a failover, run `pontoon gc verify`", in.checked, err, repairAdvice))
+		report.Warnings = append(report.Warnings, fmt.Sprintf("the search for older layers ended after %d layers (%v), "+
+			"so other images may lack layers: before a planned failover, %s; after a failover, run `pontoon gc verify`",
+			in.checked, err, repairAdvice))
 	}
 	if in.hidden > 0 {
 		report.Warnings = append(report.Warnings,

@@ -103,7 +103,8 @@ func (s *Standby) reload(ctx context.Context, m replica.Marker, diverged bool) (
 	describe := func(err error) error {
 		return fmt.Errorf("load the backups of cluster %.64q: %w", l.source.Cluster, err)
 	}
-	snapshot, err := backup.OpenBucket(ctx, s.cfg.Archive, backup.Selector{ClusterID: l.source.Cluster, Incarnation: l.source.Incarnation, MaxIndex: m.Backups.Index})
+	selector := backup.Selector{ClusterID: l.source.Cluster, Incarnation: l.source.Incarnation, MaxIndex: m.Backups.Index}
+	snapshot, err := backup.OpenBucket(ctx, s.cfg.Archive, selector)
 	if err != nil {
 		return describe(err)
 	}
@@ -123,7 +124,8 @@ func (s *Standby) reload(ctx context.Context, m replica.Marker, diverged bool) (
 	began := time.Now()
 	switch err := s.load(ctx, l, snapshot, m.Backups); {
 	case errors.Is(err, backup.ErrGap) && !older:
-		return errors.Join(describe(err), s.publishAt(l, replica.Marker{Complete: m.Complete})) // The marker's time does not apply to this state.
+		// The marker's time does not apply to this state.
+		return errors.Join(describe(err), s.publishAt(l, replica.Marker{Complete: m.Complete}))
 	case err != nil:
 		if backup.IsLost(err) {
 			s.damaged = damagedSnapshot{manifest.Chain, describe(err), retryTime(began)}

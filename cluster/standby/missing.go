@@ -107,7 +107,9 @@ func digestsOf(layers []meta.AdoptedBlob) (all []meta.Digest) {
 }
 
 // lookFor separates the layers that the replica has under their key, with the right size, from the others. It reads no content.
-func lookFor(ctx context.Context, replica blobs.Source, layers []meta.AdoptedBlob, key func(meta.AdoptedBlob) string) (present, absent []meta.AdoptedBlob, _ error) {
+func lookFor(
+	ctx context.Context, replica blobs.Source, layers []meta.AdoptedBlob, key func(meta.AdoptedBlob) string,
+) (present, absent []meta.AdoptedBlob, _ error) {
 	found := make([]bool, len(layers))
 	stats, ctx := errgroup.WithContext(ctx)
 	stats.SetLimit(statWorkers)
@@ -172,7 +174,8 @@ func (m *Missing) prepare(ctx context.Context, store *kv.Store, replica blobs.So
 func (m *Missing) Record(into *cluster.Restoration) error {
 	var commands []*metav1.Command
 	for _, c := range m.Layers {
-		commands = append(commands, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: c.GetDigest(), Store: c.GetStore(), Key: c.GetKey()}}})
+		mark := &metav1.MarkLost{Digest: c.GetDigest(), Store: c.GetStore(), Key: c.GetKey()}
+		commands = append(commands, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: mark}})
 	}
 	for batch := range slices.Chunk(commands, pageSize) {
 		if err := into.Record(time.Now(), batch...); err != nil {

@@ -36,7 +36,8 @@ const (
 )
 
 // ErrReadOnly is the error for every write to a standby.
-var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE, "this is a read-only standby site: push to the primary site")
+var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE,
+	"this is a read-only standby site: push to the primary site")
 
 var errIncomplete = withAdvice("the replica is not complete yet", primaryAdvice)
 
@@ -130,7 +131,11 @@ func Open(c Config) (*Standby, error) {
 	}
 	c.Archive = progressArchive{c.Archive}
 	return &Standby{
-		cfg: c, maxAge: c.MaxAge, replaced: make(chan struct{}), unserved: map[string]unservedLayer{}, unservedAdded: make(chan struct{}, 1),
+		cfg:           c,
+		maxAge:        c.MaxAge,
+		replaced:      make(chan struct{}),
+		unserved:      map[string]unservedLayer{},
+		unservedAdded: make(chan struct{}, 1),
 	}, nil
 }
 
@@ -200,7 +205,8 @@ func (s *Standby) readMarker(ctx context.Context) (replica.Marker, error) {
 		return m, fmt.Errorf("%s is the primary store of cluster %.64q: set storage to that cluster's replica", s.cfg.Location, id)
 	}
 	return m, health.Advise(fmt.Errorf("the store is not a replica: %s has no %s. Mount the replica of the primary site there, or correct "+
-		"storage and its rootdirectory. If its objects were deleted, see `pontoon storage undelete --help`", s.cfg.Location, replica.MarkerName),
+		"storage and its rootdirectory. If its objects were deleted, see `pontoon storage undelete --help`",
+		s.cfg.Location, replica.MarkerName),
 		primaryAdvice)
 }
 
