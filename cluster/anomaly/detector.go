@@ -37,7 +37,12 @@ type detector struct {
 }
 
 func newDetector(rules Rules, reportFrom time.Time, saved []*metav1.PullProfile) *detector {
-	d := &detector{rules: rules, reportFrom: reportFrom, profiles: map[string]*metav1.PullProfile{}, changed: map[string][]*metav1.AnomalyAlert{}}
+	d := &detector{
+		rules:      rules,
+		reportFrom: reportFrom,
+		profiles:   map[string]*metav1.PullProfile{},
+		changed:    map[string][]*metav1.AnomalyAlert{},
+	}
 	for _, p := range saved {
 		d.profiles[p.GetIdentity()] = p
 	}
@@ -153,7 +158,8 @@ func (d *detector) raise(p pull, rule, text string, since time.Time, filter ...s
 	if isSearchable(p.identity()) {
 		filter = append([]string{"--actor", p.identity()}, filter...)
 	}
-	filter = append(filter, "--action", pullAction, "--outcome", "accepted", "--since", formatTime(since), "--until", formatTime(p.at.Add(window)))
+	filter = append(filter, "--action", pullAction, "--outcome", "accepted",
+		"--since", formatTime(since), "--until", formatTime(p.at.Add(window)))
 	d.unsavedAlerts++
 	d.changed[p.identity()] = append(d.changed[p.identity()], &metav1.AnomalyAlert{
 		Rule: rule, Identity: p.identity(), Time: p.at.UnixNano(), Address: p.GetIp(),
@@ -164,7 +170,8 @@ func (d *detector) raise(p pull, rule, text string, since time.Time, filter ...s
 // isSearchable reports whether an identity can be pasted as the value of --actor. That flag rejects * and trims spaces, and the
 // outputs of an alert replace unprintable characters.
 func isSearchable(identity string) bool {
-	return identity == strings.TrimSpace(identity) && !strings.ContainsFunc(identity, func(r rune) bool { return r == '*' || !unicode.IsPrint(r) })
+	isSpecial := func(r rune) bool { return r == '*' || !unicode.IsPrint(r) }
+	return identity == strings.TrimSpace(identity) && !strings.ContainsFunc(identity, isSpecial)
 }
 
 // update is a profile to save, with the alerts that it records.
@@ -209,5 +216,10 @@ func gapAlert(text string, reasons []string, since, now time.Time) *metav1.Anoma
 	if len(reasons) > 1 {
 		text += fmt.Sprintf(" (and %d more)", len(reasons)-1)
 	}
-	return &metav1.AnomalyAlert{Rule: ruleGap, Time: now.UnixNano(), Summary: text, Evidence: auditCommand("--actor", "system:audit", "--since", formatTime(since))}
+	return &metav1.AnomalyAlert{
+		Rule:     ruleGap,
+		Time:     now.UnixNano(),
+		Summary:  text,
+		Evidence: auditCommand("--actor", "system:audit", "--since", formatTime(since)),
+	}
 }

@@ -62,7 +62,7 @@ func (w *windows) add(key windowKey, repository string, at time.Time) int64 {
 		w.prune(r, at)
 	}
 	switch last, known := r.last[repository]; {
-	case r.newest.Sub(at) >= window || known && !at.After(last):
+	case r.newest.Sub(at) >= window || (known && !at.After(last)):
 	case !known && (w.entries >= maxEntries || len(r.last) >= maxWindowEntries):
 		w.overflow = key.identity
 	default:
@@ -112,7 +112,8 @@ func (d *detector) checkWindow(p pull) {
 		if peak == 0 {
 			usual = fmt.Sprintf("it pulled none in the previous %d days", baselineDays)
 		}
-		d.raise(p, ruleBreadth, fmt.Sprintf("pulled more than %d distinct repositories within an hour; %s", limit, usual), p.at.Add(-window))
+		summary := fmt.Sprintf("pulled more than %d distinct repositories within an hour; %s", limit, usual)
+		d.raise(p, ruleBreadth, summary, p.at.Add(-window))
 	}
 	// A theft must not become the baseline that hides the next one. The pulls up to the limit are already recorded, and raise the
 	// limit at midnight, so the rest of the theft must not be recorded against the new limit.
@@ -124,12 +125,14 @@ func (d *detector) checkWindow(p pull) {
 	if !d.rules.outsideHours(p.identity(), p.at) {
 		return
 	}
-	if n := d.windows.add(windowKey{p.identity(), true}, p.GetRepository(), p.at); n >= d.rules.HoursMinimum && d.startCooldown(p, ruleHours) {
+	n := d.windows.add(windowKey{p.identity(), true}, p.GetRepository(), p.at)
+	if n >= d.rules.HoursMinimum && d.startCooldown(p, ruleHours) {
 		what := fmt.Sprintf("%d distinct repositories", n)
 		if n == 1 {
 			what = p.GetRepository()
 		}
-		d.raise(p, ruleHours, fmt.Sprintf("pulled %s outside the allowed hours, on %s", what, p.at.In(d.rules.Zone).Format("Monday at 15:04 MST")), p.at.Add(-window))
+		when := p.at.In(d.rules.Zone).Format("Monday at 15:04 MST")
+		d.raise(p, ruleHours, fmt.Sprintf("pulled %s outside the allowed hours, on %s", what, when), p.at.Add(-window))
 	}
 }
 

@@ -41,9 +41,11 @@ func (d *detector) checkSecret(p pull) {
 	d.touch(p, &s.LastPull)
 	switch network, isNew := d.learnNetwork(p, s); {
 	case d.rules.Dormant > 0 && silence >= d.rules.Dormant && s.GetId() != "":
-		d.raise(p, ruleDormant, fmt.Sprintf("pulled with %s from %s, after %d days without a pull", name, p.GetIp(), silence/day), last, filter...)
+		summary := fmt.Sprintf("pulled with %s from %s, after %d days without a pull", name, p.GetIp(), silence/day)
+		d.raise(p, ruleDormant, summary, last, filter...)
 	case isNew && p.at.Sub(time.Unix(0, s.GetFirstPull())) >= networkLearning:
-		d.raise(p, ruleNetwork, fmt.Sprintf("pulled with %s from %s, in the new network %s", name, p.GetIp(), network), p.at, append(filter, "--ip", network)...)
+		summary := fmt.Sprintf("pulled with %s from %s, in the new network %s", name, p.GetIp(), network)
+		d.raise(p, ruleNetwork, summary, p.at, append(filter, "--ip", network)...)
 	}
 }
 
@@ -81,7 +83,9 @@ func (d *detector) learnNetwork(p pull, s *metav1.SecretUse) (network string, is
 		bits = bitsIPv4
 	}
 	network = netip.PrefixFrom(address, bits).Masked().String()
-	s.Networks = slices.DeleteFunc(s.Networks, func(n *metav1.NetworkUse) bool { return p.at.Sub(time.Unix(0, n.GetLastPull())) > networkLife })
+	s.Networks = slices.DeleteFunc(s.Networks, func(n *metav1.NetworkUse) bool {
+		return p.at.Sub(time.Unix(0, n.GetLastPull())) > networkLife
+	})
 	if i := slices.IndexFunc(s.GetNetworks(), func(n *metav1.NetworkUse) bool { return n.GetPrefix() == network }); i >= 0 {
 		d.touch(p, &s.Networks[i].LastPull)
 		return network, false

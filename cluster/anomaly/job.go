@@ -203,7 +203,10 @@ func (t *term) checkCoverage(r *reading) (alerts []*metav1.AnomalyAlert) {
 	return alerts
 }
 
-const textMissing, textLost = "Pulls are not being checked, because audit records cannot be read", "Pulls may not have been checked, because audit records were lost"
+const (
+	textMissing = "Pulls are not being checked, because audit records cannot be read"
+	textLost    = "Pulls may not have been checked, because audit records were lost"
+)
 
 func overflowAlert(identity string, since, now time.Time) *metav1.AnomalyAlert {
 	a := gapAlert("Too many distinct repositories were pulled within an hour to count them all", []string{identity}, since, now)

@@ -16,7 +16,11 @@ func byTime(a, b *metav1.AnomalyAlert) int { return cmp.Compare(a.GetTime(), b.G
 
 // Replay evaluates the pulls of a past period, as the job would have done if it had been enabled at the start of that period.
 // It passes the new alerts and the progress to send, and changes nothing. An invalid request is rejected with KIND_INVALID.
-func (j *Job) Replay(ctx context.Context, req *adminv1.TestAnomalyRulesRequest, send func([]*metav1.AnomalyAlert, *adminv1.TestAnomalyRulesResponse) error) error {
+func (j *Job) Replay(
+	ctx context.Context,
+	req *adminv1.TestAnomalyRulesRequest,
+	send func([]*metav1.AnomalyAlert, *adminv1.TestAnomalyRulesResponse) error,
+) error {
 	rules, err := j.cfg.Rules.overriddenBy(req)
 	if err != nil {
 		return err
@@ -29,7 +33,8 @@ func (j *Job) Replay(ctx context.Context, req *adminv1.TestAnomalyRulesRequest, 
 	case j.replaying <- struct{}{}:
 		defer func() { <-j.replaying }()
 	default:
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is already testing anomaly rules: try again later, or use another node")
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
+			"this node is already testing anomaly rules: try again later, or use another node")
 	}
 	d, total := newDetector(rules, since, nil), &adminv1.TestAnomalyRulesResponse{}
 	history, period := &reading{since: since.Add(-rules.History), until: since, learning: true}, &reading{since: since, until: now}

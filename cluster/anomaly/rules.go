@@ -58,7 +58,7 @@ func hasKind(name string) bool {
 // CheckIdentity validates a pattern of identities. It requires the kind, so that a user cannot obtain the exemption of a robot
 // with the same name.
 func CheckIdentity(pattern string) error {
-	if pattern == "*" || pattern == policy.Anonymous || hasKind(pattern) && !strings.HasSuffix(pattern, ":") {
+	if pattern == "*" || pattern == policy.Anonymous || (hasKind(pattern) && !strings.HasSuffix(pattern, ":")) {
 		return nil
 	}
 	return errors.New("an identity with its kind, such as robot:trivy, robot:mirror-*, user:ann or anonymous")
@@ -139,7 +139,7 @@ func (h Hours) contains(t time.Time) bool {
 	if h.from < h.to {
 		return h.days[today] && h.from <= minute && minute < h.to
 	}
-	return h.days[today] && minute >= h.from || h.days[(today+6)%7] && minute < h.to
+	return (h.days[today] && minute >= h.from) || (h.days[(today+6)%7] && minute < h.to)
 }
 
 // ParseAllHours parses a list of ranges with ParseHours.

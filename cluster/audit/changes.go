@@ -21,10 +21,12 @@ func (t *Trail) cursor() meta.EventCursor { return positionOf(decode(t.journals[
 func (t *Trail) writeChanges(ctx context.Context, b follow.Batch) error {
 	entries := make([]journal.Entry, 0, len(b.Events)+1)
 	if m := b.Missed; m != nil {
-		r := t.newNote(actionGap, "the changes after revision %d, up to %d of %s, were trimmed before this node saw them; other nodes may have them",
+		r := t.newNote(actionGap,
+			"the changes after revision %d, up to %d of %s, were trimmed before this node saw them; other nodes may have them",
 			m.After.Index, m.Through.Index, m.Until.UTC().Format(time.RFC3339))
 		if m.After == (meta.EventCursor{}) {
-			r = t.newNote(actionStart, "this node's changes begin after revision %d; older nodes and the backups may have those before", m.Through.Index)
+			r = t.newNote(actionStart, "this node's changes begin after revision %d; older nodes and the backups may have those before",
+				m.Through.Index)
 		}
 		r.Timestamp, r.Revision, r.Step = timestamppb.New(m.Until), m.Through.Index, uint64(m.Through.N)
 		entries = append(entries, t.cfg.Format.entry(r))

@@ -46,7 +46,8 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 	case strings.ContainsAny(q.GetTag(), ":/@ "):
 		return invalid("tag: got %.200q, expected a tag without its repository, or a pattern with *", q.GetTag())
 	case !slices.ContainsFunc(actions, f.hasAction):
-		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s", q.GetAction(), strings.Join(actions, ", "))
+		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s",
+			q.GetAction(), strings.Join(actions, ", "))
 	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
 		return invalid("outcome: got %.50q, expected accepted, refused or failed", q.GetOutcome())
 	case strings.Contains(q.GetUser(), "*"), !slices.Contains(userKinds, strings.TrimSuffix(q.GetUser(), withoutKind(q.GetUser()))):
@@ -58,7 +59,16 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 	case !f.since.Before(f.until):
 		return invalid("since: expected a time before until")
 	}
-	words := []string{withoutKind(q.GetUser()), strings.TrimSuffix(q.GetRepository(), "/**"), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), withoutKind(q.GetSubject()), q.GetCredential()}
+	words := []string{
+		withoutKind(q.GetUser()),
+		strings.TrimSuffix(q.GetRepository(), "/**"),
+		q.GetTag(),
+		q.GetAction(),
+		q.GetOutcome(),
+		q.GetDigest(),
+		withoutKind(q.GetSubject()),
+		q.GetCredential(),
+	}
 	if f.network.IsSingleIP() {
 		words = append(words, f.network.Addr().String())
 	}
@@ -128,7 +138,7 @@ func (f *filter) matches(r *Record) bool {
 	}
 	isSubject := func(word string) bool { return withoutKind(word) == withoutKind(f.GetSubject()) }
 	return !at.Before(f.since) && at.Before(f.until) && f.hasAction(r.GetAction()) && slices.Contains(names, f.GetUser()) &&
-		(f.GetRepository() == "" || r.GetRepository() != "" && policy.Covers([]string{f.GetRepository()}, r.GetRepository())) &&
+		(f.GetRepository() == "" || (r.GetRepository() != "" && policy.Covers([]string{f.GetRepository()}, r.GetRepository()))) &&
 		(f.GetTag() == "" || slices.ContainsFunc(r.GetTags(), isTag)) &&
 		(f.GetOutcome() == "" || f.GetOutcome() == r.GetOutcome()) &&
 		(f.GetSubject() == "" || slices.ContainsFunc(strings.Fields(r.GetSubject()), isSubject)) &&

@@ -53,8 +53,9 @@ func (t *Trail) noteRestore(ctx context.Context) error {
 	if complete || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return t.writeNote(requests, t.newGap(since, "records%s may be missing: the nodes of cluster %.8s had not copied them to these backups "+
-		"before the restore or failover", describeSince(since), system.GetRestored().GetClusterId()))
+	return t.writeNote(requests, t.newGap(since, "records%s may be missing: "+
+		"the nodes of cluster %.8s had not copied them to these backups before the restore or failover",
+		describeSince(since), system.GetRestored().GetClusterId()))
 }
 
 // archivedUntil returns the time until which the archive has the records of all nodes of a restored cluster's source. complete is

@@ -13,7 +13,7 @@ var noteMark, removalMark = []byte(noteUser), []byte(actionRemoveNode)
 
 // decodeNoteOrRemoval decodes a line that may be a note or the removal of a node. It returns nil for other lines.
 func decodeNoteOrRemoval(stream string, line []byte) *Record {
-	if (bytes.Contains(line, noteMark) || stream == changes && bytes.Contains(line, removalMark)) && journal.Intact(line) {
+	if (bytes.Contains(line, noteMark) || (stream == changes && bytes.Contains(line, removalMark))) && journal.Intact(line) {
 		return decode(line)
 	}
 	return nil

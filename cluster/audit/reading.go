@@ -163,7 +163,8 @@ func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
 		}
 	}
 	if len(r.sources)+len(r.missing) == 0 {
-		return nil, fmt.Errorf("%s has no audit log: expected files such as changes.jsonl in it or its subdirectories; for a backup, give the path of pontoon-audit/CLUSTER", dir)
+		return nil, fmt.Errorf("%s has no audit log: expected files such as changes.jsonl in it or its subdirectories; "+
+			"for a backup, give the path of pontoon-audit/CLUSTER", dir)
 	}
 	return r, nil
 }

@@ -60,7 +60,12 @@ type backlog struct {
 }
 
 func newQueue() *queue {
-	return &queue{wake: make(chan struct{}, 1), waiting: map[string]*backlog{pulls: {}, requests: {}}, seen: map[rateKey]rateCount{}, windowStart: time.Now()}
+	return &queue{
+		wake:        make(chan struct{}, 1),
+		waiting:     map[string]*backlog{pulls: {}, requests: {}},
+		seen:        map[rateKey]rateCount{},
+		windowStart: time.Now(),
+	}
 }
 
 // Record queues the record of a request that did not change the replicated state. It sets the time and the node, and
@@ -69,7 +74,7 @@ func (t *Trail) Record(r *Record) {
 	stream := requests
 	if r.GetOutcome() == accepted && slices.Contains(pullActions, r.GetAction()) {
 		stream = pulls
-		if t.cfg.Pulls == "none" || t.cfg.Pulls != "all" && r.GetAction() == "blob.pull" {
+		if t.cfg.Pulls == "none" || (t.cfg.Pulls != "all" && r.GetAction() == "blob.pull") {
 			return
 		}
 	}
@@ -124,15 +129,19 @@ func (q *queue) suppress(r *Record) bool {
 	k := rateKey{r.GetAction(), r.GetOutcome(), r.GetUser(), r.GetMethod(), r.GetCredential(), r.GetIp()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.seen[k].written == 0 && (k.outcome != accepted && q.denials >= rateTotal || len(q.seen) >= maxRateKeys) {
+	limitReached := (k.outcome != accepted && q.denials >= rateTotal) || len(q.seen) >= maxRateKeys
+	if q.seen[k].written == 0 && limitReached {
 		k.ip = "" // the other fields are limited to existing users and secrets
 	}
 	n := q.seen[k]
-	suppressed := n.written == k.burst() || k.outcome != accepted && k.ip != "" && q.denials >= rateTotal
+	suppressed := n.written == k.burst() || (k.outcome != accepted && k.ip != "" && q.denials >= rateTotal)
 	if suppressed {
 		n.suppressed++
-	} else if n.written++; k.outcome != accepted {
-		q.denials++
+	} else {
+		n.written++
+		if k.outcome != accepted {
+			q.denials++
+		}
 	}
 	q.seen[k] = n
 	return suppressed
@@ -147,8 +156,16 @@ func (q *queue) closeWindow(age time.Duration) {
 	}
 	for k, n := range q.seen {
 		if n.suppressed > 0 && k.outcome != accepted {
-			q.summaries = append(q.summaries, &Record{Action: k.action, Outcome: k.outcome, User: k.user, Method: k.method, Credential: k.credential, Ip: k.ip,
-				Count: n.suppressed, Reason: "more of this kind since " + q.windowStart.UTC().Format(time.RFC3339)})
+			q.summaries = append(q.summaries, &Record{
+				Action:     k.action,
+				Outcome:    k.outcome,
+				User:       k.user,
+				Method:     k.method,
+				Credential: k.credential,
+				Ip:         k.ip,
+				Count:      n.suppressed,
+				Reason:     "more of this kind since " + q.windowStart.UTC().Format(time.RFC3339),
+			})
 		}
 	}
 	clear(q.seen)

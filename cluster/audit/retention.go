@@ -59,8 +59,8 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	at := s.cursor()
 	if r, ok := readRetention(ctx, s.cfg.Ledger); ok {
 		if at.Index > r.index {
-			s.report("write the changes of this log", fmt.Errorf("its files end at revision %d, but the cluster is at %d: stop the node, and move its folder "+
-				"out of audit.directory", at.Index, r.index))
+			s.report("write the changes of this log", fmt.Errorf("its files end at revision %d, but the cluster is at %d: "+
+				"stop the node, and move its folder out of audit.directory", at.Index, r.index))
 		}
 		for _, stream := range streams {
 			err = errors.Join(err, s.expire(stream, r))
@@ -145,7 +145,7 @@ func (s *sweeper) enforceMaxSize() error {
 			all := s.journals[stream].Segments()
 			for _, segment := range all[:max(len(all)-1, 0)] {
 				copied := s.shipper.has(segment)
-				if size <= s.cfg.MaxSize/10*9 || !copied && !dropUncopied {
+				if size <= s.cfg.MaxSize/10*9 || (!copied && !dropUncopied) {
 					break
 				}
 				last, size = segment, size-segment.Size
@@ -171,7 +171,8 @@ func (s *sweeper) evict(stream string, through journal.Segment, lost uint64) err
 	err := s.remove(through, note)
 	if err == nil {
 		s.dropped.Add(lost)
-		s.cfg.Log.Warn("audit records were deleted before their retention period ended: raise audit.maxsize, or enable backups", "stream", stream, "records", lost, "until", through.To)
+		s.cfg.Log.Warn("audit records were deleted before their retention period ended: raise audit.maxsize, or enable backups",
+			"stream", stream, "records", lost, "until", through.To)
 	}
 	return err
 }

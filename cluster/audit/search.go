@@ -96,7 +96,8 @@ func (s *scan) records(ctx context.Context, from *source, stream string) iter.Se
 		parts := from.partsOf(stream)
 		later := s.partsWithLaterNotes(parts)
 		for i, p := range parts {
-			if i > 0 && p.First > parts[i-1].Last+1 && s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
+			if i > 0 && p.First > parts[i-1].Last+1 &&
+				s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
 				s.losses = append(s.losses, "node "+from.name+": "+journal.Span(parts[i-1].Last+1, p.First-1)+" missing before "+p.File())
 			}
 			if !s.filter.mayMatchSegment(p.Segment) && !slices.Contains(later, i) {
@@ -179,7 +180,7 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 				s.losses = append(s.losses, "node "+from.name+": "+loss)
 			}
 		}
-		if !s.filter.mayMatch(lines.Bytes()) || s.onlyPulls && s.isBeforeRange(lines.Bytes()) {
+		if !s.filter.mayMatch(lines.Bytes()) || (s.onlyPulls && s.isBeforeRange(lines.Bytes())) {
 			continue
 		}
 		if r := decode(lines.Bytes()); r == nil || !journal.Intact(lines.Bytes()) {

@@ -12,7 +12,12 @@ import (
 // SearchPulls is Search for the successful manifest GETs in a time range. It reports only the losses that can affect those
 // records, so that a caller that follows the log is not warned when old files are deleted.
 func (t *Trail) SearchPulls(ctx context.Context, since, until time.Time, send func(*adminv1.SearchAuditResponse) error) error {
-	q := &adminv1.SearchAuditRequest{Action: "manifest.pull", Outcome: accepted, Since: timestamppb.New(since), Until: timestamppb.New(until)}
+	q := &adminv1.SearchAuditRequest{
+		Action:  "manifest.pull",
+		Outcome: accepted,
+		Since:   timestamppb.New(since),
+		Until:   timestamppb.New(until),
+	}
 	return t.withReading(ctx, false, func(r *Reading) error {
 		r.onlyPulls = true
 		return r.Search(ctx, q, send)

@@ -122,12 +122,25 @@ func Open(c Config) (_ *Trail, err error) {
 			c.MaxSize = min(total/10, maxDefaultSize)
 		}
 	}
-	t := &Trail{cfg: c, queue: newQueue(), readers: make(chan struct{}, maxReadings), cpu: make(chan struct{}, 1), problems: map[string]error{}}
+	t := &Trail{
+		cfg:      c,
+		queue:    newQueue(),
+		readers:  make(chan struct{}, maxReadings),
+		cpu:      make(chan struct{}, 1),
+		problems: map[string]error{},
+	}
 	if t.journals, err = openJournals(dir, t.clock); err != nil {
 		return nil, err
 	}
 	t.shipper = &shipper{cfg: &t.cfg, journals: t.journals, expiredThrough: map[string]uint64{}, round: make(chan struct{}, 1)}
-	t.follower = follow.New(follow.Config{Name: "audit", Node: c.NodeID, Ledger: c.Ledger, Cursor: t.cursor, Handle: t.writeChanges, Log: c.Log})
+	t.follower = follow.New(follow.Config{
+		Name:   "audit",
+		Node:   c.NodeID,
+		Ledger: c.Ledger,
+		Cursor: t.cursor,
+		Handle: t.writeChanges,
+		Log:    c.Log,
+	})
 	for name, sink := range c.Sinks {
 		t.senders = append(t.senders, newSender(name, sink, dir, t.journals))
 	}
@@ -140,7 +153,8 @@ func Open(c Config) (_ *Trail, err error) {
 		at = slices.MaxFunc([]time.Time{at, timeOf(t.journals[pulls].Last())}, time.Time.Compare)
 		t.Record(t.newGap(at.Add(-syncInterval), "the node did not shut down cleanly: its last pulls and denials may be missing"))
 	}
-	t.Record(t.newNote(actionStart, "audit.pulls is %s, audit.maxsize %d MiB, copies go to %v", c.Pulls, c.MaxSize>>20, c.copyDestinations()))
+	t.Record(t.newNote(actionStart, "audit.pulls is %s, audit.maxsize %d MiB, copies go to %v",
+		c.Pulls, c.MaxSize>>20, c.copyDestinations()))
 	return t, nil
 }
 
@@ -154,7 +168,8 @@ func (c Config) copyDestinations() []string {
 
 // clock returns the cluster time that this node last applied.
 func (t *Trail) clock() (now time.Duration) {
-	_ = t.cfg.Ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // on an error, only the wall clock is used
+	// On an error, only the wall clock is used.
+	_ = t.cfg.Ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) error {
 		now = time.Duration(v.ClusterTime())
 		return nil
 	})

@@ -106,7 +106,8 @@ func (v *verification) verifyStream(ctx context.Context, s *source, stream strin
 	for i, p := range parts {
 		// A former node writes no note when its segments expire.
 		if p.First > deletedThrough+1 && (i > 0 || s.own != nil) && read && !v.partial {
-			v.addFinding(journal.Gap, s, p.File(), "%s missing before this file, and did not expire", journal.Span(deletedThrough+1, p.First-1))
+			v.addFinding(journal.Gap, s, p.File(), "%s missing before this file, and did not expire",
+				journal.Span(deletedThrough+1, p.First-1))
 		}
 		read = read && (i == 0 || stream != changes || p.First == parts[i-1].Last+1)
 		deletedThrough = max(deletedThrough, p.Last)
@@ -157,7 +158,7 @@ func (v *verification) checkNotes(s *source, p part, lines []byte) (deletedThrou
 	renamed := false
 	for line := range bytes.Lines(lines) {
 		v.out.Lines++
-		renamed = renamed || !p.Covers(timeOf(line)) && journal.Intact(line)
+		renamed = renamed || (!p.Covers(timeOf(line)) && journal.Intact(line))
 		r := decodeNoteOrRemoval(p.Stream, line)
 		if r == nil {
 			continue
@@ -202,11 +203,13 @@ func (v *verification) compareMembers(ctx context.Context, members []*source) {
 			}
 		}
 		if p := skipped[i]; p != nil && members[i].own != nil && !v.partial {
-			v.addFinding(journal.Gap, members[i], changes, "it lacks the %s of revision %d, which another node has", p.GetAction(), p.GetRevision())
+			v.addFinding(journal.Gap, members[i], changes, "it lacks the %s of revision %d, which another node has",
+				p.GetAction(), p.GetRevision())
 		}
 		differs := func(o *Record) bool { return o != nil && byPosition(o, r) == 0 && !proto.Equal(o, r) }
 		if other := slices.IndexFunc(last, differs); other >= 0 {
-			v.addFinding(journal.Edit, members[i], changes, "its %s of revision %d differs from that of node %s", r.GetAction(), r.GetRevision(), members[other].name)
+			v.addFinding(journal.Edit, members[i], changes, "its %s of revision %d differs from that of node %s",
+				r.GetAction(), r.GetRevision(), members[other].name)
 		}
 		current, last[i], skipped[i] = r, r, nil
 	}

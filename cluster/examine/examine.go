@@ -189,7 +189,7 @@ func (e *Examiner) verifyAndStore(ctx context.Context, i image, wanted bool) (un
 	)
 	err = e.view(ctx, func(v *meta.View) (err error) {
 		due := false
-		if due, until, err = i.due(v); err != nil || !due && !wanted {
+		if due, until, err = i.due(v); err != nil || (!due && !wanted) {
 			return err
 		}
 		revision = v.VerdictPolicy().GetRevision()
@@ -204,7 +204,7 @@ func (e *Examiner) verifyAndStore(ctx context.Context, i image, wanted bool) (un
 		}
 		return ignoreNotFound(err)
 	})
-	if err != nil || found == nil && !wanted {
+	if err != nil || (found == nil && !wanted) {
 		return until, err
 	}
 	verdict := &metav1.Verdict{} // for a deleted image, an empty result releases the waiting tag update
@@ -217,7 +217,12 @@ func (e *Examiner) verifyAndStore(ctx context.Context, i image, wanted bool) (un
 	verdict.Policy, until = revision, expiryOf(verdict)
 	if wanted || !sameResult(verdict, old) {
 		_, err = job.Propose(ctx, e.cfg.Ledger, "system:examine", &metav1.Command{
-			Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: i.repository, Digest: i.digest.Bytes(), Verdict: verdict, Project: i.target}},
+			Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{
+				Repository: i.repository,
+				Digest:     i.digest.Bytes(),
+				Verdict:    verdict,
+				Project:    i.target,
+			}},
 		})
 		if err != nil {
 			return until, fmt.Errorf("write the verification result: %w", err)

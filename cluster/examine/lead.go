@@ -240,7 +240,7 @@ func (t *term) handleEvent(v *meta.View, event *metav1.Event) error {
 // queueIfDue queues an image whose verification is due, or schedules it for the time at which its result expires.
 func (t *term) queueIfDue(v *meta.View, i image) error {
 	due, until, err := i.due(v)
-	if err != nil || !due && until.IsZero() {
+	if err != nil || (!due && until.IsZero()) {
 		return err
 	}
 	switch _, err := v.Proxies().Of(i.repository); {

@@ -47,7 +47,8 @@ func (e *statusError) Error() string {
 
 // rejectsRequest reports whether Jira itself has rejected the request with a reason. A proxy's error page has none.
 func (e *statusError) rejectsRequest() bool {
-	return e.reason != "" && slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge}, e.status)
+	statuses := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge}
+	return e.reason != "" && slices.Contains(statuses, e.status)
 }
 
 // isPermanent reports whether Jira or a proxy has not processed the request, and would not process it again.
@@ -183,7 +184,12 @@ func (c client) call(ctx context.Context, method, path string, body []byte, resp
 	if err != nil {
 		return err
 	}
-	req.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json"}, "User-Agent": {"Pontoon"}, "Authorization": {"Bearer " + token}}
+	req.Header = http.Header{
+		"Content-Type":  {"application/json"},
+		"Accept":        {"application/json"},
+		"User-Agent":    {"Pontoon"},
+		"Authorization": {"Bearer " + token},
+	}
 	if c.User != "" {
 		req.SetBasicAuth(c.User, token)
 	}
@@ -200,7 +206,8 @@ func (c client) call(ctx context.Context, method, path string, body []byte, resp
 	case strings.Contains(login, "FAILED"), strings.Contains(login, "DENIED"), res.StatusCode == http.StatusUnauthorized:
 		return errors.New("the login failed: check jira.user, and whether the token has expired")
 	case res.StatusCode/100 == 3, res.StatusCode == http.StatusNotFound && errorMessages(body) == "":
-		return fmt.Errorf("the server responded with %d %s: check jira.url and jira.deployment", res.StatusCode, http.StatusText(res.StatusCode))
+		return fmt.Errorf("the server responded with %d %s: check jira.url and jira.deployment",
+			res.StatusCode, http.StatusText(res.StatusCode))
 	case res.StatusCode/100 != 2:
 		_, credentials, _ := strings.Cut(req.Header.Get("Authorization"), " ")
 		reason := strings.NewReplacer(token, "[token]", credentials, "[token]").Replace(errorMessages(body))

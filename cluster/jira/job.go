@@ -212,7 +212,8 @@ func (p *pass) create(ctx context.Context, t task) (err error) {
 		return err
 	}
 	p.record(func(s *Stats) { s.Created++ })
-	p.cfg.Log.Info("created a Jira issue", "issue", t.ticket.GetKey(), "repository", t.ticket.GetRepository(), "vulnerability", t.exposure.ID)
+	p.cfg.Log.Info("created a Jira issue",
+		"issue", t.ticket.GetKey(), "repository", t.ticket.GetRepository(), "vulnerability", t.exposure.ID)
 	return p.storeKey(ctx, t)
 }
 

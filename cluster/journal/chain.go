@@ -48,7 +48,7 @@ func (c *Chain) Verify(s Segment, lines []byte) (found []Finding) {
 		case !ok:
 			damaged++
 			report(Edit, "line %d does not match its hash", lineNumber)
-		case l.seq < s.First || l.seq > s.Last && !s.Open:
+		case l.seq < s.First || (l.seq > s.Last && !s.Open):
 			report(Order, "line %d is record %d, which belongs in another file", lineNumber, l.seq)
 		default:
 			if n := len(intact); n > 0 && l.seq <= intact[n-1].seq {

@@ -63,7 +63,8 @@ func Open(c Config) (_ *Journal, err error) {
 		return nil, err
 	}
 	var sealedLines []byte
-	for i := len(j.sealed) - 1; i >= 0 && j.last == nil; i-- { // This reads more than one segment only if the newest is damaged, which Chain reports.
+	// This reads more than one segment only if the newest is damaged, which Chain reports.
+	for i := len(j.sealed) - 1; i >= 0 && j.last == nil; i-- {
 		content, err := readFile(c.Dir, j.sealed[i])
 		if err != nil {
 			return nil, err
@@ -99,9 +100,13 @@ func Open(c Config) (_ *Journal, err error) {
 func (j *Journal) advance(lines []byte, moved func(line []byte)) {
 	damaged := uint64(0)
 	for line := range bytes.Lines(lines) {
-		if l, intact := linkOf(line); !intact {
+		l, intact := linkOf(line)
+		if !intact {
 			damaged++
-		} else if damaged = 0; l.seq > j.head.seq {
+			continue
+		}
+		damaged = 0
+		if l.seq > j.head.seq {
 			j.head, j.last = l, line
 			moved(line)
 		}

@@ -85,7 +85,7 @@ func (s Segment) Compare(other Segment) int {
 }
 
 // Covers reports whether the segment may contain a line with the time t.
-func (s Segment) Covers(t time.Time) bool { return s.Open || !t.Before(s.From) && t.Before(s.To) }
+func (s Segment) Covers(t time.Time) bool { return s.Open || (!t.Before(s.From) && t.Before(s.To)) }
 
 func (s *Segment) extendTo(t time.Time) {
 	t = t.Truncate(time.Second)

@@ -92,17 +92,22 @@ func (a *adapter) info(ctx context.Context) (scannerInfo, error) {
 		return scannerInfo{}, fmt.Errorf("get scanner metadata: %w", err)
 	}
 	// As in Harbor, an adapter that specifies no authorization type gets Basic authentication.
-	out := scannerInfo{product: metadata.Scanner.String(), bearer: a.bearer || strings.EqualFold(metadata.Properties[propertyAuthorization], "Bearer")}
+	out := scannerInfo{
+		product: metadata.Scanner.String(),
+		bearer:  a.bearer || strings.EqualFold(metadata.Properties[propertyAuthorization], "Bearer"),
+	}
 	out.database, _ = time.Parse(time.RFC3339, metadata.Properties[propertyDatabase]) // the property is optional
 	if !out.database.IsZero() {
 		out.updateDue = out.database.Add(day)
 	}
-	if next, err := time.Parse(time.RFC3339, metadata.Properties[propertyNextUpdate]); err == nil && next.After(out.database) && next.Before(out.updateDue) {
+	next, err := time.Parse(time.RFC3339, metadata.Properties[propertyNextUpdate])
+	if err == nil && next.After(out.database) && next.Before(out.updateDue) {
 		out.updateDue = next
 	}
 	for _, wanted := range []string{typeReport, typeOldReport} {
 		for _, c := range metadata.Capabilities {
-			if cmp.Or(c.Type, "vulnerability") == "vulnerability" && slices.ContainsFunc(c.Produces, func(t string) bool { return sameType(t, wanted) }) {
+			isWanted := func(t string) bool { return sameType(t, wanted) }
+			if cmp.Or(c.Type, "vulnerability") == "vulnerability" && slices.ContainsFunc(c.Produces, isWanted) {
 				out.produces, out.consumes = wanted, append(out.consumes, c.Consumes...)
 			}
 		}
@@ -110,7 +115,8 @@ func (a *adapter) info(ctx context.Context) (scannerInfo, error) {
 			return out, nil
 		}
 	}
-	return scannerInfo{}, fmt.Errorf("the scanner offers no vulnerability report: expected a capability that produces %q or %q", typeReport, typeOldReport)
+	return scannerInfo{}, fmt.Errorf("the scanner offers no vulnerability report: expected a capability that produces %q or %q",
+		typeReport, typeOldReport)
 }
 
 func sameType(a, b string) bool {
@@ -227,7 +233,8 @@ func (r response) decodeInto(value any, status int) error {
 		Message string // used by Anchore
 	}
 	if json.Unmarshal(r.body, &errorBody) == nil && errorBody.Error.Message+errorBody.Message != "" {
-		return fmt.Errorf("the scanner responded with %d %s: %s", r.status, http.StatusText(r.status), cmp.Or(errorBody.Error.Message, errorBody.Message))
+		return fmt.Errorf("the scanner responded with %d %s: %s",
+			r.status, http.StatusText(r.status), cmp.Or(errorBody.Error.Message, errorBody.Message))
 	}
 	return fmt.Errorf("the scanner responded with %d %s, expected %d", r.status, http.StatusText(r.status), status)
 }

@@ -44,7 +44,7 @@ func (p *pipeline) repositoriesWith(ctx context.Context, item workItem) (isolate
 		repositories, err = v.RepositoriesWith(item.digest, maxRepositories)
 		return err
 	})
-	others := slices.DeleteFunc(repositories, func(name string) bool { return name == item.repository || isolated && !p.covers(name) })
+	others := slices.DeleteFunc(repositories, func(name string) bool { return name == item.repository || (isolated && !p.covers(name)) })
 	return isolated, append([]string{item.repository}, others...), err
 }
 
@@ -67,7 +67,8 @@ func (p *pipeline) attachEverywhere(ctx context.Context, item workItem, reposito
 func (p *pipeline) attach(ctx context.Context, item workItem, findings []*metav1.Finding) error {
 	if p.Cache != nil && policy.Covers(p.HonourCopiedVEX, item.repository) {
 		if err := p.Cache.FetchAttestations(ctx, item.repository, item.digest); err != nil && ctx.Err() == nil {
-			p.Log.Warn("failed to fetch the attachments of a cached image", "repository", item.repository, "digest", item.digest.String(), "error", err)
+			p.Log.Warn("failed to fetch the attachments of a cached image",
+				"repository", item.repository, "digest", item.digest.String(), "error", err)
 			p.queue.Schedule(item, time.Now().Add(retryDelay))
 		}
 	}
@@ -89,7 +90,9 @@ func (p *pipeline) attach(ctx context.Context, item workItem, findings []*metav1
 
 // evaluate reads the documents that are attached to an image in some repositories, and returns the vulnerabilities that their
 // statements apply to. A trusted document that cannot be read may withdraw earlier statements, so those stop counting.
-func (p *pipeline) evaluate(ctx context.Context, item workItem, repositories []string, findings []*metav1.Finding) (*metav1.AttachmentReport, error) {
+func (p *pipeline) evaluate(
+	ctx context.Context, item workItem, repositories []string, findings []*metav1.Finding,
+) (*metav1.AttachmentReport, error) {
 	var found []document
 	err := p.view(ctx, func(v *meta.View) (err error) {
 		found, err = p.documents(v, repositories, item.digest)
@@ -117,7 +120,8 @@ func (p *pipeline) evaluate(ctx context.Context, item workItem, repositories []s
 			continue
 		}
 		d.Trouble = meta.Line(readErr.Error(), maxDocumentError)
-		p.Log.Warn("a VEX document cannot be read", "repository", d.repository, "manifest", meta.Digest(d.GetManifest()).String(), "error", d.GetTrouble())
+		p.Log.Warn("a VEX document cannot be read",
+			"repository", d.repository, "manifest", meta.Digest(d.GetManifest()).String(), "error", d.GetTrouble())
 		for older := i + 1; older < len(found) && d.trusted && d.GetFormat() == openVEX; older++ {
 			found[older].distrust("a later VEX document cannot be read")
 		}
@@ -134,7 +138,9 @@ func (p *pipeline) evaluate(ctx context.Context, item workItem, repositories []s
 }
 
 // apply reads one VEX document and adds its statements to latest. The error says why some or all of them are ignored.
-func (p *pipeline) apply(ctx context.Context, item workItem, d *document, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) error {
+func (p *pipeline) apply(
+	ctx context.Context, item workItem, d *document, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement,
+) error {
 	switch {
 	case d.listErr != nil:
 		return d.listErr
@@ -171,7 +177,7 @@ func (p *pipeline) reevaluate(ctx context.Context, m image) error {
 	var findings []*metav1.Finding
 	err = p.view(ctx, func(v *meta.View) error {
 		found, err := p.documents(v, repositories, m.digest)
-		if err == nil && (shared || len(found) > 0 && (!isolated || isVEX(found[0].Document))) {
+		if err == nil && (shared || (len(found) > 0 && (!isolated || isVEX(found[0].Document)))) {
 			findings, _, err = v.Findings(m.digest, p.Name, nil, 2*meta.MaxFindings)
 		}
 		return err

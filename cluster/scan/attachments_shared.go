@@ -15,7 +15,9 @@ import (
 // afterwards.
 
 // annotateShared writes the statements of the trusted repositories into findings, and returns their documents.
-func (p *pipeline) annotateShared(ctx context.Context, item workItem, repositories []string, findings []*metav1.Finding) ([]*metav1.Document, error) {
+func (p *pipeline) annotateShared(
+	ctx context.Context, item workItem, repositories []string, findings []*metav1.Finding,
+) ([]*metav1.Document, error) {
 	trusted := slices.DeleteFunc(slices.Clone(repositories), func(name string) bool { return !policy.Covers(p.HonourVEX, name) })
 	slices.Sort(trusted)
 	all, err := p.evaluate(ctx, item, trusted, findings)
@@ -46,7 +48,8 @@ func (p *pipeline) reevaluateShared(ctx context.Context, m image, repositories [
 	if report.Documents, err = p.annotateShared(ctx, m.workItem, repositories, findings); err != nil {
 		return err
 	}
-	if sameDocuments(report.GetDocuments(), m.report.GetDocuments()) && slices.EqualFunc(old, findings, func(a, b *metav1.Finding) bool { return proto.Equal(a, b) }) {
+	sameFinding := func(a, b *metav1.Finding) bool { return proto.Equal(a, b) }
+	if sameDocuments(report.GetDocuments(), m.report.GetDocuments()) && slices.EqualFunc(old, findings, sameFinding) {
 		return nil
 	}
 	return p.write(ctx, m.workItem, report, findings)

@@ -56,7 +56,7 @@ func (d *document) distrust(reason string) {
 func (c *Config) evaluateTrust(d *document, copied *metav1.ManifestCopy) {
 	trusted := func(repository string) bool { return policy.Covers(c.HonourVEX, repository) }
 	d.trusted = trusted(d.repository)
-	if layers := copied.GetLayers(); copied == nil || len(layers) > 0 && !slices.ContainsFunc(layers, d.isLayer) {
+	if layers := copied.GetLayers(); copied == nil || (len(layers) > 0 && !slices.ContainsFunc(layers, d.isLayer)) {
 		return
 	}
 	path := copied.GetPromotedFrom()
@@ -151,7 +151,8 @@ func (s *search) searchPlatform(platform meta.Digest) error {
 		}
 		index, readErr := manifestOf(s.v, subject)
 		for _, child := range index.Manifests { // https://github.com/moby/buildkit/blob/master/docs/attestations/attestation-storage.md
-			if d, invalid := meta.ParseDigest(child.Digest.String()); invalid == nil && child.Annotations["vnd.docker.reference.digest"] == platform.String() {
+			d, invalid := meta.ParseDigest(child.Digest.String())
+			if invalid == nil && child.Annotations["vnd.docker.reference.digest"] == platform.String() {
 				err = cmp.Or(err, s.searchManifest(d, "index"))
 			}
 		}
@@ -172,7 +173,8 @@ func (s *search) exhausted() bool { return s.read+len(s.found) >= maxSearched }
 // addPlaceholder adds a placeholder for VEX documents that may exist, if the repository is trusted or has any VEX
 // document.
 func (s *search) addPlaceholder(manifest meta.Digest, pushed uint64, reason error) {
-	if policy.Covers(s.HonourVEX, s.template.repository) || slices.ContainsFunc(s.found, func(d document) bool { return isVEX(d.Document) }) {
+	isVEXDocument := func(d document) bool { return isVEX(d.Document) }
+	if policy.Covers(s.HonourVEX, s.template.repository) || slices.ContainsFunc(s.found, isVEXDocument) {
 		doc := s.template
 		doc.Document = &metav1.Document{Kind: "vex", Format: openVEX, Manifest: manifest.Bytes()}
 		doc.pushed, doc.trusted, doc.listErr = pushed, true, reason

@@ -173,7 +173,8 @@ func (f *failureTracker) messages() (out []string) {
 		out = append(out, describeFailedScans(scans))
 	}
 	if vex.count > 0 {
-		out = append(out, fmt.Sprintf("images with a VEX document that cannot be read: %d. `pontoon policy explain %s` shows why", vex.count, vex.example))
+		out = append(out, fmt.Sprintf("images with a VEX document that cannot be read: %d. `pontoon policy explain %s` shows why",
+			vex.count, vex.example))
 	}
 	return out
 }
@@ -202,7 +203,8 @@ func (p *pipeline) recount(ctx context.Context) error {
 			if manifestErr == nil && slices.ContainsFunc(report.GetDocuments(), isUnread) {
 				vex.add(item)
 			}
-			if scans.count+vex.count == before && (manifestErr != nil || report != nil) { // keep an item without a report: its attachments are stored first
+			// Keep an item without a report: its attachments are stored first.
+			if scans.count+vex.count == before && (manifestErr != nil || report != nil) {
 				delete(f.items, item)
 			}
 		}

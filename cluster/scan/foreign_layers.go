@@ -53,7 +53,8 @@ func (p *pipeline) checkNoForeignLayers(ctx context.Context, m image, parsed par
 					continue
 				}
 			}
-			return fmt.Errorf("layer %.80s is stored outside the registry, and scanners are not sent to external URLs: push the layer too", part.Digest)
+			return fmt.Errorf("layer %.80s is stored outside the registry, and scanners are not sent to external URLs: push the layer too",
+				part.Digest)
 		}
 		return nil
 	})

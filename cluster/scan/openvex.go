@@ -70,7 +70,8 @@ func (doc vexDocument) validate() error {
 		case !slices.ContainsFunc(s.Vulnerability, func(name string) bool { return name != "" }):
 			return fmt.Errorf("statement %d does not name a vulnerability", i+1)
 		case !slices.Contains([]string{"not_affected", "affected", "fixed", "under_investigation"}, s.Status):
-			return fmt.Errorf("statement %d has the status %.40q, expected not_affected, affected, fixed or under_investigation", i+1, s.Status)
+			return fmt.Errorf("statement %d has the status %.40q, expected not_affected, affected, fixed or under_investigation",
+				i+1, s.Status)
 		}
 	}
 	return nil
@@ -109,7 +110,8 @@ func (t *timestamp) UnmarshalJSON(raw []byte) error {
 		return err
 	}
 	normalized := strings.ToUpper(strings.Replace(text, " ", "T", 1))
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05", time.DateOnly} {
+	layouts := []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05", time.DateOnly}
+	for _, layout := range layouts {
 		if parsed, err := time.Parse(layout, normalized); err == nil {
 			t.Time = parsed
 			return nil

@@ -146,7 +146,8 @@ func (p *pipeline) checkHealth(ctx context.Context) (up bool) {
 	var watchdog sync.WaitGroup
 	watchdog.Go(func() {
 		if pace.Sleep(checkCtx, checkStallTime) {
-			p.updateHealth(scannerInfo{}, fmt.Errorf("it has not reported its status for %v: it may be waiting for its database", checkStallTime))
+			p.updateHealth(scannerInfo{}, fmt.Errorf("it has not reported its status for %v: it may be waiting for its database",
+				checkStallTime))
 		}
 	})
 	info, err := p.driver.info(checkCtx)
@@ -172,7 +173,8 @@ func (p *pipeline) updateHealth(info scannerInfo, err error) {
 	if err != nil {
 		if current.downReason == "" {
 			p.Log.Warn("a scanner is down: tags are updated without its reports", "scanner", p.Name, "error", redact(err, p.secrets()))
-			current.downReason = redact(err, p.secrets()) // keep the first error: later ones may differ by a port or a time, and each would cause a write
+			// Keep the first error: later ones may differ by a port or a time, and each would cause a write.
+			current.downReason = redact(err, p.secrets())
 		}
 	} else {
 		if previous == nil || previous.downReason != "" {
@@ -219,7 +221,8 @@ func (p *pipeline) runWorker(ctx context.Context, reserved bool) {
 		health.Schedule(ctx, time.Time{}, time.Time{})
 		health.Done(p.part(ctx, "reports"), err, time.Time{}) // shared, because another worker may retry the item
 		if err != nil && ctx.Err() == nil {
-			p.Log.Warn("failed to write a scan report; retrying", "scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", err)
+			p.Log.Warn("failed to write a scan report; retrying",
+				"scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", err)
 			p.queue.Schedule(item, time.Now().Add(retryDelay))
 		}
 		p.queue.Done(item)

@@ -160,9 +160,15 @@ func (t *term) publishStatus(ctx context.Context, old []*metav1.Scanner) error {
 			previous = old[i]
 		}
 		row := &metav1.Scanner{
-			Name: p.Name, Repositories: p.Repositories, DatabaseAge: int64(p.DatabaseAge),
-			Program: previous.GetProgram(), DatabaseTime: previous.GetDatabaseTime(), Trouble: previous.GetTrouble(), Since: previous.GetSince(),
-			Warning: previous.GetWarning(), Failures: previous.GetFailures(),
+			Name:         p.Name,
+			Repositories: p.Repositories,
+			DatabaseAge:  int64(p.DatabaseAge),
+			Program:      previous.GetProgram(),
+			DatabaseTime: previous.GetDatabaseTime(),
+			Trouble:      previous.GetTrouble(),
+			Since:        previous.GetSince(),
+			Warning:      previous.GetWarning(),
+			Failures:     previous.GetFailures(),
 		}
 		if h := p.health.Load(); h != nil {
 			row.Trouble = h.downReason

@@ -41,7 +41,8 @@ func (p *pipeline) dueAt(r *metav1.Report, h *scannerHealth) time.Time {
 		return tried.Add(job.Backoff{Initial: retryDelay, Max: day}.Delay(2 * max(int(r.GetFailures())-1, 0)))
 	case outcome == outcomeDone && h.database.IsZero():
 		return time.Unix(0, r.GetScanned().GetWallTime()).Add(day)
-	case outcome == outcomeDone && h.database.UnixNano() <= r.GetDatabaseTime(), outcome == outcomeUnscannable && r.GetProgram() == meta.Line(h.product, maxProduct):
+	case outcome == outcomeDone && h.database.UnixNano() <= r.GetDatabaseTime(),
+		outcome == outcomeUnscannable && r.GetProgram() == meta.Line(h.product, maxProduct):
 		return never
 	}
 	return time.Time{}
@@ -111,8 +112,10 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 	defer func() { p.failures.update(item, m.report.GetOutcome() == outcomeFailed) }()
 	h := p.health.Load()
 	due := p.dueAt(m.report, h)
+	tried := m.report.GetTried().GetIndex()
 	// A scan that failed before the image was pushed here failed in another repository, which may have lacked a layer.
-	if refresh || asked > m.report.GetTried().GetIndex() || m.report.GetOutcome() == outcomeFailed && m.row.GetPushed().GetIndex() > m.report.GetTried().GetIndex() {
+	pushedSinceFailure := m.report.GetOutcome() == outcomeFailed && m.row.GetPushed().GetIndex() > tried
+	if refresh || asked > tried || pushedSinceFailure {
 		due = time.Time{}
 	}
 	switch {
@@ -140,7 +143,8 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 		}
 		return p.record(ctx, item, report, findings)
 	}
-	p.Log.Warn("a scan has failed", "scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", report.GetTrouble())
+	p.Log.Warn("a scan has failed",
+		"scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", report.GetTrouble())
 	signal(p.checkNow)
 	p.queue.Schedule(item, time.Now().Add(retryDelay))
 	if err := p.write(ctx, item, report, nil); err != nil {
@@ -204,7 +208,8 @@ func (p *pipeline) fetchLayers(ctx context.Context, m image) (reason string) {
 		}
 	}
 	if ctx.Err() == nil {
-		p.Log.Warn("the layers of a cached image cannot be fetched for its scan", "repository", m.repository, "digest", m.digest.String(), "error", err)
+		p.Log.Warn("the layers of a cached image cannot be fetched for its scan",
+			"repository", m.repository, "digest", m.digest.String(), "error", err)
 	}
 	const prefix = "the pull-through cache could not fetch its layers: "
 	switch {
@@ -249,7 +254,9 @@ func (p *pipeline) write(ctx context.Context, item workItem, report *metav1.Repo
 	return p.proposeAll(ctx, steps)
 }
 
-func (p *pipeline) plan(ctx context.Context, item workItem, report *metav1.Report, findings []*metav1.Finding) (steps []*metav1.PutReport, err error) {
+func (p *pipeline) plan(
+	ctx context.Context, item workItem, report *metav1.Report, findings []*metav1.Finding,
+) (steps []*metav1.PutReport, err error) {
 	err = p.view(ctx, func(v *meta.View) (err error) {
 		steps, err = v.PlanReport(item.repository, item.digest, report, findings)
 		return err

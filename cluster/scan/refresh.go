@@ -60,7 +60,9 @@ func (p *pipeline) refreshDatabase() {
 		r.pause = 0
 	case time.Since(r.last) < max(r.pause, first):
 	case r.sample != workItem{}:
-		r.forced, r.sample, r.last, r.pause = r.sample, workItem{}, time.Now(), job.Backoff{Initial: first, Max: maxRefreshPause}.Next(r.pause)
+		r.forced, r.sample = r.sample, workItem{}
+		r.last = time.Now()
+		r.pause = job.Backoff{Initial: first, Max: maxRefreshPause}.Next(r.pause)
 		p.queue.Add(r.forced, priorityRescan) // if the queue is full, other scans update the database
 	case r.pause > 0: // the last sample was deleted or has failed, so a sweep looks for another
 		r.pause = 0

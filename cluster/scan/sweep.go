@@ -119,7 +119,8 @@ func (p *pipeline) queueIfOutdated(v *meta.View, repository string, image meta.D
 			if err := cmp.Or(readErr, err); err != nil {
 				return err
 			}
-			if !slices.ContainsFunc(recorded.GetDocuments(), isVEX) && sameDocuments(rowsOf(current), recorded.GetDocuments()) && !policy.Covers(p.HonourCopiedVEX, repository) {
+			if !slices.ContainsFunc(recorded.GetDocuments(), isVEX) && sameDocuments(rowsOf(current), recorded.GetDocuments()) &&
+				!policy.Covers(p.HonourCopiedVEX, repository) {
 				continue
 			}
 		}

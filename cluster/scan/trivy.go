@@ -65,7 +65,11 @@ func (y *trivy) info(ctx context.Context) (scannerInfo, error) {
 		y.updated = time.Time{}
 		return scannerInfo{}, err
 	}
-	info := scannerInfo{product: "Trivy " + version.Version, database: version.VulnerabilityDB.UpdatedAt, serial: version.before(supportedMinor)}
+	info := scannerInfo{
+		product:  "Trivy " + version.Version,
+		database: version.VulnerabilityDB.UpdatedAt,
+		serial:   version.before(supportedMinor),
+	}
 	var versionErr, dateErr error
 	if info.serial {
 		versionErr = fmt.Errorf("version %s is too old: install Trivy 0.%d or later", version.Version, supportedMinor)
@@ -143,7 +147,8 @@ func (y *trivy) imageCommand(args ...string) []string {
 
 func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, error) {
 	// Use the memory cache, because only one process at a time can use the disk cache.
-	argv := y.imageCommand("--format", "json", "--scanners", "vuln", "--image-src", "remote", "--cache-backend", "memory", "--skip-db-update",
+	argv := y.imageCommand("--format", "json", "--scanners", "vuln", "--image-src", "remote",
+		"--cache-backend", "memory", "--skip-db-update",
 		"--offline-scan", "--list-all-pkgs=false", "--exit-code", "0", "--timeout", "24h")
 	if y.env["TRIVY_JAVA_DB_REPOSITORY"] != "" {
 		argv = append(argv, "--skip-java-db-update")
@@ -193,7 +198,8 @@ func (f trivyFinding) isValid() bool { return f.VulnerabilityID != "" }
 
 func (r trivyReport) result(t target) (out result, err error) {
 	if r.SchemaVersion != 2 || r.ArtifactName != t.reference() {
-		return out, fmt.Errorf("got a report of schema %d about %q, expected schema 2 and %s", r.SchemaVersion, r.ArtifactName, t.reference())
+		return out, fmt.Errorf("got a report of schema %d about %q, expected schema 2 and %s",
+			r.SchemaVersion, r.ArtifactName, t.reference())
 	}
 	for _, part := range r.Results {
 		// The target of operating system packages has the form "IMAGE (debian 12.1)".
@@ -203,7 +209,8 @@ func (r trivyReport) result(t target) (out result, err error) {
 			out.coverage = append(out.coverage, part.Type+" "+part.Target)
 		}
 		for _, f := range part.Vulnerabilities {
-			out.findings = append(out.findings, newFinding(f.VulnerabilityID, f.PkgName, f.InstalledVersion, f.FixedVersion, f.Severity, f.PrimaryURL))
+			finding := newFinding(f.VulnerabilityID, f.PkgName, f.InstalledVersion, f.FixedVersion, f.Severity, f.PrimaryURL)
+			out.findings = append(out.findings, finding)
 		}
 	}
 	return out, nil

@@ -89,7 +89,8 @@ func (p *pipeline) readDocument(ctx context.Context, item workItem, d *document)
 	}
 	switch {
 	case err != nil: // the error may name the store, which readers of reports must not see
-		p.Log.Warn("failed to read the layer of a VEX document; retrying", "repository", d.repository, "digest", digest.String(), "error", err)
+		p.Log.Warn("failed to read the layer of a VEX document; retrying",
+			"repository", d.repository, "digest", digest.String(), "error", err)
 		p.queue.Schedule(item, time.Now().Add(retryDelay))
 		return nil, errors.New("the registry could not read its layer")
 	case body == nil:

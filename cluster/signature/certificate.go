@@ -53,7 +53,8 @@ func (c certificateVerifier) verify(_ context.Context, s *parsedSignature) (matc
 	if !validNow { // The certificate may be the signer's, but expired or not yet valid.
 		chain, _ = c.chainAt(leaf.NotBefore, given)
 		if chain == nil {
-			return match{}, fmt.Errorf("has a certificate of %q that does not lead to the roots, which need the intermediates too: %w", leaf.Issuer, err)
+			return match{}, fmt.Errorf("has a certificate of %q that does not lead to the roots, which need the intermediates too: %w",
+				leaf.Issuer, err)
 		}
 	}
 	names := namesOf(leaf)
@@ -105,7 +106,7 @@ func chainExpiry(chain []*x509.Certificate) (end time.Time) {
 
 // earlier returns the earlier of two times. The zero time means never.
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

@@ -68,7 +68,8 @@ func readBundle(body []byte, image digest.Digest) (cosignSignature, error) {
 		PredicateType string
 		Subject       []struct{ Digest map[string]string }
 	}
-	if envelope.GetPayloadType() != inTotoType || len(envelope.GetSignatures()) != 1 || json.Unmarshal(envelope.GetPayload(), &statement) != nil {
+	if envelope.GetPayloadType() != inTotoType || len(envelope.GetSignatures()) != 1 ||
+		json.Unmarshal(envelope.GetPayload(), &statement) != nil {
 		return cosignSignature{}, errors.New("has no in-toto statement with one signature")
 	}
 	if statement.PredicateType != signingPredicate {
@@ -77,7 +78,8 @@ func readBundle(body []byte, image digest.Digest) (cosignSignature, error) {
 	for _, subject := range statement.Subject {
 		if subject.Digest[image.Algorithm().String()] == image.Encoded() {
 			// DSSE's "pre-authentication encoding".
-			message := fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(inTotoType), inTotoType, len(envelope.GetPayload()), envelope.GetPayload())
+			message := fmt.Appendf(nil, "DSSEv1 %d %s %d %s",
+				len(inTotoType), inTotoType, len(envelope.GetPayload()), envelope.GetPayload())
 			return newCosignSignature(message, envelope.GetSignatures()[0].GetSig(), b), nil
 		}
 	}
@@ -109,7 +111,8 @@ func readLayer(annotations map[string]string, body []byte, image digest.Digest) 
 	}
 	sum := sha256.Sum256(body)
 	return newCosignSignature(body, signature, &bundlev1.Bundle{
-		MediaType: "application/vnd.dev.sigstore.bundle+json;version=0.1", // the last version that accepts an inclusion promise instead of a proof
+		// the last version that accepts an inclusion promise instead of a proof
+		MediaType: "application/vnd.dev.sigstore.bundle+json;version=0.1",
 		Content: &bundlev1.Bundle_MessageSignature{MessageSignature: &commonv1.MessageSignature{
 			MessageDigest: &commonv1.HashOutput{Algorithm: commonv1.HashAlgorithm_SHA2_256, Digest: sum[:]}, Signature: signature,
 		}},
@@ -152,5 +155,7 @@ func timestamps(annotation string) *bundlev1.TimestampVerificationData {
 	if json.Unmarshal([]byte(annotation), &stamp) != nil {
 		return nil
 	}
-	return &bundlev1.TimestampVerificationData{Rfc3161Timestamps: []*commonv1.RFC3161SignedTimestamp{{SignedTimestamp: stamp.SignedRFC3161Timestamp}}}
+	return &bundlev1.TimestampVerificationData{
+		Rfc3161Timestamps: []*commonv1.RFC3161SignedTimestamp{{SignedTimestamp: stamp.SignedRFC3161Timestamp}},
+	}
 }

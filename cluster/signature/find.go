@@ -98,14 +98,17 @@ func Find(v *meta.View, repository string, d meta.Digest) (*Found, error) {
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			return nil, err
 		}
-		f.manifests = append(f.manifests, signatureManifest{manifestDigest, manifestDigest == meta.Digest(tag.GetDigest()), row.GetBlobs(), body})
+		isTagged := manifestDigest == meta.Digest(tag.GetDigest())
+		f.manifests = append(f.manifests, signatureManifest{manifestDigest, isTagged, row.GetBlobs(), body})
 	}
 	return f, nil
 }
 
 // layers lists the signatures in a manifest. If there are too many, it keeps the first and the last ones (SIGNATURE-4),
 // because cosign appends new signatures.
-func (r Reader) layers(ctx context.Context, repository string, manifest signatureManifest) (kept []ocispec.Descriptor, leftOut int, err error) {
+func (r Reader) layers(
+	ctx context.Context, repository string, manifest signatureManifest,
+) (kept []ocispec.Descriptor, leftOut int, err error) {
 	limit, size := maxInReferrer, int64(maxSize)
 	if manifest.tagged {
 		limit, size = maxUnderTag, meta.MaxManifest

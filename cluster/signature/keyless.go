@@ -95,7 +95,8 @@ func (k keylessVerifier) verify(_ context.Context, s *parsedSignature) (match, e
 	if err != nil {
 		return match{}, fmt.Errorf("does not hold against the trusted root: %w", err)
 	}
-	chains, err := verify.VerifyLeafCertificate(result.VerifiedTimestamps[0].Timestamp, chain[0], k.trusted) // to get the keys of the issuing certificates
+	// The chains provide the keys of the issuing certificates.
+	chains, err := verify.VerifyLeafCertificate(result.VerifiedTimestamps[0].Timestamp, chain[0], k.trusted)
 	if err != nil {
 		return match{}, fmt.Errorf("does not hold against the trusted root: %w", err)
 	}

@@ -101,7 +101,7 @@ func isSignedBy(key crypto.PublicKey, c cosignSignature) bool {
 	switch key := key.(type) {
 	case *ecdsa.PublicKey:
 		curveSum := map[int][]byte{384: sum384[:], 521: sum512[:]}[key.Params().BitSize]
-		return ecdsa.VerifyASN1(key, sum256[:], c.signature) || curveSum != nil && ecdsa.VerifyASN1(key, curveSum, c.signature)
+		return ecdsa.VerifyASN1(key, sum256[:], c.signature) || (curveSum != nil && ecdsa.VerifyASN1(key, curveSum, c.signature))
 	case *rsa.PublicKey:
 		return rsa.VerifyPKCS1v15(key, crypto.SHA256, sum256[:], c.signature) == nil ||
 			rsa.VerifyPKCS1v15(key, crypto.SHA384, sum384[:], c.signature) == nil ||

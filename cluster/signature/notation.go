@@ -68,7 +68,8 @@ func newNotationVerifier(s *metav1.NotationSigner) (*notationVerifier, error) {
 func checkAuthentic(s trustpolicy.TrustPolicy) error {
 	level, err := s.SignatureVerification.GetVerificationLevel()
 	if err == nil && level.Enforcement[trustpolicy.TypeAuthenticity] != trustpolicy.ActionEnforce {
-		return fmt.Errorf("statement %q does not enforce authenticity (level %s), so it cannot be used as a signer: exclude its repositories from the signature policy",
+		return fmt.Errorf("statement %q does not enforce authenticity (level %s), so it cannot be used as a signer: "+
+			"exclude its repositories from the signature policy",
 			s.Name, s.SignatureVerification.VerificationLevel)
 	}
 	return err
@@ -114,7 +115,8 @@ func (n *notationVerifier) verify(ctx context.Context, s *parsedSignature) (matc
 	leaf := info.CertificateChain[0]
 	m := match{
 		identity: leaf.Subject.String(), keys: idsOf(info.CertificateChain),
-		payload: fmt.Appendf(nil, "%d %d %s", info.SignedAttributes.SigningTime.Unix(), info.SignedAttributes.Expiry.Unix(), outcome.EnvelopeContent.Payload.Content),
+		payload: fmt.Appendf(nil, "%d %d %s",
+			info.SignedAttributes.SigningTime.Unix(), info.SignedAttributes.Expiry.Unix(), outcome.EnvelopeContent.Payload.Content),
 	}
 	for _, r := range outcome.VerificationResults {
 		switch end := checkExpiresAt(r.Type, info, n.statement); {

@@ -34,7 +34,8 @@ func ReadNotation(trustPolicy []byte, store fs.FS) (signers []*metav1.Signer, no
 	for _, statement := range policy.TrustPolicies {
 		for _, repository := range repositoriesOf(statement) {
 			if slices.Contains(named, repository) {
-				return nil, nil, fmt.Errorf("statement %q has %s, as does another statement, and host names are ignored: remove the scope that belongs to another registry", statement.Name, repository)
+				return nil, nil, fmt.Errorf("statement %q has %s, as does another statement, and host names are ignored: "+
+					"remove the scope that belongs to another registry", statement.Name, repository)
 			}
 			named = append(named, repository)
 		}

@@ -70,7 +70,8 @@ func (r Reader) Judge(ctx context.Context, f *Found, signers []*Signer) (*metav1
 		c.verifyManifest(ctx, manifest)
 	}
 	if limit := meta.MaxSignatures - 1; len(f.manifests) >= limit { // One slot is reserved for cosign's tag.
-		c.note(f.manifests[0], "at most %d referrers with signatures are examined, the oldest and the newest: sign again, or delete junk", limit)
+		c.note(f.manifests[0], "at most %d referrers with signatures are examined, the oldest and the newest: sign again, or delete junk",
+			limit)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, cmp.Or(c.readErr, err)
@@ -141,7 +142,10 @@ func (c *resultCollector) verifyManifest(ctx context.Context, manifest signature
 
 func (c *resultCollector) addFailure(manifest signatureManifest, f format, err error) {
 	j := &metav1.Judgement{
-		Manifest: manifest.digest.Bytes(), Format: string(f), Result: metav1.SignatureResult_SIGNATURE_RESULT_INVALID, Reason: meta.Line(err.Error(), maxText),
+		Manifest: manifest.digest.Bytes(),
+		Format:   string(f),
+		Result:   metav1.SignatureResult_SIGNATURE_RESULT_INVALID,
+		Reason:   meta.Line(err.Error(), maxText),
 	}
 	if !errors.As(err, &invalidError{}) { // The error may reveal the store's location, which not every reader of a verdict may see.
 		c.readErr, j.Until, j.Reason = cmp.Or(c.readErr, err), alreadyExpired, "is not examined yet: the registry could not read it"
@@ -193,9 +197,15 @@ func (c *resultCollector) addMatch(j *metav1.Judgement) {
 func (m match) result(manifest signatureManifest, f format, signer []byte) *metav1.Judgement {
 	id := sha256.Sum256(slices.Concat(m.keys[0], m.payload))
 	j := &metav1.Judgement{
-		Manifest: manifest.digest.Bytes(), Signature: id[:], Format: string(f), Signer: signer, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID,
-		Until: nanoseconds(m.until), Keys: m.keys[:min(len(m.keys), maxChain)],
-		Identity: meta.Line(m.identity, maxText), Reason: meta.Line(m.remark, maxText),
+		Manifest:  manifest.digest.Bytes(),
+		Signature: id[:],
+		Format:    string(f),
+		Signer:    signer,
+		Result:    metav1.SignatureResult_SIGNATURE_RESULT_VALID,
+		Until:     nanoseconds(m.until),
+		Keys:      m.keys[:min(len(m.keys), maxChain)],
+		Identity:  meta.Line(m.identity, maxText),
+		Reason:    meta.Line(m.remark, maxText),
 	}
 	if m.expired {
 		j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED

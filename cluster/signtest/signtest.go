@@ -138,7 +138,8 @@ func (r *Registry) Put(repository, tag string, body []byte) ocispec.Descriptor {
 // Image pushes an image that is tagged with name. The same name always gives the same digest.
 func (r *Registry) Image(repository, name string) ocispec.Descriptor {
 	r.t.Helper()
-	return r.Put(repository, name, fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"name":%q}}`, meta.MediaTypeIndex, name))
+	body := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"name":%q}}`, meta.MediaTypeIndex, name)
+	return r.Put(repository, name, body)
 }
 
 // Layer is a signature layer.
@@ -159,7 +160,8 @@ func (r *Registry) Blob(repository string, body []byte) {
 // cosign's signature tag.
 func (r *Registry) Attach(repository string, image ocispec.Descriptor, artifactType string, layers ...Layer) ocispec.Descriptor {
 	r.t.Helper()
-	m, tag := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: meta.MediaTypeImage, Config: ocispec.DescriptorEmptyJSON}, TagOf(image)
+	m := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: meta.MediaTypeImage, Config: ocispec.DescriptorEmptyJSON}
+	tag := TagOf(image)
 	if artifactType != "" {
 		m.ArtifactType, m.Subject, tag = artifactType, &image, ""
 	}
@@ -170,7 +172,12 @@ func (r *Registry) Attach(repository string, image ocispec.Descriptor, artifactT
 			r.Blob(repository, l.Body)
 		}
 		pushed[d] = true
-		m.Layers = append(m.Layers, ocispec.Descriptor{MediaType: l.MediaType, Digest: d, Size: int64(len(l.Body)), Annotations: l.Annotations})
+		m.Layers = append(m.Layers, ocispec.Descriptor{
+			MediaType:   l.MediaType,
+			Digest:      d,
+			Size:        int64(len(l.Body)),
+			Annotations: l.Annotations,
+		})
 	}
 	body, err := json.Marshal(m)
 	Must(r.t, err)
@@ -216,7 +223,8 @@ func (k Key) Signs(image ocispec.Descriptor, chain ...*x509.Certificate) Layer {
 	sum := sha256.Sum256(Payload(image))
 	signature, err := ecdsa.SignASN1(rand.Reader, k.PrivateKey, sum[:])
 	Must(k.t, err)
-	l := Layer{CosignLayer, Payload(image), map[string]string{"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}}
+	annotations := map[string]string{"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}
+	l := Layer{CosignLayer, Payload(image), annotations}
 	if len(chain) > 0 {
 		l.Annotations["dev.sigstore.cosign/certificate"], l.Annotations["dev.sigstore.cosign/chain"] = PEM(chain[0]), PEM(chain[1:]...)
 	}
@@ -255,7 +263,10 @@ func (a Authority) Certify(k Key, from, to time.Time, change ...func(*x509.Certi
 		NotBefore: from, NotAfter: to, EmailAddresses: []string{"builds@example.com"},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning},
 	}
-	c.Subject.CommonName, c.Subject.Organization, c.Subject.Province, c.Subject.Country = "builds", []string{"Acme"}, []string{"WA"}, []string{"US"}
+	c.Subject.CommonName = "builds"
+	c.Subject.Organization = []string{"Acme"}
+	c.Subject.Province = []string{"WA"}
+	c.Subject.Country = []string{"US"}
 	for _, f := range change {
 		f(c)
 	}
