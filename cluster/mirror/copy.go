@@ -45,13 +45,24 @@ type pair struct {
 // newPair returns the pair for a rule. If the local side has a snapshot, its copies are dry runs.
 func newPair(local localSide, base *remote.Client) *pair {
 	rule := local.row.GetRule()
-	limited := transfer.ForJob(base, "mirror").Limited(remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()})
-	p := &pair{rule: rule, base: base, local: local, remote: remoteSide{transfer.Remote(limited), limited, !rule.GetPull() && local.snapshot == nil}}
+	limits := remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()}
+	limited := transfer.ForJob(base, "mirror").Limited(limits)
+	p := &pair{
+		rule:   rule,
+		base:   base,
+		local:  local,
+		remote: remoteSide{transfer.Remote(limited), limited, !rule.GetPull() && local.snapshot == nil},
+	}
 	p.source, p.target = p.local, p.remote
 	if rule.GetPull() {
 		p.source, p.target = p.target, p.source
 	}
-	c := transfer.Config{Source: p.source, Target: copyTarget{p.target, p}, Dry: local.snapshot != nil, Sent: func(n int64) { local.m.bytes.Add(uint64(n)) }}
+	c := transfer.Config{
+		Source: p.source,
+		Target: copyTarget{p.target, p},
+		Dry:    local.snapshot != nil,
+		Sent:   func(n int64) { local.m.bytes.Add(uint64(n)) },
+	}
 	if !rule.GetPull() {
 		c.Uploads = transfer.NewUploads(limited, local.m.cfg.Ledger, local.m.cfg.Sealer, local.row.GetName())
 	} else {
@@ -112,7 +123,8 @@ func (p *pair) repositories(ctx context.Context) (names []string, err error) {
 		ok := true
 		switch {
 		case err != nil && p.rule.GetPull() && !transfer.Passing(err):
-			return nil, fmt.Errorf("a pattern needs the catalog of the source, which many registries do not expose; specify one repository instead: %w", err)
+			return nil, fmt.Errorf("a pattern needs the catalog of the source, which many registries do not expose; "+
+				"specify one repository instead: %w", err)
 		case err != nil:
 			return nil, err
 		case p.rule.GetPull():
@@ -132,7 +144,7 @@ func (p *pair) tags(ctx context.Context, s side, repository string) (tags []stri
 		if err != nil {
 			return nil, err
 		}
-		if _, pinned := asDigest(tag); pinned && copiesPinned(p.rule) || meta.ParseTag(tag) == nil && concerns(p.rule, tag) {
+		if _, pinned := asDigest(tag); (pinned && copiesPinned(p.rule)) || (meta.ParseTag(tag) == nil && concerns(p.rule, tag)) {
 			tags = append(tags, tag)
 		}
 	}
@@ -264,7 +276,7 @@ func (p *pair) copyTag(ctx context.Context, r route, t *metav1.MirrorTask, count
 		changed, err = p.copy(ctx, r, from.digest, count) // even if the tag is equal, the image may have a new signature
 	}
 	// Check the target again after a copy, or after a wait for another attempt that copied the same image.
-	if before := to; err == nil && (changed || !keep && to.digest != from.digest && time.Since(checked) >= slowAfter) {
+	if before := to; err == nil && (changed || (!keep && to.digest != from.digest && time.Since(checked) >= slowAfter)) {
 		if to, keep, err = p.checkTarget(ctx, r, tag, from); err == nil && to.digest != before.digest && to.digest != from.digest {
 			return errMoved // the target's new value may have reached the source by now, and writing the old value would undo it
 		}

@@ -38,7 +38,9 @@ func (f *eventFeed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventIte
 			return false
 		}
 		f.read++
-		f.skippedDeletion = f.skippedDeletion || task == nil && row.GetRule().GetDeletes() && inProject(row, e.GetRepository()) && meta.AskedFor(e.Event)
+		if !f.skippedDeletion && task == nil {
+			f.skippedDeletion = row.GetRule().GetDeletes() && inProject(row, e.GetRepository()) && meta.AskedFor(e.Event)
+		}
 		return true
 	})
 	return err
@@ -54,7 +56,7 @@ func inProject(row *metav1.Mirror, repository string) bool {
 func taskOf(v *meta.View, row *metav1.Mirror, e meta.EventItem) *metav1.MirrorTask {
 	rule, task := row.GetRule(), &metav1.MirrorTask{Repository: e.GetRepository(), Reference: e.GetTag()}
 	switch action := e.GetAction(); {
-	case action != metav1.Action_ACTION_PIN && meta.ContentAction(action) == "" || !v.Mirrors().Takes(row, e.GetRepository()):
+	case (action != metav1.Action_ACTION_PIN && meta.ContentAction(action) == "") || !v.Mirrors().Takes(row, e.GetRepository()):
 	case action == metav1.Action_ACTION_PIN && copiesPinned(rule):
 		task.Reference = meta.Digest(e.GetAfter()).String()
 		return task
@@ -66,7 +68,8 @@ func taskOf(v *meta.View, row *metav1.Mirror, e meta.EventItem) *metav1.MirrorTa
 		if task.GetReference() != "" {
 			return task
 		}
-	case rule.GetDeletes() && e.Index > row.GetDeletesAfter() && meta.AskedFor(e.Event) && selects(rule, e.GetTag()) && meta.SubjectOfTag(e.GetTag()) == "":
+	case rule.GetDeletes() && e.Index > row.GetDeletesAfter() && meta.AskedFor(e.Event) &&
+		selects(rule, e.GetTag()) && meta.SubjectOfTag(e.GetTag()) == "":
 		task.Deletion, task.Deleted = cmp.Or(e.GetProvenance(), &metav1.Provenance{Time: e.GetWallTime()}), e.GetBefore()
 		return task
 	}

@@ -67,7 +67,13 @@ func (p *pool) update(ctx context.Context, active map[string]*metav1.Mirror) {
 		switch w := p.workers[name]; { // at most one worker per mirror (MIRROR-3)
 		case w == nil:
 			project := policy.CommonProject(row.GetRule().GetRepositories())
-			p.workers[name] = &worker{queue: newQueue(p.m, row), project: project, ruleRevision: meta.MirrorRuleRevision(row), parked: true, due: now}
+			p.workers[name] = &worker{
+				queue:        newQueue(p.m, row),
+				project:      project,
+				ruleRevision: meta.MirrorRuleRevision(row),
+				parked:       true,
+				due:          now,
+			}
 		case w.done == nil && (!p.crowded.Load() || w.queue.wasSteered(row)):
 			w.wake(now)
 		}
@@ -75,7 +81,7 @@ func (p *pool) update(ctx context.Context, active map[string]*metav1.Mirror) {
 	due := slices.DeleteFunc(slices.Collect(maps.Values(p.workers)), func(w *worker) bool { return w.done != nil || w.due.After(now) })
 	slices.SortFunc(due, func(a, b *worker) int { return a.due.Compare(b.due) })
 	for _, w := range due {
-		if total < maxWorkers || total < 2*maxWorkers && busy[w.project] == 0 {
+		if total < maxWorkers || (total < 2*maxWorkers && busy[w.project] == 0) {
 			busy[w.project]++
 			total++
 			p.start(ctx, w)
@@ -158,10 +164,10 @@ func (q *queue) wasSteered(row *metav1.Mirror) bool {
 
 // canPark reports whether the queue has no call in progress, and can do nothing until an event or a later time.
 func (q *queue) canPark() bool {
-	if q.attempts != [lanes]int{} || q.outage.probing || q.run != nil && q.run.busy {
+	if q.attempts != [lanes]int{} || q.outage.probing || (q.run != nil && q.run.busy) {
 		return false
 	}
-	return q.outage.down || len(q.entries) == 0 && q.run == nil && !q.feed.more
+	return q.outage.down || (len(q.entries) == 0 && q.run == nil && !q.feed.more)
 }
 
 // nextWork returns when a parked queue has to work again, unless there is an event or a request before.

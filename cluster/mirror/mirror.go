@@ -59,7 +59,9 @@ const ledgerTimeout = 10 * time.Second
 // Pusher writes to one repository of this cluster. Package api/push implements it.
 type Pusher interface {
 	Blob(ctx context.Context, d meta.Digest, size int64, in io.Reader) error
-	Manifest(ctx context.Context, d meta.Digest, mediaType string, body []byte, tags []string, condition *metav1.TagCondition) (meta.Digest, error)
+	Manifest(
+		ctx context.Context, d meta.Digest, mediaType string, body []byte, tags []string, condition *metav1.TagCondition,
+	) (meta.Digest, error)
 	Mount(ctx context.Context, d meta.Digest, from string) (bool, error)
 	HasBlob(ctx context.Context, d meta.Digest) (bool, error)
 	HasManifest(ctx context.Context, d meta.Digest) (bool, error)
@@ -115,7 +117,8 @@ func (m *Mirrors) halted(v *meta.View, row *metav1.Mirror) error {
 	if err := v.Mirrors().Halted(row); err != nil {
 		return err
 	}
-	if user, ok := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser); ok && row.GetMaker().GetSource() == "" && !m.cfg.HasUser(user) {
+	user, ok := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser)
+	if ok && row.GetMaker().GetSource() == "" && !m.cfg.HasUser(user) {
 		return mirrorError(metav1.Kind_KIND_DENIED, "its creator no longer has the required permissions: the htpasswd file lacks %s", user)
 	}
 	return nil

@@ -99,7 +99,8 @@ func (q *queue) work(ctx context.Context, crowded *atomic.Bool) (parked bool) {
 		}
 		if err == nil {
 			q.schedule(ctx)
-			if ticked || !warned && (len(q.entries) == 0 && q.run == nil || len(q.uncommitted) >= maxUncommitted) {
+			idle := len(q.entries) == 0 && q.run == nil
+			if ticked || (!warned && (idle || len(q.uncommitted) >= maxUncommitted)) {
 				if err = q.commit(ctx); err == nil && crowded.Load() && q.canPark() {
 					return true
 				}
@@ -108,7 +109,7 @@ func (q *queue) work(ctx context.Context, crowded *atomic.Bool) (parked bool) {
 		if err != nil && !warned && ctx.Err() == nil {
 			q.m.cfg.Log.Warn("a mirror cannot access the cluster's state; retrying", "mirror", q.row.GetName(), "error", err)
 		}
-		warned = err != nil || warned && !ticked
+		warned = err != nil || (warned && !ticked)
 		ticked = false
 		if err == nil && q.feed.more && len(q.entries) < maxQueued {
 			continue
@@ -159,7 +160,8 @@ func (q *queue) schedule(ctx context.Context) {
 		q.probe(ctx, now)
 		return
 	}
-	if len(q.ready[laneEvents])+len(q.ready[laneRun])+len(q.ready[laneRetries]) == 0 && !q.needsPage() || !q.connect(ctx) {
+	ready := len(q.ready[laneEvents]) + len(q.ready[laneRun]) + len(q.ready[laneRetries])
+	if (ready == 0 && !q.needsPage()) || !q.connect(ctx) {
 		return
 	}
 	limit := maxAttempts

@@ -79,7 +79,7 @@ func (q *queue) probe(ctx context.Context, now time.Time) {
 // updateFailure sets the failure that the status shows. A ping does not show that a rate limit has ended or that the catalog
 // can be listed, so those failures last until the work that they stopped has been repeated.
 func (q *queue) updateFailure() {
-	lasts := q.outage.down || q.run != nil && q.run.failed
+	lasts := q.outage.down || (q.run != nil && q.run.failed)
 	for _, e := range q.entries {
 		lasts = lasts || e.limited
 	}

@@ -99,7 +99,11 @@ func (q *queue) recordSuccess(a *attempt, n *metav1.MirrorCount) {
 func (q *queue) recordFailure(a *attempt, err error) {
 	now, previous := time.Now(), q.setbacks[a.key]
 	s := &metav1.Setback{
-		Task: a.task, Reason: errorText(err), Since: cmp.Or(previous.GetSince(), now.UnixNano()), Tries: previous.GetTries(), Tried: now.UnixNano(),
+		Task:   a.task,
+		Reason: errorText(err),
+		Since:  cmp.Or(previous.GetSince(), now.UnixNano()),
+		Tries:  previous.GetTries(),
+		Tried:  now.UnixNano(),
 	}
 	q.setbacks[a.key], q.uncommitted[a.key] = s, true
 	if errors.Is(err, errProjectFull) {
@@ -144,7 +148,8 @@ func sum(a, b *metav1.MirrorCount) *metav1.MirrorCount {
 func (q *queue) commit(ctx context.Context) error {
 	q.updateFailure()
 	q.updateRunPosition()
-	skipped := q.row.GetRule().GetEvents() && (q.feed.read >= reportAfter || q.feed.read > 0 && time.Since(q.committedAt) >= reportInterval)
+	skipped := q.row.GetRule().GetEvents() &&
+		(q.feed.read >= reportAfter || (q.feed.read > 0 && time.Since(q.committedAt) >= reportInterval))
 	if !q.changed && !skipped && !q.feed.skippedDeletion && proto.Equal(q.state, cmp.Or(q.row.GetProgress(), &metav1.MirrorProgress{})) {
 		return nil
 	}

@@ -118,7 +118,7 @@ func (s *quotas) succeeded(a *attempt, n *metav1.MirrorCount) (freed bool) {
 	s.last = nil
 	p := s.projects[a.project]
 	freed = p != nil && p.probe == a
-	if freed || p != nil && p.failures < fullAfter {
+	if freed || (p != nil && p.failures < fullAfter) {
 		delete(s.projects, a.project)
 	}
 	return freed

@@ -48,11 +48,12 @@ func (q *queue) startRunIfDue(now time.Time) {
 	}
 	switch r, stored := q.run, q.state.GetRunning(); {
 	case r != nil:
-		if !r.listed || !requested && !isDue(q.scheduled) || !q.runOnlyWaits() {
+		if !r.listed || (!requested && !isDue(q.scheduled)) || !q.runOnlyWaits() {
 			return
 		}
 		r.listing, r.position, r.listed = &runListing{}, runPosition{}, false
-		stored.Answers, stored.Count = asked, &metav1.MirrorCount{Copied: stored.GetCount().GetCopied(), Bytes: stored.GetCount().GetBytes()}
+		stored.Answers = asked
+		stored.Count = &metav1.MirrorCount{Copied: stored.GetCount().GetCopied(), Bytes: stored.GetCount().GetBytes()}
 		if requested {
 			r.requested = now
 		}

@@ -121,7 +121,14 @@ func (q *queue) enqueue(e *entry) {
 }
 
 func (q *queue) start(ctx context.Context, e *entry) {
-	a := &attempt{demand: *e.wanted, key: e.key, project: q.projectOf(e.key), requests: &q.requests[e.wanted.lane], blobs: &q.blobs, quotas: &q.quotas}
+	a := &attempt{
+		demand:   *e.wanted,
+		key:      e.key,
+		project:  q.projectOf(e.key),
+		requests: &q.requests[e.wanted.lane],
+		blobs:    &q.blobs,
+		quotas:   &q.quotas,
+	}
 	if s := q.setbacks[e.key]; s != nil && !a.event { // a run's listing may still contain a tag whose deletion is waiting for a retry
 		a.task = s.GetTask()
 	}
@@ -140,7 +147,8 @@ func (q *queue) finish(e *entry, out outcome) {
 	a := e.running
 	interrupted := a.interrupted.Err() != nil
 	a.interrupt() // releases the context
-	e.running, e.limited = nil, errors.Is(out.outage, remote.ErrLimited) || e.limited && interrupted
+	e.running = nil
+	e.limited = errors.Is(out.outage, remote.ErrLimited) || (e.limited && interrupted)
 	q.attempts[a.lane]--
 	again := true
 	switch {

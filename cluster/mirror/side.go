@@ -28,7 +28,14 @@ type side interface {
 	// lookup resolves a tag or a digest. It returns the zero value if the reference does not exist.
 	lookup(ctx context.Context, repository, reference string) (tagValue, error)
 	// setTag writes a tag. It returns errMoved if the side can detect that the tag no longer has the expected value.
-	setTag(ctx context.Context, repository, tag string, m transfer.Manifest, previous tagValue, written *metav1.Provenance, pushed *metav1.PushTime) error
+	setTag(
+		ctx context.Context,
+		repository, tag string,
+		m transfer.Manifest,
+		previous tagValue,
+		written *metav1.Provenance,
+		pushed *metav1.PushTime,
+	) error
 }
 
 // tagValue is the digest of a tag, with information about its last write.
@@ -124,7 +131,14 @@ func (t remoteSide) conditional(previous tagValue, written *metav1.Provenance) *
 	return t.client.With(header)
 }
 
-func (t remoteSide) setTag(ctx context.Context, repository, tag string, m transfer.Manifest, previous tagValue, written *metav1.Provenance, pushed *metav1.PushTime) error {
+func (t remoteSide) setTag(
+	ctx context.Context,
+	repository, tag string,
+	m transfer.Manifest,
+	previous tagValue,
+	written *metav1.Provenance,
+	pushed *metav1.PushTime,
+) error {
 	defer requestSlot(ctx)()
 	client := t.conditional(previous, written)
 	if pushed != nil {

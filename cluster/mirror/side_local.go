@@ -257,7 +257,14 @@ func (s localSide) PutManifest(ctx context.Context, repository string, m transfe
 	return err
 }
 
-func (s localSide) setTag(ctx context.Context, repository, tag string, m transfer.Manifest, previous tagValue, written *metav1.Provenance, pushed *metav1.PushTime) error {
+func (s localSide) setTag(
+	ctx context.Context,
+	repository, tag string,
+	m transfer.Manifest,
+	previous tagValue,
+	written *metav1.Provenance,
+	pushed *metav1.PushTime,
+) error {
 	envelope := s.envelope()
 	envelope.Provenance = written
 	err := s.read(ctx, repository, func(v *meta.View) error {

@@ -40,7 +40,8 @@ func (p *pair) deniedMeansAbsent(err error) bool {
 // is absent.
 func (t copyTarget) lookup(ctx context.Context, repository, reference string) (tagValue, error) {
 	v, err := t.side.lookup(ctx, repository, reference)
-	if _, byDigest := asDigest(reference); t.p.deniedMeansAbsent(err) && (byDigest || t.p.rule.GetOverwrite() != metav1.Overwrite_OVERWRITE_NEVER) {
+	_, byDigest := asDigest(reference)
+	if t.p.deniedMeansAbsent(err) && (byDigest || t.p.rule.GetOverwrite() != metav1.Overwrite_OVERWRITE_NEVER) {
 		return tagValue{}, nil
 	}
 	return v, err
@@ -105,8 +106,9 @@ func (t copyTarget) Resolve(ctx context.Context, repository, tag string) (meta.D
 		return "", err
 	}
 	// Cosign rewrites the whole list for each signature. A superset overwrites nothing, and a subset is merely outdated.
-	adds, lacks := outlineOf(sourceManifest).contains(outlineOf(targetManifest)), outlineOf(targetManifest).contains(outlineOf(sourceManifest))
-	if adds && !lacks || adds == lacks && t.p.replaces(r, from, to) {
+	adds := outlineOf(sourceManifest).contains(outlineOf(targetManifest))
+	lacks := outlineOf(targetManifest).contains(outlineOf(sourceManifest))
+	if (adds && !lacks) || (adds == lacks && t.p.replaces(r, from, to)) {
 		return to.digest, nil
 	}
 	return "", errNotOverwritten
@@ -122,7 +124,8 @@ func (e rejectedAttachment) Unwrap() error { return e.error }
 // PutManifest implements transfer.Target.
 func (t copyTarget) PutManifest(ctx context.Context, repository string, m transfer.Manifest, tag transfer.Tag) error {
 	err := t.putManifest(ctx, repository, m, tag)
-	if (errors.Is(err, remote.ErrRejected) || errors.Is(err, remote.ErrUnsupported)) && !t.p.rule.GetPull() && (tag.Name != "" || outlineOf(m).subject() != "") {
+	rejected := errors.Is(err, remote.ErrRejected) || errors.Is(err, remote.ErrUnsupported)
+	if rejected && !t.p.rule.GetPull() && (tag.Name != "" || outlineOf(m).subject() != "") {
 		return rejectedAttachment{err}
 	}
 	return err

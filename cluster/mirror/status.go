@@ -62,10 +62,20 @@ func (m *Mirrors) Describe(v *meta.View, row *metav1.Mirror) (*adminv1.Mirror, e
 func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out *adminv1.Mirror, err error) {
 	p := row.GetProgress()
 	out = &adminv1.Mirror{
-		Name: row.GetName(), Rule: row.GetRule(), Maker: row.GetMaker().GetSubject(), Created: timeOf(row.GetCreated().GetWallTime()), State: stateActive,
-		Changed: timeOf(p.GetChanged()), NextRun: timeOf(nextRun(row)), Running: describeRun(p.GetRunning()), LastRun: describeRun(p.GetLast()),
-		Count: p.GetCount(), Failed: row.GetSetbacks(), MoreFailed: p.GetOwed() != 0,
-		RuleRevision: meta.MirrorRuleRevision(row), Updated: timeOf(row.GetUpdated().GetWallTime()),
+		Name:         row.GetName(),
+		Rule:         row.GetRule(),
+		Maker:        row.GetMaker().GetSubject(),
+		Created:      timeOf(row.GetCreated().GetWallTime()),
+		State:        stateActive,
+		Changed:      timeOf(p.GetChanged()),
+		NextRun:      timeOf(nextRun(row)),
+		Running:      describeRun(p.GetRunning()),
+		LastRun:      describeRun(p.GetLast()),
+		Count:        p.GetCount(),
+		Failed:       row.GetSetbacks(),
+		MoreFailed:   p.GetOwed() != 0,
+		RuleRevision: meta.MirrorRuleRevision(row),
+		Updated:      timeOf(row.GetUpdated().GetWallTime()),
 	}
 	switch haltErr := m.halted(v, row); {
 	case meta.KindOf(haltErr) == metav1.Kind_KIND_PRECONDITION:

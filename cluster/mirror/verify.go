@@ -44,9 +44,12 @@ type verification struct {
 // Verify compares the state in v with the current contents of the remote, and streams the results to send. It changes
 // nothing and also works for a halted mirror. Calls to send do not overlap. An error means that the comparison is
 // incomplete.
-func (m *Mirrors) Verify(ctx context.Context, v *meta.View, row *metav1.Mirror, tagsOnly bool, send func(*adminv1.VerifyMirrorResponse) error) error {
+func (m *Mirrors) Verify(
+	ctx context.Context, v *meta.View, row *metav1.Mirror, tagsOnly bool, send func(*adminv1.VerifyMirrorResponse) error,
+) error {
 	if _, busy := m.verifying.LoadOrStore(row.GetName(), true); busy {
-		return mirrorError(metav1.Kind_KIND_CONFLICT, "mirror %s: this node is already verifying it: wait until that finishes", row.GetName())
+		return mirrorError(metav1.Kind_KIND_CONFLICT, "mirror %s: this node is already verifying it: wait until that finishes",
+			row.GetName())
 	}
 	defer m.verifying.Delete(row.GetName())
 	status, err := m.Describe(v, row)
@@ -241,7 +244,8 @@ func (s *verification) newerSide(ctx context.Context, r route, tag string, local
 			side = newerHere
 			return err
 		}
-		if _, err := v.Manifest(r.local, remoteValue.digest); err != nil { // unknown here, so it was pushed after this state or from another source
+		// A manifest that is unknown here was pushed after this state or from another source.
+		if _, err := v.Manifest(r.local, remoteValue.digest); err != nil {
 			side = newerThere
 		}
 		return nil
@@ -301,9 +305,11 @@ func (b *sideCounts) add(r *adminv1.VerifyMirrorResponse) error {
 func (b *sideCounts) summary(row *metav1.Mirror, err error) string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "mirror %s (%s): ", row.GetName(), meta.MirrorRoute(row.GetRule()))
-	fmt.Fprintf(&s, "tags that are newer at the target: %d, newer here: %d, identical: %d, unknown: %d", b.remote, b.local, b.same, b.unknown)
+	fmt.Fprintf(&s, "tags that are newer at the target: %d, newer here: %d, identical: %d, unknown: %d",
+		b.remote, b.local, b.same, b.unknown)
 	if b.remote > 0 && !b.pull {
-		fmt.Fprintf(&s, ". THE TARGET IS AHEAD, for example %s; run `pontoon mirror pause %s` to avoid overwriting newer tags", b.example, row.GetName())
+		fmt.Fprintf(&s, ". THE TARGET IS AHEAD, for example %s; run `pontoon mirror pause %s` to avoid overwriting newer tags",
+			b.example, row.GetName())
 	}
 	if err != nil {
 		fmt.Fprintf(&s, ". Not all were compared (%v): see `pontoon mirror verify %s`", err, row.GetName())

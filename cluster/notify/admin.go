@@ -32,7 +32,8 @@ func webhookError(kind metav1.Kind, format string, args ...any) error {
 // progress.
 func (n *Notifier) Test(ctx context.Context, row *metav1.Webhook) (*adminv1.TestWebhookResponse, error) {
 	if _, busy := n.testing.LoadOrStore(row.GetName(), true); busy {
-		return nil, webhookError(metav1.Kind_KIND_CONFLICT, "webhook %s: another test is in progress: wait until it finishes", row.GetName())
+		return nil, webhookError(metav1.Kind_KIND_CONFLICT, "webhook %s: another test is in progress: wait until it finishes",
+			row.GetName())
 	}
 	defer n.testing.Delete(row.GetName())
 	var h *hook
@@ -58,9 +59,16 @@ func (n *Notifier) Test(ctx context.Context, row *metav1.Webhook) (*adminv1.Test
 func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook {
 	p := row.GetProgress()
 	w := &adminv1.Webhook{
-		Name: row.GetName(), Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), State: stateActive,
-		Maker: row.GetMaker().GetSubject(), Created: timestamppb.New(time.Unix(0, row.GetCreated().GetWallTime())), SetAside: row.GetSetAside(),
-		Options: describeOptions(row.GetOptions()), Reason: meta.WebhookWarning(row.GetRepositories(), row.GetActions()),
+		Name:         row.GetName(),
+		Repositories: row.GetRepositories(),
+		Actions:      row.GetActions(),
+		Format:       row.GetFormat(),
+		State:        stateActive,
+		Maker:        row.GetMaker().GetSubject(),
+		Created:      timestamppb.New(time.Unix(0, row.GetCreated().GetWallTime())),
+		SetAside:     row.GetSetAside(),
+		Options:      describeOptions(row.GetOptions()),
+		Reason:       meta.WebhookWarning(row.GetRepositories(), row.GetActions()),
 	}
 	if h, err := n.resolveTarget(row); err == nil {
 		if u, err := url.Parse(h.URL); err == nil {

@@ -54,7 +54,7 @@ func (r *retryRound) recordIdle(pause time.Duration) {
 
 // recordFailure records a failed retry and reports whether the event should be retried again.
 func (r *retryRound) recordFailure(n *metav1.Notice, o outcome) (again bool) {
-	if o.rejectsEvent() || r.acceptedAction == n.GetAction() && !o.isThrottled() {
+	if o.rejectsEvent() || (r.acceptedAction == n.GetAction() && !o.isThrottled()) {
 		return false
 	}
 	if r.failed == nil {
@@ -78,7 +78,8 @@ func (c *sender) deadLetter(ctx context.Context, e delivery, o outcome) error {
 func (c *sender) planResend(v *meta.View, e *delivery) error {
 	all, err := v.Webhooks().SetAside(c.name)
 	i := slices.IndexFunc(all, func(s *metav1.SetAside) bool {
-		return s.GetAgain() && c.round.failed[s.GetNotice().GetId()] == "" && e.rights.Allows(policy.Pull, s.GetNotice().GetEvent().GetRepository()) // NOTIFY-4
+		return s.GetAgain() && c.round.failed[s.GetNotice().GetId()] == "" &&
+			e.rights.Allows(policy.Pull, s.GetNotice().GetEvent().GetRepository()) // NOTIFY-4
 	})
 	if err != nil || i < 0 {
 		return err
@@ -94,7 +95,8 @@ func (c *sender) planResend(v *meta.View, e *delivery) error {
 	case e.catchUp == nil && tag.GetRevision() > e.cursor.Index: // the event of that tag update has yet to be delivered
 		return nil
 	}
-	if e.followUp, err = e.catchUpNotice(v, old.GetRepository(), meta.TagItem{Name: old.GetTag(), Tag: tag}, old.GetAfter()); e.followUp != nil {
+	e.followUp, err = e.catchUpNotice(v, old.GetRepository(), meta.TagItem{Name: old.GetTag(), Tag: tag}, old.GetAfter())
+	if e.followUp != nil {
 		e.followUp.Id += "-" + e.notice.GetId() // otherwise the receiver might drop it as a duplicate
 		e.followUpMessage = c.n.message(v, e.hook, e.followUp)
 	}

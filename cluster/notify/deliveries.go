@@ -17,8 +17,13 @@ func (c *sender) recordResult(n *metav1.Notice, o outcome) {
 		return
 	}
 	d := &metav1.Delivery{
-		Id: n.GetId(), Time: time.Now().UnixNano(), Action: n.GetAction(), Repository: n.GetEvent().GetRepository(), Tag: n.GetEvent().GetTag(),
-		Accepted: o.accepted, Outcome: o.summary,
+		Id:         n.GetId(),
+		Time:       time.Now().UnixNano(),
+		Action:     n.GetAction(),
+		Repository: n.GetEvent().GetRepository(),
+		Tag:        n.GetEvent().GetTag(),
+		Accepted:   o.accepted,
+		Outcome:    o.summary,
 	}
 	c.results, c.unstored = meta.AppendDeliveries(c.results, d), meta.AppendDeliveries(c.unstored, d)
 }

@@ -22,7 +22,8 @@ import (
 var (
 	errPaused        = errors.New("the cluster was restored: unless this is a recovery test, run `pontoon cluster resume`")
 	errOutdated      = errors.New("the cluster is outdated and paused")
-	errNotConfigured = errors.New("this endpoint is missing or disabled in the configuration: its events are kept until it is enabled again, or until `pontoon webhook delete`")
+	errNotConfigured = errors.New("this endpoint is missing or disabled in the configuration: " +
+		"its events are kept until it is enabled again, or until `pontoon webhook delete`")
 )
 
 // hook is a webhook with its target and permissions, resolved on this node at one log index.
@@ -71,7 +72,8 @@ func (n *Notifier) resolveTarget(row *metav1.Webhook) (*hook, error) {
 	var t target
 	plain, _, err := n.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed())
 	if err := cmp.Or(err, json.Unmarshal(plain, &t)); err != nil {
-		return nil, fmt.Errorf("%w: add that secret back as an additional line, or set the URL, secret and headers again with `pontoon webhook update`", err)
+		return nil, fmt.Errorf("%w: add that secret back as an additional line, "+
+			"or set the URL, secret and headers again with `pontoon webhook update`", err)
 	}
 	timeout := cmp.Or(time.Duration(row.GetOptions().GetTimeout()), defaultTimeout)
 	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: timeout}, row: row, secret: t.Secret}, nil
@@ -88,7 +90,8 @@ func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, err
 	case v.Webhooks().Paused(row):
 		err = errPaused
 	case err != nil:
-		err = errors.New("its creator no longer has the required permissions: " + strings.TrimPrefix(err.Error(), "authentication required: "))
+		err = errors.New("its creator no longer has the required permissions: " +
+			strings.TrimPrefix(err.Error(), "authentication required: "))
 	case isUser && row.GetMaker().GetSource() == "" && !n.cfg.HasUser(user):
 		err = fmt.Errorf("its creator no longer has the required permissions: the htpasswd file lacks %s", user)
 	}
@@ -121,14 +124,20 @@ func (h *hook) shouldDeliver(action string, e *metav1.Event) bool {
 // acceptsTag reports whether the webhook's tag filters accept an event. They do not apply to events without a tag.
 func (h *hook) acceptsTag(tag string) bool {
 	o := h.row.GetOptions()
-	return tag == "" || (len(o.GetTags()) == 0 || policy.MatchesTag(o.GetTags(), tag)) && !policy.MatchesTag(o.GetExceptTags(), tag)
+	if tag == "" {
+		return true
+	}
+	included := len(o.GetTags()) == 0 || policy.MatchesTag(o.GetTags(), tag)
+	return included && !policy.MatchesTag(o.GetExceptTags(), tag)
 }
 
 // wantsAllPushes reports whether the receiver gets tag pushes that are not new images (NOTIFY-7). A receiver of deletions
 // or manifests tracks the registry's content, and would be out of date without them.
 func (h *hook) wantsAllPushes() bool {
 	return isConfigured(h.row) || h.row.GetOptions().GetAllPushes() ||
-		slices.ContainsFunc(h.row.GetActions(), func(a string) bool { return a == "tag.delete" || a == "manifest.push" || a == "manifest.delete" })
+		slices.ContainsFunc(h.row.GetActions(), func(a string) bool {
+			return a == "tag.delete" || a == "manifest.push" || a == "manifest.delete"
+		})
 }
 
 // isNewImage reports whether a tag push is a reason to deploy. A restore that moves an existing tag is a rollback, and is
@@ -141,7 +150,8 @@ func isNewImage(e *metav1.Event) bool {
 // Some builds give an image a tag without a suffix, such as sha256-<hex>, but a list of referrers is always an OCI index.
 func isAttachment(e *metav1.Event) bool {
 	subject := meta.SubjectOfTag(strings.Replace(e.GetTag(), "sha512-", "sha256-", 1)) // longer digests are cut to 64 digits
-	return subject != "" && subject != meta.Digest(e.GetAfter()) && (strings.Contains(e.GetTag(), ".") || e.GetMediaType() == v1.MediaTypeImageIndex)
+	return subject != "" && subject != meta.Digest(e.GetAfter()) &&
+		(strings.Contains(e.GetTag(), ".") || e.GetMediaType() == v1.MediaTypeImageIndex)
 }
 
 func testNotice() *metav1.Notice {
@@ -153,10 +163,22 @@ func testNotice() *metav1.Notice {
 func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload.Message {
 	e := notice.GetEvent()
 	m := payload.Message{
-		Event: notice.GetId(), Action: notice.GetAction(), Time: time.Unix(0, e.GetWallTime()), Repository: e.GetRepository(), Tag: e.GetTag(),
-		MediaType: e.GetMediaType(), Size: e.GetSize(), User: e.GetActor(), UserAgent: e.GetUserAgent(), RequestID: e.GetRequestId(),
-		Address: e.GetClientAddress(), Node: e.GetNodeId(), Marks: payload.Marks{CatchUp: notice.GetCatchUp()}, RelativeURL: h.RelativeURLs,
-		Cause: meta.EventCause(e), NoNewImage: notice.GetAction() == "tag.push" && !isNewImage(e),
+		Event:       notice.GetId(),
+		Action:      notice.GetAction(),
+		Time:        time.Unix(0, e.GetWallTime()),
+		Repository:  e.GetRepository(),
+		Tag:         e.GetTag(),
+		MediaType:   e.GetMediaType(),
+		Size:        e.GetSize(),
+		User:        e.GetActor(),
+		UserAgent:   e.GetUserAgent(),
+		RequestID:   e.GetRequestId(),
+		Address:     e.GetClientAddress(),
+		Node:        e.GetNodeId(),
+		Marks:       payload.Marks{CatchUp: notice.GetCatchUp()},
+		RelativeURL: h.RelativeURLs,
+		Cause:       meta.EventCause(e),
+		NoNewImage:  notice.GetAction() == "tag.push" && !isNewImage(e),
 	}
 	if u, err := url.Parse(cmp.Or(n.cfg.Host, n.cfg.Own())); err == nil {
 		m.Scheme, m.Registry = cmp.Or(u.Scheme, "https"), u.Host
@@ -182,7 +204,13 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 	}
 	if a := e.GetAnomaly(); a != nil {
 		m.Repository, m.Summary = "", a.GetSummary()
-		m.Anomaly = &payload.Anomaly{Rule: a.GetRule(), Identity: a.GetIdentity(), Address: a.GetAddress(), Time: time.Unix(0, a.GetTime()).UTC(), Evidence: a.GetEvidence()}
+		m.Anomaly = &payload.Anomaly{
+			Rule:     a.GetRule(),
+			Identity: a.GetIdentity(),
+			Address:  a.GetAddress(),
+			Time:     time.Unix(0, a.GetTime()).UTC(),
+			Evidence: a.GetEvidence(),
+		}
 	}
 	if h.References && m.MediaType != "" {
 		m.References = references(v, meta.Digest(e.GetAfter()))
@@ -195,7 +223,13 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 func findings(v *meta.View, e *metav1.Event) *payload.Findings {
 	out := &payload.Findings{Scanner: e.GetFindings().GetScanner(), Count: e.GetFindings().GetCount(), Totals: map[string]int32{}}
 	for _, f := range e.GetFindings().GetWorst() {
-		out.Worst = append(out.Worst, payload.Finding{ID: f.GetId(), Severity: f.GetSeverity(), Package: f.GetPackage(), Version: f.GetVersion(), Fixed: f.GetFixed()})
+		out.Worst = append(out.Worst, payload.Finding{
+			ID:       f.GetId(),
+			Severity: f.GetSeverity(),
+			Package:  f.GetPackage(),
+			Version:  f.GetVersion(),
+			Fixed:    f.GetFixed(),
+		})
 	}
 	report, _ := v.ReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), out.Scanner)
 	out.Took = time.Duration(report.GetDuration())

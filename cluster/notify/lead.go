@@ -200,7 +200,8 @@ func (c *sender) activate(v *meta.View, row *metav1.Webhook, recent eventSummary
 	switch {
 	case c.busy, targetErr != nil, rightsErr != nil:
 		return false
-	case row.GetAgain() > 0, !recent.complete, c.cursor.Compare(recent.from) < 0, recent.touches(row), c.progress.GetWaiting() != 0, c.progress.GetCatchUp() != nil:
+	case row.GetAgain() > 0, !recent.complete, c.cursor.Compare(recent.from) < 0, recent.touches(row),
+		c.progress.GetWaiting() != 0, c.progress.GetCatchUp() != nil:
 		c.busy = true
 	case c.cursor.Compare(recent.to) < 0:
 		c.cursor, c.unreported = recent.to, c.unreported+recent.events
@@ -221,11 +222,17 @@ func (c *sender) reseal(row *metav1.Webhook) (err error) {
 func (c *sender) pendingStep() *metav1.WebhookStep {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sealed == nil && len(c.unstored) == 0 && proto.Equal(c.progress, c.stored) && c.unreported < reportAfter && (c.unreported == 0 || time.Since(c.storedAt) < reportInterval) {
+	unchanged := c.sealed == nil && len(c.unstored) == 0 && proto.Equal(c.progress, c.stored)
+	if unchanged && c.unreported < reportAfter && (c.unreported == 0 || time.Since(c.storedAt) < reportInterval) {
 		return nil
 	}
 	return &metav1.WebhookStep{
-		Name: c.name, Created: c.created, Cursor: cursorOf(c.cursor), Progress: proto.CloneOf(c.progress), Sealed: c.sealed, Updated: c.updated,
+		Name:       c.name,
+		Created:    c.created,
+		Cursor:     cursorOf(c.cursor),
+		Progress:   proto.CloneOf(c.progress),
+		Sealed:     c.sealed,
+		Updated:    c.updated,
 		Deliveries: slices.Clone(c.unstored),
 	}
 }

@@ -41,8 +41,10 @@ func (n *Notifier) updateSubscribers(ctx context.Context, senders *sync.WaitGrou
 		old[l.row.GetName()] = l
 	}
 	for _, row := range rows {
-		if l := old[row.GetName()]; l != nil && (isConfigured(row) || identityOf(l.row) == identityOf(row) && l.row.GetUpdated() == row.GetUpdated()) {
-			next = append(next, l)
+		existing := old[row.GetName()]
+		if existing != nil &&
+			(isConfigured(row) || (identityOf(existing.row) == identityOf(row) && existing.row.GetUpdated() == row.GetUpdated())) {
+			next = append(next, existing)
 			delete(old, row.GetName())
 		} else if h, err := n.resolveTarget(row); err == nil && h.subscribesToPulls() {
 			subscriberCtx, stop := context.WithCancel(ctx)
@@ -71,7 +73,8 @@ func (n *Notifier) Pulled(action string, e *metav1.Event) {
 	e.NodeId = n.cfg.NodeID
 	notice, s := &metav1.Notice{Id: "pull-" + rand.Text(), Action: action, Event: e}, n.subscribers.Load()
 	for _, l := range slices.Concat(s.byProject[""], s.byProject[policy.CommonProject(e.GetRepository())]) {
-		if l.subscribes(action, e.GetMediaType()) && covers(l.row, e.GetRepository()) && !l.enqueue(notice, max(maxAllPulls/len(s.all), minPulls)) {
+		if l.subscribes(action, e.GetMediaType()) && covers(l.row, e.GetRepository()) &&
+			!l.enqueue(notice, max(maxAllPulls/len(s.all), minPulls)) {
 			n.dropped.Add(1)
 		}
 	}
@@ -147,7 +150,8 @@ func (n *Notifier) preparePull(ctx context.Context, l *pullSubscriber, notice *m
 		h, err := n.open(v, row)
 		if e := notice.GetEvent(); err == nil && h.shouldDeliver(notice.GetAction(), e) {
 			to, m = h, n.message(v, h, notice)
-			if blob, err := v.BlobLocation(meta.Digest(e.GetAfter())); err == nil { // the event of a range request or redirect lacks the size
+			// The event of a range request or redirect lacks the size.
+			if blob, err := v.BlobLocation(meta.Digest(e.GetAfter())); err == nil {
 				m.Size = blob.GetSize()
 			}
 		}

@@ -55,7 +55,7 @@ func checkRedirect(next *http.Request, via []*http.Request) error {
 	if next.Method != http.MethodPost {
 		return http.ErrUseLastResponse
 	}
-	if len(via) > maxRedirects || via[len(via)-1].URL.Scheme == "https" && next.URL.Scheme != "https" {
+	if len(via) > maxRedirects || (via[len(via)-1].URL.Scheme == "https" && next.URL.Scheme != "https") {
 		return errRedirect
 	}
 	next.Header.Del("Referer") // it would disclose the URL (NOTIFY-6)
@@ -76,8 +76,8 @@ func (n *Notifier) send(ctx context.Context, h *hook, m payload.Message) outcome
 		o.summary = describeError(err, h.Timeout)
 	}
 	n.pacer.postpone(h, retryAfter)
-	o.accepted = status/100 == 2 || status/100 == 3 && isConfigured(h.row)
-	if o.accepted { // as in distribution
+	o.accepted = status/100 == 2 || (status/100 == 3 && isConfigured(h.row)) // as in distribution
+	if o.accepted {
 		n.delivered.Add(1)
 	} else {
 		n.failed.Add(1)
@@ -150,7 +150,7 @@ func describeError(err error, timeout time.Duration) string {
 
 // CheckTarget returns an error if the URL or the headers cannot be used in a request. The error quotes neither.
 func CheckTarget(address string, headers map[string][]string) error {
-	if u, err := url.Parse(address); err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if u, err := url.Parse(address); err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return errors.New("expected a URL that begins with https:// or http:// and a host")
 	}
 	for name, values := range headers {

@@ -59,7 +59,8 @@ func (s *search) searchEvents(v *meta.View, h *hook) error {
 			return err
 		}
 		s.cursor, s.read = e.EventCursor, s.read+1
-		if i+1 < len(page) && isSamePush(e, page[i+1]) && h.subscribes("tag.push", page[i+1].GetMediaType()) || !h.shouldDeliver(action, e.Event) {
+		coveredByTagPush := i+1 < len(page) && isSamePush(e, page[i+1]) && h.subscribes("tag.push", page[i+1].GetMediaType())
+		if coveredByTagPush || !h.shouldDeliver(action, e.Event) {
 			continue
 		}
 		s.notice = &metav1.Notice{Id: e.ID(), Action: action, Event: e.Event}
@@ -141,7 +142,9 @@ func (h *hook) catchUpNotice(v *meta.View, repository string, tag meta.TagItem, 
 func (s *search) nextRepository(v *meta.View, h *hook) error {
 	names, _, err := v.Repositories(s.catchUp.GetRepository(), 1)
 	if through := s.catchUp.GetThrough(); len(names) == 0 || !strings.HasPrefix(names[0], h.repositoryPrefix()) {
-		s.cursor, s.catchUp, s.read = meta.EventCursor{Index: through.GetIndex(), N: through.GetN()}, nil, reportAfter // forces a progress report
+		s.cursor = meta.EventCursor{Index: through.GetIndex(), N: through.GetN()}
+		s.catchUp = nil
+		s.read = reportAfter // forces a progress report
 	} else {
 		s.catchUp.Repository, s.catchUp.Tag = names[0], ""
 	}

@@ -153,7 +153,8 @@ func (c *sender) advanceCursor(result search, accepted *metav1.Notice) {
 	p := c.progress
 	c.cursor, p.CatchUp, c.unreported = result.cursor, result.catchUp, c.unreported+result.read
 	if result.trimmed {
-		c.n.cfg.Log.Warn("events were trimmed before a webhook delivered them: it sends the current digests of their tags, and no deletions", "webhook", c.name)
+		c.n.cfg.Log.Warn("events were trimmed before a webhook delivered them: "+
+			"it sends the current digests of their tags, and no deletions", "webhook", c.name)
 	}
 	if accepted != nil {
 		recordAccepted(p, accepted)

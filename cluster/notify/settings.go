@@ -57,9 +57,17 @@ func (n *Notifier) prepare(ctx context.Context, req *adminv1.CreateWebhookReques
 }
 
 // PrepareUpdate is like Prepare, but takes the fields that req does not list from the existing row.
-func (n *Notifier) PrepareUpdate(ctx context.Context, old *metav1.Webhook, req *adminv1.UpdateWebhookRequest) (row *metav1.Webhook, err error) {
+func (n *Notifier) PrepareUpdate(
+	ctx context.Context, old *metav1.Webhook, req *adminv1.UpdateWebhookRequest,
+) (row *metav1.Webhook, err error) {
 	o := cmp.Or(describeOptions(old.GetOptions()), &adminv1.WebhookOptions{})
-	merged := &adminv1.CreateWebhookRequest{Name: old.GetName(), Repositories: old.GetRepositories(), Actions: old.GetActions(), Format: old.GetFormat(), Options: o}
+	merged := &adminv1.CreateWebhookRequest{
+		Name:         old.GetName(),
+		Repositories: old.GetRepositories(),
+		Actions:      old.GetActions(),
+		Format:       old.GetFormat(),
+		Options:      o,
+	}
 	for _, field := range req.GetFields() {
 		switch field {
 		case "repositories":
@@ -128,7 +136,8 @@ func (n *Notifier) mergeTarget(old *metav1.Webhook, req *adminv1.UpdateWebhookRe
 		}
 	}
 	if to := originOf(t.GetUrl()); len(kept) > 0 && to != "" && to != originOf(stored.URL) { // Prepare rejects a malformed URL
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "webhook %s: stored secrets and headers are not sent to another scheme, host or port: also use %s",
+		return nil, webhookError(metav1.Kind_KIND_INVALID,
+			"webhook %s: stored secrets and headers are not sent to another scheme, host or port: also use %s",
 			old.GetName(), strings.Join(kept, ", and "))
 	}
 	return t, nil
@@ -164,7 +173,12 @@ func parseOptions(given *adminv1.WebhookOptions) (*metav1.WebhookOptions, error)
 	if proto.Size(given) == 0 {
 		return nil, nil
 	}
-	return &metav1.WebhookOptions{Tags: given.GetTags(), ExceptTags: given.GetExceptTags(), Timeout: int64(timeout), AllPushes: given.GetAllPushes()}, nil
+	return &metav1.WebhookOptions{
+		Tags:       given.GetTags(),
+		ExceptTags: given.GetExceptTags(),
+		Timeout:    int64(timeout),
+		AllPushes:  given.GetAllPushes(),
+	}, nil
 }
 
 // describeOptions is the inverse of parseOptions.
@@ -189,7 +203,8 @@ func parseTarget(given *adminv1.WebhookTarget) (target, error) {
 		}
 		// net/http would drop these headers. Host is not supported, because it would expose other sites behind an address
 		// that the egress filter allows.
-		if canonical := http.CanonicalHeaderKey(name); slices.Contains([]string{"Host", "Content-Length", "Transfer-Encoding", "Trailer"}, canonical) {
+		reserved := []string{"Host", "Content-Length", "Transfer-Encoding", "Trailer"}
+		if canonical := http.CanonicalHeaderKey(name); slices.Contains(reserved, canonical) {
 			return t, fmt.Errorf("the header %s is set automatically: remove it", canonical)
 		}
 		t.Headers.Add(name, value)
@@ -205,7 +220,8 @@ func (n *Notifier) checkEgress(ctx context.Context, address string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
-	if _, err := n.cfg.Dialer.Addresses(ctx, u.Hostname()); errors.Is(err, egress.ErrForbidden) { // other errors are ignored: the name may resolve later
+	// Errors other than ErrForbidden are ignored: the name may resolve later.
+	if _, err := n.cfg.Dialer.Addresses(ctx, u.Hostname()); errors.Is(err, egress.ErrForbidden) {
 		return err
 	}
 	return nil
@@ -215,21 +231,24 @@ func (n *Notifier) checkEgress(ctx context.Context, address string) error {
 // listed explicitly.
 func expandActions(format string, names []string) (actions []string, err error) {
 	if !payload.Tells(format, "tag.push") {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution, harbor, slack or teams", format)
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution, harbor, slack or teams",
+			format)
 	}
 	if len(names) == 0 {
 		return []string{"tag.push"}, nil
 	}
-	known := slices.DeleteFunc(append(meta.ContentActions(), meta.AnomalyAction, "blob.pull", "manifest.pull"), func(a string) bool { return !payload.Tells(format, a) })
+	candidates := append(meta.ContentActions(), meta.AnomalyAction, "blob.pull", "manifest.pull")
+	known := slices.DeleteFunc(candidates, func(a string) bool { return !payload.Tells(format, a) })
 	for _, name := range names {
 		before := len(actions)
 		for _, a := range known {
-			if a == name || strings.HasPrefix(a, name+".") && a != name+".pull" {
+			if a == name || (strings.HasPrefix(a, name+".") && a != name+".pull") {
 				actions = append(actions, a)
 			}
 		}
 		if len(actions) == before {
-			return nil, webhookError(metav1.Kind_KIND_INVALID, "action: got %.80q, but the format %s supports only %s", name, format, strings.Join(known, ", "))
+			return nil, webhookError(metav1.Kind_KIND_INVALID, "action: got %.80q, but the format %s supports only %s",
+				name, format, strings.Join(known, ", "))
 		}
 	}
 	slices.Sort(actions)

@@ -189,15 +189,22 @@ func harborEvent(m Message) any {
 	if m.Public {
 		kind = "public"
 	}
-	event, resource := strings.ToUpper(verb)+"_ARTIFACT", object{"digest": m.Digest, "tag": cmp.Or(m.Tag, m.Digest), "resource_url": m.Registry + "/" + m.imageReference()}
+	event := strings.ToUpper(verb) + "_ARTIFACT"
+	resource := object{"digest": m.Digest, "tag": cmp.Or(m.Tag, m.Digest), "resource_url": m.Registry + "/" + m.imageReference()}
 	if m.Findings != nil {
 		event, resource["scan_overview"], resource["new_findings"] = "SCANNING_COMPLETED", harborScanOverview(m), m.Findings
 	}
 	return object{
 		"type": event, "occur_at": m.Time.Unix(), "operator": cmp.Or(m.User, "anonymous"),
 		"event_data": object{
-			"resources":  []object{resource},
-			"repository": object{"date_created": m.Created, "name": name, "namespace": project, "repo_full_name": m.Repository, "repo_type": kind},
+			"resources": []object{resource},
+			"repository": object{
+				"date_created":   m.Created,
+				"name":           name,
+				"namespace":      project,
+				"repo_full_name": m.Repository,
+				"repo_type":      kind,
+			},
 		},
 		"id": m.ID(), "pontoon": m.extension(),
 	}.omitEmpty()
@@ -242,7 +249,13 @@ func distributionEnvelope(m Message) any {
 	request := object{"addr": m.Address, "host": m.Registry, "method": method}.omitEmpty()
 	request["id"], request["useragent"] = m.RequestID, m.UserAgent
 	return object{"events": []object{object{
-		"id": m.ID(), "timestamp": m.Time.UTC(), "action": action, "target": target.omitEmpty(), "request": request,
-		"actor": object{"name": m.User}.omitEmpty(), "source": object{"addr": m.Registry, "instanceID": m.Node}.omitEmpty(), "pontoon": m.extension(),
+		"id":        m.ID(),
+		"timestamp": m.Time.UTC(),
+		"action":    action,
+		"target":    target.omitEmpty(),
+		"request":   request,
+		"actor":     object{"name": m.User}.omitEmpty(),
+		"source":    object{"addr": m.Registry, "instanceID": m.Node}.omitEmpty(),
+		"pontoon":   m.extension(),
 	}.omitEmpty()}}
 }

@@ -67,10 +67,15 @@ func (a *accounts) reserve(ctx context.Context, name string, c remote.Cost) remo
 }
 
 // callLeader calls the leader. It returns nil if this node must decide on its own.
-func callLeader[Req, Res any](ctx context.Context, a *accounts, call func(clusterv1.AccountServiceClient, context.Context, *Req, ...grpc.CallOption) (*Res, error), req *Req) *Res {
+func callLeader[Req, Res any](
+	ctx context.Context,
+	a *accounts,
+	call func(clusterv1.AccountServiceClient, context.Context, *Req, ...grpc.CallOption) (*Res, error),
+	req *Req,
+) *Res {
 	leader := a.leader()
 	a.mu.Lock()
-	skipLeader := leader == nil || leader == a.failed && time.Since(a.failedAt) < leaderRetryDelay
+	skipLeader := leader == nil || (leader == a.failed && time.Since(a.failedAt) < leaderRetryDelay)
 	a.mu.Unlock()
 	if skipLeader {
 		return nil
@@ -104,7 +109,8 @@ func (s sharedAccount) Token(ctx context.Context, scope, refused string) (remote
 		return t, err
 	}
 	for range pendingRounds {
-		res := callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ClaimToken, &clusterv1.ClaimTokenRequest{Account: s.name, Scope: scope, Refused: refused})
+		claim := &clusterv1.ClaimTokenRequest{Account: s.name, Scope: scope, Refused: refused}
+		res := callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ClaimToken, claim)
 		t = tokenOf(res.GetToken())
 		if !res.GetPending() {
 			break
@@ -121,7 +127,8 @@ func (s sharedAccount) Offer(ctx context.Context, scope string, t remote.Token) 
 		s.logins.Add(1)
 	}
 	s.get(s.name).Offer(ctx, scope, t)
-	callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.OfferToken, &clusterv1.OfferTokenRequest{Account: s.name, Scope: scope, Token: tokenMessage(t)})
+	offer := &clusterv1.OfferTokenRequest{Account: s.name, Scope: scope, Token: tokenMessage(t)}
+	callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.OfferToken, offer)
 }
 
 func (s sharedAccount) Reserve(ctx context.Context, c remote.Cost) (turn remote.Turn) {
@@ -143,5 +150,6 @@ func (s sharedAccount) Reserve(ctx context.Context, c remote.Cost) (turn remote.
 
 func (s sharedAccount) Report(ctx context.Context, b remote.Budget) {
 	s.get(s.budget).Report(ctx, b)
-	callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ReportBudget, &clusterv1.ReportBudgetRequest{Account: s.budget, Budget: budgetMessage(b)})
+	report := &clusterv1.ReportBudgetRequest{Account: s.budget, Budget: budgetMessage(b)}
+	callLeader(ctx, s.accounts, clusterv1.AccountServiceClient.ReportBudget, report)
 }

@@ -56,7 +56,13 @@ func tokenOf(m *clusterv1.RemoteToken) remote.Token {
 
 func budgetMessage(b remote.Budget) *clusterv1.RemoteBudget {
 	left := func(t time.Time) int64 { return int64(max(time.Until(t), 0)) }
-	return &clusterv1.RemoteBudget{Limit: b.Limit, Remaining: b.Remaining, Window: int64(b.Window), Until: left(b.Until), Refill: left(b.Refill)}
+	return &clusterv1.RemoteBudget{
+		Limit:     b.Limit,
+		Remaining: b.Remaining,
+		Window:    int64(b.Window),
+		Until:     left(b.Until),
+		Refill:    left(b.Refill),
+	}
 }
 
 func budgetOf(m *clusterv1.RemoteBudget) remote.Budget {
@@ -66,5 +72,11 @@ func budgetOf(m *clusterv1.RemoteBudget) remote.Budget {
 		}
 		return t
 	}
-	return remote.Budget{Limit: m.GetLimit(), Remaining: m.GetRemaining(), Window: time.Duration(m.GetWindow()), Until: fromNow(m.GetUntil()), Refill: fromNow(m.GetRefill())}
+	return remote.Budget{
+		Limit:     m.GetLimit(),
+		Remaining: m.GetRemaining(),
+		Window:    time.Duration(m.GetWindow()),
+		Until:     fromNow(m.GetUntil()),
+		Refill:    fromNow(m.GetRefill()),
+	}
 }

@@ -96,7 +96,8 @@ func checkUser(user string) error {
 		return errors.New("user: robots and users log in to Pontoon by name alone: remove the prefix and the colon")
 	}
 	if len(user) > maxUser || strings.ContainsFunc(user, func(c rune) bool { return c == ':' || !unicode.IsPrint(c) }) {
-		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; give the password with --password-file", maxUser)
+		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; give the password with --password-file",
+			maxUser)
 	}
 	return nil
 }
@@ -182,7 +183,8 @@ func explain(row *metav1.Remote, err error) string {
 	case errors.Is(err, remote.ErrDenied) && row.GetEcr() != nil:
 		return fmt.Sprintf("%v; check the AWS credentials of this node, and the IAM policies that apply to them", err)
 	case errors.Is(err, remote.ErrDenied) && row.GetUser() != "":
-		return fmt.Sprintf("%v; the credentials of %s are wrong or lack permission: change the password with `pontoon remote update %s --password-file FILE`", err, row.GetUser(), row.GetName())
+		return fmt.Sprintf("%v; the credentials of %s are wrong or lack permission: "+
+			"change the password with `pontoon remote update %s --password-file FILE`", err, row.GetUser(), row.GetName())
 	case errors.Is(err, remote.ErrDenied):
 		return fmt.Sprintf("%v; set credentials with `pontoon remote update %s --user USER --password-file FILE`", err, row.GetName())
 	}
@@ -225,7 +227,11 @@ func (r *Remotes) Advice(v *meta.View) []string {
 
 // Warnings returns the Advice for the local state.
 func (r *Remotes) Warnings() (out []string) {
-	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { out = r.Advice(v); return nil }) // health checks report errors
+	// Health checks report errors.
+	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error {
+		out = r.Advice(v)
+		return nil
+	})
 	return out
 }
 
@@ -241,6 +247,10 @@ type Figures = struct {
 // Figures returns the current statistics, from the local state.
 func (r *Remotes) Figures() Figures {
 	f := Figures{Logins: r.accounts.logins.Load(), Refused: r.accounts.refused.Load()}
-	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { f.Locked = len(problems(v, r.lockedProblem)); return nil }) // health checks report errors
+	// Health checks report errors.
+	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error {
+		f.Locked = len(problems(v, r.lockedProblem))
+		return nil
+	})
 	return f
 }

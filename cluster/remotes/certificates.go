@@ -32,7 +32,8 @@ const (
 
 // keyPurpose binds an encrypted client key to the remote's name, URL and certificate (REMOTES-5).
 func keyPurpose(row *metav1.Remote) string {
-	return fmt.Sprintf("remote client key %q %q %x", row.GetName(), row.GetUrl(), sha256.Sum256([]byte(row.GetClientCertificate().GetChain())))
+	return fmt.Sprintf("remote client key %q %q %x",
+		row.GetName(), row.GetUrl(), sha256.Sum256([]byte(row.GetClientCertificate().GetChain())))
 }
 
 // setCertificate applies the client certificate settings to row, which is a copy of current with a normalized URL.
@@ -41,7 +42,8 @@ func (r *Remotes) setCertificate(row, current *metav1.Remote, s *adminv1.RemoteS
 	case s.GetClientCertificate() == "" && s.GetClientKey() != "":
 		return errors.New("--client-key-file requires --client-cert-file")
 	case s.ClientCertificate == nil && row.GetClientCertificate() != nil && row.GetUrl() != current.GetUrl():
-		return errors.New("the stored client key is not reused for a different URL: give it with --client-cert-file and --client-key-file, or use --no-client-cert")
+		return errors.New("the stored client key is not reused for a different URL: " +
+			"give it with --client-cert-file and --client-key-file, or use --no-client-cert")
 	case s.ClientCertificate == nil:
 		return nil
 	case s.GetClientCertificate() == "":
@@ -88,7 +90,8 @@ func parseKeyPair(certificateFile, keyFile string) (chain []*x509.Certificate, k
 			return slices.Concat(chain[i:i+1], chain[:i], chain[i+1:]), key, nil
 		}
 	}
-	return nil, nil, fmt.Errorf("the client key is damaged or does not belong to the client certificate (%w): check that both files are from the same pair", err)
+	return nil, nil, fmt.Errorf("the client key is damaged or does not belong to the client certificate (%w): "+
+		"check that both files are from the same pair", err)
 }
 
 func extractKey(file string) ([]byte, error) {
@@ -96,7 +99,8 @@ func extractKey(file string) ([]byte, error) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		switch {
 		case block.Type == "ENCRYPTED PRIVATE KEY", strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
-			return nil, errors.New("the client key is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE`, which you can pipe to --client-key-file -")
+			return nil, errors.New("the client key is encrypted with a passphrase: " +
+				"decrypt it with `openssl pkey -in FILE`, which you can pipe to --client-key-file -")
 		case strings.HasSuffix(block.Type, "PRIVATE KEY"):
 			return pem.EncodeToMemory(block), nil
 		}
@@ -146,7 +150,8 @@ func expiryProblem(row *metav1.Remote) string {
 	if left < 0 {
 		verb = "expired"
 	}
-	return fmt.Sprintf("the client certificate of remote %s %s at %s: replace it with %s", row.GetName(), verb, expires.UTC().Format(time.RFC3339), uploadCommand(row))
+	return fmt.Sprintf("the client certificate of remote %s %s at %s: replace it with %s",
+		row.GetName(), verb, expires.UTC().Format(time.RFC3339), uploadCommand(row))
 }
 
 // transport is the http.RoundTripper of a stored remote.
@@ -216,5 +221,6 @@ func origin(u *url.URL) string {
 // crypto/tls does not export the type of received alerts.
 func isCertificateAlert(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error" && (strings.Contains(op.Err.Error(), "certificate") || strings.Contains(op.Err.Error(), "handshake failure"))
+	return ok && op.Op == "remote error" &&
+		(strings.Contains(op.Err.Error(), "certificate") || strings.Contains(op.Err.Error(), "handshake failure"))
 }

@@ -18,9 +18,10 @@ func setECR(row, current *metav1.Remote, s *adminv1.RemoteSettings) error {
 	switch turnsOn := s.GetEcr() && current.GetEcr() == nil; {
 	case s.GetEcr() && s.GetUser()+s.GetPassword() != "":
 		return errors.New("--ecr cannot be used with --user or --password-file")
-	case turnsOn && strings.Contains(row.GetName(), "/") && (s.Url == nil || s.Ca == nil && row.GetCa() != ""):
+	case turnsOn && strings.Contains(row.GetName(), "/") && (s.Url == nil || (s.Ca == nil && row.GetCa() != "")):
 		// Otherwise a project admin could redirect the remote just before it gets the nodes' credentials.
-		return errors.New("the project's admins can change this remote, so --ecr also requires --url and, if the remote has a CA, --ca-file or --no-ca")
+		return errors.New("the project's admins can change this remote, " +
+			"so --ecr also requires --url and, if the remote has a CA, --ca-file or --no-ca")
 	case turnsOn:
 		row.Ecr, row.User, row.Sealed = &metav1.RemoteECR{}, "", nil
 	case !s.GetEcr() && (s.Ecr != nil || s.Password != nil):
@@ -69,5 +70,6 @@ func (r *Remotes) renewalProblem(row *metav1.Remote) string {
 	if err == nil {
 		return ""
 	}
-	return fmt.Sprintf("this node failed to renew the ECR token of remote %s: %v; test it with `pontoon remote check %[1]s`", row.GetName(), err)
+	return fmt.Sprintf("this node failed to renew the ECR token of remote %s: %v; test it with `pontoon remote check %[1]s`",
+		row.GetName(), err)
 }

@@ -46,7 +46,12 @@ func normalizeLogin(s *adminv1.RemoteSpec) error {
 	case !s.GetEcr():
 		return nil
 	}
-	resolved, err := ecr.Config{URL: s.GetUrl(), Region: s.GetAwsRegion(), Role: s.GetAwsRole(), ExternalID: s.GetAwsExternalId().GetValue()}.Resolve()
+	resolved, err := ecr.Config{
+		URL:        s.GetUrl(),
+		Region:     s.GetAwsRegion(),
+		Role:       s.GetAwsRole(),
+		ExternalID: s.GetAwsExternalId().GetValue(),
+	}.Resolve()
 	if err != nil {
 		return errors.New("ecr: " + flagsAsFields.Replace(err.Error()))
 	}
@@ -86,11 +91,19 @@ var flagsAsFields = strings.NewReplacer(
 // Spec returns the settings of a remote. Each secret is represented by its keyed hash, unless this node cannot decrypt it.
 func (r *Remotes) Spec(row *metav1.Remote, hash func(purpose string, secret []byte) string) *adminv1.RemoteSpec {
 	s := &adminv1.RemoteSpec{
-		Url: row.GetUrl(), User: row.GetUser(), Ca: row.GetCa(), RequestsPerSecond: row.GetRequestsPerSecond(), BytesPerSecond: row.GetBytesPerSecond(),
-		Shared: row.GetShared(), Ecr: row.GetEcr() != nil, AwsRegion: row.GetEcr().GetRegion(), AwsRole: row.GetEcr().GetRole(),
+		Url:               row.GetUrl(),
+		User:              row.GetUser(),
+		Ca:                row.GetCa(),
+		RequestsPerSecond: row.GetRequestsPerSecond(),
+		BytesPerSecond:    row.GetBytesPerSecond(),
+		Shared:            row.GetShared(),
+		Ecr:               row.GetEcr() != nil,
+		AwsRegion:         row.GetEcr().GetRegion(),
+		AwsRole:           row.GetEcr().GetRole(),
 		ClientCertificate: row.GetClientCertificate().GetChain(),
 	}
-	for field, into := range map[string]**adminv1.ObjectSecret{"password": &s.Password, "client_key": &s.ClientKey, "aws_external_id": &s.AwsExternalId} {
+	secrets := map[string]**adminv1.ObjectSecret{"password": &s.Password, "client_key": &s.ClientKey, "aws_external_id": &s.AwsExternalId}
+	for field, into := range secrets {
 		if value, err := r.secret(row, field); err != nil {
 			*into = &adminv1.ObjectSecret{Stored: true}
 		} else if value != "" {

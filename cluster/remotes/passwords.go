@@ -29,8 +29,9 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 	}
 	plain, _, err := r.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed())
 	if err != nil {
-		return "", fmt.Errorf("the password of remote %s is encrypted with another cluster secret: set it again with `pontoon remote update %[1]s "+
-			"--password-file FILE`, or add that secret as a line of cluster.secretfile", row.GetName())
+		return "", fmt.Errorf("the password of remote %s is encrypted with another cluster secret: "+
+			"set it again with `pontoon remote update %[1]s --password-file FILE`, or add that secret as a line of cluster.secretfile",
+			row.GetName())
 	}
 	return string(plain), nil
 }
@@ -69,7 +70,12 @@ func (r *Remotes) reseal(ctx context.Context) error {
 			if password == nil {
 				password = row.GetSealed()
 			}
-			err = r.propose(ctx, &metav1.ResealRemote{Name: row.GetName(), Revision: row.GetChanged().GetIndex(), Sealed: password, SealedClientKey: key})
+			err = r.propose(ctx, &metav1.ResealRemote{
+				Name:            row.GetName(),
+				Revision:        row.GetChanged().GetIndex(),
+				Sealed:          password,
+				SealedClientKey: key,
+			})
 		}
 		if err != nil {
 			return fmt.Errorf("remote %s: %w", row.GetName(), err)

@@ -76,7 +76,7 @@ func (h *credentialHelper) login(ctx context.Context) (remote.Login, error) {
 	if h.err != nil {
 		life = failureTTL
 	}
-	if h.lastRun.IsZero() || life >= 0 && requested.Sub(h.lastRun) >= life { // callers that waited for a run share its result
+	if h.lastRun.IsZero() || (life >= 0 && requested.Sub(h.lastRun) >= life) { // callers that waited for a run share its result
 		l, err := h.run(ctx)
 		if ctx.Err() != nil {
 			return remote.Login{}, ctx.Err()

@@ -27,7 +27,7 @@ func (ic *imageCopy) copyBlobs(ctx context.Context, m *manifest) error {
 			optional := i >= len(m.facts.Blobs)
 			err := ic.copyBlob(ctx, d, m.sizes[d], optional)
 			// A non-distributable layer is copied only if the Source has it, as it may in an air-gapped network.
-			if err == nil || optional && errors.Is(err, ErrIncomplete) {
+			if err == nil || (optional && errors.Is(err, ErrIncomplete)) {
 				return nil
 			}
 			return fmt.Errorf("copy blob %s: %w", d, err)
@@ -55,7 +55,7 @@ func (ic *imageCopy) ensureBlob(ctx context.Context, d meta.Digest, size int64, 
 	// An unfinished upload may have left a truncated blob, which only Uploads can detect.
 	unfinished := !ic.config.Dry && ic.config.Uploads.has(ctx, ic.To, d)
 	has, err := ic.config.Target.HasBlob(ctx, ic.To, d)
-	if has && !unfinished || err != nil || ic.config.Dry && location == ic.To {
+	if (has && !unfinished) || err != nil || (ic.config.Dry && location == ic.To) {
 		return err
 	}
 	mounted := false

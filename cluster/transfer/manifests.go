@@ -27,7 +27,8 @@ type manifest struct {
 // prepare reads a manifest and copies everything that it references. The caller must hold the lock for d.
 func (ic *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
 	if depth > maxDepth {
-		return nil, fmt.Errorf("%w: indexes and referrers are nested too deeply: the limit is %d levels, or fewer for manifests above %d KiB", ErrBounds, maxDepth, levelSize>>10)
+		return nil, fmt.Errorf("%w: indexes and referrers are nested too deeply: "+
+			"the limit is %d levels, or fewer for manifests above %d KiB", ErrBounds, maxDepth, levelSize>>10)
 	}
 	m, err := ic.read(ctx, d)
 	if err != nil {
@@ -60,7 +61,8 @@ func (ic *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*ma
 func (m *manifest) levels() int { return 1 + (len(m.Body)-1)/levelSize }
 
 func (m *manifest) describeMissing() string {
-	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s", len(m.missing), len(m.facts.Children), m.Digest, m.missing[0])
+	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s",
+		len(m.missing), len(m.facts.Children), m.Digest, m.missing[0])
 }
 
 func (ic *imageCopy) copyChild(ctx context.Context, d meta.Digest, depth int) error {
@@ -122,7 +124,8 @@ func (ic *imageCopy) readAt(ctx context.Context, reader Reader, repository strin
 func parse(got Manifest) (*manifest, error) {
 	facts, sizes, err := meta.ParseCopiedManifest(got.MediaType, got.Body)
 	// The digest of a signed schema 1 manifest is not the hash of its bytes. The parser's error is clearer.
-	if actual := algorithm(got.Digest).FromBytes(got.Body); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED && actual.String() != got.Digest.String() {
+	actual := algorithm(got.Digest).FromBytes(got.Body)
+	if meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED && actual.String() != got.Digest.String() {
 		return nil, fmt.Errorf("%w: the received content has digest %s", remote.ErrCorrupt, actual)
 	}
 	if err != nil {

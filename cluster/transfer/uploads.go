@@ -150,7 +150,7 @@ func (u *Uploads) read(ctx context.Context, id sessionID) (sealed []byte, err er
 // record writes a session to the metadata store, or deletes it there if it has ended.
 func (u *Uploads) record(ctx context.Context, id sessionID, s session) error {
 	old, err := u.read(ctx, id)
-	if err != nil || u.sealer == nil || old == nil && s.Upload.Location == "" {
+	if err != nil || u.sealer == nil || (old == nil && s.Upload.Location == "") {
 		return err
 	}
 	c := &metav1.SaveMirrorUpload{Mirror: u.mirror, Id: id[:]}
@@ -165,6 +165,7 @@ func (u *Uploads) record(ctx context.Context, id sessionID, s session) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, sessionTimeout)
 	defer cancel()
-	_, err = job.Propose(ctx, u.ledger, "system:mirror:"+u.mirror, &metav1.Command{Kind: &metav1.Command_SaveMirrorUpload{SaveMirrorUpload: c}})
+	command := &metav1.Command{Kind: &metav1.Command_SaveMirrorUpload{SaveMirrorUpload: c}}
+	_, err = job.Propose(ctx, u.ledger, "system:mirror:"+u.mirror, command)
 	return err
 }
