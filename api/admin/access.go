@@ -51,26 +51,33 @@ const (
 func (a *accessService) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolicyRequest) (*adminv1.ApplyPolicyResponse, error) {
 	var whole bool
 	var kept []string
-	change, err := a.editPolicy(ctx, policyEdit{revision: req.Revision, dryRun: req.GetDryRun(), warn: true, command: func(v callerView) (_ *metav1.ApplyPolicy, err error) {
-		whole = v.rights.Allows(policy.Administer, policy.Everything)
-		if len(req.GetSections()) == 0 && !req.GetEndInitial() {
-			return nil, invalid(metav1.Noun_NOUN_POLICY, "sections: got none, expected the sections to apply: groups, rules, protect, robots")
-		}
-		given := v.reviewScope().restorePolicy(req.GetPolicy(), v.rules().Policy())
-		v.reviewScope().scopeNames(given, v.rules().Policy())
-		if whole && req.KeepDelegatedAfter != nil {
-			given, kept, err = v.withDelegated(given, req.GetSections(), req.GetKeepDelegatedAfter())
-		}
-		return &metav1.ApplyPolicy{Policy: given, Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, err
-	}})
+	change, err := a.editPolicy(ctx, policyEdit{
+		revision: req.Revision,
+		dryRun:   req.GetDryRun(),
+		warn:     true,
+		command: func(v callerView) (_ *metav1.ApplyPolicy, err error) {
+			whole = v.rights.Allows(policy.Administer, policy.Everything)
+			if len(req.GetSections()) == 0 && !req.GetEndInitial() {
+				return nil, invalid(metav1.Noun_NOUN_POLICY,
+					"sections: got none, expected the sections to apply: groups, rules, protect, robots")
+			}
+			given := v.reviewScope().restorePolicy(req.GetPolicy(), v.rules().Policy())
+			v.reviewScope().scopeNames(given, v.rules().Policy())
+			if whole && req.KeepDelegatedAfter != nil {
+				given, kept, err = v.withDelegated(given, req.GetSections(), req.GetKeepDelegatedAfter())
+			}
+			return &metav1.ApplyPolicy{Policy: given, Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, err
+		},
+	})
 	if err == nil && whole && req.KeepDelegatedAfter != nil {
 		var takenOver []string
 		takenOver, err = a.takeOverListed(ctx, req)
 		change.Warnings = slices.Concat(change.GetWarnings(), kept, takenOver)
 	}
 	if err == nil && whole && req.GetPartial() {
-		change.Warnings = append(change.Warnings, "the file was exported by a user who sees only a part of the rules, and you administer all of them: "+
-			"entries that it lacks are removed. Start from your own `pontoon access show`")
+		change.Warnings = append(change.Warnings,
+			"the file was exported by a user who sees only a part of the rules, and you administer all of them: "+
+				"entries that it lacks are removed. Start from your own `pontoon access show`")
 	}
 	return &adminv1.ApplyPolicyResponse{Change: change}, err
 }
@@ -123,8 +130,10 @@ func (a *accessService) viewBeforeChange(ctx context.Context, fn func(callerView
 			return err
 		}
 		if needed := meta.NeededVersion(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{}}); system.GetVersion() < needed {
-			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_POLICY, "rules, robots and tokens need command version %d, the cluster has %d: "+
-				"upgrade all nodes, then run `pontoon cluster finalize`; after that, a rollback is not possible", needed, system.GetVersion())
+			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_POLICY,
+				"rules, robots and tokens need command version %d, the cluster has %d: "+
+					"upgrade all nodes, then run `pontoon cluster finalize`; after that, a rollback is not possible",
+				needed, system.GetVersion())
 		}
 		return fn(v)
 	})
@@ -154,7 +163,15 @@ func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) 
 	if err != nil {
 		return nil, err
 	}
-	r := policyReview{callerView: v, accounts: known, before: before, after: after, shown: reviewed.show(next), changes: out.GetChanges(), deadline: a.reviewDeadline()}
+	r := policyReview{
+		callerView: v,
+		accounts:   known,
+		before:     before,
+		after:      after,
+		shown:      reviewed.show(next),
+		changes:    out.GetChanges(),
+		deadline:   a.reviewDeadline(),
+	}
 	out.Warnings, out.Losses = r.warnings(), r.losses()
 	return out, nil
 }

@@ -70,7 +70,13 @@ func (a accounts) validSecrets(subject string) []meta.SecretItem {
 // knownSubjects returns the subjects that appear in the htpasswd file, the policy, a secret or an account, or that are
 // disabled. It also includes the policy's other principals, such as groups.
 func (a accounts) knownSubjects() []string {
-	return slices.Concat(a.subjects(), a.state.Accounts(), principalsOf(a.rules.Policy()), slices.Collect(maps.Keys(a.lastUsed)), slices.Collect(maps.Keys(a.disabled)))
+	return slices.Concat(
+		a.subjects(),
+		a.state.Accounts(),
+		principalsOf(a.rules.Policy()),
+		slices.Collect(maps.Keys(a.lastUsed)),
+		slices.Collect(maps.Keys(a.disabled)),
+	)
 }
 
 // isDisabled reports whether a subject was disabled, or is a robot that was removed from the policy.
@@ -109,8 +115,15 @@ func (a accounts) describeSecrets(subject string) (out []*adminv1.Secret) {
 			state, warnOfExpiry = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(lastUseDelay)
 		}
 		out = append(out, &adminv1.Secret{
-			Subject: subject, Id: s.ID, Description: s.GetDescription(), State: state, Limit: s.GetLimit(),
-			Created: stampTime(s.GetCreated()), CreatedBy: s.GetCreated().GetActor(), Expires: timestampOf(s.GetExpires()), LastUsed: timestampOf(s.GetLastUsed()),
+			Subject:     subject,
+			Id:          s.ID,
+			Description: s.GetDescription(),
+			State:       state,
+			Limit:       s.GetLimit(),
+			Created:     stampTime(s.GetCreated()),
+			CreatedBy:   s.GetCreated().GetActor(),
+			Expires:     timestampOf(s.GetExpires()),
+			LastUsed:    timestampOf(s.GetLastUsed()),
 			ExpiresSoon: warnOfExpiry && !a.isDisabled(subject) && s.GetExpires() != 0 && s.GetExpires()-a.now <= policy.ExpiresSoon,
 		})
 	}
@@ -151,7 +164,9 @@ func (v callerView) pageSubjects(req pageRequest, kind string, subjects []string
 	if err != nil {
 		return "", err
 	}
-	subjects = filter(distinct(subjects), func(s string) bool { return strings.HasPrefix(s, kind) && s > req.GetPageToken() && v.maySeeSecrets(s) })
+	subjects = filter(distinct(subjects), func(s string) bool {
+		return strings.HasPrefix(s, kind) && s > req.GetPageToken() && v.maySeeSecrets(s)
+	})
 	slices.Sort(subjects)
 	if len(subjects) > n {
 		subjects, next = subjects[:n], subjects[n-1]
@@ -182,7 +197,8 @@ func (a *accessService) ListRobots(ctx context.Context, req *adminv1.ListRobotsR
 			return err
 		}
 		var page []string
-		if out.NextPageToken, err = v.pageSubjects(req, policy.KindRobot, subjects, func(subject string) { page = append(page, subject) }); err != nil {
+		addToPage := func(subject string) { page = append(page, subject) }
+		if out.NextPageToken, err = v.pageSubjects(req, policy.KindRobot, subjects, addToPage); err != nil {
 			return err
 		}
 		known, err := readAccountsOf(v.Access(), a.logins, page...)
@@ -225,9 +241,14 @@ func (a *accessService) ListUsers(ctx context.Context, req *adminv1.ListUsersReq
 		out.NextPageToken, err = v.pageSubjects(req, policy.KindUser, known.knownSubjects(), func(subject string) {
 			account := known.externalAccount(subject)
 			out.Users = append(out.Users, &adminv1.User{
-				Name: strings.TrimPrefix(subject, policy.KindUser), InHtpasswd: known.inHtpasswd(subject), Disabled: known.isDisabled(subject),
-				Source: account.GetSource(), Absent: account.GetAbsent(), Groups: distinct(slices.Concat(in[subject], known.referencedGroups(account))),
-				Tokens: int32(len(known.validSecrets(subject))), LastUsed: timestampOf(max(known.lastUsed[subject], account.GetLastUsed())),
+				Name:       strings.TrimPrefix(subject, policy.KindUser),
+				InHtpasswd: known.inHtpasswd(subject),
+				Disabled:   known.isDisabled(subject),
+				Source:     account.GetSource(),
+				Absent:     account.GetAbsent(),
+				Groups:     distinct(slices.Concat(in[subject], known.referencedGroups(account))),
+				Tokens:     int32(len(known.validSecrets(subject))),
+				LastUsed:   timestampOf(max(known.lastUsed[subject], account.GetLastUsed())),
 			})
 		})
 		return err

@@ -19,7 +19,16 @@ import (
 const verbMove policy.Verb = "move"
 
 // checkableVerbs are the permissions that CheckAccess accepts.
-var checkableVerbs = []policy.Verb{policy.List, policy.Pull, policy.Push, verbMove, policy.Delete, policy.Pin, policy.Review, policy.Administer}
+var checkableVerbs = []policy.Verb{
+	policy.List,
+	policy.Pull,
+	policy.Push,
+	verbMove,
+	policy.Delete,
+	policy.Pin,
+	policy.Review,
+	policy.Administer,
+}
 
 // checkTarget is the repository or tag that an access check is about.
 type checkTarget struct {
@@ -30,7 +39,8 @@ type checkTarget struct {
 
 func (t checkTarget) validate() error {
 	if strings.Contains(t.String(), "*") {
-		return invalid(metav1.Noun_NOUN_POLICY, "got %.80q, expected one repository or tag, not a pattern (`pontoon access show` lists the rules)", t)
+		return invalid(metav1.Noun_NOUN_POLICY,
+			"got %.80q, expected one repository or tag, not a pattern (`pontoon access show` lists the rules)", t)
 	}
 	if t.tag == "" {
 		return meta.ParseRepository(t.repository)
@@ -119,7 +129,12 @@ func (v callerView) isHiddenRobot(subject string) bool {
 // simulateLogin returns the identity that a subject would have after logging in. A robot gets its first allowed address.
 func (v callerView) simulateLogin(known accounts, subject string) policy.Identity {
 	account := known.externalAccount(subject)
-	id := policy.Identity{Subject: subject, Source: account.GetSource(), Groups: account.GetGroups(), Issued: account.GetCreated().GetIndex()}
+	id := policy.Identity{
+		Subject: subject,
+		Source:  account.GetSource(),
+		Groups:  account.GetGroups(),
+		Issued:  account.GetCreated().GetIndex(),
+	}
 	if from := v.rules().Robot(subject).GetFrom(); len(from) > 0 {
 		first, _, _ := strings.Cut(from[0], "/")
 		id.Address, _ = netip.ParseAddr(first) // validated when the policy was applied
@@ -135,7 +150,8 @@ func (v callerView) identityToCheck(known accounts, req *adminv1.CheckAccessRequ
 		return id, invalid(metav1.Noun_NOUN_POLICY, "subject: is required on the admin socket, where no rule applies: use --as user:NAME")
 	case subject == v.id.Subject:
 		id = v.id
-	case subject == policy.Anonymous, subject == policy.Everybody, strings.HasPrefix(subject, policy.KindGroup) && checkName("group", subject) == nil:
+	case subject == policy.Anonymous, subject == policy.Everybody,
+		strings.HasPrefix(subject, policy.KindGroup) && checkName("group", subject) == nil:
 		id, err = v.simulateLogin(known, subject), v.authorize(policy.Review, req.GetRepository())
 	default:
 		if v.rules().Robot(subject) == nil || v.isHiddenRobot(subject) {
@@ -146,7 +162,8 @@ func (v callerView) identityToCheck(known accounts, req *adminv1.CheckAccessRequ
 	}
 	if err == nil && req.GetFrom() != "" {
 		if v.isHiddenRobot(id.Subject) {
-			return id, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "from: %s may not review the addresses of %s", v.id.Subject, id.Subject)
+			return id, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "from: %s may not review the addresses of %s",
+				v.id.Subject, id.Subject)
 		}
 		if id.Address, err = netip.ParseAddr(req.GetFrom()); err != nil {
 			err = invalid(metav1.Noun_NOUN_POLICY, "from: got %.80q, expected an IP address", req.GetFrom())
@@ -161,7 +178,8 @@ func (a *accessService) CheckAccess(ctx context.Context, req *adminv1.CheckAcces
 		return nil, err
 	}
 	if !slices.Contains(t.verbs(), verb) {
-		return nil, invalid(metav1.Noun_NOUN_POLICY, "verb: got %.80q, expected list, pull, push, delete, pin, review or administer, or move with a tag", verb)
+		return nil, invalid(metav1.Noun_NOUN_POLICY,
+			"verb: got %.80q, expected list, pull, push, delete, pin, review or administer, or move with a tag", verb)
 	}
 	out := &adminv1.CheckAccessResponse{}
 	return out, a.viewAccounts(ctx, "", func(v callerView, known accounts) error {
@@ -230,9 +248,11 @@ func (a *accessService) ListGrants(ctx context.Context, req *adminv1.ListGrantsR
 	}
 	out := &adminv1.ListGrantsResponse{}
 	return out, a.viewAccounts(ctx, t.repository, func(v callerView, known accounts) error {
-		out.Protections, out.Warnings = mapped(withoutOwners(v.rules().Protections(t.repository, t.tag)), v.reviewScope().showProtection), known.warnings()
+		out.Protections = mapped(withoutOwners(v.rules().Protections(t.repository, t.tag)), v.reviewScope().showProtection)
+		out.Warnings = known.warnings()
 		if _, err := v.Repository(t.repository); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-			out.Warnings = append(out.Warnings, "repository "+t.repository+" does not exist: these permissions would apply to a repository with exactly this name")
+			out.Warnings = append(out.Warnings,
+				"repository "+t.repository+" does not exist: these permissions would apply to a repository with exactly this name")
 		} else if err != nil {
 			return err
 		}

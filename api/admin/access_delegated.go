@@ -35,7 +35,10 @@ func (v callerView) withDelegated(given *metav1.Policy, sections []string, after
 		given.Protections = appendOmitted(given.GetProtections(), added.GetProtections(), "protection", &kept)
 	}
 	if len(kept) > 0 {
-		warnings = []string{"entries that project admins have added are kept, although the file omits them (--remove-delegated removes them): " + joinFirst(kept)}
+		warnings = []string{
+			"entries that project admins have added are kept, although the file omits them (--remove-delegated removes them): " +
+				joinFirst(kept),
+		}
 	}
 	return given, warnings, nil
 }
@@ -66,20 +69,27 @@ func (a *accessService) takeOverListed(ctx context.Context, req *adminv1.ApplyPo
 	err = a.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		added, err := v.Access().DelegatedAfter(req.GetKeepDelegatedAfter())
 		claim(policy.SectionRobots, metav1.ObjectKind_OBJECT_KIND_ROBOT, allNames(added.GetRobots()), allNames(req.GetPolicy().GetRobots()))
-		claim(policy.SectionRules, metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, allNames(added.GetRules()), allNames(req.GetPolicy().GetRules()))
-		claim(policy.SectionProtect, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION, allNames(added.GetProtections()), allNames(req.GetPolicy().GetProtections()))
+		claim(policy.SectionRules, metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE,
+			allNames(added.GetRules()), allNames(req.GetPolicy().GetRules()))
+		claim(policy.SectionProtect, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION,
+			allNames(added.GetProtections()), allNames(req.GetPolicy().GetProtections()))
 		return cmp.Or(err, v.Draft().Observe(step.GetClaims()))
 	})
 	if err != nil || len(labels) == 0 {
 		return nil, err
 	}
 	if !req.GetDryRun() {
-		command := &metav1.Command{Kind: &metav1.Command_ChangeObjects{ChangeObjects: &metav1.ChangeObjects{Steps: []*metav1.ObjectStep{step}}}}
+		command := &metav1.Command{
+			Kind: &metav1.Command_ChangeObjects{ChangeObjects: &metav1.ChangeObjects{Steps: []*metav1.ObjectStep{step}}},
+		}
 		if _, err := propose(ctx, a.ledger, command); err != nil {
-			return nil, fmt.Errorf("the rules were applied, but the file could not take over the entries of project admins: apply it again: %w", err)
+			return nil, fmt.Errorf(
+				"the rules were applied, but the file could not take over the entries of project admins: apply it again: %w", err)
 		}
 	}
-	return []string{"the file takes over entries that project admins have added, so a file that omits them will remove them: " + joinFirst(labels)}, nil
+	return []string{
+		"the file takes over entries that project admins have added, so a file that omits them will remove them: " + joinFirst(labels),
+	}, nil
 }
 
 // delegatedRevision returns the value of GetPolicyResponse.delegated_revision.

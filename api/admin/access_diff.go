@@ -43,7 +43,12 @@ func diffEntries[T namedEntry](section string, shownBefore, shownAfter, before, 
 	report := func(kind, name string, was, now T) {
 		a, _ := findByName(before, name)
 		if b, _ := findByName(after, name); !proto.Equal(a, b) {
-			out = append(out, &adminv1.EntryChange{Section: section, Name: name, Kind: kind, Fields: fieldChanges(was.ProtoReflect(), now.ProtoReflect())})
+			out = append(out, &adminv1.EntryChange{
+				Section: section,
+				Name:    name,
+				Kind:    kind,
+				Fields:  fieldChanges(was.ProtoReflect(), now.ProtoReflect()),
+			})
 		}
 	}
 	for _, was := range shownBefore {

@@ -122,7 +122,10 @@ func (t checkTarget) groupOrigins(v callerView, known accounts, subject, decidin
 	add := func(group string, account *metav1.Account) {
 		if word := policy.KindGroup + group; all || slices.Contains(shown, word) {
 			out = append(out, &adminv1.GroupOrigin{
-				Group: group, Source: account.GetSource(), Changed: timestampOf(account.GetChanged().GetWallTime()), Decides: slices.Contains(decisive, word),
+				Group:   group,
+				Source:  account.GetSource(),
+				Changed: timestampOf(account.GetChanged().GetWallTime()),
+				Decides: slices.Contains(decisive, word),
 			})
 		}
 	}
@@ -140,9 +143,12 @@ func (a *accessService) ForgetUser(ctx context.Context, req *adminv1.ForgetUserR
 	if err := checkSubject(req.GetSubject()); err != nil {
 		return nil, err
 	}
-	if err := viewAsCaller(ctx, a.ledger, "", func(v callerView) error { return v.checkNameCase(a.logins(), req.GetSubject()) }); err != nil {
+	checkCase := func(v callerView) error { return v.checkNameCase(a.logins(), req.GetSubject()) }
+	if err := viewAsCaller(ctx, a.ledger, "", checkCase); err != nil {
 		return nil, err
 	}
-	_, err := propose(ctx, a.ledger, &metav1.Command{Kind: &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: req.GetSubject()}}})
+	_, err := propose(ctx, a.ledger, &metav1.Command{
+		Kind: &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: req.GetSubject()}},
+	})
 	return &adminv1.ForgetUserResponse{}, err
 }

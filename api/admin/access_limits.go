@@ -32,8 +32,9 @@ func (r policyReview) limitWarnings(members groups) (out []string) {
 		return !r.pastDeadline() && len(r.before.Robot(subject).GetOwner()) == 0 && r.after.OwnerWidened(subject)
 	})
 	if len(widened) > 0 {
-		out = append(out, fmt.Sprintf("robots whose original permissions have more than 10 patterns, so that only admins of the whole projects, or of **, "+
-			"can rotate or revoke their secrets (grant at most 10 patterns first to avoid this): %s", joinFirst(widened)))
+		out = append(out, fmt.Sprintf(
+			"robots whose original permissions have more than 10 patterns, so that only admins of the whole projects, or of **, "+
+				"can rotate or revoke their secrets (grant at most 10 patterns first to avoid this): %s", joinFirst(widened)))
 	}
 	return out
 }

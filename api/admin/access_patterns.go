@@ -49,7 +49,10 @@ func (s reviewScope) showDenial(err error, given, stored *metav1.Policy) error {
 	}
 	head, list, found := strings.Cut(denial.Message, before)
 	patterns := strings.Split(list, ", ")
-	submitted := slices.Concat(newPatterns(given.GetRules(), stored.GetRules()), newPatterns(given.GetProtections(), withoutOwners(stored.GetProtections())))
+	submitted := slices.Concat(
+		newPatterns(given.GetRules(), stored.GetRules()),
+		newPatterns(given.GetProtections(), withoutOwners(stored.GetProtections())),
+	)
 	shown := filter(patterns, func(p string) bool { return s.overlaps([]string{p}) || slices.Contains(submitted, p) })
 	if !found || len(shown) == len(patterns) {
 		return err

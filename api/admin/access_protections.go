@@ -37,7 +37,8 @@ func (r policyReview) isWeakened(former *metav1.Protection) bool {
 	members := groupsOf(r.after.Policy())
 	return slices.ContainsFunc(former.GetRepositories(), func(repository string) bool {
 		return slices.ContainsFunc(slices.Concat(former.GetTags(), r.exceptionsTouching(former, repository)), func(tag string) bool {
-			return !r.pastDeadline() && !policy.MatchesTag(former.GetExceptTags(), tag) && r.losesProtection(former, members, repository, tag)
+			return !r.pastDeadline() && !policy.MatchesTag(former.GetExceptTags(), tag) &&
+				r.losesProtection(former, members, repository, tag)
 		})
 	})
 }
@@ -47,7 +48,9 @@ func (r policyReview) isWeakened(former *metav1.Protection) bool {
 func (r policyReview) exceptionsTouching(former *metav1.Protection, repository string) (out []string) {
 	for _, now := range r.after.Protections(repository, "") {
 		out = append(out, filter(now.GetExceptTags(), func(except string) bool {
-			return !r.pastDeadline() && slices.ContainsFunc(former.GetTags(), func(tag string) bool { return componentsOverlap(tag, except) })
+			return !r.pastDeadline() && slices.ContainsFunc(former.GetTags(), func(tag string) bool {
+				return componentsOverlap(tag, except)
+			})
 		})...)
 	}
 	return out
@@ -59,7 +62,14 @@ func (r policyReview) losesProtection(former *metav1.Protection, members groups,
 	left := r.after.Protections(repository, tag)
 	loosened := func(exempt func(*metav1.Protection) []string) bool {
 		return len(exempt(former)) > 0 && !slices.ContainsFunc(left, func(now *metav1.Protection) bool {
-			return r.pastDeadline() || len(exempt(now)) > 0 && len(without(members.expand(exempt(now)), append(members.expand(exempt(former)), policy.Nobody))) == 0
+			if r.pastDeadline() {
+				return true
+			}
+			if len(exempt(now)) == 0 {
+				return false
+			}
+			newlyExempt := without(members.expand(exempt(now)), append(members.expand(exempt(former)), policy.Nobody))
+			return len(newlyExempt) == 0
 		})
 	}
 	return loosened((*metav1.Protection).GetMove) || loosened((*metav1.Protection).GetDelete)

@@ -31,23 +31,30 @@ const reviewTimeoutWarning = "there are too many rules or tags to check in time:
 	"more robots may gain permissions, more tags may lose protection, and more patterns may match nothing"
 
 func (r policyReview) warnings() []string {
-	out, weaker, gainers := r.accounts.warnings(), r.changedProtections(r.isWeakened), r.robotsGainingAccess() // these matter most, so they are computed first
+	// These matter most, so they are computed first.
+	out := r.accounts.warnings()
+	weaker := r.changedProtections(r.isWeakened)
+	gainers := r.robotsGainingAccess()
 	report := func(label string, names []string) {
 		if len(names) > 0 {
 			out = append(out, label+": "+joinFirst(names))
 		}
 	}
 	if hasInitial(r.after) && !hasInitial(r.before) {
-		out = append(out, "the rule initial is restored, so every user of the htpasswd file may pull, push and delete everywhere again: prevent that with --remove-rule initial")
+		out = append(out, "the rule initial is restored, so every user of the htpasswd file may pull, push and delete everywhere again: "+
+			"prevent that with --remove-rule initial")
 	} else if hasInitial(r.after) && !r.after.OnlyInitial() && len(r.accounts.users) > 0 {
-		out = append(out, "the rule initial is still active, so every user of the htpasswd file may pull, push and delete everywhere: remove it with --remove-rule initial")
+		out = append(out, "the rule initial is still active, so every user of the htpasswd file may pull, push and delete everywhere: "+
+			"remove it with --remove-rule initial")
 	}
 	principals, members := r.addedFirst(principalsOf(r.shown)), groupsOf(r.shown)
 	unknownUsers, undefined := "users who are not in this node's htpasswd file", "groups that are not defined, and match nobody"
 	if len(r.accounts.sources) > 0 {
-		unknownUsers, undefined = "users who have not logged in yet (names are case-sensitive)", "groups that nobody has logged in with yet (names are case-sensitive)"
+		unknownUsers = "users who have not logged in yet (names are case-sensitive)"
+		undefined = "groups that nobody has logged in with yet (names are case-sensitive)"
 	}
-	report("groups that are defined here, and have more members from an identity provider", r.accounts.addExternalMembers(members, principals))
+	report("groups that are defined here, and have more members from an identity provider",
+		r.accounts.addExternalMembers(members, principals))
 	report("login methods that this node does not have", filter(principals, r.accounts.isUnknownSource))
 	report(unknownUsers, filter(principals, r.accounts.isUnknownUser))
 	report(undefined, filter(principals, func(word string) bool {
@@ -59,16 +66,19 @@ func (r policyReview) warnings() []string {
 	report("rules by which anonymous may write, without any login", namesOf(r.shown.GetRules(), func(rule *metav1.Rule) bool {
 		return slices.Contains(rule.GetWho(), policy.Anonymous) && policy.RoleHas(rule.GetRole(), policy.Push)
 	}))
-	report("robots without a secret (`pontoon robot rotate NAME` creates one)", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+	withoutSecret := namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
 		return len(r.accounts.validSecrets(policy.KindRobot+robot.GetName())) == 0 && len(robot.GetTrust()) == 0
-	}))
-	report("robots that are no longer in the rules, and get disabled", namesOf(r.after.Policy().GetRobots(), func(robot *metav1.Robot) bool {
+	})
+	report("robots without a secret (`pontoon robot rotate NAME` creates one)", withoutSecret)
+	retired := namesOf(r.after.Policy().GetRobots(), func(robot *metav1.Robot) bool {
 		return robot.GetRetired() && !r.before.Robot(policy.KindRobot+robot.GetName()).GetRetired()
-	}))
-	report("robots that are added again, and whose old secrets or mappings become valid", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+	})
+	report("robots that are no longer in the rules, and get disabled", retired)
+	addedAgain := namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
 		subject := policy.KindRobot + robot.GetName()
 		return r.before.Robot(subject).GetRetired() && len(r.accounts.validSecrets(subject))+len(r.accounts.trustAuthors(robot)) > 0
-	}))
+	})
+	report("robots that are added again, and whose old secrets or mappings become valid", addedAgain)
 	report("robots that gain permissions, and whose secrets or mappings another user created", gainers)
 	report("robots that trust GitHub jobs of any event, including pull_request_target (add a claim such as `event_name: push`)",
 		namesOf(r.shown.GetRobots(), trustsAnyGitHubEvent))
@@ -77,7 +87,8 @@ func (r policyReview) warnings() []string {
 	report("protections whose except_tags cover all of their tags", namesOf(r.shown.GetProtections(), func(p *metav1.Protection) bool {
 		return !r.pastDeadline() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
 	}))
-	report("protections of a delegated admin that you remove, or take over so that they can no longer change them", r.changedProtections(r.isDelegated))
+	report("protections of a delegated admin that you remove, or take over so that they can no longer change them",
+		r.changedProtections(r.isDelegated))
 	report("protections that are weakened or removed", weaker)
 	out = append(out, lostProtectionWarnings(r.unprotectedTags(filter(r.before.Policy().GetProtections(), func(p *metav1.Protection) bool {
 		_, found := slices.BinarySearch(weaker, p.GetName())
@@ -172,7 +183,8 @@ func (r policyReview) robotsGainingAccess() (out []string) {
 			break
 		}
 		old, _ := findByName(r.before.Policy().GetRules(), rule.GetName())
-		if proto.Equal(old, rule) && !slices.ContainsFunc(distinct(rule.GetWho()), func(principal string) bool { return !slices.Equal(was[principal], now[principal]) }) {
+		membersChanged := func(principal string) bool { return !slices.Equal(was[principal], now[principal]) }
+		if proto.Equal(old, rule) && !slices.ContainsFunc(distinct(rule.GetWho()), membersChanged) {
 			continue
 		}
 		gain = append(gain, filter(now.expand(rule.GetWho()), func(subject string) bool {
@@ -225,7 +237,8 @@ func (r policyReview) hasAdmin(rules *policy.Rules) bool {
 	return slices.ContainsFunc(rules.Policy().GetRules(), func(rule *metav1.Rule) bool {
 		return policy.RoleHas(rule.GetRole(), policy.Administer) && slices.Contains(rule.GetRepositories(), policy.Everything) &&
 			slices.ContainsFunc(members.expand(rule.GetWho()), func(principal string) bool {
-				return r.accounts.disabled[principal] == nil && !strings.HasPrefix(principal, policy.KindGroup) && r.accounts.loginProblem(principal) == ""
+				return r.accounts.disabled[principal] == nil && !strings.HasPrefix(principal, policy.KindGroup) &&
+					r.accounts.loginProblem(principal) == ""
 			})
 	})
 }

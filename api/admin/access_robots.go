@@ -27,7 +27,12 @@ func (a *accessService) CreateRobot(ctx context.Context, req *adminv1.CreateRobo
 	var warnings []string
 	if project, own, ok := policy.ProjectRobot(subject); ok {
 		err = a.changeProject(ctx, robotChange(project, &metav1.ProjectRobot{
-			Name: own, Description: req.GetDescription(), From: req.GetFrom(), Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags(),
+			Name:         own,
+			Description:  req.GetDescription(),
+			From:         req.GetFrom(),
+			Role:         req.GetRole(),
+			Repositories: req.GetRepositories(),
+			Tags:         req.GetTags(),
 		}, metav1.EntryEdit_ENTRY_EDIT_CREATE))
 	} else {
 		warnings, err = a.addToPolicy(ctx, req)
@@ -38,7 +43,8 @@ func (a *accessService) CreateRobot(ctx context.Context, req *adminv1.CreateRobo
 	if req.GetRole() == "" {
 		warnings = append(warnings, "no rule applies to it yet: it has only the permissions of everybody")
 	}
-	issued, err := a.issueSecret(ctx, &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: expiryAfter(req.GetLifetime().AsDuration())}}, warnings...)
+	secret := &metav1.Secret{Expires: expiryAfter(req.GetLifetime().AsDuration())}
+	issued, err := a.issueSecret(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret}, warnings...)
 	if err != nil {
 		return nil, fmt.Errorf("%s was created, but has no secret yet (run `pontoon robot rotate %s`): %w", subject, name, err)
 	}
@@ -49,11 +55,21 @@ func (a *accessService) CreateRobot(ctx context.Context, req *adminv1.CreateRobo
 func (a *accessService) addToPolicy(ctx context.Context, req *adminv1.CreateRobotRequest) (warnings []string, err error) {
 	var rule *metav1.Rule
 	if req.GetRole() != "" || len(req.GetRepositories())+len(req.GetTags()) > 0 {
-		rule = &metav1.Rule{Name: "robot-" + req.GetName(), Who: []string{policy.KindRobot + req.GetName()}, Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags()}
-		warnings = []string{"its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), or the next apply removes it"}
+		rule = &metav1.Rule{
+			Name:         "robot-" + req.GetName(),
+			Who:          []string{policy.KindRobot + req.GetName()},
+			Role:         req.GetRole(),
+			Repositories: req.GetRepositories(),
+			Tags:         req.GetTags(),
+		}
+		warnings = []string{
+			"its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), " +
+				"or the next apply removes it",
+		}
 	}
 	_, err = a.editPolicy(ctx, policyEdit{command: func(v callerView) (*metav1.ApplyPolicy, error) {
-		return addRobotCommand(v.rules().Policy(), &metav1.Robot{Name: req.GetName(), Description: req.GetDescription(), From: req.GetFrom()}, rule)
+		robot := &metav1.Robot{Name: req.GetName(), Description: req.GetDescription(), From: req.GetFrom()}
+		return addRobotCommand(v.rules().Policy(), robot, rule)
 	}})
 	return warnings, err
 }
@@ -63,14 +79,19 @@ func (a *accessService) addToPolicy(ctx context.Context, req *adminv1.CreateRobo
 func addRobotCommand(now *metav1.Policy, robot *metav1.Robot, rule *metav1.Rule) (*metav1.ApplyPolicy, error) {
 	if _, taken := findByName(now.GetRobots(), robot.GetName()); taken {
 		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY,
-			"robot %s: already exists: `pontoon robot rotate %[1]s` gives it a new secret, and `pontoon robot delete %[1]s` frees its name", robot.GetName())
+			"robot %s: already exists: `pontoon robot rotate %[1]s` gives it a new secret, and `pontoon robot delete %[1]s` frees its name",
+			robot.GetName())
 	}
-	c := &metav1.ApplyPolicy{Sections: []string{policy.SectionRobots}, Policy: &metav1.Policy{Robots: append(slices.Clone(now.GetRobots()), robot)}}
+	c := &metav1.ApplyPolicy{
+		Sections: []string{policy.SectionRobots},
+		Policy:   &metav1.Policy{Robots: append(slices.Clone(now.GetRobots()), robot)},
+	}
 	if rule == nil {
 		return c, nil
 	}
 	if _, taken := findByName(now.GetRules(), rule.GetName()); taken {
-		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY, "rule %s: already exists: give the robot another name", rule.GetName())
+		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY,
+			"rule %s: already exists: give the robot another name", rule.GetName())
 	}
 	c.Sections, c.Policy.Rules = append(c.Sections, policy.SectionRules), append(slices.Clone(now.GetRules()), rule)
 	return c, nil
@@ -82,7 +103,8 @@ func (v callerView) checkManages(subject string) error {
 	if err := checkSubject(subject); err != nil {
 		return err
 	}
-	if project, _, ok := policy.ProjectRobot(subject); ok && v.rules().Robot(subject) == nil && v.rights.Allows(policy.Administer, policy.ProjectPattern(project)) {
+	project, _, ok := policy.ProjectRobot(subject)
+	if ok && v.rules().Robot(subject) == nil && v.rights.Allows(policy.Administer, policy.ProjectPattern(project)) {
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s: not found", subject)
 	}
 	if !v.rights.Allows(policy.Administer, v.rules().Reach(subject)...) {
@@ -102,7 +124,8 @@ func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobo
 		if subject, err = v.resolveRobot(subject); err != nil {
 			return err
 		}
-		if err := cmp.Or(v.checkManages(subject), checkDuration("lifetime", req.GetLifetime()), checkDuration("overlap", req.GetOverlap())); err != nil {
+		err = cmp.Or(v.checkManages(subject), checkDuration("lifetime", req.GetLifetime()), checkDuration("overlap", req.GetOverlap()))
+		if err != nil {
 			return err
 		}
 		known, err = readAccountsOf(v.Access(), nil, subject)
@@ -115,7 +138,13 @@ func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobo
 	if former := known.secrets[subject]; req.GetLifetime() == nil && len(former) > 0 {
 		lifetime = lifetimeOf(former[len(former)-1])
 	}
-	c := &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: expiryAfter(lifetime)}, OthersExpire: expiryAfter(overlap), RevokeOthers: overlap == 0, Newest: req.Newest}
+	c := &metav1.IssueSecret{
+		Subject:      subject,
+		Secret:       &metav1.Secret{Expires: expiryAfter(lifetime)},
+		OthersExpire: expiryAfter(overlap),
+		RevokeOthers: overlap == 0,
+		Newest:       req.Newest,
+	}
 	var warnings []string
 	for _, s := range known.validSecrets(subject) {
 		outcome := "is revoked, because no overlap was requested"
@@ -125,7 +154,8 @@ func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobo
 		warnings = append(warnings, "the former secret "+s.ID+" "+outcome)
 	}
 	if known.isDisabled(subject) {
-		warnings = append(warnings, subject+" is disabled: use `pontoon robot enable "+strings.TrimPrefix(subject, policy.KindRobot)+"` to let it log in")
+		warnings = append(warnings,
+			subject+" is disabled: use `pontoon robot enable "+strings.TrimPrefix(subject, policy.KindRobot)+"` to let it log in")
 	}
 	issued, err := a.issueSecret(ctx, c, warnings...)
 	return &adminv1.RotateRobotResponse{Issued: issued}, err
@@ -149,10 +179,14 @@ func (a *accessService) RemoveRobot(ctx context.Context, req *adminv1.RemoveRobo
 		return a.removeProjectRobot(ctx, project, name, req.GetDryRun())
 	}
 	var retired bool
-	change, err := a.editPolicy(ctx, policyEdit{revision: req.Revision, dryRun: req.GetDryRun(), command: func(v callerView) (*metav1.ApplyPolicy, error) {
-		retired = v.rules().Robot(subject).GetRetired()
-		return removeRobotCommand(v.rules().Policy(), req.GetName()), v.checkManages(subject)
-	}})
+	change, err := a.editPolicy(ctx, policyEdit{
+		revision: req.Revision,
+		dryRun:   req.GetDryRun(),
+		command: func(v callerView) (*metav1.ApplyPolicy, error) {
+			retired = v.rules().Robot(subject).GetRetired()
+			return removeRobotCommand(v.rules().Policy(), req.GetName()), v.checkManages(subject)
+		},
+	})
 	if err == nil && retired { // a retired robot is hidden from the diff
 		change.Changes = append(change.Changes, &adminv1.EntryChange{Section: policy.SectionRobots, Name: req.GetName(), Kind: removed})
 	}

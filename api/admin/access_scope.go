@@ -85,7 +85,8 @@ func componentsOverlap(a, b string) bool {
 		return policy.Covers([]string{a}, b) || policy.Covers([]string{b}, a)
 	}
 	tailA, tailB := a[strings.LastIndex(a, "*")+1:], b[strings.LastIndex(b, "*")+1:]
-	return (strings.HasPrefix(headA, headB) || strings.HasPrefix(headB, headA)) && (strings.HasSuffix(tailA, tailB) || strings.HasSuffix(tailB, tailA))
+	headsOverlap := strings.HasPrefix(headA, headB) || strings.HasPrefix(headB, headA)
+	return headsOverlap && (strings.HasSuffix(tailA, tailB) || strings.HasSuffix(tailB, tailA))
 }
 
 // show returns a policy as it appears in a rules file, limited to the scope: the overlapping rules and protections, the
@@ -93,8 +94,12 @@ func componentsOverlap(a, b string) bool {
 // and so are the entries of an earlier project of the same name.
 func (s reviewScope) show(p *metav1.Policy) *metav1.Policy {
 	out := &metav1.Policy{
-		Revision: p.GetRevision(), Applied: p.GetApplied(), Groups: p.GetGroups(), Rules: p.GetRules(), Protections: withoutOwners(p.GetProtections()),
-		Robots: withoutOwners(filter(p.GetRobots(), func(r *metav1.Robot) bool { return !r.GetRetired() })),
+		Revision:    p.GetRevision(),
+		Applied:     p.GetApplied(),
+		Groups:      p.GetGroups(),
+		Rules:       p.GetRules(),
+		Protections: withoutOwners(p.GetProtections()),
+		Robots:      withoutOwners(filter(p.GetRobots(), func(r *metav1.Robot) bool { return !r.GetRetired() })),
 	}
 	for _, robot := range out.GetRobots() {
 		for _, t := range robot.GetTrust() {
@@ -107,7 +112,9 @@ func (s reviewScope) show(p *metav1.Policy) *metav1.Policy {
 	out.Applied = nil
 	visible := func(pattern string) bool { return s.overlaps([]string{pattern}) && !s.isEarlierUse(p, pattern) }
 	out.Rules = filter(out.GetRules(), func(r *metav1.Rule) bool { return slices.ContainsFunc(r.GetRepositories(), visible) })
-	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool { return slices.ContainsFunc(p.GetRepositories(), visible) })
+	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool {
+		return slices.ContainsFunc(p.GetRepositories(), visible)
+	})
 	out.Rules, out.Protections = mapped(out.GetRules(), s.showRule), mapped(out.GetProtections(), s.showProtection)
 	rules, named := policy.Compile(p), slices.Sorted(slices.Values(principalsOf(out)))
 	out.Groups = filter(out.GetGroups(), func(g *metav1.Group) bool {
@@ -115,7 +122,9 @@ func (s reviewScope) show(p *metav1.Policy) *metav1.Policy {
 		return found
 	})
 	out.Robots = filter(out.GetRobots(), func(r *metav1.Robot) bool {
-		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(pattern string) bool { return !s.covers(pattern) || s.isEarlierUse(p, pattern) })
+		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(pattern string) bool {
+			return !s.covers(pattern) || s.isEarlierUse(p, pattern)
+		})
 	})
 	return out
 }

@@ -60,7 +60,8 @@ func (a *accessService) issueSecret(ctx context.Context, c *metav1.IssueSecret, 
 	_, _ = rand.Read(random[:]) // never fails
 	secret, sum := policy.NewSecret(c.GetSubject(), random)
 	c.Secret.Sha256 = sum[:]
-	if _, err := a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_IssueSecret{IssueSecret: c}}); err != nil {
+	command := &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_IssueSecret{IssueSecret: c}}
+	if _, err := a.ledger.Propose(ctx, command); err != nil {
 		return nil, err
 	}
 	return &adminv1.IssuedSecret{
@@ -79,7 +80,8 @@ func (a *accessService) CreateToken(ctx context.Context, req *adminv1.CreateToke
 		case v.id.Subject == "":
 			return invalid(metav1.Noun_NOUN_SECRET, "user: is required on the admin socket: use --user NAME")
 		case !strings.HasPrefix(v.id.Subject, policy.KindUser):
-			return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s has no personal tokens: its admin rotates its secret", v.id.Subject)
+			return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
+				"%s has no personal tokens: its admin rotates its secret", v.id.Subject)
 		default:
 			subject = v.id.Subject
 		}
@@ -92,10 +94,15 @@ func (a *accessService) CreateToken(ctx context.Context, req *adminv1.CreateToke
 	if err != nil {
 		return nil, err
 	}
-	secret := &metav1.Secret{Source: source, Description: req.GetDescription(), Expires: expiryAfter(cmp.Or(req.GetLifetime(), durationpb.New(defaultTokenLifetime)).AsDuration())}
+	secret := &metav1.Secret{
+		Source:      source,
+		Description: req.GetDescription(),
+		Expires:     expiryAfter(cmp.Or(req.GetLifetime(), durationpb.New(defaultTokenLifetime)).AsDuration()),
+	}
 	if id, _ := identityOf(ctx); id.TokensUntil != 0 && (secret.Expires == 0 || secret.Expires > id.TokensUntil) {
 		secret.Expires = id.TokensUntil
-		warnings = append(warnings, fmt.Sprintf("this token expires on %s, like a token from `pontoon login`, because %s does not notify the registry when a user leaves",
+		warnings = append(warnings, fmt.Sprintf(
+			"this token expires on %s, like a token from `pontoon login`, because %s does not notify the registry when a user leaves",
 			time.Unix(0, id.TokensUntil).UTC().Format(time.RFC3339), id.Source))
 	}
 	switch {
@@ -111,8 +118,9 @@ func (a *accessService) CreateToken(ctx context.Context, req *adminv1.CreateToke
 	if err != nil {
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
-	if only := req.GetRepositories(); len(granted) == 0 || len(only) > 0 && !newReviewScope(only).overlaps(granted) {
-		warnings = append(warnings, "this token has no access now: no rule gives "+subject+" a role on "+cmp.Or(joinFirst(only), "any repository"))
+	if only := req.GetRepositories(); len(granted) == 0 || (len(only) > 0 && !newReviewScope(only).overlaps(granted)) {
+		warnings = append(warnings,
+			"this token has no access now: no rule gives "+subject+" a role on "+cmp.Or(joinFirst(only), "any repository"))
 	}
 	issued, err := a.issueSecret(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret, Newest: req.Newest}, warnings...)
 	return &adminv1.CreateTokenResponse{Issued: issued}, err
@@ -170,10 +178,12 @@ func (a *accessService) DisableSubject(ctx context.Context, req *adminv1.Disable
 			out.Warnings = append(out.Warnings, subject+" still cannot log in: it is not in the access rules")
 		}
 		if !req.GetEnable() && subject == v.id.Subject {
-			out.Warnings = append(out.Warnings, "you have locked yourself out: another admin can enable you again, or use the admin socket of a node")
+			out.Warnings = append(out.Warnings,
+				"you have locked yourself out: another admin can enable you again, or use the admin socket of a node")
 		}
 		// Apply rejects an unknown robot, and a caller who may not see users.
-		if err := checkSubject(subject); err != nil || !strings.HasPrefix(subject, policy.KindUser) || !v.rights.Allows(policy.Administer, policy.Everything) {
+		err = checkSubject(subject)
+		if err != nil || !strings.HasPrefix(subject, policy.KindUser) || !v.rights.Allows(policy.Administer, policy.Everything) {
 			return err
 		}
 		known, err := readAccounts(v.Access(), a.logins)
@@ -209,7 +219,8 @@ func (a accounts) previewDisable(req *adminv1.DisableSubjectRequest, out *adminv
 		if name := strings.TrimPrefix(user, policy.KindUser); a.rules.Robot(policy.KindRobot+name) != nil {
 			hint = "for the robot, run `pontoon robot " + verb + " " + name + "`"
 		}
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret refers to them: %s", user, a.unknownUserText(), hint)
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret refers to them: %s",
+			user, a.unknownUserText(), hint)
 	}
 	if req.GetEnable() {
 		return nil
@@ -218,16 +229,19 @@ func (a accounts) previewDisable(req *adminv1.DisableSubjectRequest, out *adminv
 	out.Warnings = append(out.Warnings, a.soleAdminWarnings(user)...)
 	var robots []string
 	for _, subject := range slices.Sorted(maps.Keys(a.secrets)) {
-		if robot := a.rules.Robot(subject); robot != nil && slices.ContainsFunc(a.validSecrets(subject), func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user }) {
+		createdByUser := func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user }
+		if robot := a.rules.Robot(subject); robot != nil && slices.ContainsFunc(a.validSecrets(subject), createdByUser) {
 			robots = append(robots, robot.GetName())
 		}
 	}
 	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings, "robots with valid secrets that "+user+" created (`pontoon robot rotate NAME` revokes them): "+joinFirst(robots))
+		out.Warnings = append(out.Warnings,
+			"robots with valid secrets that "+user+" created (`pontoon robot rotate NAME` revokes them): "+joinFirst(robots))
 	}
 	robots = namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool { return slices.Contains(a.trustAuthors(r), user) })
 	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings, "robots that trust ID tokens that "+user+" configured (see `pontoon access show`): "+joinFirst(robots))
+		out.Warnings = append(out.Warnings,
+			"robots that trust ID tokens that "+user+" configured (see `pontoon access show`): "+joinFirst(robots))
 	}
 	return nil
 }

@@ -38,7 +38,9 @@ func (s agentService) ListAgents(ctx context.Context, req *adminv1.ListAgentsReq
 	return s.agents.List(ctx, &adminv1.ListAgentsRequest{Hosts: req.GetHosts(), PageSize: int32(size), PageToken: req.GetPageToken()})
 }
 
-func (s agentService) Preheat(ctx context.Context, req *adminv1.PreheatRequest, stream *connect.ServerStream[adminv1.PreheatResponse]) error {
+func (s agentService) Preheat(
+	ctx context.Context, req *adminv1.PreheatRequest, stream *connect.ServerStream[adminv1.PreheatResponse],
+) error {
 	if err := meta.ParseRepository(req.GetRepository()); err != nil {
 		return err
 	}
@@ -62,7 +64,8 @@ func (s agentService) Preheat(ctx context.Context, req *adminv1.PreheatRequest, 
 	case err != nil:
 		return err
 	case s.agents == nil:
-		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED, "agents are disabled on this node: set agents.enabled on all nodes")
+		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_UNSPECIFIED,
+			"agents are disabled on this node: set agents.enabled on all nodes")
 	}
 	resolved := req.GetDigest()
 	defer func() { req.Digest = resolved }() // for the audit record, which the interceptor writes from the request

@@ -18,7 +18,11 @@ type Anomalies interface {
 	// Behind reports whether detection is enabled, but has not evaluated the recent pulls.
 	Behind(*metav1.AnomalyState) bool
 	// Replay tests rules on past pulls. It passes new alerts to send, with the other fields of the response.
-	Replay(ctx context.Context, req *adminv1.TestAnomalyRulesRequest, send func([]*metav1.AnomalyAlert, *adminv1.TestAnomalyRulesResponse) error) error
+	Replay(
+		ctx context.Context,
+		req *adminv1.TestAnomalyRulesRequest,
+		send func([]*metav1.AnomalyAlert, *adminv1.TestAnomalyRulesResponse) error,
+	) error
 }
 
 // anomalyService implements AnomalyService.
@@ -48,7 +52,9 @@ func (s anomalyService) ListAnomalies(ctx context.Context, req *adminv1.ListAnom
 }
 
 // TestAnomalyRules implements AnomalyService.
-func (s anomalyService) TestAnomalyRules(ctx context.Context, req *adminv1.TestAnomalyRulesRequest, to *connect.ServerStream[adminv1.TestAnomalyRulesResponse]) error {
+func (s anomalyService) TestAnomalyRules(
+	ctx context.Context, req *adminv1.TestAnomalyRulesRequest, to *connect.ServerStream[adminv1.TestAnomalyRulesResponse],
+) error {
 	if req.GetSince() == nil {
 		return invalid(metav1.Noun_NOUN_UNSPECIFIED, "since: expected the start of the period to test")
 	}
@@ -64,7 +70,12 @@ func (s anomalyService) TestAnomalyRules(ctx context.Context, req *adminv1.TestA
 func anomaliesOf(alerts []*metav1.AnomalyAlert) (out []*adminv1.Anomaly) {
 	for _, a := range alerts {
 		out = append(out, &adminv1.Anomaly{
-			Rule: a.GetRule(), Identity: a.GetIdentity(), Time: timestampOf(a.GetTime()), Summary: a.GetSummary(), Evidence: a.GetEvidence(), Address: a.GetAddress(),
+			Rule:     a.GetRule(),
+			Identity: a.GetIdentity(),
+			Time:     timestampOf(a.GetTime()),
+			Summary:  a.GetSummary(),
+			Evidence: a.GetEvidence(),
+			Address:  a.GetAddress(),
 		})
 	}
 	return out

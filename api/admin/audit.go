@@ -37,7 +37,9 @@ func newAuditService(c Config) adminv1connect.AuditServiceHandler {
 }
 
 // SearchAudit implements AuditService. An auditor of a pattern gets only its records. Permissions are checked for each message.
-func (a auditService) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, to *connect.ServerStream[adminv1.SearchAuditResponse]) error {
+func (a auditService) SearchAudit(
+	ctx context.Context, q *adminv1.SearchAuditRequest, to *connect.ServerStream[adminv1.SearchAuditResponse],
+) error {
 	if id, _ := identityOf(ctx); id.Subject == "" {
 		return a.log.Search(ctx, q, to.Send)
 	}
@@ -71,12 +73,16 @@ func (a auditService) SearchAudit(ctx context.Context, q *adminv1.SearchAuditReq
 }
 
 // VerifyAudit implements AuditService.
-func (a auditService) VerifyAudit(ctx context.Context, _ *adminv1.VerifyAuditRequest, to *connect.ServerStream[adminv1.VerifyAuditResponse]) error {
+func (a auditService) VerifyAudit(
+	ctx context.Context, _ *adminv1.VerifyAuditRequest, to *connect.ServerStream[adminv1.VerifyAuditResponse],
+) error {
 	return a.log.Verify(ctx, to.Send)
 }
 
 // GetAuditRetention implements AuditService.
-func (a auditService) GetAuditRetention(ctx context.Context, _ *adminv1.GetAuditRetentionRequest) (*adminv1.GetAuditRetentionResponse, error) {
+func (a auditService) GetAuditRetention(
+	ctx context.Context, _ *adminv1.GetAuditRetentionRequest,
+) (*adminv1.GetAuditRetentionResponse, error) {
 	out := &adminv1.GetAuditRetentionResponse{}
 	return out, viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
 		row, inForce, err := v.Followers().AuditRetention()
@@ -89,7 +95,9 @@ func (a auditService) GetAuditRetention(ctx context.Context, _ *adminv1.GetAudit
 }
 
 // SetAuditRetention implements AuditService.
-func (a auditService) SetAuditRetention(ctx context.Context, req *adminv1.SetAuditRetentionRequest) (*adminv1.SetAuditRetentionResponse, error) {
+func (a auditService) SetAuditRetention(
+	ctx context.Context, req *adminv1.SetAuditRetentionRequest,
+) (*adminv1.SetAuditRetentionResponse, error) {
 	keep := &metav1.KeepAudit{Keep: int64(req.GetKeep().AsDuration())}
 	_, err := a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_KeepAudit{KeepAudit: keep}})
 	return &adminv1.SetAuditRetentionResponse{}, err

@@ -118,7 +118,8 @@ func (s *auditScope) policyAt(index uint64) (_ *metav1.Policy, err error) {
 	next := sort.Search(int(newest.GetRevision()), func(revision int) bool {
 		p, failed := s.revision(uint64(revision))
 		later := p.GetApplied().GetIndex() > index
-		if err = cmp.Or(err, failed); later {
+		err = cmp.Or(err, failed)
+		if later {
 			s.until = p.GetApplied().GetIndex()
 		}
 		return later

@@ -57,7 +57,10 @@ func Remote(services http.Handler, login Login) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		id, err := authenticate(login, r)
 		if err == nil {
-			from := origin{requestID: w.Header().Get("X-Request-Id"), login: func() (policy.Identity, error) { return authenticate(login, r) }}
+			from := origin{
+				requestID: w.Header().Get("X-Request-Id"),
+				login:     func() (policy.Identity, error) { return authenticate(login, r) },
+			}
 			services.ServeHTTP(w, r.WithContext(from.newContext(r, id)))
 			return
 		}

@@ -47,7 +47,9 @@ func (b browseService) ListProjects(ctx context.Context, req *adminv1.ListProjec
 	})
 }
 
-func (b browseService) DescribeImage(ctx context.Context, req *adminv1.DescribeImageRequest) (out *adminv1.DescribeImageResponse, err error) {
+func (b browseService) DescribeImage(
+	ctx context.Context, req *adminv1.DescribeImageRequest,
+) (out *adminv1.DescribeImageResponse, err error) {
 	if err := meta.ParseRepository(req.GetRepository()); err != nil {
 		return nil, err
 	}
@@ -149,11 +151,16 @@ type listRequest interface {
 
 func queryOf(req listRequest) (meta.Query, error) {
 	order, known := map[adminv1.Order]meta.Order{
-		adminv1.Order_ORDER_UNSPECIFIED: meta.ByName, adminv1.Order_ORDER_NAME_DESCENDING: meta.ByNameDescending,
-		adminv1.Order_ORDER_NEWEST: meta.NewestFirst, adminv1.Order_ORDER_OLDEST: meta.OldestFirst, adminv1.Order_ORDER_LARGEST: meta.LargestFirst,
-		adminv1.Order_ORDER_VERSION: meta.ByVersion, adminv1.Order_ORDER_VERSION_DESCENDING: meta.ByVersionDescending,
-		adminv1.Order_ORDER_LAST_PUSHED: meta.LastPushedFirst, adminv1.Order_ORDER_MOST_PULLED: meta.MostPulledFirst,
-		adminv1.Order_ORDER_MOST_USED: meta.MostUsedFirst,
+		adminv1.Order_ORDER_UNSPECIFIED:        meta.ByName,
+		adminv1.Order_ORDER_NAME_DESCENDING:    meta.ByNameDescending,
+		adminv1.Order_ORDER_NEWEST:             meta.NewestFirst,
+		adminv1.Order_ORDER_OLDEST:             meta.OldestFirst,
+		adminv1.Order_ORDER_LARGEST:            meta.LargestFirst,
+		adminv1.Order_ORDER_VERSION:            meta.ByVersion,
+		adminv1.Order_ORDER_VERSION_DESCENDING: meta.ByVersionDescending,
+		adminv1.Order_ORDER_LAST_PUSHED:        meta.LastPushedFirst,
+		adminv1.Order_ORDER_MOST_PULLED:        meta.MostPulledFirst,
+		adminv1.Order_ORDER_MOST_USED:          meta.MostUsedFirst,
 	}[req.GetOrder()]
 	if !known {
 		return meta.Query{}, invalid(metav1.Noun_NOUN_CURSOR, "order: got %d, which this release does not support", req.GetOrder())
@@ -165,7 +172,8 @@ func queryOf(req listRequest) (meta.Query, error) {
 // checkProject validates a project name. An empty name is valid and means no project.
 func checkProject(name string) error {
 	if name != "" && (strings.Contains(name, "/") || meta.ParseRepository(name) != nil) {
-		return invalid(metav1.Noun_NOUN_PROJECT, "project: got %.80q, expected the first component of a repository's name, such as team", name)
+		return invalid(metav1.Noun_NOUN_PROJECT,
+			"project: got %.80q, expected the first component of a repository's name, such as team", name)
 	}
 	return nil
 }

@@ -31,14 +31,21 @@ type careService struct {
 func (c careService) ListFreezes(ctx context.Context, _ *adminv1.ListFreezesRequest) (*adminv1.ListFreezesResponse, error) {
 	out := &adminv1.ListFreezesResponse{}
 	return out, viewAsCaller(ctx, c.ledger, "", func(v callerView) (err error) {
-		listed := slices.DeleteFunc(append(v.rights.Patterns(policy.List), v.rights.Listed()...), func(p string) bool { return !v.rights.Allows(policy.List, p) })
+		listed := slices.DeleteFunc(append(v.rights.Patterns(policy.List), v.rights.Listed()...), func(p string) bool {
+			return !v.rights.Allows(policy.List, p)
+		})
 		out.Freezes, err = relatedFreezes(v.View, listed...)
 		return err
 	})
 }
 
 func (c careService) SetFreeze(ctx context.Context, req *adminv1.SetFreezeRequest) (*adminv1.SetFreezeResponse, error) {
-	set := &metav1.SetFreeze{Repositories: req.GetRepositories(), Reason: req.GetReason(), Ttl: int64(req.GetTtl().AsDuration()), Seen: req.GetSeen()}
+	set := &metav1.SetFreeze{
+		Repositories: req.GetRepositories(),
+		Reason:       req.GetReason(),
+		Ttl:          int64(req.GetTtl().AsDuration()),
+		Seen:         req.GetSeen(),
+	}
 	if req.GetTtl() != nil && set.GetTtl() <= 0 {
 		return nil, invalid(metav1.Noun_NOUN_FREEZE, "ttl: expected one above 0, or none to end the freeze")
 	}
@@ -67,7 +74,9 @@ func (c careService) SetFreeze(ctx context.Context, req *adminv1.SetFreezeReques
 			return err
 		}
 		if !matches && set.GetTtl() > 0 {
-			out.Warnings = []string{set.GetRepositories() + " matches no repository now, so the freeze only blocks new ones: is it spelled right?"}
+			out.Warnings = []string{
+				set.GetRepositories() + " matches no repository now, so the freeze only blocks new ones: is it spelled right?",
+			}
 		}
 		out.Freezes, err = relatedFreezes(v, set.GetRepositories())
 		return err

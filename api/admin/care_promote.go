@@ -33,7 +33,8 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		if plan, err = p.Plan(v.View); err != nil {
 			return err
 		}
-		if err := cmp.Or(c.readOnly, v.checkNotFrozen(p.Repository), v.guard(p.Repository).SetTagFrom(p.From, p.Tag, p.Digest)); err != nil {
+		err = cmp.Or(c.readOnly, v.checkNotFrozen(p.Repository), v.guard(p.Repository).SetTagFrom(p.From, p.Tag, p.Digest))
+		if err != nil {
 			return err
 		}
 		if err := v.checkNotHostname(p.Repository); err != nil {
@@ -57,7 +58,12 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 			_, err = propose(ctx, c.ledger, steps[i])
 		}
 	}
-	out := &adminv1.PromoteResponse{Digest: p.Digest.String(), Before: plan.Before.String(), Manifests: plan.Manifests, AttachedTags: plan.AttachedTags}
+	out := &adminv1.PromoteResponse{
+		Digest:       p.Digest.String(),
+		Before:       plan.Before.String(),
+		Manifests:    plan.Manifests,
+		AttachedTags: plan.AttachedTags,
+	}
 	out.Warnings = warnings
 	if err == nil && !req.GetPreview() {
 		out.Warnings = append(warnings, promotionWarnings(ctx, c.ledger, p)...)
@@ -80,7 +86,8 @@ func (c careService) fetchSource(ctx context.Context, p meta.Promotion, referenc
 		if err := v.authorize(policy.Pull, p.From); err != nil {
 			return err
 		}
-		if from, err = v.Proxies().Of(p.From); from == nil {
+		from, err = v.Proxies().Of(p.From)
+		if from == nil {
 			return err
 		}
 		return cmp.Or(c.readOnly, v.checkNotFrozen(p.Repository), v.checkNotHostname(p.Repository))
@@ -116,7 +123,8 @@ func (v callerView) checkNotHostname(repository string) error {
 	if used, err := v.Matches(project + "/**"); used || err != nil {
 		return err
 	}
-	return invalid(metav1.Noun_NOUN_NAME, "target: got %s, expected a name without a host. If %s is to be a project, push its first image", repository, project)
+	return invalid(metav1.Noun_NOUN_NAME,
+		"target: got %s, expected a name without a host. If %s is to be a project, push its first image", repository, project)
 }
 
 // resolve returns the digest of a tag or digest reference. The caller needs pull permission.

@@ -41,9 +41,11 @@ func (l *measureLimiter) acquire(subject string) error {
 	}
 	switch {
 	case l.busy[subject]:
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is already measuring sizes for you: try again when that has finished")
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
+			"this node is already measuring sizes for you: try again when that has finished")
 	case subject != "" && logins >= maxMeasurements:
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is measuring sizes for %d other users: try again later, or use another node", logins)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
+			"this node is measuring sizes for %d other users: try again later, or use another node", logins)
 	}
 	l.busy[subject] = true
 	return nil
@@ -55,7 +57,9 @@ func (l *measureLimiter) release(subject string) {
 	delete(l.busy, subject)
 }
 
-func (c careService) MeasureSpace(ctx context.Context, req *adminv1.MeasureSpaceRequest, to *connect.ServerStream[adminv1.MeasureSpaceResponse]) error {
+func (c careService) MeasureSpace(
+	ctx context.Context, req *adminv1.MeasureSpaceRequest, to *connect.ServerStream[adminv1.MeasureSpaceResponse],
+) error {
 	in, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
 	if err != nil {
 		return err
@@ -105,14 +109,21 @@ func (c careService) measure(ctx context.Context, m meta.Measurement) (rows []me
 		}
 		if name != "" && total.Trash == 0 {
 			if _, err := v.Repository(name); err != nil {
-				return fmt.Errorf("%w; %s", err, cmp.Or(defaultProjectNote(name+"/**"), "the pattern for all repositories below it is '"+name+"/**'"))
+				advice := cmp.Or(defaultProjectNote(name+"/**"), "the pattern for all repositories below it is '"+name+"/**'")
+				return fmt.Errorf("%w; %s", err, advice)
 			}
 		}
-		last = &adminv1.MeasureSpaceResponse{Total: spaceOf(total), Index: v.Index(), By: string(m.By), Partial: !v.rights.Allows(policy.Pull, policy.Everything)}
+		last = &adminv1.MeasureSpaceResponse{
+			Total:   spaceOf(total),
+			Index:   v.Index(),
+			By:      string(m.By),
+			Partial: !v.rights.Allows(policy.Pull, policy.Everything),
+		}
 		if m.Image != "" {
 			last.By = "image"
 		}
-		if last.Notes, err = c.reclaimNotes(v, m.Repositories); defaultProjectNote(m.Repositories) != "" {
+		last.Notes, err = c.reclaimNotes(v, m.Repositories)
+		if defaultProjectNote(m.Repositories) != "" {
 			last.Notes = append(last.Notes, defaultProjectNote(m.Repositories))
 		}
 		return err
@@ -157,7 +168,10 @@ func (c careService) reclaimNotes(v callerView, pattern string) (out []string, e
 	if len(settings.GetTrash().GetWindows()) > 0 {
 		trash += ", unless trash.patterns says otherwise"
 	}
-	out = []string{trash + "; garbage collection frees its bytes " + units.Duration(settings.GetGrace()+settings.GetDeleteDelay()) + " later at the earliest"}
+	out = []string{
+		trash + "; garbage collection frees its bytes " +
+			units.Duration(settings.GetGrace()+settings.GetDeleteDelay()) + " later at the earliest",
+	}
 	e, err := c.erasure(v)
 	if e.GetSnapshots() == 0 {
 		return out, err

@@ -15,7 +15,9 @@ type certificateService struct {
 }
 
 // RenewCertificate implements CertificateService.
-func (c certificateService) RenewCertificate(ctx context.Context, _ *adminv1.RenewCertificateRequest) (*adminv1.RenewCertificateResponse, error) {
+func (c certificateService) RenewCertificate(
+	ctx context.Context, _ *adminv1.RenewCertificateRequest,
+) (*adminv1.RenewCertificateResponse, error) {
 	if c.noACME {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CLUSTER,
 			"this node does not request certificates by ACME: enable http.tls.letsencrypt, or replace the file in http.tls.certificate")

@@ -14,7 +14,9 @@ import (
 // descriptionService implements DescriptionService.
 type descriptionService struct{ ledger meta.Ledger }
 
-func (s descriptionService) GetDescription(ctx context.Context, req *adminv1.GetDescriptionRequest) (*adminv1.GetDescriptionResponse, error) {
+func (s descriptionService) GetDescription(
+	ctx context.Context, req *adminv1.GetDescriptionRequest,
+) (*adminv1.GetDescriptionResponse, error) {
 	name := req.GetRepository()
 	if err := meta.ParseRepository(name); err != nil {
 		return nil, err
@@ -29,7 +31,11 @@ func (s descriptionService) GetDescription(ctx context.Context, req *adminv1.Get
 		repository := meta.RepositoryItem{Name: name, Repository: row}
 		description, readErr := v.Description(repository)
 		if updated := description.GetUpdated(); updated != nil {
-			out.Description, out.Updated = description.GetText(), &adminv1.Act{Index: updated.GetIndex(), Time: stampTime(updated), By: updated.GetActor()}
+			out.Description, out.Updated = description.GetText(), &adminv1.Act{
+				Index: updated.GetIndex(),
+				Time:  stampTime(updated),
+				By:    updated.GetActor(),
+			}
 		}
 		_, out.Editable = v.rights.Grant(policy.Access{Repository: name, Verb: policy.Push}, policy.AllTags)
 		out.Readme, err = v.Readme(repository)
@@ -37,7 +43,9 @@ func (s descriptionService) GetDescription(ctx context.Context, req *adminv1.Get
 	})
 }
 
-func (s descriptionService) SetDescription(ctx context.Context, req *adminv1.SetDescriptionRequest) (*adminv1.SetDescriptionResponse, error) {
+func (s descriptionService) SetDescription(
+	ctx context.Context, req *adminv1.SetDescriptionRequest,
+) (*adminv1.SetDescriptionResponse, error) {
 	if err := meta.ParseRepository(req.GetRepository()); err != nil {
 		return nil, err
 	}

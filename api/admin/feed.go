@@ -67,7 +67,8 @@ func incarnationID(s *metav1.System) string {
 func newWatch(req *adminv1.WatchEventsRequest) (w *watch, err error) {
 	w = &watch{WatchEventsRequest: req}
 	if n := max(len(req.GetRepositories()), len(req.GetActions())); n > maxFeedPatterns {
-		return nil, invalid(metav1.Noun_NOUN_NAME, "got %d repositories or actions, at most %d are accepted: use patterns", n, maxFeedPatterns)
+		return nil, invalid(metav1.Noun_NOUN_NAME,
+			"got %d repositories or actions, at most %d are accepted: use patterns", n, maxFeedPatterns)
 	}
 	for _, pattern := range req.GetRepositories() {
 		if _, err := parsePattern(pattern); err != nil {
@@ -82,7 +83,9 @@ func newWatch(req *adminv1.WatchEventsRequest) (w *watch, err error) {
 	return w, err
 }
 
-func (f *feedService) WatchEvents(ctx context.Context, req *adminv1.WatchEventsRequest, to *connect.ServerStream[adminv1.WatchEventsResponse]) error {
+func (f *feedService) WatchEvents(
+	ctx context.Context, req *adminv1.WatchEventsRequest, to *connect.ServerStream[adminv1.WatchEventsResponse],
+) error {
 	w, err := newWatch(req)
 	if err != nil {
 		return err
@@ -102,14 +105,19 @@ func (f *feedService) WatchEvents(ctx context.Context, req *adminv1.WatchEventsR
 		}
 		out, more := &adminv1.WatchEventsResponse{}, false
 		id.Time = time.Now().UnixNano()
-		if err := viewAsCaller(withIdentity(ctx, id), f.ledger, "", func(v callerView) (err error) { more, err = w.read(v, out); return err }); err != nil {
+		err = viewAsCaller(withIdentity(ctx, id), f.ledger, "", func(v callerView) (err error) {
+			more, err = w.read(v, out)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 		out.Cursor = w.at.ID() + "@" + w.incarnation
-		if err := cmp.Or(to.Send(out), throttle()); err != nil || !more && !req.GetFollow() {
+		if err := cmp.Or(to.Send(out), throttle()); err != nil || (!more && !req.GetFollow()) {
 			return err
 		}
-		if err = ctx.Err(); !more {
+		err = ctx.Err()
+		if !more {
 			err = f.await(ctx, w.at)
 		}
 		if err != nil {
@@ -149,7 +157,8 @@ func (f *feedService) await(ctx context.Context, at meta.EventCursor) error {
 	})
 	select {
 	case <-f.draining:
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is shutting down: continue after %s on another node", at.ID())
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
+			"this node is shutting down: continue after %s on another node", at.ID())
 	case <-beat.Done():
 		return ctx.Err()
 	}
@@ -170,9 +179,11 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 	}
 	switch {
 	case v.Stale():
-		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "this node has no quorum, so it cannot list recent changes")
+		return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER,
+			"this node has no quorum, so it cannot list recent changes")
 	case w.at.Index > v.Index():
-		return false, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CURSOR, "after: got %s, and the log ends at %d: is the position from another cluster?", w.at.ID(), v.Index())
+		return false, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CURSOR,
+			"after: got %s, and the log ends at %d: is the position from another cluster?", w.at.ID(), v.Index())
 	case !w.begun && w.GetAfter() != "":
 		w.at = meta.EndOf(v.Index())
 	case w.begun && trimmed.Compare(w.at) > 0:
@@ -217,9 +228,19 @@ func (v callerView) mayReadEvent(e meta.EventItem) bool {
 
 func changeOf(e meta.EventItem, rights policy.Rights) *adminv1.Change {
 	c := &adminv1.Change{
-		Id: e.ID(), Time: timestampOf(e.GetWallTime()), Action: meta.ContentAction(e.GetAction()), Repository: e.GetRepository(), Tag: e.GetTag(),
-		MediaType: e.GetMediaType(), Size: e.GetSize(), User: e.GetActor(), Host: e.GetHost(), UserAgent: e.GetUserAgent(), RequestId: e.GetRequestId(),
-		Findings: e.GetFindings(), Cause: meta.EventCause(e.Event),
+		Id:         e.ID(),
+		Time:       timestampOf(e.GetWallTime()),
+		Action:     meta.ContentAction(e.GetAction()),
+		Repository: e.GetRepository(),
+		Tag:        e.GetTag(),
+		MediaType:  e.GetMediaType(),
+		Size:       e.GetSize(),
+		User:       e.GetActor(),
+		Host:       e.GetHost(),
+		UserAgent:  e.GetUserAgent(),
+		RequestId:  e.GetRequestId(),
+		Findings:   e.GetFindings(),
+		Cause:      meta.EventCause(e.Event),
 	}
 	if len(e.GetBefore()) > 0 {
 		c.Digest = meta.Digest(e.GetBefore()).String()

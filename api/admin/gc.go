@@ -24,7 +24,9 @@ type Collector interface {
 	Verify(ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error
 	// Adopt takes ownership of the store from the cluster that the request names, or creates the ownership marker if
 	// there is none. If a search for lost layers is needed, yield receives its progress.
-	Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error)
+	Adopt(
+		ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error,
+	) (*adminv1.Adoption, error)
 }
 
 // gcService implements CollectionService, the API of garbage collection.
@@ -94,7 +96,8 @@ func linkProgress(v *meta.View) (*adminv1.LinkWalk, error) {
 	if err != nil || !running || len(after) < 2 {
 		return nil, err
 	}
-	return &adminv1.LinkWalk{Visited: row.GetVisited(), Linked: row.GetLinked(), Percent: int32(after[1]) * 100 / 256}, nil // after[0] is the algorithm
+	percent := int32(after[1]) * 100 / 256 // after[0] is the algorithm
+	return &adminv1.LinkWalk{Visited: row.GetVisited(), Linked: row.GetLinked(), Percent: percent}, nil
 }
 
 func (s *gcService) ListCycles(ctx context.Context, req *adminv1.ListCyclesRequest) (*adminv1.ListCyclesResponse, error) {

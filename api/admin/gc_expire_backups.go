@@ -58,7 +58,14 @@ func contentTime(b *metav1.Backup) int64 {
 }
 
 func restorableOf(b meta.BackupItem) *adminv1.Restorable {
-	out := &adminv1.Restorable{Backup: b.ID, Index: b.GetOpened().GetIndex(), Time: timestampOf(contentTime(b.Backup)), Hold: b.GetHold(), Size: b.GetSize(), Place: b.GetPlace()}
+	out := &adminv1.Restorable{
+		Backup: b.ID,
+		Index:  b.GetOpened().GetIndex(),
+		Time:   timestampOf(contentTime(b.Backup)),
+		Hold:   b.GetHold(),
+		Size:   b.GetSize(),
+		Place:  b.GetPlace(),
+	}
 	if b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
 		out.Index, out.Complete = b.GetIndex(), true
 	}

@@ -13,7 +13,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (s *gcService) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse]) error {
+func (s *gcService) RunCycle(
+	ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse],
+) error {
 	requestIndex, err := s.proposeCycle(ctx, nil)
 	if err != nil {
 		return err
@@ -46,8 +48,9 @@ func (s *gcService) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, 
 		if busy {
 			lastProgress = time.Now()
 		} else if time.Since(lastProgress) > s.startTimeout {
-			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CYCLE, "no node started the cycle within %v: either there is no leader, "+
-				"or gc.enabled is false on the leader (see `pontoon status`); the request remains queued", s.startTimeout)
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CYCLE,
+				"no node started the cycle within %v: either there is no leader, "+
+					"or gc.enabled is false on the leader (see `pontoon status`); the request remains queued", s.startTimeout)
 		}
 		select {
 		case <-tick.C:
@@ -99,20 +102,27 @@ func (s *gcService) cycleForRequest(ctx context.Context, requestIndex uint64) (o
 	return out, busy, err
 }
 
-func (s *gcService) PlanCycle(ctx context.Context, req *adminv1.PlanCycleRequest, stream *connect.ServerStream[adminv1.PlanCycleResponse]) error {
+func (s *gcService) PlanCycle(
+	ctx context.Context, req *adminv1.PlanCycleRequest, stream *connect.ServerStream[adminv1.PlanCycleResponse],
+) error {
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
 		return err
 	}
 	return s.collector.Plan(ctx, req.GetForgetEpochs(), stream.Send)
 }
 
-func (s *gcService) VerifyStore(ctx context.Context, req *adminv1.VerifyStoreRequest, stream *connect.ServerStream[adminv1.VerifyStoreResponse]) error {
+func (s *gcService) VerifyStore(
+	ctx context.Context, req *adminv1.VerifyStoreRequest, stream *connect.ServerStream[adminv1.VerifyStoreResponse],
+) error {
 	return s.collector.Verify(ctx, req.GetMarkLost(), envelope(ctx), stream.Send)
 }
 
-func (s *gcService) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse]) error {
+func (s *gcService) AdoptStore(
+	ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse],
+) error {
 	if len(req.GetFrom()) > maxNameLength {
-		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: expected the id of the cluster in the ownership marker", len(req.GetFrom()), maxNameLength)
+		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: expected the id of the cluster in the ownership marker",
+			len(req.GetFrom()), maxNameLength)
 	}
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
 		return err
@@ -147,10 +157,13 @@ func checkEpochs(epochs []string) error {
 	for _, e := range epochs {
 		ok := len(e) >= 1 && len(e) <= maxEpochLength
 		for i := range len(e) {
-			ok = ok && (e[i] >= 'a' && e[i] <= 'z' || e[i] >= '0' && e[i] <= '9')
+			isLetter := e[i] >= 'a' && e[i] <= 'z'
+			isDigit := e[i] >= '0' && e[i] <= '9'
+			ok = ok && (isLetter || isDigit)
 		}
 		if !ok {
-			return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: got %.64q, expected 1 to %d lowercase letters and digits", e, maxEpochLength)
+			return invalid(metav1.Noun_NOUN_CYCLE,
+				"forget_epochs: got %.64q, expected 1 to %d lowercase letters and digits", e, maxEpochLength)
 		}
 	}
 	return nil
@@ -170,7 +183,8 @@ func (s *gcService) checkCanForget(ctx context.Context, epochs []string) error {
 		needed := meta.NeededVersion(requestCycle(epochs))
 		if now := system.GetVersion(); now < needed {
 			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CYCLE,
-				"forget_epochs: needs command version %d, the cluster has %d: upgrade all nodes, then run `pontoon cluster finalize`", needed, now)
+				"forget_epochs: needs command version %d, the cluster has %d: upgrade all nodes, then run `pontoon cluster finalize`",
+				needed, now)
 		}
 		if slices.Contains(epochs, system.GetEpoch()) {
 			return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: %s is this cluster's own epoch", system.GetEpoch())

@@ -88,14 +88,17 @@ func (v callerView) visibleDeleted(repository string) (lives []meta.Life, err er
 	all, err := v.History().Deleted(repository)
 	for i := 0; i < len(all) && err == nil; i++ {
 		var visible bool
-		if _, visible, err = v.History().Visible(v.id, all[i]); visible {
+		_, visible, err = v.History().Visible(v.id, all[i])
+		if visible {
 			lives = append(lives, all[i])
 		}
 	}
 	return lives, err
 }
 
-func (h historyService) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, to *connect.ServerStream[adminv1.ListTrashResponse]) error {
+func (h historyService) ListTrash(
+	ctx context.Context, req *adminv1.ListTrashRequest, to *connect.ServerStream[adminv1.ListTrashResponse],
+) error {
 	if err := h.checkNameExists(ctx, req.GetRepositories()); err != nil {
 		return err
 	}
@@ -231,7 +234,9 @@ func (h historyService) isVisible(ctx context.Context, life meta.Life) (former *
 
 // eachValue calls visit for each former value of a life, or of one of its tags. It calls afterPage after each page,
 // outside any View.
-func (h historyService) eachValue(ctx context.Context, life meta.Life, tag string, visit func(callerView, meta.Value), afterPage func() error) (err error) {
+func (h historyService) eachValue(
+	ctx context.Context, life meta.Life, tag string, visit func(callerView, meta.Value), afterPage func() error,
+) (err error) {
 	throttle := h.throttle(ctx)
 	for after, more := []byte(nil), true; more && err == nil; {
 		err = viewAsCaller(ctx, h.ledger, life.Repository, func(v callerView) error {
@@ -263,9 +268,16 @@ func parseTagAndDigest(tag, digest string) (d meta.Digest, err error) {
 
 func valueOf(v *meta.View, value meta.Value) *adminv1.Value {
 	out := &adminv1.Value{
-		Repository: value.Repository, Tag: value.Tag, Digest: meta.Digest(value.GetDigest()).String(),
-		Since: actOf(value.GetSince()), Restored: value.GetRestored(), Ended: actOf(value.GetEnded()), Run: value.GetRun(), Rule: value.GetRule(),
-		Restorable: v.History().Restorable(value) && !v.Proxies().BlocksRestore(value), NameReused: v.History().NameReused(value.Life),
+		Repository: value.Repository,
+		Tag:        value.Tag,
+		Digest:     meta.Digest(value.GetDigest()).String(),
+		Since:      actOf(value.GetSince()),
+		Restored:   value.GetRestored(),
+		Ended:      actOf(value.GetEnded()),
+		Run:        value.GetRun(),
+		Rule:       value.GetRule(),
+		Restorable: v.History().Restorable(value) && !v.Proxies().BlocksRestore(value),
+		NameReused: v.History().NameReused(value.Life),
 	}
 	out.Ending, out.Released = value.Words()
 	if value.Claims() {

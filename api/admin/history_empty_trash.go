@@ -33,7 +33,7 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 		return nil, err
 	}
 	pattern, project := req.GetRepositories(), req.GetProject()
-	if (pattern == "") == (project == "") || project != "" && meta.ProjectOf(project+"/") != project {
+	if (pattern == "") == (project == "") || (project != "" && meta.ProjectOf(project+"/") != project) {
 		return nil, invalid(metav1.Noun_NOUN_NAME, "expected either repositories or a project, which has no slash")
 	}
 	if project != "" {
@@ -71,7 +71,7 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 		}
 		var keys [][]byte
 		return h.eachValue(ctx, life, req.GetTag(), func(v callerView, value meta.Value) {
-			if !value.Claims() || value.GetEnded().GetIndex() > out.GetIndex() || d != "" && d != meta.Digest(value.GetDigest()) {
+			if !value.Claims() || value.GetEnded().GetIndex() > out.GetIndex() || (d != "" && d != meta.Digest(value.GetDigest())) {
 				return
 			}
 			if justDeleted && v.History().NameReused(life) {
@@ -139,7 +139,9 @@ func (l Lifecycle) erasure(v callerView) (*adminv1.Erasure, error) {
 
 // deletionTimes returns when the content of a permanent deletion is erased. For any other deletion it returns until when
 // the trash keeps the content, or nil if it does not. It fails if the repository is frozen.
-func (l Lifecycle) deletionTimes(v callerView, repository string, forEver bool, tags ...string) (*adminv1.Erasure, *timestamppb.Timestamp, error) {
+func (l Lifecycle) deletionTimes(
+	v callerView, repository string, forEver bool, tags ...string,
+) (*adminv1.Erasure, *timestamppb.Timestamp, error) {
 	if err := v.Frozen(repository); err != nil {
 		return nil, nil, err
 	}
@@ -173,7 +175,8 @@ func (h historyService) explainRemains(ctx context.Context, repository, digest s
 		}
 		deleted, err := v.visibleDeleted(repository)
 		if slices.ContainsFunc(deleted, func(l meta.Life) bool { return v.History().Holding(l, d) }) {
-			erasure.Remains = fmt.Sprintf("the trash of a deleted repository with the same name holds it: run `pontoon trash empty %s@%s`", repository, d)
+			erasure.Remains = fmt.Sprintf("the trash of a deleted repository with the same name holds it: run `pontoon trash empty %s@%s`",
+				repository, d)
 		}
 		return err
 	})

@@ -121,8 +121,12 @@ func (r *restoreCall) validate(ctx context.Context) error {
 		}
 		r.at.WallTime = t.AsTime().UnixNano()
 	}
-	if r.at.Index > 0 && r.at.WallTime > 0 || r.GetRun() > 0 && r.at != (meta.Point{}) || r.hasTagOrDigest() && in.name() == "" {
-		return invalid(metav1.Noun_NOUN_CURSOR, "expected at most one of an index, a time and a run, and a tag or a digest only with one repository")
+	indexAndTime := r.at.Index > 0 && r.at.WallTime > 0
+	runAndPoint := r.GetRun() > 0 && r.at != (meta.Point{})
+	lacksRepository := r.hasTagOrDigest() && in.name() == ""
+	if indexAndTime || runAndPoint || lacksRepository {
+		return invalid(metav1.Noun_NOUN_CURSOR,
+			"expected at most one of an index, a time and a run, and a tag or a digest only with one repository")
 	}
 	return viewAsCaller(ctx, r.ledger, in.name(), func(v callerView) error {
 		r.index = v.Index()
@@ -130,7 +134,8 @@ func (r *restoreCall) validate(ctx context.Context) error {
 			r.seen = cmp.Or(r.GetSeen(), r.index)
 		}
 		if r.at.Index > r.index {
-			return invalid(metav1.Noun_NOUN_CURSOR, "the log has not reached index %d: its last index is %d. For a date, use the form 2026-11-20", r.at.Index, r.index)
+			return invalid(metav1.Noun_NOUN_CURSOR,
+				"the log has not reached index %d: its last index is %d. For a date, use the form 2026-11-20", r.at.Index, r.index)
 		}
 		return v.History().Kept()
 	})
@@ -165,7 +170,9 @@ func (r *restoreCall) restoreLife(ctx context.Context, life meta.Life) error {
 		return err
 	}
 	for _, l.attached = range []bool{false, true} {
-		err := r.eachValue(ctx, life, r.GetTag(), func(v callerView, value meta.Value) { l.addValue(ctx, v, value) }, func() error { return l.flush(ctx) })
+		err := r.eachValue(ctx, life, r.GetTag(), func(v callerView, value meta.Value) { l.addValue(ctx, v, value) }, func() error {
+			return l.flush(ctx)
+		})
 		if err != nil {
 			return err
 		}
@@ -180,7 +187,7 @@ func (r *restoreCall) restoreLife(ctx context.Context, life meta.Life) error {
 // the caller.
 func (r *restoreCall) newLifeRestore(v callerView, life meta.Life) (*lifeRestore, error) {
 	former, visible, err := v.History().Visible(v.id, life)
-	if err != nil || !visible || former == nil && r.wantsDeletedRepositories() {
+	if err != nil || !visible || (former == nil && r.wantsDeletedRepositories()) {
 		return nil, err
 	}
 	l := &lifeRestore{restoreCall: r, Life: life, former: former, since: r.at}
@@ -197,7 +204,7 @@ func (r *restoreCall) newLifeRestore(v callerView, life meta.Life) (*lifeRestore
 		return nil, nil
 	}
 	l.former, l.merge = nil, true
-	if deleted, err := v.History().Deleted(life.Repository); err != nil || r.wantsDeletedRepositories() && deleted[0] != life {
+	if deleted, err := v.History().Deleted(life.Repository); err != nil || (r.wantsDeletedRepositories() && deleted[0] != life) {
 		return nil, err
 	}
 	return l, nil
@@ -245,7 +252,7 @@ func (l *lifeRestore) wants(v meta.Value) bool {
 	case l.wantsDeletedRepositories():
 		return v.GetEnding() == metav1.Ending_ENDING_WITH_REPOSITORY && l.since.Before(v.GetEnded())
 	}
-	return l.at == meta.Point{} || !l.at.Before(v.GetSince()) && l.at.Before(v.GetEnded())
+	return l.at == meta.Point{} || (!l.at.Before(v.GetSince()) && l.at.Before(v.GetEnded()))
 }
 
 func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Value) {
@@ -256,7 +263,9 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 	}
 	now := v.History().Now(value)
 	l.last, l.found = name, true
-	l.begun = l.begun || now != "" && l.former != nil && !l.GetPreview() && !l.hasTagOrDigest() && l.GetRun() == 0 // by an interrupted call
+	if now != "" && l.former != nil && !l.GetPreview() && !l.hasTagOrDigest() && l.GetRun() == 0 {
+		l.begun = true // by an interrupted call
+	}
 	if now != "" && l.attached && !l.hasTagOrDigest() && (now == d || l.wantsDeletedRepositories()) {
 		return
 	}

@@ -63,7 +63,7 @@ func (p *trashPager) addLife(ctx context.Context, life meta.Life, after []byte) 
 			}
 			for _, value := range values {
 				listed := onTrashPage(v, value)
-				if listed && p.room == 0 || p.visits == 0 {
+				if (listed && p.room == 0) || p.visits == 0 {
 					return errPageFull
 				}
 				p.visits, p.last, after = p.visits-1, value.Key, value.Key

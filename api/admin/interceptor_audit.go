@@ -42,8 +42,9 @@ func (i interceptor) recordCall(ctx context.Context, procedure string, request a
 	m := methods[procedure]
 	action := cmp.Or(m.callAction, m.eventAction)
 	preview, _ := request.(interface{ GetDryRun() bool })
+	dryRun := preview != nil && preview.GetDryRun()
 	switch {
-	case i.audit == nil, err == nil && (m.callAction == "" || preview != nil && preview.GetDryRun()):
+	case i.audit == nil, err == nil && (m.callAction == "" || dryRun):
 		return
 	case action != "":
 	case meta.KindOf(err) == metav1.Kind_KIND_DENIED:
@@ -52,7 +53,14 @@ func (i interceptor) recordCall(ctx context.Context, procedure string, request a
 		return
 	}
 	id, _ := identityOf(ctx)
-	r := &auditv1.Record{Action: action, Outcome: outcomeOf(err), User: id.Name, Method: id.Method, Credential: id.Secret, Subject: path.Base(procedure)}
+	r := &auditv1.Record{
+		Action:     action,
+		Outcome:    outcomeOf(err),
+		User:       id.Name,
+		Method:     id.Method,
+		Credential: id.Secret,
+		Subject:    path.Base(procedure),
+	}
 	from := originOf(ctx)
 	r.Ip, r.RequestId, r.UserAgent = from.address, from.requestID, from.userAgent
 	r.Rule, _ = meta.RuleOf(err)
@@ -85,7 +93,10 @@ func describeCall(r *auditv1.Record, request any) {
 	case *adminv1.PreheatRequest:
 		r.Repository, r.Digest, r.Tags = q.GetRepository(), q.GetDigest(), strings.Fields(meta.ClientText(q.GetTag()))
 	case *adminv1.DecideOldStoreRequest:
-		r.Action = cmp.Or(map[string]string{"stop": "store.stop", "give-up": "store.giveup", "gone": "store.lose"}[q.GetDecision()], r.Action)
+		r.Action = cmp.Or(
+			map[string]string{"stop": "store.stop", "give-up": "store.giveup", "gone": "store.lose"}[q.GetDecision()],
+			r.Action,
+		)
 	case *adminv1.SetFreezeRequest:
 		if q.GetTtl() == nil {
 			r.Action = "freeze.end"
@@ -110,7 +121,8 @@ func describeCall(r *auditv1.Record, request any) {
 		return
 	}
 	for m, i := q.ProtoReflect(), 0; i < m.Descriptor().Fields().Len(); i++ {
-		if f := m.Descriptor().Fields().Get(i); m.Has(f) && !f.IsList() && (f.Kind() == protoreflect.StringKind || f.Kind() == protoreflect.BoolKind) {
+		f := m.Descriptor().Fields().Get(i)
+		if m.Has(f) && !f.IsList() && (f.Kind() == protoreflect.StringKind || f.Kind() == protoreflect.BoolKind) {
 			r.Subject += fmt.Sprintf(" %s: %v", f.Name(), m.Get(f))
 		}
 	}

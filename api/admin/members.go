@@ -47,7 +47,9 @@ func (m *memberService) LeaveCluster(ctx context.Context, req *adminv1.LeaveClus
 	return &adminv1.LeaveClusterResponse{Id: id}, err
 }
 
-func (m *memberService) TransferLeadership(ctx context.Context, req *adminv1.TransferLeadershipRequest) (*adminv1.TransferLeadershipResponse, error) {
+func (m *memberService) TransferLeadership(
+	ctx context.Context, req *adminv1.TransferLeadershipRequest,
+) (*adminv1.TransferLeadershipResponse, error) {
 	if req.GetNode() != "" {
 		if err := checkNode(req.GetNode()); err != nil {
 			return nil, err
@@ -65,7 +67,8 @@ func (m *memberService) FinalizeUpgrade(ctx context.Context, _ *adminv1.Finalize
 // checkNode validates the length of a node's ID or name.
 func checkNode(s string) error {
 	if s == "" || len(s) > maxNameLength {
-		return invalid(metav1.Noun_NOUN_NODE, "node: got %d bytes, expected 1 to %d: an id or a name, as `pontoon cluster members` lists them", len(s), maxNameLength)
+		return invalid(metav1.Noun_NOUN_NODE,
+			"node: got %d bytes, expected 1 to %d: an id or a name, as `pontoon cluster members` lists them", len(s), maxNameLength)
 	}
 	return nil
 }

@@ -58,7 +58,8 @@ func (m mirrorService) completeRule(ctx context.Context, rule *metav1.MirrorRule
 // caller may see one, and otherwise the remote of the mirror's project.
 func (v callerView) remoteOfMirror(rule *metav1.MirrorRule) string {
 	name := rule.GetRemote()
-	if row, _ := v.Remote(name); row.GetShared() || v.rights.Allows(policy.Administer, policy.Everything) { // Apply reports a missing remote
+	// Apply reports a missing remote.
+	if row, _ := v.Remote(name); row.GetShared() || v.rights.Allows(policy.Administer, policy.Everything) {
 		return name
 	}
 	full := fullName(name, rule.GetRepositories())
@@ -101,7 +102,11 @@ func (m mirrorService) UpdateMirror(ctx context.Context, req *adminv1.UpdateMirr
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.UpdateMirrorResponse{Name: update.GetName(), Route: meta.MirrorRoute(rule), RunRequested: result.GetCount().GetRows() > 0}, nil
+	return &adminv1.UpdateMirrorResponse{
+		Name:         update.GetName(),
+		Route:        meta.MirrorRoute(rule),
+		RunRequested: result.GetCount().GetRows() > 0,
+	}, nil
 }
 
 func (m mirrorService) CreateMirror(ctx context.Context, req *adminv1.CreateMirrorRequest) (*adminv1.CreateMirrorResponse, error) {
@@ -184,7 +189,9 @@ func (m mirrorService) SteerMirror(ctx context.Context, req *adminv1.SteerMirror
 	return &adminv1.SteerMirrorResponse{Index: result.GetIndex(), Forgotten: int32(result.GetCount().GetRows())}, err
 }
 
-func (m mirrorService) VerifyMirror(ctx context.Context, req *adminv1.VerifyMirrorRequest, stream *connect.ServerStream[adminv1.VerifyMirrorResponse]) error {
+func (m mirrorService) VerifyMirror(
+	ctx context.Context, req *adminv1.VerifyMirrorRequest, stream *connect.ServerStream[adminv1.VerifyMirrorResponse],
+) error {
 	return viewAsCaller(ctx, m.ledger, "", func(v callerView) error {
 		row, err := v.ownMirror(req.GetName())
 		if err != nil {

@@ -49,7 +49,12 @@ type objectService struct {
 }
 
 func newObjectService(c Config) *objectService {
-	s := &objectService{projects: newProjectService(c), kinds: map[metav1.ObjectKind]objectKind{}, retryLock: semaphore.NewWeighted(1), objectsPerCommand: objectsPerCommand}
+	s := &objectService{
+		projects:          newProjectService(c),
+		kinds:             map[metav1.ObjectKind]objectKind{},
+		retryLock:         semaphore.NewWeighted(1),
+		objectsPerCommand: objectsPerCommand,
+	}
 	s.verdicts = verdictService{historyService{c.Ledger, c.NoDelete, c.Lifecycle}, c.Signatures}
 	for _, f := range []objectFeature{
 		policyObjects(s.projects),
@@ -74,8 +79,9 @@ var sourceName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`)
 
 func checkSource(source string) error {
 	project, name := splitObjectName(source)
-	if !sourceName.MatchString(name) || name != source && policy.CheckProjectName(project) != nil {
-		return invalid(metav1.Noun_NOUN_NAME, "source: got %.80q, expected up to 63 lowercase letters, digits, dots, underscores and hyphens, such as platform", source)
+	if !sourceName.MatchString(name) || (name != source && policy.CheckProjectName(project) != nil) {
+		return invalid(metav1.Noun_NOUN_NAME,
+			"source: got %.80q, expected up to 63 lowercase letters, digits, dots, underscores and hyphens, such as platform", source)
 	}
 	return nil
 }
@@ -109,13 +115,16 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 	return out, viewAsCaller(ctx, s.projects.ledger, "", func(v callerView) error {
 		reader := s.newReader(v.View)
 		for _, kind := range slices.Sorted(maps.Keys(s.kinds)) {
-			if kind < last.kind || len(req.GetKinds()) > 0 && !slices.Contains(req.GetKinds(), kind) {
+			if kind < last.kind || (len(req.GetKinds()) > 0 && !slices.Contains(req.GetKinds(), kind)) {
 				continue
 			}
 			objects := reader.load(kind, cmp.Or(firstComponent(req.GetName()), req.GetProject()))
 			for _, name := range slices.Sorted(maps.Keys(objects)) {
 				ref := objectRef{kind, name}
-				if ref.compare(last) <= 0 || cmp.Or(req.GetName(), name) != name || !v.selects(req, objects[name].GetSource(), reader.scope(objects[name])) {
+				if ref.compare(last) <= 0 || cmp.Or(req.GetName(), name) != name {
+					continue
+				}
+				if !v.selects(req, objects[name].GetSource(), reader.scope(objects[name])) {
 					continue
 				}
 				if len(out.GetObjects()) == n || size > maxObjectPageBytes {
@@ -132,16 +141,20 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 // selects reports whether the caller may see an object, and it matches the filters for project and source.
 func (v callerView) selects(req *adminv1.ListObjectsRequest, source string, scope objectScope) bool {
 	return cmp.Or(req.GetProject(), scope.project) == scope.project && scope.visibleTo(v.rights) &&
-		(req.GetSource() == "" || source == req.GetSource() && !v.rights.Allows(policy.Administer, "") || source == v.recordedSource(req.GetSource(), scope))
+		(req.GetSource() == "" ||
+			(source == req.GetSource() && !v.rights.Allows(policy.Administer, "")) ||
+			source == v.recordedSource(req.GetSource(), scope))
 }
 
 func (s *objectService) ApplyObjects(ctx context.Context, req *adminv1.ApplyObjectsRequest) (*adminv1.ApplyObjectsResponse, error) {
 	req.Source = cmp.Or(req.GetSource(), defaultSource)
 	switch n := len(req.GetObjects()) + len(req.GetDeletions()); {
 	case n > maxObjects:
-		return nil, invalid(metav1.Noun_NOUN_SIZE, "got %d objects, at most %d are accepted: divide them among several sources", n, maxObjects)
+		return nil, invalid(metav1.Noun_NOUN_SIZE,
+			"got %d objects, at most %d are accepted: divide them among several sources", n, maxObjects)
 	case req.GetPrune() && len(req.GetObjects()) == 0:
-		return nil, invalid(metav1.Noun_NOUN_SIZE, "the input has no objects, so pruning would delete everything that the source manages: check the input")
+		return nil, invalid(metav1.Noun_NOUN_SIZE,
+			"the input has no objects, so pruning would delete everything that the source manages: check the input")
 	}
 	if err := checkSource(req.GetSource()); err != nil {
 		return nil, err
@@ -181,7 +194,8 @@ func (c *objectCall) run(ctx context.Context) (*adminv1.ApplyObjectsResponse, er
 	}
 	defer c.retryLock.Release(1)
 	for try := 1; ; try++ {
-		if out, retry, err = c.attempt(ctx); !retry || try == maxEditAttempts {
+		out, retry, err = c.attempt(ctx)
+		if !retry || try == maxEditAttempts {
 			return out, err
 		}
 		select {
@@ -264,7 +278,8 @@ func (c *objectCall) checkConfirmed(p *objectPlan, digest string) error {
 	if slices.ContainsFunc(p.changes, func(change *objectChange) bool {
 		return !c.confirmed[change.digest] && c.written[change.objectRef] == nil
 	}) {
-		return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED, "the registry has changed since the preview, so the changes would be different: preview them again")
+		return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED,
+			"the registry has changed since the preview, so the changes would be different: preview them again")
 	}
 	return nil
 }

@@ -22,9 +22,12 @@ const defaultTagTTL, defaultCacheKeep = 30 * time.Second, 7 * 24 * time.Hour
 func cacheObjects() objectFeature {
 	return objectFeature{
 		kinds: map[metav1.ObjectKind]objectKind{metav1.ObjectKind_OBJECT_KIND_CACHE: cacheKind{}},
-		stages: []objectStage{{orderSettings, writeCaches}, deleteEach(orderRelease, metav1.ObjectKind_OBJECT_KIND_CACHE, func(name string) *metav1.Command {
-			return &metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: name}}}
-		})},
+		stages: []objectStage{
+			{orderSettings, writeCaches},
+			deleteEach(orderRelease, metav1.ObjectKind_OBJECT_KIND_CACHE, func(name string) *metav1.Command {
+				return &metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: name}}}
+			}),
+		},
 	}
 }
 
@@ -34,17 +37,32 @@ type cacheKind struct{}
 func cacheRow(o *adminv1.Object) *metav1.Proxy {
 	s := o.GetCache()
 	return &metav1.Proxy{
-		Repositories: o.GetName(), Remote: s.GetRemote(), Upstream: strings.Trim(s.GetUpstream(), "/"), Allow: s.GetAllow(), Namespaces: mapped(s.GetNamespaces(), strings.ToLower),
-		Fresh: int64(cmp.Or(s.GetFresh(), durationpb.New(defaultTagTTL)).AsDuration()), Keep: int64(cmp.Or(s.GetKeep(), durationpb.New(defaultCacheKeep)).AsDuration()),
-		Stale: int64(s.GetStale().AsDuration()), MinAge: int64(s.GetMinAge().AsDuration()), Size: s.GetSize(), KeepRemovedTags: s.GetKeepRemovedTags(),
+		Repositories:    o.GetName(),
+		Remote:          s.GetRemote(),
+		Upstream:        strings.Trim(s.GetUpstream(), "/"),
+		Allow:           s.GetAllow(),
+		Namespaces:      mapped(s.GetNamespaces(), strings.ToLower),
+		Fresh:           int64(cmp.Or(s.GetFresh(), durationpb.New(defaultTagTTL)).AsDuration()),
+		Keep:            int64(cmp.Or(s.GetKeep(), durationpb.New(defaultCacheKeep)).AsDuration()),
+		Stale:           int64(s.GetStale().AsDuration()),
+		MinAge:          int64(s.GetMinAge().AsDuration()),
+		Size:            s.GetSize(),
+		KeepRemovedTags: s.GetKeepRemovedTags(),
 	}
 }
 
 func cacheSpec(row *metav1.Proxy) *adminv1.Object_Cache {
 	span := func(n int64) *durationpb.Duration { return durationpb.New(time.Duration(n)) }
 	s := &adminv1.CacheSpec{
-		Remote: row.GetRemote(), Upstream: row.GetUpstream(), Allow: row.GetAllow(), Namespaces: row.GetNamespaces(),
-		Fresh: span(row.GetFresh()), Stale: span(row.GetStale()), Keep: span(row.GetKeep()), Size: row.GetSize(), KeepRemovedTags: row.GetKeepRemovedTags(),
+		Remote:          row.GetRemote(),
+		Upstream:        row.GetUpstream(),
+		Allow:           row.GetAllow(),
+		Namespaces:      row.GetNamespaces(),
+		Fresh:           span(row.GetFresh()),
+		Stale:           span(row.GetStale()),
+		Keep:            span(row.GetKeep()),
+		Size:            row.GetSize(),
+		KeepRemovedTags: row.GetKeepRemovedTags(),
 	}
 	if row.GetMinAge() != 0 {
 		s.MinAge = span(row.GetMinAge())
@@ -93,7 +111,9 @@ func writeCaches(_ context.Context, p *objectPlan) error {
 		return err
 	}
 	releases := func(c *objectChange) bool {
-		return slices.ContainsFunc(c.stored.GetCache().GetNamespaces(), func(ns string) bool { return !slices.Contains(c.want.GetCache().GetNamespaces(), ns) })
+		return slices.ContainsFunc(c.stored.GetCache().GetNamespaces(), func(ns string) bool {
+			return !slices.Contains(c.want.GetCache().GetNamespaces(), ns)
+		})
 	}
 	for _, c := range slices.Concat(filter(changes, releases), filter(changes, func(c *objectChange) bool { return !releases(c) })) {
 		set := &metav1.SetProxy{Proxy: cacheRow(c.want)}

@@ -28,7 +28,8 @@ func planDeletions(ctx context.Context, p *objectPlan) error {
 			p.warnOfKeptAccess(c)
 			return
 		}
-		p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_IN_USE, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME, "cannot be deleted: %s", reason))
+		p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_IN_USE,
+			meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME, "cannot be deleted: %s", reason))
 	}
 	for _, c := range p.sortedDeletions() {
 		p.unwanted[c.objectRef] = true
@@ -75,7 +76,8 @@ func (p *objectPlan) warnOfKeptAccess(c *objectChange) {
 		p.warn("the group " + c.name + " is kept, and its members keep their access: to end it, apply the group without members")
 	}
 	if c.stored.GetProject().GetPublic() {
-		p.warn("the project " + c.name + " is kept, and stays public: `pontoon project update " + c.name + " --visibility private` changes that")
+		p.warn("the project " + c.name + " is kept, and stays public: " +
+			"`pontoon project update " + c.name + " --visibility private` changes that")
 	}
 }
 
@@ -160,7 +162,8 @@ func (p *objectPlan) warnOfSkippedProjects(sources []string) {
 		}
 	}
 	if len(projects) > 0 {
-		p.warn("projects in which this source has objects, but which are not pruned because the input has no object in them: " + joinFirst(projects))
+		p.warn("projects in which this source has objects, but which are not pruned because the input has no object in them: " +
+			joinFirst(projects))
 	}
 }
 
@@ -178,7 +181,8 @@ func (p *objectPlan) findUsers() map[objectRef][]*adminv1.Object {
 	users := map[objectRef][]*adminv1.Object{}
 	add := func(o *adminv1.Object) {
 		ref := refOf(o)
-		for _, used := range append(p.kinds[ref.kind].uses(p.before.View, o), objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, p.reader.scope(o).project}) {
+		ownProject := objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, p.reader.scope(o).project}
+		for _, used := range append(p.kinds[ref.kind].uses(p.before.View, o), ownProject) {
 			if p.deleted[used] != nil && used != ref && !slices.Contains(users[used][max(len(users[used])-1, 0):], o) {
 				users[used] = append(users[used], o)
 			}
@@ -202,7 +206,8 @@ func (p *objectPlan) findUsers() map[objectRef][]*adminv1.Object {
 // isOwnMembership reports whether an object is the membership that the caller got by creating a project.
 func (p *objectPlan) isOwnMembership(o *adminv1.Object) bool {
 	project, subject := splitObjectName(o.GetName())
-	return o.GetMember() != nil && o.GetSource() == "" && subject == p.view.id.Subject && subject == p.before.rules().Project(project).GetCreator()
+	return o.GetMember() != nil && o.GetSource() == "" &&
+		subject == p.view.id.Subject && subject == p.before.rules().Project(project).GetCreator()
 }
 
 // describeUsers returns the reason why an object cannot be deleted, or "". It reports the requested objects that would be left
@@ -214,7 +219,8 @@ func (p *objectPlan) describeUsers(c *objectChange, users []*adminv1.Object) str
 		switch ref := refOf(o); {
 		case p.deleted[ref] != nil, p.input[ref] != nil && c.kind == metav1.ObjectKind_OBJECT_KIND_GROUP:
 		case p.applies(ref) && c.kind != metav1.ObjectKind_OBJECT_KIND_PROJECT:
-			p.reject(p.input[ref], invalid(metav1.Noun_NOUN_NAME, "uses the %s, which would be deleted: add that to the input, or remove the reference", c.objectRef))
+			p.reject(p.input[ref], invalid(metav1.Noun_NOUN_NAME,
+				"uses the %s, which would be deleted: add that to the input, or remove the reference", c.objectRef))
 			delete(p.deleted, c.objectRef)
 		case p.reader.scope(o).visibleTo(p.view.rights):
 			labels = append(labels, ref.String())

@@ -18,9 +18,12 @@ func mirrorObjects(c Config) objectFeature {
 	k := mirrorObjectKind{c.Mirrors}
 	return objectFeature{
 		kinds: map[metav1.ObjectKind]objectKind{metav1.ObjectKind_OBJECT_KIND_MIRROR: k},
-		stages: []objectStage{{orderSettings, k.write}, deleteEach(orderRelease, metav1.ObjectKind_OBJECT_KIND_MIRROR, func(name string) *metav1.Command {
-			return &metav1.Command{Kind: &metav1.Command_RemoveMirror{RemoveMirror: &metav1.RemoveMirror{Name: name}}}
-		})},
+		stages: []objectStage{
+			{orderSettings, k.write},
+			deleteEach(orderRelease, metav1.ObjectKind_OBJECT_KIND_MIRROR, func(name string) *metav1.Command {
+				return &metav1.Command{Kind: &metav1.Command_RemoveMirror{RemoveMirror: &metav1.RemoveMirror{Name: name}}}
+			}),
+		},
 	}
 }
 
@@ -36,9 +39,13 @@ func (k mirrorObjectKind) normalize(o *adminv1.Object) error {
 	}
 	_, renameErr := policy.NewRename(r.GetRepositories(), r.GetRemoteRepositories())
 	return cmp.Or(
-		checkField("rule.repositories", policy.CheckPattern, r.GetRepositories()), checkFeedName(o.GetName(), r.GetRepositories()),
-		checkField("rule.remote", checkRemoteName, r.GetRemote()), inField("rule.remote_repositories", renameErr),
-		checkField("rule.tags", policy.CheckTagPattern, r.GetTags()...), checkField("rule.except_tags", policy.CheckTagPattern, r.GetExceptTags()...))
+		checkField("rule.repositories", policy.CheckPattern, r.GetRepositories()),
+		checkFeedName(o.GetName(), r.GetRepositories()),
+		checkField("rule.remote", checkRemoteName, r.GetRemote()),
+		inField("rule.remote_repositories", renameErr),
+		checkField("rule.tags", policy.CheckTagPattern, r.GetTags()...),
+		checkField("rule.except_tags", policy.CheckTagPattern, r.GetExceptTags()...),
+	)
 }
 
 func (mirrorObjectKind) list(v *meta.View, first string) (out []*adminv1.Object, _ error) {
@@ -65,7 +72,8 @@ func (mirrorObjectKind) uses(_ *meta.View, o *adminv1.Object) []objectRef {
 }
 
 func (k mirrorObjectKind) write(ctx context.Context, p *objectPlan) error {
-	if err := p.restartStopped(metav1.ObjectKind_OBJECT_KIND_MIRROR, func(c *objectChange) (bool, error) { return k.mayRestart(ctx, p, c) }); err != nil {
+	mayRestart := func(c *objectChange) (bool, error) { return k.mayRestart(ctx, p, c) }
+	if err := p.restartStopped(metav1.ObjectKind_OBJECT_KIND_MIRROR, mayRestart); err != nil {
 		return err
 	}
 	for _, c := range p.upserts(metav1.ObjectKind_OBJECT_KIND_MIRROR) {
@@ -81,7 +89,7 @@ func (k mirrorObjectKind) write(ctx context.Context, p *objectPlan) error {
 // mayRestart reports whether a mirror has stopped, or would once it is resumed, and the caller may become its creator.
 func (k mirrorObjectKind) mayRestart(ctx context.Context, p *objectPlan, c *objectChange) (bool, error) {
 	row, err := p.view.Mirrors().Named(c.name)
-	if err != nil || row.GetMaker().GetSubject() == "" || row.GetPaused() && !c.changes("paused") {
+	if err != nil || row.GetMaker().GetSubject() == "" || (row.GetPaused() && !c.changes("paused")) {
 		return false, err
 	}
 	row.Paused = false
@@ -109,9 +117,16 @@ func mirrorCommands(p *objectPlan, c *objectChange) (commands []*metav1.Command,
 	case err != nil:
 		return nil, err
 	case row == nil:
-		return []*metav1.Command{{Kind: &metav1.Command_CreateMirror{CreateMirror: &metav1.CreateMirror{Name: c.name, Rule: s.GetRule(), Paused: s.GetPaused()}}}}, nil
+		return []*metav1.Command{
+			{
+				Kind: &metav1.Command_CreateMirror{
+					CreateMirror: &metav1.CreateMirror{Name: c.name, Rule: s.GetRule(), Paused: s.GetPaused()},
+				},
+			},
+		}, nil
 	case row.GetRule().GetPull() != s.GetRule().GetPull():
-		return nil, invalid(metav1.Noun_NOUN_MIRROR, "rule.pull: a mirror cannot change between push and pull: give it another name, and prune or delete this one")
+		return nil, invalid(metav1.Noun_NOUN_MIRROR,
+			"rule.pull: a mirror cannot change between push and pull: give it another name, and prune or delete this one")
 	case c.changes("rule", creatorField):
 		commands = append(commands, updateMirrorCommand(c, row))
 	}

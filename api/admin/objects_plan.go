@@ -104,8 +104,17 @@ type objectPlan struct {
 func newObjectPlan(ctx context.Context, call *objectCall, v callerView) *objectPlan {
 	draft := v.Draft()
 	return &objectPlan{
-		objectCall: call, before: v, reader: call.newReader(v.View), view: callerView{draft.View(), v.id, v.rights}, draft: draft, envelope: envelope(ctx), canceled: ctx.Err,
-		input: map[objectRef]*objectChange{}, deleted: map[objectRef]*objectChange{}, unwanted: map[objectRef]bool{}, out: &adminv1.ApplyObjectsResponse{},
+		objectCall: call,
+		before:     v,
+		reader:     call.newReader(v.View),
+		view:       callerView{draft.View(), v.id, v.rights},
+		draft:      draft,
+		envelope:   envelope(ctx),
+		canceled:   ctx.Err,
+		input:      map[objectRef]*objectChange{},
+		deleted:    map[objectRef]*objectChange{},
+		unwanted:   map[objectRef]bool{},
+		out:        &adminv1.ApplyObjectsResponse{},
 	}
 }
 
@@ -174,14 +183,19 @@ func (p *objectPlan) run(changes []*objectChange, commands ...*metav1.Command) (
 		}
 	}
 	revision := p.view.rules().Policy().GetRevision()
-	command := &metav1.Command{Envelope: p.envelope, Kind: &metav1.Command_ChangeObjects{ChangeObjects: &metav1.ChangeObjects{Steps: []*metav1.ObjectStep{step}}}}
+	command := &metav1.Command{
+		Envelope: p.envelope,
+		Kind:     &metav1.Command_ChangeObjects{ChangeObjects: &metav1.ChangeObjects{Steps: []*metav1.ObjectStep{step}}},
+	}
 	if n, limit := proto.Size(command), meta.MaxCommand-4096; err == nil && n > limit {
-		err = meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE, "the changes of these rules have %d bytes, at most %d are accepted: apply them in parts", n, limit)
+		err = meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE,
+			"the changes of these rules have %d bytes, at most %d are accepted: apply them in parts", n, limit)
 	}
 	if err == nil {
 		result, err = p.draft.Apply(command)
 	}
-	if e, ok := errors.AsType[*meta.Error](err); ok && e.Kind == metav1.Kind_KIND_UNKNOWN && e.Noun == metav1.Noun_NOUN_PROJECT && changes[0].want != nil {
+	e, rejected := errors.AsType[*meta.Error](err)
+	if rejected && e.Kind == metav1.Kind_KIND_UNKNOWN && e.Noun == metav1.Noun_NOUN_PROJECT && changes[0].want != nil {
 		project := firstComponent(changes[0].name)
 		wasDeleted := p.before.Access().ProjectStart(project) != 0
 		err = conflictIf(wasDeleted, meta.Refuse(e.Kind, e.Noun, "project %s: not found: add it to the input", project))
@@ -190,7 +204,12 @@ func (p *objectPlan) run(changes []*objectChange, commands ...*metav1.Command) (
 		p.rejectStep(changes, err)
 		return nil, false
 	}
-	p.steps = append(p.steps, objectStep{step: step, changes: changes, policyRevision: revision, changesPolicy: revision != p.view.rules().Policy().GetRevision()})
+	p.steps = append(p.steps, objectStep{
+		step:           step,
+		changes:        changes,
+		policyRevision: revision,
+		changesPolicy:  revision != p.view.rules().Policy().GetRevision(),
+	})
 	return result, true
 }
 
@@ -300,13 +319,15 @@ func (p *objectPlan) compare(c *objectChange) {
 	same := stored != nil && len(c.fields) == 0
 	switch project, _ := splitObjectName(p.req.GetSource()); {
 	case stored != nil && p.req.GetCreateOnly() && p.written[c.objectRef] == nil:
-		p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_EXISTS, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NAME, "name: already exists"))
+		p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_EXISTS,
+			meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NAME, "name: already exists"))
 	case same && (!allowed || stored.GetSource() == c.source || c.kind == metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE):
 		p.out.Unchanged++ // an export may contain objects that the caller can only read
 	case !allowed:
 		p.deny(c, scope)
 	case project != "" && project != scope.project && c.source != stored.GetSource():
-		p.reject(c, invalid(metav1.Noun_NOUN_NAME, "does not belong to the project %s, so the source %s cannot manage it", project, c.source))
+		p.reject(c, invalid(metav1.Noun_NOUN_NAME,
+			"does not belong to the project %s, so the source %s cannot manage it", project, c.source))
 	case stored == nil || p.checkManaged(c, c.source):
 		p.changes = append(p.changes, c)
 	}

@@ -22,9 +22,11 @@ import (
 func policyObjects(s projectService) objectFeature {
 	return objectFeature{
 		kinds: map[metav1.ObjectKind]objectKind{
-			metav1.ObjectKind_OBJECT_KIND_GROUP: groupKind{}, metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE: accessRuleKind{},
-			metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE: initialRuleKind{}, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION: tagProtectionKind{},
-			metav1.ObjectKind_OBJECT_KIND_ROBOT: robotKind{},
+			metav1.ObjectKind_OBJECT_KIND_GROUP:          groupKind{},
+			metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE:    accessRuleKind{},
+			metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE:   initialRuleKind{},
+			metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION: tagProtectionKind{},
+			metav1.ObjectKind_OBJECT_KIND_ROBOT:          robotKind{},
 		},
 		stages: []objectStage{{orderAccess, s.writePolicy}, {orderAccess, writeRobots}, {orderLogin, writeOwnLogin}},
 	}
@@ -72,7 +74,9 @@ func projectRefs(patterns []string) (refs []objectRef) {
 // may use only new names that start with the project. Otherwise a denial would reveal the names that others use.
 func policyEntryScope(name string, patterns []string) objectScope {
 	s := objectScope{project: policy.OnlyProject(patterns), review: patterns, change: patterns}
-	if project, _ := splitObjectName(name); !slices.ContainsFunc(patterns, func(p string) bool { return policy.CommonProject(p) == project }) || project == "" {
+	project, _ := splitObjectName(name)
+	inProject := func(p string) bool { return policy.CommonProject(p) == project }
+	if !slices.ContainsFunc(patterns, inProject) || project == "" {
 		s.create = []string{policy.Everything}
 	}
 	return s
@@ -141,7 +145,9 @@ func (initialRuleKind) list(v *meta.View, _ string) ([]*adminv1.Object, error) {
 	if hasInitial(v.Access().Rules()) {
 		return nil, nil
 	}
-	return []*adminv1.Object{{Name: policy.InitialName, Spec: &adminv1.Object_InitialRule{InitialRule: &adminv1.InitialRuleSpec{Removed: true}}}}, nil
+	return []*adminv1.Object{
+		{Name: policy.InitialName, Spec: &adminv1.Object_InitialRule{InitialRule: &adminv1.InitialRuleSpec{Removed: true}}},
+	}, nil
 }
 
 func (initialRuleKind) scope(*meta.View, *adminv1.Object) objectScope { return projectScope("") }
@@ -204,16 +210,22 @@ var policyReferrers = []metav1.ObjectKind{
 
 // writePolicy makes all changes of the access policy in one revision.
 func (s projectService) writePolicy(_ context.Context, p *objectPlan) error {
-	changes := filter(p.changesOf(append(slices.Clone(policyReferrers), metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE, metav1.ObjectKind_OBJECT_KIND_ROBOT)...),
-		func(c *objectChange) bool {
-			return c.kind != metav1.ObjectKind_OBJECT_KIND_ROBOT || !strings.Contains(c.name, "/") && changesRobotSettings(c)
-		})
+	kinds := append(slices.Clone(policyReferrers), metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE, metav1.ObjectKind_OBJECT_KIND_ROBOT)
+	changes := filter(p.changesOf(kinds...), func(c *objectChange) bool {
+		return c.kind != metav1.ObjectKind_OBJECT_KIND_ROBOT || (!strings.Contains(c.name, "/") && changesRobotSettings(c))
+	})
 	if len(changes) == 0 {
 		return nil
 	}
 	now := p.view.rules().Policy()
-	command := &metav1.ApplyPolicy{Revision: now.GetRevision(), Sections: []string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots}}
-	groups, rules, protections, robots := editEntries(now.GetGroups()), editEntries(now.GetRules()), editEntries(now.GetProtections()), editEntries(now.GetRobots())
+	command := &metav1.ApplyPolicy{
+		Revision: now.GetRevision(),
+		Sections: []string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots},
+	}
+	groups := editEntries(now.GetGroups())
+	rules := editEntries(now.GetRules())
+	protections := editEntries(now.GetProtections())
+	robots := editEntries(now.GetRobots())
 	for _, c := range changes {
 		switch c.kind {
 		case metav1.ObjectKind_OBJECT_KIND_GROUP:
@@ -235,7 +247,12 @@ func (s projectService) writePolicy(_ context.Context, p *objectPlan) error {
 	if len(p.problems) > 0 {
 		return nil
 	}
-	command.Policy = &metav1.Policy{Groups: groups.sorted(), Rules: rules.sorted(), Protections: protections.sorted(), Robots: robots.sorted()}
+	command.Policy = &metav1.Policy{
+		Groups:      groups.sorted(),
+		Rules:       rules.sorted(),
+		Protections: protections.sorted(),
+		Robots:      robots.sorted(),
+	}
 	p.rejectFullProjects(command.GetPolicy())
 	if len(p.problems) > 0 {
 		return nil
@@ -256,7 +273,8 @@ func (p *objectPlan) checkNamedRobots(robots map[string]*metav1.Robot) {
 	usable := func(name string) bool {
 		owner := rules.Owner(policy.KindRobot + name)
 		return robots[name] != nil && !robots[name].GetRetired() &&
-			(slices.Contains(owner, policy.Everything) || rights.Allows(policy.Administer, owner...) || slices.Contains(named(), policy.KindRobot+name))
+			(slices.Contains(owner, policy.Everything) || rights.Allows(policy.Administer, owner...) ||
+				slices.Contains(named(), policy.KindRobot+name))
 	}
 	advice := ": add it to the input"
 	if !rights.Allows(policy.Administer, policy.Everything) {
@@ -292,7 +310,8 @@ func reviewAccess(_ context.Context, p *objectPlan) error {
 	if s.noRules != nil && len(grants) > 0 && !after.OnlyInitial() {
 		p.reject(grants[0], meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY, "%v", s.noRules))
 	}
-	edited := p.changesOf(append(slices.Clone(policyReferrers), metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE, metav1.ObjectKind_OBJECT_KIND_ROBOT)...)
+	kinds := append(slices.Clone(policyReferrers), metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE, metav1.ObjectKind_OBJECT_KIND_ROBOT)
+	edited := p.changesOf(kinds...)
 	if len(edited) == 0 || before.Policy() == after.Policy() {
 		return nil
 	}
@@ -310,7 +329,8 @@ func reviewAccess(_ context.Context, p *objectPlan) error {
 			"no admin of ** would remain who can log in: add one, or use --force to leave administration to the admin sockets of the nodes")
 	}
 	for _, loss := range r.losses() {
-		p.warn("without the rule initial, these users lose " + strings.Join(loss.GetVerbs(), ", ") + " on **: " + joinFirst(loss.GetUsers()))
+		verbs := strings.Join(loss.GetVerbs(), ", ")
+		p.warn("without the rule initial, these users lose " + verbs + " on **: " + joinFirst(loss.GetUsers()))
 	}
 	for _, warning := range r.warnings() {
 		p.warn(strings.Replace(warning, "with --remove-rule initial", "with an object of the kind InitialRule", 1))

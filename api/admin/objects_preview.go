@@ -35,7 +35,8 @@ func previewConsequences(ctx context.Context, p *objectPlan) error {
 		if err != nil {
 			return err
 		}
-		err = p.previewEach(ctx, p.retentionPatterns(), p.previewRetention, "more tags may be deleted: see `pontoon retention plan --rules FILE`")
+		err = p.previewEach(ctx, p.retentionPatterns(), p.previewRetention,
+			"more tags may be deleted: see `pontoon retention plan --rules FILE`")
 		if err != nil {
 			return err
 		}

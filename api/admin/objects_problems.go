@@ -79,7 +79,8 @@ func (p *objectPlan) rejectOneOf(changes []*objectChange, err error) {
 
 // deny reports a missing permission. The message names no patterns, which may be those of other projects.
 func (p *objectPlan) deny(c *objectChange, scope objectScope) {
-	message := p.view.id.Subject + " may not change it: that requires a registry-wide admin, or an admin of all repositories that it applies to"
+	message := p.view.id.Subject + " may not change it: " +
+		"that requires a registry-wide admin, or an admin of all repositories that it applies to"
 	if !p.view.rights.Allows(policy.Administer, scope.create...) {
 		message += ". The name of a project's new object must have the form PROJECT/NAME"
 	}
@@ -116,7 +117,11 @@ func problemsError(problems []objectProblem) error {
 
 func (p objectProblem) proto() *adminv1.ObjectProblem {
 	c, message := p.change, redact.Text(p.cause.Message)
-	out := &adminv1.ObjectProblem{Object: &adminv1.ObjectRef{Kind: c.kind, Name: fmt.Sprintf("%.*s", maxObjectName, redact.Text(c.name))}, Message: message, Reason: p.reason}
+	out := &adminv1.ObjectProblem{
+		Object:  &adminv1.ObjectRef{Kind: c.kind, Name: fmt.Sprintf("%.*s", maxObjectName, redact.Text(c.name))},
+		Message: message,
+		Reason:  p.reason,
+	}
 	out.Unconditional = p.unconditional
 	if c.index != noIndex {
 		out.Index = new(int32(c.index))

@@ -63,7 +63,10 @@ func (projectKind) normalize(o *adminv1.Object) error {
 
 func (projectKind) list(v *meta.View, first string) (out []*adminv1.Object, _ error) {
 	for _, row := range projectRows(v, first) {
-		out = append(out, &adminv1.Object{Name: row.GetName(), Spec: &adminv1.Object_Project{Project: &adminv1.ProjectSpec{Description: row.GetDescription(), Public: row.GetPublic()}}})
+		out = append(out, &adminv1.Object{
+			Name: row.GetName(),
+			Spec: &adminv1.Object_Project{Project: &adminv1.ProjectSpec{Description: row.GetDescription(), Public: row.GetPublic()}},
+		})
 	}
 	return out, nil
 }
@@ -90,11 +93,20 @@ func writeProjects(ctx context.Context, p *objectPlan) (err error) {
 		spec, isAdmin := c.want.GetProject(), projectScope(c.name).changeableBy(p.view.rights)
 		if isAdmin && p.view.Access().ProjectExists(c.name) {
 			if c.stored == nil {
-				p.warn("the project name " + c.name + " is already in use: its repositories, rules and settings are kept, and members get access to them")
+				p.warn("the project name " + c.name + " is already in use: " +
+					"its repositories, rules and settings are kept, and members get access to them")
 			}
-			p.runOne(c, &metav1.Command{Kind: &metav1.Command_UpdateProject{UpdateProject: &metav1.UpdateProject{Project: c.name, Description: &spec.Description, Public: &spec.Public}}})
+			p.runOne(c, &metav1.Command{
+				Kind: &metav1.Command_UpdateProject{
+					UpdateProject: &metav1.UpdateProject{Project: c.name, Description: &spec.Description, Public: &spec.Public},
+				},
+			})
 		} else if p.runOne(c, &metav1.Command{Kind: &metav1.Command_CreateProject{CreateProject: &metav1.CreateProject{
-			Project: c.name, Description: spec.GetDescription(), Public: spec.GetPublic(), Creators: p.projects.creators, WithoutMember: true,
+			Project:       c.name,
+			Description:   spec.GetDescription(),
+			Public:        spec.GetPublic(),
+			Creators:      p.projects.creators,
+			WithoutMember: true,
 		}}}) && !isAdmin {
 			p.completeSelfService(ctx, c)
 		}
@@ -122,13 +134,20 @@ type memberKind struct{}
 
 func (memberKind) normalize(o *adminv1.Object) error {
 	_, subject := splitObjectName(o.GetName())
-	return cmp.Or(checkProjectPrefix(o.GetName(), "team/user:ann"), nameError(policy.CheckMember(subject, "viewer")), policy.CheckMember(subject, o.GetMember().GetRole()))
+	return cmp.Or(
+		checkProjectPrefix(o.GetName(), "team/user:ann"),
+		nameError(policy.CheckMember(subject, "viewer")),
+		policy.CheckMember(subject, o.GetMember().GetRole()),
+	)
 }
 
 func (memberKind) list(v *meta.View, first string) (out []*adminv1.Object, _ error) {
 	for _, row := range projectRows(v, first) {
 		for _, m := range row.GetMembers() {
-			out = append(out, &adminv1.Object{Name: row.GetName() + "/" + m.GetSubject(), Spec: &adminv1.Object_Member{Member: &adminv1.MemberSpec{Role: m.GetRole()}}})
+			out = append(out, &adminv1.Object{
+				Name: row.GetName() + "/" + m.GetSubject(),
+				Spec: &adminv1.Object_Member{Member: &adminv1.MemberSpec{Role: m.GetRole()}},
+			})
 		}
 	}
 	return out, nil
@@ -198,7 +217,8 @@ func (s projectService) writeMembers(_ context.Context, p *objectPlan) error {
 func (p *objectPlan) demotesAdmin(c *objectChange) bool {
 	project, subject := splitObjectName(c.name)
 	return !policy.RoleHas(c.want.GetMember().GetRole(), policy.Administer) &&
-		(policy.RoleHas(c.stored.GetMember().GetRole(), policy.Administer) || c.stored == nil && subject == p.view.rules().Project(project).GetCreator())
+		(policy.RoleHas(c.stored.GetMember().GetRole(), policy.Administer) ||
+			(c.stored == nil && subject == p.view.rules().Project(project).GetCreator()))
 }
 
 type immutableTagsKind struct{}
@@ -213,7 +233,10 @@ func (immutableTagsKind) normalize(o *adminv1.Object) error {
 func (immutableTagsKind) list(v *meta.View, first string) (out []*adminv1.Object, _ error) {
 	for _, row := range projectRows(v, first) {
 		for _, p := range withoutOwners(row.GetProtections()) {
-			out = append(out, &adminv1.Object{Name: row.GetName() + "/" + p.GetName(), Spec: &adminv1.Object_ImmutableTags{ImmutableTags: renamed(p, "")}})
+			out = append(out, &adminv1.Object{
+				Name: row.GetName() + "/" + p.GetName(),
+				Spec: &adminv1.Object_ImmutableTags{ImmutableTags: renamed(p, "")},
+			})
 		}
 	}
 	return out, nil
@@ -233,7 +256,8 @@ func (immutableTagsKind) uses(_ *meta.View, o *adminv1.Object) []objectRef {
 // writeImmutableTags adds rules before it deletes others, so that an interruption never leaves tags unprotected.
 func (s projectService) writeImmutableTags(_ context.Context, p *objectPlan) error {
 	var former []*metav1.Protection
-	for _, c := range slices.Concat(p.upserts(metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS), p.deletions(metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS)) {
+	const kind = metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS
+	for _, c := range slices.Concat(p.upserts(kind), p.deletions(kind)) {
 		project, name := splitObjectName(c.name)
 		spec := cmp.Or(c.want.GetImmutableTags(), &metav1.Protection{})
 		set := &metav1.SetProjectProtection{Project: project, Protection: renamed(spec, name)}
@@ -263,7 +287,9 @@ func deleteProjectCommand(name string) *metav1.Command {
 // deleteFromProjects deletes robots, members and projects, and demotes admins. The caller's own membership is changed last, or
 // together with its project.
 func (s projectService) deleteFromProjects(_ context.Context, p *objectPlan) error {
-	members := filter(p.changesOf(metav1.ObjectKind_OBJECT_KIND_MEMBER), func(c *objectChange) bool { return c.want == nil || p.demotesAdmin(c) })
+	members := filter(p.changesOf(metav1.ObjectKind_OBJECT_KIND_MEMBER), func(c *objectChange) bool {
+		return c.want == nil || p.demotesAdmin(c)
+	})
 	rank := func(c *objectChange) int {
 		_, subject := splitObjectName(c.name)
 		switch {
@@ -281,7 +307,8 @@ func (s projectService) deleteFromProjects(_ context.Context, p *objectPlan) err
 		project, name := splitObjectName(c.name)
 		row := p.view.rules().Project(project)
 		switch {
-		case c.kind == metav1.ObjectKind_OBJECT_KIND_ROBOT && p.view.rules().Robot(policy.KindRobot+c.name) == nil: // an earlier stage deleted it
+		case c.kind == metav1.ObjectKind_OBJECT_KIND_ROBOT && p.view.rules().Robot(policy.KindRobot+c.name) == nil:
+			// An earlier stage deleted it.
 		case p.deleted[objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, project}] != nil:
 			withProject[project] = append(withProject[project], c)
 		case c.kind == metav1.ObjectKind_OBJECT_KIND_ROBOT:
@@ -296,7 +323,8 @@ func (s projectService) deleteFromProjects(_ context.Context, p *objectPlan) err
 	known := accounts{loginMethods: s.logins(), state: p.view.Access()}
 	skipped := p.skippedInput()
 	for _, project := range slices.Sorted(maps.Keys(lastChange)) {
-		if !p.req.GetForce() && !p.unwanted[objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, project}] && known.losesLastAdmin(p.before.rules(), p.view.rules(), project) {
+		if !p.req.GetForce() && !p.unwanted[objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, project}] &&
+			known.losesLastAdmin(p.before.rules(), p.view.rules(), project) {
 			err := meta.LastAdminError(project, strings.TrimPrefix(lastChange[project].name, project+"/"))
 			skipsMember := skipped[projectKindKey{project, metav1.ObjectKind_OBJECT_KIND_MEMBER}] != nil // it could be the next admin
 			p.reject(lastChange[project], conflictIf(skipsMember || p.removedByOthers().lostAdmin[project], err))

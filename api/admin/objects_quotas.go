@@ -25,7 +25,10 @@ func quotaObjects() objectFeature {
 		}
 		return nil
 	}
-	return objectFeature{kinds: map[metav1.ObjectKind]objectKind{metav1.ObjectKind_OBJECT_KIND_QUOTA: quotaKind{}}, stages: []objectStage{{orderSettings, write}}}
+	return objectFeature{
+		kinds:  map[metav1.ObjectKind]objectKind{metav1.ObjectKind_OBJECT_KIND_QUOTA: quotaKind{}},
+		stages: []objectStage{{orderSettings, write}},
+	}
 }
 
 type quotaKind struct{}

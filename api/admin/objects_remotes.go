@@ -26,9 +26,12 @@ func remoteObjects(c Config) objectFeature {
 	k := remoteObjectKind{remotes, c.Fingerprint}
 	return objectFeature{
 		kinds: map[metav1.ObjectKind]objectKind{metav1.ObjectKind_OBJECT_KIND_REMOTE: k},
-		stages: []objectStage{{orderSettings, k.write}, deleteEach(orderCleanup, metav1.ObjectKind_OBJECT_KIND_REMOTE, func(name string) *metav1.Command {
-			return &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: name}}}
-		})},
+		stages: []objectStage{
+			{orderSettings, k.write},
+			deleteEach(orderCleanup, metav1.ObjectKind_OBJECT_KIND_REMOTE, func(name string) *metav1.Command {
+				return &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: name}}}
+			}),
+		},
 	}
 }
 
@@ -51,7 +54,10 @@ func (k remoteObjectKind) list(v *meta.View, first string) (out []*adminv1.Objec
 	rows, err := v.RemotesFor(first)
 	for _, row := range rows {
 		if strings.HasPrefix(row.GetName(), first) {
-			out = append(out, &adminv1.Object{Name: row.GetName(), Spec: &adminv1.Object_Remote{Remote: k.remotes.Spec(row, k.fingerprint)}})
+			out = append(out, &adminv1.Object{
+				Name: row.GetName(),
+				Spec: &adminv1.Object_Remote{Remote: k.remotes.Spec(row, k.fingerprint)},
+			})
 		}
 	}
 	return out, err
@@ -85,7 +91,9 @@ func (k remoteObjectKind) write(ctx context.Context, p *objectPlan) (err error) 
 			return nil, conflictIf(c.stored != nil, err)
 		}
 		row, err := k.remotes.Prepare(ctx, rows[c.name], settings)
-		return &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: row, Revision: rows[c.name].GetChanged().GetIndex()}}}, err
+		return &metav1.Command{
+			Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: row, Revision: rows[c.name].GetChanged().GetIndex()}},
+		}, err
 	})
 	return nil
 }
@@ -106,14 +114,16 @@ func remoteSettings(c *objectChange) (*adminv1.RemoteSettings, error) {
 	case s.Password != nil || stored.GetPassword() == nil:
 		return nil, invalid(metav1.Noun_NOUN_REMOTE, "password: is required with a user")
 	case c.changes("url", "user"):
-		return nil, invalid(metav1.Noun_NOUN_REMOTE, "password: the stored password is not reused for a different URL or user: supply its value")
+		return nil, invalid(metav1.Noun_NOUN_REMOTE,
+			"password: the stored password is not reused for a different URL or user: supply its value")
 	}
 	switch {
 	case want.GetClientCertificate() == "", s.GetClientKey() != "":
 	case s.ClientKey != nil || stored.GetClientKey() == nil:
 		return nil, invalid(metav1.Noun_NOUN_REMOTE, "client_key: is required with a client certificate")
 	case c.changes("url", "client_certificate"):
-		return nil, invalid(metav1.Noun_NOUN_REMOTE, "client_key: the stored key is not reused for a different URL or certificate: supply its value")
+		return nil, invalid(metav1.Noun_NOUN_REMOTE,
+			"client_key: the stored key is not reused for a different URL or certificate: supply its value")
 	default:
 		s.ClientCertificate = nil
 	}

@@ -43,7 +43,8 @@ func (retentionRuleKind) normalize(o *adminv1.Object) error {
 	if err := cmp.Or(
 		checkField("rule.repositories", policy.CheckPattern, r.GetRepositories()...),
 		checkField("rule.except_repositories", policy.CheckPattern, r.GetExceptRepositories()...),
-		checkField("rule.tags", policy.CheckTagPattern, r.GetTags()...), checkField("rule.except_tags", policy.CheckTagPattern, r.GetExceptTags()...),
+		checkField("rule.tags", policy.CheckTagPattern, r.GetTags()...),
+		checkField("rule.except_tags", policy.CheckTagPattern, r.GetExceptTags()...),
 		retention.Check(namedRetentionRule(o)),
 	); err != nil {
 		return err
@@ -179,19 +180,26 @@ func retentionPolicyOf(p *objectPlan, c *objectChange) (string, error) {
 	case !moves:
 		return project, nil
 	case c.stored != nil:
-		return "", invalid(metav1.Noun_NOUN_RETENTION, "registry_file: a rule cannot move into or out of the registry-wide file: omit this field, or give the rule another name")
+		return "", invalid(metav1.Noun_NOUN_RETENTION,
+			"registry_file: a rule cannot move into or out of the registry-wide file: omit this field, or give the rule another name")
 	case !isRegistryAdmin:
-		return "", meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_RETENTION, "registry_file: only a registry-wide admin can add a rule to the registry-wide file: omit this field")
+		return "", meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_RETENTION,
+			"registry_file: only a registry-wide admin can add a rule to the registry-wide file: omit this field")
 	}
 	return "", nil
 }
 
 // changedRetention returns the policy for SetRetention. It repeats the other rules that the command would replace.
-func changedRetention(current meta.Retention, rights policy.Rights, project string, changes []*objectChange) (_ *metav1.RetentionPolicy, err error) {
+func changedRetention(
+	current meta.Retention, rights policy.Rights, project string, changes []*objectChange,
+) (_ *metav1.RetentionPolicy, err error) {
 	was, stored := current.Policy, current.Policy.GetRules()
 	if project != "" {
 		was = current.ProjectPolicy(project)
-		stored = slices.Concat(was.GetRules(), filter(stored, func(r *metav1.RetentionRule) bool { return retention.Project(r) == project }))
+		stored = slices.Concat(
+			was.GetRules(),
+			filter(stored, func(r *metav1.RetentionRule) bool { return retention.Project(r) == project }),
+		)
 	} else if !rights.Allows(policy.Administer, policy.Everything) {
 		stored, err = current.Rules(rights.Reach(policy.Administer)...)
 	}
@@ -199,7 +207,10 @@ func changedRetention(current meta.Retention, rights policy.Rights, project stri
 	for _, c := range changes {
 		if s := c.want.GetRetentionSchedule(); c.kind == metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE {
 			next.Schedule, next.ApproveAbove = s.GetSchedule(), s.GetApproveAbove()
-		} else if changed[c.name] = true; c.want != nil {
+			continue
+		}
+		changed[c.name] = true
+		if c.want != nil {
 			next.Rules = append(next.Rules, namedRetentionRule(c.want))
 		}
 	}

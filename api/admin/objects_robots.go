@@ -30,7 +30,14 @@ func policyRobot(o *adminv1.Object) *metav1.Robot {
 func projectRobot(o *adminv1.Object) *metav1.ProjectRobot {
 	_, name := splitObjectName(o.GetName())
 	r := o.GetRobot()
-	return &metav1.ProjectRobot{Name: name, Description: r.GetDescription(), From: r.GetFrom(), Role: r.GetRole(), Repositories: r.GetRepositories(), Tags: r.GetTags()}
+	return &metav1.ProjectRobot{
+		Name:         name,
+		Description:  r.GetDescription(),
+		From:         r.GetFrom(),
+		Role:         r.GetRole(),
+		Repositories: r.GetRepositories(),
+		Tags:         r.GetTags(),
+	}
 }
 
 // policyRobotObject returns the object of a robot of the access policy, without its secret.
@@ -39,7 +46,10 @@ func policyRobotObject(r *metav1.Robot) *adminv1.Object {
 	for _, t := range r.GetTrust() {
 		t.Since = 0
 	}
-	return &adminv1.Object{Name: r.GetName(), Spec: &adminv1.Object_Robot{Robot: &adminv1.RobotSpec{Description: r.GetDescription(), From: r.GetFrom(), Trust: r.GetTrust()}}}
+	return &adminv1.Object{
+		Name: r.GetName(),
+		Spec: &adminv1.Object_Robot{Robot: &adminv1.RobotSpec{Description: r.GetDescription(), From: r.GetFrom(), Trust: r.GetTrust()}},
+	}
 }
 
 func (robotKind) normalize(o *adminv1.Object) error {
@@ -52,7 +62,8 @@ func (robotKind) normalize(o *adminv1.Object) error {
 	}
 	if value := r.GetSecret().GetValue(); value != "" {
 		if kind, _, ok := policy.ParseSecret(value); !ok || kind != policy.KindRobot {
-			return errors.New("secret: expected a random secret in Pontoon's own format, which starts with pontoonrobot. Passwords are not accepted")
+			return errors.New("secret: expected a random secret in Pontoon's own format, which starts with pontoonrobot. " +
+				"Passwords are not accepted")
 		}
 	}
 	if !r.GetDisabled() {
@@ -70,7 +81,8 @@ func (robotKind) normalize(o *adminv1.Object) error {
 	case project != "":
 		return policy.CheckProjectRobot(project, projectRobot(o))
 	case r.GetRole() != "" || len(r.GetRepositories())+len(r.GetTags()) > 0:
-		return errors.New("role: only a project's robot has a role, repositories and tags: name the robot PROJECT/NAME, or add an access rule for it")
+		return errors.New("role: only a project's robot has a role, repositories and tags: " +
+			"name the robot PROJECT/NAME, or add an access rule for it")
 	}
 	return checkPolicyEntry(&metav1.Policy{Robots: []*metav1.Robot{policyRobot(o)}})
 }
@@ -83,9 +95,16 @@ func (robotKind) list(v *meta.View, first string) (out []*adminv1.Object, err er
 	}
 	for _, project := range projectRows(v, first) {
 		for _, r := range project.GetRobots() {
-			out = append(out, &adminv1.Object{Name: project.GetName() + "/" + r.GetName(), Spec: &adminv1.Object_Robot{Robot: &adminv1.RobotSpec{
-				Description: r.GetDescription(), From: r.GetFrom(), Role: r.GetRole(), Repositories: r.GetRepositories(), Tags: r.GetTags(),
-			}}})
+			out = append(out, &adminv1.Object{
+				Name: project.GetName() + "/" + r.GetName(),
+				Spec: &adminv1.Object_Robot{Robot: &adminv1.RobotSpec{
+					Description:  r.GetDescription(),
+					From:         r.GetFrom(),
+					Role:         r.GetRole(),
+					Repositories: r.GetRepositories(),
+					Tags:         r.GetTags(),
+				}},
+			})
 		}
 	}
 	for _, o := range out {
@@ -171,7 +190,9 @@ func (robotKind) scope(v *meta.View, o *adminv1.Object) objectScope {
 
 // uses returns the project whose deletion would delete a robot of the access policy.
 func (robotKind) uses(v *meta.View, o *adminv1.Object) []objectRef {
-	return []objectRef{{metav1.ObjectKind_OBJECT_KIND_PROJECT, policy.OnlyProject(v.Access().Rules().Owner(policy.KindRobot + o.GetName()))}}
+	return []objectRef{
+		{metav1.ObjectKind_OBJECT_KIND_PROJECT, policy.OnlyProject(v.Access().Rules().Owner(policy.KindRobot + o.GetName()))},
+	}
 }
 
 // sameSecret is false for a secret that a rotation has replaced, even while it is still valid.
@@ -195,7 +216,8 @@ func (p *objectPlan) addImpliedRobots() {
 			}
 			c := &objectChange{objectRef: ref, index: referrer.index, source: referrer.source, want: p.reader.get(ref)}
 			if c.want == nil {
-				c.want = policyRobotObject(cmp.Or(p.view.rules().Robot(policy.KindRobot+ref.name), &metav1.Robot{Name: ref.name})) // a retired robot keeps its settings
+				// A retired robot keeps its settings.
+				c.want = policyRobotObject(cmp.Or(p.view.rules().Robot(policy.KindRobot+ref.name), &metav1.Robot{Name: ref.name}))
 				p.changes = append(p.changes, c)
 			} else if c.want.GetSource() != c.source {
 				continue

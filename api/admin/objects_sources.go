@@ -20,7 +20,9 @@ const maxSourceLookups = 10_000
 
 // GetObjectSources implements ObjectSourceService. It reads the settings of an object only to authorize a caller who may not review
 // the whole registry.
-func (s *objectService) GetObjectSources(ctx context.Context, req *adminv1.GetObjectSourcesRequest) (*adminv1.GetObjectSourcesResponse, error) {
+func (s *objectService) GetObjectSources(
+	ctx context.Context, req *adminv1.GetObjectSourcesRequest,
+) (*adminv1.GetObjectSourcesResponse, error) {
 	if n := len(req.GetObjects()); n > maxSourceLookups {
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "objects: got %d, at most %d are accepted", n, maxSourceLookups)
 	}
@@ -109,7 +111,8 @@ func (l consoleLedger) checkUnmanaged(v callerView, c *metav1.Command) error {
 				return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY,
 					"the %s is managed by %s, so the console does not change it: change it in that source", ref, sources[name])
 			default:
-				return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY, "this would change a setting that a source manages: ask a registry-wide admin")
+				return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY,
+					"this would change a setting that a source manages: ask a registry-wide admin")
 			}
 		}
 	}

@@ -27,7 +27,10 @@ func verdictObjects(c Config) objectFeature {
 		return objectFeature{}
 	}
 	s := verdictService{signatures: c.Signatures}
-	f := objectFeature{kinds: map[metav1.ObjectKind]objectKind{}, stages: []objectStage{{orderSettings, s.writePolicies}, {orderCleanup, warnOfPolicies}}}
+	f := objectFeature{
+		kinds:  map[metav1.ObjectKind]objectKind{},
+		stages: []objectStage{{orderSettings, s.writePolicies}, {orderCleanup, warnOfPolicies}},
+	}
 	for _, kind := range verdictKinds {
 		f.kinds[kind] = verdictKind(kind)
 	}
@@ -86,7 +89,11 @@ func checkVerdictEntry(o *adminv1.Object, p *metav1.VerdictPolicy) error {
 }
 
 // verdictFields makes the errors of meta.CheckVerdictPolicy start with the names of fields.
-var verdictFields = strings.NewReplacer("expected a name ", "name: expected a name ", "grace: ", "grace_days: ", "project_exemptions: ", "deny_project_exemptions: ")
+var verdictFields = strings.NewReplacer(
+	"expected a name ", "name: expected a name ",
+	"grace: ", "grace_days: ",
+	"project_exemptions: ", "deny_project_exemptions: ",
+)
 
 // signerTexts returns the fields of a signer that have the content of a file.
 func signerTexts(s *metav1.Signer) (texts []*string) {
@@ -157,7 +164,10 @@ func (k verdictKind) list(v *meta.View, first string) (out []*adminv1.Object, er
 			}
 		default:
 			for _, g := range p.GetGates() {
-				out = append(out, &adminv1.Object{Name: prefix + g.GetName(), Spec: &adminv1.Object_VulnerabilityRule{VulnerabilityRule: g}})
+				out = append(out, &adminv1.Object{
+					Name: prefix + g.GetName(),
+					Spec: &adminv1.Object_VulnerabilityRule{VulnerabilityRule: g},
+				})
 				g.Name = ""
 			}
 		}
@@ -208,9 +218,13 @@ func (s verdictService) writePolicies(_ context.Context, p *objectPlan) error {
 		if project != "" && p.rejectFullPolicy(project, next, groups[project]) {
 			continue
 		}
-		command := &metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: revision, Policy: next}}}
+		command := &metav1.Command{
+			Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: revision, Policy: next}},
+		}
 		if project != "" {
-			command.Kind = &metav1.Command_SetProjectPolicy{SetProjectPolicy: &metav1.SetProjectPolicy{Project: project, Revision: revision, Policy: next}}
+			command.Kind = &metav1.Command_SetProjectPolicy{
+				SetProjectPolicy: &metav1.SetProjectPolicy{Project: project, Revision: revision, Policy: next},
+			}
 		}
 		p.run(groups[project], command)
 	}
@@ -241,7 +255,8 @@ func (s verdictService) checkChangedEntries(p *objectPlan, project string, next 
 		}
 		for _, name := range c.want.GetSignatureRule().GetSigners() {
 			if !slices.ContainsFunc(next.GetSigners(), func(s *metav1.Signer) bool { return s.GetName() == name }) {
-				err := invalid(metav1.Noun_NOUN_VERDICT, "signers: no signer is named %s: add it to the input", strings.TrimPrefix(project+"/"+name, "/"))
+				err := invalid(metav1.Noun_NOUN_VERDICT, "signers: no signer is named %s: add it to the input",
+					strings.TrimPrefix(project+"/"+name, "/"))
 				p.reject(c, conflictIf(p.usesRemoved(c), err))
 			}
 		}

@@ -28,9 +28,12 @@ func webhookObjects(c Config) objectFeature {
 	k := webhookObjectKind{notifier, c.Fingerprint}
 	return objectFeature{
 		kinds: map[metav1.ObjectKind]objectKind{metav1.ObjectKind_OBJECT_KIND_WEBHOOK: k},
-		stages: []objectStage{{orderSettings, k.write}, deleteEach(orderRelease, metav1.ObjectKind_OBJECT_KIND_WEBHOOK, func(name string) *metav1.Command {
-			return &metav1.Command{Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: name}}}
-		})},
+		stages: []objectStage{
+			{orderSettings, k.write},
+			deleteEach(orderRelease, metav1.ObjectKind_OBJECT_KIND_WEBHOOK, func(name string) *metav1.Command {
+				return &metav1.Command{Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: name}}}
+			}),
+		},
 	}
 }
 
@@ -60,7 +63,10 @@ func (k webhookObjectKind) list(v *meta.View, first string) (out []*adminv1.Obje
 	}
 	for _, row := range rows {
 		if !strings.HasPrefix(row.GetName(), meta.ConfiguredWebhook) {
-			out = append(out, &adminv1.Object{Name: row.GetName(), Spec: &adminv1.Object_Webhook{Webhook: k.notifier.Spec(row, k.fingerprint)}})
+			out = append(out, &adminv1.Object{
+				Name: row.GetName(),
+				Spec: &adminv1.Object_Webhook{Webhook: k.notifier.Spec(row, k.fingerprint)},
+			})
 		}
 	}
 	return out, err
@@ -81,7 +87,8 @@ func (k webhookObjectKind) write(ctx context.Context, p *objectPlan) error {
 	err := p.restartStopped(metav1.ObjectKind_OBJECT_KIND_WEBHOOK, func(c *objectChange) (bool, error) {
 		row, err := p.view.Webhooks().Named(c.name)
 		// Without a supplied URL, the former creator may have chosen the receiver.
-		return err == nil && supplied(c.want.GetWebhook().GetUrl()) != nil && k.notifier.Describe(p.view.View, row).GetState() == "stopped", err
+		return err == nil && supplied(c.want.GetWebhook().GetUrl()) != nil &&
+			k.notifier.Describe(p.view.View, row).GetState() == "stopped", err
 	})
 	changes, rows := p.upserts(metav1.ObjectKind_OBJECT_KIND_WEBHOOK), map[string]*metav1.Webhook{}
 	for i := 0; i < len(changes) && err == nil; i++ {
@@ -95,7 +102,8 @@ func (k webhookObjectKind) write(ctx context.Context, p *objectPlan) error {
 		p.prepareAndRun(changes, func(c *objectChange) (*metav1.Command, error) {
 			command, err := k.command(ctx, c, rows[c.name])
 			if meta.KindOf(err) == metav1.Kind_KIND_INVALID { // the other fields have been validated
-				err = invalid(metav1.Noun_NOUN_WEBHOOK, "url: %s", webhookFlagsAsFields.Replace(strings.TrimPrefix(err.Error(), "webhook "+c.name+": ")))
+				reason := strings.TrimPrefix(err.Error(), "webhook "+c.name+": ")
+				err = invalid(metav1.Noun_NOUN_WEBHOOK, "url: %s", webhookFlagsAsFields.Replace(reason))
 				if c.stored != nil { // if it is valid as a new webhook, only the stored secrets cannot be kept
 					_, errIfNew := k.command(ctx, c, nil)
 					err = conflictIf(errIfNew == nil, err)
@@ -115,12 +123,24 @@ var webhookFlagsAsFields = strings.NewReplacer("receiver: ", "", "also use ", "a
 func (k webhookObjectKind) command(ctx context.Context, c *objectChange, old *metav1.Webhook) (*metav1.Command, error) {
 	s := c.want.GetWebhook()
 	target := &adminv1.WebhookTarget{
-		Url: s.GetUrl().GetValue(), Secret: s.GetSecret().GetValue(), Headers: strings.FieldsFunc(s.GetHeaders().GetValue(), func(r rune) bool { return r == '\n' }),
+		Url:     s.GetUrl().GetValue(),
+		Secret:  s.GetSecret().GetValue(),
+		Headers: strings.FieldsFunc(s.GetHeaders().GetValue(), func(r rune) bool { return r == '\n' }),
 	}
-	options := &adminv1.WebhookOptions{Tags: s.GetTags(), ExceptTags: s.GetExceptTags(), Timeout: s.GetTimeout(), AllPushes: s.GetAllPushes()}
+	options := &adminv1.WebhookOptions{
+		Tags:       s.GetTags(),
+		ExceptTags: s.GetExceptTags(),
+		Timeout:    s.GetTimeout(),
+		AllPushes:  s.GetAllPushes(),
+	}
 	if old == nil {
 		row, err := k.notifier.Prepare(ctx, &adminv1.CreateWebhookRequest{
-			Name: c.name, Repositories: s.GetRepositories(), Actions: s.GetActions(), Format: s.GetFormat(), Target: target, Options: options,
+			Name:         c.name,
+			Repositories: s.GetRepositories(),
+			Actions:      s.GetActions(),
+			Format:       s.GetFormat(),
+			Target:       target,
+			Options:      options,
 		})
 		return &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}}}, err
 	}

@@ -58,7 +58,8 @@ func (o oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOld
 	}
 	var wg sync.WaitGroup
 	for _, s := range out.GetStores() {
-		if !req.GetBrief() && !s.GetGone() && (s.GetServed().GetLayers() > 0 || s.GetGivenUp() && s.GetUnused().GetLayers() > 0) {
+		hasLayers := s.GetServed().GetLayers() > 0 || (s.GetGivenUp() && s.GetUnused().GetLayers() > 0)
+		if !req.GetBrief() && !s.GetGone() && hasLayers {
 			wg.Go(func() { s.Problems = o.stores.Problems(ctx, s.GetName()) })
 		}
 	}
@@ -111,7 +112,8 @@ func storeAdvice(v *meta.View) (out []string, err error) {
 				"do not run the old registry's garbage-collect before `pontoon import migrate %[2]s` has copied them", n, s.Name))
 		}
 		if n := s.GetFaulty().GetBlobs(); n > 0 {
-			out = append(out, fmt.Sprintf("%d layers of the imported store %s are missing or corrupt: `pontoon import status` lists them", n, s.Name))
+			out = append(out, fmt.Sprintf("%d layers of the imported store %s are missing or corrupt: `pontoon import status` lists them",
+				n, s.Name))
 		}
 	}
 	return out, err

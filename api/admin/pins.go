@@ -19,7 +19,9 @@ import (
 type pinService struct{ ledger meta.Ledger }
 
 // ListPins streams the pins in the matching repositories that the caller may list. Each page is read from its own view.
-func (p pinService) ListPins(ctx context.Context, req *adminv1.ListPinsRequest, stream *connect.ServerStream[adminv1.ListPinsResponse]) error {
+func (p pinService) ListPins(
+	ctx context.Context, req *adminv1.ListPinsRequest, stream *connect.ServerStream[adminv1.ListPinsResponse],
+) error {
 	pattern, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
 	for after, more := []byte(nil), true; more && err == nil; {
 		out := &adminv1.ListPinsResponse{}
@@ -57,7 +59,13 @@ func (p pinService) SetPin(ctx context.Context, req *adminv1.SetPinRequest) (*ad
 	if err != nil {
 		return nil, p.explainMissingPin(ctx, req, err)
 	}
-	set := &metav1.SetPin{Repository: req.GetRepository(), Digest: d.Bytes(), Name: cmp.Or(req.GetName(), "manual"), Ttl: int64(ttl), EndAll: req.GetEndAll()}
+	set := &metav1.SetPin{
+		Repository: req.GetRepository(),
+		Digest:     d.Bytes(),
+		Name:       cmp.Or(req.GetName(), "manual"),
+		Ttl:        int64(ttl),
+		EndAll:     req.GetEndAll(),
+	}
 	_, err = propose(ctx, p.ledger, &metav1.Command{Kind: &metav1.Command_SetPin{SetPin: set}})
 	return &adminv1.SetPinResponse{Pin: &adminv1.Pin{
 		Repository: req.GetRepository(), Digest: d.String(), Name: set.GetName(), Until: timestamppb.New(time.Now().Add(ttl)),
@@ -78,7 +86,8 @@ func (p pinService) explainMissingPin(ctx context.Context, req *adminv1.SetPinRe
 			return cmp.Or(err, rejection)
 		}
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_PIN,
-			"%v. A pin belongs to an image, and tag %s has moved away from a pinned one: run `pontoon pin delete %s@%s`", rejection, tag, repository, d)
+			"%v. A pin belongs to an image, and tag %s has moved away from a pinned one: run `pontoon pin delete %s@%s`",
+			rejection, tag, repository, d)
 	})
 }
 

@@ -79,12 +79,15 @@ func (a *accessService) changeProject(ctx context.Context, c projectChange) erro
 	return err
 }
 
-func (s projectService) GetProjectOptions(ctx context.Context, _ *adminv1.GetProjectOptionsRequest) (*adminv1.GetProjectOptionsResponse, error) {
+func (s projectService) GetProjectOptions(
+	ctx context.Context, _ *adminv1.GetProjectOptionsRequest,
+) (*adminv1.GetProjectOptionsResponse, error) {
 	out := &adminv1.GetProjectOptionsResponse{}
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		out.Supported = v.Access().Projects() == nil
 		out.MayCreate = out.GetSupported() && v.rights.MayCreateProject(s.creators)
-		if name, _ := v.Access().PersonalProject(v.id.Subject); name != "" && v.rights.Allows(policy.List, policy.ProjectPattern(name)) && v.Access().ProjectExists(name) {
+		name, _ := v.Access().PersonalProject(v.id.Subject)
+		if name != "" && v.rights.Allows(policy.List, policy.ProjectPattern(name)) && v.Access().ProjectExists(name) {
 			out.PersonalProject = name
 		}
 		return nil
@@ -119,10 +122,12 @@ func (s projectService) CreateProject(ctx context.Context, req *adminv1.CreatePr
 	}
 	out.Project, out.Warnings, err = s.read(ctx, name)
 	if existed {
-		out.Warnings = append(out.Warnings, "the name was already in use: its repositories, rules and settings are kept, and members get access to them")
+		out.Warnings = append(out.Warnings,
+			"the name was already in use: its repositories, rules and settings are kept, and members get access to them")
 	}
 	if cached {
-		out.Warnings = append(out.Warnings, "a pull-through cache covers all repositories (**), so the project's new repositories do not accept pushes")
+		out.Warnings = append(out.Warnings,
+			"a pull-through cache covers all repositories (**), so the project's new repositories do not accept pushes")
 	}
 	return out, err
 }
@@ -200,7 +205,8 @@ func (s projectService) read(ctx context.Context, name string) (project *adminv1
 }
 
 func projectNotFound(name string) error {
-	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_PROJECT, "project %s: not found: `pontoon project list` shows your projects", name)
+	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_PROJECT,
+		"project %s: not found: `pontoon project list` shows your projects", name)
 }
 
 // describeProject adds the settings of a project to its entry in a list.
@@ -222,21 +228,25 @@ func (s projectService) exposureWarnings(v callerView, name string) []string {
 	}
 	warnings := s.logins().warnings()
 	if hasInitial(v.rules()) && s.logins().required {
-		warnings = append(warnings, "no project is private while the rule initial exists: every user of the htpasswd file may pull, push and delete everywhere. "+
+		warnings = append(warnings, "no project is private while the rule initial exists: "+
+			"every user of the htpasswd file may pull, push and delete everywhere. "+
 			"A registry-wide admin removes it by applying the access rules with --remove-rule initial: see `pontoon access apply --help`")
 	}
 	mayBePublic := v.rules().AnonymousLimit() != policy.AnonymousNoAccess
 	if !mayBePublic && v.rules().Project(name).GetPublic() {
-		warnings = append(warnings, "the project is private only because of the setting projects.forbidpublic: set its visibility to private")
+		warnings = append(warnings,
+			"the project is private only because of the setting projects.forbidpublic: set its visibility to private")
 	}
 	if open := namesOf(v.policyRulesOn(name), func(r *metav1.Rule) bool {
 		public := mayBePublic && slices.Contains(r.GetWho(), policy.Anonymous)
 		return policy.RoleHas(r.GetRole(), policy.Pull) && (public || slices.Contains(r.GetWho(), policy.Everybody))
 	}); len(open) > 0 && !v.rules().Project(name).GetPublic() {
-		warnings = append(warnings, "the project is not private, because these access rules let anonymous or everybody pull: "+joinFirst(open))
+		warnings = append(warnings,
+			"the project is not private, because these access rules let anonymous or everybody pull: "+joinFirst(open))
 	}
 	if name == meta.ProjectOf("") {
-		warnings = append(warnings, "members and visibility apply to library/**, but not to repositories whose names have no slash: use access rules for those")
+		warnings = append(warnings, "members and visibility apply to library/**, but not to repositories whose names have no slash: "+
+			"use access rules for those")
 	}
 	return warnings
 }
@@ -244,7 +254,8 @@ func (s projectService) exposureWarnings(v callerView, name string) []string {
 // policyRulesOn returns the rules of the access policy that apply to any repository of a project, without their other patterns.
 func (v callerView) policyRulesOn(project string) []*metav1.Rule {
 	within := newReviewScope([]string{policy.ProjectPattern(project)})
-	return mapped(filter(v.rules().Policy().GetRules(), func(r *metav1.Rule) bool { return within.overlaps(r.GetRepositories()) }), within.showRule)
+	overlapping := filter(v.rules().Policy().GetRules(), func(r *metav1.Rule) bool { return within.overlaps(r.GetRepositories()) })
+	return mapped(overlapping, within.showRule)
 }
 
 func (s projectService) UpdateProject(ctx context.Context, req *adminv1.UpdateProjectRequest) (*adminv1.UpdateProjectResponse, error) {
@@ -256,7 +267,11 @@ func (s projectService) UpdateProject(ctx context.Context, req *adminv1.UpdatePr
 		}
 		c.Public = &public
 	}
-	err := s.changeProject(ctx, projectChange{project: c.GetProject(), grants: c.GetPublic(), command: &metav1.Command{Kind: &metav1.Command_UpdateProject{UpdateProject: c}}})
+	err := s.changeProject(ctx, projectChange{
+		project: c.GetProject(),
+		grants:  c.GetPublic(),
+		command: &metav1.Command{Kind: &metav1.Command_UpdateProject{UpdateProject: c}},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -269,13 +284,18 @@ func (s projectService) DeleteProject(ctx context.Context, req *adminv1.DeletePr
 	command := func() *metav1.Command {
 		return &metav1.Command{Kind: &metav1.Command_DeleteProject{DeleteProject: &metav1.DeleteProject{Project: name}}}
 	}
-	err := s.changeProject(ctx, projectChange{project: name, dryRun: true, command: command(), inspect: func(v callerView, after *meta.View) error {
-		out.Deleted, out.Warnings = v.deletedWith(name)
-		if !after.Access().MayRecreateProject(name, v.id.Subject) {
-			out.Warnings = append(out.Warnings, "afterwards, only a registry-wide admin can create a project of this name")
-		}
-		return nil
-	}})
+	err := s.changeProject(ctx, projectChange{
+		project: name,
+		dryRun:  true,
+		command: command(),
+		inspect: func(v callerView, after *meta.View) error {
+			out.Deleted, out.Warnings = v.deletedWith(name)
+			if !after.Access().MayRecreateProject(name, v.id.Subject) {
+				out.Warnings = append(out.Warnings, "afterwards, only a registry-wide admin can create a project of this name")
+			}
+			return nil
+		},
+	})
 	for more := err == nil && !req.GetDryRun(); more; {
 		var result *metav1.Result
 		result, err = propose(ctx, s.ledger, command())
@@ -303,9 +323,11 @@ func (v callerView) deletedWith(project string) (deleted, warnings []string) {
 	report("immutable tags", allNames(own.GetProtections()))
 	inFile := append(allNames(delegated.GetRules()), allNames(delegated.GetProtections())...)
 	report("its patterns in access rules and protections", inFile)
-	deleted = append(deleted, "any quota, retention rules, policies, exemptions, freezes, webhooks, mirrors, remotes, caches and usage history of its own")
+	deleted = append(deleted,
+		"any quota, retention rules, policies, exemptions, freezes, webhooks, mirrors, remotes, caches and usage history of its own")
 	if len(inFile)+len(robots) > 0 {
-		warnings = append(warnings, "if you keep the access rules in a file, remove the project from it too, or the next apply restores them")
+		warnings = append(warnings,
+			"if you keep the access rules in a file, remove the project from it too, or the next apply restores them")
 	}
 	return deleted, warnings
 }

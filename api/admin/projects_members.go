@@ -15,29 +15,46 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (s projectService) ListProjectMembers(ctx context.Context, req *adminv1.ListProjectMembersRequest) (*adminv1.ListProjectMembersResponse, error) {
+func (s projectService) ListProjectMembers(
+	ctx context.Context, req *adminv1.ListProjectMembersRequest,
+) (*adminv1.ListProjectMembersResponse, error) {
 	name, out := req.GetProject(), &adminv1.ListProjectMembersResponse{}
 	return out, s.viewProject(ctx, name, func(v callerView) error {
 		if !v.Access().ProjectExists(name) {
 			return projectNotFound(name)
 		}
-		own := filter(v.rules().ProjectPolicy(name).GetRules(), func(r *metav1.Rule) bool { return r.GetName() != policy.MemberRule(name, r.GetRole()) })
-		out.Members, out.Rules, out.Warnings = v.rules().Project(name).GetMembers(), append(own, v.policyRulesOn(name)...), s.exposureWarnings(v, name)
+		own := filter(v.rules().ProjectPolicy(name).GetRules(), func(r *metav1.Rule) bool {
+			return r.GetName() != policy.MemberRule(name, r.GetRole())
+		})
+		out.Members = v.rules().Project(name).GetMembers()
+		out.Rules = append(own, v.policyRulesOn(name)...)
+		out.Warnings = s.exposureWarnings(v, name)
 		return nil
 	})
 }
 
-func (s projectService) SetProjectMember(ctx context.Context, req *adminv1.SetProjectMemberRequest) (*adminv1.SetProjectMemberResponse, error) {
+func (s projectService) SetProjectMember(
+	ctx context.Context, req *adminv1.SetProjectMemberRequest,
+) (*adminv1.SetProjectMemberResponse, error) {
 	if req.GetRole() == "" { // the command would remove the member
 		return nil, invalid(metav1.Noun_NOUN_PROJECT, "role: got none, expected a role such as viewer, developer, maintainer or admin")
 	}
 	c := &metav1.SetProjectMember{Project: req.GetProject(), Subject: req.GetSubject(), Role: req.GetRole(), Force: req.GetForce()}
 	warnings, err := s.changeMember(ctx, c)
-	return &adminv1.SetProjectMemberResponse{Member: &metav1.ProjectMember{Subject: c.GetSubject(), Role: c.GetRole()}, Warnings: warnings}, err
+	return &adminv1.SetProjectMemberResponse{
+		Member:   &metav1.ProjectMember{Subject: c.GetSubject(), Role: c.GetRole()},
+		Warnings: warnings,
+	}, err
 }
 
-func (s projectService) RemoveProjectMember(ctx context.Context, req *adminv1.RemoveProjectMemberRequest) (*adminv1.RemoveProjectMemberResponse, error) {
-	warnings, err := s.changeMember(ctx, &metav1.SetProjectMember{Project: req.GetProject(), Subject: req.GetSubject(), Force: req.GetForce()})
+func (s projectService) RemoveProjectMember(
+	ctx context.Context, req *adminv1.RemoveProjectMemberRequest,
+) (*adminv1.RemoveProjectMemberResponse, error) {
+	warnings, err := s.changeMember(ctx, &metav1.SetProjectMember{
+		Project: req.GetProject(),
+		Subject: req.GetSubject(),
+		Force:   req.GetForce(),
+	})
 	return &adminv1.RemoveProjectMemberResponse{Warnings: warnings}, err
 }
 
@@ -50,7 +67,11 @@ func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMe
 	if err := s.viewProject(ctx, name, func(v callerView) error { c.Subject = v.ownRobot(name, c.GetSubject()); return nil }); err != nil {
 		return nil, err
 	}
-	change := projectChange{project: name, grants: c.GetRole() != "", command: &metav1.Command{Kind: &metav1.Command_SetProjectMember{SetProjectMember: c}}}
+	change := projectChange{
+		project: name,
+		grants:  c.GetRole() != "",
+		command: &metav1.Command{Kind: &metav1.Command_SetProjectMember{SetProjectMember: c}},
+	}
 	change.inspect = func(v callerView, after *meta.View) error {
 		known, rules := accounts{loginMethods: s.logins(), state: v.Access()}, after.Access().Rules()
 		// Apply does not know who can log in, so it would count a misspelled name as an admin.
@@ -62,7 +83,8 @@ func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMe
 			warnings = slices.Concat(holders, known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name))
 			return err
 		}
-		if left := allNames(slices.Collect(rules.For(v.simulateLogin(known, c.GetSubject()), nil).Rules(policy.ProjectPattern(name)))); len(left) > 0 {
+		rights := rules.For(v.simulateLogin(known, c.GetSubject()), nil)
+		if left := allNames(slices.Collect(rights.Rules(policy.ProjectPattern(name)))); len(left) > 0 {
 			warnings = append(warnings, c.GetSubject()+" still has access through these rules: "+joinFirst(distinct(left)))
 		}
 		return nil
@@ -75,7 +97,8 @@ func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMe
 // A robot of the access policy that the project already names keeps its meaning.
 func (v callerView) ownRobot(project, principal string) string {
 	name, isRobot := strings.CutPrefix(principal, policy.KindRobot)
-	if own := policy.KindRobot + project + "/" + name; isRobot && v.rules().Robot(own) != nil && !slices.Contains(v.rules().ProjectsNaming(principal), project) {
+	own := policy.KindRobot + project + "/" + name
+	if isRobot && v.rules().Robot(own) != nil && !slices.Contains(v.rules().ProjectsNaming(principal), project) {
 		return own
 	}
 	return principal
@@ -97,7 +120,9 @@ func (v callerView) secretHolderWarnings(project, principal string) ([]string, e
 	if len(others) == 0 {
 		return nil, err
 	}
-	return []string{principal + " does not belong to this project, and other users created its secrets or mappings: " + joinFirst(others)}, err
+	return []string{
+		principal + " does not belong to this project, and other users created its secrets or mappings: " + joinFirst(others),
+	}, err
 }
 
 // memberWarnings reports a new member that matches nobody.
@@ -173,32 +198,41 @@ func (v callerView) reviewedProjects() (names []string) {
 	return names
 }
 
-func (s projectService) ListProjectProtections(ctx context.Context, req *adminv1.ListProjectProtectionsRequest) (*adminv1.ListProjectProtectionsResponse, error) {
+func (s projectService) ListProjectProtections(
+	ctx context.Context, req *adminv1.ListProjectProtectionsRequest,
+) (*adminv1.ListProjectProtectionsResponse, error) {
 	name, out := req.GetProject(), &adminv1.ListProjectProtectionsResponse{}
 	return out, s.viewProject(ctx, name, func(v callerView) error {
 		if !v.Access().ProjectExists(name) {
 			return projectNotFound(name)
 		}
 		within := newReviewScope([]string{policy.ProjectPattern(name)})
-		inherited := filter(v.rules().Policy().GetProtections(), func(p *metav1.Protection) bool { return within.overlaps(p.GetRepositories()) })
+		inherited := filter(v.rules().Policy().GetProtections(), func(p *metav1.Protection) bool {
+			return within.overlaps(p.GetRepositories())
+		})
 		out.Protections, out.Inherited = v.rules().Project(name).GetProtections(), mapped(withoutOwners(inherited), within.showProtection)
 		return nil
 	})
 }
 
-func (s projectService) SetProjectProtection(ctx context.Context, req *adminv1.SetProjectProtectionRequest) (*adminv1.SetProjectProtectionResponse, error) {
+func (s projectService) SetProjectProtection(
+	ctx context.Context, req *adminv1.SetProjectProtectionRequest,
+) (*adminv1.SetProjectProtectionResponse, error) {
 	c := &metav1.SetProjectProtection{Project: req.GetProject(), Protection: cmp.Or(req.GetProtection(), &metav1.Protection{})}
 	if req.GetCreateOnly() {
 		c.Edit = metav1.EntryEdit_ENTRY_EDIT_CREATE
 	}
 	warnings, err := s.changeProtection(ctx, c, false)
-	if suspect := filter(slices.Concat(c.Protection.GetTags(), c.Protection.GetExceptTags()), looksLikeRegexp.MatchString); len(suspect) > 0 {
+	suspect := filter(slices.Concat(c.Protection.GetTags(), c.Protection.GetExceptTags()), looksLikeRegexp.MatchString)
+	if len(suspect) > 0 {
 		warnings = append(warnings, regexpWarning+": "+joinFirst(suspect))
 	}
 	return &adminv1.SetProjectProtectionResponse{Warnings: warnings}, err
 }
 
-func (s projectService) RemoveProjectProtection(ctx context.Context, req *adminv1.RemoveProjectProtectionRequest) (*adminv1.RemoveProjectProtectionResponse, error) {
+func (s projectService) RemoveProjectProtection(
+	ctx context.Context, req *adminv1.RemoveProjectProtectionRequest,
+) (*adminv1.RemoveProjectProtectionResponse, error) {
 	warnings, err := s.changeProtection(ctx, &metav1.SetProjectProtection{
 		Project: req.GetProject(), Protection: &metav1.Protection{Name: req.GetName()}, Edit: metav1.EntryEdit_ENTRY_EDIT_DELETE,
 	}, req.GetDryRun())
@@ -216,7 +250,11 @@ func (s projectService) changeProtection(ctx context.Context, c *metav1.SetProje
 	if err != nil {
 		return nil, err
 	}
-	change := projectChange{project: name, dryRun: dryRun, command: &metav1.Command{Kind: &metav1.Command_SetProjectProtection{SetProjectProtection: c}}}
+	change := projectChange{
+		project: name,
+		dryRun:  dryRun,
+		command: &metav1.Command{Kind: &metav1.Command_SetProjectProtection{SetProjectProtection: c}},
+	}
 	change.inspect = func(v callerView, after *meta.View) error {
 		former, _ := findByName(v.rules().ProjectPolicy(name).GetProtections(), name+"/"+p.GetName())
 		review := policyReview{callerView: v, before: v.rules(), after: after.Access().Rules(), deadline: s.reviewDeadline()}
@@ -232,10 +270,12 @@ func (s projectService) changeProtection(ctx context.Context, c *metav1.SetProje
 // checkSelfServiceGrowth reserves half of the access policy's size for the operator, because any user may be able to become the
 // admin of a project by creating one.
 func (v callerView) checkSelfServiceGrowth(next *metav1.Policy) error {
-	if proto.Size(next) <= max(policy.MaxPolicy/2, proto.Size(v.rules().Policy())) || v.rights.Allows(policy.Administer, policy.Everything) ||
+	if proto.Size(next) <= max(policy.MaxPolicy/2, proto.Size(v.rules().Policy())) ||
+		v.rights.Allows(policy.Administer, policy.Everything) ||
 		!slices.ContainsFunc(v.reviewedProjects(), func(name string) bool { return v.rules().Project(name).GetCreator() != "" }) {
 		return nil
 	}
-	return invalid(metav1.Noun_NOUN_POLICY, "the access rules would exceed %d bytes, above which only a registry-wide admin can extend them: "+
-		"use `pontoon project member add` and `pontoon robot create --project` instead", policy.MaxPolicy/2)
+	return invalid(metav1.Noun_NOUN_POLICY,
+		"the access rules would exceed %d bytes, above which only a registry-wide admin can extend them: "+
+			"use `pontoon project member add` and `pontoon robot create --project` instead", policy.MaxPolicy/2)
 }

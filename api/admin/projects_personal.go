@@ -94,7 +94,9 @@ func (p *PersonalProjects) create(ctx context.Context, id policy.Identity, names
 	}
 	_, err = p.ledger.Propose(ctx, &metav1.Command{ // without a subject, the node acts on its own authority
 		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: id.Subject, Method: id.Method}},
-		Kind:     &metav1.Command_CreatePersonalProject{CreatePersonalProject: &metav1.CreatePersonalProject{Subject: id.Subject, Names: names}},
+		Kind: &metav1.Command_CreatePersonalProject{
+			CreatePersonalProject: &metav1.CreatePersonalProject{Subject: id.Subject, Names: names},
+		},
 	})
 	return err
 }

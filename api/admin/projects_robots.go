@@ -17,22 +17,27 @@ func robotChange(project string, robot *metav1.ProjectRobot, edit metav1.EntryEd
 	}}
 }
 
-func (s projectService) SetProjectRobot(ctx context.Context, req *adminv1.SetProjectRobotRequest) (*adminv1.SetProjectRobotResponse, error) {
+func (s projectService) SetProjectRobot(
+	ctx context.Context, req *adminv1.SetProjectRobotRequest,
+) (*adminv1.SetProjectRobotResponse, error) {
 	if err := checkSubject(policy.KindRobot + req.GetRobot().GetName()); err != nil {
 		return nil, err
 	}
-	return &adminv1.SetProjectRobotResponse{}, s.changeProject(ctx, robotChange(req.GetProject(), req.GetRobot(), metav1.EntryEdit_ENTRY_EDIT_UNSPECIFIED))
+	change := robotChange(req.GetProject(), req.GetRobot(), metav1.EntryEdit_ENTRY_EDIT_UNSPECIFIED)
+	return &adminv1.SetProjectRobotResponse{}, s.changeProject(ctx, change)
 }
 
 // nameForNewRobot returns the name under which a robot is created. That is PROJECT/NAME if another team or a registry-wide
 // admin has a robot of the requested name, or if the project already has one.
 func (v callerView) nameForNewRobot(req *adminv1.CreateRobotRequest) string {
 	project, name := policy.OnlyProject(req.GetRepositories()), req.GetName()
-	if project == "" || strings.Contains(name, "/") || v.Access().Projects() != nil || !v.rights.Allows(policy.Administer, policy.ProjectPattern(project)) {
+	if project == "" || strings.Contains(name, "/") || v.Access().Projects() != nil ||
+		!v.rights.Allows(policy.Administer, policy.ProjectPattern(project)) {
 		return name
 	}
 	subject := policy.KindRobot + name
-	if v.rules().Robot(subject) != nil && !v.maySeeSecrets(subject) || v.rules().Robot(policy.KindRobot+project+"/"+name) != nil {
+	hidden := v.rules().Robot(subject) != nil && !v.maySeeSecrets(subject)
+	if hidden || v.rules().Robot(policy.KindRobot+project+"/"+name) != nil {
 		return project + "/" + name
 	}
 	return name
@@ -40,7 +45,10 @@ func (v callerView) nameForNewRobot(req *adminv1.CreateRobotRequest) string {
 
 // removeProjectRobot is RemoveRobot for a project's robot. The access policy keeps its revision.
 func (a *accessService) removeProjectRobot(ctx context.Context, project, name string, dryRun bool) (*adminv1.RemoveRobotResponse, error) {
-	out := &adminv1.PolicyChange{Applied: !dryRun, Changes: []*adminv1.EntryChange{{Section: policy.SectionRobots, Name: project + "/" + name, Kind: removed}}}
+	out := &adminv1.PolicyChange{
+		Applied: !dryRun,
+		Changes: []*adminv1.EntryChange{{Section: policy.SectionRobots, Name: project + "/" + name, Kind: removed}},
+	}
 	change := robotChange(project, &metav1.ProjectRobot{Name: name}, metav1.EntryEdit_ENTRY_EDIT_DELETE)
 	change.dryRun, change.inspect = dryRun, func(v callerView, _ *meta.View) error {
 		out.Revision = v.rules().Policy().GetRevision()
@@ -53,7 +61,7 @@ func (a *accessService) removeProjectRobot(ctx context.Context, project, name st
 // and otherwise the only robot of that name in the caller's projects. Any other subject is returned unchanged.
 func (v callerView) resolveRobot(subject string) (string, error) {
 	name, isRobot := strings.CutPrefix(subject, policy.KindRobot)
-	if !isRobot || strings.Contains(name, "/") || v.rules().Robot(subject) != nil && v.maySeeSecrets(subject) {
+	if !isRobot || strings.Contains(name, "/") || (v.rules().Robot(subject) != nil && v.maySeeSecrets(subject)) {
 		return subject, nil
 	}
 	choices := filter(mapped(v.reviewedProjects(), func(project string) string { return project + "/" + name }),
@@ -67,14 +75,16 @@ func (v callerView) resolveRobot(subject string) (string, error) {
 	case len(choices) == 1:
 		return policy.KindRobot + choices[0], nil
 	}
-	return "", invalid(metav1.Noun_NOUN_SECRET, "robot %s: several projects have a robot of this name: use one of %s", name, joinFirst(choices))
+	return "", invalid(metav1.Noun_NOUN_SECRET, "robot %s: several projects have a robot of this name: use one of %s",
+		name, joinFirst(choices))
 }
 
 // checkMayKnowRobot denies a question about the access of another project's robot to a project that does not name it. The
 // response would reveal whether the robot exists and whether it is disabled.
 func (v callerView) checkMayKnowRobot(subject, project string) error {
 	owner, _, ok := policy.ProjectRobot(subject)
-	if !ok || owner == project || v.rights.Allows(policy.Review, policy.ProjectPattern(owner)) || slices.Contains(v.rules().ProjectsNaming(subject), project) {
+	if !ok || owner == project || v.rights.Allows(policy.Review, policy.ProjectPattern(owner)) ||
+		slices.Contains(v.rules().ProjectsNaming(subject), project) {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
@@ -86,7 +96,7 @@ func (v callerView) visibleRobots(req *adminv1.ListRobotsRequest) (subjects []st
 	project := req.GetProject()
 	if name := req.GetName(); name != "" {
 		subject, err := v.resolveRobot(v.ownRobot(project, policy.KindRobot+name))
-		if robot := v.rules().Robot(subject); robot == nil || project != "" && policy.OnlyProject(robot.GetOwner()) != project {
+		if robot := v.rules().Robot(subject); robot == nil || (project != "" && policy.OnlyProject(robot.GetOwner()) != project) {
 			if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 				err = nil
 			}
@@ -136,7 +146,7 @@ func scopedName[T interface {
 	other, taken := findByName(stored, e.GetName())
 	own, _ := findByName(stored, project+"/"+e.GetName())
 	renamed := s.overlaps(own.GetRepositories()) // another project's admin can use such a name too
-	if s.all || project == "" || taken && s.overlaps(other.GetRepositories()) || !taken && !renamed {
+	if s.all || project == "" || (taken && s.overlaps(other.GetRepositories())) || (!taken && !renamed) {
 		return e.GetName()
 	}
 	return project + "/" + e.GetName()

@@ -44,10 +44,19 @@ func (s proxyService) ListProxies(ctx context.Context, _ *adminv1.ListProxiesReq
 func (s proxyService) describe(v callerView, row *metav1.Proxy) (*adminv1.Proxy, error) {
 	span := func(n int64) *durationpb.Duration { return durationpb.New(time.Duration(n)) }
 	p := &adminv1.Proxy{
-		Repositories: row.GetRepositories(), Remote: row.GetRemote(), Upstream: row.GetUpstream(), Allow: row.GetAllow(), Namespaces: row.GetNamespaces(),
-		Fresh: span(row.GetFresh()), Stale: span(row.GetStale()), Keep: span(row.GetKeep()), Size: row.GetSize(),
-		MinAge: span(row.GetMinAge()), KeepRemovedTags: row.GetKeepRemovedTags(),
-		Revision: row.GetSet().GetIndex(), Set: actOf(row.GetSet()),
+		Repositories:    row.GetRepositories(),
+		Remote:          row.GetRemote(),
+		Upstream:        row.GetUpstream(),
+		Allow:           row.GetAllow(),
+		Namespaces:      row.GetNamespaces(),
+		Fresh:           span(row.GetFresh()),
+		Stale:           span(row.GetStale()),
+		Keep:            span(row.GetKeep()),
+		Size:            row.GetSize(),
+		MinAge:          span(row.GetMinAge()),
+		KeepRemovedTags: row.GetKeepRemovedTags(),
+		Revision:        row.GetSet().GetIndex(),
+		Set:             actOf(row.GetSet()),
 	}
 	if s.fetcher != nil {
 		p.Trouble = s.fetcher.Trouble(row.GetRepositories())
@@ -62,11 +71,21 @@ func (s proxyService) describe(v callerView, row *metav1.Proxy) (*adminv1.Proxy,
 func (s proxyService) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest) (*adminv1.SetProxyResponse, error) {
 	p := req.GetProxy()
 	row := &metav1.Proxy{
-		Repositories: p.GetRepositories(), Remote: p.GetRemote(), Upstream: p.GetUpstream(), Allow: p.GetAllow(), Namespaces: p.GetNamespaces(),
-		Fresh: int64(p.GetFresh().AsDuration()), Stale: int64(p.GetStale().AsDuration()), Keep: int64(p.GetKeep().AsDuration()), Size: p.GetSize(),
-		MinAge: int64(p.GetMinAge().AsDuration()), KeepRemovedTags: p.GetKeepRemovedTags(),
+		Repositories:    p.GetRepositories(),
+		Remote:          p.GetRemote(),
+		Upstream:        p.GetUpstream(),
+		Allow:           p.GetAllow(),
+		Namespaces:      p.GetNamespaces(),
+		Fresh:           int64(p.GetFresh().AsDuration()),
+		Stale:           int64(p.GetStale().AsDuration()),
+		Keep:            int64(p.GetKeep().AsDuration()),
+		Size:            p.GetSize(),
+		MinAge:          int64(p.GetMinAge().AsDuration()),
+		KeepRemovedTags: p.GetKeepRemovedTags(),
 	}
-	result, err := s.proposeChange(ctx, row.GetRepositories(), &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}}})
+	result, err := s.proposeChange(ctx, row.GetRepositories(), &metav1.Command{
+		Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}},
+	})
 	return &adminv1.SetProxyResponse{Revision: result.GetIndex()}, err
 }
 

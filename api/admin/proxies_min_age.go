@@ -18,7 +18,9 @@ const maxWaitingImages = 5000
 // minAgeService implements MinAgeService.
 type minAgeService struct{ ledger meta.Ledger }
 
-func (s minAgeService) ListWaitingImages(ctx context.Context, req *adminv1.ListWaitingImagesRequest) (*adminv1.ListWaitingImagesResponse, error) {
+func (s minAgeService) ListWaitingImages(
+	ctx context.Context, req *adminv1.ListWaitingImagesRequest,
+) (*adminv1.ListWaitingImagesResponse, error) {
 	out := &adminv1.ListWaitingImagesResponse{}
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		pattern, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
@@ -31,7 +33,11 @@ func (s minAgeService) ListWaitingImages(ctx context.Context, req *adminv1.ListW
 		images, more, err := v.Proxies().Waiting(pattern.prefix(), visible, time.Now().UnixNano(), maxWaitingImages)
 		for _, image := range images {
 			out.Images = append(out.Images, &adminv1.WaitingImage{
-				Repository: image.Repository, Digest: image.Digest.String(), Tags: image.Tags, FirstSeen: timestampOf(image.Seen), Until: timestampOf(image.Until),
+				Repository: image.Repository,
+				Digest:     image.Digest.String(),
+				Tags:       image.Tags,
+				FirstSeen:  timestampOf(image.Seen),
+				Until:      timestampOf(image.Until),
 			})
 		}
 		out.Truncated = more

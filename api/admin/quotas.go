@@ -80,7 +80,14 @@ func projectPattern(project string) string {
 
 func projectQuotaOf(s meta.Standing) *adminv1.ProjectQuota {
 	return &adminv1.ProjectQuota{
-		Project: s.Project, Quota: s.Quota, Inherited: s.Inherited, Used: s.Used, Held: s.Held, Unnamed: s.Unnamed, Tags: s.Tags, Warning: s.Warning(),
+		Project:   s.Project,
+		Quota:     s.Quota,
+		Inherited: s.Inherited,
+		Used:      s.Used,
+		Held:      s.Held,
+		Unnamed:   s.Unnamed,
+		Tags:      s.Tags,
+		Warning:   s.Warning(),
 	}
 }
 
@@ -101,7 +108,8 @@ func lifecycleAdvice(v *meta.View) (out []string, err error) {
 	out = append(out, adopted...)
 	out = append(out, pauseAdvice(v)...)
 	if system.GetSettings().GetTrash().GetIsDefault() && !system.GetFoundedWithTrash() {
-		out = append(out, "deleted images cannot be restored, because an upgraded cluster has no trash by default: set trash.keep to 14d, or to 0 to run without a trash")
+		out = append(out, "deleted images cannot be restored, because an upgraded cluster has no trash by default: "+
+			"set trash.keep to 14d, or to 0 to run without a trash")
 	}
 	if len(system.GetUnmetered()) > 0 {
 		out = append(out, "project sizes are being measured: until that finishes, quotas only warn")

@@ -87,7 +87,8 @@ func describeClientCertificate(c *metav1.RemoteCertificate) *adminv1.RemoteCerti
 }
 
 func (r remoteService) AddRemote(ctx context.Context, req *adminv1.AddRemoteRequest) (*adminv1.AddRemoteResponse, error) {
-	if err := r.viewAsOwner(ctx, req.GetName(), func(callerView) error { return nil }); err != nil { // authorize before resolving a host name
+	// Authorize before resolving a host name.
+	if err := r.viewAsOwner(ctx, req.GetName(), func(callerView) error { return nil }); err != nil {
 		return nil, err
 	}
 	out, err := r.put(ctx, &metav1.Remote{Name: req.GetName()}, req.GetSettings())
@@ -135,7 +136,9 @@ func (r remoteService) CheckRemote(ctx context.Context, req *adminv1.CheckRemote
 func (r remoteService) RemoveRemote(ctx context.Context, req *adminv1.RemoveRemoteRequest) (*adminv1.RemoveRemoteResponse, error) {
 	row, err := r.find(ctx, req.GetName())
 	if err == nil {
-		_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: row.GetName()}}})
+		_, err = propose(ctx, r.ledger, &metav1.Command{
+			Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: row.GetName()}},
+		})
 	}
 	return &adminv1.RemoveRemoteResponse{}, err
 }

@@ -25,7 +25,9 @@ type repositoryService struct {
 	readOnly error
 }
 
-func (r *repositoryService) ListRepositories(ctx context.Context, req *adminv1.ListRepositoriesRequest) (*adminv1.ListRepositoriesResponse, error) {
+func (r *repositoryService) ListRepositories(
+	ctx context.Context, req *adminv1.ListRepositoriesRequest,
+) (*adminv1.ListRepositoriesResponse, error) {
 	q, err := queryOf(req)
 	if err := cmp.Or(err, checkProject(req.GetProject())); err != nil {
 		return nil, err

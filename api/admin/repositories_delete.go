@@ -41,7 +41,9 @@ func (r *repositoryService) viewBeforeDelete(ctx context.Context, repository str
 	})
 }
 
-func (r *repositoryService) RemoveRepository(ctx context.Context, req *adminv1.RemoveRepositoryRequest) (*adminv1.RemoveRepositoryResponse, error) {
+func (r *repositoryService) RemoveRepository(
+	ctx context.Context, req *adminv1.RemoveRepositoryRequest,
+) (*adminv1.RemoveRepositoryResponse, error) {
 	if err := meta.ParseRepository(req.GetName()); err != nil {
 		return nil, err
 	}
@@ -52,7 +54,7 @@ func (r *repositoryService) RemoveRepository(ctx context.Context, req *adminv1.R
 		row, err := v.Repository(req.GetName())
 		// If a deletion has already hidden the repository, only continue it. The leader may finish it first, and a push
 		// may then reuse the name.
-		if req.GetSeen() > 0 || err != nil && !v.Restoring(req.GetName()) {
+		if req.GetSeen() > 0 || (err != nil && !v.Restoring(req.GetName())) {
 			step.Seen = &metav1.Repository{Created: row.GetCreated(), Tags: row.GetTags(), Manifests: row.GetManifests()}
 		}
 		if err := cmp.Or(v.Unwritten(req.GetName(), "", "", req.GetSeen()), err); err != nil {
@@ -78,7 +80,8 @@ func (r *repositoryService) RemoveRepository(ctx context.Context, req *adminv1.R
 	}
 	if taken {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REPOSITORY,
-			"repository %s: was deleted, but not permanently, because it was pushed to or restored in the meantime: see `pontoon trash list`", req.GetName())
+			"repository %s: was deleted, but not permanently, because it was pushed to or restored in the meantime: "+
+				"see `pontoon trash list`", req.GetName())
 	}
 	emptied, err := r.emptyTrash(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()}, true)
 	out.Erasure = emptied.GetErasure()
@@ -98,7 +101,12 @@ func (r *repositoryService) removeRows(ctx context.Context, step *metav1.DeleteR
 		if err != nil || !res.GetCount().GetMore() {
 			return false, err
 		}
-		step = &metav1.DeleteRepository{Repository: step.GetRepository(), Limit: step.GetLimit(), Patience: step.GetPatience(), Seen: &metav1.Repository{}}
+		step = &metav1.DeleteRepository{
+			Repository: step.GetRepository(),
+			Limit:      step.GetLimit(),
+			Patience:   step.GetPatience(),
+			Seen:       &metav1.Repository{},
+		}
 	}
 }
 
@@ -131,7 +139,9 @@ func (r *repositoryService) RemoveTag(ctx context.Context, req *adminv1.RemoveTa
 			return err
 		}
 		out.Tag, out.Index = tagOf(req.GetTag(), row), v.Index()
-		out.PinnedBy = namesOf(v.rules().Protections(req.GetRepository(), req.GetTag()), func(p *metav1.Protection) bool { return len(p.GetMove()) > 0 })
+		out.PinnedBy = namesOf(v.rules().Protections(req.GetRepository(), req.GetTag()), func(p *metav1.Protection) bool {
+			return len(p.GetMove()) > 0
+		})
 		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
 		return err
 	})
@@ -165,7 +175,9 @@ func otherTags(v *meta.View, repository, tag string, d meta.Digest) ([]string, e
 	return others, nil
 }
 
-func (r *repositoryService) RemoveManifest(ctx context.Context, req *adminv1.RemoveManifestRequest) (*adminv1.RemoveManifestResponse, error) {
+func (r *repositoryService) RemoveManifest(
+	ctx context.Context, req *adminv1.RemoveManifestRequest,
+) (*adminv1.RemoveManifestResponse, error) {
 	if err := meta.ParseRepository(req.GetRepository()); err != nil {
 		return nil, err
 	}
@@ -175,7 +187,8 @@ func (r *repositoryService) RemoveManifest(ctx context.Context, req *adminv1.Rem
 	}
 	out := &adminv1.RemoveManifestResponse{}
 	err = r.viewBeforeDelete(ctx, req.GetRepository(), func(v callerView) error {
-		out.Index, out.Whole = v.Index(), req.GetForEver() || req.GetWhole() && v.DeletesWhole()
+		out.Index = v.Index()
+		out.Whole = req.GetForEver() || (req.GetWhole() && v.DeletesWhole())
 		err := cmp.Or(describeManifestDeletion(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d),
 			v.Unwritten(req.GetRepository(), "", d, req.GetSeen()))
 		if err == nil {

@@ -38,7 +38,12 @@ func (s tagBatchService) RemoveTags(ctx context.Context, req *adminv1.RemoveTags
 		if slices.Contains(req.GetTags()[:i], tag) {
 			continue
 		}
-		result, err := s.removeTag(ctx, &adminv1.RemoveTagRequest{Repository: req.GetRepository(), Tag: tag, Preview: req.GetPreview(), Seen: req.GetSeen()})
+		result, err := s.removeTag(ctx, &adminv1.RemoveTagRequest{
+			Repository: req.GetRepository(),
+			Tag:        tag,
+			Preview:    req.GetPreview(),
+			Seen:       req.GetSeen(),
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -35,7 +35,8 @@ type resumeService struct {
 func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*adminv1.GetPauseResponse, error) {
 	out := &adminv1.GetPauseResponse{}
 	err := viewAsCaller(ctx, r.ledger, policy.Everything, func(v callerView) (err error) {
-		if out.Paused, err = v.Paused(); !out.GetPaused() {
+		out.Paused, err = v.Paused()
+		if !out.GetPaused() {
 			return err
 		}
 		system, err := v.System()
@@ -71,7 +72,8 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 		names = slices.Replace(names, maxNamesInMessage, len(names), fmt.Sprintf("and %d more", len(names)-maxNamesInMessage))
 	}
 	if len(names) > 0 {
-		out = append(out, "webhooks "+strings.Join(names, ", ")+": they send the events that were pending at the restored time, and all later events")
+		out = append(out,
+			"webhooks "+strings.Join(names, ", ")+": they send the events that were pending at the restored time, and all later events")
 	}
 	schedules, readErr := v.Schedules()
 	if len(schedules) > 0 {
@@ -81,7 +83,8 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 		} else if first.Project() == "" {
 			when = "the schedule " + first.State.GetSchedule() + " and " + when
 		}
-		out = append(out, "retention, on "+when+": pins and pulls after the restored time are lost, so check `pontoon retention plan` first")
+		out = append(out,
+			"retention, on "+when+": pins and pulls after the restored time are lost, so check `pontoon retention plan` first")
 	}
 	scanners, listErr := v.Scanners()
 	for _, s := range scanners {
@@ -129,7 +132,10 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 func pauseAdvice(v *meta.View) []string {
 	outdated, _ := v.Outdated() // The job "pause" reports this, with other advice.
 	if paused, _ := v.Paused(); paused && outdated == "" {
-		return []string{"the cluster was restored, and mirrors, webhooks, scans, retention and eviction are paused: unless this is a drill, run `pontoon cluster resume`"}
+		return []string{
+			"the cluster was restored, and mirrors, webhooks, scans, retention and eviction are paused: " +
+				"unless this is a drill, run `pontoon cluster resume`",
+		}
 	}
 	return nil
 }

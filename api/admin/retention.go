@@ -42,7 +42,9 @@ func (r retentionService) GetRetention(ctx context.Context, req *adminv1.GetRete
 			return v.rights.Allows(policy.Review, rule.GetRepositories()...) && listed.overlaps(rule.GetRepositories())
 		})
 		out.Policy = &metav1.RetentionPolicy{
-			Schedule: current.Policy.GetSchedule(), ApproveAbove: current.Policy.GetApproveAbove(), Rules: mapped(rules, reviewed.showRetentionRule),
+			Schedule:     current.Policy.GetSchedule(),
+			ApproveAbove: current.Policy.GetApproveAbove(),
+			Rules:        mapped(rules, reviewed.showRetentionRule),
 		}
 		locked := current.Locked(v.rights)
 		for _, rule := range rules {
@@ -153,7 +155,12 @@ func (r retentionService) ApplyRetention(ctx context.Context, req *adminv1.Apply
 	out := &adminv1.ApplyRetentionResponse{Run: req.GetRun()}
 	if out.GetRun() == 0 {
 		plan := req.GetPlan()
-		begin := &metav1.BeginRun{Repositories: plan.GetRepositories(), Planned: plan.GetIndex(), Era: plan.GetEra(), Once: plan.GetOnce() != nil}
+		begin := &metav1.BeginRun{
+			Repositories: plan.GetRepositories(),
+			Planned:      plan.GetIndex(),
+			Era:          plan.GetEra(),
+			Once:         plan.GetOnce() != nil,
+		}
 		result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: begin}})
 		if err != nil {
 			return nil, err
@@ -172,7 +179,9 @@ func (r retentionService) ApplyRetention(ctx context.Context, req *adminv1.Apply
 }
 
 // checkPlan validates a plan, and returns its deletions by repository and tag.
-func (r retentionService) checkPlan(ctx context.Context, req *adminv1.ApplyRetentionRequest) (map[string]map[string]*adminv1.Verdict, error) {
+func (r retentionService) checkPlan(
+	ctx context.Context, req *adminv1.ApplyRetentionRequest,
+) (map[string]map[string]*adminv1.Verdict, error) {
 	in, err := parsePattern(req.GetPlan().GetRepositories())
 	if err != nil {
 		return nil, err
@@ -194,7 +203,8 @@ func (r retentionService) checkPlan(ctx context.Context, req *adminv1.ApplyReten
 	return planned, viewAsCaller(ctx, r.ledger, string(in), func(v callerView) error {
 		system, err := v.System()
 		if err == nil && system.GetClusterId() != req.GetPlan().GetClusterId() {
-			err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan is from another cluster, or from before a restore: create a new plan")
+			err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
+				"the plan is from another cluster, or from before a restore: create a new plan")
 		}
 		if err == nil && req.GetRun() == 0 {
 			err = in.checkMatches(v.View)

@@ -63,7 +63,9 @@ type rulePattern struct {
 	repoPattern
 }
 
-func (r retentionService) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionRequest, to *connect.ServerStream[adminv1.PlanRetentionResponse]) error {
+func (r retentionService) PlanRetention(
+	ctx context.Context, req *adminv1.PlanRetentionRequest, to *connect.ServerStream[adminv1.PlanRetentionResponse],
+) error {
 	in, err := parsePattern(cmp.Or(req.GetRepositories(), retention.Scope(req.GetProject())))
 	if err != nil {
 		return err
@@ -125,7 +127,13 @@ func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 		return current, err
 	}
 	p.system, err = v.System()
-	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.pattern), Era: current.Era(), Once: p.GetOnce()}
+	p.summary = &adminv1.PlanSummary{
+		ClusterId:    p.system.GetClusterId(),
+		Index:        v.Index(),
+		Repositories: string(p.pattern),
+		Era:          current.Era(),
+		Once:         p.GetOnce(),
+	}
 	if missing := p.pattern.checkMatches(v.View); p.unsaved && meta.KindOf(missing) == metav1.Kind_KIND_UNKNOWN {
 		p.warnf("%v", missing) // rules may be set before their repositories exist
 	} else {
@@ -225,7 +233,8 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 			p.permanent++
 		}
 	}
-	if (v.Undated || v.Unverified) && slices.ContainsFunc(j.Rules, func(r *metav1.RetentionRule) bool { return r.GetKeepNewest() > 0 && retention.Names(r, v.Name) }) {
+	keepsNewest := func(r *metav1.RetentionRule) bool { return r.GetKeepNewest() > 0 && retention.Names(r, v.Name) }
+	if (v.Undated || v.Unverified) && slices.ContainsFunc(j.Rules, keepsNewest) {
 		if v.Undated {
 			p.undated++
 		} else {
@@ -256,7 +265,8 @@ func (p *planCall) addWarnings() {
 		if name, c := p.labels[full], p.rules[full]; c.matched == 0 {
 			p.warnf("rule %s matches no tag", name)
 		} else if c.removed == 0 && c.overruled != "" {
-			p.warnf("rule %s deletes nothing: rule %s keeps the tags that it matches, and keep rules override delete rules", name, c.overruled)
+			p.warnf("rule %s deletes nothing: rule %s keeps the tags that it matches, and keep rules override delete rules",
+				name, c.overruled)
 		} else if p.GetOnce() == nil { // a one-off rule yields no verdicts for the tags that it excepts
 			for _, pattern := range c.unmatched {
 				p.warnf("rule %s: its exception %s matches no tag", name, pattern)
@@ -286,6 +296,7 @@ func (p *planCall) addWarnings() {
 		p.warnf("%d of the deletions cannot be undone: trash.keep is 0 for them", p.permanent)
 	}
 	if p.usesPulls && p.pullsLost != nil {
-		p.warnf("pull counts may have been lost up to %s: all images that existed then count as pulled at that time", stampTime(p.pullsLost).AsTime().Format(time.RFC3339))
+		p.warnf("pull counts may have been lost up to %s: all images that existed then count as pulled at that time",
+			stampTime(p.pullsLost).AsTime().Format(time.RFC3339))
 	}
 }

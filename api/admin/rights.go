@@ -20,7 +20,13 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewAnomalyServiceHandler)(anomalyService{c.Ledger, c.Anomalies}),
 		serve(adminv1connect.NewAuditServiceHandler)(newAuditService(c)),
 		serve(adminv1connect.NewBrowseServiceHandler)(browseService{history, images}),
-		serve(adminv1connect.NewCareServiceHandler)(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly, c.Images, &await.Room{}}),
+		serve(adminv1connect.NewCareServiceHandler)(careService{
+			history,
+			&measureLimiter{busy: map[string]bool{}},
+			c.ReadOnly,
+			c.Images,
+			&await.Room{},
+		}),
 		serve(adminv1connect.NewCertificateServiceHandler)(certificateService{c.Ledger, c.NoACME}),
 		serve(adminv1connect.NewCollectionServiceHandler)(&gcService{c.Ledger, c.Collector, c.Holds, cyclePollInterval, cycleStartTimeout}),
 		serve(adminv1connect.NewDenialServiceHandler)(denialService{c.Ledger, c.Denials}),
@@ -46,7 +52,15 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
 		serve(adminv1connect.NewSecurityServiceHandler)(newSecurityService(c)),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
-		serve(adminv1connect.NewStatusServiceHandler)(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}),
+		serve(adminv1connect.NewStatusServiceHandler)(&statusService{
+			c.Members,
+			c.Ledger,
+			c.Notifier,
+			c.Remotes,
+			c.Fetcher,
+			c.Mirrors,
+			c.ReadOnly,
+		}),
 		serve(adminv1connect.NewReplicaServiceHandler)(newReplicaService(c.Storage)),
 		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
 		serve(adminv1connect.NewScrubServiceHandler)(scrubService{c.Ledger, c.Scrub}),
@@ -67,7 +81,8 @@ var methods = map[string]method{
 
 	adminv1connect.DoctorServiceExamineProcedure: onCluster(policy.Administer),
 
-	adminv1connect.CertificateServiceRenewCertificateProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_RENEW_CERTIFICATE),
+	adminv1connect.CertificateServiceRenewCertificateProcedure: onCluster(policy.Administer).
+		auditEvent(metav1.Action_ACTION_RENEW_CERTIFICATE),
 
 	adminv1connect.AuditServiceSearchAuditProcedure:       onNamed(policy.Review).auditCall("audit.read"),
 	adminv1connect.AuditServiceVerifyAuditProcedure:       onCluster(policy.Review).auditCall("audit.verify"),
@@ -158,7 +173,8 @@ var methods = map[string]method{
 	adminv1connect.RepositoryServiceListManifestsProcedure:    onNamed(policy.List),
 	adminv1connect.RepositoryServiceRemoveTagProcedure:        onNamed(policy.Delete).auditEvent(metav1.Action_ACTION_DELETE_TAG),
 	adminv1connect.RepositoryServiceRemoveManifestProcedure:   onNamed(policy.Delete).auditEvent(metav1.Action_ACTION_DELETE_MANIFEST),
-	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_DELETE_REPOSITORY),
+	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: onNamed(policy.Administer).
+		auditEvent(metav1.Action_ACTION_DELETE_REPOSITORY),
 
 	adminv1connect.TagBatchServiceRemoveTagsProcedure: onNamed(policy.Delete).auditEvent(metav1.Action_ACTION_DELETE_TAG),
 
@@ -175,10 +191,11 @@ var methods = map[string]method{
 	adminv1connect.HistoryServiceRestoreProcedure:     onNamed(policy.Push).auditEvent(metav1.Action_ACTION_RESTORE_REPOSITORY),
 	adminv1connect.HistoryServiceEmptyTrashProcedure:  onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_EMPTY_TRASH),
 
-	adminv1connect.RetentionServiceGetRetentionProcedure:   onNamed(policy.Review),
-	adminv1connect.RetentionServicePlanRetentionProcedure:  onNamed(policy.Review),
-	adminv1connect.RetentionServiceSetRetentionProcedure:   onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_RETENTION),
-	adminv1connect.RetentionServiceApplyRetentionProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_RUN_RETENTION).accepting(maxPlanBytes),
+	adminv1connect.RetentionServiceGetRetentionProcedure:  onNamed(policy.Review),
+	adminv1connect.RetentionServicePlanRetentionProcedure: onNamed(policy.Review),
+	adminv1connect.RetentionServiceSetRetentionProcedure:  onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_RETENTION),
+	adminv1connect.RetentionServiceApplyRetentionProcedure: onNamed(policy.Administer).
+		auditEvent(metav1.Action_ACTION_RUN_RETENTION).accepting(maxPlanBytes),
 
 	adminv1connect.CareServiceListFreezesProcedure:  onNamed(policy.List),
 	adminv1connect.CareServiceSetFreezeProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_FREEZE),
@@ -203,16 +220,18 @@ var methods = map[string]method{
 	adminv1connect.MinAgeServiceReleaseImageProcedure:      onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_RELEASE_IMAGE),
 
 	adminv1connect.VerdictServiceGetVerdictPolicyProcedure: onCluster(policy.Review),
-	adminv1connect.VerdictServiceSetVerdictPolicyProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),
-	adminv1connect.VerdictServiceListVerdictsProcedure:     onNamed(policy.Pull),
-	adminv1connect.VerdictServiceExplainVerdictProcedure:   onNamed(policy.Pull),
-	adminv1connect.VerdictServiceListExceptionsProcedure:   onNamed(policy.Pull),
-	adminv1connect.VerdictServiceSetExemptionProcedure:     onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_EXEMPT),
-	adminv1connect.VerdictServiceSetRevocationProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REVOKE_SIGNATURES),
+	adminv1connect.VerdictServiceSetVerdictPolicyProcedure: onCluster(policy.Administer).
+		auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),
+	adminv1connect.VerdictServiceListVerdictsProcedure:   onNamed(policy.Pull),
+	adminv1connect.VerdictServiceExplainVerdictProcedure: onNamed(policy.Pull),
+	adminv1connect.VerdictServiceListExceptionsProcedure: onNamed(policy.Pull),
+	adminv1connect.VerdictServiceSetExemptionProcedure:   onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_EXEMPT),
+	adminv1connect.VerdictServiceSetRevocationProcedure:  onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REVOKE_SIGNATURES),
 
 	adminv1connect.ProjectPolicyServiceGetProjectPolicyProcedure:    onNamed(policy.Review),
 	adminv1connect.ProjectPolicyServiceListProjectPoliciesProcedure: onNamed(policy.Review),
-	adminv1connect.ProjectPolicyServiceSetProjectPolicyProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),
+	adminv1connect.ProjectPolicyServiceSetProjectPolicyProcedure: onNamed(policy.Administer).
+		auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),
 
 	adminv1connect.SecurityServiceSearchImagesProcedure:   onOwn(),
 	adminv1connect.SecurityServiceListViolationsProcedure: onOwn(),
@@ -224,26 +243,30 @@ var methods = map[string]method{
 	adminv1connect.PinServiceListPinsProcedure: onNamed(policy.List),
 	adminv1connect.PinServiceSetPinProcedure:   onNamed(policy.Pin).auditEvent(metav1.Action_ACTION_PIN),
 
-	adminv1connect.ProjectServiceGetProjectOptionsProcedure:       onOwn(),
-	adminv1connect.ProjectServiceCreateProjectProcedure:           onOwn().auditEvent(metav1.Action_ACTION_CREATE_PROJECT),
-	adminv1connect.ProjectServiceGetProjectProcedure:              onOwn(),
-	adminv1connect.ProjectServiceUpdateProjectProcedure:           onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_PROJECT),
-	adminv1connect.ProjectServiceDeleteProjectProcedure:           onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_DELETE_PROJECT),
-	adminv1connect.ProjectServiceListProjectMembersProcedure:      onNamed(policy.Review),
-	adminv1connect.ProjectServiceSetProjectMemberProcedure:        onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_MEMBER),
-	adminv1connect.ProjectServiceRemoveProjectMemberProcedure:     onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_MEMBER),
-	adminv1connect.ProjectServiceSetProjectRobotProcedure:         onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_ROBOT),
-	adminv1connect.ProjectServiceListProjectProtectionsProcedure:  onNamed(policy.Review),
-	adminv1connect.ProjectServiceSetProjectProtectionProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_PROTECTION),
-	adminv1connect.ProjectServiceRemoveProjectProtectionProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_PROTECTION),
+	adminv1connect.ProjectServiceGetProjectOptionsProcedure:   onOwn(),
+	adminv1connect.ProjectServiceCreateProjectProcedure:       onOwn().auditEvent(metav1.Action_ACTION_CREATE_PROJECT),
+	adminv1connect.ProjectServiceGetProjectProcedure:          onOwn(),
+	adminv1connect.ProjectServiceUpdateProjectProcedure:       onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_PROJECT),
+	adminv1connect.ProjectServiceDeleteProjectProcedure:       onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_DELETE_PROJECT),
+	adminv1connect.ProjectServiceListProjectMembersProcedure:  onNamed(policy.Review),
+	adminv1connect.ProjectServiceSetProjectMemberProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_SET_MEMBER),
+	adminv1connect.ProjectServiceRemoveProjectMemberProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_MEMBER),
+	adminv1connect.ProjectServiceSetProjectRobotProcedure:     onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_ROBOT),
 
-	adminv1connect.AccessServiceGetPolicyProcedure:      onNamed(policy.Review),
-	adminv1connect.AccessServiceListRevisionsProcedure:  onNamed(policy.Review),
-	adminv1connect.AccessServiceListGrantsProcedure:     onNamed(policy.Review),
-	adminv1connect.AccessServiceListRobotsProcedure:     onNamed(policy.Review),
-	adminv1connect.AccessServiceListUsersProcedure:      onCluster(policy.Review),
-	adminv1connect.AccessServiceForgetUserProcedure:     onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_FORGET_ACCOUNT),
-	adminv1connect.AccessServiceApplyPolicyProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_APPLY_POLICY).accepting(maxPolicyBytes),
+	adminv1connect.ProjectServiceListProjectProtectionsProcedure: onNamed(policy.Review),
+	adminv1connect.ProjectServiceSetProjectProtectionProcedure: onNamed(policy.Administer).
+		auditEvent(metav1.Action_ACTION_SET_PROTECTION),
+	adminv1connect.ProjectServiceRemoveProjectProtectionProcedure: onNamed(policy.Administer).
+		auditEvent(metav1.Action_ACTION_REMOVE_PROTECTION),
+
+	adminv1connect.AccessServiceGetPolicyProcedure:     onNamed(policy.Review),
+	adminv1connect.AccessServiceListRevisionsProcedure: onNamed(policy.Review),
+	adminv1connect.AccessServiceListGrantsProcedure:    onNamed(policy.Review),
+	adminv1connect.AccessServiceListRobotsProcedure:    onNamed(policy.Review),
+	adminv1connect.AccessServiceListUsersProcedure:     onCluster(policy.Review),
+	adminv1connect.AccessServiceForgetUserProcedure:    onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_FORGET_ACCOUNT),
+	adminv1connect.AccessServiceApplyPolicyProcedure: onNamed(policy.Administer).
+		auditEvent(metav1.Action_ACTION_APPLY_POLICY).accepting(maxPolicyBytes),
 	adminv1connect.AccessServiceCreateRobotProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_CREATE_ROBOT),
 	adminv1connect.AccessServiceRotateRobotProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_ISSUE_SECRET),
 	adminv1connect.AccessServiceRemoveRobotProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_ROBOT),

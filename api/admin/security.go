@@ -42,7 +42,9 @@ type searchRequest interface {
 }
 
 // search validates the common fields of a request, and calls fn with the caller's view.
-func (s securityService) search(ctx context.Context, req searchRequest, fn func(callerView, meta.SearchQuery, metav1.Severity) error) error {
+func (s securityService) search(
+	ctx context.Context, req searchRequest, fn func(callerView, meta.SearchQuery, metav1.Severity) error,
+) error {
 	_, patternErr := parsePattern(cmp.Or(req.GetRepositories(), "**"))
 	n, sizeErr := pageSize(req.GetPageSize())
 	severity, err := severityOf(req.GetSeverity())
@@ -63,7 +65,7 @@ func (s securityService) search(ctx context.Context, req searchRequest, fn func(
 		spent := func() bool {
 			examined++
 			took := time.Since(began)
-			return ctx.Err() != nil || took > thoroughTimeout || took > timeout && examined > minExamined
+			return ctx.Err() != nil || took > thoroughTimeout || (took > timeout && examined > minExamined)
 		}
 		scope := meta.Scope{Project: req.GetProject(), Pattern: req.GetRepositories()}
 		return cmp.Or(fn(v, meta.SearchQuery{Scope: scope, Token: req.GetPageToken(), Size: n, Spent: spent}, severity), ctx.Err())

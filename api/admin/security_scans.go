@@ -28,7 +28,8 @@ func (s securityService) RequestScan(ctx context.Context, req *adminv1.RequestSc
 	c := &metav1.Command{Kind: &metav1.Command_RequestScan{RequestScan: &metav1.RequestScan{Request: row}}}
 	err = viewAsCaller(ctx, s.ledger, string(in), func(v callerView) (err error) {
 		// The default project also has the repositories without a slash, which only ** matches.
-		if project := req.GetProject(); project != "" && project == meta.ProjectOf(project) && v.rights.Allows(policy.Push, policy.Everything) {
+		project := req.GetProject()
+		if project != "" && project == meta.ProjectOf(project) && v.rights.Allows(policy.Push, policy.Everything) {
 			row.Repositories, row.Project = policy.Everything, project
 		}
 		if req.GetReference() != "" {
@@ -78,7 +79,9 @@ func (s securityService) GetScanStatus(ctx context.Context, req *adminv1.GetScan
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		scanners, readErr := v.Scanners()
 		out.Configured = len(scanners) > 0
-		out.Down = slices.ContainsFunc(scanners, func(s *metav1.Scanner) bool { return s.GetTrouble() != "" && v.pullsFromAny(s.GetRepositories()) })
+		out.Down = slices.ContainsFunc(scanners, func(s *metav1.Scanner) bool {
+			return s.GetTrouble() != "" && v.pullsFromAny(s.GetRepositories())
+		})
 		requests, err := v.ScanRequests(func(r *metav1.ScanRequest) bool {
 			inProject := slices.Contains([]string{policy.Everything, req.GetProject()}, meta.ScanRequestProject(r))
 			return (req.GetProject() == "" || inProject) && v.rights.Allows(policy.Pull, r.GetRepositories())
@@ -104,6 +107,9 @@ func (v callerView) pullsFromAny(patterns []string) bool {
 
 func pendingScanOf(r *metav1.ScanRequest) *adminv1.PendingScan {
 	return &adminv1.PendingScan{
-		Project: r.GetProject(), Repositories: r.GetRepositories(), Digest: meta.Digest(r.GetDigest()).String(), Requested: timestampOf(r.GetAsked().GetWallTime()),
+		Project:      r.GetProject(),
+		Repositories: r.GetRepositories(),
+		Digest:       meta.Digest(r.GetDigest()).String(),
+		Requested:    timestampOf(r.GetAsked().GetWallTime()),
 	}
 }

@@ -54,7 +54,9 @@ const (
 	filePlace = "file"
 )
 
-func (s *snapshotService) SaveSnapshot(ctx context.Context, req *adminv1.SaveSnapshotRequest, stream *connect.ServerStream[adminv1.SaveSnapshotResponse]) error {
+func (s *snapshotService) SaveSnapshot(
+	ctx context.Context, req *adminv1.SaveSnapshotRequest, stream *connect.ServerStream[adminv1.SaveSnapshotResponse],
+) error {
 	id, err := s.backups.Request(ctx, envelope(ctx), req.GetHold())
 	if err != nil {
 		return err
@@ -77,7 +79,8 @@ func (s *snapshotService) SaveSnapshot(ctx context.Context, req *adminv1.SaveSna
 			last = now
 		}
 		if now.GetState() == metav1.BackupState_BACKUP_STATE_RETIRED {
-			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_BACKUP, "snapshot %s was given up before it was complete: see the leader's log", id)
+			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_BACKUP,
+				"snapshot %s was given up before it was complete: see the leader's log", id)
 		}
 		if now.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE || req.GetNoWait() {
 			return nil
@@ -90,7 +93,9 @@ func (s *snapshotService) SaveSnapshot(ctx context.Context, req *adminv1.SaveSna
 	}
 }
 
-func (s *snapshotService) ReadSnapshot(ctx context.Context, req *adminv1.ReadSnapshotRequest, stream *connect.ServerStream[adminv1.ReadSnapshotResponse]) error {
+func (s *snapshotService) ReadSnapshot(
+	ctx context.Context, req *adminv1.ReadSnapshotRequest, stream *connect.ServerStream[adminv1.ReadSnapshotResponse],
+) error {
 	opened := func(id string) error {
 		return stream.Send(&adminv1.ReadSnapshotResponse{Kind: &adminv1.ReadSnapshotResponse_Id{Id: id}})
 	}
@@ -117,7 +122,9 @@ func (w chunkWriter) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-func (s *snapshotService) CompleteSnapshot(ctx context.Context, req *adminv1.CompleteSnapshotRequest) (*adminv1.CompleteSnapshotResponse, error) {
+func (s *snapshotService) CompleteSnapshot(
+	ctx context.Context, req *adminv1.CompleteSnapshotRequest,
+) (*adminv1.CompleteSnapshotResponse, error) {
 	w, name := req.GetWritten(), req.GetName()
 	if len(name) < 1 || len(name) > maxFileNameLength {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "name: got %d bytes, expected a file name of 1 to %d", len(name), maxFileNameLength)
@@ -129,10 +136,13 @@ func (s *snapshotService) CompleteSnapshot(ctx context.Context, req *adminv1.Com
 	if open.GetPlace() != filePlace {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "snapshot %s: is not a file snapshot; the leader completes it", w.GetId())
 	}
-	_, err = s.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
-		Id: w.GetId(), Index: w.GetIndex(), Term: w.GetTerm(), ClusterTime: w.GetClusterTime(), WallTime: w.GetWallTime(),
-		Name: name, Size: w.GetSize(), Sha256: w.GetSha256(),
-	}}})
+	_, err = s.ledger.Propose(ctx, &metav1.Command{
+		Envelope: envelope(ctx),
+		Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
+			Id: w.GetId(), Index: w.GetIndex(), Term: w.GetTerm(), ClusterTime: w.GetClusterTime(), WallTime: w.GetWallTime(),
+			Name: name, Size: w.GetSize(), Sha256: w.GetSha256(),
+		}},
+	})
 	if err != nil {
 		return nil, err
 	}

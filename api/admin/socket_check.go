@@ -24,7 +24,8 @@ func ExaminePath(path string) error {
 }
 
 func pathTooLongError(path string) error {
-	return fmt.Errorf("socket %s: got a path of %d bytes, expected at most %d: choose a shorter cluster.datadir", path, len(path), maxSocketPath)
+	return fmt.Errorf("socket %s: got a path of %d bytes, expected at most %d: choose a shorter cluster.datadir",
+		path, len(path), maxSocketPath)
 }
 
 func fileExistsError(path string) error {

@@ -33,7 +33,8 @@ type Operator struct {
 func (o Operator) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
 	id, ok := identityOf(r.Context())
 	if !ok || !o.Allows(id, policy.Access{}) {
-		return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_UNSPECIFIED, "this request requires the admin socket of the node")
+		return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_UNSPECIFIED,
+			"this request requires the admin socket of the node")
 	}
 	select {
 	case <-o.Draining:

@@ -50,10 +50,14 @@ func (s storageService) GetStorage(ctx context.Context, _ *adminv1.GetStorageReq
 	return out, nil
 }
 
-func (s storageService) ApproveReplicaDeletions(ctx context.Context, req *adminv1.ApproveReplicaDeletionsRequest) (*adminv1.ApproveReplicaDeletionsResponse, error) {
+func (s storageService) ApproveReplicaDeletions(
+	ctx context.Context, req *adminv1.ApproveReplicaDeletionsRequest,
+) (*adminv1.ApproveReplicaDeletionsResponse, error) {
 	_, err := s.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
-		Kind:     &metav1.Command_ApproveReplicaDeletions{ApproveReplicaDeletions: &metav1.ApproveReplicaDeletions{Through: req.GetThrough()}},
+		Kind: &metav1.Command_ApproveReplicaDeletions{
+			ApproveReplicaDeletions: &metav1.ApproveReplicaDeletions{Through: req.GetThrough()},
+		},
 	})
 	return &adminv1.ApproveReplicaDeletionsResponse{}, err
 }

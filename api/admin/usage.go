@@ -29,7 +29,8 @@ func (u usageService) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "days: got %d, expected 1 to %d, or 0 for %d", n, meta.DaysKept, defaultUsageDays)
 	}
 	if err := meta.ParseRepository(project + "/a"); project != "" && (err != nil || strings.Contains(project, "/")) {
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "project: got %.100q, expected the part of a repository name before the first slash", project)
+		return nil, invalid(metav1.Noun_NOUN_PROJECT,
+			"project: got %.100q, expected the part of a repository name before the first slash", project)
 	}
 	out, today := &adminv1.GetUsageResponse{}, meta.DayOf(time.Now().UnixNano())
 	return out, viewAsCaller(ctx, u.ledger, "", func(v callerView) (err error) {
@@ -41,7 +42,8 @@ func (u usageService) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest
 			return err
 		}
 		if !v.Browse(v.rights).ListsAll(project) {
-			return fmt.Errorf("%w; the statistics of %s include all repository names without a slash", v.authorize(policy.List, policy.Everything), project)
+			return fmt.Errorf("%w; the statistics of %s include all repository names without a slash",
+				v.authorize(policy.List, policy.Everything), project)
 		}
 		now, err := v.Quotas().Of(project)
 		if err == nil {

@@ -70,7 +70,8 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 func severityOf(word string) (metav1.Severity, error) {
 	severity, ok := meta.ParseSeverity(cmp.Or(word, "unknown"))
 	if !ok {
-		return 0, invalid(metav1.Noun_NOUN_VERDICT, "severity: got %.40q, expected critical, high, medium, low, negligible or unknown", word)
+		return 0, invalid(metav1.Noun_NOUN_VERDICT,
+			"severity: got %.40q, expected critical, high, medium, low, negligible or unknown", word)
 	}
 	return severity, nil
 }
@@ -80,7 +81,9 @@ func matchesVerdictFilter(req *adminv1.ListVerdictsRequest, minSeverity metav1.S
 	for s := minSeverity; s <= metav1.Severity_SEVERITY_CRITICAL; s++ {
 		severe = severe || line.GetFindings()[meta.SeverityName(s)] > 0
 	}
-	return severe && (!req.GetUnsigned() || line.GetSigned() != meta.Signed) && (!req.GetFailing() || worstStanding(line.GetRulings()) == unmet)
+	return severe &&
+		(!req.GetUnsigned() || line.GetSigned() != meta.Signed) &&
+		(!req.GetFailing() || worstStanding(line.GetRulings()) == unmet)
 }
 
 func hasFinding(v *meta.View, repository string, d meta.Digest, id string, throttle func() error) (found bool, err error) {
@@ -147,9 +150,17 @@ const met, pending, unmet = "met", "pending", "unmet"
 func rulingsOf(all []meta.Ruling) (out []*adminv1.Ruling) {
 	for _, r := range all {
 		ruling := &adminv1.Ruling{
-			Rule: r.Rule, Kind: "require", Standing: [...]string{meta.Met: met, meta.Pending: pending, meta.Unmet: unmet}[r.Standing], Why: r.Why,
-			RefusesPulls: r.RefusePulls, Exempt: int32(r.Exempt), InGrace: int32(r.InGrace), Signers: r.Signers,
-			DeniesUnscanned: r.DenyUnscanned, Unscanned: r.Unscanned, DeniesProjectExemptions: r.DenyProjectExemptions,
+			Rule:                    r.Rule,
+			Kind:                    "require",
+			Standing:                [...]string{meta.Met: met, meta.Pending: pending, meta.Unmet: unmet}[r.Standing],
+			Why:                     r.Why,
+			RefusesPulls:            r.RefusePulls,
+			Exempt:                  int32(r.Exempt),
+			InGrace:                 int32(r.InGrace),
+			Signers:                 r.Signers,
+			DeniesUnscanned:         r.DenyUnscanned,
+			Unscanned:               r.Unscanned,
+			DeniesProjectExemptions: r.DenyProjectExemptions,
 		}
 		if r.Gate {
 			ruling.Kind = "gate"

@@ -21,7 +21,9 @@ import (
 func (s verdictService) ListExceptions(ctx context.Context, _ *adminv1.ListExceptionsRequest) (*adminv1.ListExceptionsResponse, error) {
 	out := &adminv1.ListExceptionsResponse{}
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
-		pulled := slices.DeleteFunc(append(v.rights.Patterns(policy.Pull), v.rights.Listed()...), func(p string) bool { return !v.rights.Allows(policy.Pull, p) })
+		pulled := slices.DeleteFunc(append(v.rights.Patterns(policy.Pull), v.rights.Listed()...), func(p string) bool {
+			return !v.rights.Allows(policy.Pull, p)
+		})
 		related := func(pattern string) bool {
 			return v.rights.Allows(policy.Pull, pattern) || slices.ContainsFunc(pulled, repoPattern(pattern).covers)
 		}
@@ -43,7 +45,13 @@ func (s verdictService) ListExceptions(ctx context.Context, _ *adminv1.ListExcep
 
 func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExemptionRequest) (*adminv1.SetExemptionResponse, error) {
 	e := req.GetExemption()
-	row := &metav1.Exemption{Name: e.GetName(), Repositories: e.GetRepositories(), Id: e.GetId(), Package: e.GetPackage(), Reason: e.GetReason()}
+	row := &metav1.Exemption{
+		Name:         e.GetName(),
+		Repositories: e.GetRepositories(),
+		Id:           e.GetId(),
+		Package:      e.GetPackage(),
+		Reason:       e.GetReason(),
+	}
 	if e.GetUntil() != nil {
 		left := time.Until(e.GetUntil().AsTime())
 		if left <= 0 || left > 100*365*24*time.Hour {
@@ -62,7 +70,11 @@ func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExempt
 
 func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevocationRequest) (*adminv1.SetRevocationResponse, error) {
 	r, image := req.GetRevocation(), ""
-	row := &metav1.Revocation{What: metav1.Revoked(metav1.Revoked_value["REVOKED_"+strings.ToUpper(r.GetWhat())]), Repositories: r.GetRepositories(), Reason: r.GetReason()}
+	row := &metav1.Revocation{
+		What:         metav1.Revoked(metav1.Revoked_value["REVOKED_"+strings.ToUpper(r.GetWhat())]),
+		Repositories: r.GetRepositories(),
+		Reason:       r.GetReason(),
+	}
 	id, err := hex.DecodeString(strings.TrimPrefix(r.GetId(), "sha256:"))
 	switch {
 	case row.GetWhat() == metav1.Revoked_REVOKED_UNSPECIFIED:
@@ -70,7 +82,8 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 	case row.GetWhat() == metav1.Revoked_REVOKED_IMAGE:
 		image = r.GetId()
 	case err != nil || len(id) != sha256.Size:
-		return nil, invalid(metav1.Noun_NOUN_VERDICT, "%s: got %.80q, expected 64 hex digits as `pontoon policy explain` shows them", r.GetWhat(), r.GetId())
+		return nil, invalid(metav1.Noun_NOUN_VERDICT, "%s: got %.80q, expected 64 hex digits as `pontoon policy explain` shows them",
+			r.GetWhat(), r.GetId())
 	default:
 		row.Id = id
 	}
@@ -81,12 +94,15 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 
 // proposeException proposes an exemption or revocation for a pattern. If image is set, it first resolves the image and
 // stores its digest in the command through digest. It calls respond once the command is complete.
-func (s verdictService) proposeException(ctx context.Context, c *metav1.Command, pattern, image string, digest *[]byte, respond func(callerView)) error {
+func (s verdictService) proposeException(
+	ctx context.Context, c *metav1.Command, pattern, image string, digest *[]byte, respond func(callerView),
+) error {
 	in, err := parsePattern(pattern)
 	if err != nil {
 		return err
 	}
-	ends := c.GetSetRevocation().GetLift() || c.GetSetExemption() != nil && c.GetSetExemption().GetExemption().GetUntil() == 0
+	endsExemption := c.GetSetExemption() != nil && c.GetSetExemption().GetExemption().GetUntil() == 0
+	ends := c.GetSetRevocation().GetLift() || endsExemption
 	err = viewAsCaller(ctx, s.ledger, pattern, func(v callerView) (err error) {
 		if in.name() != "" && !ends { // a project name without /** would silently have no effect
 			err = in.checkNotProject(v.View)
@@ -122,8 +138,15 @@ func (p repoPattern) checkNotProject(v *meta.View) error {
 
 func exemptionOf(v *meta.View, e *metav1.Exemption) *adminv1.Exemption {
 	return &adminv1.Exemption{
-		Name: e.GetName(), Repositories: e.GetRepositories(), Id: e.GetId(), Package: e.GetPackage(), Digest: meta.Digest(e.GetDigest()).String(),
-		Reason: e.GetReason(), Until: timestampOf(e.GetUntil()), Set: actOf(e.GetSet()), IgnoredBy: v.IgnoredBy(e),
+		Name:         e.GetName(),
+		Repositories: e.GetRepositories(),
+		Id:           e.GetId(),
+		Package:      e.GetPackage(),
+		Digest:       meta.Digest(e.GetDigest()).String(),
+		Reason:       e.GetReason(),
+		Until:        timestampOf(e.GetUntil()),
+		Set:          actOf(e.GetSet()),
+		IgnoredBy:    v.IgnoredBy(e),
 	}
 }
 

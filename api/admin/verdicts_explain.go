@@ -38,7 +38,13 @@ func (s verdictService) ExplainVerdict(ctx context.Context, req *adminv1.Explain
 	if err := cmp.Or(err, meta.ParseRepository(req.GetRepository()), meta.ParseTag(cmp.Or(req.GetTag(), "none"))); err != nil {
 		return nil, err
 	}
-	e := explanation{out: &adminv1.ExplainVerdictResponse{}, repository: req.GetRepository(), now: time.Now().UnixNano(), minSeverity: minSeverity, throttle: s.throttle(ctx)}
+	e := explanation{
+		out:         &adminv1.ExplainVerdictResponse{},
+		repository:  req.GetRepository(),
+		now:         time.Now().UnixNano(),
+		minSeverity: minSeverity,
+		throttle:    s.throttle(ctx),
+	}
 	tag := req.GetTag()
 	if tag == "" && !strings.Contains(req.GetReference(), ":") {
 		tag = req.GetReference()
@@ -55,7 +61,12 @@ func (s verdictService) ExplainVerdict(ctx context.Context, req *adminv1.Explain
 			return err
 		}
 		e.View, e.out.Standing = v.View, worstStanding(e.out.GetImage().GetRulings())
-		return cmp.Or(e.checkTagMove(req.GetTag()), e.addSignatures(), eachReport(v.View, e.repository, e.image, e.addReport), e.addReferrers())
+		return cmp.Or(
+			e.checkTagMove(req.GetTag()),
+			e.addSignatures(),
+			eachReport(v.View, e.repository, e.image, e.addReport),
+			e.addReferrers(),
+		)
 	})
 }
 

@@ -23,7 +23,9 @@ type Signatures struct {
 	Examine func(ctx context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error)
 }
 
-func (s verdictService) GetVerdictPolicy(ctx context.Context, _ *adminv1.GetVerdictPolicyRequest) (*adminv1.GetVerdictPolicyResponse, error) {
+func (s verdictService) GetVerdictPolicy(
+	ctx context.Context, _ *adminv1.GetVerdictPolicyRequest,
+) (*adminv1.GetVerdictPolicyResponse, error) {
 	out := &adminv1.GetVerdictPolicyResponse{}
 	return out, viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) error {
 		out.Policy = v.VerdictPolicy()
@@ -31,7 +33,9 @@ func (s verdictService) GetVerdictPolicy(ctx context.Context, _ *adminv1.GetVerd
 	})
 }
 
-func (s verdictService) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictPolicyRequest) (*adminv1.SetVerdictPolicyResponse, error) {
+func (s verdictService) SetVerdictPolicy(
+	ctx context.Context, req *adminv1.SetVerdictPolicyRequest,
+) (*adminv1.SetVerdictPolicyResponse, error) {
 	set := &metav1.SetVerdictPolicy{Revision: req.GetRevision(), Policy: req.GetPolicy()}
 	return s.setPolicy(ctx, "", req, &metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: set}})
 }
@@ -48,7 +52,9 @@ type policyChange interface {
 func policyScope(project string) string { return strings.TrimPrefix(project+"/**", "/") }
 
 // setPolicy validates a policy, and then previews or proposes the command c that sets it.
-func (s verdictService) setPolicy(ctx context.Context, project string, req policyChange, c *metav1.Command) (*adminv1.SetVerdictPolicyResponse, error) {
+func (s verdictService) setPolicy(
+	ctx context.Context, project string, req policyChange, c *metav1.Command,
+) (*adminv1.SetVerdictPolicyResponse, error) {
 	p, out := req.GetPolicy(), &adminv1.SetVerdictPolicyResponse{}
 	if p == nil {
 		return nil, invalid(metav1.Noun_NOUN_VERDICT, "policy: is missing; an empty policy is {}")
@@ -130,8 +136,10 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 			}
 		}
 		for _, pattern := range r.GetTags() {
-			if before, _, dotted := strings.Cut(pattern, ".*"); dotted && strings.TrimRight(before, "0123456789*") == before { // v1.* is a normal pattern
-				out = append(out, fmt.Sprintf("rule %s: %s is not a regular expression: a dot is literal, and * matches any characters", r.GetName(), pattern))
+			// v1.* is a normal pattern.
+			if before, _, dotted := strings.Cut(pattern, ".*"); dotted && strings.TrimRight(before, "0123456789*") == before {
+				out = append(out, fmt.Sprintf("rule %s: %s is not a regular expression: a dot is literal, and * matches any characters",
+					r.GetName(), pattern))
 			}
 		}
 	}
@@ -142,14 +150,17 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
 	inCache := slices.ContainsFunc(caches, func(c *metav1.Proxy) bool {
 		return policy.Covers(g.GetRepositories(), c.GetRepositories()) ||
-			slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool { return policy.Covers([]string{c.GetRepositories()}, pattern) })
+			slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool {
+				return policy.Covers([]string{c.GetRepositories()}, pattern)
+			})
 	})
 	switch {
 	case !g.GetDenyUnscanned():
-		return fmt.Sprintf("gate %s fails open: an image passes if its scan failed or no scanner is available, and can be pulled before it is "+
-			"scanned. Add 'unscanned: deny' to fail closed", g.GetName())
+		return fmt.Sprintf("gate %s fails open: an image passes if its scan failed or no scanner is available, "+
+			"and can be pulled before it is scanned. Add 'unscanned: deny' to fail closed", g.GetName())
 	case inCache && !g.GetRefusePulls():
-		return fmt.Sprintf("gate %s fails open in a pull-through cache, where only pulls are checked. Add 'pulls: refuse' to fail closed", g.GetName())
+		return fmt.Sprintf("gate %s fails open in a pull-through cache, where only pulls are checked. Add 'pulls: refuse' to fail closed",
+			g.GetName())
 	}
 	return ""
 }

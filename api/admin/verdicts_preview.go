@@ -63,10 +63,12 @@ func (p *policyPreview) run(ctx context.Context) (err error) {
 					return err
 				}
 			}
-			done, err = v.WalkTags(&at, repoPattern(policyScope(p.project)).prefix(), include, maxPageSize, func(repository string, tag meta.TagItem) error {
+			prefix := repoPattern(policyScope(p.project)).prefix()
+			done, err = v.WalkTags(&at, prefix, include, maxPageSize, func(repository string, tag meta.TagItem) error {
 				line := &adminv1.TagVerdict{Repository: repository, Tag: tag.Name, Digest: meta.Digest(tag.GetDigest()).String()}
 				err := p.evaluate(v, line)
-				if slices.ContainsFunc(line.GetRulings(), func(p *adminv1.Ruling) bool { return p.GetKind() != "gate" && p.GetStanding() == pending }) {
+				awaitsVerification := func(p *adminv1.Ruling) bool { return p.GetKind() != "gate" && p.GetStanding() == pending }
+				if slices.ContainsFunc(line.GetRulings(), awaitsVerification) {
 					unverified = append(unverified, line)
 				} else {
 					p.tally(line)
@@ -96,7 +98,8 @@ func (p *policyPreview) viewWithPolicy(verdicts []*metav1.Command, fn func(*meta
 func (p *policyPreview) evaluate(v *meta.View, line *adminv1.TagVerdict) error {
 	d, _ := meta.ParseDigest(line.GetDigest()) // formatted from a valid digest
 	rulings, err := v.Rulings(line.GetRepository(), line.GetTag(), d, p.now)
-	line.Rulings = rulingsOf(slices.DeleteFunc(rulings, func(r meta.Ruling) bool { return strings.Contains(r.Rule, "/") != (p.project != "") }))
+	outOfScope := func(r meta.Ruling) bool { return strings.Contains(r.Rule, "/") != (p.project != "") }
+	line.Rulings = rulingsOf(slices.DeleteFunc(rulings, outOfScope))
 	return err
 }
 

@@ -31,7 +31,9 @@ func newProjectPolicyService(c Config, history historyService) adminv1connect.Pr
 	return projectPolicyService{verdictService{history, c.Signatures}}
 }
 
-func (s projectPolicyService) GetProjectPolicy(ctx context.Context, req *adminv1.GetProjectPolicyRequest) (*adminv1.GetProjectPolicyResponse, error) {
+func (s projectPolicyService) GetProjectPolicy(
+	ctx context.Context, req *adminv1.GetProjectPolicyRequest,
+) (*adminv1.GetProjectPolicyResponse, error) {
 	project, out := req.GetProject(), &adminv1.GetProjectPolicyResponse{}
 	if err := meta.CheckProjectPolicy(project, nil); err != nil {
 		return nil, err
@@ -46,7 +48,11 @@ func (s projectPolicyService) GetProjectPolicy(ctx context.Context, req *adminv1
 // registryRulesFor returns the registry-wide rules that apply to a project, and their signers, without the patterns of
 // other projects.
 func registryRulesFor(project string, registry *metav1.VerdictPolicy) *metav1.VerdictPolicy {
-	p := proto.CloneOf(&metav1.VerdictPolicy{Signers: registry.GetSigners(), Requirements: registry.GetRequirements(), Gates: registry.GetGates()})
+	p := proto.CloneOf(&metav1.VerdictPolicy{
+		Signers:      registry.GetSigners(),
+		Requirements: registry.GetRequirements(),
+		Gates:        registry.GetGates(),
+	})
 	// narrow removes the patterns of other projects, and reports whether none is left.
 	narrow := func(patterns *[]string) bool {
 		*patterns = slices.DeleteFunc(*patterns, func(pattern string) bool {
@@ -59,12 +65,16 @@ func registryRulesFor(project string, registry *metav1.VerdictPolicy) *metav1.Ve
 	p.Signers = slices.DeleteFunc(p.Signers, func(s *metav1.Signer) bool {
 		narrow(&s.Except)
 		untrusted := len(s.GetRepositories()) > 0 && narrow(&s.Repositories)
-		return untrusted || !slices.ContainsFunc(p.GetRequirements(), func(r *metav1.Requirement) bool { return slices.Contains(r.GetSigners(), s.GetName()) })
+		return untrusted || !slices.ContainsFunc(p.GetRequirements(), func(r *metav1.Requirement) bool {
+			return slices.Contains(r.GetSigners(), s.GetName())
+		})
 	})
 	return p
 }
 
-func (s projectPolicyService) SetProjectPolicy(ctx context.Context, req *adminv1.SetProjectPolicyRequest) (*adminv1.SetProjectPolicyResponse, error) {
+func (s projectPolicyService) SetProjectPolicy(
+	ctx context.Context, req *adminv1.SetProjectPolicyRequest,
+) (*adminv1.SetProjectPolicyResponse, error) {
 	if err := meta.CheckProjectPolicy(req.GetProject(), nil); err != nil {
 		return nil, err
 	}
@@ -73,14 +83,18 @@ func (s projectPolicyService) SetProjectPolicy(ctx context.Context, req *adminv1
 	return &adminv1.SetProjectPolicyResponse{Result: result}, err
 }
 
-func (s projectPolicyService) ListProjectPolicies(ctx context.Context, req *adminv1.ListProjectPoliciesRequest) (*adminv1.ListProjectPoliciesResponse, error) {
+func (s projectPolicyService) ListProjectPolicies(
+	ctx context.Context, req *adminv1.ListProjectPoliciesRequest,
+) (*adminv1.ListProjectPoliciesResponse, error) {
 	n, err := pageSize(req.GetPageSize())
 	if err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListProjectPoliciesResponse{}
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
-		projects, more, err := v.ProjectsWithPolicy(req.GetPageToken(), n, func(project string) bool { return v.rights.Allows(policy.Review, policyScope(project)) })
+		projects, more, err := v.ProjectsWithPolicy(req.GetPageToken(), n, func(project string) bool {
+			return v.rights.Allows(policy.Review, policyScope(project))
+		})
 		out.Projects = projects
 		if more {
 			out.NextPageToken = projects[len(projects)-1]
@@ -91,8 +105,11 @@ func (s projectPolicyService) ListProjectPolicies(ctx context.Context, req *admi
 
 // checkSigner validates a signer of a project, or of the registry if project is empty.
 func (s verdictService) checkSigner(project string, signer *metav1.Signer) error {
-	if pattern := cmp.Or(signer.GetKeyless().GetSubjectPattern(), signer.GetCertificate().GetSubjectPattern()); project != "" && isTooComplex(pattern) {
-		return fmt.Errorf("subject pattern: is too long or has too many repetitions: use at most %d bytes, and * or + instead of large counts", maxSubjectPattern)
+	pattern := cmp.Or(signer.GetKeyless().GetSubjectPattern(), signer.GetCertificate().GetSubjectPattern())
+	if project != "" && isTooComplex(pattern) {
+		return fmt.Errorf(
+			"subject pattern: is too long or has too many repetitions: use at most %d bytes, and * or + instead of large counts",
+			maxSubjectPattern)
 	}
 	return s.signatures.Check(signer)
 }

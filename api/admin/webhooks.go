@@ -53,7 +53,9 @@ func (s webhookService) CreateWebhook(ctx context.Context, req *adminv1.CreateWe
 	req.Name = fullName(req.GetName(), req.GetRepositories())
 	row, err := s.notifier.Prepare(ctx, req)
 	if err == nil {
-		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}}})
+		_, err = propose(ctx, s.ledger, &metav1.Command{
+			Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}},
+		})
 	}
 	return &adminv1.CreateWebhookResponse{Name: req.GetName(), Options: req.GetOptions()}, err
 }
@@ -139,14 +141,20 @@ func (s webhookService) resolve(ctx context.Context, name string) (full string, 
 func (s webhookService) RemoveWebhook(ctx context.Context, req *adminv1.RemoveWebhookRequest) (*adminv1.RemoveWebhookResponse, error) {
 	name, err := s.resolve(ctx, req.GetName())
 	if err == nil {
-		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: name}}})
+		_, err = propose(ctx, s.ledger, &metav1.Command{
+			Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: name}},
+		})
 	}
 	return &adminv1.RemoveWebhookResponse{}, err
 }
 
 func (s webhookService) TestWebhook(ctx context.Context, req *adminv1.TestWebhookRequest) (*adminv1.TestWebhookResponse, error) {
 	var row *metav1.Webhook
-	if err := viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) { row, err = v.ownWebhook(req.GetName()); return err }); err != nil {
+	err := viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) {
+		row, err = v.ownWebhook(req.GetName())
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	return s.notifier.Test(ctx, row)

@@ -29,7 +29,9 @@ func newWebhookUpdateService(c Config) adminv1connect.WebhookUpdateServiceHandle
 }
 
 // UpdateWebhook requires an admin of the webhook's present repositories. Apply also checks the new ones.
-func (s webhookUpdateService) UpdateWebhook(ctx context.Context, req *adminv1.UpdateWebhookRequest) (*adminv1.UpdateWebhookResponse, error) {
+func (s webhookUpdateService) UpdateWebhook(
+	ctx context.Context, req *adminv1.UpdateWebhookRequest,
+) (*adminv1.UpdateWebhookResponse, error) {
 	var row *metav1.Webhook
 	err := viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) {
 		if err = v.Webhooks().SupportsOptions(); err == nil {
@@ -44,7 +46,9 @@ func (s webhookUpdateService) UpdateWebhook(ctx context.Context, req *adminv1.Up
 		row, err = s.updater.PrepareUpdate(ctx, row, req)
 	}
 	if err == nil {
-		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_UpdateWebhook{UpdateWebhook: &metav1.UpdateWebhook{Webhook: row}}})
+		_, err = propose(ctx, s.ledger, &metav1.Command{
+			Kind: &metav1.Command_UpdateWebhook{UpdateWebhook: &metav1.UpdateWebhook{Webhook: row}},
+		})
 	}
 	return &adminv1.UpdateWebhookResponse{Name: req.GetName()}, err
 }
