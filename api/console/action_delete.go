@@ -112,15 +112,27 @@ func (c *Console) callDelete(v *visit, d *deletion, seen uint64) (err error) {
 	}
 	switch preview := seen == 0; d.Kind() {
 	case "tag":
-		d.TagResult, err = invoke(v, c.api.Repository.RemoveTag,
-			&adminv1.RemoveTagRequest{Repository: d.Repository, Tag: d.Tag, Digest: d.Digest, ForEver: d.Permanent, Preview: preview, Seen: seen})
+		d.TagResult, err = invoke(v, c.api.Repository.RemoveTag, &adminv1.RemoveTagRequest{
+			Repository: d.Repository,
+			Tag:        d.Tag,
+			Digest:     d.Digest,
+			ForEver:    d.Permanent,
+			Preview:    preview,
+			Seen:       seen,
+		})
 		result = d.TagResult
 		if err == nil {
 			d.Digest = d.TagResult.GetTag().GetDigest()
 		}
 	case "image":
-		d.ImageResult, err = invoke(v, c.api.Repository.RemoveManifest,
-			&adminv1.RemoveManifestRequest{Repository: d.Repository, Digest: d.Digest, ForEver: d.Permanent, Whole: true, Preview: preview, Seen: seen})
+		d.ImageResult, err = invoke(v, c.api.Repository.RemoveManifest, &adminv1.RemoveManifestRequest{
+			Repository: d.Repository,
+			Digest:     d.Digest,
+			ForEver:    d.Permanent,
+			Whole:      true,
+			Preview:    preview,
+			Seen:       seen,
+		})
 		result = d.ImageResult
 	default:
 		d.RepositoryResult, err = invoke(v, c.api.Repository.RemoveRepository,
@@ -128,7 +140,8 @@ func (c *Console) callDelete(v *visit, d *deletion, seen uint64) (err error) {
 		result = d.RepositoryResult
 	}
 	d.RestorableUntil, d.Erasure, d.Index = result.GetHeldUntil(), result.GetErasure(), result.GetIndex()
-	d.Fingerprint = fingerprint(d.Repository, d.Tag, d.Digest, d.Permanent, d.RestorableUntil == nil, d.ImageResult.GetWhole(), d.TagResult.GetRemainingTags())
+	d.Fingerprint = fingerprint(d.Repository, d.Tag, d.Digest, d.Permanent, d.RestorableUntil == nil,
+		d.ImageResult.GetWhole(), d.TagResult.GetRemainingTags())
 	return err
 }
 
@@ -218,7 +231,11 @@ func (c *Console) doDeletion(v *visit) error {
 	flash := notice{Tone: good, Key: "act.delete.done", Args: []string{p.Name()}}
 	switch {
 	case notFound(err) && p.Permanent: // deleted by another user, or by a call interrupted before it emptied the trash
-		return v.redirectWith(link("/ui/trash", "repositories", p.Repository), notice{Tone: warn, Key: "act.delete.unsure", Args: flash.Args})
+		return v.redirectWith(link("/ui/trash", "repositories", p.Repository), notice{
+			Tone: warn,
+			Key:  "act.delete.unsure",
+			Args: flash.Args,
+		})
 	case notFound(err):
 		flash.Tone, flash.Key = info, "act.delete.already"
 	case hasCode(err, connect.CodeAborted):

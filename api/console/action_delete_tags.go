@@ -51,7 +51,10 @@ func (c *Console) doTagsDeletion(v *visit) error {
 
 // deleteTags deletes the tags that are unchanged since the log index seen, or previews the deletion if seen is 0.
 func (c *Console) deleteTags(v *visit, form url.Values, seen uint64) error {
-	p := &tagsDeletion{content: content{Repository: cleanInput(form.Get("repository")), List: cleanInput(form.Get("list"))}, Submitted: seen > 0}
+	p := &tagsDeletion{
+		content:   content{Repository: cleanInput(form.Get("repository")), List: cleanInput(form.Get("list"))},
+		Submitted: seen > 0,
+	}
 	tags, err := selectedTags(form["tag"])
 	if err != nil {
 		return err
@@ -95,7 +98,10 @@ func (c *Console) addSkipped(v *visit, p *tagsDeletion, skipped []string) error 
 	res, err := invoke(v, c.api.TagBatch.RemoveTags, &adminv1.RemoveTagsRequest{Repository: p.Repository, Tags: tags, Preview: true})
 	for _, r := range res.GetResults() {
 		if !r.GetMissing() {
-			p.Results = append(p.Results, &adminv1.TagRemoval{Tag: r.GetTag(), Error: cmp.Or(r.GetError(), "it could not be deleted at the time of the preview")})
+			p.Results = append(p.Results, &adminv1.TagRemoval{
+				Tag:   r.GetTag(),
+				Error: cmp.Or(r.GetError(), "it could not be deleted at the time of the preview"),
+			})
 		}
 	}
 	return err
@@ -105,7 +111,7 @@ func (c *Console) addSkipped(v *visit, p *tagsDeletion, skipped []string) error 
 // a result offers to restore the tags that no longer exist.
 func (p *tagsDeletion) Selected() (tags []string) {
 	for _, r := range p.GetResults() {
-		if r.GetRemoved() != nil || p.Submitted && r.GetMissing() { // missing if the form was submitted twice
+		if r.GetRemoved() != nil || (p.Submitted && r.GetMissing()) { // missing if the form was submitted twice
 			tags = append(tags, r.GetTag())
 		}
 	}
@@ -131,7 +137,9 @@ func (c *Console) undoTagsDeletion(v *visit) error {
 		} else if err != nil {
 			return err
 		}
-		result.Restored, result.Rejected, result.Rows = result.Restored+one.Restored, result.Rejected+one.Rejected, append(result.Rows, one.Rows...)
+		result.Restored += one.Restored
+		result.Rejected += one.Rejected
+		result.Rows = append(result.Rows, one.Rows...)
 	}
 	if result.Rejected > 0 {
 		return v.renderAs(http.StatusConflict, "action_restore", result)

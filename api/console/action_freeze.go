@@ -27,10 +27,16 @@ func (c *Console) renderFreezes(v *visit, form url.Values, cause error) error {
 		Problem     *problem
 		Permissions verbs
 	}{
-		pageScope, slices.DeleteFunc(current.GetFreezes(), func(f *adminv1.Freeze) bool { return !pageScope.touches([]string{f.GetRepositories()}) }),
-		filled(form, formField{Name: "repositories", Key: "pattern", Required: true}, formField{Name: "reason", Key: "reason", Required: true},
+		pageScope,
+		slices.DeleteFunc(current.GetFreezes(), func(f *adminv1.Freeze) bool { return !pageScope.touches([]string{f.GetRepositories()}) }),
+		filled(form, formField{Name: "repositories", Key: "pattern", Required: true}, formField{
+			Name:     "reason",
+			Key:      "reason",
+			Required: true,
+		},
 			spanField("for", "1h", "4h", "24h", "168h", "720h")),
-		v.problem(cause), c.verbsOn(v, pageScope.Text()),
+		v.problem(cause),
+		c.verbsOn(v, pageScope.Text()),
 	}
 	return v.renderAs(statusOfForm(p.Problem), "action_freeze", p)
 }
@@ -54,7 +60,8 @@ func (c *Console) freeze(v *visit) error {
 		seen = append(seen, index)
 	}
 	back := link("/ui/freeze", "repositories", pattern)
-	res, err := invoke(v, c.api.Care.SetFreeze, &adminv1.SetFreezeRequest{Repositories: pattern, Reason: v.form("reason"), Ttl: ttl, Seen: seen})
+	req := &adminv1.SetFreezeRequest{Repositories: pattern, Reason: v.form("reason"), Ttl: ttl, Seen: seen}
+	res, err := invoke(v, c.api.Care.SetFreeze, req)
 	if hasCode(err, connect.CodeAborted) {
 		return v.redirectWith(back, notice{Tone: warn, Key: "act.freeze.already", Args: []string{pattern}})
 	}

@@ -23,13 +23,19 @@ const (
 
 // touches reports whether any of the patterns contains the scope or is contained in it.
 func (s scope) touches(patterns []string) bool {
-	return policy.Covers(patterns, s.Pattern()) || slices.ContainsFunc(patterns, func(p string) bool { return policy.Covers([]string{s.Pattern()}, p) })
+	return policy.Covers(patterns, s.Pattern()) ||
+		slices.ContainsFunc(patterns, func(p string) bool { return policy.Covers([]string{s.Pattern()}, p) })
 }
 
 func (c *Console) showProtections(v *visit) error {
 	pageScope, tag := scope(v.query("repository")), v.query("tag")
 	return c.renderProtections(v, url.Values{
-		"repository": {pageScope.Text()}, "repositories": {pageScope.Text()}, "tags": {tag}, "move": {"on"}, "delete": {"on"}, "project": {v.query("project")},
+		"repository":   {pageScope.Text()},
+		"repositories": {pageScope.Text()},
+		"tags":         {tag},
+		"move":         {"on"},
+		"delete":       {"on"},
+		"project":      {v.query("project")},
 	}, nil)
 }
 
@@ -83,7 +89,10 @@ func (c *Console) editProtection(v *visit, project, name string, dryRun bool, ed
 		}
 		apply := func(all []*metav1.Protection, dryRun bool) (*adminv1.PolicyChange, error) {
 			res, err := invoke(v, c.api.Access.ApplyPolicy, &adminv1.ApplyPolicyRequest{
-				Policy: &metav1.Policy{Protections: all}, Sections: []string{policy.SectionProtect}, Revision: new(current.GetPolicy().GetRevision()), DryRun: dryRun,
+				Policy:   &metav1.Policy{Protections: all},
+				Sections: []string{policy.SectionProtect},
+				Revision: new(current.GetPolicy().GetRevision()),
+				DryRun:   dryRun,
 			})
 			return res.GetChange(), err
 		}
@@ -115,7 +124,11 @@ func (c *Console) editProtection(v *visit, project, name string, dryRun bool, ed
 }
 
 func parseProtection(v *visit) *metav1.Protection {
-	p := &metav1.Protection{Repositories: splitList(v.form("repositories")), Tags: splitList(v.form("tags")), ExceptTags: splitList(v.form("except_tags"))}
+	p := &metav1.Protection{
+		Repositories: splitList(v.form("repositories")),
+		Tags:         splitList(v.form("tags")),
+		ExceptTags:   splitList(v.form("except_tags")),
+	}
 	if v.form("move") != "" {
 		p.Move = []string{policy.Nobody}
 	}
@@ -163,7 +176,8 @@ type removeProtectionPage struct {
 // Fingerprint returns the fingerprint of the protection.
 func (p *removeProtectionPage) Fingerprint() string {
 	protection := p.Protection
-	return fingerprint(protection.GetRepositories(), protection.GetTags(), protection.GetExceptTags(), protection.GetMove(), protection.GetDelete())
+	return fingerprint(protection.GetRepositories(), protection.GetTags(), protection.GetExceptTags(),
+		protection.GetMove(), protection.GetDelete())
 }
 
 // BackURL returns the URL of the list that the visitor came from.
@@ -181,13 +195,14 @@ func (c *Console) removeProtection(v *visit, seen string) (err error) {
 		return err
 	}
 	p.Protection.Protection = nil
-	p.Change, err = c.editProtection(v, p.Protection.Project, name, seen == "", func(previous *metav1.Protection) (*metav1.Protection, error) {
+	remove := func(previous *metav1.Protection) (*metav1.Protection, error) {
 		p.Protection.Protection = previous
 		if seen != "" && seen != p.Fingerprint() {
 			return previous, nil
 		}
 		return nil, nil
-	})
+	}
+	p.Change, err = c.editProtection(v, p.Protection.Project, name, seen == "", remove)
 	switch {
 	case err != nil:
 		return err

@@ -47,7 +47,9 @@ func (p *restorePage) ReturnURL() string {
 	switch {
 	case p.Run > 0:
 		return link("/ui/retention", "repositories", p.Scope.Text())
-	case p.Kind() == "repository" && (p.Restored > 0 || p.Interrupted()) && !p.Submitted, p.Kind() == "repository" && p.NothingToRestore != nil: // a deleted repository has no page
+	case p.Kind() == "repository" && (p.Restored > 0 || p.Interrupted()) && !p.Submitted,
+		p.Kind() == "repository" && p.NothingToRestore != nil:
+		// A deleted repository has no page.
 		return "/ui/"
 	}
 	return p.Home()

@@ -45,7 +45,9 @@ func (c *Console) renderRetention(v *visit, pageScope scope, at place) error {
 	if err != nil {
 		return err
 	}
-	runs := slices.DeleteFunc(current.GetRuns(), func(r *adminv1.RetentionRun) bool { return !pageScope.touches([]string{r.GetRepositories()}) })
+	runs := slices.DeleteFunc(current.GetRuns(), func(r *adminv1.RetentionRun) bool {
+		return !pageScope.touches([]string{r.GetRepositories()})
+	})
 	rules := slices.DeleteFunc(slices.Concat(current.GetRegistryPolicy().GetRules(), current.GetPolicy().GetRules()),
 		func(r *metav1.RetentionRule) bool { return !pageScope.touches(r.GetRepositories()) })
 	views := ruleViews(rules...)
@@ -65,8 +67,16 @@ func (c *Console) renderRetention(v *visit, pageScope scope, at place) error {
 		Partial, MaySchedule bool
 		ScheduleSource       source
 	}{
-		at, pageScope, schedulesOf(current), current.GetWaiting(), views, runs[:min(len(runs), runRows)], c.verbsOn(v, pageScope.Pattern()),
-		!c.verbsOn(v, policy.Everything).Has("review"), current.GetProject() != "" && !at.readOnly() && scheduleSource == "", scheduleSource,
+		at,
+		pageScope,
+		schedulesOf(current),
+		current.GetWaiting(),
+		views,
+		runs[:min(len(runs), runRows)],
+		c.verbsOn(v, pageScope.Pattern()),
+		!c.verbsOn(v, policy.Everything).Has("review"),
+		current.GetProject() != "" && !at.readOnly() && scheduleSource == "",
+		scheduleSource,
 	})
 }
 
@@ -98,7 +108,12 @@ func (p plan) RemovedTags() int64 { return p.Summary.GetRemoved() - p.Summary.Ge
 // EncodedSummary encodes the summary for the form.
 func (p plan) EncodedSummary() (string, error) {
 	s := p.Summary
-	text, err := protojson.Marshal(&adminv1.PlanSummary{ClusterId: s.GetClusterId(), Index: s.GetIndex(), Repositories: s.GetRepositories(), Era: s.GetEra()})
+	text, err := protojson.Marshal(&adminv1.PlanSummary{
+		ClusterId:    s.GetClusterId(),
+		Index:        s.GetIndex(),
+		Repositories: s.GetRepositories(),
+		Era:          s.GetEra(),
+	})
 	return string(text), err
 }
 
@@ -125,7 +140,13 @@ func parsePlan(v *visit) (*adminv1.ApplyRetentionRequest, error) {
 		if err != nil {
 			return nil, err
 		}
-		req.Verdicts = append(req.Verdicts, &adminv1.Verdict{Repository: row[0], Tag: row[1], Digest: row[2], Revision: revision, Remove: true})
+		req.Verdicts = append(req.Verdicts, &adminv1.Verdict{
+			Repository: row[0],
+			Tag:        row[1],
+			Digest:     row[2],
+			Revision:   revision,
+			Remove:     true,
+		})
 	}
 	return req, nil
 }

@@ -41,7 +41,8 @@ func (r ruleView) FullName() string { return retention.FullName(r.RetentionRule)
 
 // onlyKeeps reports whether a rule keeps some of its tags, and does not delete the others.
 func onlyKeeps(r *metav1.RetentionRule) bool {
-	return r.DeleteAfter == nil && !r.GetKeepAlways() && max(r.GetKeepPushed(), r.GetKeepPulled(), int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled())) > 0
+	return r.DeleteAfter == nil && !r.GetKeepAlways() &&
+		max(r.GetKeepPushed(), r.GetKeepPulled(), int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled())) > 0
 }
 
 func ruleViews(rules ...*metav1.RetentionRule) (out []ruleView) {
@@ -109,9 +110,17 @@ func parseRule(get func(string) string) (r *metav1.RetentionRule, err error) {
 		return int64(time.Duration(days * ruleDay).Round(time.Millisecond))
 	}
 	r = &metav1.RetentionRule{
-		Name: get("name"), Repositories: splitList(get("patterns")), ExceptRepositories: splitList(get("except_patterns")),
-		Tags: splitList(get("tags")), ExceptTags: splitList(get("except_tags")), KeepAlways: get("always") != "", CountImages: get("count_images") != "",
-		KeepNewest: count("newest"), KeepLastPulled: count("last_pulled"), KeepPushed: age("pushed"), KeepPulled: age("pulled"),
+		Name:               get("name"),
+		Repositories:       splitList(get("patterns")),
+		ExceptRepositories: splitList(get("except_patterns")),
+		Tags:               splitList(get("tags")),
+		ExceptTags:         splitList(get("except_tags")),
+		KeepAlways:         get("always") != "",
+		CountImages:        get("count_images") != "",
+		KeepNewest:         count("newest"),
+		KeepLastPulled:     count("last_pulled"),
+		KeepPushed:         age("pushed"),
+		KeepPulled:         age("pulled"),
 	}
 	if get("after") != "" {
 		r.DeleteAfter = new(age("after"))
@@ -200,14 +209,19 @@ func (c *Console) readRule(v *visit, form url.Values) (*rulePage, *metav1.Retent
 	if i := slices.IndexFunc(rest.GetRules(), func(r *metav1.RetentionRule) bool { return retention.FullName(r) == name }); i >= 0 {
 		p.OldRule = rest.GetRules()[i]
 		rest.Rules = slices.Delete(rest.Rules, i, i+1)
-	} else if named := slices.DeleteFunc(slices.Clone(rest.GetRules()), func(r *metav1.RetentionRule) bool { return r.GetName() != name }); len(named) == 1 &&
-		v.r.Method == http.MethodGet && !strings.Contains(name, "/") && retention.Project(named[0]) != "" { // a link with a plain name
-		form.Set("rule", retention.FullName(named[0]))
-		return c.readRule(v, form)
+	} else if v.r.Method == http.MethodGet && !strings.Contains(name, "/") { // a link with a plain name
+		named := slices.DeleteFunc(slices.Clone(rest.GetRules()), func(r *metav1.RetentionRule) bool { return r.GetName() != name })
+		if len(named) == 1 && retention.Project(named[0]) != "" {
+			form.Set("rule", retention.FullName(named[0]))
+			return c.readRule(v, form)
+		}
 	}
 	selfService := slices.Sorted(slices.Values(current.GetSelfServiceRules())) // these stay, and could make the request too large
 	// A rule with the entered name is sent, so that the API reports the duplicate instead of overwriting that rule.
-	entered := retention.FullName(&metav1.RetentionRule{Name: strings.TrimSpace(form.Get("name")), Repositories: splitList(form.Get("patterns"))})
+	entered := retention.FullName(&metav1.RetentionRule{
+		Name:         strings.TrimSpace(form.Get("name")),
+		Repositories: splitList(form.Get("patterns")),
+	})
 	rest.Rules = slices.DeleteFunc(rest.Rules, func(r *metav1.RetentionRule) bool {
 		_, found := slices.BinarySearch(selfService, retention.FullName(r))
 		return found && retention.FullName(r) != entered
@@ -251,11 +265,12 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 		}
 	}
 	unchanged := func(r *metav1.RetentionRule) bool { return proto.Equal(r, p.NewRule) }
-	if unchanged(p.OldRule) || p.OldRule == nil && slices.ContainsFunc(next.GetRules(), unchanged) {
+	if unchanged(p.OldRule) || (p.OldRule == nil && slices.ContainsFunc(next.GetRules(), unchanged)) {
 		return v.redirectWith(p.BackURL(), notice{Tone: info, Key: "act.rule.already"})
 	}
 	if p.OldRule != nil { // the API keeps rules that the visitor does not administer, so a rename would duplicate one
-		withoutRule, err := invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Project: p.Schedules.Project, Policy: next, Revision: p.Revision, Preview: true})
+		req := &adminv1.SetRetentionRequest{Project: p.Schedules.Project, Policy: next, Revision: p.Revision, Preview: true}
+		withoutRule, err := invoke(v, c.api.Retention.SetRetention, req)
 		if err != nil {
 			return err
 		}
@@ -266,7 +281,12 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 	if p.NewRule != nil {
 		next.Rules = append(next.Rules, p.NewRule)
 	}
-	_, err = invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Project: p.Schedules.Project, Policy: next, Revision: p.Revision, Preview: !save})
+	_, err = invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{
+		Project:  p.Schedules.Project,
+		Policy:   next,
+		Revision: p.Revision,
+		Preview:  !save,
+	})
 	switch {
 	case isRejection(err) && p.NewRule != nil:
 		p.Problem = v.problem(err)
@@ -277,7 +297,8 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 		return v.redirectWith(p.BackURL(), notice{Tone: good, Key: "act.rule.done"})
 	}
 	pattern := coveringPattern(slices.Concat(p.OldRule.GetRepositories(), p.NewRule.GetRepositories()))
-	effect, err := c.makePlan(v, &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, Project: p.Schedules.Project}, effectRows)
+	planRequest := &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, Project: p.Schedules.Project}
+	effect, err := c.makePlan(v, planRequest, effectRows)
 	p.Plan, p.PlanProblem = &effect, v.problem(err)
 	if p.Changed {
 		return v.renderAs(http.StatusConflict, "action_retention_rule", p)

@@ -44,24 +44,29 @@ func (c *Console) scheduleForm(v *visit, at place) (*page, error) {
 		return err
 	}
 	schedule := objectRef{retentionScheduleKind, at.Name()}
-	return &page{Title: v.text("retention.schedule.title"), Help: tr("retention.schedule.intro"), Object: schedule, Body: []element{&inputForm{
-		ID: "save-schedule", Key: "frame.button.save", Cancel: at.URL, Seen: fingerprint(next.GetSchedule(), percent),
-		Fields: formFields{
-			{Name: "schedule", Key: "retention.schedule", Value: next.GetSchedule()},
-			{Name: "approve_above", Key: "retention.approve_above", Kind: numberField, Value: percent},
-		},
-		Preview: func() (element, error) {
-			if err := set(true); err != nil {
-				return nil, err
-			}
-			effect, err := c.makePlan(v, &adminv1.PlanRetentionRequest{Project: at.Name(), Policy: next}, effectRows)
-			return when(err == nil, partOf("retention.effect", effect)), err
-		},
-		Do: func() error {
-			if err := set(false); err != nil {
-				return err
-			}
-			return v.done(at.URL, "retention.schedule.saved")
-		},
-	}}}, nil
+	return &page{
+		Title:  v.text("retention.schedule.title"),
+		Help:   tr("retention.schedule.intro"),
+		Object: schedule,
+		Body: []element{&inputForm{
+			ID: "save-schedule", Key: "frame.button.save", Cancel: at.URL, Seen: fingerprint(next.GetSchedule(), percent),
+			Fields: formFields{
+				{Name: "schedule", Key: "retention.schedule", Value: next.GetSchedule()},
+				{Name: "approve_above", Key: "retention.approve_above", Kind: numberField, Value: percent},
+			},
+			Preview: func() (element, error) {
+				if err := set(true); err != nil {
+					return nil, err
+				}
+				effect, err := c.makePlan(v, &adminv1.PlanRetentionRequest{Project: at.Name(), Policy: next}, effectRows)
+				return when(err == nil, partOf("retention.effect", effect)), err
+			},
+			Do: func() error {
+				if err := set(false); err != nil {
+					return err
+				}
+				return v.done(at.URL, "retention.schedule.saved")
+			},
+		}},
+	}, nil
 }

@@ -62,18 +62,26 @@ type robotTable struct {
 
 // robotList lists the robots of a project or, outside a project, all that the visitor may see.
 func (c *Console) robotList(v *visit, at place) (*page, error) {
-	list, err := invoke(v, c.api.Access.ListRobots, &adminv1.ListRobotsRequest{Project: at.Name(), PageSize: listRows, PageToken: v.query("page")})
+	req := &adminv1.ListRobotsRequest{Project: at.Name(), PageSize: listRows, PageToken: v.query("page")}
+	list, err := invoke(v, c.api.Access.ListRobots, req)
 	if err != nil {
 		return nil, err
 	}
 	rules, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
 	return &page{
-		Title: v.text("nav.robots"), Help: tr("act.robots.text"),
+		Title: v.text("nav.robots"),
+		Help:  tr("act.robots.text"),
 		Actions: []action{{
 			Key: "act.robot.new", ID: "new-robot", Icon: "plus", Primary: true, Hidden: at.readOnly(),
 			Href: link("/ui/robots/new", "project", at.Name(), "repositories", v.query("repositories")),
 		}},
-		Body: []element{partOf("robots", robotTable{robotRowsOf(v, list.GetRobots(), rules.GetPolicy()), v.problem(err), pagerOf(v, "", list.GetNextPageToken())})},
+		Body: []element{
+			partOf("robots", robotTable{
+				robotRowsOf(v, list.GetRobots(), rules.GetPolicy()),
+				v.problem(err),
+				pagerOf(v, "", list.GetNextPageToken()),
+			}),
+		},
 	}, nil
 }
 
@@ -150,7 +158,11 @@ func (c *Console) createRobot(v *visit) error {
 	})
 	if hasCode(err, connect.CodeAborted) { // possibly created by this form, if the response was lost
 		if robot, _ := c.findRobot(v, name); robot != nil {
-			return v.redirectWith(link("/ui/robots/secrets", "name", robot.GetName()), notice{Tone: warn, Key: "act.robot.exists", Args: []string{robot.GetName()}})
+			return v.redirectWith(link("/ui/robots/secrets", "name", robot.GetName()), notice{
+				Tone: warn,
+				Key:  "act.robot.exists",
+				Args: []string{robot.GetName()},
+			})
 		}
 	}
 	if isRejection(err) {

@@ -167,7 +167,8 @@ func (c *Console) showRevocation(v *visit) error {
 
 func (c *Console) revokeToken(v *visit) error {
 	return c.withToken(v, v.form("id"), func(token *adminv1.Secret) error {
-		if _, err := invoke(v, c.api.Access.RevokeSecret, &adminv1.RevokeSecretRequest{Subject: token.GetSubject(), Id: token.GetId()}); err != nil {
+		req := &adminv1.RevokeSecretRequest{Subject: token.GetSubject(), Id: token.GetId()}
+		if _, err := invoke(v, c.api.Access.RevokeSecret, req); err != nil {
 			return err
 		}
 		return v.redirectWith("/ui/tokens", notice{Tone: good, Key: "act.token.revoked", Args: []string{token.GetId()}})

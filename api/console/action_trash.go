@@ -38,7 +38,10 @@ func (c *Console) showTrash(v *visit) error {
 	req := &adminv1.ListTrashRequest{Repositories: p.Scope.Pattern(), PageSize: listRows, PageToken: v.query("page")}
 	err := invokeStream(v, c.api.History.ListTrash, req, func(m *adminv1.ListTrashResponse) bool {
 		for _, value := range m.GetValues() {
-			p.Rows = append(p.Rows, trashRow{content{Repository: value.GetRepository(), Tag: value.GetTag(), Digest: value.GetDigest()}, value})
+			p.Rows = append(p.Rows, trashRow{
+				content{Repository: value.GetRepository(), Tag: value.GetTag(), Digest: value.GetDigest()},
+				value,
+			})
 		}
 		p.Pager = pagerOf(v, "", m.GetNextPageToken())
 		return true
@@ -46,7 +49,8 @@ func (c *Console) showTrash(v *visit) error {
 	if isRejection(err) && c.meansProject(v, p.Scope.Text()) {
 		return v.redirect(link("/ui/trash", "repositories", p.Scope.Text()+"/**"))
 	}
-	if hasCode(err, connect.CodeInvalidArgument, connect.CodeNotFound) || isRejection(err) && v.user.Name != "" { // anonymous visitors are redirected to the login
+	// Anonymous visitors are redirected to the login.
+	if hasCode(err, connect.CodeInvalidArgument, connect.CodeNotFound) || (isRejection(err) && v.user.Name != "") {
 		p.Problem = v.problem(err)
 		return v.renderAs(p.Problem.Status, "action_trash", p)
 	}
@@ -73,7 +77,10 @@ func (c *Console) showEmptying(v *visit) error {
 }
 
 func (c *Console) renderEmptying(v *visit, status int, p emptyingPage) (err error) {
-	p.EmptyTrashResponse, err = invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: p.Scope.Pattern(), Preview: true})
+	p.EmptyTrashResponse, err = invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{
+		Repositories: p.Scope.Pattern(),
+		Preview:      true,
+	})
 	if err != nil {
 		return err
 	}
@@ -92,7 +99,8 @@ func (c *Console) doEmptying(v *visit) error {
 	if v.form("name") != pageScope.Pattern() {
 		return c.renderEmptying(v, http.StatusUnprocessableEntity, emptyingPage{Scope: pageScope, Warning: "act.delete.mistyped"})
 	}
-	preview, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: pageScope.Pattern(), Seen: seen, Preview: true})
+	req := &adminv1.EmptyTrashRequest{Repositories: pageScope.Pattern(), Seen: seen, Preview: true}
+	preview, err := invoke(v, c.api.History.EmptyTrash, req)
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,8 @@ func durationValue(d time.Duration) string {
 // usually lacks its unit.
 func (v *visit) formSize(name string) (int64, error) {
 	n, ok := units.ParseBytes(v.form(name))
-	if v.form(name) != "" && (!ok || n != 0 && n < 1<<20) {
+	tooSmall := n != 0 && n < 1<<20
+	if v.form(name) != "" && (!ok || tooSmall) {
 		return 0, badRequest("admin.bad.size", v.form(name))
 	}
 	return n, nil

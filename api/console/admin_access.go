@@ -29,17 +29,28 @@ func (c *Console) accessRules(v *visit, at place) (*page, error) {
 		return nil, err
 	}
 	rules := &table{Key: "tab.access", Empty: "admin.rules.none", Columns: []column{
-		{Key: "act.name"}, {Key: "admin.rule.who", Text: true}, {Key: "admin.rule.role"}, {Key: "admin.rule.repositories", Text: true}, {Key: "admin.rule.tags", Wide: true},
+		{Key: "act.name"},
+		{Key: "admin.rule.who", Text: true},
+		{Key: "admin.rule.role"},
+		{Key: "admin.rule.repositories", Text: true},
+		{Key: "admin.rule.tags", Wide: true},
 	}}
 	var shown []*metav1.Rule
 	shown, rules.Pager = pageOf(v, current.GetRules())
 	for _, r := range shown {
 		rules.addObject(objectRef{accessRuleKind, r.GetName()}, r.GetName(),
 			[]element{plain(r.GetName()), code(r.GetWho()...), english(r.GetRole()), code(r.GetRepositories()...), code(r.GetTags()...)},
-			action{Key: "frame.button.edit", Href: at.link("rule", "name", r.GetName()), Hidden: at.readOnly() || r.GetName() == policy.InitialName},
+			action{
+				Key:    "frame.button.edit",
+				Href:   at.link("rule", "name", r.GetName()),
+				Hidden: at.readOnly() || r.GetName() == policy.InitialName,
+			},
 			action{Key: "frame.button.remove", Href: at.link("remove", "name", r.GetName()), Hidden: at.readOnly()})
 	}
-	history := &table{Key: "admin.revisions", Columns: []column{{Key: "admin.time"}, {Key: "admin.revision.by", Wide: true}, {Key: "admin.changes", Text: true}}}
+	history := &table{
+		Key:     "admin.revisions",
+		Columns: []column{{Key: "admin.time"}, {Key: "admin.revision.by", Wide: true}, {Key: "admin.changes", Text: true}},
+	}
 	revisions, err := invoke(v, c.api.Access.ListRevisions, &adminv1.ListRevisionsRequest{PageSize: revisionRows})
 	for _, r := range revisions.GetRevisions() {
 		history.add("", []element{ago(r.GetApplied()), plain(r.GetAppliedBy()), entryChanges(r.GetChanges())})
@@ -103,7 +114,10 @@ func (c *Console) previewEdit(v *visit, e policyEdit) (_ element, warned string,
 	return section{Title: tr("admin.changes"), Body: []element{
 		entryChanges(change.GetChanges()), when(len(change.GetChanges()) == 0, paragraph(tr("admin.changes.none"))), warnings(caused),
 		group(each(change.GetLosses(), func(l *adminv1.RightsLoss) element {
-			return note(warn, group{tr("admin.loss", code(l.GetUsers()...), code(l.GetVerbs()...)), when(l.GetKeeps() != "", tr("admin.loss.keeps", english(l.GetKeeps())))})
+			return note(warn, group{
+				tr("admin.loss", code(l.GetUsers()...), code(l.GetVerbs()...)),
+				when(l.GetKeeps() != "", tr("admin.loss.keeps", english(l.GetKeeps()))),
+			})
 		})),
 	}}, warned, err
 }
@@ -202,7 +216,11 @@ func (c *Console) accessRuleForm(v *visit, at place) (*page, error) {
 	)}
 	return &page{Title: title, Object: objectRef{accessRuleKind, name}, Body: []element{c.withPreview(v, f, func() (policyEdit, error) {
 		rule := &metav1.Rule{
-			Name: cmp.Or(name, v.form("name")), Who: v.formSubjects("who", old.GetWho()), Role: v.form("role"), Repositories: v.formList("repositories"), Tags: v.formList("tags"),
+			Name:         cmp.Or(name, v.form("name")),
+			Who:          v.formSubjects("who", old.GetWho()),
+			Role:         v.form("role"),
+			Repositories: v.formList("repositories"),
+			Tags:         v.formList("tags"),
 		}
 		if old == nil && named(current.GetRules(), rule.GetName()) != nil {
 			return policyEdit{}, badRequest("admin.taken", rule.GetName())
@@ -242,14 +260,21 @@ func (c *Console) accessRuleRemoval(v *visit, at place) (*page, error) {
 		return v.gone(at.URL, name)
 	}
 	next := &metav1.Policy{Rules: withoutEntry(current.GetRules(), name)}
-	return c.editRemoval(v, at, objectRef{accessRuleKind, name}, policyEdit{current, next, policy.SectionRules, name == policy.InitialName}, ruleFingerprint(old))
+	edit := policyEdit{current, next, policy.SectionRules, name == policy.InitialName}
+	return c.editRemoval(v, at, objectRef{accessRuleKind, name}, edit, ruleFingerprint(old))
 }
 
 func (c *Console) accessCheck(v *visit, _ place) (*page, error) {
 	p := &page{Title: v.text("admin.check"), Help: tr("admin.check.intro"), Body: []element{v.filters("check", "admin.check",
 		formField{Name: "subject", Key: "admin.check.subject", Required: true},
-		formField{Name: "verb", Key: "admin.check.verb", Kind: selectField, Choices: []string{"pull", "push", "move", "delete", "list", "review", "administer"}},
-		formField{Name: "repository", Key: "look.repository", Required: true}, formField{Name: "tag", Key: "act.tag"},
+		formField{
+			Name:    "verb",
+			Key:     "admin.check.verb",
+			Kind:    selectField,
+			Choices: []string{"pull", "push", "move", "delete", "list", "review", "administer"},
+		},
+		formField{Name: "repository", Key: "look.repository", Required: true},
+		formField{Name: "tag", Key: "act.tag"},
 	)}}
 	if v.query("subject") == "" {
 		return p, nil
@@ -267,7 +292,12 @@ func (c *Console) accessCheck(v *visit, _ place) (*page, error) {
 	}
 	groups := each(res.GetGroups(), func(g *adminv1.GroupOrigin) element { return group{code(g.GetGroup()), muted(plain(g.GetSource()))} })
 	p.Body = append(p.Body, section{Title: tr("admin.check.result"), Body: []element{
-		facts{{"audit.outcome", outcome}, {"admin.check.reason", english(res.GetReason())}, {"audit.rule", code(res.GetRule())}, {"admin.groups", stacked(groups)}},
+		facts{
+			{"audit.outcome", outcome},
+			{"admin.check.reason", english(res.GetReason())},
+			{"audit.rule", code(res.GetRule())},
+			{"admin.groups", stacked(groups)},
+		},
 		warnings(res.GetWarnings()),
 	}})
 	return p, err

@@ -13,8 +13,13 @@ func (c *Console) agents(v *visit, at place) (*page, error) {
 		return p, nil
 	}
 	list := &table{Key: "tab.agents", Empty: "agents.none", Pager: pagerOf(v, "", res.GetNextPageToken()), Columns: []column{
-		{Key: "act.name"}, {Key: "act.state", Text: true}, {Key: "agents.zone", Wide: true}, {Key: "agents.cache", Number: true, Wide: true},
-		{Key: "agents.from_peers", Number: true}, {Key: "agents.from_registry", Number: true}, {Key: "agents.from_cache", Number: true, Wide: true},
+		{Key: "act.name"},
+		{Key: "act.state", Text: true},
+		{Key: "agents.zone", Wide: true},
+		{Key: "agents.cache", Number: true, Wide: true},
+		{Key: "agents.from_peers", Number: true},
+		{Key: "agents.from_registry", Number: true},
+		{Key: "agents.from_cache", Number: true, Wide: true},
 	}}
 	for _, a := range res.GetAgents() {
 		state, t := badge(good, tr("agents.online")), a.GetTraffic()
@@ -32,8 +37,12 @@ func (c *Console) agents(v *visit, at place) (*page, error) {
 	sum, t := res.GetSummary(), res.GetSummary().GetTraffic()
 	p.Actions = []action{{Key: "cluster.again", Icon: "history", Href: at.URL}}
 	p.Body = []element{figures{
-		{"agents.online", number(sum.GetOnline())}, {"agents.problems", number(sum.GetProblems())}, {"agents.offline", number(sum.GetOffline())},
-		{"agents.from_peers", byteSize(t.GetFromPeers())}, {"agents.from_registry", byteSize(t.GetFromRegistry())}, {"agents.from_cache", byteSize(t.GetFromCache())},
+		{"agents.online", number(sum.GetOnline())},
+		{"agents.problems", number(sum.GetProblems())},
+		{"agents.offline", number(sum.GetOffline())},
+		{"agents.from_peers", byteSize(t.GetFromPeers())},
+		{"agents.from_registry", byteSize(t.GetFromRegistry())},
+		{"agents.from_cache", byteSize(t.GetFromCache())},
 	}, list}
 	return p, nil
 }

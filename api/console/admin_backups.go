@@ -23,7 +23,11 @@ func (c *Console) backups(v *visit, at place) (*page, error) {
 		return nil, err
 	}
 	list := &table{Key: "tab.backups", Empty: "backup.none", Columns: []column{
-		{Key: "admin.time"}, {Key: "act.state"}, {Key: "look.size", Number: true, Wide: true}, {Key: "backup.place", Wide: true}, {Key: "backup.id", Wide: true},
+		{Key: "admin.time"},
+		{Key: "act.state"},
+		{Key: "look.size", Number: true, Wide: true},
+		{Key: "backup.place", Wide: true},
+		{Key: "backup.id", Wide: true},
 	}}
 	all, list.Pager = pageOf(v, all)
 	for _, s := range all {
@@ -33,13 +37,19 @@ func (c *Console) backups(v *visit, at place) (*page, error) {
 		}
 		list.add("", []element{
 			dated(cmp.Or(s.GetTime(), s.GetOpened())),
-			group{badge(state, tr("cluster.backup_state."+words.BackupState(s.GetState()))), when(s.GetHold(), badge(info, tr("backup.held")))},
-			when(s.GetIndex() > 0, byteSize(s.GetSize())), english(s.GetPlace()), code(s.GetId()),
+			group{
+				badge(state, tr("cluster.backup_state."+words.BackupState(s.GetState()))),
+				when(s.GetHold(), badge(info, tr("backup.held"))),
+			},
+			when(s.GetIndex() > 0, byteSize(s.GetSize())),
+			english(s.GetPlace()),
+			code(s.GetId()),
 		})
 	}
 	save := &inputForm{ID: "back-up", Key: "backup.now", Do: func() error {
 		var warned []string
-		err := invokeStream(v, c.api.Snapshot.SaveSnapshot, &adminv1.SaveSnapshotRequest{NoWait: true}, func(res *adminv1.SaveSnapshotResponse) bool {
+		req := &adminv1.SaveSnapshotRequest{NoWait: true}
+		err := invokeStream(v, c.api.Snapshot.SaveSnapshot, req, func(res *adminv1.SaveSnapshotResponse) bool {
 			warned = res.GetWarnings()
 			return true
 		})
@@ -48,7 +58,11 @@ func (c *Console) backups(v *visit, at place) (*page, error) {
 		}
 		return v.doneWith(at.URL, warned, "backup.requested")
 	}}
-	p := &page{Help: tr("backup.intro"), Actions: []action{{Key: "cluster.again", Icon: "history", Href: at.URL}}, Body: []element{when(!at.readOnly(), save), list}}
+	p := &page{
+		Help:    tr("backup.intro"),
+		Actions: []action{{Key: "cluster.again", Icon: "history", Href: at.URL}},
+		Body:    []element{when(!at.readOnly(), save), list},
+	}
 	if storage, err := invoke(v, c.api.Storage.GetStorage, &adminv1.GetStorageRequest{}); err != nil {
 		p.Body = append(p.Body, v.problem(err))
 	} else {
@@ -70,8 +84,12 @@ func replicaSection(storage *adminv1.GetStorageResponse) element {
 		complete = dated(r.GetCompleteTime())
 	}
 	s.Body = []element{
-		append(details, fact{"backup.replica", code(r.GetLocation())}, fact{"backup.replica.complete", complete}, fact{"backup.replica.pending", number(r.GetPendingLayers())}),
-		when(storage.GetSwapping(), note(info, tr("backup.replica.swapping"))), warnings(r.GetProblems()),
+		append(details, fact{"backup.replica", code(r.GetLocation())}, fact{"backup.replica.complete", complete}, fact{
+			"backup.replica.pending",
+			number(r.GetPendingLayers()),
+		}),
+		when(storage.GetSwapping(), note(info, tr("backup.replica.swapping"))),
+		warnings(r.GetProblems()),
 		when(r.GetHeld() != nil, note(warn, tr("backup.replica.held", number(r.GetHeld().GetLayers()), byteSize(r.GetHeld().GetBytes())))),
 	}
 	return s
@@ -82,7 +100,10 @@ func scrubSection(s *adminv1.ScrubStatus) element {
 	if s.GetInterval() != nil {
 		schedule = tr("backup.scrub.every", duration(s.GetInterval().AsDuration()))
 	}
-	damaged := &table{Key: "backup.scrub.damaged", Columns: []column{{Key: "act.digest"}, {Key: "cluster.line.problem", Text: true}, {Key: "backup.scrub.images", Text: true}}}
+	damaged := &table{
+		Key:     "backup.scrub.damaged",
+		Columns: []column{{Key: "act.digest"}, {Key: "cluster.line.problem", Text: true}, {Key: "backup.scrub.images", Text: true}},
+	}
 	for _, layer := range s.GetDamaged() {
 		damaged.add("", []element{
 			shortened(layer.GetDigest()), group{badge(bad, english(layer.GetFault())), english(layer.GetError())},
@@ -91,9 +112,16 @@ func scrubSection(s *adminv1.ScrubStatus) element {
 	}
 	return section{Title: tr("backup.scrub"), Help: tr("backup.scrub.help"), Body: []element{
 		facts{
-			{"cluster.gc.schedule", schedule}, {"backup.scrub.oldest", ago(s.GetOldestCheck())},
-			{"backup.scrub.running", when(running != nil, tr("backup.scrub.progress", number(running.GetPercent()), ago(running.GetStarted())))},
-			{"backup.scrub.last", when(last != nil, tr("backup.scrub.result", ago(last.GetEnded()), number(last.GetLayers()), number(last.GetRepaired())))},
+			{"cluster.gc.schedule", schedule},
+			{"backup.scrub.oldest", ago(s.GetOldestCheck())},
+			{
+				"backup.scrub.running",
+				when(running != nil, tr("backup.scrub.progress", number(running.GetPercent()), ago(running.GetStarted()))),
+			},
+			{
+				"backup.scrub.last",
+				when(last != nil, tr("backup.scrub.result", ago(last.GetEnded()), number(last.GetLayers()), number(last.GetRepaired()))),
+			},
 			{"backup.scrub.damaged", number(s.GetDamagedLayers())},
 		},
 		note(warn, english(s.GetProblem())), when(s.GetMoreDamaged(), hint(tr("backup.scrub.more"))), damaged,

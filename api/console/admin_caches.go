@@ -25,8 +25,12 @@ func (c *Console) caches(v *visit, at place) (*page, error) {
 		return nil, err
 	}
 	list := &table{Key: "tab.caches", Empty: "cache.none", Columns: []column{
-		{Key: "look.repositories"}, {Key: "cache.remote", Text: true}, {Key: "cache.allow", Text: true, Wide: true}, {Key: "cache.min_age", Wide: true},
-		{Key: "cache.tags", Number: true, Wide: true}, {Key: "act.state", Text: true},
+		{Key: "look.repositories"},
+		{Key: "cache.remote", Text: true},
+		{Key: "cache.allow", Text: true, Wide: true},
+		{Key: "cache.min_age", Wide: true},
+		{Key: "cache.tags", Number: true, Wide: true},
+		{Key: "act.state", Text: true},
 	}}
 	for _, p := range res.GetProxies() {
 		name, minAge, state := p.GetRepositories(), p.GetMinAge().AsDuration(), badge(good, tr("act.state.active"))
@@ -54,22 +58,42 @@ func (c *Console) caches(v *visit, at place) (*page, error) {
 func (c *Console) waitingImages(v *visit, at place) element {
 	res, err := invoke(v, c.api.MinAge.ListWaitingImages, &adminv1.ListWaitingImagesRequest{})
 	list := &table{Key: "cache.waiting", Empty: "cache.waiting.none", Columns: []column{
-		{Key: "look.repository"}, {Key: "look.tags", Text: true}, {Key: "act.digest", Wide: true}, {Key: "cache.first_seen", Wide: true}, {Key: "cache.until"},
+		{Key: "look.repository"},
+		{Key: "look.tags", Text: true},
+		{Key: "act.digest", Wide: true},
+		{Key: "cache.first_seen", Wide: true},
+		{Key: "cache.until"},
 	}}
 	var shown []*adminv1.WaitingImage
 	shown, list.Pager = pageOf(v, res.GetImages())
 	for _, image := range shown {
-		list.add(image.GetRepository()+"@"+shortDigest(image.GetDigest()),
-			[]element{plain(image.GetRepository()), code(image.GetTags()...), shortened(image.GetDigest()), ago(image.GetFirstSeen()), ago(image.GetUntil())},
-			action{Key: "cache.release", Href: at.link("release", "repository", image.GetRepository(), "digest", image.GetDigest()), Hidden: at.readOnly()})
+		list.add(
+			image.GetRepository()+"@"+shortDigest(image.GetDigest()),
+			[]element{
+				plain(image.GetRepository()),
+				code(image.GetTags()...),
+				shortened(image.GetDigest()),
+				ago(image.GetFirstSeen()),
+				ago(image.GetUntil()),
+			},
+			action{
+				Key:    "cache.release",
+				Href:   at.link("release", "repository", image.GetRepository(), "digest", image.GetDigest()),
+				Hidden: at.readOnly(),
+			},
+		)
 	}
-	return section{Title: tr("cache.waiting"), Body: []element{v.problem(err), when(res.GetTruncated(), note(warn, tr("cache.truncated"))), when(err == nil, list)}}
+	return section{
+		Title: tr("cache.waiting"),
+		Body:  []element{v.problem(err), when(res.GetTruncated(), note(warn, tr("cache.truncated"))), when(err == nil, list)},
+	}
 }
 
 func (c *Console) imageRelease(v *visit, at place) (*page, error) {
 	repository, digest := v.query("repository"), v.query("digest")
 	return confirmation(v.text("cache.release.title"), &inputForm{ID: "release", Key: "cache.release", Cancel: at.URL, Do: func() error {
-		if _, err := invoke(v, c.api.MinAge.ReleaseImage, &adminv1.ReleaseImageRequest{Repository: repository, Reference: digest}); err != nil {
+		req := &adminv1.ReleaseImageRequest{Repository: repository, Reference: digest}
+		if _, err := invoke(v, c.api.MinAge.ReleaseImage, req); err != nil {
 			return err
 		}
 		return v.done(at.URL, "cache.released", repository+"@"+shortDigest(digest))
@@ -129,8 +153,13 @@ func (c *Console) cacheForm(v *visit, at place) (*page, error) {
 
 func (c *Console) saveCache(v *visit, at place, old *adminv1.Proxy) (err error) {
 	p := &adminv1.Proxy{
-		Repositories: old.GetRepositories(), Revision: old.GetRevision(), Remote: v.form("remote"), Upstream: strings.Trim(v.form("upstream"), "/"),
-		Allow: v.formList("allow"), Namespaces: splitList(strings.ToLower(v.form("namespaces"))), KeepRemovedTags: v.form("keep_removed") != "",
+		Repositories:    old.GetRepositories(),
+		Revision:        old.GetRevision(),
+		Remote:          v.form("remote"),
+		Upstream:        strings.Trim(v.form("upstream"), "/"),
+		Allow:           v.formList("allow"),
+		Namespaces:      splitList(strings.ToLower(v.form("namespaces"))),
+		KeepRemovedTags: v.form("keep_removed") != "",
 	}
 	if prefix := v.form("prefix"); p.Repositories == "" {
 		p.Repositories = prefix
@@ -141,7 +170,8 @@ func (c *Console) saveCache(v *visit, at place, old *adminv1.Proxy) (err error) 
 	if p.Size, err = v.formSize("size"); err != nil {
 		return err
 	}
-	for name, into := range map[string]**durationpb.Duration{"tag_ttl": &p.Fresh, "max_stale": &p.Stale, "keep": &p.Keep, "min_age": &p.MinAge} {
+	durations := map[string]**durationpb.Duration{"tag_ttl": &p.Fresh, "max_stale": &p.Stale, "keep": &p.Keep, "min_age": &p.MinAge}
+	for name, into := range durations {
 		d, err := v.formDuration(name)
 		if err != nil {
 			return err
@@ -151,7 +181,11 @@ func (c *Console) saveCache(v *visit, at place, old *adminv1.Proxy) (err error) 
 	if _, err := invoke(v, c.api.Proxy.SetProxy, &adminv1.SetProxyRequest{Proxy: p}); err != nil {
 		return err
 	}
-	minutes := cmp.Or(units.MinutesWarning(v.form("keep")), units.MinutesWarning(v.form("max_stale")), units.MinutesWarning(v.form("min_age")))
+	minutes := cmp.Or(
+		units.MinutesWarning(v.form("keep")),
+		units.MinutesWarning(v.form("max_stale")),
+		units.MinutesWarning(v.form("min_age")),
+	)
 	return v.doneWith(at.URL, []string{minutes}, "admin.saved", p.GetRepositories())
 }
 

@@ -16,8 +16,12 @@ func (c *Console) collection(v *visit, at place) (*page, error) {
 	}
 	res, err := invoke(v, c.api.Collection.ListCycles, &adminv1.ListCyclesRequest{})
 	history := &table{Key: "gc.history", Empty: "gc.history.none", Columns: []column{
-		{Key: "admin.time"}, {Key: "audit.outcome", Text: true}, {Key: "gc.requested_by", Wide: true}, {Key: "gc.duration", Number: true, Wide: true},
-		{Key: "gc.marked", Number: true, Wide: true}, {Key: "gc.freed", Number: true},
+		{Key: "admin.time"},
+		{Key: "audit.outcome", Text: true},
+		{Key: "gc.requested_by", Wide: true},
+		{Key: "gc.duration", Number: true, Wide: true},
+		{Key: "gc.marked", Number: true, Wide: true},
+		{Key: "gc.freed", Number: true},
 	}}
 	for _, cycle := range res.GetCycles() {
 		n, outcome, by := cycle.GetCount(), warn, plain(cycle.GetRequestedBy())
@@ -28,8 +32,12 @@ func (c *Console) collection(v *visit, at place) (*page, error) {
 			by = muted(tr("cluster.gc.schedule"))
 		}
 		history.add("", []element{
-			dated(cycle.GetEnded()), stacked{badge(outcome, tr("cluster.outcome."+words.Outcome(cycle.GetOutcome()))), muted(english(cycle.GetTrouble()))},
-			by, plain(words.Took(cycle)), byteSize(n.GetCondemnedBytes()), byteSize(n.GetDeletedBytes() + n.GetOrphanBytes()),
+			dated(cycle.GetEnded()),
+			stacked{badge(outcome, tr("cluster.outcome."+words.Outcome(cycle.GetOutcome()))), muted(english(cycle.GetTrouble()))},
+			by,
+			plain(words.Took(cycle)),
+			byteSize(n.GetCondemnedBytes()),
+			byteSize(n.GetDeletedBytes() + n.GetOrphanBytes()),
 		})
 	}
 	return &page{
@@ -44,7 +52,8 @@ func (c *Console) collection(v *visit, at place) (*page, error) {
 
 func (c *Console) runCycleForm(v *visit, at place) element {
 	return when(!at.readOnly(), &inputForm{ID: "run-gc", Key: "gc.run", Do: func() error {
-		if err := invokeStream(v, c.api.Collection.RunCycle, &adminv1.RunCycleRequest{}, func(*adminv1.RunCycleResponse) bool { return true }); err != nil {
+		keepReading := func(*adminv1.RunCycleResponse) bool { return true }
+		if err := invokeStream(v, c.api.Collection.RunCycle, &adminv1.RunCycleRequest{}, keepReading); err != nil {
 			return err
 		}
 		return v.done(at.URL, "gc.requested")
@@ -69,14 +78,23 @@ func (c *Console) collectionPlan(v *visit, at place) (*page, error) {
 		}
 		return true
 	})
-	totals := &table{Key: "gc.plan", Empty: "gc.plan.none", Columns: []column{{Key: "audit.action"}, {Key: "gc.count", Number: true}, {Key: "look.size", Number: true}}}
+	totals := &table{
+		Key:     "gc.plan",
+		Empty:   "gc.plan.none",
+		Columns: []column{{Key: "audit.action"}, {Key: "gc.count", Number: true}, {Key: "look.size", Number: true}},
+	}
 	for _, name := range slices.Sorted(maps.Keys(sum.GetTotals())) {
 		total := sum.GetTotals()[name]
 		totals.add("", []element{tr("gc.action." + name), number(total.GetCount()), byteSize(total.GetBytes())})
 	}
 	return &page{Title: v.text("gc.plan"), Help: tr("gc.plan.help"), Body: []element{
-		note(warn, english(sum.GetProblem())), totals,
-		when(len(items.Rows) > 0, section{Title: tr("gc.items"), Help: when(omitted > 0, tr("gc.omitted", number(omitted))), Body: []element{items}}),
+		note(warn, english(sum.GetProblem())),
+		totals,
+		when(len(items.Rows) > 0, section{
+			Title: tr("gc.items"),
+			Help:  when(omitted > 0, tr("gc.omitted", number(omitted))),
+			Body:  []element{items},
+		}),
 	}, Actions: []action{{Key: "gc.run", Primary: true, Post: "run-gc", Href: at.URL, Hidden: at.readOnly()}}}, err
 }
 

@@ -21,7 +21,11 @@ func (c *Console) quotas(v *visit, at place) (*page, error) {
 		return nil, err
 	}
 	list := &table{Key: "tab.quotas", Empty: "quota.none", Pager: pagerOf(v, "", res.GetNextPageToken()), Columns: []column{
-		{Key: "look.project"}, {Key: "quota.bytes"}, {Key: "quota.tags", Wide: true}, {Key: "quota.trash", Wide: true}, {Key: "look.quota", Wide: true},
+		{Key: "look.project"},
+		{Key: "quota.bytes"},
+		{Key: "quota.tags", Wide: true},
+		{Key: "quota.trash", Wide: true},
+		{Key: "look.quota", Wide: true},
 	}}
 	usage := func(show func(int64) element, used, limit int64) element {
 		if limit == 0 {
@@ -41,7 +45,10 @@ func (c *Console) quotas(v *visit, at place) (*page, error) {
 		}
 		list.addObject(objectRef{quotaKind, name}, name, []element{
 			group{plain(name), when(p.GetWarning() != "", badge(warn, tr("look.quota_near")))},
-			usage(byteSize, p.GetUsed(), q.GetBytes()), usage(number, p.GetTags(), q.GetTags()), usage(byteSize, p.GetHeld(), q.GetHeld()), tr(source),
+			usage(byteSize, p.GetUsed(), q.GetBytes()),
+			usage(number, p.GetTags(), q.GetTags()),
+			usage(byteSize, p.GetHeld(), q.GetHeld()),
+			tr(source),
 		}, action{Key: "frame.button.edit", Href: at.link("edit", "project", name), Hidden: at.readOnly()})
 	}
 	fallback, err := c.quotaOf(v, meta.EachProject)
@@ -58,10 +65,21 @@ func (c *Console) quotas(v *visit, at place) (*page, error) {
 		Body: []element{
 			when(res.GetCounting(), note(info, tr("quota.counting"))),
 			section{
-				Title: tr("quota.default"), Help: tr("quota.default.help"), Object: objectRef{quotaKind, meta.EachProject},
-				Actions: []action{{Key: "frame.button.edit", ID: "edit-default", Href: at.link("edit", "project", meta.EachProject), Hidden: at.readOnly()}},
+				Title:  tr("quota.default"),
+				Help:   tr("quota.default.help"),
+				Object: objectRef{quotaKind, meta.EachProject},
+				Actions: []action{
+					{
+						Key:    "frame.button.edit",
+						ID:     "edit-default",
+						Href:   at.link("edit", "project", meta.EachProject),
+						Hidden: at.readOnly(),
+					},
+				},
 				Body: []element{figures{
-					{"quota.bytes", limit(byteSize, q.GetBytes())}, {"quota.tags", limit(number, q.GetTags())}, {"quota.trash", limit(byteSize, q.GetHeld())},
+					{"quota.bytes", limit(byteSize, q.GetBytes())},
+					{"quota.tags", limit(number, q.GetTags())},
+					{"quota.trash", limit(byteSize, q.GetHeld())},
 				}},
 			},
 			list,
@@ -89,7 +107,10 @@ func (c *Console) quotaForm(v *visit, at place) (*page, error) {
 		tags.Value = strconv.FormatInt(old.GetTags(), 10)
 	}
 	return &page{Title: title, Help: tr("quota.form"), Object: objectRef{quotaKind, project}, Body: []element{&inputForm{
-		ID: "save-quota", Key: "frame.button.save", Cancel: at.URL, Seen: fingerprint(old.GetBytes(), old.GetTags(), old.GetHeld(), old.GetUnnamed()),
+		ID:     "save-quota",
+		Key:    "frame.button.save",
+		Cancel: at.URL,
+		Seen:   fingerprint(old.GetBytes(), old.GetTags(), old.GetHeld(), old.GetUnnamed()),
 		Fields: append(fields,
 			formField{Name: "bytes", Key: "quota.bytes", Value: sizeValue(old.GetBytes())}, tags,
 			formField{Name: "trash", Key: "quota.trash", Value: sizeValue(old.GetHeld())}),

@@ -22,27 +22,42 @@ func (c *Console) usersAndGroups(v *visit, at place) (*page, error) {
 		{Key: "nav.tokens", Number: true, Wide: true}, {Key: "act.secret.used", Wide: true},
 	}}
 	for _, u := range res.GetUsers() {
-		source, toggle := u.GetSource(), action{Key: "admin.user.disable", Href: at.link("state", "name", u.GetName()), Hidden: at.readOnly()}
+		source, toggle := u.GetSource(), action{
+			Key:    "admin.user.disable",
+			Href:   at.link("state", "name", u.GetName()),
+			Hidden: at.readOnly(),
+		}
 		if u.GetInHtpasswd() {
 			source = cmp.Or(source, "htpasswd")
 		}
 		state := badge(good, tr("act.state.active"))
 		switch {
 		case u.GetDisabled():
-			state, toggle.Key, toggle.Href = badge(bad, tr("act.robot.disabled")), "admin.user.enable", at.link("state", "name", u.GetName(), "enable", "1")
+			state = badge(bad, tr("act.robot.disabled"))
+			toggle.Key = "admin.user.enable"
+			toggle.Href = at.link("state", "name", u.GetName(), "enable", "1")
 		case u.GetAbsent():
 			state = badge(warn, tr("admin.user.absent"))
 		case source == "":
 			state = badge(neutral, tr("admin.user.unknown"))
 		}
-		users.add(u.GetName(), []element{plain(u.GetName()), state, plain(source), code(u.GetGroups()...), number(u.GetTokens()), ago(u.GetLastUsed())}, toggle)
+		users.add(
+			u.GetName(),
+			[]element{plain(u.GetName()), state, plain(source), code(u.GetGroups()...), number(u.GetTokens()), ago(u.GetLastUsed())},
+			toggle,
+		)
 	}
 	current, err := c.accessPolicy(v)
-	groups := &table{Key: "admin.groups", Empty: "admin.groups.none", Columns: []column{{Key: "act.name"}, {Key: "admin.group.members", Text: true}}}
+	groups := &table{
+		Key:     "admin.groups",
+		Empty:   "admin.groups.none",
+		Columns: []column{{Key: "act.name"}, {Key: "admin.group.members", Text: true}},
+	}
 	for _, g := range current.GetGroups() {
 		members := g.GetMembers()
 		groups.addObject(objectRef{groupKind, g.GetName()}, g.GetName(), []element{plain(g.GetName()), group{
-			code(members[:min(len(members), membersShown)]...), when(len(members) > membersShown, muted(tr("admin.more", number(len(members)-membersShown)))),
+			code(members[:min(len(members), membersShown)]...),
+			when(len(members) > membersShown, muted(tr("admin.more", number(len(members)-membersShown)))),
 		}},
 			action{Key: "frame.button.edit", Href: at.link("group", "name", g.GetName()), Hidden: at.readOnly()},
 			action{Key: "frame.button.remove", Href: at.link("group/remove", "name", g.GetName()), Hidden: at.readOnly()})
@@ -64,7 +79,8 @@ func (c *Console) userState(v *visit, at place) (*page, error) {
 	return &page{Title: v.text(key+".title", name), Body: []element{
 		paragraph(tr(key + ".help")), when(!enable && policy.KindUser+name == v.user.Subject, note(warn, tr("admin.user.self"))),
 		&inputForm{ID: "set-state", Key: key, Danger: !enable, Cancel: at.URL, Do: func() error {
-			res, err := invoke(v, c.api.Access.DisableSubject, &adminv1.DisableSubjectRequest{Subject: policy.KindUser + name, Enable: enable})
+			req := &adminv1.DisableSubjectRequest{Subject: policy.KindUser + name, Enable: enable}
+			res, err := invoke(v, c.api.Access.DisableSubject, req)
 			if err != nil {
 				return err
 			}
@@ -110,5 +126,6 @@ func (c *Console) groupRemoval(v *visit, at place) (*page, error) {
 		return v.gone(at.URL, name)
 	}
 	next := &metav1.Policy{Groups: withoutEntry(current.GetGroups(), name)}
-	return c.editRemoval(v, at, objectRef{groupKind, name}, policyEdit{current: current, next: next, section: policy.SectionGroups}, fingerprint(old.GetMembers()))
+	edit := policyEdit{current: current, next: next, section: policy.SectionGroups}
+	return c.editRemoval(v, at, objectRef{groupKind, name}, edit, fingerprint(old.GetMembers()))
 }

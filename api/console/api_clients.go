@@ -92,7 +92,9 @@ func invoke[Req, Res any](v *visit, call func(context.Context, *Req) (*Res, erro
 
 // invokeStream makes a streaming API call as the visitor. It passes each message to take, and stops if take returns
 // false.
-func invokeStream[Req, Res any](v *visit, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, take func(*Res) bool) error {
+func invokeStream[Req, Res any](
+	v *visit, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, take func(*Res) bool,
+) error {
 	ctx, cancel := context.WithCancel(v.ctx())
 	defer cancel()
 	stream, err := call(ctx, req)

@@ -59,7 +59,13 @@ func (w *pipeResponseWriter) Flush()              { w.WriteHeader(http.StatusOK)
 
 func (w *pipeResponseWriter) WriteHeader(status int) {
 	w.once.Do(func() {
-		w.begun <- &http.Response{StatusCode: status, Status: http.StatusText(status), ProtoMajor: 1, ProtoMinor: 1, Header: w.header.Clone()}
+		w.begun <- &http.Response{
+			StatusCode: status,
+			Status:     http.StatusText(status),
+			ProtoMajor: 1,
+			ProtoMinor: 1,
+			Header:     w.header.Clone(),
+		}
 	})
 }
 

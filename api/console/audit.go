@@ -51,9 +51,17 @@ type auditResult struct {
 
 func (c *Console) auditLog(v *visit, at place) (*page, error) {
 	p := &page{Help: tr("audit.intro"), Body: []element{v.filters("filter", "audit.filter",
-		formField{Name: "user", Key: "audit.user"}, formField{Name: "repository", Key: "look.repository"}, formField{Name: "tag", Key: "act.tag"},
+		formField{Name: "user", Key: "audit.user"},
+		formField{Name: "repository", Key: "look.repository"},
+		formField{Name: "tag", Key: "act.tag"},
 		formField{Name: "action", Key: "audit.action"},
-		formField{Name: "outcome", Key: "audit.outcome", Kind: selectField, Choices: []string{"", "accepted", "refused", "failed"}, ChoiceKey: "audit.outcome."},
+		formField{
+			Name:      "outcome",
+			Key:       "audit.outcome",
+			Kind:      selectField,
+			Choices:   []string{"", "accepted", "refused", "failed"},
+			ChoiceKey: "audit.outcome.",
+		},
 		formField{Name: "period", Key: "audit.period", Kind: selectField, Choices: auditPeriods, ChoiceKey: "act.span."},
 		formField{Name: "until", Key: "audit.until", Kind: dateField},
 	)}}
@@ -63,12 +71,17 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 		return p, nil
 	}
 	found, err := c.searchAudit(v, query, end)
-	if hasCode(err, connect.CodeInvalidArgument, connect.CodeDeadlineExceeded, connect.CodeUnimplemented) { // keep the filters, so that the visitor can change them
+	if hasCode(err, connect.CodeInvalidArgument, connect.CodeDeadlineExceeded, connect.CodeUnimplemented) {
+		// Keep the filters, so that the visitor can change them.
 		p.Body = append(p.Body, v.problem(err), when(hasCode(err, connect.CodeDeadlineExceeded), note(info, tr("audit.slow"))))
 		return p, nil
 	}
 	list := &table{Key: "tab.audit", Empty: "audit.none", Pager: pagerOf(v, "", found.older), Columns: []column{
-		{Key: "admin.time"}, {Key: "audit.user", Text: true}, {Key: "audit.action"}, {Key: "audit.target", Text: true}, {Key: "audit.outcome", Text: true},
+		{Key: "admin.time"},
+		{Key: "audit.user", Text: true},
+		{Key: "audit.action"},
+		{Key: "audit.target", Text: true},
+		{Key: "audit.outcome", Text: true},
 	}}
 	for _, r := range found.rows {
 		list.add("", auditCells(r.Record))
@@ -97,7 +110,13 @@ func auditCells(r *auditv1.Record) []element {
 
 // auditQuery converts the filters to a request. The page ends before the returned position.
 func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPosition, _ error) {
-	q := &adminv1.SearchAuditRequest{User: v.query("user"), Repository: v.query("repository"), Tag: v.query("tag"), Action: v.query("action"), Outcome: v.query("outcome")}
+	q := &adminv1.SearchAuditRequest{
+		User:       v.query("user"),
+		Repository: v.query("repository"),
+		Tag:        v.query("tag"),
+		Action:     v.query("action"),
+		Outcome:    v.query("outcome"),
+	}
 	if at.Project != nil { // a name may be given with or without the project
 		q.Repository = at.Name() + "/" + cmp.Or(strings.TrimPrefix(q.Repository, at.Name()+"/"), "**")
 	}

@@ -162,7 +162,8 @@ func (c *Console) coveringFreezes(v *visit, repositories string) ([]*adminv1.Fre
 // externalLink returns a URL from an image or a scanner if it is safe to link to, and otherwise "". It rejects user
 // information, which can make one site look like another.
 func externalLink(text string) string {
-	if u, err := url.Parse(text); err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || meta.Line(text, len(text)) != text {
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || meta.Line(text, len(text)) != text {
 		return ""
 	}
 	return text

@@ -20,7 +20,8 @@ type valueRow struct {
 
 func (c *Console) history(v *visit) error {
 	repository, tag := v.query("repository"), v.query("tag")
-	res, err := invoke(v, c.api.History.ListHistory, &adminv1.ListHistoryRequest{Repository: repository, Tag: tag, PageSize: listRows, PageToken: v.query("page")})
+	req := &adminv1.ListHistoryRequest{Repository: repository, Tag: tag, PageSize: listRows, PageToken: v.query("page")}
+	res, err := invoke(v, c.api.History.ListHistory, req)
 	if notFound(err) {
 		return renderMissing(v, "look.missing.history", repository+":"+tag)
 	} else if err != nil {

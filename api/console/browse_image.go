@@ -30,9 +30,16 @@ type imageHead struct {
 func (c *Console) imageHead(v *visit, tab string, image *adminv1.DescribeImageResponse) imageHead {
 	repository := v.query("repository")
 	head := imageHead{
-		Repository: repositoryName(repository), Tag: image.GetTag().GetName(), Digest: image.GetManifest().GetDigest(), Kind: kindKey(image.GetOutline()),
-		Permissions: image.GetVerbs(), Pinned: image.GetOutline().GetPinned(), Protections: image.GetTag().GetProtections(), Tab: tab,
-		Undeletable: image.GetTag().GetUndeletable(), Encrypted: image.GetOutline().GetEncrypted(),
+		Repository:  repositoryName(repository),
+		Tag:         image.GetTag().GetName(),
+		Digest:      image.GetManifest().GetDigest(),
+		Kind:        kindKey(image.GetOutline()),
+		Permissions: image.GetVerbs(),
+		Pinned:      image.GetOutline().GetPinned(),
+		Protections: image.GetTag().GetProtections(),
+		Tab:         tab,
+		Undeletable: image.GetTag().GetUndeletable(),
+		Encrypted:   image.GetOutline().GetEncrypted(),
 	}
 	if head.Permissions.Has("list") {
 		head.Freezes, head.FreezeProblem = c.coveringFreezes(v, repository)
@@ -126,7 +133,8 @@ func (c *Console) choosePlatform(v *visit, page *imagePage) {
 	if chosen < 0 {
 		return
 	}
-	platform, err := invoke(v, c.api.Browse.DescribeImage, &adminv1.DescribeImageRequest{Repository: page.Head.Repository.Name(), Reference: all[chosen].GetDigest()})
+	req := &adminv1.DescribeImageRequest{Repository: page.Head.Repository.Name(), Reference: all[chosen].GetDigest()}
+	platform, err := invoke(v, c.api.Browse.DescribeImage, req)
 	page.ContentProblem = v.problem(err)
 	if err == nil {
 		page.Content = contentOf(all[chosen].GetName(), platform)

@@ -26,16 +26,22 @@ func (c *Console) manifests(v *visit) error {
 	} else if err != nil {
 		return err
 	}
-	res, err := invoke(v, c.api.Repository.ListManifests, &adminv1.ListManifestsRequest{Repository: name, PageSize: listRows, PageToken: v.query("page")})
+	req := &adminv1.ListManifestsRequest{Repository: name, PageSize: listRows, PageToken: v.query("page")}
+	res, err := invoke(v, c.api.Repository.ListManifests, req)
 	if err != nil {
 		return err
 	}
-	return v.render("browse_manifests", manifestsPage{c.repositoryHead(v, "manifests", head), res.GetManifests(), pagerOf(v, "", res.GetNextPageToken())})
+	return v.render("browse_manifests", manifestsPage{
+		c.repositoryHead(v, "manifests", head),
+		res.GetManifests(),
+		pagerOf(v, "", res.GetNextPageToken()),
+	})
 }
 
 // KindKey returns the translation key for a well-known manifest type, and otherwise "".
 func (manifestsPage) KindKey(m *adminv1.Manifest) string {
-	if i := slices.IndexFunc(m.GetTags(), func(tag string) bool { return meta.SubjectOfTag(tag) != "" }); i >= 0 { // cosign stores signatures as images
+	// cosign stores signatures as images.
+	if i := slices.IndexFunc(m.GetTags(), func(tag string) bool { return meta.SubjectOfTag(tag) != "" }); i >= 0 {
 		if strings.HasSuffix(m.GetTags()[i], ".sig") {
 			return "look.referrer.signature"
 		}

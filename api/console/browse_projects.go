@@ -151,7 +151,8 @@ func (p projectPage) HasBareNames() bool { return p.GetName() == meta.ProjectOf(
 // effect.
 func (p projectPage) PatternMatchesNothing() bool {
 	rows := p.List.Rows
-	return len(rows) > 0 && int64(len(rows)) == p.GetRepositories() && !slices.ContainsFunc(rows, func(r repositoryRow) bool { return strings.Contains(r.GetName(), "/") })
+	hasSlash := func(r repositoryRow) bool { return strings.Contains(r.GetName(), "/") }
+	return len(rows) > 0 && int64(len(rows)) == p.GetRepositories() && !slices.ContainsFunc(rows, hasSlash)
 }
 
 // repositoryList is one page of repositories.
@@ -176,7 +177,13 @@ type repositoryRow struct {
 func (c *Console) repositories(v *visit, project string) *repositoryList {
 	host, _ := c.registry(v)
 	list := &repositoryList{Query: parseSearch(v.query("q"), host), Sort: sortingOf(v, adminv1.Order_ORDER_UNSPECIFIED)}
-	req := &adminv1.ListRepositoriesRequest{Project: project, Search: list.Query.Name, Order: list.Sort.order, PageSize: listRows, PageToken: v.query("page")}
+	req := &adminv1.ListRepositoriesRequest{
+		Project:   project,
+		Search:    list.Query.Name,
+		Order:     list.Sort.order,
+		PageSize:  listRows,
+		PageToken: v.query("page"),
+	}
 	res, err := invoke(v, c.api.Repository.ListRepositories, req)
 	if shorter, ok := list.Query.withoutHost(); ok && err == nil && len(res.GetRepositories()) == 0 && !res.GetUnfinished() {
 		list.Query, req.Search = shorter, shorter.Name

@@ -62,7 +62,8 @@ func (p pullable) command(tool string) pullCommand {
 	case p.kind == adminv1.ImageKind_IMAGE_KIND_OTHER && p.files:
 		return p.line("oras", "pull", "--plain-http", reference)
 	case p.kind == adminv1.ImageKind_IMAGE_KIND_OTHER, p.kind == adminv1.ImageKind_IMAGE_KIND_MODEL:
-		return p.line("oras", "copy", "--from-plain-http", reference, "--to-oci-layout", path.Base(p.repository)+":"+cmp.Or(p.tag, "latest"))
+		layout := path.Base(p.repository) + ":" + cmp.Or(p.tag, "latest")
+		return p.line("oras", "copy", "--from-plain-http", reference, "--to-oci-layout", layout)
 	case tool == "podman":
 		return p.line(tool, "pull", "--tls-verify=false", reference)
 	case tool == "crane":

@@ -64,7 +64,8 @@ func (c *Console) digests(v *visit, repository, text string) (found []string, er
 	if match == nil {
 		return nil, nil
 	}
-	prefix := match[1][:min(len(match[1]), 32)] // padded with at least 32 zeros, the page token sorts before every digest with the prefix, and is itself no real digest
+	// Padded with at least 32 zeros, the page token sorts before every digest with the prefix, and is itself no real digest.
+	prefix := match[1][:min(len(match[1]), 32)]
 	res, err := invoke(v, c.api.Repository.ListManifests, &adminv1.ListManifestsRequest{
 		Repository: repository, PageSize: digestsFound, PageToken: "sha256:" + prefix + strings.Repeat("0", 64-len(prefix)),
 	})

@@ -122,7 +122,11 @@ func (c *Console) verdict(v *visit) error {
 	if image == nil {
 		return err
 	}
-	page := verdictPage{Head: c.imageHead(v, "verdict", image), outline: image.GetOutline(), Search: v.search("look.search.findings", "repository", "reference", "severity")}
+	page := verdictPage{
+		Head:    c.imageHead(v, "verdict", image),
+		outline: image.GetOutline(),
+		Search:  v.search("look.search.findings", "repository", "reference", "severity"),
+	}
 	// Query by digest, so that a tag that moves concurrently cannot show one image's vulnerabilities under another image.
 	page.ExplainVerdictResponse, err = invoke(v, c.api.Verdict.ExplainVerdict, &adminv1.ExplainVerdictRequest{
 		Repository: page.Head.Repository.Name(), Reference: page.Head.Digest, Tag: page.Head.Tag, Severity: v.query("severity"),
@@ -132,9 +136,14 @@ func (c *Console) verdict(v *visit) error {
 	}
 	// For a digest, ExplainVerdict also evaluates the rules of tags that the image does not have.
 	page.Image.Rulings = page.outline.GetVerdict().GetRulings()
-	page.Security, page.ScanPending = badgesOf(page.GetImage()).withOutline(page.outline), c.scanPending(v, page.Head.Repository, page.Head.Digest)
+	page.Security = badgesOf(page.GetImage()).withOutline(page.outline)
+	page.ScanPending = c.scanPending(v, page.Head.Repository, page.Head.Digest)
 	for _, name := range []string{"", "medium", "high", "critical"} {
-		page.Severities = append(page.Severities, choice{Name: cmp.Or(name, "all"), URL: v.with("severity", name, "page", "") + "#findings", Selected: name == v.query("severity")})
+		page.Severities = append(page.Severities, choice{
+			Name:     cmp.Or(name, "all"),
+			URL:      v.with("severity", name, "page", "") + "#findings",
+			Selected: name == v.query("severity"),
+		})
 	}
 	all := page.findings(strings.ToLower(v.query("q")))
 	page.Matching, page.Filtered = len(all), v.query("q") != "" || v.query("severity") != ""
@@ -154,7 +163,15 @@ func (p verdictPage) findings(search string) (rows []*findingRow) {
 			if !strings.Contains(strings.ToLower(f.GetId()+"\n"+f.GetPackage()), search) {
 				continue
 			}
-			key := [7]string{f.GetId(), f.GetSeverity(), f.GetPackage(), f.GetVersion(), f.GetFixed(), f.GetExemption(), f.GetVex() + strconv.FormatBool(f.GetVexHonoured())}
+			key := [7]string{
+				f.GetId(),
+				f.GetSeverity(),
+				f.GetPackage(),
+				f.GetVersion(),
+				f.GetFixed(),
+				f.GetExemption(),
+				f.GetVex() + strconv.FormatBool(f.GetVexHonoured()),
+			}
 			if seen[key] == nil {
 				seen[key] = &findingRow{Vulnerability: f}
 				rows = append(rows, seen[key])

@@ -84,14 +84,16 @@ func (c *Console) tags(v *visit) error {
 	if v.query("attached") != "" {
 		page.Attached = choice{URL: v.with("attached", "", "page", ""), Selected: true}
 	}
-	page.SelectAll = (choice{URL: v.with("select", "all")})
+	page.SelectAll = choice{URL: v.with("select", "all")}
 	if v.query("select") != "" {
 		page.SelectAll = choice{URL: v.with("select", ""), Selected: true}
 	}
 	_, page.List, _ = strings.Cut(v.with("select", ""), "?")
 	res, err := c.listTags(v, name, &page)
 	switch {
-	case err != nil && slices.Contains([]int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}, statusOf(err)) && c.isProject(v, name): // the URL was shortened to a project name
+	case err != nil && slices.Contains([]int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}, statusOf(err)) &&
+		c.isProject(v, name):
+		// The URL was shortened to a project name.
 		return v.redirect(home + "projects/" + name)
 	case notFound(err):
 		return renderMissing(v, "look.missing.repository", name)
@@ -115,12 +117,18 @@ func (c *Console) tags(v *visit) error {
 // listTags lists tags, falling back to a simpler order if the API rejects the requested one.
 func (c *Console) listTags(v *visit, repository string, page *tagsPage) (*adminv1.ListTagsResponse, error) {
 	versions := map[adminv1.Order]adminv1.Order{
-		adminv1.Order_ORDER_UNSPECIFIED: adminv1.Order_ORDER_VERSION, adminv1.Order_ORDER_NAME_DESCENDING: adminv1.Order_ORDER_VERSION_DESCENDING,
+		adminv1.Order_ORDER_UNSPECIFIED:     adminv1.Order_ORDER_VERSION,
+		adminv1.Order_ORDER_NAME_DESCENDING: adminv1.Order_ORDER_VERSION_DESCENDING,
 	}
 	for {
 		res, err := invoke(v, c.api.Repository.ListTags, &adminv1.ListTagsRequest{
-			Repository: repository, Search: page.Query, Order: cmp.Or(versions[page.Sort.order], page.Sort.order), PageSize: listRows, PageToken: v.query("page"),
-			Outlines: true, WithoutAttached: !page.Attached.Selected && !strings.HasPrefix(page.Query, "sha256-"),
+			Repository:      repository,
+			Search:          page.Query,
+			Order:           cmp.Or(versions[page.Sort.order], page.Sort.order),
+			PageSize:        listRows,
+			PageToken:       v.query("page"),
+			Outlines:        true,
+			WithoutAttached: !page.Attached.Selected && !strings.HasPrefix(page.Query, "sha256-"),
 		})
 		switch code := connect.CodeOf(err); {
 		case code == connect.CodeFailedPrecondition && !page.OrderUnavailable: // the time order needs a finalized upgrade
@@ -173,7 +181,15 @@ func (c *Console) fillTags(v *visit, page *tagsPage, res *adminv1.ListTagsRespon
 
 func (c *Console) pullable(v *visit, repository repositoryName, tag, digest string, outline *adminv1.Outline) pullable {
 	host, plain := c.registry(v)
-	return pullable{host: host, plain: plain, repository: repository.Name(), tag: tag, digest: digest, kind: outline.GetKind(), files: outline.GetFiles()}
+	return pullable{
+		host:       host,
+		plain:      plain,
+		repository: repository.Name(),
+		tag:        tag,
+		digest:     digest,
+		kind:       outline.GetKind(),
+		files:      outline.GetFiles(),
+	}
 }
 
 // Hidden returns the number of hidden signature tags. It is known only if the page lists all other tags, and is 0

@@ -217,7 +217,12 @@ func (p *clusterPage) Nodes() (rows []nodeRow) {
 	members := slices.Clone(p.GetMembers())
 	slices.SortStableFunc(members, func(a, b *adminv1.Member) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	for _, m := range members {
-		rows = append(rows, nodeRow{m, words.Role(m), m.GetContact().AsDuration().Round(10 * time.Microsecond), m.GetLastContact().AsDuration().Round(time.Millisecond)})
+		rows = append(rows, nodeRow{
+			m,
+			words.Role(m),
+			m.GetContact().AsDuration().Round(10 * time.Microsecond),
+			m.GetLastContact().AsDuration().Round(time.Millisecond),
+		})
 	}
 	return rows
 }

@@ -49,10 +49,17 @@ func denialCard(v *visit, d *auditv1.Denial) element {
 	}
 	return section{
 		Title: group{translated("denials.operation."+d.GetOperation(), d.GetOperation()), code(target)},
-		Help:  group{badge(bad, translated("denials.cause."+d.GetCause(), d.GetCause())), ago(d.GetTime()), when(d.GetCount() > 1, trCount("denials.count", d.GetCount()))},
+		Help: group{
+			badge(bad, translated("denials.cause."+d.GetCause(), d.GetCause())),
+			ago(d.GetTime()),
+			when(d.GetCount() > 1, trCount("denials.count", d.GetCount())),
+		},
 		Body: []element{facts{
 			{"denials.reason", english(d.GetReason())},
-			{"denials.next", group{translated("denials.advice."+d.GetCause(), d.GetAdvice()), when(d.GetOperation() == "check", tr("denials.head"))}},
+			{
+				"denials.next",
+				group{translated("denials.advice."+d.GetCause(), d.GetAdvice()), when(d.GetOperation() == "check", tr("denials.head"))},
+			},
 			{"denials.client", group{plain(d.GetIp()), muted(plain(d.GetUserAgent()))}},
 			{"denials.request", code(d.GetRequestId())},
 		}},

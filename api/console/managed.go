@@ -56,7 +56,7 @@ func (s source) explanation() element { return partOf("managed.note", s) }
 // sourcesOf looks up the sources of objects in one call. If the call fails, no object is marked.
 func (v *visit) sourcesOf(objects ...objectRef) map[objectRef]source {
 	objects = slices.DeleteFunc(slices.Clone(objects), func(o objectRef) bool { return o.name == "" })
-	if len(objects) == 0 || v.user.CanLogIn && v.user.anonymous() {
+	if len(objects) == 0 || (v.user.CanLogIn && v.user.anonymous()) {
 		return nil
 	}
 	req := &adminv1.GetObjectSourcesRequest{}
@@ -142,7 +142,7 @@ func markElements(elements []element, sources map[objectRef]source) {
 			markElements(e.Body, sources)
 			if s := sources[e.Object]; s != "" {
 				hideEdits(e.Actions)
-				e.Title = (group{e.Title, s})
+				e.Title = group{e.Title, s}
 				if slices.ContainsFunc(e.Body, isEditForm) {
 					e.Body = append(slices.DeleteFunc(e.Body, isEditForm), s.explanation())
 				}

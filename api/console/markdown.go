@@ -42,17 +42,25 @@ var markdownRenderer = sync.OnceValue(func() renderer.Renderer {
 var markdownPolicy = sync.OnceValue(func() *bluemonday.Policy {
 	p, headings := bluemonday.NewPolicy(), []string{"h2", "h3", "h4", "h5", "h6"}
 	p.AllowElements(headings...)
-	p.AllowElements("p", "br", "hr", "blockquote", "pre", "code", "em", "strong", "del", "ul", "ol", "li", "table", "thead", "tbody", "tr", "th", "td")
+	p.AllowElements("p", "br", "hr", "blockquote", "pre", "code", "em", "strong", "del", "ul", "ol", "li",
+		"table", "thead", "tbody", "tr", "th", "td")
 	p.AllowAttrs("id").Matching(regexp.MustCompile(`^` + headingPrefix + `[\pL\pN_-]*$`)).OnElements(headings...)
 	p.AllowAttrs("start").Matching(bluemonday.Integer).OnElements("ol")
 	p.AllowAttrs("align").Matching(bluemonday.CellAlign).OnElements("th", "td")
 	p.AllowAttrs("href").Matching(regexp.MustCompile(`^(https?://|mailto:|#` + headingPrefix + `)`)).OnElements("a")
-	p.AllowURLSchemes("http", "https", "mailto").AllowRelativeURLs(true).RequireNoFollowOnFullyQualifiedLinks(true).RequireNoReferrerOnFullyQualifiedLinks(true)
+	p.AllowURLSchemes("http", "https", "mailto").
+		AllowRelativeURLs(true).
+		RequireNoFollowOnFullyQualifiedLinks(true).
+		RequireNoReferrerOnFullyQualifiedLinks(true)
 	return p
 })
 
 // accessibleTables lets keyboard users scroll a wide table, and turns an empty header into an ordinary cell.
-var accessibleTables = strings.NewReplacer("<table>", `<div class="table" tabindex="0"><table>`, "</table>", "</table></div>", "<th></th>", "<td></td>")
+var accessibleTables = strings.NewReplacer(
+	"<table>", `<div class="table" tabindex="0"><table>`,
+	"</table>", "</table></div>",
+	"<th></th>", "<td></td>",
+)
 
 // markdown shows untrusted Markdown of at most meta.MaxReadmeBytes, as content below the page's h1.
 func markdown(source string) element {
@@ -182,7 +190,7 @@ func allowedTarget(target string) string {
 		return "#" + headingID(cmp.Or(decoded, fragment))
 	}
 	rest, unencrypted := strings.CutPrefix(target, "http://")
-	if strings.HasPrefix(target, "mailto:") || externalLink(target) != "" || unencrypted && externalLink("https://"+rest) != "" {
+	if strings.HasPrefix(target, "mailto:") || externalLink(target) != "" || (unencrypted && externalLink("https://"+rest) != "") {
 		return target
 	}
 	return ""

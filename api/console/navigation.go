@@ -38,10 +38,18 @@ func (v *visit) navItems(status int) []navItem {
 		all = append(all, navItem{Key: "nav.robots", Icon: "robot", Href: "/ui/robots"})
 	}
 	if loggedIn {
-		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"}, navItem{Key: "denials.nav", Icon: "warn", Href: denialsPath})
+		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"}, navItem{
+			Key:  "denials.nav",
+			Icon: "warn",
+			Href: denialsPath,
+		})
 	}
 	if cluster {
-		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath}, navItem{Key: "nav.cluster", Icon: "server", Href: clusterPath})
+		all = append(all, navItem{Key: "nav.admin", Icon: "sliders", Href: adminPath}, navItem{
+			Key:  "nav.cluster",
+			Icon: "server",
+			Href: clusterPath,
+		})
 	}
 	for i := len(all) - 1; i >= 0 && !at(loginPath); i-- {
 		all[i].Current = at(all[i].Href)

@@ -85,7 +85,8 @@ func (at place) link(path string, pairs ...string) string { return link(at.URL+"
 // projectTab registers a page of every project. The path is that of a tab, such as "members", or of a page below it,
 // such as "members/add".
 func (c *Console) projectTab(path string, build pageBuilder) {
-	c.pageAt(projectsPath+"{project}/"+path, func(v *visit) (place, error) { return c.projectPlace(v, v.r.PathValue("project"), path) }, build)
+	locate := func(v *visit) (place, error) { return c.projectPlace(v, v.r.PathValue("project"), path) }
+	c.pageAt(projectsPath+"{project}/"+path, locate, build)
 }
 
 // adminTab is like projectTab for the administration area.
@@ -94,7 +95,8 @@ func (c *Console) adminTab(path string, build pageBuilder) {
 		res, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{Repositories: policy.Everything})
 		at := place{Permissions: res.GetVerbs()}
 		if err == nil && !at.Permissions.Has(string(policy.Review)) {
-			if err = newConsoleError(http.StatusForbidden, "frame.admins"); v.user.anonymous() {
+			err = newConsoleError(http.StatusForbidden, "frame.admins")
+			if v.user.anonymous() {
 				err = newConsoleError(http.StatusUnauthorized, "frame.admins")
 			}
 		}

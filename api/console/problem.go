@@ -55,7 +55,11 @@ func (v *visit) problem(err error) *problem {
 		return nil
 	}
 	if consoleErr, ok := errors.AsType[*consoleError](err); ok {
-		return &problem{Status: consoleErr.status, Title: v.text("problem.title." + kindOfStatus(consoleErr.status)), Advice: v.language.html(consoleErr.key, consoleErr.args...)}
+		return &problem{
+			Status: consoleErr.status,
+			Title:  v.text("problem.title." + kindOfStatus(consoleErr.status)),
+			Advice: v.language.html(consoleErr.key, consoleErr.args...),
+		}
 	}
 	status, message := statusOf(err), err.Error()
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
@@ -65,7 +69,12 @@ func (v *visit) problem(err error) *problem {
 	if status == http.StatusGatewayTimeout && v.r.Method == http.MethodPost {
 		kind = "unknown"
 	}
-	return &problem{Status: status, Title: v.text("problem.title." + kind), Message: message, Advice: v.language.html("problem.advice." + kind)}
+	return &problem{
+		Status:  status,
+		Title:   v.text("problem.title." + kind),
+		Message: message,
+		Advice:  v.language.html("problem.advice." + kind),
+	}
 }
 
 func statusOf(err error) int {
@@ -101,7 +110,8 @@ func statusOf(err error) int {
 		return http.StatusForbidden
 	case connect.CodeNotFound:
 		return http.StatusNotFound
-	case connect.CodeFailedPrecondition, connect.CodeAborted, connect.CodeAlreadyExists, connect.CodeResourceExhausted, connect.CodeUnimplemented:
+	case connect.CodeFailedPrecondition, connect.CodeAborted, connect.CodeAlreadyExists,
+		connect.CodeResourceExhausted, connect.CodeUnimplemented:
 		return http.StatusConflict
 	case connect.CodeUnavailable:
 		return http.StatusServiceUnavailable

@@ -25,7 +25,14 @@ func (c *Console) projectOptions(v *visit) *adminv1.GetProjectOptionsResponse {
 func projectFields(description, visibility string) formFields {
 	return formFields{
 		{Name: "description", Key: "project.description", Value: description},
-		{Name: "visibility", Key: "project.visibility", Value: visibility, Kind: selectField, Choices: []string{"private", "public"}, ChoiceKey: "project.visibility."},
+		{
+			Name:      "visibility",
+			Key:       "project.visibility",
+			Value:     visibility,
+			Kind:      selectField,
+			Choices:   []string{"private", "public"},
+			ChoiceKey: "project.visibility.",
+		},
 	}
 }
 
@@ -46,7 +53,8 @@ func (c *Console) newProject(v *visit, _ place) (*page, error) {
 		Fields: append(formFields{{Name: "name", Key: "project.name", Required: true}}, projectFields("", "private")...),
 		Do: func() error {
 			name := v.form("name")
-			res, err := invoke(v, c.api.Project.CreateProject, &adminv1.CreateProjectRequest{Project: name, Description: v.form("description"), Visibility: v.form("visibility")})
+			req := &adminv1.CreateProjectRequest{Project: name, Description: v.form("description"), Visibility: v.form("visibility")}
+			res, err := invoke(v, c.api.Project.CreateProject, req)
 			if err != nil {
 				return err
 			}
@@ -114,7 +122,10 @@ func (c *Console) quotaSection(v *visit, usage *adminv1.ProjectQuota) element {
 	return when(usage != nil, section{
 		Title: tr("look.quota"), Help: tr(help), Object: objectRef{quotaKind, usage.GetProject()},
 		Actions: []action{{
-			Key: "frame.button.edit", ID: "edit-quota", Href: link(adminPath+"/quotas/edit", "project", usage.GetProject()), Hidden: !c.isRegistryAdmin(v),
+			Key:    "frame.button.edit",
+			ID:     "edit-quota",
+			Href:   link(adminPath+"/quotas/edit", "project", usage.GetProject()),
+			Hidden: !c.isRegistryAdmin(v),
 		}},
 		Body: []element{facts{
 			{"quota.bytes", of(byteSize, usage.GetUsed(), q.GetBytes())},
@@ -135,14 +146,22 @@ func (c *Console) projectDeletion(v *visit, at place) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	return confirmation(title, &inputForm{
-		ID: "delete", Key: "project.delete", Cancel: at.URL, Confirm: at.Name(), Seen: fingerprint(at.Project.GetCreated().AsTime(), preview.GetDeleted()),
+	form := &inputForm{
+		ID:      "delete",
+		Key:     "project.delete",
+		Cancel:  at.URL,
+		Confirm: at.Name(),
+		Seen:    fingerprint(at.Project.GetCreated().AsTime(), preview.GetDeleted()),
 		Do: func() error {
 			if _, err := invoke(v, c.api.Project.DeleteProject, &adminv1.DeleteProjectRequest{Project: at.Name()}); err != nil {
 				return err
 			}
 			return v.done(home, "project.deleted", at.Name())
 		},
-	}, section{Title: tr("project.delete.with"), Body: []element{stacked(each(preview.GetDeleted(), english))}}, warnings(preview.GetWarnings()), note(bad, tr("act.final")),
+	}
+	return confirmation(title, form,
+		section{Title: tr("project.delete.with"), Body: []element{stacked(each(preview.GetDeleted(), english))}},
+		warnings(preview.GetWarnings()),
+		note(bad, tr("act.final")),
 	).about(projectKind, at.Name()), nil
 }

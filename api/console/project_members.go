@@ -17,7 +17,11 @@ func (c *Console) members(v *visit, at place) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	members := &table{Key: "tab.members", Empty: "member.none", Columns: []column{{Key: "member.subject"}, {Key: "member.role"}, {Key: "member.added", Wide: true}}}
+	members := &table{
+		Key:     "tab.members",
+		Empty:   "member.none",
+		Columns: []column{{Key: "member.subject"}, {Key: "member.role"}, {Key: "member.added", Wide: true}},
+	}
 	for _, m := range res.GetMembers() {
 		subject := m.GetSubject()
 		members.addObject(objectRef{memberKind, at.Name() + "/" + subject}, subject,
@@ -25,10 +29,22 @@ func (c *Console) members(v *visit, at place) (*page, error) {
 			action{Key: "frame.button.edit", Href: at.link("edit", "subject", subject), Hidden: at.readOnly()},
 			action{Key: "frame.button.remove", Href: at.link("remove", "subject", subject), Hidden: at.readOnly()})
 	}
-	rules := &table{Key: "member.rules", Columns: []column{{Key: "act.name"}, {Key: "member.subject", Text: true}, {Key: "member.role"}, {Key: "look.repositories", Wide: true, Text: true}}}
+	rules := &table{
+		Key: "member.rules",
+		Columns: []column{
+			{Key: "act.name"},
+			{Key: "member.subject", Text: true},
+			{Key: "member.role"},
+			{Key: "look.repositories", Wide: true, Text: true},
+		},
+	}
 	for _, r := range res.GetRules() {
-		rules.addObject(objectRef{accessRuleKind, r.GetName()}, r.GetName(), []element{plain(r.GetName()), code(r.GetWho()...), code(r.GetRole()),
-			group{code(r.GetRepositories()...), when(len(r.GetTags()) > 0, group{muted(tr("act.tags")), code(r.GetTags()...)})}})
+		rules.addObject(objectRef{accessRuleKind, r.GetName()}, r.GetName(), []element{
+			plain(r.GetName()),
+			code(r.GetWho()...),
+			code(r.GetRole()),
+			group{code(r.GetRepositories()...), when(len(r.GetTags()) > 0, group{muted(tr("act.tags")), code(r.GetTags()...)})},
+		})
 	}
 	return &page{
 		Help:    tr("member.help"),
@@ -73,7 +89,11 @@ func (c *Console) memberForm(v *visit, at place) (*page, error) {
 		return v.gone(at.URL, subject)
 	}
 	return &page{Title: title, Object: objectRef{memberKind, at.Name() + "/" + old.GetSubject()}, Body: []element{&inputForm{
-		ID: "save-member", Key: "frame.button.save", Cancel: at.URL, Seen: fingerprint(old.GetRole()), Fields: slices.Concat(fields, formFields{role}, c.forceField(v, old)),
+		ID:     "save-member",
+		Key:    "frame.button.save",
+		Cancel: at.URL,
+		Seen:   fingerprint(old.GetRole()),
+		Fields: slices.Concat(fields, formFields{role}, c.forceField(v, old)),
 		Do: func() error {
 			subject := old.GetSubject()
 			if old == nil {
@@ -84,7 +104,8 @@ func (c *Console) memberForm(v *visit, at place) (*page, error) {
 			if err != nil {
 				return err
 			}
-			fresh := slices.DeleteFunc(res.GetWarnings(), func(w string) bool { return slices.Contains(shown, w) }) // the list shows the others
+			// The list shows the others.
+			fresh := slices.DeleteFunc(res.GetWarnings(), func(w string) bool { return slices.Contains(shown, w) })
 			return v.doneWith(c.afterMemberChange(v, at), fresh, "member.saved", res.GetMember().GetSubject(), v.form("role"))
 		},
 	}}}, nil
@@ -92,8 +113,9 @@ func (c *Console) memberForm(v *visit, at place) (*page, error) {
 
 // typedSubject combines the fields of the form. A name that already has a kind is kept.
 func typedSubject(kind, name string) string {
-	if slices.ContainsFunc([]string{policy.KindUser, policy.KindGroup, policy.KindRobot, policy.KindLogin}, func(kind string) bool { return strings.HasPrefix(name, kind) }) ||
-		kind == "group" && name == policy.Everybody {
+	kinds := []string{policy.KindUser, policy.KindGroup, policy.KindRobot, policy.KindLogin}
+	hasKind := slices.ContainsFunc(kinds, func(kind string) bool { return strings.HasPrefix(name, kind) })
+	if hasKind || (kind == "group" && name == policy.Everybody) {
 		return name
 	}
 	return kind + ":" + name

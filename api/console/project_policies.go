@@ -16,7 +16,11 @@ import (
 // The kinds of policy entries. Each is also the path of the page that edits such an entry.
 const signerEntry, signatureRuleEntry, vulnerabilityRuleEntry = "signer", "signature-rule", "vulnerability-rule"
 
-var policyKinds = map[string]metav1.ObjectKind{signerEntry: signerKind, signatureRuleEntry: signatureRuleKind, vulnerabilityRuleEntry: vulnerabilityRuleKind}
+var policyKinds = map[string]metav1.ObjectKind{
+	signerEntry:            signerKind,
+	signatureRuleEntry:     signatureRuleKind,
+	vulnerabilityRuleEntry: vulnerabilityRuleKind,
+}
 
 func (c *Console) routePolicies() {
 	c.projectTab("policies", c.withPolicy(c.policyOverview))
@@ -69,7 +73,8 @@ func (c *Console) policyOverview(e *policyEditor) (*page, error) {
 	signers, signatureRules, vulnerabilityRules := e.tables(e.own, "policies.own.", !e.at.readOnly())
 	return &page{Help: tr("policies.help"), Body: []element{
 		section{Title: tr("policies.own.signers"), Help: tr("policies.signers.help"), Body: []element{signers}, Actions: []action{
-			add("policies.key.new", "new-signer", signerEntry), add("policies.keyless.new", "new-keyless-signer", signerEntry, "type", "keyless"),
+			add("policies.key.new", "new-signer", signerEntry),
+			add("policies.keyless.new", "new-keyless-signer", signerEntry, "type", "keyless"),
 		}},
 		section{Title: tr("policies.own.signature"), Help: tr("policies.signature.help"), Body: []element{signatureRules},
 			Actions: []action{add("policies.signature.new", "new-signature-rule", signatureRuleEntry)}},
@@ -106,9 +111,18 @@ func (e *policyEditor) tables(p *metav1.VerdictPolicy, keys string, editable boo
 		}
 	}
 	ruleColumns := func() []column {
-		return []column{{Key: "act.name"}, {Key: "policies.scope", Text: true}, {Key: "policies.requires", Text: true}, {Key: "policies.pulls", Text: true}}
+		return []column{
+			{Key: "act.name"},
+			{Key: "policies.scope", Text: true},
+			{Key: "policies.requires", Text: true},
+			{Key: "policies.pulls", Text: true},
+		}
 	}
-	signers = &table{Key: keys + "signers", Empty: "policies.signers.none", Columns: []column{{Key: "act.name"}, {Key: "policies.identity", Text: true}}}
+	signers = &table{
+		Key:     keys + "signers",
+		Empty:   "policies.signers.none",
+		Columns: []column{{Key: "act.name"}, {Key: "policies.identity", Text: true}},
+	}
 	signatureRules = &table{Key: keys + "signature", Empty: "policies.signature.none", Columns: ruleColumns()}
 	vulnerabilityRules = &table{Key: keys + "vulnerability", Empty: "policies.vulnerability.none", Columns: ruleColumns()}
 	for _, s := range p.GetSigners() {
@@ -120,7 +134,8 @@ func (e *policyEditor) tables(p *metav1.VerdictPolicy, keys string, editable boo
 		if r.GetAll() {
 			requires = tr("policies.signed.all", code(r.GetSigners()...))
 		}
-		signatureRules.addObject(e.object(p, signatureRuleEntry, r.GetName()), r.GetName(), ruleCells(r, requires), actions(signatureRuleEntry, r.GetName(), true)...)
+		signatureRules.addObject(e.object(p, signatureRuleEntry, r.GetName()), r.GetName(), ruleCells(r, requires),
+			actions(signatureRuleEntry, r.GetName(), true)...)
 	}
 	for _, g := range p.GetGates() {
 		vulnerabilityRules.addObject(e.object(p, vulnerabilityRuleEntry, g.GetName()), g.GetName(), ruleCells(g, gateTerms(g)),
@@ -190,7 +205,10 @@ func (c *Console) exemptionsOf(v *visit, at place) ([]*adminv1.Exemption, error)
 
 func exemptionTable(at place, all []*adminv1.Exemption) element {
 	t := &table{Key: "policies.exemptions", Empty: "policies.exemptions.none", Columns: []column{
-		{Key: "policies.cve"}, {Key: "policies.scope", Text: true}, {Key: "policies.reason", Text: true}, {Key: "policies.until", Text: true},
+		{Key: "policies.cve"},
+		{Key: "policies.scope", Text: true},
+		{Key: "policies.reason", Text: true},
+		{Key: "policies.until", Text: true},
 	}}
 	if !at.Permissions.Has(string(policy.Pull)) {
 		t.Empty = "policies.exemptions.hidden"

@@ -62,18 +62,25 @@ func (e *policyEditor) edit(f entryForm) (*page, error) {
 			if err != nil {
 				return err
 			}
-			return v.doneWith(e.at.URL, slices.DeleteFunc(res.GetWarnings(), func(text string) bool { return !isWarningAbout(text, f.kind, name) }), "policies.saved", name)
+			relevant := slices.DeleteFunc(res.GetWarnings(), func(text string) bool { return !isWarningAbout(text, f.kind, name) })
+			return v.doneWith(e.at.URL, relevant, "policies.saved", name)
 		},
 	}}}, err
 }
 
 // isWarningAbout reports whether a warning from the API says that the rule which was just saved may have no effect.
 func isWarningAbout(text, kind, name string) bool {
-	return kind != signerEntry && strings.HasPrefix(text, "rule "+name+":") || kind == vulnerabilityRuleEntry && strings.HasPrefix(text, "gate "+name+" applies")
+	return (kind != signerEntry && strings.HasPrefix(text, "rule "+name+":")) ||
+		(kind == vulnerabilityRuleEntry && strings.HasPrefix(text, "gate "+name+" applies"))
 }
 
 func (e *policyEditor) set(p *metav1.VerdictPolicy, preview bool) (*adminv1.SetVerdictPolicyResponse, error) {
-	res, err := invoke(e.v, e.api.SetProjectPolicy, &adminv1.SetProjectPolicyRequest{Project: e.at.Name(), Policy: p, Revision: e.own.GetRevision(), Preview: preview})
+	res, err := invoke(e.v, e.api.SetProjectPolicy, &adminv1.SetProjectPolicyRequest{
+		Project:  e.at.Name(),
+		Policy:   p,
+		Revision: e.own.GetRevision(),
+		Preview:  preview,
+	})
 	return res.GetResult(), err
 }
 
@@ -112,7 +119,7 @@ func (e *policyEditor) signerForm() (*page, error) {
 		more:   formFields{{Name: "repositories", Key: "policies.signer.repositories", Value: strings.Join(old.GetRepositories(), " ")}},
 	}
 	k := old.GetKeyless()
-	keyless := k != nil || old == nil && v.query("type") == "keyless"
+	keyless := k != nil || (old == nil && v.query("type") == "keyless")
 	if keyless {
 		f.newTitle, f.fields = "policies.keyless.new", formFields{
 			{Name: "issuer", Key: "policies.issuer", Value: k.GetIssuer(), Required: true},
@@ -131,7 +138,7 @@ func (e *policyEditor) signerForm() (*page, error) {
 	f.store = func(name string) (*metav1.VerdictPolicy, error) {
 		s := &metav1.Signer{Name: name, Repositories: v.formList("repositories"), Except: old.GetExcept()}
 		// A policy file also ends each text with one newline, so both give the signer the same ID.
-		s.Kind = (&metav1.Signer_Key{Key: &metav1.KeySigner{Pem: v.formText("key") + "\n"}})
+		s.Kind = &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: v.formText("key") + "\n"}}
 		if keyless {
 			k := &metav1.KeylessSigner{Issuer: v.form("issuer"), Subject: v.form("subject"), TrustedRoot: v.formText("trusted_root") + "\n"}
 			if v.form("regexp") != "" {
@@ -148,7 +155,12 @@ func (e *policyEditor) signerForm() (*page, error) {
 // ruleFields returns the fields that all rules have, around those of one kind of rule.
 func (e *policyEditor) ruleFields(old policyRule, own ...formField) formFields {
 	return slices.Concat(formFields{
-		{Name: "repositories", Key: "policies.repositories", Value: cmp.Or(strings.Join(old.GetRepositories(), " "), e.at.Pattern()), Required: true},
+		{
+			Name:     "repositories",
+			Key:      "policies.repositories",
+			Value:    cmp.Or(strings.Join(old.GetRepositories(), " "), e.at.Pattern()),
+			Required: true,
+		},
 		{Name: "tags", Key: "policies.tags", Value: strings.Join(old.GetTags(), " ")},
 	}, own, formFields{{Name: "deny_pulls", Key: "policies.pulls.field", Kind: checkField, Value: checked(old.GetRefusePulls())}})
 }
@@ -193,8 +205,12 @@ func (e *policyEditor) vulnerabilityRuleForm() (*page, error) {
 		kind: vulnerabilityRuleEntry, newTitle: "policies.vulnerability.new", old: old,
 		fields: e.ruleFields(old,
 			formField{
-				Name: "severity", Key: "policies.severity", Kind: selectField, Choices: []string{"critical", "high", "medium", "low", "negligible"}, ChoiceKey: "look.word.",
-				Value: meta.SeverityName(cmp.Or(old.GetSeverity(), metav1.Severity_SEVERITY_HIGH)),
+				Name:      "severity",
+				Key:       "policies.severity",
+				Kind:      selectField,
+				Choices:   []string{"critical", "high", "medium", "low", "negligible"},
+				ChoiceKey: "look.word.",
+				Value:     meta.SeverityName(cmp.Or(old.GetSeverity(), metav1.Severity_SEVERITY_HIGH)),
 			},
 			formField{Name: "grace", Key: "policies.grace", Kind: numberField, Value: strconv.Itoa(int(old.GetGraceDays()))},
 			formField{Name: "ignore_unfixed", Key: "policies.unfixed", Kind: checkField, Value: checked(old.GetIgnoreUnfixed())},
@@ -253,7 +269,12 @@ func (c *Console) exemptionForm(v *visit, at place) (*page, error) {
 		ID: "save-exemption", Key: "frame.button.save", Cancel: at.URL,
 		Fields: formFields{
 			{Name: "id", Key: "policies.cve", Value: v.query("id"), Required: true},
-			{Name: "repositories", Key: "policies.exemption.repositories", Value: cmp.Or(v.query("repositories"), at.Pattern()), Required: true},
+			{
+				Name:     "repositories",
+				Key:      "policies.exemption.repositories",
+				Value:    cmp.Or(v.query("repositories"), at.Pattern()),
+				Required: true,
+			},
 			{Name: "days", Key: "policies.days", Kind: numberField, Value: "30", Required: true},
 			{Name: "reason", Key: "policies.reason", Required: true},
 		},
@@ -290,7 +311,8 @@ func (c *Console) exemptionRemoval(v *visit, at place) (*page, error) {
 	}) {
 		return v.gone(at.URL, e.GetName())
 	}
-	return confirmation(v.text("policies.remove", e.GetName()), &inputForm{ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Do: func() error {
+	title := v.text("policies.remove", e.GetName())
+	return confirmation(title, &inputForm{ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Do: func() error {
 		if _, err := invoke(v, c.api.Verdict.SetExemption, &adminv1.SetExemptionRequest{Exemption: e}); err != nil {
 			return err
 		}

@@ -78,8 +78,18 @@ func (c *Console) immutableTagsSection(v *visit, at place) element {
 		}, action{Key: "frame.button.remove", Href: p.RemoveURL(scope(at.Pattern())), Hidden: at.readOnly() || p.Project == ""})
 	}
 	return section{
-		Title: tr("immutable.title"), Help: tr("act.protect.text"), Body: []element{v.problem(err), when(err == nil, list)},
-		Actions: []action{{Key: "act.protect", ID: "new-protection", Icon: "lock", Href: link("/ui/protect", "repository", at.Pattern(), "project", at.Name()), Hidden: at.readOnly()}},
+		Title: tr("immutable.title"),
+		Help:  tr("act.protect.text"),
+		Body:  []element{v.problem(err), when(err == nil, list)},
+		Actions: []action{
+			{
+				Key:    "act.protect",
+				ID:     "new-protection",
+				Icon:   "lock",
+				Href:   link("/ui/protect", "repository", at.Pattern(), "project", at.Name()),
+				Hidden: at.readOnly(),
+			},
+		},
 	}
 }
 
@@ -88,7 +98,7 @@ func (c *Console) immutableTagsSection(v *visit, at place) element {
 // project's tabs.
 func (c *Console) selfServiceProject(v *visit, patterns []string) string {
 	project := policy.OnlyProject(patterns)
-	if project == "" || v.form("project") != project && c.isRegistryAdmin(v) {
+	if project == "" || (v.form("project") != project && c.isRegistryAdmin(v)) {
 		return ""
 	}
 	if !c.verbsOn(v, policy.ProjectPattern(project)).Has(string(policy.Administer)) || !c.projectOptions(v).GetSupported() {
@@ -116,11 +126,16 @@ func (c *Console) editProjectProtection(v *visit, project, name string, dryRun b
 	}
 	change := &adminv1.PolicyChange{Changes: []*adminv1.EntryChange{{Name: name}}}
 	if next != nil {
-		res, err := invoke(v, c.api.Project.SetProjectProtection, &adminv1.SetProjectProtectionRequest{Project: project, Protection: next, CreateOnly: true})
+		req := &adminv1.SetProjectProtectionRequest{Project: project, Protection: next, CreateOnly: true}
+		res, err := invoke(v, c.api.Project.SetProjectProtection, req)
 		change.Warnings = res.GetWarnings()
 		return change, err
 	}
-	res, err := invoke(v, c.api.Project.RemoveProjectProtection, &adminv1.RemoveProjectProtectionRequest{Project: project, Name: name, DryRun: dryRun})
+	res, err := invoke(v, c.api.Project.RemoveProjectProtection, &adminv1.RemoveProjectProtectionRequest{
+		Project: project,
+		Name:    name,
+		DryRun:  dryRun,
+	})
 	if hasCode(err, connect.CodePermissionDenied) { // like the access policy, which ignores the protections of other admins
 		return &adminv1.PolicyChange{}, nil
 	}

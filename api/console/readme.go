@@ -60,7 +60,12 @@ func (c *Console) readmeForm(v *visit, _ place) (*page, error) {
 			return markdown(strings.TrimPrefix(readme, "\uFEFF")), nil
 		},
 		Do: func() error {
-			req := &adminv1.SetDescriptionRequest{Repository: name.Name(), Description: new(v.form("description")), Readme: &readme, Revision: &revision}
+			req := &adminv1.SetDescriptionRequest{
+				Repository:  name.Name(),
+				Description: new(v.form("description")),
+				Readme:      &readme,
+				Revision:    &revision,
+			}
 			if _, err := invoke(v, c.api.Description.SetDescription, req); err != nil {
 				return err
 			}

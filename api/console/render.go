@@ -27,7 +27,8 @@ const (
 // readPages parses the shared templates in pages/parts/. Each page is parsed on first use, because it needs its own copy
 // of the shared templates and most nodes serve few pages in few languages.
 func (l *language) readPages(files assets) error {
-	shared, err := template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html") // only unexecuted templates can be cloned
+	// Only unexecuted templates can be cloned.
+	shared, err := template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html")
 	if err == nil {
 		l.parts, err = shared.Clone()
 	}

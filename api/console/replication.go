@@ -76,13 +76,24 @@ func (c *Console) mirrorList(v *visit, at place) (*page, error) {
 		return nil, err
 	}
 	list := &table{Key: "tab.replication", Empty: "mirrors.none", Columns: []column{
-		{Key: "act.name"}, {Key: "act.state", Text: true}, {Key: "mirrors.source", Text: true, Wide: true}, {Key: "mirrors.target", Text: true, Wide: true},
-		{Key: "mirrors.trigger", Wide: true}, {Key: "cluster.mirrors.run", Wide: true},
+		{Key: "act.name"},
+		{Key: "act.state", Text: true},
+		{Key: "mirrors.source", Text: true, Wide: true},
+		{Key: "mirrors.target", Text: true, Wide: true},
+		{Key: "mirrors.trigger", Wide: true},
+		{Key: "cluster.mirrors.run", Wide: true},
 	}}
 	for _, m := range res.GetMirrors() {
 		name, view, paused := at.shortName(m.GetName()), at.link("view", "name", m.GetName()), m.GetState() == "paused"
 		source, target := mirrorEnds(m.GetRule())
-		list.addObject(objectRef{mirrorKind, m.GetName()}, name, []element{anchor(view, plain(name)), mirrorState(m), source, target, mirrorTrigger(m.GetRule()), ago(m.GetLastRun().GetEnded())},
+		list.addObject(objectRef{mirrorKind, m.GetName()}, name, []element{
+			anchor(view, plain(name)),
+			mirrorState(m),
+			source,
+			target,
+			mirrorTrigger(m.GetRule()),
+			ago(m.GetLastRun().GetEnded()),
+		},
 			action{Key: "mirrors.run", Href: view, Post: "run-mirror", Hidden: paused},
 			action{Key: "mirrors.pause", Href: view, Post: "pause-mirror", Hidden: paused},
 			action{Key: "mirrors.resume", Href: view, Post: "resume-mirror", Hidden: !paused},
@@ -105,7 +116,8 @@ func (c *Console) mirrorList(v *visit, at place) (*page, error) {
 }
 
 func mirrorCounts(n *metav1.MirrorCount) element {
-	return when(n != nil, tr("mirrors.counts", number(n.GetCopied()), number(n.GetSame()+n.GetKept()), number(n.GetFailed()), byteSize(n.GetBytes())))
+	return when(n != nil, tr("mirrors.counts",
+		number(n.GetCopied()), number(n.GetSame()+n.GetKept()), number(n.GetFailed()), byteSize(n.GetBytes())))
 }
 
 func (c *Console) mirrorDetails(v *visit, at place, m *adminv1.Mirror) *page {
@@ -125,7 +137,10 @@ func (c *Console) mirrorDetails(v *visit, at place, m *adminv1.Mirror) *page {
 	if m.GetState() == "paused" {
 		controls = group{steer("resume-mirror", "mirrors.resume", "mirrors.resume.done", metav1.Steering_STEERING_RESUME)}
 	}
-	failures := &table{Key: "mirrors.failures", Columns: []column{{Key: "hooks.image"}, {Key: "act.plan.why", Text: true}, {Key: "mirrors.next_try", Wide: true}}}
+	failures := &table{
+		Key:     "mirrors.failures",
+		Columns: []column{{Key: "hooks.image"}, {Key: "act.plan.why", Text: true}, {Key: "mirrors.next_try", Wide: true}},
+	}
 	for _, f := range m.GetFailures() {
 		failures.add("", []element{plain(imageOfEvent(f.GetRepository(), f.GetReference())), english(f.GetReason()), dated(f.GetNextTry())})
 	}
@@ -133,16 +148,25 @@ func (c *Console) mirrorDetails(v *visit, at place, m *adminv1.Mirror) *page {
 	return &page{
 		Title: at.shortName(name),
 		Actions: []action{
-			{Key: "frame.button.edit", Href: at.link("edit", "name", name)}, {Key: "frame.button.remove", Href: at.link("remove", "name", name)},
+			{Key: "frame.button.edit", Href: at.link("edit", "name", name)},
+			{Key: "frame.button.remove", Href: at.link("remove", "name", name)},
 		},
 		Body: []element{
 			section{Title: tr("hooks.settings"), Body: slices.Concat([]element{facts{
-				{"act.state", mirrorState(m)}, {"mirrors.source", source}, {"mirrors.target", target},
-				{"hooks.tags", code(r.GetTags()...)}, {"hooks.except_tags", code(r.GetExceptTags()...)}, {"mirrors.trigger", mirrorTrigger(r)},
+				{"act.state", mirrorState(m)},
+				{"mirrors.source", source},
+				{"mirrors.target", target},
+				{"hooks.tags", code(r.GetTags()...)},
+				{"hooks.except_tags", code(r.GetExceptTags()...)},
+				{"mirrors.trigger", mirrorTrigger(r)},
 				{"cluster.mirrors.behind", when(r.GetEvents(), number(m.GetEventsBehind()))},
-				{"cluster.mirrors.run", when(m.GetLastRun() != nil, stacked{ago(m.GetLastRun().GetEnded()), mirrorCounts(m.GetLastRun().GetCount())})},
+				{
+					"cluster.mirrors.run",
+					when(m.GetLastRun() != nil, stacked{ago(m.GetLastRun().GetEnded()), mirrorCounts(m.GetLastRun().GetCount())}),
+				},
 				{"mirrors.next_run", when(m.GetNextRun() != nil, dated(m.GetNextRun()))},
-				{"mirrors.total", mirrorCounts(m.GetCount())}, {"hooks.maker", plain(m.GetMaker())},
+				{"mirrors.total", mirrorCounts(m.GetCount())},
+				{"hooks.maker", plain(m.GetMaker())},
 			}}, controls)},
 			when(len(failures.Rows) > 0, section{Title: tr("mirrors.failures"), Body: []element{failures}}),
 		},

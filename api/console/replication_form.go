@@ -46,7 +46,13 @@ func (c *Console) mirrorForm(v *visit, at place, old *adminv1.Mirror) *page {
 		return p
 	}
 	f.Fields = slices.Insert(f.Fields, 0, formField{Name: "name", Key: "hooks.name", Required: true},
-		formField{Name: "direction", Key: "mirrors.direction", Kind: selectField, Choices: []string{"push", "pull"}, ChoiceKey: "mirrors.direction."})
+		formField{
+			Name:      "direction",
+			Key:       "mirrors.direction",
+			Kind:      selectField,
+			Choices:   []string{"push", "pull"},
+			ChoiceKey: "mirrors.direction.",
+		})
 	f.More = append(f.More, formField{Name: "paused", Key: "mirrors.paused", Kind: checkField})
 	return p
 }
@@ -86,7 +92,10 @@ func rateText(bytesPerSecond int64) string {
 
 // rateFields returns the fields for the rate limits of a mirror or remote.
 func rateFields(bytes int64, requests float64) formFields {
-	fields := formFields{{Name: "bandwidth", Key: "mirrors.bandwidth", Value: rateText(bytes)}, {Name: "requests", Key: "mirrors.requests", Kind: numberField}}
+	fields := formFields{
+		{Name: "bandwidth", Key: "mirrors.bandwidth", Value: rateText(bytes)},
+		{Name: "requests", Key: "mirrors.requests", Kind: numberField},
+	}
 	if requests != 0 {
 		fields[1].Value = strconv.FormatFloat(requests, 'f', -1, 64)
 	}
@@ -110,11 +119,18 @@ func parseRates(v *visit, oldBytes int64) (bytes int64, requests float64, err er
 }
 
 func (c *Console) saveMirror(v *visit, at place, old *adminv1.Mirror) (err error) {
-	pull := old.GetRule().GetPull() || old == nil && v.form("direction") == "pull"
+	pull := old.GetRule().GetPull() || (old == nil && v.form("direction") == "pull")
 	r := &metav1.MirrorRule{
-		Repositories: v.form("repositories"), Remote: v.form("remote"), RemoteRepositories: v.form("remote_repositories"), Pull: pull,
-		Tags: v.formList("tags"), ExceptTags: v.formList("except_tags"), Schedule: v.form("schedule"),
-		Events: !pull && v.form("events") != "", Deletes: v.form("deletes") != "", Overwrite: metav1.Overwrite(slices.Index(overwriteChoices, v.form("overwrite"))),
+		Repositories:       v.form("repositories"),
+		Remote:             v.form("remote"),
+		RemoteRepositories: v.form("remote_repositories"),
+		Pull:               pull,
+		Tags:               v.formList("tags"),
+		ExceptTags:         v.formList("except_tags"),
+		Schedule:           v.form("schedule"),
+		Events:             !pull && v.form("events") != "",
+		Deletes:            v.form("deletes") != "",
+		Overwrite:          metav1.Overwrite(slices.Index(overwriteChoices, v.form("overwrite"))),
 	}
 	r.BytesPerSecond, r.RequestsPerSecond, err = parseRates(v, old.GetRule().GetBytesPerSecond())
 	if err := cmp.Or(err, c.expandProjects(v, v.r.PostForm, "repositories")); err != nil {
@@ -123,7 +139,11 @@ func (c *Console) saveMirror(v *visit, at place, old *adminv1.Mirror) (err error
 	name := old.GetName()
 	if old == nil {
 		var res *adminv1.CreateMirrorResponse
-		res, err = invoke(v, c.api.Mirror.CreateMirror, &adminv1.CreateMirrorRequest{Name: at.fullName(v.form("name")), Rule: r, Paused: v.form("paused") != ""})
+		res, err = invoke(v, c.api.Mirror.CreateMirror, &adminv1.CreateMirrorRequest{
+			Name:   at.fullName(v.form("name")),
+			Rule:   r,
+			Paused: v.form("paused") != "",
+		})
 		name = res.GetName()
 	} else {
 		req := &adminv1.UpdateMirrorRequest{Name: name, Rule: r, RuleRevision: old.GetRuleRevision()}

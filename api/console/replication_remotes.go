@@ -29,7 +29,10 @@ func (c *Console) remoteList(v *visit, at place) (*page, error) {
 		return nil, err
 	}
 	list := &table{Key: "tab.remotes", Empty: "remotes.none", Columns: []column{
-		{Key: "act.name"}, {Key: "remotes.url", Text: true}, {Key: "remotes.user", Wide: true}, {Key: "remotes.used_by", Text: true, Wide: true},
+		{Key: "act.name"},
+		{Key: "remotes.url", Text: true},
+		{Key: "remotes.user", Wide: true},
+		{Key: "remotes.used_by", Text: true, Wide: true},
 	}}
 	for _, r := range res.GetRemotes() {
 		name, edit, foreign := r.GetName(), remoteLink(at, "edit", r.GetName()), !strings.HasPrefix(r.GetName(), at.fullName(""))
@@ -37,16 +40,28 @@ func (c *Console) remoteList(v *visit, at place) (*page, error) {
 			continue
 		}
 		list.addObject(objectRef{remoteKind, name}, name, []element{
-			group{plain(name), when(r.GetShared(), badge(info, tr("remotes.is_shared")))}, stacked{code(r.GetUrl()), muted(english(r.GetProblem()))},
-			group{plain(r.GetUser()), when(r.GetEcr() != nil, tr("remotes.ecr"))}, when(!foreign, code(r.GetUsedBy()...)),
+			group{plain(name), when(r.GetShared(), badge(info, tr("remotes.is_shared")))},
+			stacked{code(r.GetUrl()), muted(english(r.GetProblem()))},
+			group{plain(r.GetUser()), when(r.GetEcr() != nil, tr("remotes.ecr"))},
+			when(!foreign, code(r.GetUsedBy()...)),
 		},
 			action{Key: "hooks.test", Href: edit, Post: "test-remote", Hidden: foreign},
 			action{Key: "frame.button.edit", Href: edit, Hidden: foreign},
 			action{Key: "frame.button.remove", Href: remoteLink(at, "remove", name), Hidden: foreign})
 	}
 	return &page{
-		Help: tr("remotes.intro"), Body: []element{list},
-		Actions: []action{{Key: "remotes.new", ID: "new-remote", Icon: "plus", Primary: at.Project == nil, Href: remoteLink(at, "new", ""), Hidden: at.readOnly()}},
+		Help: tr("remotes.intro"),
+		Body: []element{list},
+		Actions: []action{
+			{
+				Key:     "remotes.new",
+				ID:      "new-remote",
+				Icon:    "plus",
+				Primary: at.Project == nil,
+				Href:    remoteLink(at, "new", ""),
+				Hidden:  at.readOnly(),
+			},
+		},
 	}, nil
 }
 
@@ -60,13 +75,20 @@ func (c *Console) remoteForm(v *visit, at place, old *adminv1.Remote) *page {
 		}
 	}
 	f := &inputForm{
-		ID: "save-remote", Key: "frame.button.save", Cancel: at.URL, Do: func() error { return c.saveRemote(v, at, old, name, url, ca) },
+		ID:     "save-remote",
+		Key:    "frame.button.save",
+		Cancel: at.URL,
+		Do:     func() error { return c.saveRemote(v, at, old, name, url, ca) },
 		Fields: formFields{
 			{Name: "url", Key: "remotes.url", Value: old.GetUrl(), Required: true},
 			{Name: "user", Key: "remotes.user", Value: old.GetUser()},
 			{Name: "password", Key: "remotes.password", Kind: secretField},
 		},
-		More: append(rateFields(old.GetBytesPerSecond(), old.GetRequestsPerSecond()), formField{Name: "ca", Key: "remotes.ca", Kind: areaField}),
+		More: append(rateFields(old.GetBytesPerSecond(), old.GetRequestsPerSecond()), formField{
+			Name: "ca",
+			Key:  "remotes.ca",
+			Kind: areaField,
+		}),
 	}
 	if old.GetHasCa() {
 		f.More = append(f.More, formField{Name: "keep_ca", Key: "remotes.keep_ca", Kind: checkField, Value: checked(true)})
@@ -97,8 +119,15 @@ func (c *Console) saveRemote(v *visit, at place, old *adminv1.Remote, name, url,
 	if err != nil {
 		return err
 	}
-	s := &adminv1.RemoteSettings{Url: &url, User: new(v.form("user")), BytesPerSecond: &bytes, RequestsPerSecond: &requests, Shared: new(v.form("shared") != "")}
-	if password := v.form("password"); password != "" || s.GetUser() == "" && old.GetUser() != "" {
+	s := &adminv1.RemoteSettings{
+		Url:               &url,
+		User:              new(v.form("user")),
+		BytesPerSecond:    &bytes,
+		RequestsPerSecond: &requests,
+		Shared:            new(v.form("shared") != ""),
+	}
+	userRemoved := s.GetUser() == "" && old.GetUser() != ""
+	if password := v.form("password"); password != "" || userRemoved {
 		s.Password = &password
 	}
 	if ca != "" || v.form("keep_ca") == "" {

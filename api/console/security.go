@@ -34,7 +34,13 @@ type securityList struct {
 }
 
 func (c *Console) securityPage(v *visit, _ place) (*page, error) {
-	l := securityList{visit: v, client: c.api.Security, project: strings.ToLower(v.query("project")), search: v.query("q"), severity: v.query("severity")}
+	l := securityList{
+		visit:    v,
+		client:   c.api.Security,
+		project:  strings.ToLower(v.query("project")),
+		search:   v.query("q"),
+		severity: v.query("severity"),
+	}
 	if show := v.query("show"); l.search == "" && (show == showViolations || show == showUnscanned) {
 		l.show = show
 	}
@@ -56,7 +62,9 @@ func (c *Console) securityPage(v *visit, _ place) (*page, error) {
 		return nil, err
 	}
 	p.Body = slices.Concat(p.Body, scanNotes(status), c.recentAlerts(l), lists)
-	p.Actions = []action{{Key: "security.scan", ID: "to-scan", Icon: "shield", Href: link(scanPath, "project", l.project), Hidden: !c.mayScan(v, l.project)}}
+	p.Actions = []action{
+		{Key: "security.scan", ID: "to-scan", Icon: "shield", Href: link(scanPath, "project", l.project), Hidden: !c.mayScan(v, l.project)},
+	}
 	return p, nil
 }
 
@@ -71,9 +79,17 @@ func (c *Console) mayScan(v *visit, project string) bool {
 
 func (l securityList) tabs() element {
 	tab := func(key, show, severity string) navItem {
-		return navItem{Key: key, Href: link(securityPath, "show", show, "project", l.project, "severity", severity), Current: show == l.show}
+		return navItem{
+			Key:     key,
+			Href:    link(securityPath, "show", show, "project", l.project, "severity", severity),
+			Current: show == l.show,
+		}
 	}
-	all := []navItem{tab("look.findings", "", l.severity), tab("security.violations", showViolations, l.severity), tab("look.not_scanned", showUnscanned, "")}
+	all := []navItem{
+		tab("look.findings", "", l.severity),
+		tab("security.violations", showViolations, l.severity),
+		tab("look.not_scanned", showUnscanned, ""),
+	}
 	if l.seesAlerts {
 		all = append(all, navItem{Key: "security.alerts", Href: link(securityPath, "show", showAlerts), Current: l.show == showAlerts})
 	}
@@ -83,7 +99,13 @@ func (l securityList) tabs() element {
 func (l securityList) filters() element {
 	search := formField{Name: "q", Key: "security.search"}
 	project := formField{Name: "project", Key: "look.project"}
-	severity := formField{Name: "severity", Key: "look.severity", Kind: selectField, Choices: []string{"", "low", "medium", "high", "critical"}, ChoiceKey: "security.least."}
+	severity := formField{
+		Name:      "severity",
+		Key:       "look.severity",
+		Kind:      selectField,
+		Choices:   []string{"", "low", "medium", "high", "critical"},
+		ChoiceKey: "security.least.",
+	}
 	fields := map[string]formFields{"": {search, project, severity}, showViolations: {project, severity}, showUnscanned: {project}}[l.show]
 	return partOf("security.filters", struct {
 		Show   string
@@ -127,13 +149,26 @@ func (l securityList) lists() ([]element, error) {
 	top := violationTable(first.GetTags())
 	top.Empty = ""
 	return []element{section{
-		Title: tr("security.violations"), Body: []element{top, when(len(top.Rows) == 0, paragraph(none))},
-		Actions: []action{{Key: "security.all", ID: "all-violations", Href: l.with("show", showViolations, "thorough", "1"), Hidden: first.GetNextPageToken() == ""}},
+		Title: tr("security.violations"),
+		Body:  []element{top, when(len(top.Rows) == 0, paragraph(none))},
+		Actions: []action{
+			{
+				Key:    "security.all",
+				ID:     "all-violations",
+				Href:   l.with("show", showViolations, "thorough", "1"),
+				Hidden: first.GetNextPageToken() == "",
+			},
+		},
 	}, images}, err
 }
 
 func (l securityList) images() (*adminv1.SearchImagesResponse, error) {
-	req := &adminv1.SearchImagesRequest{Project: l.project, PageSize: listRows, PageToken: l.query("page"), Thorough: l.query("thorough") != ""}
+	req := &adminv1.SearchImagesRequest{
+		Project:   l.project,
+		PageSize:  listRows,
+		PageToken: l.query("page"),
+		Thorough:  l.query("thorough") != "",
+	}
 	req.Unscanned = l.show == showUnscanned
 	if !req.GetUnscanned() {
 		req.Search, req.Severity = l.search, l.severity
@@ -174,12 +209,16 @@ func (c *Console) scanPage(v *visit, _ place) (*page, error) {
 	var what element
 	switch {
 	case repository == "":
-		f.Cancel, f.Fields = link(securityPath, "project", v.query("project")), formFields{{Name: "project", Key: "look.project", Value: v.query("project"), Required: true}}
+		f.Cancel = link(securityPath, "project", v.query("project"))
+		f.Fields = formFields{
+			{Name: "project", Key: "look.project", Value: v.query("project"), Required: true},
+		}
 		what = tr("security.scan_project")
 	case req.GetReference() == "":
 		f.Cancel, what = repository.URL(), tr("security.scan_repository", code(repository.Name()))
 	default:
-		f.Cancel, what = repository.SecurityURL(req.GetReference()), tr("security.scan_image", code(req.GetReference()), code(repository.Name()))
+		f.Cancel = repository.SecurityURL(req.GetReference())
+		what = tr("security.scan_image", code(req.GetReference()), code(repository.Name()))
 	}
 	if repository != "" && policy.CheckPattern(repository.Name()) != nil {
 		return nil, renderMissing(v, "look.missing.repository", repository.Name())
@@ -204,7 +243,8 @@ func (c *Console) scanPage(v *visit, _ place) (*page, error) {
 
 // scanPending reports whether a requested scan that includes an image has not ended.
 func (c *Console) scanPending(v *visit, repository repositoryName, digest string) bool {
-	res, _ := invoke(v, c.api.Security.GetScanStatus, &adminv1.GetScanStatusRequest{Project: repository.Project()}) // an error only hides the note
+	// An error only hides the note.
+	res, _ := invoke(v, c.api.Security.GetScanStatus, &adminv1.GetScanStatusRequest{Project: repository.Project()})
 	return slices.ContainsFunc(res.GetPending(), func(s *adminv1.PendingScan) bool {
 		return policy.Covers([]string{s.GetRepositories()}, repository.Name()) && cmp.Or(s.GetDigest(), digest) == digest
 	})

@@ -40,7 +40,10 @@ func alertTable(alerts []*adminv1.Anomaly) *table {
 		{Key: "security.alert_time"}, {Key: "look.rule"}, {Key: "security.alert", Text: true},
 	}}
 	for _, a := range alerts {
-		list.add(a.GetIdentity(), []element{ago(a.GetTime()), badge(warn, plain(a.GetRule())), group{english(a.GetSummary()), hint(code(a.GetEvidence()))}})
+		list.add(
+			a.GetIdentity(),
+			[]element{ago(a.GetTime()), badge(warn, plain(a.GetRule())), group{english(a.GetSummary()), hint(code(a.GetEvidence()))}},
+		)
 	}
 	return list
 }

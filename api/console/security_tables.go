@@ -30,23 +30,36 @@ func severityCounts(findings map[string]int32) group {
 // imageCells returns the cells with an image's name and its tags.
 func imageCells(image *adminv1.ScannedImage) (name, tags element) {
 	repository := repositoryName(image.GetRepository())
-	name = group{anchor(repository.SecurityURL(image.GetDigest()), plain(repository.Name())), hint(group{shortened(image.GetDigest()), plain(image.GetPlatform())})}
+	name = group{
+		anchor(repository.SecurityURL(image.GetDigest()), plain(repository.Name())),
+		hint(group{shortened(image.GetDigest()), plain(image.GetPlatform())}),
+	}
 	tags = collapsed(each(image.GetTags(), func(tag string) element { return anchor(repository.SecurityURL(tag), plain(tag)) }), tagsInRow)
 	if tags == nil {
 		tags = muted(tr("look.untagged"))
 	}
 	indexes := len(image.GetIndexes())
-	return name, group{tags, when(indexes > 0, hint(trCount("security.platform_of", indexes))), when(image.GetTruncated(), hint(tr("security.truncated")))}
+	return name, group{
+		tags,
+		when(indexes > 0, hint(trCount("security.platform_of", indexes))),
+		when(image.GetTruncated(), hint(tr("security.truncated"))),
+	}
 }
 
 func vulnerableTable(images []*adminv1.ScannedImage, project string) *table {
 	list := &table{Key: "security.images", Empty: "security.none.images", Columns: []column{
-		{Key: "security.image"}, {Key: "look.tags"}, {Key: "look.findings", Text: true}, {Key: "security.total", Wide: true}, {Key: "look.scanned", Wide: true},
+		{Key: "security.image"},
+		{Key: "look.tags"},
+		{Key: "look.findings", Text: true},
+		{Key: "security.total", Wide: true},
+		{Key: "look.scanned", Wide: true},
 	}}
 	for _, image := range images {
 		name, tags := imageCells(image)
-		found := collapsed(each(image.GetVulnerabilities(), func(f *adminv1.Vulnerability) element { return findingLine(f, project) }), findingsInRow)
-		more := when(image.GetMore(), hint(anchor(repositoryName(image.GetRepository()).SecurityURL(image.GetDigest())+"#findings", tr("security.all"))))
+		lines := each(image.GetVulnerabilities(), func(f *adminv1.Vulnerability) element { return findingLine(f, project) })
+		found := collapsed(lines, findingsInRow)
+		findingsURL := repositoryName(image.GetRepository()).SecurityURL(image.GetDigest()) + "#findings"
+		more := when(image.GetMore(), hint(anchor(findingsURL, tr("security.all"))))
 		scanned := group{ago(image.GetScanned()), when(image.GetOutcome() != "done", wordBadge(image.GetOutcome()))}
 		list.add(image.GetRepository(), []element{name, tags, group{found, more}, severityCounts(image.GetFindings()), scanned})
 	}
@@ -68,7 +81,11 @@ func findingLine(f *adminv1.Vulnerability, project string) element {
 }
 
 func unscannedTable(images []*adminv1.ScannedImage) *table {
-	list := &table{Key: "look.not_scanned", Empty: "security.none.unscanned", Columns: []column{{Key: "security.image"}, {Key: "look.tags"}, {Key: "look.why", Text: true}}}
+	list := &table{
+		Key:     "look.not_scanned",
+		Empty:   "security.none.unscanned",
+		Columns: []column{{Key: "security.image"}, {Key: "look.tags"}, {Key: "look.why", Text: true}},
+	}
 	for _, image := range images {
 		name, tags := imageCells(image)
 		why := tr("security.unscanned." + image.GetOutcome())
@@ -89,7 +106,12 @@ func violationTable(tags []*adminv1.TagVerdict) *table {
 		for _, r := range tag.GetRulings() {
 			if r.GetStanding() == "unmet" {
 				blocked := when(r.GetRefusesPulls(), badge(bad, tr("security.blocked")))
-				rules = append(rules, group{plain(r.GetRule()), muted(tr("look.rule_kind." + r.GetKind())), blocked, hint(english(r.GetWhy()))})
+				rules = append(rules, group{
+					plain(r.GetRule()),
+					muted(tr("look.rule_kind." + r.GetKind())),
+					blocked,
+					hint(english(r.GetWhy())),
+				})
 			}
 		}
 		name := tag.GetRepository() + ":" + tag.GetTag()

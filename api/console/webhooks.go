@@ -24,14 +24,16 @@ func (c *Console) routeWebhooks() {
 
 // withEntry returns a builder for a page about the webhook, mirror or remote that the parameter "name" selects. An entry of
 // another project counts as missing.
-func withEntry[T any](kind metav1.ObjectKind, find func(v *visit, at place, name string) ([]T, error), build func(*visit, place, T) *page) pageBuilder {
+func withEntry[T any](
+	kind metav1.ObjectKind, find func(v *visit, at place, name string) ([]T, error), build func(*visit, place, T) *page,
+) pageBuilder {
 	return func(v *visit, at place) (*page, error) {
 		name := v.query("name")
 		if name == "" || !strings.HasPrefix(name, at.fullName("")) {
 			return v.gone(at.URL, name)
 		}
 		found, err := find(v, at, name)
-		if notFound(err) || err == nil && len(found) == 0 {
+		if notFound(err) || (err == nil && len(found) == 0) {
 			return v.gone(at.URL, name)
 		}
 		if err != nil {
@@ -73,13 +75,22 @@ func (c *Console) webhookList(v *visit, at place) (*page, error) {
 		return nil, err
 	}
 	list := &table{Key: "tab.webhooks", Empty: "hooks.none", Columns: []column{
-		{Key: "act.name"}, {Key: "act.state", Text: true}, {Key: "hooks.receiver", Text: true, Wide: true}, {Key: "hooks.actions", Text: true, Wide: true},
-		{Key: "cluster.webhooks.delivered", Wide: true}, {Key: "cluster.webhooks.aside", Number: true, Wide: true},
+		{Key: "act.name"},
+		{Key: "act.state", Text: true},
+		{Key: "hooks.receiver", Text: true, Wide: true},
+		{Key: "hooks.actions", Text: true, Wide: true},
+		{Key: "cluster.webhooks.delivered", Wide: true},
+		{Key: "cluster.webhooks.aside", Number: true, Wide: true},
 	}}
 	for _, h := range res.GetWebhooks() {
 		name, view := at.shortName(h.GetName()), at.link("view", "name", h.GetName())
 		list.addObject(objectRef{webhookKind, h.GetName()}, name, []element{
-			anchor(view, plain(name)), feedState(h.GetState(), h.GetReason()), code(h.GetReceiver()), code(h.GetActions()...), ago(h.GetDelivered()), number(h.GetSetAside()),
+			anchor(view, plain(name)),
+			feedState(h.GetState(), h.GetReason()),
+			code(h.GetReceiver()),
+			code(h.GetActions()...),
+			ago(h.GetDelivered()),
+			number(h.GetSetAside()),
 		},
 			action{Key: "hooks.test", Href: view, Post: "test-webhook"},
 			action{Key: "frame.button.edit", Href: at.link("edit", "name", h.GetName())},
@@ -113,7 +124,8 @@ func (c *Console) webhookDetails(v *visit, at place, h *adminv1.Webhook) *page {
 	return &page{
 		Title: at.shortName(name),
 		Actions: []action{
-			{Key: "frame.button.edit", Href: at.link("edit", "name", name)}, {Key: "frame.button.remove", Href: at.link("remove", "name", name)},
+			{Key: "frame.button.edit", Href: at.link("edit", "name", name)},
+			{Key: "frame.button.remove", Href: at.link("remove", "name", name)},
 		},
 		Body: []element{
 			section{Title: tr("hooks.settings"), Body: []element{facts{
@@ -122,7 +134,11 @@ func (c *Console) webhookDetails(v *visit, at place, h *adminv1.Webhook) *page {
 				{"hooks.tags", code(h.GetOptions().GetTags()...)}, {"hooks.except_tags", code(h.GetOptions().GetExceptTags()...)},
 				{"hooks.format", code(h.GetFormat())}, {"hooks.maker", plain(h.GetMaker())},
 			}, test}},
-			when(len(h.GetEvents()) > 0, section{Title: tr("cluster.webhooks.aside"), Help: tr("hooks.aside"), Body: []element{deadLetterTable(at, h), retry}}),
+			when(len(h.GetEvents()) > 0, section{
+				Title: tr("cluster.webhooks.aside"),
+				Help:  tr("hooks.aside"),
+				Body:  []element{deadLetterTable(at, h), retry},
+			}),
 			section{Title: tr("hooks.deliveries"), Help: tr("hooks.deliveries.intro"), Body: []element{deliveryTable(h)}},
 		},
 	}
@@ -143,7 +159,15 @@ func deliveryTable(h *adminv1.Webhook) *table {
 		if !d.GetAccepted() {
 			result = badge(bad, tr("hooks.failed"))
 		}
-		list.add(d.GetId(), []element{code(d.GetAction()), plain(imageOfEvent(d.GetRepository(), d.GetTag())), ago(d.GetTime()), group{result, english(d.GetOutcome())}})
+		list.add(
+			d.GetId(),
+			[]element{
+				code(d.GetAction()),
+				plain(imageOfEvent(d.GetRepository(), d.GetTag())),
+				ago(d.GetTime()),
+				group{result, english(d.GetOutcome())},
+			},
+		)
 	}
 	return list
 }
@@ -152,8 +176,21 @@ func deadLetterTable(at place, h *adminv1.Webhook) *table {
 	list := eventTable("cluster.webhooks.aside")
 	for _, e := range h.GetEvents() {
 		image := imageOfEvent(e.GetRepository(), e.GetTag())
-		list.add(image, []element{code(e.GetAction()), plain(image), ago(e.GetTime()), group{when(e.GetAgain(), badge(info, tr("hooks.retrying"))), english(e.GetReason())}},
-			action{Key: "hooks.retry", Post: "retry-events", Href: at.link("view", "name", h.GetName(), "event", e.GetId()), Hidden: e.GetAgain()})
+		list.add(
+			image,
+			[]element{
+				code(e.GetAction()),
+				plain(image),
+				ago(e.GetTime()),
+				group{when(e.GetAgain(), badge(info, tr("hooks.retrying"))), english(e.GetReason())},
+			},
+			action{
+				Key:    "hooks.retry",
+				Post:   "retry-events",
+				Href:   at.link("view", "name", h.GetName(), "event", e.GetId()),
+				Hidden: e.GetAgain(),
+			},
+		)
 	}
 	return list
 }
@@ -180,16 +217,29 @@ func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 		{Name: "url", Key: "hooks.url", Kind: secretField, Required: old == nil},
 		{Name: "secret", Key: "hooks.secret", Kind: secretField},
 		{Name: "header", Key: "hooks.header", Kind: secretField},
-		{Name: "format", Key: "hooks.format", Kind: selectField, Choices: []string{"cloudevents", "harbor", "distribution", "slack", "teams"}, Value: old.GetFormat()},
+		{
+			Name:    "format",
+			Key:     "hooks.format",
+			Kind:    selectField,
+			Choices: []string{"cloudevents", "harbor", "distribution", "slack", "teams"},
+			Value:   old.GetFormat(),
+		},
 		{Name: "repositories", Key: "hooks.repositories", Value: cmp.Or(old.GetRepositories(), at.Pattern()), Required: true},
-		{Name: "actions", Key: "hooks.actions", Kind: checksField, Choices: actions, Value: cmp.Or(strings.Join(old.GetActions(), " "), "tag.push")},
+		{
+			Name:    "actions",
+			Key:     "hooks.actions",
+			Kind:    checksField,
+			Choices: actions,
+			Value:   cmp.Or(strings.Join(old.GetActions(), " "), "tag.push"),
+		},
 	}
 	if old == nil {
 		f.Fields = slices.Insert(f.Fields, 0, formField{Name: "name", Key: "hooks.name", Required: true})
 		return &page{Title: v.text("hooks.new"), Help: tr("hooks.permissions"), Body: []element{f}}
 	}
 	f.Fields = slices.Insert(f.Fields, 3,
-		formField{Name: "no_secret", Key: "hooks.no_secret", Kind: checkField}, formField{Name: "no_header", Key: "hooks.no_header", Kind: checkField})
+		formField{Name: "no_secret", Key: "hooks.no_secret", Kind: checkField},
+		formField{Name: "no_header", Key: "hooks.no_header", Kind: checkField})
 	f.Seen = fingerprint(old.GetCreated().AsTime(), old.GetReceiver(), old.GetRepositories(), old.GetActions(), old.GetFormat(),
 		o.GetTags(), o.GetExceptTags(), o.GetTimeout().AsDuration(), o.GetAllPushes())
 	return &page{
@@ -205,9 +255,16 @@ func (c *Console) saveWebhook(v *visit, at place, old *adminv1.Webhook) error {
 		return err
 	}
 	req := &adminv1.CreateWebhookRequest{
-		Name: cmp.Or(old.GetName(), at.fullName(v.form("name"))), Repositories: cmp.Or(v.form("repositories"), at.Pattern()),
-		Actions: v.formList("actions"), Format: v.form("format"), Target: &adminv1.WebhookTarget{Url: v.form("url"), Secret: v.form("secret")},
-		Options: &adminv1.WebhookOptions{Tags: v.formList("tags"), ExceptTags: v.formList("except_tags"), AllPushes: v.form("all_pushes") != ""},
+		Name:         cmp.Or(old.GetName(), at.fullName(v.form("name"))),
+		Repositories: cmp.Or(v.form("repositories"), at.Pattern()),
+		Actions:      v.formList("actions"),
+		Format:       v.form("format"),
+		Target:       &adminv1.WebhookTarget{Url: v.form("url"), Secret: v.form("secret")},
+		Options: &adminv1.WebhookOptions{
+			Tags:       v.formList("tags"),
+			ExceptTags: v.formList("except_tags"),
+			AllPushes:  v.form("all_pushes") != "",
+		},
 	}
 	if seconds > 0 {
 		req.Options.Timeout = durationpb.New(time.Duration(seconds * float64(time.Second)))
@@ -232,10 +289,20 @@ func (c *Console) saveWebhook(v *visit, at place, old *adminv1.Webhook) error {
 // webhookUpdate returns the request that applies a form to an existing webhook. Empty secret fields keep the stored values.
 func webhookUpdate(v *visit, form *adminv1.CreateWebhookRequest) *adminv1.UpdateWebhookRequest {
 	req := &adminv1.UpdateWebhookRequest{
-		Name: form.GetName(), Repositories: form.GetRepositories(), Actions: form.GetActions(), Format: form.GetFormat(), Target: form.GetTarget(),
-		Options: form.GetOptions(), Fields: []string{"repositories", "actions", "format", "tags", "except_tags", "timeout", "all_pushes"},
+		Name:         form.GetName(),
+		Repositories: form.GetRepositories(),
+		Actions:      form.GetActions(),
+		Format:       form.GetFormat(),
+		Target:       form.GetTarget(),
+		Options:      form.GetOptions(),
+		Fields:       []string{"repositories", "actions", "format", "tags", "except_tags", "timeout", "all_pushes"},
 	}
-	for _, f := range [][2]string{{"url", v.form("url")}, {"secret", v.form("secret") + v.form("no_secret")}, {"headers", v.form("header") + v.form("no_header")}} {
+	inputs := [][2]string{
+		{"url", v.form("url")},
+		{"secret", v.form("secret") + v.form("no_secret")},
+		{"headers", v.form("header") + v.form("no_header")},
+	}
+	for _, f := range inputs {
 		if f[1] != "" {
 			req.Fields = append(req.Fields, f[0])
 		}
