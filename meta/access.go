@@ -131,9 +131,19 @@ func fromPolicyError(rights policy.Rights, err error) error {
 	case !errors.As(err, &denied):
 		return invalid(metav1.Noun_NOUN_POLICY, "%v", err)
 	case denied.Protected:
-		return &Error{Kind: metav1.Kind_KIND_IMMUTABLE, Noun: metav1.Noun_NOUN_TAG, Message: err.Error(), Names: []string{denied.Rule, denied.Tag}}
+		return &Error{
+			Kind:    metav1.Kind_KIND_IMMUTABLE,
+			Noun:    metav1.Noun_NOUN_TAG,
+			Message: err.Error(),
+			Names:   []string{denied.Rule, denied.Tag},
+		}
 	}
-	rejection := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_POLICY, Message: err.Error(), Names: []string{denied.Rule, denied.Tag}}
+	rejection := &Error{
+		Kind:    metav1.Kind_KIND_DENIED,
+		Noun:    metav1.Noun_NOUN_POLICY,
+		Message: err.Error(),
+		Names:   []string{denied.Rule, denied.Tag},
+	}
 	if rights.Subject() == policy.Anonymous {
 		rejection.Kind, rejection.Message = metav1.Kind_KIND_UNAUTHENTICATED, "authentication required: "+rejection.Message
 	}
@@ -184,7 +194,8 @@ func patternPrefixes(patterns []string) (out []string) {
 // has the current revision number.
 func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 	if current := a.rules.Policy(); c.GetRevision() != current.GetRevision() && rights.Allows(policy.Administer, "") {
-		return nil, conflict(metav1.Noun_NOUN_POLICY, "the access rules have changed to revision %d since revision %d: preview the changes again",
+		return nil, conflict(metav1.Noun_NOUN_POLICY,
+			"the access rules have changed to revision %d since revision %d: preview the changes again",
 			current.GetRevision(), c.GetRevision())
 	}
 	next, err := rights.Apply(c)

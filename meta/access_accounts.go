@@ -98,16 +98,19 @@ func CheckAccount(subject string, a *metav1.Account) error {
 		return invalid(metav1.Noun_NOUN_SECRET, "account: %v", err)
 	case !strings.HasPrefix(subject, policy.KindUser), policy.KindLogin+a.GetSource() == policy.Htpasswd,
 		a.GetId() == "", len(a.GetId()) > maxAccountID, !utf8.ValidString(a.GetId()):
-		return invalid(metav1.Noun_NOUN_SECRET, "account: expected a user of an external identity provider, with an id of 1 to %d bytes of text", maxAccountID)
+		return invalid(metav1.Noun_NOUN_SECRET,
+			"account: expected a user of an external identity provider, with an id of 1 to %d bytes of text", maxAccountID)
 	case n > maxGroups:
-		return invalid(metav1.Noun_NOUN_SECRET, "%s is in %d groups, at most %d are accepted: configure %s to send fewer groups", subject, n, maxGroups, a.GetSource())
+		return invalid(metav1.Noun_NOUN_SECRET,
+			"%s is in %d groups, at most %d are accepted: configure %s to send fewer groups", subject, n, maxGroups, a.GetSource())
 	}
 	return nil
 }
 
 // SameAccount reports whether two accounts are equal, ignoring their timestamps.
 func SameAccount(a, b *metav1.Account) bool {
-	return a.GetSource() == b.GetSource() && a.GetId() == b.GetId() && a.GetAbsent() == b.GetAbsent() && slices.Equal(a.GetGroups(), b.GetGroups())
+	return a.GetSource() == b.GetSource() && a.GetId() == b.GetId() &&
+		a.GetAbsent() == b.GetAbsent() && slices.Equal(a.GetGroups(), b.GetGroups())
 }
 
 func checkAccountUnchanged(subject string, row *metav1.Account, seen uint64) error {
@@ -129,7 +132,12 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		return nil, err
 	}
 	row := &metav1.Account{
-		Source: given.GetSource(), Id: given.GetId(), Groups: given.GetGroups(), Absent: given.GetAbsent(), Created: t.stamp(), Changed: t.stamp(),
+		Source:  given.GetSource(),
+		Id:      given.GetId(),
+		Groups:  given.GetGroups(),
+		Absent:  given.GetAbsent(),
+		Created: t.stamp(),
+		Changed: t.stamp(),
 	}
 	switch {
 	case old == nil:
@@ -139,10 +147,12 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		t.dropAccount(subject)
 	case issuerMoved(old, row):
 		former, _, _ := strings.Cut(old.GetId(), "#")
-		return nil, unauthenticated("the name %s came from the issuer %s: if that is the same provider, an admin can add it to people.formerissuers of %s; "+
+		return nil, unauthenticated("the name %s came from the issuer %s: "+
+			"if that is the same provider, an admin can add it to people.formerissuers of %s; "+
 			"otherwise `pontoon user delete %[1]s` frees the name", subject, former, old.GetSource())
 	default:
-		return nil, unauthenticated("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`", subject, old.GetSource())
+		return nil, unauthenticated("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`",
+			subject, old.GetSource())
 	}
 	if err := t.rename(subject, row); err != nil {
 		return nil, err

@@ -26,8 +26,17 @@ func ActorOf(id policy.Identity) *metav1.Actor {
 func identityOf(a *metav1.Actor) policy.Identity {
 	address, _ := netip.AddrFromSlice(a.GetAddress())
 	id := policy.Identity{
-		Name: a.GetName(), Method: a.GetMethod(), Groups: a.GetGroups(), Source: a.GetSource(), Trust: a.GetTrust(), Session: a.GetSession(),
-		Subject: a.GetSubject(), Secret: a.GetSecret(), Issued: a.GetIssued(), Address: address, Time: a.GetTime(),
+		Name:    a.GetName(),
+		Method:  a.GetMethod(),
+		Groups:  a.GetGroups(),
+		Source:  a.GetSource(),
+		Trust:   a.GetTrust(),
+		Session: a.GetSession(),
+		Subject: a.GetSubject(),
+		Secret:  a.GetSecret(),
+		Issued:  a.GetIssued(),
+		Address: address,
+		Time:    a.GetTime(),
 	}
 	for _, g := range a.GetGrants() {
 		id.Grants = append(id.Grants, policy.Access{Repository: g.GetRepository(), Verb: policy.Verb(g.GetVerb())})
@@ -126,7 +135,8 @@ func (t accounts) mayManage(subject string, patterns []string) error {
 func (t accounts) isInteractiveLogin(subject string) bool {
 	actor := t.env.GetActor()
 	method, fromIssuer := actor.GetMethod(), actor.GetSession() != "" && actor.GetSecret() == ""
-	return t.rights.Subject() == subject && (method == "htpasswd" || method == policy.SourceLDAP || method == policy.MethodOIDC && fromIssuer)
+	interactive := method == "htpasswd" || method == policy.SourceLDAP || (method == policy.MethodOIDC && fromIssuer)
+	return t.rights.Subject() == subject && interactive
 }
 
 // mayIssue authorizes a new secret. An admin may not create a user's token, which would let the admin act under the
@@ -139,15 +149,18 @@ func (t accounts) mayIssue(c *metav1.IssueSecret) error {
 	if t.isInteractiveLogin(subject) {
 		return nil
 	}
-	return &policy.DeniedError{Message: "to create a personal access token, log in with your password or with `pontoon login`, or use the admin socket of a node"}
+	return &policy.DeniedError{
+		Message: "to create a personal access token, log in with your password or with `pontoon login`, or use the admin socket of a node",
+	}
 }
 
 // mayRevoke authorizes a revocation. Any secret may revoke itself. OIDC users have no password, so they may revoke their
 // other tokens with the token of their login.
 func (t accounts) mayRevoke(c *metav1.RevokeSecret) error {
 	actor := t.env.GetActor()
-	selfService := c.GetId() != "" && c.GetId() == actor.GetSecret() || actor.GetMethod() == policy.MethodOIDC
-	if selfService && t.rights.Subject() == c.GetSubject() || t.isInteractiveLogin(c.GetSubject()) {
+	ownSecret := c.GetId() != "" && c.GetId() == actor.GetSecret()
+	selfService := ownSecret || actor.GetMethod() == policy.MethodOIDC
+	if (selfService && t.rights.Subject() == c.GetSubject()) || t.isInteractiveLogin(c.GetSubject()) {
 		return nil
 	}
 	return t.mayManage(c.GetSubject(), t.rules.Owner(c.GetSubject()))
@@ -161,7 +174,8 @@ func (t accounts) mayDisable(c *metav1.DisableSubject) error {
 		return t.mayManage(subject, t.rules.Owner(subject))
 	}
 	err := t.mayManage(subject, t.rules.Reach(subject))
-	if err == nil && t.read(nameKey(nil, rangeDisabled, subject), row) && row.GetFromAbove() && !t.rights.Allows(policy.Administer, policy.Everything) {
+	if err == nil && t.read(nameKey(nil, rangeDisabled, subject), row) &&
+		row.GetFromAbove() && !t.rights.Allows(policy.Administer, policy.Everything) {
 		return &policy.DeniedError{Message: subject + " was disabled by an admin of **, and only an admin of ** can enable it"}
 	}
 	return err

@@ -77,7 +77,8 @@ func (t accounts) retireEarlierSecrets() {
 			return true
 		}
 		e := &metav1.Event{}
-		if t.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET && strings.HasPrefix(e.GetSubject(), policy.KindRobot) {
+		if t.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET &&
+			strings.HasPrefix(e.GetSubject(), policy.KindRobot) {
 			revoked := &metav1.Stamp{ClusterTime: e.GetClusterTime(), WallTime: e.GetWallTime(), Actor: e.GetActor()}
 			ended = append(ended, SecretItem{e.GetSubject(), e.GetSecret(), &metav1.Secret{Revoked: revoked}})
 		}

@@ -37,7 +37,7 @@ func (s SecretItem) Password() bool { return len(s.GetSha256()) == 0 }
 
 // Ended reports whether the secret is revoked, or expired at the given time in Unix nanoseconds.
 func (s SecretItem) Ended(at int64) bool {
-	return s.GetRevoked() != nil || s.GetExpires() != 0 && at >= s.GetExpires()
+	return s.GetRevoked() != nil || (s.GetExpires() != 0 && at >= s.GetExpires())
 }
 
 func secretKey(k []byte, subject, id string) []byte {
@@ -136,9 +136,11 @@ func unauthenticated(format string, args ...any) error {
 func addressDenied(id policy.Identity) error {
 	if !id.Address.IsValid() {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
-			"%s is limited to listed addresses, but the client's address is unknown: the load balancer must send the PROXY protocol or be in http.forwarded.trusted", id.Subject)
+			"%s is limited to listed addresses, but the client's address is unknown: "+
+				"the load balancer must send the PROXY protocol or be in http.forwarded.trusted", id.Subject)
 	}
-	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s may not connect from %s: the address is not in its list", id.Subject, id.Address)
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
+		"%s may not connect from %s: the address is not in its list", id.Subject, id.Address)
 }
 
 // accounts implements authorization and the commands for the access policy, subjects and secrets.
@@ -169,7 +171,7 @@ func (t accounts) checkSubject(subject string) error {
 // checkEnabled rejects a disabled user and a retired robot. A disabled robot passes, so that it can get a new secret
 // before it is enabled.
 func (t accounts) checkEnabled(subject string) error {
-	if robot := t.rules.Robot(subject); robot.GetRetired() || robot == nil && t.has(nameKey(nil, rangeDisabled, subject)) {
+	if robot := t.rules.Robot(subject); robot.GetRetired() || (robot == nil && t.has(nameKey(nil, rangeDisabled, subject))) {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET, "%s: is disabled", subject)
 	}
 	return nil
@@ -191,7 +193,13 @@ func checkSecret(s *metav1.Secret) error {
 
 func (t accounts) issueSecret(c *metav1.IssueSecret) (*metav1.Result, error) {
 	s := c.GetSecret()
-	row := &metav1.Secret{Sha256: s.GetSha256(), Description: s.GetDescription(), Expires: s.GetExpires(), Limit: s.GetLimit(), Source: s.GetSource()}
+	row := &metav1.Secret{
+		Sha256:      s.GetSha256(),
+		Description: s.GetDescription(),
+		Expires:     s.GetExpires(),
+		Limit:       s.GetLimit(),
+		Source:      s.GetSource(),
+	}
 	if t.isInteractiveLogin(c.GetSubject()) {
 		row.Source = t.env.GetActor().GetSource()
 	}
@@ -204,7 +212,13 @@ func (t accounts) issueSecret(c *metav1.IssueSecret) (*metav1.Result, error) {
 // storeSecret validates and timestamps a secret and adds it to the command's subject.
 func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.Result, error) {
 	subject := c.GetSubject()
-	if err := cmp.Or(t.checkSubject(subject), t.checkEnabled(subject), checkSecret(s), t.checkRoleVersion(metav1.Noun_NOUN_SECRET, s.GetLimit().GetRole())); err != nil {
+	err := cmp.Or(
+		t.checkSubject(subject),
+		t.checkEnabled(subject),
+		checkSecret(s),
+		t.checkRoleVersion(metav1.Noun_NOUN_SECRET, s.GetLimit().GetRole()),
+	)
+	if err != nil {
 		return nil, err
 	}
 	id := SecretID([sha256.Size]byte(s.GetSha256()))
@@ -288,7 +302,8 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 		return nil, err
 	}
 	row, byGlobalAdmin := &metav1.Disabled{}, t.rights.Allows(policy.Administer, policy.Everything)
-	if disabled := t.read(nameKey(nil, rangeDisabled, subject), row); disabled == c.GetDisabled() && (!disabled || !byGlobalAdmin || row.GetFromAbove()) {
+	disabled := t.read(nameKey(nil, rangeDisabled, subject), row)
+	if disabled == c.GetDisabled() && (!disabled || !byGlobalAdmin || row.GetFromAbove()) {
 		return nil, nil
 	}
 	if !c.GetDisabled() {
@@ -329,12 +344,14 @@ func (t accounts) dropSecret(s SecretItem) {
 
 func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 	subject, node := c.GetSubject(), t.env.GetNodeId()
-	if err := cmp.Or(t.checkSubject(subject), t.checkEnabled(subject), checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId())); err != nil {
+	err := cmp.Or(t.checkSubject(subject), t.checkEnabled(subject), checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId()))
+	if err != nil {
 		return nil, err
 	}
 	row := &metav1.Secret{Created: t.stamp(), LastUsed: t.wall}
 	if !t.read(secretKey(nil, subject, c.GetId()), row) {
-		if lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() }); len(lines) >= maxPasswordLines {
+		lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() })
+		if len(lines) >= maxPasswordLines {
 			t.revoke(lines[0])
 		}
 	}

@@ -95,7 +95,10 @@ func (t accounts) sweepExchanges() {
 func (t accounts) revokeJobs(subject, id string) int64 {
 	var ids []string
 	if id == "" {
-		_ = t.access().eachSecret(rangeJob, subject, func(s SecretItem) bool { ids = append(ids, s.ID); return true }) // the error is kept in rows.err
+		_ = t.access().eachSecret(rangeJob, subject, func(s SecretItem) bool { // the error is kept in rows.err
+			ids = append(ids, s.ID)
+			return true
+		})
 	} else if t.has(jobKey(nil, subject, id)) {
 		ids = []string{id}
 	}

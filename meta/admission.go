@@ -117,7 +117,15 @@ func (v *View) evaluator(repository string, now int64) *evaluator {
 }
 
 func (v *View) evaluatorWith(p *metav1.VerdictPolicy, repository string, now int64) *evaluator {
-	return &evaluator{rows: &v.rows, policy: p, system: v.system, repository: repository, index: v.index + 1, now: now, budget: maxFindingsRead}
+	return &evaluator{
+		rows:       &v.rows,
+		policy:     p,
+		system:     v.system,
+		repository: repository,
+		index:      v.index + 1,
+		now:        now,
+		budget:     maxFindingsRead,
+	}
 }
 
 // admissionRules returns the admission rules that cover a repository. It checks the cluster version, because a restore
@@ -335,7 +343,8 @@ func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
 	unmet, uncheckable := false, false
 	for _, r := range violated {
 		wanted = append(wanted, r.wanted...)
-		unmet, uncheckable = unmet || r.Standing == Unmet, uncheckable || r.Standing == Pending && len(r.wanted) == 0
+		unmet = unmet || r.Standing == Unmet
+		uncheckable = uncheckable || (r.Standing == Pending && len(r.wanted) == 0)
 	}
 	if unmet {
 		violated = slices.DeleteFunc(violated, func(r Ruling) bool { return r.Standing != Unmet })
@@ -343,12 +352,15 @@ func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
 	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
 	switch {
 	case unmet:
-		e.Message = fmt.Sprintf("policy violation: %s:%s may not move onto this image: %s. %s", ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
+		e.Message = fmt.Sprintf("policy violation: %s:%s may not move onto this image: %s. %s",
+			ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
 	case uncheckable:
-		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newContentPrefix, ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
+		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newContentPrefix,
+			ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
 	default:
 		e.Kind, e.wanted = metav1.Kind_KIND_PENDING, wanted
-		e.Message = fmt.Sprintf("%s:%s: %s is still being verified or scanned, try again (%s)", ev.repository, tag, d, formatRulings(violated))
+		e.Message = fmt.Sprintf("%s:%s: %s is still being verified or scanned, try again (%s)",
+			ev.repository, tag, d, formatRulings(violated))
 	}
 	return e
 }
@@ -369,8 +381,11 @@ func (ev *evaluator) hadDigest(tag string, d Digest, clock int64) (found bool) {
 	n := 0
 	ev.scan(addName(ev.life(ev.repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
 		v := &metav1.FormerValue{}
-		found = ev.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && (hasClaim(v) ||
-			v.GetRelease() != metav1.Release_RELEASE_EMPTIED && ev.manifest(ev.repository, d).GetPushed().GetIndex() <= v.GetEnded().GetIndex())
+		found = ev.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil()
+		if found && !hasClaim(v) {
+			purged := v.GetRelease() == metav1.Release_RELEASE_EMPTIED
+			found = !purged && ev.manifest(ev.repository, d).GetPushed().GetIndex() <= v.GetEnded().GetIndex()
+		}
 		n++
 		return !found && n < maxStep
 	})

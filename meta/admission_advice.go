@@ -28,7 +28,8 @@ func (ev *evaluator) advice(tag string, d Digest, violated []Ruling) string {
 	image := source + "@" + d.String()
 	var sentences []string
 	if len(steps) > 0 {
-		sentences = append(sentences, fmt.Sprintf("To fix this: %s; then run `pontoon promote %s %s:%s`", strings.Join(steps, "; "), image, ev.repository, tag))
+		fix := fmt.Sprintf("To fix this: %s; then run `pontoon promote %s %s:%s`", strings.Join(steps, "; "), image, ev.repository, tag)
+		sentences = append(sentences, fix)
 	}
 	switch {
 	case needsPush:
@@ -55,7 +56,8 @@ func (ev *evaluator) remedies(tag string, d Digest, violated []Ruling) (steps []
 			if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Findings) > 0 && r.DenyProjectExemptions }) {
 				admin = "a registry-wide admin"
 			}
-			step += fmt.Sprintf(", or have %s run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`", admin, strings.Join(ids, " "), ev.repository)
+			step += fmt.Sprintf(", or have %s run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
+				admin, strings.Join(ids, " "), ev.repository)
 		}
 		steps = append(steps, step)
 	}

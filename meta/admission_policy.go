@@ -28,7 +28,8 @@ func (v *View) VerdictPolicy() *metav1.VerdictPolicy { return v.verdicts }
 // SignerID returns the ID of a signer in verification results: a hash of everything that determines whether a signature
 // is theirs. For a signer named PROJECT/NAME it includes the project, so no other policy shares its results.
 func SignerID(s *metav1.Signer) []byte {
-	content, _ := encoding.Marshal(&metav1.Signer{Name: policyProject(s.GetName()), Kind: s.GetKind()}) // fails only for invalid UTF-8, which no command can carry
+	// Marshal fails only for invalid UTF-8, which no command can carry.
+	content, _ := encoding.Marshal(&metav1.Signer{Name: policyProject(s.GetName()), Kind: s.GetKind()})
 	sum := sha256.Sum256(content)
 	return sum[:]
 }
@@ -48,9 +49,12 @@ func (e *PolicyError) Unwrap() error { return invalid(metav1.Noun_NOUN_VERDICT, 
 // CheckVerdictPolicy validates the syntax and limits of an admission policy, but not its keys or certificates. The error
 // is a *PolicyError, or KIND_TOO_LARGE.
 func CheckVerdictPolicy(p *metav1.VerdictPolicy) error {
-	if len(p.GetSigners()) > maxSigners || max(len(p.GetRequirements()), len(p.GetGates())) > maxAdmissionRules || proto.Size(p) > maxVerdictPolicy {
-		return tooLarge(metav1.Noun_NOUN_VERDICT, "policy: got %d signers, %d requirements, %d gates and %d bytes; at most %d, %d, %d and %d are accepted",
-			len(p.GetSigners()), len(p.GetRequirements()), len(p.GetGates()), proto.Size(p), maxSigners, maxAdmissionRules, maxAdmissionRules, maxVerdictPolicy)
+	if len(p.GetSigners()) > maxSigners ||
+		max(len(p.GetRequirements()), len(p.GetGates())) > maxAdmissionRules || proto.Size(p) > maxVerdictPolicy {
+		return tooLarge(metav1.Noun_NOUN_VERDICT,
+			"policy: got %d signers, %d requirements, %d gates and %d bytes; at most %d, %d, %d and %d are accepted",
+			len(p.GetSigners()), len(p.GetRequirements()), len(p.GetGates()), proto.Size(p),
+			maxSigners, maxAdmissionRules, maxAdmissionRules, maxVerdictPolicy)
 	}
 	return cmp.Or(
 		checkSection("signers", p.GetSigners(), checkSigner),
@@ -100,7 +104,10 @@ func checkSigner(s *metav1.Signer) error {
 	if s.GetKind() == nil {
 		return errors.New("expected a key, a certificate, a keyless identity or a trust policy of notation")
 	}
-	return cmp.Or(checkPatterns("repositories", s.GetRepositories(), 0, policy.CheckPattern), checkPatterns("except", s.GetExcept(), 0, policy.CheckPattern))
+	return cmp.Or(
+		checkPatterns("repositories", s.GetRepositories(), 0, policy.CheckPattern),
+		checkPatterns("except", s.GetExcept(), 0, policy.CheckPattern),
+	)
 }
 
 // admissionRule is a signature policy (*metav1.Requirement) or a vulnerability policy (*metav1.Gate).
@@ -112,7 +119,10 @@ type admissionRule interface {
 }
 
 func checkAdmissionRule(r admissionRule) error {
-	return cmp.Or(checkPatterns("repositories", r.GetRepositories(), 1, policy.CheckPattern), checkPatterns("tags", r.GetTags(), 0, policy.CheckTagPattern))
+	return cmp.Or(
+		checkPatterns("repositories", r.GetRepositories(), 1, policy.CheckPattern),
+		checkPatterns("tags", r.GetTags(), 0, policy.CheckTagPattern),
+	)
 }
 
 func checkRequirement(p *metav1.VerdictPolicy, r *metav1.Requirement) error {
@@ -169,7 +179,8 @@ func (t *change) setVerdictPolicy(c *metav1.SetVerdictPolicy) (*metav1.Result, e
 // "PROJECT/" for the policy of a project.
 func (t *change) nextPolicy(old, given *metav1.VerdictPolicy, revision uint64, qualifier string) (*metav1.VerdictPolicy, error) {
 	if revision != old.GetRevision() {
-		return nil, conflict(metav1.Noun_NOUN_VERDICT, "policy: has changed from revision %d to %d: preview the changes again", revision, old.GetRevision())
+		return nil, conflict(metav1.Noun_NOUN_VERDICT,
+			"policy: has changed from revision %d to %d: preview the changes again", revision, old.GetRevision())
 	}
 	next := &metav1.VerdictPolicy{}
 	proto.Merge(next, given)

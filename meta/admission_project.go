@@ -150,14 +150,24 @@ func isEmptyPolicy(p *metav1.VerdictPolicy) bool {
 
 func qualifiedSigners(project string, p *metav1.VerdictPolicy) (all []*metav1.Signer) {
 	for _, s := range p.GetSigners() {
-		all = append(all, &metav1.Signer{Name: project + "/" + s.GetName(), Id: s.GetId(), Repositories: s.GetRepositories(), Except: s.GetExcept(), Kind: s.GetKind()})
+		all = append(all, &metav1.Signer{
+			Name:         project + "/" + s.GetName(),
+			Id:           s.GetId(),
+			Repositories: s.GetRepositories(),
+			Except:       s.GetExcept(),
+			Kind:         s.GetKind(),
+		})
 	}
 	return all
 }
 
 // rulesRow returns the row of rangeProjectRules for a project's policy.
 func rulesRow(project string, p *metav1.VerdictPolicy) *metav1.VerdictPolicy {
-	row := proto.CloneOf(&metav1.VerdictPolicy{Signers: qualifiedSigners(project, p), Requirements: p.GetRequirements(), Gates: p.GetGates()})
+	row := proto.CloneOf(&metav1.VerdictPolicy{
+		Signers:      qualifiedSigners(project, p),
+		Requirements: p.GetRequirements(),
+		Gates:        p.GetGates(),
+	})
 	for _, s := range row.GetSigners() {
 		s.Kind = nil
 	}
@@ -179,7 +189,9 @@ func CheckProjectPolicy(project string, p *metav1.VerdictPolicy) error {
 		return invalid(metav1.Noun_NOUN_NAME, "project: got %.80q, %v", project, err)
 	}
 	if n := countPatterns(p.GetRequirements()) + countPatterns(p.GetGates()); n > maxProjectPatterns {
-		return tooLarge(metav1.Noun_NOUN_VERDICT, "policy: the rules have %d repository and tag patterns, and at most %d are accepted in a project: combine them with *", n, maxProjectPatterns)
+		return tooLarge(metav1.Noun_NOUN_VERDICT,
+			"policy: the rules have %d repository and tag patterns, and at most %d are accepted in a project: combine them with *",
+			n, maxProjectPatterns)
 	}
 	inProject := func(patterns []string) error {
 		if i := slices.IndexFunc(patterns, func(pattern string) bool { return policyProject(pattern) != project }); i >= 0 {
@@ -228,7 +240,11 @@ func (t *change) setProjectPolicy(c *metav1.SetProjectPolicy) (*metav1.Result, e
 	if len(next.GetSigners()) > 0 {
 		t.putEmpty(nameKey(nil, rangeProjectSigners, project))
 	}
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_VERDICT_POLICY, Repository: project + "/**", Subject: describeChanges(old, next)})
+	t.event(&metav1.Event{
+		Action:     metav1.Action_ACTION_SET_VERDICT_POLICY,
+		Repository: project + "/**",
+		Subject:    describeChanges(old, next),
+	})
 	return countResult(1, false), nil
 }
 

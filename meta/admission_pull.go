@@ -156,13 +156,15 @@ func (p *Pull) report(image string, failed []Ruling) {
 	switch {
 	case len(denying) == 0:
 	case denying[0].Standing == Pending:
-		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s is still being verified or scanned, try again (%s)", image, formatRulings(denying))
+		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT,
+			"%s is still being verified or scanned, try again (%s)", image, formatRulings(denying))
 		for _, r := range denying {
 			e.wanted = append(e.wanted, r.wanted...)
 		}
 		p.Refusal = e
 	default:
-		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "policy violation: this image may not be pulled: %s. %s", formatRulings(denying), explain)
+		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
+			"policy violation: this image may not be pulled: %s. %s", formatRulings(denying), explain)
 	}
 }
 
@@ -202,6 +204,7 @@ func (ev *evaluator) isSBOM(d Digest) bool {
 	}
 	var m outline
 	return ev.nature(d) == natureImage && json.Unmarshal(body, &m) == nil && !slices.ContainsFunc(m.Layers, func(l outlinedLayer) bool {
-		return !isStatement(l.MediaType) && !strings.HasPrefix(l.MediaType, "text/spdx") && !strings.HasPrefix(l.MediaType, "application/vnd.cyclonedx")
+		return !isStatement(l.MediaType) && !strings.HasPrefix(l.MediaType, "text/spdx") &&
+			!strings.HasPrefix(l.MediaType, "application/vnd.cyclonedx")
 	})
 }

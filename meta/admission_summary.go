@@ -54,7 +54,7 @@ func (v *View) Summary(repository string, d Digest, now int64) (s Summary, err e
 			if err != nil {
 				return s, err
 			}
-			scanned = scanned || r.GetScanned() != nil && !isUnscannable(r)
+			scanned = scanned || (r.GetScanned() != nil && !isUnscannable(r))
 			unscannable = unscannable && isUnscannable(r)
 			s.count(r)
 		}
@@ -158,7 +158,9 @@ type TagCursor struct{ Repository, Tag string }
 // WalkTags calls each for up to n tags after the cursor, and advances the cursor. It visits the repositories that start
 // with prefix and for which include returns true. It skips fallback tags, but they and the repositories count toward n.
 // done is true if there are no more tags.
-func (v *View) WalkTags(at *TagCursor, prefix string, include func(repository string) bool, n int, each func(repository string, tag TagItem) error) (done bool, err error) {
+func (v *View) WalkTags(
+	at *TagCursor, prefix string, include func(repository string) bool, n int, each func(repository string, tag TagItem) error,
+) (done bool, err error) {
 	if at.Repository < prefix {
 		*at = TagCursor{Repository: prefix} // the prefix may itself be a repository
 	}

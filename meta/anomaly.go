@@ -62,7 +62,8 @@ func (t *change) recordAnomalies(c *metav1.RecordAnomalies) (*metav1.Result, err
 	}
 	state := t.anomalyState()
 	if c.GetRevision() != state.GetRevision() {
-		return nil, conflict(metav1.Noun_NOUN_CURSOR, "anomaly detection: got revision %d, expected %d", c.GetRevision(), state.GetRevision())
+		return nil, conflict(metav1.Noun_NOUN_CURSOR,
+			"anomaly detection: got revision %d, expected %d", c.GetRevision(), state.GetRevision())
 	}
 	for _, p := range c.GetProfiles() {
 		if key := nameKey(nil, rangePullProfile, p.GetIdentity()); p.GetLastPull() == 0 {
@@ -107,7 +108,10 @@ func (t *change) addAlert(state *metav1.AnomalyState, a *metav1.AnomalyAlert) {
 	state.Totals[i].Last = t.wall
 	// An alert can name any user and repository. The pattern ** hides it from the auditors and webhooks of narrower patterns.
 	t.event(&metav1.Event{
-		Action: metav1.Action_ACTION_REPORT_ANOMALY, Repository: policy.Everything, Subject: strings.TrimSpace(a.GetRule() + " " + a.GetIdentity()), Anomaly: a,
+		Action:     metav1.Action_ACTION_REPORT_ANOMALY,
+		Repository: policy.Everything,
+		Subject:    strings.TrimSpace(a.GetRule() + " " + a.GetIdentity()),
+		Anomaly:    a,
 	})
 }
 

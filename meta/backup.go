@@ -83,7 +83,8 @@ func (r *rows) oldestRestorable() (oldest *BackupItem, index uint64) {
 // openBackup registers a backup before its view is taken, so that garbage collection keeps what it references (GC-6).
 func (t backups) openBackup(c *metav1.OpenBackup) (*metav1.Result, error) {
 	if !isUploadID(c.GetId()) {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
+		return nil, invalid(metav1.Noun_NOUN_BACKUP,
+			"backup id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
 	}
 	if err := checkName(metav1.Noun_NOUN_BACKUP, "backup location", c.GetPlace()); err != nil {
 		return nil, err

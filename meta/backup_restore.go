@@ -99,13 +99,26 @@ func newRestorer(store *kv.Store, snap *kv.Snapshot, to Restoration) (*restorer,
 		return nil, errors.New("it contains no cluster")
 	case m.index > math.MaxInt64 || m.term > math.MaxInt64 || m.clock.GetClusterTime() > math.MaxInt64-restoreTime:
 		return nil, fmt.Errorf("index %d, term %d or clock %d cannot be increased", m.index, m.term, m.clock.GetClusterTime())
-	case to.ClusterID == "" || to.ClusterID == m.system.GetClusterId() || !isEpoch(to.Epoch) || to.Epoch == m.system.GetEpoch() || to.NodeID == "" || len(to.Configuration) == 0:
+	case to.ClusterID == "" || to.ClusterID == m.system.GetClusterId() || !isEpoch(to.Epoch) || to.Epoch == m.system.GetEpoch() ||
+		to.NodeID == "" || len(to.Configuration) == 0:
 		return nil, errors.New("the new cluster needs an id and an epoch of its own, a node and a configuration")
 	}
 	return &restorer{
-		rewriter: rewriter{rows: rows{src: kvSource{snap}}, store: store, batch: store.Batch(), head: m.head, batchBytes: restoreBatchBytes},
-		to:       to, system: m.system, old: m.clock.GetClusterTime(), clock: m.clock.GetClusterTime() + restoreTime,
-		from: m.index, index: m.index + restoreIndexes, term: max(m.term, m.system.GetTerm()) + 1, wall: m.clock.GetWallTime(),
+		rewriter: rewriter{
+			rows:       rows{src: kvSource{snap}},
+			store:      store,
+			batch:      store.Batch(),
+			head:       m.head,
+			batchBytes: restoreBatchBytes,
+		},
+		to:     to,
+		system: m.system,
+		old:    m.clock.GetClusterTime(),
+		clock:  m.clock.GetClusterTime() + restoreTime,
+		from:   m.index,
+		index:  m.index + restoreIndexes,
+		term:   max(m.term, m.system.GetTerm()) + 1,
+		wall:   m.clock.GetWallTime(),
 	}, nil
 }
 
@@ -302,5 +315,10 @@ func (r *restorer) writeIdentity() {
 	r.extendHash()
 	r.put(prefixKey(nil, rangeApplied), &metav1.Applied{Index: r.index, Term: r.term})
 	r.put(prefixKey(nil, rangeChain), &metav1.Chain{Index: r.index, Sha256: r.head[:]})
-	r.put(prefixKey(nil, rangeWitness), &metav1.Witness{Index: r.index, Term: r.term, Configuration: r.to.Configuration, ConfigurationIndex: r.index})
+	r.put(prefixKey(nil, rangeWitness), &metav1.Witness{
+		Index:              r.index,
+		Term:               r.term,
+		Configuration:      r.to.Configuration,
+		ConfigurationIndex: r.index,
+	})
 }

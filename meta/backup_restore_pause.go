@@ -69,7 +69,8 @@ func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error
 		return countResult(0, false), nil
 	}
 	if c.GetIncarnation() <= t.system.GetIncarnation() {
-		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "incarnation: got %d, it is %d already", c.GetIncarnation(), t.system.GetIncarnation())
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER,
+			"incarnation: got %d, it is %d already", c.GetIncarnation(), t.system.GetIncarnation())
 	}
 	if err := checkName(metav1.Noun_NOUN_CLUSTER, "life", c.GetLife()); err != nil {
 		return nil, err

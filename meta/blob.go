@@ -20,7 +20,8 @@ const (
 // blobFeature declares the commands, key ranges and events of blobs.
 var blobFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, mayCopy, (*txn).mountBlob, changesRepository, checksQuota), // checks the quota because a sparse manifest may be waiting for the blob
+		// A mount checks the quota because a sparse manifest may be waiting for the blob.
+		command(versionOfStart, mayCopy, (*txn).mountBlob, changesRepository, checksQuota),
 		command(versionOfStart, mayPush, (*txn).confirmContent, ignoresFreeze, idempotent),
 		command(versionOfStart, mayDelete, (*txn).deleteBlob, changesRepository, allowedInProxy),
 		command(versionOfStart, adminOfAll, (*txn).markLost, idempotent),

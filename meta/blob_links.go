@@ -43,7 +43,7 @@ func (r *rows) liveBlob(repository string, d Digest, clock, grace int64) *metav1
 // even if it is lost.
 func (r *rows) linked(repository string, d Digest, clock, grace int64) bool {
 	g := r.grace(repository, d)
-	return g != nil && clock-g.GetSince() < grace || r.needed(repository, d)
+	return (g != nil && clock-g.GetSince() < grace) || r.needed(repository, d)
 }
 
 // needed reports whether a manifest of the repository needs the blob.

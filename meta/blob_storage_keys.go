@@ -32,8 +32,9 @@ func (r *rows) object(store, key string) *metav1.Object {
 func (t *contents) checkKey(store, id, attempt, key string) error {
 	prefix := t.system.GetEpoch() + "/" + id + "/"
 	if len(key) <= len(prefix) || len(key) > maxKey || !strings.HasPrefix(key, prefix) || hasNUL(key) ||
-		attempt != "" && !belongsToAttempt(attempt, key[len(prefix):]) {
-		return invalid(metav1.Noun_NOUN_STORE, "storage key: got %q, expected %s<attempt>[.<n>] of this attempt, at most %d bytes", clip(key), prefix, maxKey)
+		(attempt != "" && !belongsToAttempt(attempt, key[len(prefix):])) {
+		return invalid(metav1.Noun_NOUN_STORE,
+			"storage key: got %q, expected %s<attempt>[.<n>] of this attempt, at most %d bytes", clip(key), prefix, maxKey)
 	}
 	switch s := t.object(store, key).GetState().(type) {
 	case nil:

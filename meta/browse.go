@@ -35,10 +35,12 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 	case LargestFirst, MostUsedFirst:
 		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags cannot be sorted by size, only by name, version or time")
 	case LastPushedFirst, MostPulledFirst:
-		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: this order is for projects and repositories: sort tags by name, version or time")
+		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR,
+			"order: this order is for projects and repositories: sort tags by name, version or time")
 	case ByVersion, ByVersionDescending:
 		if n, limit := v.repository(repository).GetTags(), cmp.Or(q.sorted, MaxVersions); n > int64(limit) {
-			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG, "order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, limit)
+			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG,
+				"order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, limit)
 		}
 		var all []sortedRow[[]byte]
 		l.iterate(nil, false, func(name, _ []byte) bool {
@@ -55,7 +57,7 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 	}
 	p, err := readPage(l, q, func(name string, value []byte) (none T, _ bool) {
 		row := &metav1.Tag{}
-		if q.Order.byName() && v.decode(head, value, row) || !q.Order.byName() && v.read(tagKey(nil, repository, name), row) {
+		if (q.Order.byName() && v.decode(head, value, row)) || (!q.Order.byName() && v.read(tagKey(nil, repository, name), row)) {
 			return item(TagItem{name, row}), true
 		}
 		return none, false
@@ -195,7 +197,8 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 		return skipPrefix, read <= q.sortLimit()
 	})
 	if read > q.sortLimit() {
-		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to total: select one project", q.sortLimit())
+		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT,
+			"more than %d projects and repositories are too many to total: select one project", q.sortLimit())
 	}
 	b.addEmptyProjects(sums, only)
 	if only != "" && sums[only] == nil && b.ListsAll(only) {
@@ -209,7 +212,8 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 		}
 		all = append(all, sortedRow[*metav1.Usage]{rankedKey(q.Order, name, rank), sum})
 	}
-	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true })
+	item := func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true }
+	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, item)
 	return p, cmp.Or(b.v.err, err)
 }
 
@@ -241,7 +245,7 @@ func (b Browser) Sharers(of Link, n, perRepository int) (out []Link, more bool, 
 		case link == of:
 		case !b.rights.Allows(policy.Pull, repository) || b.v.repository(repository).GetDeleting():
 			return all, true
-		case len(out) == n || len(out) >= perRepository && out[len(out)-perRepository].Repository == repository:
+		case len(out) == n || (len(out) >= perRepository && out[len(out)-perRepository].Repository == repository):
 			more = true
 			return all, len(out) < n
 		default:
@@ -249,7 +253,8 @@ func (b Browser) Sharers(of Link, n, perRepository int) (out []Link, more bool, 
 		}
 		return nil, true
 	}
-	for _, begin := range patternPrefixes(b.rights.Reach(policy.Pull)) { // a base layer may be in every repository, so scan only the caller's
+	// A base layer may be in every repository, so scan only the caller's.
+	for _, begin := range patternPrefixes(b.rights.Reach(policy.Pull)) {
 		if !b.v.scanSkipping(digestKey(nil, rangeReference, of.Blob), begin, nil, false, visit) {
 			break
 		}

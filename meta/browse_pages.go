@@ -108,9 +108,9 @@ func readPage[V, T any](l sortedList[V], q Query, item func(name string, value V
 	search, left := newSearch(q), cmp.Or(q.searched, MaxSearched)
 	l.iterate(bound, descending != backward, func(sortKey []byte, value V) bool {
 		found := search.matches(l.name(sortKey))
-		full := len(p.Items) >= q.Size || found && len(p.Items) > 0 && q.Full != nil && q.Full()
+		full := len(p.Items) >= q.Size || (found && len(p.Items) > 0 && q.Full != nil && q.Full())
 		left--
-		if left < 0 || found && full {
+		if left < 0 || (found && full) {
 			p.Unfinished, onward = !full, l.token(last)
 			if backward {
 				onward = "<" + l.token(sortKey)
@@ -181,7 +181,8 @@ func (l sortedList[V]) parseToken(token string) ([]byte, error) {
 	digits, name, _ := strings.Cut(token, ":")
 	rank, err := hex.DecodeString(digits)
 	if err != nil || len(rank) != l.rank {
-		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: got %q, expected a token from a page in this order: start at the first page", clip(token))
+		return nil, invalid(metav1.Noun_NOUN_CURSOR,
+			"page_token: got %q, expected a token from a page in this order: start at the first page", clip(token))
 	}
 	return append(rank, name...), nil
 }
@@ -221,7 +222,8 @@ type sortedRow[V any] struct {
 
 // sortInMemory returns a sortedList for rows that have no index in the requested order.
 func sortInMemory[V any](rank int, all []sortedRow[V]) sortedList[V] {
-	sort.Slice(all, func(i, j int) bool { return bytes.Compare(all[i].sortKey, all[j].sortKey) < 0 }) // slices.SortFunc would be compiled for each V
+	// slices.SortFunc would be compiled for each V.
+	sort.Slice(all, func(i, j int) bool { return bytes.Compare(all[i].sortKey, all[j].sortKey) < 0 })
 	return sortedList[V]{rank: rank, iterate: func(bound []byte, down bool, each func([]byte, V) bool) {
 		at, _ := slices.BinarySearchFunc(all, bound, func(r sortedRow[V], bound []byte) int { return bytes.Compare(r.sortKey, bound) })
 		sequence := slices.All(all[at:])
@@ -241,7 +243,9 @@ func sortInMemory[V any](rank int, all []sortedRow[V]) sortedList[V] {
 // scanSkipping implements sortedList.iterate for the keys that start with head followed by begin. bound and the keys
 // passed to each omit head. each may return a key prefix to skip, which may include the current key. The result is false
 // if each stopped the scan.
-func (v *View) scanSkipping(head []byte, begin string, bound []byte, down bool, each func(rest, value []byte) (skipPrefix []byte, more bool)) (more bool) {
+func (v *View) scanSkipping(
+	head []byte, begin string, bound []byte, down bool, each func(rest, value []byte) (skipPrefix []byte, more bool),
+) (more bool) {
 	low := append(bytes.Clone(head), begin...)
 	high := prefixEnd(low)
 	switch at := slices.Concat(head, bound); {

@@ -44,7 +44,8 @@ func (v *View) LayerCheckpoint(id [sha256.Size]byte) ([]byte, error) {
 
 func (t checkpoints) save(c *metav1.SaveLayerCheckpoint) (*metav1.Result, error) {
 	if len(c.GetId()) != sha256.Size || len(c.GetState()) > maxCheckpointSize {
-		return nil, invalid(metav1.Noun_NOUN_BLOB, "layer checkpoint: expected a SHA-256 and a state of at most %d bytes", maxCheckpointSize)
+		return nil, invalid(metav1.Noun_NOUN_BLOB,
+			"layer checkpoint: expected a SHA-256 and a state of at most %d bytes", maxCheckpointSize)
 	}
 	if id := c.GetUpload(); id != "" {
 		u, err := uploads(t).uploadOf(id, "")

@@ -36,7 +36,8 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	}
 	for _, n := range nodes {
 		if !supportsVersion(n, next) {
-			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NODE, "cluster version: got %d, but node %s (%s, release %q) supports %d to %d",
+			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NODE,
+				"cluster version: got %d, but node %s (%s, release %q) supports %d to %d",
 				next, n.GetId(), clip(n.GetName()), clip(n.GetRelease()), n.GetMinVersion(), n.GetMaxVersion())
 		}
 	}
@@ -95,12 +96,13 @@ func (t cluster) checkNodeVersion(n *metav1.Node) error {
 	if current < versionOfRaises || supportsVersion(n, current) {
 		return nil
 	}
-	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "node %s: supports the command versions %d to %d, and the cluster has %d",
+	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE,
+		"node %s: supports the command versions %d to %d, and the cluster has %d",
 		n.GetId(), n.GetMinVersion(), n.GetMaxVersion(), current)
 }
 
 // supportsVersion reports whether a node can apply the log of a cluster version. A node that states no versions is
 // assumed to.
 func supportsVersion(n *metav1.Node, version uint32) bool {
-	return n.GetMaxVersion() == 0 || n.GetMinVersion() <= version && version <= n.GetMaxVersion()
+	return n.GetMaxVersion() == 0 || (n.GetMinVersion() <= version && version <= n.GetMaxVersion())
 }

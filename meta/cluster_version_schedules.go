@@ -13,7 +13,8 @@ func (v *View) CheckScheduleVersion(schedule string) error {
 		return nil
 	}
 	if err := needsVersion(versionOfSafeguards, v.system); err != nil {
-		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER, "schedule %q: %v, or write the interval in hours", schedule, err)
+		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
+			"schedule %q: %v, or write the interval in hours", schedule, err)
 	}
 	return nil
 }

@@ -155,7 +155,8 @@ func (t *txn) deleteIfUnused(repository string, d Digest) (work int) {
 // undoable reports whether the dependent deletions of a cause must be restored when it is undone. That is true for
 // retention and for the deletion of a whole image.
 func undoable(c *metav1.Cause) bool {
-	return c.GetRun() != 0 || c.GetEnding() == metav1.Ending_ENDING_RETENTION || c.GetEnding() == metav1.Ending_ENDING_DELETED && !c.GetForEver()
+	return c.GetRun() != 0 || c.GetEnding() == metav1.Ending_ENDING_RETENTION ||
+		(c.GetEnding() == metav1.Ending_ENDING_DELETED && !c.GetForEver())
 }
 
 // scheduleDependents schedules the platforms and referrers of a deleted manifest for deletion, and deletes its fallback

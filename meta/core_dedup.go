@@ -77,15 +77,18 @@ func (t origins) checkDuplicate(c *metav1.Command) *metav1.Result {
 		return &metav1.Result{Refusal: e.Proto(), Index: t.index}
 	}
 	if o.GetSequence() == 0 || o.GetLowestOutstanding() > o.GetSequence() || hasNUL(o.GetNodeId()) || hasNUL(o.GetBootId()) {
-		return reject(invalid(metav1.Noun_NOUN_ORIGIN, "origin: got sequence %d and lowest outstanding %d, expected 1 <= lowest <= sequence",
+		return reject(invalid(metav1.Noun_NOUN_ORIGIN,
+			"origin: got sequence %d and lowest outstanding %d, expected 1 <= lowest <= sequence",
 			o.GetSequence(), o.GetLowestOutstanding()))
 	}
 	row := t.origin(o.GetNodeId())
 	if row == nil || row.GetBootId() != o.GetBootId() {
-		return reject(conflict(metav1.Noun_NOUN_ORIGIN, "origin: boot %s of node %s is not registered", clip(o.GetBootId()), clip(o.GetNodeId())))
+		return reject(conflict(metav1.Noun_NOUN_ORIGIN,
+			"origin: boot %s of node %s is not registered", clip(o.GetBootId()), clip(o.GetNodeId())))
 	}
 	if o.GetSequence() < row.GetLowest() {
-		return reject(conflict(metav1.Noun_NOUN_ORIGIN, "origin: sequence %d is stale, the lowest outstanding is %d", o.GetSequence(), row.GetLowest()))
+		return reject(conflict(metav1.Noun_NOUN_ORIGIN,
+			"origin: sequence %d is stale, the lowest outstanding is %d", o.GetSequence(), row.GetLowest()))
 	}
 	first := &metav1.Result{}
 	if t.read(resultKey(t.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), first) {

@@ -124,7 +124,8 @@ func (s *State) NotedIndexes(n int) []uint64 {
 	applied, _ := s.Applied()
 	var out []uint64
 	step := uint64(hashRecordInterval)
-	for at := applied - applied%hashRecordInterval; at > 0 && len(out) < n && applied-at < hashRecordsKept*hashRecordInterval; at -= min(at, step) {
+	const span = hashRecordsKept * hashRecordInterval
+	for at := applied - applied%hashRecordInterval; at > 0 && len(out) < n && applied-at < span; at -= min(at, step) {
 		if len(out) >= n/2 {
 			step *= 2
 		}

@@ -26,7 +26,8 @@ func ParseRepository(name string) error {
 	for component := range strings.SplitSeq(name, "/") {
 		if !isComponent(component) {
 			return invalid(metav1.Noun_NOUN_NAME,
-				"repository name: got %q, expected components of lowercase letters and digits, joined by one of . _ __ or dashes, between slashes",
+				"repository name: got %q, expected components of lowercase letters and digits, joined by one of . _ __ or dashes, "+
+					"between slashes",
 				clip(name))
 		}
 	}
@@ -68,7 +69,7 @@ func separatorLength(s string) int {
 	return len(s) - len(strings.TrimLeft(s, "-"))
 }
 
-func isLowerAlnum(c byte) bool { return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' }
+func isLowerAlnum(c byte) bool { return ('a' <= c && c <= 'z') || ('0' <= c && c <= '9') }
 
 // ParseTag validates a tag against the grammar [a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}. The error is KIND_INVALID with
 // NOUN_TAG.
@@ -76,7 +77,7 @@ func ParseTag(tag string) error {
 	ok := len(tag) > 0 && len(tag) <= maxTag
 	for i := 0; ok && i < len(tag); i++ {
 		c := tag[i]
-		ok = isLowerAlnum(c) || 'A' <= c && c <= 'Z' || c == '_' || i > 0 && (c == '.' || c == '-')
+		ok = isLowerAlnum(c) || ('A' <= c && c <= 'Z') || c == '_' || (i > 0 && (c == '.' || c == '-'))
 	}
 	if !ok {
 		return invalid(metav1.Noun_NOUN_TAG,

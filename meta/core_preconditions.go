@@ -45,7 +45,9 @@ func (r *rows) checkUnwritten(repository, tag string, d Digest, seen uint64) err
 	if last <= seen {
 		return nil
 	}
-	return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: the content to delete was written at index %d, after the preview at index %d: refresh and try again", repository, last, seen)
+	return conflict(metav1.Noun_NOUN_REPOSITORY,
+		"repository %s: the content to delete was written at index %d, after the preview at index %d: refresh and try again",
+		repository, last, seen)
 }
 
 // imageWritten returns the log index of the last write of a manifest or its tags. A restore renews a manifest's index,
@@ -76,8 +78,11 @@ func (r *rows) repositoryWritten(repository string) uint64 {
 // checkSeenCounters checks the precondition of a repository's deletion. Unwritten would be too slow for Apply, so it
 // compares the counters instead.
 func (t *change) checkSeenCounters(name string, row, seen *metav1.Repository) error {
-	if seen == nil || !t.supportsPreconditions() ||
-		!row.GetDeleting() && row.GetCreated().GetIndex() == seen.GetCreated().GetIndex() && row.GetTags() == seen.GetTags() && row.GetManifests() == seen.GetManifests() {
+	if seen == nil || !t.supportsPreconditions() {
+		return nil
+	}
+	sameRepository := !row.GetDeleting() && row.GetCreated().GetIndex() == seen.GetCreated().GetIndex()
+	if sameRepository && row.GetTags() == seen.GetTags() && row.GetManifests() == seen.GetManifests() {
 		return nil
 	}
 	return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: has changed since the preview: refresh and try again", name)

@@ -80,7 +80,7 @@ func (b *writeBuffer) scan(low, high []byte, fn func(key, value []byte) bool) (e
 	}()
 	below := it.First()
 	for below || len(buffered) > 0 {
-		if len(buffered) == 0 || below && string(it.Key()) < buffered[0].key {
+		if len(buffered) == 0 || (below && string(it.Key()) < buffered[0].key) {
 			if !fn(it.Key(), it.Value()) {
 				return nil
 			}

@@ -108,11 +108,13 @@ func (r *rows) auditRetention(now int64) (row *metav1.AuditRetention, inForce in
 func (t *change) keepAudit(c *metav1.KeepAudit) (*metav1.Result, error) {
 	keep := c.GetKeep()
 	if keep < day || keep > maxAuditRetention || keep%day != 0 {
-		return nil, invalid(metav1.Noun_NOUN_SIZE, "retention of the audit log: got %d hours, expected 1 to %d whole days", keep/hour, maxAuditRetention/day)
+		return nil, invalid(metav1.Noun_NOUN_SIZE,
+			"retention of the audit log: got %d hours, expected 1 to %d whole days", keep/hour, maxAuditRetention/day)
 	}
 	if old, inForce := t.auditRetention(t.clock); keep != old.GetKeep() {
 		t.put(prefixKey(nil, rangeAuditRetention), &metav1.AuditRetention{Keep: keep, Former: inForce, Set: t.stamp()})
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_KEEP_AUDIT, Subject: fmt.Sprintf("from %d to %d days", old.GetKeep()/day, keep/day)})
+		subject := fmt.Sprintf("from %d to %d days", old.GetKeep()/day, keep/day)
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_KEEP_AUDIT, Subject: subject})
 	}
 	return nil, nil
 }

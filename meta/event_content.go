@@ -108,7 +108,8 @@ func ParseEventID(id string) (EventCursor, error) {
 		n, err = strconv.ParseUint(second, 10, 32)
 	}
 	if err != nil {
-		return EventCursor{}, invalid(metav1.Noun_NOUN_CURSOR, "got %.80q, expected a log index such as 4711, or the id of an event such as 4711.2", id)
+		return EventCursor{}, invalid(metav1.Noun_NOUN_CURSOR,
+			"got %.80q, expected a log index such as 4711, or the id of an event such as 4711.2", id)
 	}
 	return EventCursor{index, uint32(n)}, nil
 }

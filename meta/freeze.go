@@ -138,9 +138,11 @@ func checkFreeze(c *metav1.SetFreeze) error {
 	}
 	switch reason, ttl := c.GetReason(), c.GetTtl(); {
 	case ttl < 0 || ttl > maxFreeze:
-		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: got an end in %s, expected one within %s", units.Duration(ttl), units.Duration(maxFreeze))
+		return invalid(metav1.Noun_NOUN_FREEZE,
+			"freeze: got an end in %s, expected one within %s", units.Duration(ttl), units.Duration(maxFreeze))
 	case ttl > 0 && (strings.Trim(reason, " ") == "" || len(reason) > maxReason || strings.ContainsFunc(reason, unicode.IsControl)):
-		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: got the reason %q, expected one line of 1 to %d bytes to show to clients", clip(reason), maxReason)
+		return invalid(metav1.Noun_NOUN_FREEZE,
+			"freeze: got the reason %q, expected one line of 1 to %d bytes to show to clients", clip(reason), maxReason)
 	}
 	return nil
 }
@@ -154,7 +156,8 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 	pattern := c.GetRepositories()
 	all, scope := t.expireFreezes(pattern), widestAdminScope(t.rights, pattern)
 	selected := func(f *metav1.Freeze) bool {
-		return f.GetRepositories() == pattern && (len(c.GetSeen()) == 0 || !t.supportsPreconditions() || slices.Contains(c.GetSeen(), f.GetSet().GetIndex()))
+		return f.GetRepositories() == pattern &&
+			(len(c.GetSeen()) == 0 || !t.supportsPreconditions() || slices.Contains(c.GetSeen(), f.GetSet().GetIndex()))
 	}
 	others := slices.DeleteFunc(slices.Clone(all), func(f *metav1.Freeze) bool { return selected(f) && f.GetAuthority() == scope })
 	if c.GetTtl() == 0 && len(others) == len(all) {
@@ -173,12 +176,13 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 		return nil, t.noFreeze(pattern)
 	case c.GetTtl() == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: pattern})
-	case n == len(all) && (n >= 2*maxFreezes || n >= maxFreezes && f.GetAuthority() != policy.Everything):
+	case n == len(all) && (n >= 2*maxFreezes || (n >= maxFreezes && f.GetAuthority() != policy.Everything)):
 		return nil, tooLarge(metav1.Noun_NOUN_FREEZE, "freeze: the project has the maximum of %d: delete some, or use a pattern", n)
 	default:
 		others = append(others, f)
 		t.putEmpty(dueKey(f.GetUntil(), freezeKey(nil, pattern)))
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_FREEZE, Subject: fmt.Sprintf("%s for %ds: %s", pattern, c.GetTtl()/units.Second, c.GetReason())})
+		subject := fmt.Sprintf("%s for %ds: %s", pattern, c.GetTtl()/units.Second, c.GetReason())
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_FREEZE, Subject: subject})
 	}
 	t.putFreezes(pattern, others)
 	return nil, nil
@@ -190,9 +194,11 @@ func (t *change) noFreeze(pattern string) error {
 	case f == nil:
 		return unknown(metav1.Noun_NOUN_FREEZE, "no freeze has the pattern %s: see `pontoon freeze list`", pattern)
 	case t.rights.Allows(policy.Administer, f.GetAuthority()):
-		return unknown(metav1.Noun_NOUN_FREEZE, "%s is frozen as part of %s, and that freeze can only be deleted as a whole", pattern, f.GetRepositories())
+		return unknown(metav1.Noun_NOUN_FREEZE,
+			"%s is frozen as part of %s, and that freeze can only be deleted as a whole", pattern, f.GetRepositories())
 	default:
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_FREEZE, "%s was frozen by an admin of %s, and only such an admin can delete the freeze", f.GetRepositories(), f.GetAuthority())
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_FREEZE,
+			"%s was frozen by an admin of %s, and only such an admin can delete the freeze", f.GetRepositories(), f.GetAuthority())
 	}
 }
 

@@ -174,7 +174,8 @@ func (t cycles) advanceCycle(c *metav1.AdvanceCycle) (*metav1.Result, error) {
 
 func checkAdvance(run *metav1.Cycle, c *metav1.AdvanceCycle) error {
 	if r := c.GetRevision(); r != 0 && r != run.GetRevision() {
-		return conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: changed concurrently: expected revision %d, it is %d", c.GetCycle(), r, run.GetRevision())
+		return conflict(metav1.Noun_NOUN_CYCLE,
+			"cycle %d: changed concurrently: expected revision %d, it is %d", c.GetCycle(), r, run.GetRevision())
 	}
 	if p := c.GetPhase(); p != metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED &&
 		(p < run.GetPhase() || p > metav1.CyclePhase_CYCLE_PHASE_ORPHANS) {

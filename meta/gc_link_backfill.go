@@ -141,7 +141,7 @@ func (v *View) Unlinked(after Digest, limit, visit int) (rows []UnlinkedBody, ne
 			return true // the common case, without decoding
 		}
 		var row metav1.ManifestBody
-		if !v.decode(k, value, &row) || len(row.GetBody()) > 0 && !mayHaveOptional(row.GetBody()) {
+		if !v.decode(k, value, &row) || (len(row.GetBody()) > 0 && !mayHaveOptional(row.GetBody())) {
 			return true
 		}
 		rows = append(rows, UnlinkedBody{Digest: next, MediaType: row.GetMediaType(), Body: row.GetBody()})

@@ -28,8 +28,11 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 	blobs, more := nextKeys(v, low, visit)
 	m := blobMarker{
 		view:       v,
-		references: cursorSpanning(v, rangeReference, blobs), graces: cursorSpanning(v, rangeGrace, blobs), holds: cursorSpanning(v, rangeHold, blobs),
-		clock: v.ClusterTime(), grace: v.settings().GetGrace(),
+		references: cursorSpanning(v, rangeReference, blobs),
+		graces:     cursorSpanning(v, rangeGrace, blobs),
+		holds:      cursorSpanning(v, rangeHold, blobs),
+		clock:      v.ClusterTime(),
+		grace:      v.settings().GetGrace(),
 	}
 	next = after
 	for ; int(visited) < len(blobs) && len(rows) < limit && v.err == nil; visited++ {

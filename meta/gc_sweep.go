@@ -92,7 +92,8 @@ func checkDeletable(key string, row *metav1.Object, deletions deletionCheck) err
 	case c == nil:
 		reason = "is not marked for deletion"
 	case deletions.stay(c).Backup != "":
-		reason = fmt.Sprintf("was marked for deletion at index %d, and backup %s can restore index %d", c.GetIndex(), deletions.oldest.ID, deletions.index)
+		reason = fmt.Sprintf("was marked for deletion at index %d, and backup %s can restore index %d",
+			c.GetIndex(), deletions.oldest.ID, deletions.index)
 	case deletions.stay(c).Until != 0:
 		reason = fmt.Sprintf("is kept for %d s more", (c.GetNotBefore()-deletions.clock+second-1)/second)
 	default:
@@ -159,11 +160,12 @@ func (v *View) Objects(store, prefix, after string, n int) (rows []ObjectItem, m
 	if after < prefix {
 		after = ""
 	}
-	if hasNUL(store+prefix) || after != "" && !strings.HasPrefix(after, prefix) {
+	if hasNUL(store+prefix) || (after != "" && !strings.HasPrefix(after, prefix)) {
 		return nil, false, v.err // no such key exists, or all sort before after
 	}
 	all := nameKey(nil, rangeObject, store)
-	return list(&v.rows, append(nameKey(nil, rangeObject, store), prefix...), afterName(all, after), n, func(rest, value []byte) (ObjectItem, bool) {
+	keyPrefix := append(nameKey(nil, rangeObject, store), prefix...)
+	return list(&v.rows, keyPrefix, afterName(all, after), n, func(rest, value []byte) (ObjectItem, bool) {
 		it := ObjectItem{Object: &metav1.Object{}}
 		key, _ := cutName(rest)
 		it.Key = prefix + key

@@ -79,20 +79,24 @@ func (r *rows) hasTaggedReferrer(repository string, subject Digest, depth int) (
 	r.scan(prefix, nil, func(k, _ []byte) bool {
 		_, rest := cutName(k[len(prefix):])
 		d, _ := cutDigest(rest)
-		kept = depth == maxReferrerDepth || r.hasPrefix(inRepository(nil, rangeTagged, repository, d)) || r.hasTaggedReferrer(repository, d, depth+1)
+		kept = depth == maxReferrerDepth || r.hasPrefix(inRepository(nil, rangeTagged, repository, d)) ||
+			r.hasTaggedReferrer(repository, d, depth+1)
 		return !kept
 	})
 	return kept
 }
 
 // collectible reports whether garbage collection may delete a manifest at the cluster time clock, and why (GC-3, GC-8).
-func (r *rows) collectible(repository string, d Digest, row *metav1.Manifest, clock int64, system *metav1.System) (reason WhyUntagged, deletable bool) {
+func (r *rows) collectible(
+	repository string, d Digest, row *metav1.Manifest, clock int64, system *metav1.System,
+) (reason WhyUntagged, deletable bool) {
 	grace := system.GetSettings().GetGrace()
 	reason = WhyUntagged{Confirmed: row.GetConfirmed(), Subject: Digest(row.GetSubject())}
 	if clock-row.GetConfirmed() < grace ||
 		r.hasPrefix(inRepository(nil, rangeTagged, repository, d)) || r.hasPrefix(inRepository(nil, rangeChild, repository, d)) ||
-		system.GetVersion() >= versionOfLinks && r.hasTaggedReferrer(repository, d, 1) ||
-		(pins{r, repository, clock - system.GetSkipped()}).checkImage(false, d) != nil || r.freeze(repository, clock-system.GetSkipped()) != nil ||
+		(system.GetVersion() >= versionOfLinks && r.hasTaggedReferrer(repository, d, 1)) ||
+		(pins{r, repository, clock - system.GetSkipped()}).checkImage(false, d) != nil ||
+		r.freeze(repository, clock-system.GetSkipped()) != nil ||
 		r.proxyOf(repository) != nil { // a cache evicts by last use, and is often pulled from by digest
 		return reason, false
 	}
@@ -176,7 +180,9 @@ type UntaggedManifest struct {
 // Untagged returns at most limit manifests that nothing keeps, ordered by repository and digest, starting after the
 // cursor. It examines at most visit manifests and returns that number as visited. Unless done is true, pass next to
 // continue. It skips repositories that are being deleted.
-func (v *View) Untagged(after UntaggedCursor, limit, visit int) (rows []UntaggedManifest, next UntaggedCursor, done bool, visited int64, err error) {
+func (v *View) Untagged(
+	after UntaggedCursor, limit, visit int,
+) (rows []UntaggedManifest, next UntaggedCursor, done bool, visited int64, err error) {
 	low := prefixKey(nil, rangeManifest)
 	if after != (UntaggedCursor{}) {
 		low = prefixEnd(inRepository(nil, rangeManifest, after.Repository, after.Digest))
@@ -227,7 +233,7 @@ func (s *manifestMarker) check(key string) (out UntaggedManifest, deletable bool
 	}
 	if deletable {
 		held := Window(v.system, out.Repository, "") > 0
-		out.Held = held && out.Why.Subject != "" || v.hasPrefix(v.life(out.Repository).key(rangeClaim, out.Digest))
+		out.Held = (held && out.Why.Subject != "") || v.hasPrefix(v.life(out.Repository).key(rangeClaim, out.Digest))
 		out.Why.Signed = held && len(v.fallbackTags(v.rules, out.Repository, out.Digest)) > 0
 	}
 	return out, deletable

@@ -74,7 +74,8 @@ func (t *txn) adoptManifest(store, repository string, m *metav1.AdoptManifest) e
 	if m.GetFacts().GetLarge() && t.liveBlob(repository, d, t.clock, t.settings().GetGrace()) == nil {
 		return noBlob(repository, d)
 	}
-	if err := t.unpackManifest(repository, d, &metav1.HeldManifest{Manifest: m.GetFacts(), Body: m.GetBody()}, nil, &metav1.ManifestCopy{External: true}); err != nil {
+	held := &metav1.HeldManifest{Manifest: m.GetFacts(), Body: m.GetBody()}
+	if err := t.unpackManifest(repository, d, held, nil, &metav1.ManifestCopy{External: true}); err != nil {
 		return err
 	}
 	row := t.manifest(repository, d)

@@ -120,7 +120,8 @@ func (t imports) adoptStore(c *metav1.AdoptStore) (*metav1.Result, error) {
 }
 
 func decommissionedError(name string) *Error {
-	return conflict(metav1.Noun_NOUN_STORE, "store %q: is decommissioned, so its objects may be deleted at any time and cannot be imported", clip(name))
+	return conflict(metav1.Noun_NOUN_STORE,
+		"store %q: is decommissioned, so its objects may be deleted at any time and cannot be imported", clip(name))
 }
 
 // putWithLocations adds locations to a store's row and writes it. It rejects a location of another store, because
@@ -132,11 +133,13 @@ func (t imports) putWithLocations(name string, row *metav1.AdoptedStore, locatio
 	others := t.adoptedStores(t.system, t.clock)
 	for _, location := range locations {
 		if len(location) > maxLocation {
-			return tooLarge(metav1.Noun_NOUN_STORE, "store %q: its location has %d bytes, at most %d are accepted", clip(name), len(location), maxLocation)
+			return tooLarge(metav1.Noun_NOUN_STORE,
+				"store %q: its location has %d bytes, at most %d are accepted", clip(name), len(location), maxLocation)
 		}
 		for _, other := range others {
 			if other.Name != name && slices.Contains(other.GetPlaces(), location) {
-				return conflict(metav1.Noun_NOUN_STORE, "store %q: %s is already imported as %q; use that name", clip(name), location, other.Name)
+				return conflict(metav1.Noun_NOUN_STORE,
+					"store %q: %s is already imported as %q; use that name", clip(name), location, other.Name)
 			}
 		}
 		row.Places = append(slices.DeleteFunc(row.Places, func(p string) bool { return p == location }), location)
@@ -189,7 +192,8 @@ func (t *contents) adoptBlob(store string, d Digest, key string, size int64) (*m
 		return nil, err
 	}
 	if _, hex, _ := strings.Cut(d.String(), ":"); size < 0 || len(key) > maxKey || hasNUL(key) || !strings.Contains(key, hex) {
-		return nil, invalid(metav1.Noun_NOUN_STORE, "blob %s: got key %q of %d bytes, expected one that is named after the digest", d, clip(key), size)
+		return nil, invalid(metav1.Noun_NOUN_STORE,
+			"blob %s: got key %q of %d bytes, expected one that is named after the digest", d, clip(key), size)
 	}
 	if old := t.blob(d); old != nil {
 		if !old.GetLost() || old.GetSize() != size || t.faultyBlob(store, d).GetFault() == metav1.BlobFault_BLOB_FAULT_WRONG {
@@ -263,7 +267,8 @@ func (t *contents) countDeletedObjects(store string, count *metav1.CountResult) 
 		return nil
 	}
 	if !decidedHere(row.GetGivenUp(), t.system) {
-		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "store %q: its keys are kept until it is decommissioned", clip(store))
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE,
+			"store %q: its keys are kept until it is decommissioned", clip(store))
 	}
 	row.Unused = &metav1.BlobSum{Blobs: row.GetUnused().GetBlobs() - count.GetRows(), Bytes: row.GetUnused().GetBytes() - count.GetBytes()}
 	t.putAdoptedStore(store, row)

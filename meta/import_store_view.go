@@ -19,14 +19,17 @@ type Adopted struct {
 }
 
 func (r *rows) adoptedStores(system *metav1.System, clock int64) []Adopted {
-	all, _, _ := list(r, prefixKey(nil, rangeAdoptedStore), nil, maxAdoptedStores, func(rest, value []byte) (Adopted, bool) { // the error is kept in rows.err
+	// The error is kept in rows.err.
+	all, _, _ := list(r, prefixKey(nil, rangeAdoptedStore), nil, maxAdoptedStores, func(rest, value []byte) (Adopted, bool) {
 		s := Adopted{AdoptedStore: &metav1.AdoptedStore{}}
 		s.Name, _ = cutName(rest)
 		return s, r.decode(rest, value, s.AdoptedStore)
 	})
 	for i := range all {
 		s := &all[i]
-		s.IsSettling, s.IsGivenUp, s.IsGone = decidedHere(s.GetSettling(), system), decidedHere(s.GetGivenUp(), system), decidedHere(s.GetGone(), system)
+		s.IsSettling = decidedHere(s.GetSettling(), system)
+		s.IsGivenUp = decidedHere(s.GetGivenUp(), system)
+		s.IsGone = decidedHere(s.GetGone(), system)
 		if last := s.GetLastUnused(); last != nil {
 			s.Stay = r.newDeletionCheck(clock).stay(last)
 		}
@@ -76,7 +79,8 @@ func (v *View) FaultyIn(store string, after Digest, n int) (rows []AdoptedBlob, 
 
 func (v *View) adoptedBlobs(r byte, store string, after Digest, n int) (rows []AdoptedBlob, more bool, err error) {
 	prefix := nameKey(nil, r, store)
-	rows, more, _ = list(&v.rows, prefix, afterDigest(prefix, after), n, func(rest, _ []byte) (AdoptedBlob, bool) { // the error is kept in rows.err
+	// The error is kept in rows.err.
+	rows, more, _ = list(&v.rows, prefix, afterDigest(prefix, after), n, func(rest, _ []byte) (AdoptedBlob, bool) {
 		return AdoptedBlob{Digest: Digest(rest)}, true
 	})
 	for i := range rows {

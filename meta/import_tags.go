@@ -77,7 +77,8 @@ func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
 }
 
 func tagConflict(c *metav1.AdoptTag, local *metav1.Tag) error {
-	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "the tag was written here and keeps %s; in the old registry it is %s. To import it, delete the tag here first",
+	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG,
+		"the tag was written here and keeps %s; in the old registry it is %s. To import it, delete the tag here first",
 		Digest(local.GetDigest()), Digest(c.GetNow().GetDigest()))
 }
 
@@ -145,7 +146,10 @@ func (t *txn) adoptHistory(repository string, c *metav1.AdoptTag) {
 		former := c.GetFormer()[i]
 		if t.manifest(repository, Digest(former.GetDigest())) != nil {
 			v := t.valueOf(repository, &metav1.Tag{Digest: former.GetDigest(), Pushed: t.stampWithDate(former.GetDate())})
-			v.Ended, v.Ending, v.Until, v.Release = t.stampWithDate(until), metav1.Ending_ENDING_MOVED, t.now(), metav1.Release_RELEASE_WINDOW
+			v.Ended = t.stampWithDate(until)
+			v.Ending = metav1.Ending_ENDING_MOVED
+			v.Until = t.now()
+			v.Release = metav1.Release_RELEASE_WINDOW
 			t.put(historyKey(l, c.GetName(), t.index, afterEvents+uint32(i)), v)
 		}
 		until = former.GetDate()

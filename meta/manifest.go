@@ -152,14 +152,17 @@ func missingError(noun metav1.Noun, repository string, missing []Digest) error {
 	if noun == metav1.Noun_NOUN_MANIFEST {
 		kind = "manifests"
 	}
-	e := unknown(noun, "manifest: %d of the %s that it references are not in repository %s; push them first", len(missing), kind, repository)
+	e := unknown(noun, "manifest: %d of the %s that it references are not in repository %s; push them first",
+		len(missing), kind, repository)
 	e.Names = digestNames(missing[:min(len(missing), maxNamesInError)])
 	return e
 }
 
 // writeManifest writes the rows of a validated manifest. For an existing manifest it renews the grace period, and
 // replaces the parsed fields if this push gives different ones for the same bytes.
-func (t *txn) writeManifest(c *metav1.PutManifest, m manifestRefs, old *metav1.Manifest, absent map[Digest]bool, copied *metav1.ManifestCopy) {
+func (t *txn) writeManifest(
+	c *metav1.PutManifest, m manifestRefs, old *metav1.Manifest, absent map[Digest]bool, copied *metav1.ManifestCopy,
+) {
 	repository := c.GetRepository()
 	row := &metav1.Manifest{
 		Pushed: t.stamp(), Confirmed: t.clock, MediaType: c.GetMediaType(), Size: c.GetSize(),
@@ -174,7 +177,8 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m manifestRefs, old *metav1.M
 		t.retainBody(m.digest, c)
 		t.recordSighting(repository, m.digest)
 		t.count(repository, counterDelta{manifests: 1})
-		t.event(t.withManifest(row, &metav1.Event{Action: metav1.Action_ACTION_PUSH_MANIFEST, Repository: repository, After: m.digest.Bytes()}))
+		pushed := &metav1.Event{Action: metav1.Action_ACTION_PUSH_MANIFEST, Repository: repository, After: m.digest.Bytes()}
+		t.event(t.withManifest(row, pushed))
 	} else {
 		row.Pushed = old.GetPushed()
 		if !sameFacts(old, row) {
@@ -182,7 +186,11 @@ func (t *txn) writeManifest(c *metav1.PutManifest, m manifestRefs, old *metav1.M
 		}
 		if old.GetMediaType() != row.GetMediaType() && t.system.GetVersion() >= versionOfAccess {
 			t.event(t.withManifest(row, &metav1.Event{
-				Action: metav1.Action_ACTION_PUSH_MANIFEST, Repository: repository, Before: m.digest.Bytes(), After: m.digest.Bytes(), Subject: row.GetMediaType(),
+				Action:     metav1.Action_ACTION_PUSH_MANIFEST,
+				Repository: repository,
+				Before:     m.digest.Bytes(),
+				After:      m.digest.Bytes(),
+				Subject:    row.GetMediaType(),
 			}))
 		}
 	}
@@ -303,7 +311,7 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 	}
 	t.dropManifest(repository, d, row, true)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
-	if t.cause.GetForEver() || c.GetWhole() && t.system.GetVersion() >= versionOfConsole {
+	if t.cause.GetForEver() || (c.GetWhole() && t.system.GetVersion() >= versionOfConsole) {
 		t.scheduleDependents(repository, d, row)
 	}
 	return nil, nil

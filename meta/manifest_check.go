@@ -62,22 +62,26 @@ func (m *manifestRefs) setOptional(packed [][]byte) (err error) {
 func checkBody(c *metav1.PutManifest) error {
 	size, body := c.GetSize(), len(c.GetBody())
 	inline := c.GetUpload() == nil
-	if size < 1 || size > MaxManifest || inline != (size <= MaxInlineBody) || inline && size != int64(body) || !inline && body != 0 {
+	wrongLength := (inline && size != int64(body)) || (!inline && body != 0)
+	if size < 1 || size > MaxManifest || inline != (size <= MaxInlineBody) || wrongLength {
 		return invalid(metav1.Noun_NOUN_SIZE,
-			"manifest: got size %d with %d bytes of body, expected the body up to %d bytes, an upload above, %d at most", size, body, MaxInlineBody, MaxManifest)
+			"manifest: got size %d with %d bytes of body, expected the body up to %d bytes, an upload above, %d at most",
+			size, body, MaxInlineBody, MaxManifest)
 	}
 	if n := len(c.GetMediaType()); n == 0 || n > maxName {
 		return invalid(metav1.Noun_NOUN_MANIFEST, "manifest: media type: got %d bytes, expected 1 to %d", n, maxName)
 	}
 	if a := c.GetArtifactType(); len(a) > maxName || hasNUL(a) {
-		return invalid(metav1.Noun_NOUN_MANIFEST, "manifest: artifact type: got %q, expected at most %d bytes without NUL", clip(a), maxName)
+		return invalid(metav1.Noun_NOUN_MANIFEST,
+			"manifest: artifact type: got %q, expected at most %d bytes without NUL", clip(a), maxName)
 	}
 	total := 0
 	for _, a := range c.GetAnnotations() {
 		total += len(a.GetKey()) + len(a.GetValue())
 	}
-	if !inline && total > 0 || total > MaxInlineBody {
-		return invalid(metav1.Noun_NOUN_MANIFEST, "manifest: annotations: got %d bytes, expected at most %d, and none with a body that is not inline", total, MaxInlineBody)
+	if (!inline && total > 0) || total > MaxInlineBody {
+		return invalid(metav1.Noun_NOUN_MANIFEST,
+			"manifest: annotations: got %d bytes, expected at most %d, and none with a body that is not inline", total, MaxInlineBody)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (t *txn) recordCopy(repository string, d Digest, row, old *metav1.Manifest,
 		return
 	}
 	row.Copy = copied
-	if copied != nil || old.GetCopy() == nil && CopyOf(old) == nil {
+	if copied != nil || (old.GetCopy() == nil && CopyOf(old) == nil) {
 		return
 	}
 	row.Copy = &metav1.ManifestCopy{} // an empty record keeps CopyOf from falling back to the actor of the first push

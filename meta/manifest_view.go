@@ -79,7 +79,9 @@ type ReferrerItem struct {
 
 // Referrers lists at most n manifests that refer to subject, ordered by artifact type and digest, starting after the
 // cursor. An empty artifactType selects all types. A repository that does not exist has no referrers.
-func (v *View) Referrers(repository string, subject Digest, artifactType string, after ReferrerCursor, n int) (rows []ReferrerItem, more bool, err error) {
+func (v *View) Referrers(
+	repository string, subject Digest, artifactType string, after ReferrerCursor, n int,
+) (rows []ReferrerItem, more bool, err error) {
 	if err := v.checkVisible(repository, metav1.Noun_NOUN_REPOSITORY); err != nil {
 		if KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 			return nil, false, nil

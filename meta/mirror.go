@@ -101,9 +101,11 @@ func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 	}
 	switch base, ok := strings.CutPrefix(name, prefix); {
 	case !isNew && (!ok || ParseTag(base) != nil):
-		return badMirror("mirror %s: cannot move to %s, because its name determines its project: create another mirror", name, r.GetRepositories())
+		return badMirror("mirror %s: cannot move to %s, because its name determines its project: create another mirror",
+			name, r.GetRepositories())
 	case !ok || ParseTag(base) != nil:
-		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", r.GetRepositories(), name, prefix)
+		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -",
+			r.GetRepositories(), name, prefix)
 	case isNew && t.mirror(name) != nil:
 		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
 	case isNew:
@@ -112,10 +114,12 @@ func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 		}
 	}
 	if strings.HasPrefix(t.rights.Subject(), policy.KindForeign) {
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
+			"the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
 	}
 	if p := t.proxyOf(r.GetRepositories()); p != nil {
-		return conflict(metav1.Noun_NOUN_MIRROR, "%s is the pull-through cache %s: a mirror cannot write to it or copy from it", r.GetRepositories(), p.GetRepositories())
+		return conflict(metav1.Noun_NOUN_MIRROR,
+			"%s is the pull-through cache %s: a mirror cannot write to it or copy from it", r.GetRepositories(), p.GetRepositories())
 	}
 	if err := t.mayUseRemote(r.GetRemote(), project); err != nil {
 		return err
@@ -123,7 +127,8 @@ func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 	if !r.GetPull() && !strings.HasPrefix(r.GetRemote(), prefix) && !t.rights.Allows(policy.Administer, policy.Everything) {
 		// The remote's credentials can write wherever the cluster's own mirrors can.
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
-			"remote %s belongs to the cluster, so only an admin of ** can push with its credentials: create a remote %sNAME with your own", r.GetRemote(), prefix)
+			"remote %s belongs to the cluster, so only an admin of ** can push with its credentials: create a remote %sNAME with your own",
+			r.GetRemote(), prefix)
 	}
 	return nil
 }
@@ -132,7 +137,14 @@ func (t mirrors) create(c *metav1.CreateMirror) (*metav1.Result, error) {
 	if err := t.check(c.GetName(), c.GetRule(), true); err != nil {
 		return nil, err
 	}
-	m := &metav1.Mirror{Name: c.GetName(), Rule: c.GetRule(), Paused: c.GetPaused(), Created: t.stamp(), Maker: webhooks(t).creator(), Revision: t.index}
+	m := &metav1.Mirror{
+		Name:     c.GetName(),
+		Rule:     c.GetRule(),
+		Paused:   c.GetPaused(),
+		Created:  t.stamp(),
+		Maker:    webhooks(t).creator(),
+		Revision: t.index,
+	}
 	t.save(m)
 	if m.GetRule().GetEvents() {
 		t.put(mirrorCursor(m.GetName()), &metav1.Cursor{Index: t.index, N: t.events})
@@ -262,7 +274,8 @@ func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
 		}
 	}
 	old := &metav1.Cursor{}
-	if to := c.GetCursor(); t.read(mirrorCursor(m.GetName()), old) && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(old)) > 0 {
+	to := c.GetCursor()
+	if t.read(mirrorCursor(m.GetName()), old) && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(old)) > 0 {
 		t.put(mirrorCursor(m.GetName()), to)
 	}
 	t.save(m)
@@ -277,8 +290,10 @@ func (t mirrors) checkScope(c *metav1.Command, repository string) error {
 	}
 	m := t.mirror(name)
 	patterns := []string{m.GetRule().GetRepositories()}
-	if !m.GetRule().GetPull() || !policy.Covers(patterns, repository) || !policy.Covers(patterns, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "mirror %s: was deleted, or does not apply to %s", clip(name), clip(repository))
+	if !m.GetRule().GetPull() || !policy.Covers(patterns, repository) ||
+		!policy.Covers(patterns, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
+			"mirror %s: was deleted, or does not apply to %s", clip(name), clip(repository))
 	}
 	return t.access().checkMirrorRunnable(m)
 }

@@ -64,5 +64,5 @@ func needsComparison(old, next *metav1.MirrorRule) bool {
 	return old.GetRepositories() != next.GetRepositories() || old.GetRemote() != next.GetRemote() ||
 		old.GetRemoteRepositories() != next.GetRemoteRepositories() || old.GetOverwrite() != next.GetOverwrite() ||
 		!slices.Equal(old.GetTags(), next.GetTags()) || !slices.Equal(old.GetExceptTags(), next.GetExceptTags()) ||
-		next.GetEvents() && !old.GetEvents()
+		(next.GetEvents() && !old.GetEvents())
 }

@@ -71,7 +71,8 @@ func (m Mirrors) Takes(row *metav1.Mirror, repository string) bool {
 // It includes repositories that are being deleted or restored.
 func (m Mirrors) Repositories(row *metav1.Mirror, after string, n int) (names []string, more bool, err error) {
 	begin, _, _ := strings.Cut(row.GetRule().GetRepositories(), "*")
-	return list(&m.v.rows, append(prefixKey(nil, rangeRepository), begin...), afterName(prefixKey(nil, rangeRepository), after), n, func(rest, _ []byte) (string, bool) {
+	prefix := append(prefixKey(nil, rangeRepository), begin...)
+	return list(&m.v.rows, prefix, afterName(prefixKey(nil, rangeRepository), after), n, func(rest, _ []byte) (string, bool) {
 		name := strings.TrimSuffix(begin+string(rest), "\x00")
 		return name, m.Takes(row, name)
 	})
@@ -100,16 +101,20 @@ func AskedFor(e *metav1.Event) bool {
 
 func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
 	rights, creatorErr := a.creatorRights(m.GetMaker(), m.GetRule().GetRepositories())
-	if owners := RemoteOwners(m.GetRule().GetRemote()); creatorErr == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
+	owners := RemoteOwners(m.GetRule().GetRemote())
+	if creatorErr == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
 		creatorErr = fmt.Errorf("only an admin of %s can push with the credentials of remote %s", owners, m.GetRule().GetRemote())
 	}
 	switch {
 	case paused(a.system):
-		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR,
+			"the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
 	case m.GetPaused():
-		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "it is paused until you run `pontoon mirror resume %s`", m.GetName())
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR,
+			"it is paused until you run `pontoon mirror resume %s`", m.GetName())
 	case creatorErr != nil:
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "its creator no longer has the required permissions: %s", strings.TrimPrefix(creatorErr.Error(), "authentication required: "))
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
+			"its creator no longer has the required permissions: %s", strings.TrimPrefix(creatorErr.Error(), "authentication required: "))
 	}
 	return a.r.err
 }
@@ -122,7 +127,7 @@ func (r *rows) mirror(name string) *metav1.Mirror {
 }
 
 func (r *rows) ownMirror(rights policy.Rights, name string) (*metav1.Mirror, error) {
-	if m := r.mirror(name); r.err != nil || m != nil && rights.Allows(policy.Administer, m.GetRule().GetRepositories()) {
+	if m := r.mirror(name); r.err != nil || (m != nil && rights.Allows(policy.Administer, m.GetRule().GetRepositories())) {
 		return m, r.err
 	}
 	return nil, unknown(metav1.Noun_NOUN_MIRROR, "mirror %.80q: not found in your projects: see `pontoon mirror list`", name)

@@ -55,8 +55,13 @@ func ObjectLabel(kind metav1.ObjectKind, name string) string {
 // sourcePrefix returns the prefix of the keys of a kind's sources.
 func sourcePrefix(kind metav1.ObjectKind) []byte {
 	switch kind {
-	case metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE, metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE, metav1.ObjectKind_OBJECT_KIND_QUOTA,
-		metav1.ObjectKind_OBJECT_KIND_REMOTE, metav1.ObjectKind_OBJECT_KIND_CACHE, metav1.ObjectKind_OBJECT_KIND_MIRROR, metav1.ObjectKind_OBJECT_KIND_WEBHOOK:
+	case metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE,
+		metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE,
+		metav1.ObjectKind_OBJECT_KIND_QUOTA,
+		metav1.ObjectKind_OBJECT_KIND_REMOTE,
+		metav1.ObjectKind_OBJECT_KIND_CACHE,
+		metav1.ObjectKind_OBJECT_KIND_MIRROR,
+		metav1.ObjectKind_OBJECT_KIND_WEBHOOK:
 		return []byte{rangeSettingSource, byte(kind)}
 	}
 	return []byte{rangeAccessSource, byte(kind)}
@@ -177,7 +182,8 @@ func (t *txn) hasUnclaimedObjects(project string, claims []*metav1.ObjectClaim) 
 	delegated := t.rules.Delegated(project)
 	return members > claimed[metav1.ObjectKind_OBJECT_KIND_MEMBER] || len(row.GetRobots()) > claimed[metav1.ObjectKind_OBJECT_KIND_ROBOT] ||
 		len(row.GetProtections())+len(delegated.GetRules())+len(delegated.GetProtections()) > 0 || t.hasProjectAutomation(project) ||
-		t.has(nameKey(nil, rangeProjectRules, project)) || t.has(nameKey(nil, rangeQuota, project)) || t.hasPrefix(keysUnder(rangeProxy, project))
+		t.has(nameKey(nil, rangeProjectRules, project)) ||
+		t.has(nameKey(nil, rangeQuota, project)) || t.hasPrefix(keysUnder(rangeProxy, project))
 }
 
 func (t *txn) checkClaims(claims []*metav1.ObjectClaim) (err error) {
@@ -190,7 +196,8 @@ func (t *txn) checkClaims(claims []*metav1.ObjectClaim) (err error) {
 			return invalid(metav1.Noun_NOUN_NAME, "%s: the name contains a control character", ObjectLabel(c.GetKind(), c.GetName()))
 		}
 		if !t.rights.Allows(policy.Administer, c.GetTakeOver()...) {
-			return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "%s may not take over %s", t.rights.Subject(), ObjectLabel(c.GetKind(), c.GetName()))
+			return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+				"%s may not take over %s", t.rights.Subject(), ObjectLabel(c.GetKind(), c.GetName()))
 		}
 		if existed, source := index.state(c.GetKind(), c.GetName()); existed != c.GetExisted() || source != c.GetPreviousSource() {
 			return conflict(metav1.Noun_NOUN_NAME, "%s was changed at the same time: try again", ObjectLabel(c.GetKind(), c.GetName()))
@@ -218,7 +225,8 @@ func (t *txn) recordClaims(claims []*metav1.ObjectClaim) error {
 		if !c.GetExisted() {
 			continue
 		}
-		e := &metav1.Event{Action: metav1.Action_ACTION_TAKE_OVER_OBJECT, Subject: fmt.Sprintf("%s from %s to %s", label, cmp.Or(c.GetPreviousSource(), "no source"), c.GetSource())}
+		subject := fmt.Sprintf("%s from %s to %s", label, cmp.Or(c.GetPreviousSource(), "no source"), c.GetSource())
+		e := &metav1.Event{Action: metav1.Action_ACTION_TAKE_OVER_OBJECT, Subject: subject}
 		if project := policy.OnlyProject(c.GetTakeOver()); project != "" {
 			e.Repository = policy.ProjectPattern(project)
 		}

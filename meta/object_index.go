@@ -108,14 +108,22 @@ func (x objectIndex) admissionPolicy(project string) *metav1.VerdictPolicy {
 
 var (
 	policyKinds = []metav1.ObjectKind{
-		metav1.ObjectKind_OBJECT_KIND_GROUP, metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION, metav1.ObjectKind_OBJECT_KIND_ROBOT,
+		metav1.ObjectKind_OBJECT_KIND_GROUP,
+		metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE,
+		metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION,
+		metav1.ObjectKind_OBJECT_KIND_ROBOT,
 	}
 	projectKinds = []metav1.ObjectKind{
-		metav1.ObjectKind_OBJECT_KIND_PROJECT, metav1.ObjectKind_OBJECT_KIND_MEMBER, metav1.ObjectKind_OBJECT_KIND_ROBOT, metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS,
+		metav1.ObjectKind_OBJECT_KIND_PROJECT,
+		metav1.ObjectKind_OBJECT_KIND_MEMBER,
+		metav1.ObjectKind_OBJECT_KIND_ROBOT,
+		metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS,
 	}
 	retentionKinds = []metav1.ObjectKind{metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE, metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE}
 	admissionKinds = []metav1.ObjectKind{
-		metav1.ObjectKind_OBJECT_KIND_SIGNER, metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE, metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE,
+		metav1.ObjectKind_OBJECT_KIND_SIGNER,
+		metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE,
+		metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE,
 	}
 	// kindsInRow has the kinds of objects that are entries in a row of a key range.
 	kindsInRow = [256][]metav1.ObjectKind{
@@ -124,8 +132,11 @@ var (
 	}
 	// kindOfRow has the kind of object that a whole row of a key range is.
 	kindOfRow = [256]metav1.ObjectKind{
-		rangeQuota: metav1.ObjectKind_OBJECT_KIND_QUOTA, rangeRemote: metav1.ObjectKind_OBJECT_KIND_REMOTE, rangeProxy: metav1.ObjectKind_OBJECT_KIND_CACHE,
-		rangeMirror: metav1.ObjectKind_OBJECT_KIND_MIRROR, rangeWebhook: metav1.ObjectKind_OBJECT_KIND_WEBHOOK,
+		rangeQuota:   metav1.ObjectKind_OBJECT_KIND_QUOTA,
+		rangeRemote:  metav1.ObjectKind_OBJECT_KIND_REMOTE,
+		rangeProxy:   metav1.ObjectKind_OBJECT_KIND_CACHE,
+		rangeMirror:  metav1.ObjectKind_OBJECT_KIND_MIRROR,
+		rangeWebhook: metav1.ObjectKind_OBJECT_KIND_WEBHOOK,
 	}
 )
 

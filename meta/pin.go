@@ -88,7 +88,8 @@ func (p pins) checkUnpinned(d Digest) error {
 		return err
 	}
 	pin := found[0]
-	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PIN, "%s@%s is pinned by %s (%s) for another %s, unless the pin is deleted with `pontoon pin delete %[1]s@%[2]s`",
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PIN,
+		"%s@%s is pinned by %s (%s) for another %s, unless the pin is deleted with `pontoon pin delete %[1]s@%[2]s`",
 		p.repository, pin.Digest, cmp.Or(pin.GetSet().GetActor(), policy.Anonymous), pin.Name, units.Duration(pin.GetUntil()-p.now))
 }
 

@@ -178,12 +178,14 @@ func (t *txn) createProject(c *metav1.CreateProject) (*metav1.Result, error) {
 		subject = ""
 	case isAdmin:
 	case t.access().CachesAllNames():
-		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT, "project %s: a pull-through cache covers all repositories (**), "+
-			"so no name is free and no new repository accepts pushes: ask a registry-wide admin to move the cache under a prefix", name)
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT,
+			"project %s: a pull-through cache covers all repositories (**), so no name is free and no new repository accepts pushes: "+
+				"ask a registry-wide admin to move the cache under a prefix", name)
 	case t.access().ProjectNameTaken(name) && !t.access().MayRecreateProject(name, subject):
 		return nil, ProjectNameError(name)
 	case t.rules.CountCreatedBy(subject) >= maxProjectsOfCreator:
-		return nil, tooLarge(metav1.Noun_NOUN_PROJECT, "%s has created the maximum of %d projects: delete one, or ask a registry-wide admin", subject, maxProjectsOfCreator)
+		return nil, tooLarge(metav1.Noun_NOUN_PROJECT,
+			"%s has created the maximum of %d projects: delete one, or ask a registry-wide admin", subject, maxProjectsOfCreator)
 	default:
 		row.Creator = subject
 	}
@@ -254,7 +256,8 @@ func (t *txn) saveProject(row *metav1.Project) error {
 	}
 	if row.GetPublic() && !t.rules.Project(row.GetName()).GetPublic() && t.rules.AnonymousLimit() == policy.AnonymousNoAccess {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROJECT,
-			"project %s: the setting projects.forbidpublic forbids public projects: add the member everybody as a viewer instead", row.GetName())
+			"project %s: the setting projects.forbidpublic forbids public projects: add the member everybody as a viewer instead",
+			row.GetName())
 	}
 	if t.rules.Project(row.GetName()) == nil && t.rules.CountProjects() >= maxProjects {
 		return tooLarge(metav1.Noun_NOUN_PROJECT, "the registry has the maximum of %d projects: delete one", maxProjects)
@@ -296,7 +299,8 @@ func (t *txn) updateProject(c *metav1.UpdateProject) (*metav1.Result, error) {
 		return nil, nil
 	}
 	row.Description, row.Public = description, public
-	t.projectEvent(metav1.Action_ACTION_UPDATE_PROJECT, row.GetName(), fmt.Sprintf("%s %s: %s", row.GetName(), visibilityOf(row), description))
+	subject := fmt.Sprintf("%s %s: %s", row.GetName(), visibilityOf(row), description)
+	t.projectEvent(metav1.Action_ACTION_UPDATE_PROJECT, row.GetName(), subject)
 	return nil, t.saveProject(row)
 }
 
@@ -313,7 +317,7 @@ func (a Access) visibleProjects(rights policy.Rights, only string) (names []stri
 	for _, pattern := range rights.Listed() {
 		name, rest, nested := strings.Cut(pattern, "/")
 		if nested && cmp.Or(only, name) == name && rights.Allows(policy.List, pattern) &&
-			(a.rules.Project(name) != nil || rest == policy.Everything && len(a.rules.Delegated(name).GetRules()) > 0) {
+			(a.rules.Project(name) != nil || (rest == policy.Everything && len(a.rules.Delegated(name).GetRules()) > 0)) {
 			names = append(names, name)
 		}
 	}

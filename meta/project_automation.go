@@ -95,9 +95,11 @@ func (r *rows) resolveName(k namedKind, rights policy.Rights, name string, owns 
 	case len(choices) == 0:
 		return name, r.err
 	case rights.Allows(policy.Administer, policy.Everything):
-		return name, cmp.Or[error](r.err, unknown(k.noun, "%s %q: not found among the registry-wide %s: to select a project's, use its full name: %s", singular, name, k.plural, list))
+		return name, cmp.Or[error](r.err, unknown(k.noun,
+			"%s %q: not found among the registry-wide %s: to select a project's, use its full name: %s", singular, name, k.plural, list))
 	case len(choices) > 1:
-		return name, cmp.Or[error](r.err, invalid(k.noun, "%s %q: several of your projects have one: use the full name: %s", singular, name, list))
+		return name, cmp.Or[error](r.err, invalid(k.noun, "%s %q: several of your projects have one: use the full name: %s",
+			singular, name, list))
 	}
 	return choices[0], r.err
 }

@@ -34,7 +34,8 @@ func replaceEntry[T any](entries []*T, i int, old, next *T) []*T {
 // LastAdminError returns the error for a change that leaves a project without an admin of its own.
 func LastAdminError(project, subject string) error {
 	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT,
-		"%s is the last admin of project %s who can log in: add another admin first, or use --force to leave the project to the registry-wide admins", subject, project)
+		"%s is the last admin of project %s who can log in: "+
+			"add another admin first, or use --force to leave the project to the registry-wide admins", subject, project)
 }
 
 func (t *txn) setProjectMember(c *metav1.SetProjectMember) (*metav1.Result, error) {
@@ -75,7 +76,8 @@ func (t *txn) editMember(row *metav1.Project, c *metav1.SetProjectMember) (chang
 	var next *metav1.ProjectMember
 	switch {
 	case c.GetRole() == "" && old == nil:
-		return false, unknown(metav1.Noun_NOUN_PROJECT, "%.80q is not a member of project %s: `pontoon project member list %[2]s` shows the members and the other rules", subject, name)
+		return false, unknown(metav1.Noun_NOUN_PROJECT,
+			"%.80q is not a member of project %s: `pontoon project member list %[2]s` shows the members and the other rules", subject, name)
 	case c.GetRole() == "":
 		t.projectEvent(metav1.Action_ACTION_REMOVE_MEMBER, name, subject)
 	case c.GetRole() == old.GetRole():
@@ -113,7 +115,9 @@ func (t *txn) setProjectRobot(c *metav1.SetProjectRobot) (*metav1.Result, error)
 		return nil, invalid(metav1.Noun_NOUN_POLICY, "%v", invalidErr)
 	case old == nil:
 	case c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_CREATE:
-		return nil, conflict(metav1.Noun_NOUN_POLICY, "robot %s: already exists: `pontoon robot rotate %[1]s` gives it a new secret, and `pontoon robot delete %[1]s` frees its name", login)
+		return nil, conflict(metav1.Noun_NOUN_POLICY,
+			"robot %s: already exists: `pontoon robot rotate %[1]s` gives it a new secret, and `pontoon robot delete %[1]s` frees its name",
+			login)
 	case proto.Equal(old, next):
 		return nil, nil
 	default:
@@ -170,7 +174,8 @@ func (t *txn) setProjectProtection(c *metav1.SetProjectProtection) (*metav1.Resu
 	case !deleting && proto.Equal(old, next):
 		return nil, nil
 	case !t.rights.Allows(policy.Administer, old.GetOwner()...):
-		return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "immutable tags %q: were set by a registry-wide admin, and only such an admin can change them", label)
+		return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+			"immutable tags %q: were set by a registry-wide admin, and only such an admin can change them", label)
 	case deleting:
 		row.Protections = replaceEntry(row.GetProtections(), i, old, nil)
 		t.projectEvent(metav1.Action_ACTION_REMOVE_PROTECTION, name, label)
@@ -208,5 +213,5 @@ func (a Access) wasAdmin(id policy.Identity, repository string, deleted *metav1.
 			return false
 		}
 	}
-	return rules == a.rules || a.r.err == nil && rules.For(id, nil).Allows(policy.Administer, repository)
+	return rules == a.rules || (a.r.err == nil && rules.For(id, nil).Allows(policy.Administer, repository))
 }

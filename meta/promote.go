@@ -17,7 +17,13 @@ var promotionFeature = feature{
 // permissions, reference checks, tag protections and quotas apply (META-4, META-10).
 func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 	to, from := c.GetRepository(), c.GetFrom()
-	if err := cmp.Or(checkLength("manifests", len(c.GetManifests())), checkLength("tags", len(c.GetTags())), t.checkWritable(to), t.checkWritable(from)); err != nil {
+	err := cmp.Or(
+		checkLength("manifests", len(c.GetManifests())),
+		checkLength("tags", len(c.GetTags())),
+		t.checkWritable(to),
+		t.checkWritable(from),
+	)
+	if err != nil {
 		return nil, err
 	}
 	t.promotedFrom = from
@@ -81,7 +87,12 @@ func (p Promotion) Plan(v *View) (Promoted, error) {
 	planner := &promotionPlanner{Promotion: p, v: v, Promoted: Promoted{Before: Digest(v.tag(p.Repository, p.Tag).GetDigest())}}
 	planner.row = func(d Digest) *metav1.Manifest { return v.manifest(p.From, d) }
 	for _, step := range planner.plan(&metav1.TagValue{Tag: p.Tag, Digest: p.Digest.Bytes(), Revision: v.Index()}, planner.addAttachments) {
-		planner.Steps = append(planner.Steps, &metav1.PromoteContent{Repository: p.Repository, From: p.From, Manifests: step.GetManifests(), Tags: step.GetTags()})
+		planner.Steps = append(planner.Steps, &metav1.PromoteContent{
+			Repository: p.Repository,
+			From:       p.From,
+			Manifests:  step.GetManifests(),
+			Tags:       step.GetTags(),
+		})
 	}
 	for _, d := range planner.order {
 		if v.manifest(p.Repository, d) == nil {

@@ -101,7 +101,9 @@ func (r *rows) packManifest(repository string, d Digest, row *metav1.Manifest) *
 
 // unpackManifest links the blobs of a packed manifest and writes the manifest as a push does (META-4). old is its
 // existing row in the repository, or nil. copied records how it arrived.
-func (t *txn) unpackManifest(repository string, d Digest, held *metav1.HeldManifest, old *metav1.Manifest, copied *metav1.ManifestCopy) error {
+func (t *txn) unpackManifest(
+	repository string, d Digest, held *metav1.HeldManifest, old *metav1.Manifest, copied *metav1.ManifestCopy,
+) error {
 	row := held.GetManifest()
 	c := &metav1.PutManifest{
 		Repository: repository, Digest: d.Bytes(), MediaType: row.GetMediaType(), Body: held.GetBody(), Size: row.GetSize(),

@@ -136,7 +136,8 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 		return nil
 	case p != nil:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
-			"%s is in the pull-through cache %s, which does not accept pushes: push to its upstream, or to a repository outside the cache", clip(repository), p.GetRepositories())
+			"%s is in the pull-through cache %s, which does not accept pushes: push to its upstream, or to a repository outside the cache",
+			clip(repository), p.GetRepositories())
 	case isCached(row):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
 			"%s holds cached images, and does not accept pushes: delete the repository first", clip(repository))
@@ -168,14 +169,16 @@ func (t *change) checkProxyAllows(c *metav1.Command) error {
 func CheckProxy(p *metav1.Proxy) error {
 	bad := func(format string, args ...any) error { return invalid(metav1.Noun_NOUN_PROXY, format, args...) }
 	pattern := p.GetRepositories()
-	if prefix, ok := strings.CutSuffix(pattern, "/**"); pattern != policy.Everything && (!ok || ParseRepository(prefix) != nil || len(pattern) > maxName) {
+	prefix, ok := strings.CutSuffix(pattern, "/**")
+	if pattern != policy.Everything && (!ok || ParseRepository(prefix) != nil || len(pattern) > maxName) {
 		return bad("repositories of a proxy: got %q, expected all below a prefix, such as hub/**, or **", clip(pattern))
 	}
 	if p.GetUpstream() != "" && ParseRepository(p.GetUpstream()) != nil {
 		return bad("upstream: got %q, expected a prefix of the upstream's repository names, such as library", clip(p.GetUpstream()))
 	}
 	if n := len(p.GetAllow()); n == 0 || n > maxProxyEntries {
-		return bad("allow: got %d patterns, expected 1 to %d patterns of upstream repositories that may be fetched; ** allows all", n, maxProxyEntries)
+		return bad("allow: got %d patterns, expected 1 to %d patterns of upstream repositories that may be fetched; ** allows all",
+			n, maxProxyEntries)
 	}
 	for _, allowed := range p.GetAllow() {
 		if err := policy.CheckPattern(allowed); err != nil {
@@ -187,14 +190,16 @@ func CheckProxy(p *metav1.Proxy) error {
 	}
 	for _, ns := range p.GetNamespaces() {
 		if len(ns) > maxName || !registryHost.MatchString(ns) {
-			return bad("namespaces: got %q, expected a registry host in lower case, such as docker.io or registry.example.com:5000", clip(ns))
+			return bad("namespaces: got %q, expected a registry host in lower case, such as docker.io or registry.example.com:5000",
+				clip(ns))
 		}
 	}
 	switch times := []int64{p.GetFresh(), p.GetStale(), p.GetKeep()}; {
 	case slices.Min(times) < 0 || slices.Max(times) > MaxProxyTime:
 		return bad("tag TTL, max stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
 	case p.GetStale() > 0 && p.GetStale() < p.GetFresh():
-		return bad("max stale: got %s, expected 0 or at least the tag TTL, %s: both count from the upstream's last response", units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
+		return bad("max stale: got %s, expected 0 or at least the tag TTL, %s: both count from the upstream's last response",
+			units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
 	case p.GetMinAge() < 0 || p.GetMinAge() > maxMinAge:
 		return bad("minimum age: expected a duration from 0 to %s", units.Duration(maxMinAge))
 	case p.GetSize() < 0 || p.GetSize() > maxLimit:
@@ -219,7 +224,8 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	old := t.proxyAt(proxyPrefix(p.GetRepositories()))
 	switch current := old.GetSet().GetIndex(); {
 	case c.GetRevision() == 0 && old != nil:
-		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: already exists: change it with `pontoon proxy update '%[1]s'` and the flags to change", p.GetRepositories())
+		return nil, conflict(metav1.Noun_NOUN_PROXY,
+			"proxy %s: already exists: change it with `pontoon proxy update '%[1]s'` and the flags to change", p.GetRepositories())
 	case c.GetRevision() != current:
 		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
 	}
@@ -233,7 +239,8 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	}
 	t.deleteRows(old)
 	for _, ns := range p.GetNamespaces() {
-		if other := (&metav1.ProxyNamespace{}); t.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
+		other := &metav1.ProxyNamespace{}
+		if t.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
 			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: is already used by the proxy %s", ns, other.GetRepositories())
 		}
 		t.put(nameKey(nil, rangeNamespace, ns), &metav1.ProxyNamespace{Repositories: p.GetRepositories()})
@@ -243,7 +250,8 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	}
 	p.Set = t.stamp()
 	t.put(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())), p)
-	subject := fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s", p.GetRemote(), p.GetUpstream(), strings.Join(p.GetAllow(), ","), strings.Join(p.GetNamespaces(), ","))
+	subject := fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s",
+		p.GetRemote(), p.GetUpstream(), strings.Join(p.GetAllow(), ","), strings.Join(p.GetNamespaces(), ","))
 	if p.GetMinAge() > 0 || old.GetMinAge() > 0 {
 		subject += " min-age=" + units.Duration(p.GetMinAge())
 	}
@@ -258,11 +266,13 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 func (t proxies) mayChange(old, p *metav1.Proxy) error {
 	switch {
 	case old != nil && old.GetRemote() == "" && !t.fetching():
-		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY, "proxy %s: is defined in the proxy section of the configuration file: change it there", old.GetRepositories())
+		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY,
+			"proxy %s: is defined in the proxy section of the configuration file: change it there", old.GetRepositories())
 	case p != nil && p.GetRemote() == "" && !t.fetching():
 		return invalid(metav1.Noun_NOUN_PROXY, "proxy %s: expected the name of a remote: see `pontoon remote list`", p.GetRepositories())
 	case !slices.Equal(old.GetNamespaces(), p.GetNamespaces()) && !t.rights.Allows(policy.Administer, policy.Everything):
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "only an admin of ** can add or remove a namespace, because it affects the pulls of all hosts")
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"only an admin of ** can add or remove a namespace, because it affects the pulls of all hosts")
 	case p.GetRemote() == "":
 		return nil
 	}
@@ -274,7 +284,8 @@ func (t proxies) mayChange(old, p *metav1.Proxy) error {
 func (t proxies) checkNew(pattern string) (err error) {
 	project, _, _ := strings.Cut(pattern, "/")
 	if len(t.proxiesUnder("")) >= maxProxies || len(t.proxiesUnder(project+"/")) >= maxProjectProxies {
-		return tooLarge(metav1.Noun_NOUN_PROXY, "a project may have %d proxies, and the cluster %d: delete one", maxProjectProxies, maxProxies)
+		return tooLarge(metav1.Noun_NOUN_PROXY,
+			"a project may have %d proxies, and the cluster %d: delete one", maxProjectProxies, maxProxies)
 	}
 	t.repositoriesUnder(proxyPrefix(pattern), func(name string, row *metav1.Repository) bool {
 		if !isCached(row) {

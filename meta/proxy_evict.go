@@ -32,7 +32,8 @@ func (im images) members(d Digest) []Digest {
 
 // isTopLevel reports whether a manifest is an image of its own, and not a platform or attachment of an existing one.
 func (im images) isTopLevel(d Digest, row *metav1.Manifest) bool {
-	if len(im.parents(im.repository, d, 1)) > 0 || len(row.GetSubject()) > 0 && im.manifest(im.repository, Digest(row.GetSubject())) != nil {
+	if len(im.parents(im.repository, d, 1)) > 0 ||
+		(len(row.GetSubject()) > 0 && im.manifest(im.repository, Digest(row.GetSubject())) != nil) {
 		return false
 	}
 	tags := im.tagsOf(im.repository, d, maxWalk)
@@ -63,7 +64,8 @@ func (t *txn) evictImage(c *metav1.EvictImage) (*metav1.Result, error) {
 		return nil, noManifest(repository, d)
 	}
 	members := im.members(d)
-	if _, index := im.lastUsed(members); index > c.GetJudged() || !isCached(t.repository(repository)) || !im.isTopLevel(d, row) || t.ages(repository).standsIn(d) {
+	_, index := im.lastUsed(members)
+	if index > c.GetJudged() || !isCached(t.repository(repository)) || !im.isTopLevel(d, row) || t.ages(repository).standsIn(d) {
 		return nil, conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: is in use in repository %s", d, repository)
 	}
 	if err := t.guard(repository).DropManifest(d); err != nil {
@@ -117,7 +119,12 @@ func (p Proxies) Images(repository string, after Digest, n int) (out []FetchedIm
 			continue
 		}
 		members := im.members(m.Digest)
-		image := FetchedImage{Digest: m.Digest, Unsure: lost, Blobs: map[Digest]int64{}, Kept: frozen || guard.DropManifest(m.Digest) != nil || ages.standsIn(m.Digest)}
+		image := FetchedImage{
+			Digest: m.Digest,
+			Unsure: lost,
+			Blobs:  map[Digest]int64{},
+			Kept:   frozen || guard.DropManifest(m.Digest) != nil || ages.standsIn(m.Digest),
+		}
 		image.Used, _ = im.lastUsed(members)
 		for _, member := range members {
 			row := v.manifest(repository, member)

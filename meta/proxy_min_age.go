@@ -69,7 +69,7 @@ func (a ages) firstSeen(d Digest) (since int64, admitted bool) {
 	if a.minAge == 0 {
 		return 0, true
 	}
-	if own := a.sighting(a.repository, d); own.GetAdmitted() || own == nil && a.manifest(a.repository, d) != nil {
+	if own := a.sighting(a.repository, d); own.GetAdmitted() || (own == nil && a.manifest(a.repository, d) != nil) {
 		return own.GetSince(), true
 	}
 	since = a.now
@@ -111,7 +111,7 @@ func (a ages) isExempt(d Digest) bool {
 		return false
 	}
 	underFallbackTag := slices.ContainsFunc(a.tagsOf(a.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" })
-	return ev.isAttachment(d) || underFallbackTag && !ev.disguised(d)
+	return ev.isAttachment(d) || (underFallbackTag && !ev.disguised(d))
 }
 
 // until returns the wall time at which a manifest reaches the minimum age, rounded up to a second.
@@ -122,7 +122,8 @@ func (a ages) until(d Digest) int64 {
 // denial returns the error for a manifest that is waiting. The time comes first, because clients truncate messages.
 func (a ages) denial(d Digest) *Error {
 	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
-		"minimum age: this image is new and cannot be pulled until %s (%s after the cache first saw it). An admin can release it early: see `pontoon proxy waiting`",
+		"minimum age: this image is new and cannot be pulled until %s (%s after the cache first saw it). "+
+			"An admin can release it early: see `pontoon proxy waiting`",
 		units.Time(a.until(d)), units.Duration(a.minAge))
 }
 
@@ -240,19 +241,25 @@ func (t *txn) releaseImage(c *metav1.ReleaseImage) (*metav1.Result, error) {
 		return nil, err
 	}
 	a := t.ages(repository)
-	if a.minAge == 0 || t.sighting(repository, d) == nil && t.manifest(repository, d) == nil {
+	if a.minAge == 0 || (t.sighting(repository, d) == nil && t.manifest(repository, d) == nil) {
 		return nil, notWaiting(repository + "@" + d.String())
 	}
 	if _, admitted := a.firstSeen(d); admitted {
 		return nil, nil
 	}
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_RELEASE_IMAGE, Repository: repository, After: d.Bytes(), Subject: "was due " + units.Time(a.until(d))})
+	t.event(&metav1.Event{
+		Action:     metav1.Action_ACTION_RELEASE_IMAGE,
+		Repository: repository,
+		After:      d.Bytes(),
+		Subject:    "was due " + units.Time(a.until(d)),
+	})
 	t.markAdmitted(repository, d)
 	return nil, nil
 }
 
 func notWaiting(image string) *Error {
-	return unknown(metav1.Noun_NOUN_MANIFEST, "%s is not waiting for a minimum age: the wait starts with the first attempt to pull it; see `pontoon proxy waiting`", image)
+	return unknown(metav1.Noun_NOUN_MANIFEST,
+		"%s is not waiting for a minimum age: the wait starts with the first attempt to pull it; see `pontoon proxy waiting`", image)
 }
 
 // Wait is the effect of a minimum age on the pull of a manifest. The zero value allows the pull.
@@ -296,7 +303,9 @@ type WaitingImage struct {
 
 // Waiting lists at most n images that are waiting at a wall time, in the repositories that start with prefix and that
 // visible accepts. It omits platforms and signatures.
-func (p Proxies) Waiting(prefix string, visible func(repository string) bool, wall int64, n int) (images []WaitingImage, more bool, err error) {
+func (p Proxies) Waiting(
+	prefix string, visible func(repository string) bool, wall int64, n int,
+) (images []WaitingImage, more bool, err error) {
 	var a ages
 	var current string
 	var tags map[Digest][]string
@@ -316,7 +325,7 @@ func (p Proxies) Waiting(prefix string, visible func(repository string) bool, wa
 		if tags == nil {
 			tags = a.upstreamTagsByDigest()
 		}
-		own := len(tags[d]) > 0 || len(a.parents(repository, d, 1)) == 0 && !a.isExempt(d)
+		own := len(tags[d]) > 0 || (len(a.parents(repository, d, 1)) == 0 && !a.isExempt(d))
 		return WaitingImage{repository, d, tags[d], row.GetWallTime(), a.until(d)}, own
 	})
 }

@@ -82,7 +82,8 @@ func (t quotas) putMeter(project string, m *metav1.Meter) {
 func (t quotas) setQuota(c *metav1.SetQuota) (*metav1.Result, error) {
 	project, q := c.GetProject(), c.GetQuota()
 	if project != EachProject && (len(project) > maxName || !isComponent(project)) {
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "project: got %q, expected the part of a repository name before the first slash, or *", clip(project))
+		return nil, invalid(metav1.Noun_NOUN_PROJECT,
+			"project: got %q, expected the part of a repository name before the first slash, or *", clip(project))
 	}
 	limits := []int64{q.GetBytes(), q.GetTags(), q.GetHeld(), q.GetUnnamed()}
 	if slices.Min(limits) < 0 || slices.Max(limits) > maxLimit {

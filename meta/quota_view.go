@@ -69,10 +69,12 @@ func (s Standing) quotaError(format string, args ...any) *Error {
 // admit checks whether the quota allows additional bytes and tags.
 func (s Standing) admit(size, tags int64) error {
 	if limit := s.Quota.GetBytes(); s.exceeds(s.Used, size, limit) {
-		return s.quotaError("%s used, %s requested, the limit is %s. %s", units.Bytes(s.Used), units.Bytes(size), units.Bytes(limit), s.spaceAdvice())
+		return s.quotaError("%s used, %s requested, the limit is %s. %s",
+			units.Bytes(s.Used), units.Bytes(size), units.Bytes(limit), s.spaceAdvice())
 	}
 	if limit := s.Quota.GetTags(); s.exceeds(s.Tags, tags, limit) {
-		return s.quotaError("%d tags used, %d requested, the limit is %d. Delete tags with `pontoon tag delete REPOSITORY:TAG` or `pontoon retention run`", s.Tags, tags, limit)
+		return s.quotaError("%d tags used, %d requested, the limit is %d. "+
+			"Delete tags with `pontoon tag delete REPOSITORY:TAG` or `pontoon retention run`", s.Tags, tags, limit)
 	}
 	return nil
 }
@@ -83,7 +85,8 @@ func (s Standing) spaceAdvice() string {
 		return "Deleting a tag keeps its image: " +
 			"free it with `pontoon manifest delete REPOSITORY@DIGEST --permanent`; `pontoon tag history REPOSITORY:TAG` shows the digest"
 	}
-	return "An image still counts after its tag is moved or deleted. To free such images, have an admin of the project run `pontoon manifest prune " + s.prune +
+	return "An image still counts after its tag is moved or deleted. " +
+		"To free such images, have an admin of the project run `pontoon manifest prune " + s.prune +
 		"`. If that is not enough, delete images that have tags or were pulled recently"
 }
 
@@ -92,7 +95,8 @@ func (s Standing) checkTrashLimit(r *rows, size int64) error {
 	if !s.exceeds(0, s.Held, s.Quota.GetHeld()) || r.hasPrefix(nameKey(nil, rangeMoved, s.Project)) || r.hasPendingCleanup() {
 		return nil
 	}
-	return s.quotaError("the trash holds %s, and its limit is %s (%s used, %s requested). A project admin can run `pontoon trash empty --project %s`",
+	return s.quotaError("the trash holds %s, and its limit is %s (%s used, %s requested). "+
+		"A project admin can run `pontoon trash empty --project %s`",
 		units.Bytes(s.Held), units.Bytes(s.Quota.GetHeld()), units.Bytes(s.Used), units.Bytes(size), s.Project)
 }
 
@@ -108,8 +112,10 @@ func (s Standing) admitUpload(r *rows, d Digest, size, more int64) error {
 		}
 	}
 	if limit := s.unreferencedLimit(); s.exceeds(s.Unnamed, more, limit) {
-		e := s.quotaError("%s of uploaded blobs are not referenced by a manifest, %s requested, the limit is %s. They count until their manifests are pushed, for at most %s; "+
-			"an admin can raise the limit with `pontoon quota update %s --unreferenced SIZE`", units.Bytes(s.Unnamed), units.Bytes(more), units.Bytes(limit), units.Duration(s.resetIn), s.Project)
+		e := s.quotaError("%s of uploaded blobs are not referenced by a manifest, %s requested, the limit is %s. "+
+			"They count until their manifests are pushed, for at most %s; "+
+			"an admin can raise the limit with `pontoon quota update %s --unreferenced SIZE`",
+			units.Bytes(s.Unnamed), units.Bytes(more), units.Bytes(limit), units.Duration(s.resetIn), s.Project)
 		e.Names = []string{unreferencedLimitName}
 		return e
 	}

@@ -62,7 +62,9 @@ func ParseRemoteName(name string) error {
 	case strings.ContainsAny(name, ":@"):
 		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got a URL or an image, expected NAME or PROJECT/NAME")
 	case len(name) > maxName, !isComponent(project), ok && !isComponent(base):
-		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got %.80q, expected NAME or PROJECT/NAME, of lower-case letters and digits with . _ or - between them", name)
+		return invalid(metav1.Noun_NOUN_REMOTE,
+			"name of the remote: got %.80q, expected NAME or PROJECT/NAME, of lower-case letters and digits with . _ or - between them",
+			name)
 	}
 	return nil
 }
@@ -148,7 +150,8 @@ func (t *change) mayUseRemote(name, project string) error {
 	case row == nil, !isOwner && !row.GetShared():
 		return noRemote(name)
 	case owners != policy.Everything && owners != project+"/"+policy.Everything:
-		return invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and can be used only for %s: create another remote", name, owners)
+		return invalid(metav1.Noun_NOUN_REMOTE,
+			"remote %s: belongs to a project, and can be used only for %s: create another remote", name, owners)
 	case project == "" && !isOwner:
 		return noRemote(name)
 	}
@@ -178,11 +181,14 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	old := t.remote(name)
 	switch owners := RemoteOwners(name); {
 	case proto.Size(row) > maxRemoteBytes:
-		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "remote %s: has more than %d bytes with its password and its certificates", name, maxRemoteBytes)
+		return nil, tooLarge(metav1.Noun_NOUN_REMOTE,
+			"remote %s: has more than %d bytes with its password and its certificates", name, maxRemoteBytes)
 	case row.GetShared() && owners != policy.Everything:
-		return nil, invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and only a remote of the cluster can be shared", name)
+		return nil, invalid(metav1.Noun_NOUN_REMOTE,
+			"remote %s: belongs to a project, and only a remote of the cluster can be shared", name)
 	case old != nil && c.GetRevision() == 0:
-		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: already exists: change it with `pontoon remote update %[1]s` and the flags to change, or choose another name", name)
+		return nil, conflict(metav1.Noun_NOUN_REMOTE,
+			"remote %s: already exists: change it with `pontoon remote update %[1]s` and the flags to change, or choose another name", name)
 	case old.GetChanged().GetIndex() != c.GetRevision(), old.GetChanged().GetIndex() == t.index:
 		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or deleted concurrently: try again", name)
 	case old == nil:
@@ -206,7 +212,8 @@ func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 		return nil, noRemote(name)
 	}
 	if users := t.remoteUsers(name); len(users) > 0 {
-		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE, "remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE,
+			"remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
 	}
 	if err := t.mayDropRemoteLogin(t.remote(name)); err != nil {
 		return nil, err
@@ -223,7 +230,8 @@ func (t remotes) drop(name string) {
 func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {
 	if row := t.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
 		row.Sealed = c.GetSealed()
-		if key := c.GetSealedClientKey(); len(key) > 0 && row.GetClientCertificate() != nil && t.system.GetVersion() >= versionOfSafeguards {
+		key := c.GetSealedClientKey()
+		if len(key) > 0 && row.GetClientCertificate() != nil && t.system.GetVersion() >= versionOfSafeguards {
 			row.ClientCertificate.SealedKey = key
 		}
 		t.change.put(nameKey(nil, rangeRemote, row.GetName()), row)

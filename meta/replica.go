@@ -94,7 +94,8 @@ func (t replicas) setReplica(c *metav1.SetReplica) (*metav1.Result, error) {
 	}
 	if c.GetId() != "" {
 		if !isUploadID(c.GetId()) {
-			return nil, invalid(metav1.Noun_NOUN_STORE, "replica id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
+			return nil, invalid(metav1.Noun_NOUN_STORE,
+				"replica id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
 		}
 		if t.replica().GetId() != c.GetId() {
 			t.put(prefixKey(nil, rangeReplica), &metav1.Replica{Id: c.GetId(), Started: t.stamp()})
@@ -174,7 +175,8 @@ func (t replicas) approveDeletions(c *metav1.ApproveReplicaDeletions) (*metav1.R
 		return nil, unknown(metav1.Noun_NOUN_STORE, "the cluster has no replica")
 	}
 	if c.GetThrough() > t.index {
-		return nil, invalid(metav1.Noun_NOUN_STORE, "replica: cannot approve deletions up to index %d, which is in the future", c.GetThrough())
+		return nil, invalid(metav1.Noun_NOUN_STORE,
+			"replica: cannot approve deletions up to index %d, which is in the future", c.GetThrough())
 	}
 	row.ApprovedThrough = max(row.GetApprovedThrough(), c.GetThrough())
 	t.put(prefixKey(nil, rangeReplica), row)

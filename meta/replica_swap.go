@@ -17,7 +17,8 @@ func (v *View) StoreRoles() (*metav1.StoreRoles, error) { return v.storeRoles(),
 func (t replicas) swapStores(c *metav1.SwapStores) (*metav1.Result, error) {
 	primary, replica := c.GetPrimary(), c.GetReplica()
 	if primary == "" || replica == "" || primary == replica || max(len(primary), len(replica)) > maxStoreLocation {
-		return nil, invalid(metav1.Noun_NOUN_STORE, "swap stores: got %q and %q, expected two different locations", clip(primary), clip(replica))
+		return nil, invalid(metav1.Noun_NOUN_STORE,
+			"swap stores: got %q and %q, expected two different locations", clip(primary), clip(replica))
 	}
 	row := t.storeRoles()
 	if row == nil {

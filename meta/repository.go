@@ -52,7 +52,8 @@ func (t *contents) checkWritable(repository string) error {
 	}
 	row := t.repository(repository)
 	if row.GetRestoring() {
-		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being restored; if the restore was interrupted, run `pontoon repo restore %[1]s` again", repository)
+		return conflict(metav1.Noun_NOUN_REPOSITORY,
+			"repository %s: is being restored; if the restore was interrupted, run `pontoon repo restore %[1]s` again", repository)
 	}
 	if row.GetDeleting() {
 		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted", repository)
@@ -120,7 +121,12 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 	}
 	t.trash().endLife(name, row)
 	if !row.GetDeleting() || row.GetRestoring() {
-		if err := cmp.Or(t.checkSeenCounters(name, row, c.GetSeen()), t.guard(name).checkUnchangedSince(c.GetJudged(), row), t.guard(name).pins().checkUnpinned("")); err != nil {
+		err := cmp.Or(
+			t.checkSeenCounters(name, row, c.GetSeen()),
+			t.guard(name).checkUnchangedSince(c.GetJudged(), row),
+			t.guard(name).pins().checkUnpinned(""),
+		)
+		if err != nil {
 			return nil, err
 		}
 		row.Deleting, row.Restoring = true, false

@@ -55,9 +55,11 @@ func checkDescription(c *metav1.SetDescription) error {
 		return tooLarge(metav1.Noun_NOUN_REPOSITORY, "description: got %d characters, at most %d are accepted: put details into the README",
 			utf8.RuneCountInString(text), MaxDescriptionCharacters)
 	case strings.ContainsFunc(text, unicode.IsControl):
-		return invalid(metav1.Noun_NOUN_REPOSITORY, "description: expected one line without control characters: put details into the README")
+		return invalid(metav1.Noun_NOUN_REPOSITORY,
+			"description: expected one line without control characters: put details into the README")
 	case len(readme) > MaxReadmeBytes:
-		return tooLarge(metav1.Noun_NOUN_REPOSITORY, "README: got %d bytes, at most %d (64 KiB) are accepted: shorten it and link to the full text", len(readme), MaxReadmeBytes)
+		return tooLarge(metav1.Noun_NOUN_REPOSITORY,
+			"README: got %d bytes, at most %d (64 KiB) are accepted: shorten it and link to the full text", len(readme), MaxReadmeBytes)
 	case hasNUL(readme):
 		return invalid(metav1.Noun_NOUN_REPOSITORY, "README: contains NUL bytes, expected Markdown text in UTF-8")
 	}
@@ -87,7 +89,8 @@ func (t *txn) setDescription(c *metav1.SetDescription) (*metav1.Result, error) {
 		return countResult(0, false), nil
 	}
 	if c.Revision != nil && c.GetRevision() != old.GetUpdated().GetIndex() {
-		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: the description or the README was changed in the meantime: review that change and try again", name)
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY,
+			"repository %s: the description or the README was changed in the meantime: review that change and try again", name)
 	}
 	t.putDescription(l, &metav1.Description{Text: text, Updated: t.stamp()}, readme)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DESCRIBE_REPOSITORY, Repository: name, Subject: strings.Join(changed, " ")})

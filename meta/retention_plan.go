@@ -231,7 +231,13 @@ func (j Judgement) Commands(run uint64) (out []*metav1.ExpireTags) {
 	var tags []*metav1.TagValue
 	for _, v := range j.Verdicts {
 		if v.Remove {
-			tags = append(tags, &metav1.TagValue{Tag: v.Name, Digest: []byte(v.Image), Revision: v.Revision, Rule: v.Rule, Unpulled: v.Unpulled})
+			tags = append(tags, &metav1.TagValue{
+				Tag:      v.Name,
+				Digest:   []byte(v.Image),
+				Revision: v.Revision,
+				Rule:     v.Rule,
+				Unpulled: v.Unpulled,
+			})
 		}
 	}
 	for batch := range slices.Chunk(tags, expireStep) {

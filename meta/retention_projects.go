@@ -98,7 +98,8 @@ func checkRetentionProject(rights policy.Rights, verb policy.Verb, project strin
 	if len(project) > maxName-len("/**") || !isComponent(project) {
 		return invalid(metav1.Noun_NOUN_NAME, "project: got %.80q, expected the first component of repository names, such as team", project)
 	}
-	if slices.ContainsFunc(rights.Reach(verb), func(p string) bool { return policy.CommonProject(p) == project && rights.Allows(verb, p) }) {
+	allowedInProject := func(p string) bool { return policy.CommonProject(p) == project && rights.Allows(verb, p) }
+	if slices.ContainsFunc(rights.Reach(verb), allowedInProject) {
 		return nil
 	}
 	return fromPolicyError(rights, rights.Judge(policy.Access{Repository: retention.Scope(project), Verb: verb}, ""))
@@ -154,7 +155,8 @@ func (t runs) setPolicies(c *metav1.SetRetention) (*metav1.Result, error) {
 	rules := changedRules(before.Rules(), after.Rules())
 	s.DelegatedRules = t.delegatedRules(s, before[""], after[""])
 	t.storePolicies(s, after, changed, rules, registryFile)
-	settingsChanged := before[project].GetSchedule() != after[project].GetSchedule() || before[project].GetApproveAbove() != after[project].GetApproveAbove()
+	settingsChanged := before[project].GetSchedule() != after[project].GetSchedule() ||
+		before[project].GetApproveAbove() != after[project].GetApproveAbove()
 	for _, pattern := range changedPatterns(retention.Scope(project), rules, settingsChanged) {
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Repository: pattern, Subject: fmt.Sprint(s.GetRevision())})
 	}
@@ -162,7 +164,9 @@ func (t runs) setPolicies(c *metav1.SetRetention) (*metav1.Result, error) {
 }
 
 // storePolicies writes the changed policies as the next revision. rules are the old and new values of the changed rules.
-func (t runs) storePolicies(s *metav1.RetentionState, policies retention.Policies, changed []string, rules []*metav1.RetentionRule, registryFile bool) {
+func (t runs) storePolicies(
+	s *metav1.RetentionState, policies retention.Policies, changed []string, rules []*metav1.RetentionRule, registryFile bool,
+) {
 	projects := slices.Clone(changed)
 	s.ProjectChanges++
 	if registryFile || slices.ContainsFunc(rules, func(r *metav1.RetentionRule) bool { return retention.Project(r) == "" }) {
@@ -228,7 +232,8 @@ func (t runs) beginProjectRun(project string, run *metav1.Run) {
 // approveProjects ends the wait of every project whose own schedule has skipped a large deletion, or is paused by a disruption.
 func (t runs) approveProjects() {
 	for _, project := range t.retentionProjects([]string{policy.Everything}) {
-		if s := t.retentionStateOf(project); len(s.GetWaiting()) > 0 || s.GetSchedule() != "" && describeDisruption(trustedEra(s), t.era()) != "" {
+		s := t.retentionStateOf(project)
+		if len(s.GetWaiting()) > 0 || (s.GetSchedule() != "" && describeDisruption(trustedEra(s), t.era()) != "") {
 			s.Trusted, s.Incarnation, s.Waiting = t.stamp(), t.system.GetIncarnation(), nil
 			t.put(retentionStateKey(project), s)
 		}
@@ -247,7 +252,8 @@ func (r *rows) checkProjectSchedulable(system *metav1.System, project string, no
 		return nil
 	}
 	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
-		"%s: retention in %s is paused until an admin of the project runs `pontoon retention run '%s'`", reason, project, retention.Scope(project))
+		"%s: retention in %s is paused until an admin of the project runs `pontoon retention run '%s'`",
+		reason, project, retention.Scope(project))
 }
 
 func belongsTo(project string) func(*metav1.RetentionRule) bool {

@@ -52,7 +52,8 @@ func (s *throttledScan) replacedImages() []*replacedImage {
 		image := images[d]
 		if image == nil {
 			row := s.r.manifest(s.repository, d)
-			if row == nil || s.r.hasPrefix(inRepository(nil, rangeTagged, s.repository, d)) || s.r.hasPrefix(inRepository(nil, rangeChild, s.repository, d)) {
+			if row == nil || s.r.hasPrefix(inRepository(nil, rangeTagged, s.repository, d)) ||
+				s.r.hasPrefix(inRepository(nil, rangeChild, s.repository, d)) {
 				return s.step()
 			}
 			image = &replacedImage{digest: d, row: row}
@@ -71,7 +72,8 @@ func (s *throttledScan) replacedImages() []*replacedImage {
 
 // evaluateReplaced returns a verdict for each replaced image that had a tag which a rule with delete_replaced matches.
 func (r Retention) evaluateReplaced(s *throttledScan, rules []*metav1.RetentionRule) (out []*Verdict) {
-	if !slices.ContainsFunc(rules, deletesReplaced) || r.v.system.GetVersion() < versionOfSafeguards || isCached(r.v.repository(s.repository)) { // a cache evicts by use
+	if !slices.ContainsFunc(rules, deletesReplaced) || r.v.system.GetVersion() < versionOfSafeguards ||
+		isCached(r.v.repository(s.repository)) { // a cache evicts by use
 		return nil
 	}
 	for _, image := range s.replacedImages() {
@@ -96,7 +98,8 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 		if protection := deletionProtection(r.v.rules, repository, tag); protection != "" {
 			return retention.Verdict{Rule: protection, Reason: "its former tag " + tag + " is protected from deletion"}
 		}
-		if !slices.ContainsFunc(rules, func(rule *metav1.RetentionRule) bool { return deletesReplaced(rule) && retention.Names(rule, tag) }) {
+		applies := func(rule *metav1.RetentionRule) bool { return deletesReplaced(rule) && retention.Names(rule, tag) }
+		if !slices.ContainsFunc(rules, applies) {
 			return retention.Verdict{Reason: "it also had the tag " + tag + ", which no rule with delete_replaced matches"}
 		}
 	}
@@ -124,7 +127,12 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 		// The grace period protects a push in progress (GC-8).
 		return retention.Verdict{Reason: "a push may still need it, for up to " + units.Duration(grace)}
 	}
-	return retention.Verdict{Remove: true, Unpulled: true, Rule: rules[slices.IndexFunc(rules, deletesReplaced)].GetName(), Reason: "replaced image without a tag"}
+	return retention.Verdict{
+		Remove:   true,
+		Unpulled: true,
+		Rule:     rules[slices.IndexFunc(rules, deletesReplaced)].GetName(),
+		Reason:   "replaced image without a tag",
+	}
 }
 
 // expireReplaced deletes a replaced image with its platforms and attachments, if nothing has changed since it was evaluated.
@@ -136,7 +144,8 @@ func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue, once bool
 	repository, d := c.GetRepository(), Digest(v.GetDigest())
 	tag, _, _ := strings.Cut(v.GetTag(), "@")
 	row := t.manifest(repository, d)
-	if row == nil || uint64(row.GetConfirmed()) != v.GetRevision() || t.checkWritable(repository) != nil || t.freeze(repository, t.now()) != nil ||
+	if row == nil || uint64(row.GetConfirmed()) != v.GetRevision() ||
+		t.checkWritable(repository) != nil || t.freeze(repository, t.now()) != nil ||
 		deletionProtection(t.rules, repository, tag) != "" || t.keepReason(repository, d, row, t.now()) != "" {
 		return false
 	}

@@ -90,20 +90,23 @@ func describeDisruption(then, now *metav1.Era) string {
 // expect.
 func checkSchedulable(system *metav1.System, s *metav1.RetentionState, now *metav1.Era) error {
 	if paused(system) {
-		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the cluster was restored: scheduled retention is paused until you run `pontoon cluster resume`")
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
+			"the cluster was restored: scheduled retention is paused until you run `pontoon cluster resume`")
 	}
 	reason := describeDisruption(trustedEra(s), now)
 	if s.GetTrusted() == nil || reason == "" {
 		return nil
 	}
-	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "%s: retention is paused until an admin of ** runs `pontoon retention run`", reason)
+	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
+		"%s: retention is paused until an admin of ** runs `pontoon retention run`", reason)
 }
 
 func checkRulesRevision(current, seen uint64) error {
 	if current == seen {
 		return nil
 	}
-	return conflict(metav1.Noun_NOUN_RETENTION, "the retention rules have changed to revision %d since revision %d: try again", current, seen)
+	return conflict(metav1.Noun_NOUN_RETENTION,
+		"the retention rules have changed to revision %d since revision %d: try again", current, seen)
 }
 
 // setRetention stores a new revision of the retention policy. The result's count is 1, or 0 if nothing changed.
@@ -132,10 +135,12 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 		return nil, fromPolicyError(t.rights, err)
 	}
 	if from := t.system.GetRestored(); from != nil && c.GetPlanned() < from.GetIndex()+restoreIndexes {
-		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan was made before the cluster was restored: create a new plan")
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
+			"the plan was made before the cluster was restored: create a new plan")
 	}
 	if reason := describeDisruption(c.GetEra(), t.era()); reason != "" && c.GetEra() != nil {
-		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan was made before %s: create a new plan", reason)
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
+			"the plan was made before %s: create a new plan", reason)
 	}
 	project := t.projectOfRun(scope)
 	if err := t.checkProjectSchedulable(t.system, project, t.era()); err != nil && c.GetScheduled() {
@@ -202,7 +207,8 @@ func (t runs) endRun(c *metav1.EndRun) (*metav1.Result, error) {
 func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 	repository, s := c.GetRepository(), t.retentionState()
 	row, key, err := t.run(c.GetRun())
-	if err := cmp.Or(err, checkLength("tags", len(c.GetTags())), t.checkProjectRevisions(s, c.GetRevision(), policy.CommonProject(repository))); err != nil {
+	err = cmp.Or(err, checkLength("tags", len(c.GetTags())), t.checkProjectRevisions(s, c.GetRevision(), policy.CommonProject(repository)))
+	if err != nil {
 		return nil, err
 	}
 	if row.GetEnded() != nil || !policy.Covers([]string{row.GetRepositories()}, repository) {
@@ -238,7 +244,8 @@ func (t runs) unchangedSincePlan(c *metav1.ExpireTags, v *metav1.TagValue, s *me
 	repository := c.GetRepository()
 	row := t.tag(repository, v.GetTag())
 	if row == nil || row.GetRevision() != v.GetRevision() || !bytes.Equal(row.GetDigest(), v.GetDigest()) ||
-		t.checkWritable(repository) != nil || t.freeze(repository, t.now()) != nil || deletionProtection(t.rules, repository, v.GetTag()) != "" {
+		t.checkWritable(repository) != nil || t.freeze(repository, t.now()) != nil ||
+		deletionProtection(t.rules, repository, v.GetTag()) != "" {
 		return false
 	}
 	if !v.GetUnpulled() {

@@ -189,7 +189,7 @@ func (r Retention) WaitingIn(project string) string {
 func (r Retention) waiting(schedules []Schedule, visible func(project string) bool) string {
 	var projects []string
 	for _, s := range schedules {
-		if s.State.GetSchedule() == "" || s.project != "" && !visible(s.project) {
+		if s.State.GetSchedule() == "" || (s.project != "" && !visible(s.project)) {
 			continue
 		}
 		if err := s.Doubt(); err != nil {
@@ -205,13 +205,15 @@ func (r Retention) waiting(schedules []Schedule, visible func(project string) bo
 		return ""
 	}
 	pattern, percent := retention.Scope(projects[0]), r.ApproveAbove(projects[0])
-	if projects[0] == ProjectOf("") && slices.Contains(r.State.GetWaiting(), projects[0]) { // no narrower pattern matches names without a slash
+	// No narrower pattern matches names without a slash.
+	if projects[0] == ProjectOf("") && slices.Contains(r.State.GetWaiting(), projects[0]) {
 		pattern = policy.Everything
 	}
 	for _, project := range projects {
 		percent = min(percent, r.ApproveAbove(project))
 	}
-	text := fmt.Sprintf("retention would delete more than %d %% of the tags of %s, and is paused there until you run `pontoon retention run '%s'`",
+	text := fmt.Sprintf("retention would delete more than %d %% of the tags of %s, "+
+		"and is paused there until you run `pontoon retention run '%s'`",
 		percent, strings.Join(projects, ", "), pattern)
 	if len(projects) > 1 {
 		text += ", and likewise for the others"

@@ -38,7 +38,11 @@ func (v *View) Attachments(repository string, d Digest, scanner string) (*metav1
 }
 
 func compareFindingNames(a, b *metav1.Finding) int {
-	return cmp.Or(strings.Compare(a.GetId(), b.GetId()), strings.Compare(a.GetPackage(), b.GetPackage()), strings.Compare(a.GetVersion(), b.GetVersion()))
+	return cmp.Or(
+		strings.Compare(a.GetId(), b.GetId()),
+		strings.Compare(a.GetPackage(), b.GetPackage()),
+		strings.Compare(a.GetVersion(), b.GetVersion()),
+	)
 }
 
 // WithStatement returns the VEX statement of a repository for a vulnerability, or the vulnerability itself if there is none. Only
@@ -97,12 +101,16 @@ func (r *rows) sharedFinding(d Digest, scanner string, statement *metav1.Finding
 // already. Beyond MaxStatements, the statements about the least severe vulnerabilities are dropped.
 func (v *View) PlanAttachments(repository string, d Digest, scanner string, a *metav1.AttachmentReport) (*metav1.PutReport, error) {
 	statements := cleanFindings(a.GetStatements())
-	a = &metav1.AttachmentReport{Documents: a.GetDocuments(), Trusted: a.GetTrusted(), Statements: statements[:min(len(statements), MaxStatements)]}
+	a = &metav1.AttachmentReport{
+		Documents:  a.GetDocuments(),
+		Trusted:    a.GetTrusted(),
+		Statements: statements[:min(len(statements), MaxStatements)],
+	}
 	for _, f := range a.GetStatements() {
 		f.Title, f.Link = "", ""
 	}
 	slices.SortFunc(a.GetStatements(), compareFindingNames)
-	if old := v.attachments(repository, d, scanner); proto.Equal(a, old) || old == nil && len(a.GetDocuments()) == 0 {
+	if old := v.attachments(repository, d, scanner); proto.Equal(a, old) || (old == nil && len(a.GetDocuments()) == 0) {
 		return nil, v.err
 	}
 	return &metav1.PutReport{Repository: repository, Digest: d.Bytes(), Scanner: scanner, Attachments: a}, v.err
@@ -111,8 +119,10 @@ func (v *View) PlanAttachments(repository string, d Digest, scanner string, a *m
 // putAttachments replaces a repository's attachments. Vulnerabilities that are no longer suppressed are announced as new.
 func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
 	repository, d, scanner, row := c.GetRepository(), Digest(c.GetDigest()), c.GetScanner(), c.GetAttachments()
-	if proto.Size(row) > maxAttachmentBytes || len(row.GetStatements()) > MaxStatements || !slices.IsSortedFunc(row.GetStatements(), compareFindingNames) {
-		return nil, invalid(metav1.Noun_NOUN_SCANNER, "attachments: expected at most %d sorted statements and %d bytes", MaxStatements, maxAttachmentBytes)
+	if proto.Size(row) > maxAttachmentBytes || len(row.GetStatements()) > MaxStatements ||
+		!slices.IsSortedFunc(row.GetStatements(), compareFindingNames) {
+		return nil, invalid(metav1.Noun_NOUN_SCANNER,
+			"attachments: expected at most %d sorted statements and %d bytes", MaxStatements, maxAttachmentBytes)
 	}
 	var unsuppressed []*metav1.Finding
 	for _, f := range t.attachments(repository, d, scanner).GetStatements() {
@@ -143,7 +153,13 @@ func (t reports) announce(repository string, d Digest, scanner string, found []*
 		}
 	}
 	if added.GetCount() > 0 {
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_NEW_FINDINGS, Repository: repository, After: d.Bytes(), Subject: scanner, Findings: added})
+		t.event(&metav1.Event{
+			Action:     metav1.Action_ACTION_NEW_FINDINGS,
+			Repository: repository,
+			After:      d.Bytes(),
+			Subject:    scanner,
+			Findings:   added,
+		})
 	}
 }
 
@@ -160,8 +176,12 @@ func (t reports) promoteAttachments(from, to string, d Digest) {
 				return bytes.Equal(document.GetManifest(), other.GetManifest())
 			})
 		}
-		if row.GetTrusted() && appliesTo(s.GetRepositories(), to) && !slices.ContainsFunc(t.attachments(to, d, s.GetName()).GetDocuments(), onlyInTarget) {
-			t.put(attachmentsKey(to, d, s.GetName()), &metav1.AttachmentReport{Documents: row.GetDocuments(), Statements: row.GetStatements()})
+		if row.GetTrusted() && appliesTo(s.GetRepositories(), to) &&
+			!slices.ContainsFunc(t.attachments(to, d, s.GetName()).GetDocuments(), onlyInTarget) {
+			t.put(attachmentsKey(to, d, s.GetName()), &metav1.AttachmentReport{
+				Documents:  row.GetDocuments(),
+				Statements: row.GetStatements(),
+			})
 		}
 	}
 }

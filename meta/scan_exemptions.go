@@ -60,7 +60,8 @@ func (ev *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, 
 	i, _ := slices.BinarySearchFunc(all, id, byVulnerability)
 	for ; i < len(all) && byVulnerability(all[i], id) == 0; i++ {
 		e, exempted := all[i], Digest(all[i].GetDigest())
-		if ev.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, ev.repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
+		if ev.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, ev.repository) &&
+			cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
 			(exempted == "" || exempted == image || exempted == platform || ev.contains(exempted, platform)) {
 			return e
 		}
@@ -72,7 +73,7 @@ func (ev *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, 
 // version 10, the check of a tag update ignores nested indexes, so that old log entries replay with their original
 // results.
 func (ev *evaluator) contains(index, platform Digest) bool {
-	return ev.has(childKey(nil, ev.repository, platform, index)) || ev.strict() && slices.Contains(ev.lineage(platform).all, index)
+	return ev.has(childKey(nil, ev.repository, platform, index)) || (ev.strict() && slices.Contains(ev.lineage(platform).all, index))
 }
 
 // Exemption returns an exemption that covers the vulnerability f in a platform manifest of an image, or nil. It prefers
@@ -89,7 +90,8 @@ func (v *View) ExemptionFor(repository, tag string, image, platform Digest, f *m
 		return ev.deniesProjectExemptions(g) && policy.Covers(g.GetRepositories(), repository) && (tag == "" || appliesToTag(g, tag)) &&
 			f.GetSeverity() >= g.GetSeverity() && (f.GetFixed() != "" || !g.GetIgnoreUnfixed())
 	})
-	return cmp.Or(ev.exemption(ev.projectExemptions(denied), image, platform, f), ev.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
+	own := ev.exemption(ev.projectExemptions(denied), image, platform, f)
+	return cmp.Or(own, ev.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
 }
 
 func (ev *evaluator) deniesProjectExemptions(g *metav1.Gate) bool {
@@ -108,7 +110,8 @@ func (ev *evaluator) projectExemptions(onlyByRegistryAdmins bool) []*metav1.Exem
 // mayOverlap reports whether a repository might match both a pattern and one of a rule's patterns.
 func mayOverlap(patterns []string, pattern string) bool {
 	return policy.Covers(patterns, pattern) || slices.ContainsFunc(patterns, func(p string) bool {
-		return policy.Covers([]string{pattern}, p) || ProjectOf(p) == ProjectOf(pattern) && strings.Contains(p, "*") && strings.Contains(pattern, "*")
+		return policy.Covers([]string{pattern}, p) ||
+			(ProjectOf(p) == ProjectOf(pattern) && strings.Contains(p, "*") && strings.Contains(pattern, "*"))
 	})
 }
 
@@ -137,7 +140,8 @@ func (t *change) checkExemptionAllowed(pattern string) (err error) {
 			return nil
 		case g.GetDenyProjectExemptions() && policy.Covers(g.GetRepositories(), pattern):
 			err = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
-				"the registry-wide vulnerability policy %s does not accept exemptions by project admins: ask a registry-wide admin to create the exemption", g.GetName())
+				"the registry-wide vulnerability policy %s does not accept exemptions by project admins: "+
+					"ask a registry-wide admin to create the exemption", g.GetName())
 		}
 	}
 	return err
@@ -162,12 +166,14 @@ func checkExemption(e *metav1.Exemption, now int64) error {
 		}
 	}
 	switch id := e.GetId(); {
-	case id == "" || len(id) > maxName || strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' || r == '*' || r == ',' }):
+	case id == "" || len(id) > maxName ||
+		strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' || r == '*' || r == ',' }):
 		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got %.80q, expected the id of one vulnerability, such as CVE-2024-3094", id)
 	case strings.ContainsFunc(e.GetName(), unicode.IsControl):
 		return invalid(metav1.Noun_NOUN_VERDICT, "name of the exemption: got %.80q, expected one line", e.GetName())
 	case len(e.GetPackage()) > maxName:
-		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got a package of %d bytes, at most %d are accepted", len(e.GetPackage()), maxName)
+		return invalid(metav1.Noun_NOUN_VERDICT,
+			"exemption: got a package of %d bytes, at most %d are accepted", len(e.GetPackage()), maxName)
 	case e.GetUntil() <= now || e.GetUntil() > now+MaxExemption:
 		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: expected an end in the future, within %s", units.Duration(MaxExemption))
 	}
@@ -207,10 +213,12 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 	case err != nil:
 		return nil, err
 	case existing != nil && !coversExemption(e, existing): // the default name does not include the image, so names can collide
-		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: applies to another vulnerability, image or package, and would be "+
-			"replaced: choose another --name, or delete that exemption first", name, pattern)
+		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: "+
+			"applies to another vulnerability, image or package, and would be replaced: "+
+			"choose another --name, or delete that exemption first", name, pattern)
 	case len(all) >= maxExemptions:
-		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
+			"exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))
 	default:
 		e.Set = t.stamp()
 		if t.system.GetVersion() >= versionOfSafeguards {
@@ -220,7 +228,8 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 		all = slices.Insert(all, i, e)
 		t.event(&metav1.Event{
 			Action: metav1.Action_ACTION_EXEMPT, Repository: pattern, After: e.GetDigest(),
-			Subject: fmt.Sprintf("%s: %s for %ds: %s", name, strings.TrimSpace(e.GetId()+" "+e.GetPackage()), (e.GetUntil()-t.wall)/units.Second, e.GetReason()),
+			Subject: fmt.Sprintf("%s: %s for %ds: %s",
+				name, strings.TrimSpace(e.GetId()+" "+e.GetPackage()), (e.GetUntil()-t.wall)/units.Second, e.GetReason()),
 		})
 	}
 	if key := exemptionKey(nil, pattern); len(all) == 0 {

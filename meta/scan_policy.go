@@ -117,7 +117,8 @@ func (sc *scanCheck) denial() string {
 func (sc *scanCheck) checkReport(platform Digest, report *metav1.Report) {
 	for _, c := range report.GetCounts() {
 		switch {
-		case c.GetSeverity() < sc.rule.GetSeverity(), sc.rule.GetIgnoreUnfixed() && !c.GetFixable(), len(sc.Findings) >= sc.enough, sc.budget < 0:
+		case c.GetSeverity() < sc.rule.GetSeverity(), sc.rule.GetIgnoreUnfixed() && !c.GetFixable(),
+			len(sc.Findings) >= sc.enough, sc.budget < 0:
 		case sc.inGrace(c.GetOldest()):
 			sc.InGrace += int(c.GetCount())
 		default:
@@ -140,7 +141,10 @@ func (sc *scanCheck) inGrace(firstSeen int64) bool {
 
 func (sc *scanCheck) count(platform Digest, f *metav1.Finding) {
 	if sc.exemptionRows == nil {
-		sc.exemptionRows = [][]*metav1.Exemption{sc.projectExemptions(sc.deniesProjectExemptions(sc.rule)), sc.exemptions(policy.Everything)}
+		sc.exemptionRows = [][]*metav1.Exemption{
+			sc.projectExemptions(sc.deniesProjectExemptions(sc.rule)),
+			sc.exemptions(policy.Everything),
+		}
 	}
 	switch {
 	case sc.inGrace(f.GetFirstSeen()):
@@ -168,7 +172,8 @@ func (sc *scanCheck) formatFindings() string {
 		if f.GetFixed() != "" {
 			fix = "fixed in " + f.GetFixed()
 		}
-		all = append(all, fmt.Sprintf("%s (%s) in %s %s, %s", f.GetId(), SeverityName(f.GetSeverity()), f.GetPackage(), f.GetVersion(), fix))
+		all = append(all, fmt.Sprintf("%s (%s) in %s %s, %s",
+			f.GetId(), SeverityName(f.GetSeverity()), f.GetPackage(), f.GetVersion(), fix))
 	}
 	if len(all) == sc.enough {
 		all = append(all, "and possibly more")

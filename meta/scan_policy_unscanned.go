@@ -22,7 +22,7 @@ func (sc *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
 	anyScanned := false
 	for _, platform := range t.leaves {
 		if isScanned(results[platform]) {
-			anyScanned = anyScanned || len(t.all) > 1 && sc.pulling && sc.nature(platform).runnable()
+			anyScanned = anyScanned || (len(t.all) > 1 && sc.pulling && sc.nature(platform).runnable())
 		} else if sc.nature(platform).runnable() {
 			sc.addGaps(&gaps, platform, results[platform])
 		}

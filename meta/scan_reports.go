@@ -136,7 +136,8 @@ type reports struct{ *change }
 func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 	row := proto.CloneOf(&metav1.Scanners{Scanners: c.GetScanners()})
 	if n := len(row.GetScanners()); n > maxScanners || proto.Size(row) > n*maxScannerBytes {
-		return nil, tooLarge(metav1.Noun_NOUN_SCANNER, "scanners: got %d with %d bytes, at most %d with %d each are accepted", n, proto.Size(row), maxScanners, maxScannerBytes)
+		return nil, tooLarge(metav1.Noun_NOUN_SCANNER,
+			"scanners: got %d with %d bytes, at most %d with %d each are accepted", n, proto.Size(row), maxScanners, maxScannerBytes)
 	}
 	slices.SortStableFunc(row.GetScanners(), compareNames)
 	old := t.scanners()
@@ -172,8 +173,10 @@ func (t reports) resolveRequest(repository string, d Digest) {
 func checkReport(c *metav1.PutReport) error {
 	findings := slices.Concat(c.GetRemove(), c.GetAdd())
 	for _, f := range findings {
-		if f.GetId() == "" || hasNUL(f.GetId()+f.GetPackage()+f.GetVersion()) || proto.Size(f) > maxFindingBytes || normalizeSeverity(f.GetSeverity()) != f.GetSeverity() {
-			return invalid(metav1.Noun_NOUN_SCANNER, "vulnerability %.80q: expected an id, a known severity, no NUL and at most %d bytes", f.GetId(), maxFindingBytes)
+		if f.GetId() == "" || hasNUL(f.GetId()+f.GetPackage()+f.GetVersion()) ||
+			proto.Size(f) > maxFindingBytes || normalizeSeverity(f.GetSeverity()) != f.GetSeverity() {
+			return invalid(metav1.Noun_NOUN_SCANNER,
+				"vulnerability %.80q: expected an id, a known severity, no NUL and at most %d bytes", f.GetId(), maxFindingBytes)
 		}
 	}
 	if r := c.GetReport(); r != nil && (r.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED || proto.Size(r) > maxReportBytes) {
@@ -304,7 +307,11 @@ func countFinding(row *metav1.Report, f *metav1.Finding, n int32) {
 		return cmp.Or(cmp.Compare(f.GetSeverity(), c.GetSeverity()), cmp.Compare(classOfCount(c), classOf(f)))
 	})
 	if !ok {
-		row.Counts = slices.Insert(row.GetCounts(), i, &metav1.FindingCount{Severity: f.GetSeverity(), Fixable: f.GetFixed() != "", Oldest: f.GetFirstSeen()})
+		row.Counts = slices.Insert(row.GetCounts(), i, &metav1.FindingCount{
+			Severity: f.GetSeverity(),
+			Fixable:  f.GetFixed() != "",
+			Oldest:   f.GetFirstSeen(),
+		})
 	}
 	c := row.GetCounts()[i]
 	c.Count, c.Oldest = c.GetCount()+n, min(c.GetOldest(), f.GetFirstSeen())

@@ -164,8 +164,15 @@ func cleanFindings(found []*metav1.Finding) []*metav1.Finding {
 	var all []*metav1.Finding
 	for _, f := range found {
 		all = append(all, &metav1.Finding{
-			Id: cmp.Or(Line(f.GetId(), 128), "unnamed"), Package: Line(f.GetPackage(), maxName), Version: Line(f.GetVersion(), 128), Fixed: Line(f.GetFixed(), 128),
-			Severity: normalizeSeverity(f.GetSeverity()), Title: Line(f.GetTitle(), 200), Link: Line(f.GetLink(), 300), Vex: Line(f.GetVex(), 200), VexHonoured: f.GetVexHonoured(),
+			Id:          cmp.Or(Line(f.GetId(), 128), "unnamed"),
+			Package:     Line(f.GetPackage(), maxName),
+			Version:     Line(f.GetVersion(), 128),
+			Fixed:       Line(f.GetFixed(), 128),
+			Severity:    normalizeSeverity(f.GetSeverity()),
+			Title:       Line(f.GetTitle(), 200),
+			Link:        Line(f.GetLink(), 300),
+			Vex:         Line(f.GetVex(), 200),
+			VexHonoured: f.GetVexHonoured(),
 		})
 	}
 	slices.SortStableFunc(all, func(a, b *metav1.Finding) int { return bytes.Compare(findingKey("", "", a), findingKey("", "", b)) })
@@ -186,8 +193,13 @@ func cleanReport(r *metav1.Report, repository string) *metav1.Report {
 		return Line(name.ReplaceAllString(Line(s, 2*n), "${1}REPOSITORY${2}"), n)
 	}
 	out := &metav1.Report{
-		Outcome: r.GetOutcome(), Trouble: redact(r.GetTrouble(), 500), Program: Line(r.GetProgram(), 128), DatabaseTime: r.GetDatabaseTime(),
-		Duration: r.GetDuration(), Omitted: r.GetOmitted(), Documents: r.GetDocuments()[:min(len(r.GetDocuments()), listed)],
+		Outcome:      r.GetOutcome(),
+		Trouble:      redact(r.GetTrouble(), 500),
+		Program:      Line(r.GetProgram(), 128),
+		DatabaseTime: r.GetDatabaseTime(),
+		Duration:     r.GetDuration(),
+		Omitted:      r.GetOmitted(),
+		Documents:    r.GetDocuments()[:min(len(r.GetDocuments()), listed)],
 	}
 	for _, covered := range r.GetCovered()[:min(len(r.GetCovered()), listed)] {
 		out.Covered = append(out.Covered, redact(covered, 128))

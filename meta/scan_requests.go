@@ -43,7 +43,12 @@ func scanRequestKey(r *metav1.ScanRequest) []byte {
 
 // requestScan stores a request. The result's count is 0 if the same request is pending.
 func (t reports) requestScan(c *metav1.RequestScan) (*metav1.Result, error) {
-	r := &metav1.ScanRequest{Repositories: c.GetRequest().GetRepositories(), Project: c.GetRequest().GetProject(), Digest: c.GetRequest().GetDigest(), Asked: t.stamp()}
+	r := &metav1.ScanRequest{
+		Repositories: c.GetRequest().GetRepositories(),
+		Project:      c.GetRequest().GetProject(),
+		Digest:       c.GetRequest().GetDigest(),
+		Asked:        t.stamp(),
+	}
 	if err := t.checkScanRequest(r); err != nil {
 		return nil, err
 	}
@@ -52,10 +57,16 @@ func (t reports) requestScan(c *metav1.RequestScan) (*metav1.Result, error) {
 		return countResult(0, false), nil
 	}
 	if len(t.scanRequests(nameKey(nil, rangeScanRequest, project))) >= maxScanRequests {
-		return nil, Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_SCANNER, "scan: %s has the maximum of %d pending scan requests: wait until one has ended", project, maxScanRequests)
+		return nil, Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_SCANNER,
+			"scan: %s has the maximum of %d pending scan requests: wait until one has ended", project, maxScanRequests)
 	}
 	t.put(key, r)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_REQUEST_SCAN, Repository: r.GetRepositories(), After: r.GetDigest(), Subject: r.GetProject()})
+	t.event(&metav1.Event{
+		Action:     metav1.Action_ACTION_REQUEST_SCAN,
+		Repository: r.GetRepositories(),
+		After:      r.GetDigest(),
+		Subject:    r.GetProject(),
+	})
 	return countResult(1, false), nil
 }
 
@@ -66,12 +77,14 @@ func (t reports) checkScanRequest(r *metav1.ScanRequest) error {
 	}
 	switch {
 	case r.GetProject() != "" && (r.GetProject() != defaultProject || pattern != policy.Everything):
-		return invalid(metav1.Noun_NOUN_SCANNER, "scan: got the project %.80q, expected none, or %s with the pattern **", r.GetProject(), defaultProject)
+		return invalid(metav1.Noun_NOUN_SCANNER,
+			"scan: got the project %.80q, expected none, or %s with the pattern **", r.GetProject(), defaultProject)
 	case len(t.scanners()) == 0:
 		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_SCANNER,
 			"scan: no scanner is configured: an admin must add one to the setting scan.scanners on every node")
 	case paused(t.system):
-		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_SCANNER, "scan: scanning is paused since a restore: an admin must resume the cluster")
+		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_SCANNER,
+			"scan: scanning is paused since a restore: an admin must resume the cluster")
 	case d != "" && t.manifest(pattern, d) == nil:
 		return noManifest(pattern, d)
 	}
@@ -115,7 +128,9 @@ type ImageRef struct {
 // RequestedImages returns the runnable manifests of a request that a scanner with the given patterns covers. For a
 // repository or project, it examines at most n manifests after the given one, and next is the last of them unless no more
 // follow.
-func (v *View) RequestedImages(r *metav1.ScanRequest, scanned []string, after ImageRef, n int) (images []ImageRef, next ImageRef, err error) {
+func (v *View) RequestedImages(
+	r *metav1.ScanRequest, scanned []string, after ImageRef, n int,
+) (images []ImageRef, next ImageRef, err error) {
 	add := func(repository string, d Digest) {
 		platforms, _ := v.Platforms(repository, d) // the error is kept in v.err
 		for _, platform := range platforms {

@@ -78,9 +78,16 @@ type imageSearch struct {
 // Images returns a page of the images, tagged or not, in the repositories that the caller may pull from, sorted by
 // repository and digest. Exemptions are evaluated at the wall time now.
 func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
-	s := imageSearch{Browser: b, query: q, filter: newFindingFilter(q.Text, q.Severity), now: now, page: searchPage[FoundImage]{query: q.SearchQuery}}
-	if len(q.Text) > 2*maxName || s.filter.words == "" && strings.TrimSpace(q.Text) != "" {
-		return Page[FoundImage]{}, invalid(metav1.Noun_NOUN_SCANNER, "search: got %.80q, expected the ID of a vulnerability or the name of a package, such as CVE-2024-3094 or openssl", q.Text)
+	s := imageSearch{
+		Browser: b,
+		query:   q,
+		filter:  newFindingFilter(q.Text, q.Severity),
+		now:     now,
+		page:    searchPage[FoundImage]{query: q.SearchQuery},
+	}
+	if len(q.Text) > 2*maxName || (s.filter.words == "" && strings.TrimSpace(q.Text) != "") {
+		return Page[FoundImage]{}, invalid(metav1.Noun_NOUN_SCANNER,
+			"search: got %.80q, expected the ID of a vulnerability or the name of a package, such as CVE-2024-3094 or openssl", q.Text)
 	}
 	var after []byte
 	if q.Token != "" {
@@ -95,7 +102,10 @@ func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
 	s.indexed = b.v.searchIndexed()
 	if q.Unscanned || !s.indexed {
 		s.walk(after, -1, func(string, Digest) bool { return true })
-	} else if after = s.walk(after, cmp.Or(q.lookups, directLookups), s.hasTerms); after != nil {
+		return s.page.Page, b.v.err
+	}
+	after = s.walk(after, cmp.Or(q.lookups, directLookups), s.hasTerms)
+	if after != nil {
 		s.searchCandidates(after)
 	}
 	return s.page.Page, b.v.err
@@ -222,7 +232,8 @@ func (s *imageSearch) addMatches(image *FoundImage) {
 	}
 	var all []*metav1.Finding
 	for _, scanner := range s.scannersOf(image.Repository) {
-		if terms, found := s.v.raw(reportKey(nil, rangeSearchTerms, image.Digest, scanner)); found && s.filter.mayMatch(terms) || !found && !s.indexed {
+		terms, found := s.v.raw(reportKey(nil, rangeSearchTerms, image.Digest, scanner))
+		if (found && s.filter.mayMatch(terms)) || (!found && !s.indexed) {
 			all = append(all, s.matching(image, scanner, limit+1)...)
 		}
 	}

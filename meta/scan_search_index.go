@@ -160,5 +160,5 @@ func (f findingFilter) mayMatch(row []byte) bool {
 		})
 		return at+termBytes > len(row) || binary.BigEndian.Uint32(row[at:])&^severityMask != term
 	}
-	return !lacks(f.id) || len(f.parts) > 1 && !slices.ContainsFunc(f.parts, lacks)
+	return !lacks(f.id) || (len(f.parts) > 1 && !slices.ContainsFunc(f.parts, lacks))
 }

@@ -14,7 +14,8 @@ import (
 type Scope struct{ Project, Pattern string }
 
 func (s Scope) covers(repository string) bool {
-	return (s.Project == "" || s.Project == ProjectOf(repository)) && policy.Covers([]string{cmp.Or(s.Pattern, policy.Everything)}, repository)
+	return (s.Project == "" || s.Project == ProjectOf(repository)) &&
+		policy.Covers([]string{cmp.Or(s.Pattern, policy.Everything)}, repository)
 }
 
 // narrow returns the key prefix of the names that start with begin and can be in the scope. ok is false if there are none.

@@ -57,7 +57,8 @@ func (t scrubs) requestScrub(c *metav1.RequestScrub) (*metav1.Result, error) {
 	}
 	switch requested := row.GetRunning().GetRequested(); {
 	case c.GetCancel() && !requested:
-		return nil, unknown(metav1.Noun_NOUN_STORE, "no requested scrub is running; to stop the scheduled scrub, set scrub.enabled to false")
+		return nil, unknown(metav1.Noun_NOUN_STORE,
+			"no requested scrub is running; to stop the scheduled scrub, set scrub.enabled to false")
 	case c.GetCancel():
 		row.Running, row.Queued, row.Problem = t.newScrubPass(false), false, ""
 	case c.GetScheduled():
@@ -109,7 +110,8 @@ func (t scrubs) noteScrub(c *metav1.NoteScrub) (*metav1.Result, error) {
 func checkScrubNote(c *metav1.NoteScrub) error {
 	if to := c.GetTo(); to != nil {
 		if to.GetSlice() < c.GetFrom().GetSlice() || to.GetSlice() > ScrubSlices {
-			return invalid(metav1.Noun_NOUN_STORE, "scrub: got slice %d, expected %d to %d", to.GetSlice(), c.GetFrom().GetSlice(), ScrubSlices)
+			return invalid(metav1.Noun_NOUN_STORE,
+				"scrub: got slice %d, expected %d to %d", to.GetSlice(), c.GetFrom().GetSlice(), ScrubSlices)
 		}
 		if _, err := UnpackDigest(to.GetAfter()); err != nil && len(to.GetAfter()) > 0 {
 			return err

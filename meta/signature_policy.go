@@ -121,8 +121,11 @@ func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling 
 		result := ev.signedBy(signerNamed(ev.policy, name), d)
 		if rule.GetAll() {
 			r.Standing = max(r.Standing, result.standing)
-		} else if r.Standing = min(r.Standing, result.standing); r.Standing == Met {
-			break
+		} else {
+			r.Standing = min(r.Standing, result.standing)
+			if r.Standing == Met {
+				break
+			}
 		}
 		if result.standing != Met {
 			r.Signers, r.wanted = append(r.Signers, name), append(r.wanted, result.wanted...)
@@ -146,7 +149,9 @@ func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling 
 	r.Why = "its signature by " + signers + " is not verified yet"
 	switch {
 	case r.Standing == Unmet, r.Revoked && len(r.wanted) == 0 && !ev.pulling: // no verification could override the revocation
-		r.Standing, r.Why, r.wanted = Unmet, fmt.Sprintf("it needs a signature by %s, and %s", signers, strings.Join(reasons, ", and ")), nil
+		r.Standing = Unmet
+		r.Why = fmt.Sprintf("it needs a signature by %s, and %s", signers, strings.Join(reasons, ", and "))
+		r.wanted = nil
 	case r.Revoked:
 		r.Why = revocationReason(revocation) + ", and " + r.Why
 	}
@@ -247,9 +252,12 @@ func (ev *evaluator) evaluateSigner(s *metav1.Signer, info *signatureInfo) signe
 	}
 	reason, stale := "", make([]bool, len(info.verdicts))
 	for i, verdict := range info.verdicts {
-		stale[i] = slices.ContainsFunc(verdict.GetJudgements(), func(judgement *metav1.Judgement) bool { return outdated(judgement, ev.now) })
+		stale[i] = slices.ContainsFunc(verdict.GetJudgements(), func(judgement *metav1.Judgement) bool {
+			return outdated(judgement, ev.now)
+		})
 		for _, judgement := range allJudgements(verdict) {
-			if !bytes.Equal(judgement.GetSigner(), s.GetId()) || !ev.isAttachedTo(ev.repository, info.digest, Digest(judgement.GetManifest())) {
+			if !bytes.Equal(judgement.GetSigner(), s.GetId()) ||
+				!ev.isAttachedTo(ev.repository, info.digest, Digest(judgement.GetManifest())) {
 				continue
 			}
 			switch revocation := ev.signatureRevoked(judgement); {
@@ -289,7 +297,8 @@ func (ev *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale
 	for _, signature := range info.signatures {
 		verified := false
 		for i, verdict := range info.verdicts {
-			verified = verified || !stale[i] && containsBytes(verdict.GetSigners(), s.GetId()) && containsBytes(verdict.GetSeen(), signature.Bytes())
+			verified = verified ||
+				(!stale[i] && containsBytes(verdict.GetSigners(), s.GetId()) && containsBytes(verdict.GetSeen(), signature.Bytes()))
 		}
 		want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SIGNATURES, Digest: info.digest.Bytes()}
 		switch {
@@ -301,7 +310,8 @@ func (ev *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale
 			want.Repository = ev.repository
 		}
 		w.standing = Pending
-		if want.GetRepository() != "" && !slices.ContainsFunc(w.wanted, func(o *metav1.Wanted) bool { return o.GetRepository() == want.GetRepository() }) {
+		sameRepository := func(o *metav1.Wanted) bool { return o.GetRepository() == want.GetRepository() }
+		if want.GetRepository() != "" && !slices.ContainsFunc(w.wanted, sameRepository) {
 			w.wanted = append(w.wanted, want)
 		}
 	}

@@ -185,7 +185,8 @@ func formerSignatures(old, next *metav1.Verdict) (out []*metav1.Judgement) {
 		same := func(o *metav1.Judgement) bool {
 			return len(o.GetSigner()) > 0 && o.GetSignerName() == j.GetSignerName() && bytes.Equal(o.GetSignature(), j.GetSignature())
 		}
-		if len(j.GetSigner()) > 0 && len(out) < maxFormer && !slices.ContainsFunc(next.GetJudgements(), same) && !slices.ContainsFunc(out, same) {
+		if len(j.GetSigner()) > 0 && len(out) < maxFormer &&
+			!slices.ContainsFunc(next.GetJudgements(), same) && !slices.ContainsFunc(out, same) {
 			out = append(out, j)
 		}
 	}
@@ -196,7 +197,8 @@ func (t *change) putVerdict(c *metav1.PutVerdict) (*metav1.Result, error) {
 	repository, d, row := c.GetRepository(), Digest(c.GetDigest()), &metav1.Verdict{}
 	proto.Merge(row, c.GetVerdict())
 	if len(row.GetSeen()) > MaxSignatures || len(row.GetJudgements()) > MaxJudgements || proto.Size(row) > maxVerdictBytes {
-		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "verdict: got %d manifests, %d judgements and %d bytes; at most %d, %d and %d are accepted",
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
+			"verdict: got %d manifests, %d judgements and %d bytes; at most %d, %d and %d are accepted",
 			len(row.GetSeen()), len(row.GetJudgements()), proto.Size(row), MaxSignatures, MaxJudgements, maxVerdictBytes)
 	}
 	if t.manifest(repository, d) == nil {
@@ -218,7 +220,8 @@ func (t *change) putVerdict(c *metav1.PutVerdict) (*metav1.Result, error) {
 	}
 	row.Examined, row.Former = t.stamp(), formerSignatures(lookup[metav1.Verdict](&t.rows, bytes.Clone(key)), row)
 	t.put(key, row)
-	if request, wanted := wantedKey(metav1.Examination_EXAMINATION_SIGNATURES, repository, d), (&metav1.Wanted{}); t.read(request, wanted) && wanted.GetProject() == c.GetProject() {
+	request := wantedKey(metav1.Examination_EXAMINATION_SIGNATURES, repository, d)
+	if wanted := (&metav1.Wanted{}); t.read(request, wanted) && wanted.GetProject() == c.GetProject() {
 		t.del(request)
 	}
 	return countResult(1, false), nil
@@ -265,7 +268,8 @@ func (t *change) wantExaminations(c *metav1.WantExaminations) (*metav1.Result, e
 	}
 	for _, w := range c.GetWanted() {
 		e, repository, d := w.GetExamination(), w.GetRepository(), Digest(w.GetDigest())
-		needed := e == metav1.Examination_EXAMINATION_SIGNATURES || e == metav1.Examination_EXAMINATION_SCAN && t.awaitsScan(repository, d)
+		needed := e == metav1.Examination_EXAMINATION_SIGNATURES ||
+			(e == metav1.Examination_EXAMINATION_SCAN && t.awaitsScan(repository, d))
 		if key := wantedKey(e, repository, d); needed && t.manifest(repository, d) != nil && !t.has(key) {
 			t.put(key, &metav1.Wanted{Examination: e, Repository: repository, Digest: d.Bytes(), Asked: t.stamp(), Project: w.GetProject()})
 		}

@@ -83,7 +83,8 @@ func checkRevocation(r *metav1.Revocation) error {
 		_, err := UnpackDigest(r.GetId())
 		return err
 	case kind != metav1.Revoked_REVOKED_SIGNATURE && kind != metav1.Revoked_REVOKED_KEY, len(r.GetId()) != sha256.Size:
-		return invalid(metav1.Noun_NOUN_VERDICT, "revocation: expected an image, or the SHA-256 of a signature or a key as `pontoon policy explain` shows it")
+		return invalid(metav1.Noun_NOUN_VERDICT,
+			"revocation: expected an image, or the SHA-256 of a signature or a key as `pontoon policy explain` shows it")
 	}
 	return nil
 }
@@ -105,7 +106,8 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 	i := slices.IndexFunc(all, func(o *metav1.Revocation) bool { return o.GetRepositories() == pattern })
 	if i >= 0 {
 		if authority := all[i].GetAuthority(); !t.rights.Allows(policy.Administer, authority) {
-			return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s was revoked by an admin of %s, and only such an admin can change that", name, authority)
+			return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
+				"%s was revoked by an admin of %s, and only such an admin can change that", name, authority)
 		}
 		all = slices.Delete(all, i, i+1)
 	}
@@ -124,13 +126,26 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 	case err != nil:
 		return nil, err
 	case ofProject >= maxProjectRevocations && scope != policy.Everything && pattern != project+"/**":
-		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "%s: is revoked in %d patterns of the project, and no more are accepted: revoke it in %s/**",
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
+			"%s: is revoked in %d patterns of the project, and no more are accepted: revoke it in %s/**",
 			RevokedName(r), ofProject, project)
 	case len(all) >= 2*maxRevocations, len(all) >= maxRevocations && scope != policy.Everything:
-		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "%s: is revoked in %d patterns, and no more are accepted: revoke it in **", RevokedName(r), len(all))
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
+			"%s: is revoked in %d patterns, and no more are accepted: revoke it in **", RevokedName(r), len(all))
 	default:
-		all = append(all, &metav1.Revocation{What: r.GetWhat(), Id: r.GetId(), Repositories: pattern, Reason: r.GetReason(), Set: t.stamp(), Authority: scope})
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SIGNATURES, Repository: pattern, Subject: RevokedName(r) + ": " + r.GetReason()})
+		all = append(all, &metav1.Revocation{
+			What:         r.GetWhat(),
+			Id:           r.GetId(),
+			Repositories: pattern,
+			Reason:       r.GetReason(),
+			Set:          t.stamp(),
+			Authority:    scope,
+		})
+		t.event(&metav1.Event{
+			Action:     metav1.Action_ACTION_REVOKE_SIGNATURES,
+			Repository: pattern,
+			Subject:    RevokedName(r) + ": " + r.GetReason(),
+		})
 	}
 	t.putRevocations(r.GetWhat(), r.GetId(), all)
 	return nil, nil

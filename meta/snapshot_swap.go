@@ -25,7 +25,9 @@ func (s *State) Swap(store *kv.Store, allowOlder bool, retired func()) error {
 		return fmt.Errorf("swap state: %w", err)
 	}
 	if at := s.latest.Load().index; m.index < at && !allowOlder {
-		return errors.Join(fmt.Errorf("swap state: the new state is at index %d, and the current state at %d: reads would go back in time", m.index, at), m.snap.Close())
+		behind := fmt.Errorf("swap state: the new state is at index %d, and the current state at %d: reads would go back in time",
+			m.index, at)
+		return errors.Join(behind, m.snap.Close())
 	}
 	old := s.backing
 	s.mu.Lock()

@@ -56,7 +56,7 @@ func (t *txn) checkCondition(repository, tag string, c *metav1.TagCondition) err
 	}
 	row := t.tag(repository, tag)
 	current := Digest(row.GetDigest())
-	if c.GetAbsent() && row == nil || !c.GetAbsent() && bytes.Equal(c.GetDigest(), row.GetDigest()) {
+	if (c.GetAbsent() && row == nil) || (!c.GetAbsent() && bytes.Equal(c.GetDigest(), row.GetDigest())) {
 		return nil
 	}
 	e := Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "tag %s: is %s now", tag, digestOrAbsent(current))
@@ -145,7 +145,13 @@ func (t *txn) dropTag(repository, tag string, d Digest) error {
 	t.del(taggedKey(nil, repository, d, tag))
 	t.count(repository, counterDelta{tags: -1})
 	if !withRepository || t.system.GetVersion() >= versionOfAccess {
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_TAG, Repository: repository, Tag: tag, Before: d.Bytes(), Provenance: deletion})
+		t.event(&metav1.Event{
+			Action:     metav1.Action_ACTION_DELETE_TAG,
+			Repository: repository,
+			Tag:        tag,
+			Before:     d.Bytes(),
+			Provenance: deletion,
+		})
 	}
 	return nil
 }

@@ -104,7 +104,8 @@ func (g Guard) DropRepository() error {
 // checkUnchangedSince returns an error if the result of DropRepository at index may be outdated.
 func (g Guard) checkUnchangedSince(index uint64, row *metav1.Repository) error {
 	if g.protected() && index < max(row.GetTagged(), g.rulesChanged()) {
-		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: its tags or the access rules changed concurrently: try again", g.repository)
+		return conflict(metav1.Noun_NOUN_REPOSITORY,
+			"repository %s: its tags or the access rules changed concurrently: try again", g.repository)
 	}
 	return nil
 }
@@ -124,7 +125,13 @@ func (g Guard) check(act policy.Act, tag string, manifests []Digest, reason stri
 	if g.unrestricted(act) {
 		return nil
 	}
-	w := &guardWalk{Guard: g, act: act, requested: policy.Access{Repository: g.repository, Verb: act.Verb()}, manifests: manifests, reason: reason}
+	w := &guardWalk{
+		Guard:     g,
+		act:       act,
+		requested: policy.Access{Repository: g.repository, Verb: act.Verb()},
+		manifests: manifests,
+		reason:    reason,
+	}
 	err := g.rights.Judge(w.requested, "")
 	if err != nil {
 		return fromPolicyError(g.rights, err)
@@ -137,7 +144,8 @@ func (g Guard) check(act policy.Act, tag string, manifests []Digest, reason stri
 			seen[d], err = true, w.checkManifest(d)
 		}
 		if err == nil && len(w.manifests)+w.tags > maxWalk {
-			return tooLarge(metav1.Noun_NOUN_TAG, "more than %d tags and manifests depend on this, too many to check at once: delete them first", maxWalk)
+			return tooLarge(metav1.Noun_NOUN_TAG,
+				"more than %d tags and manifests depend on this, too many to check at once: delete them first", maxWalk)
 		}
 	}
 	if subject := SubjectOfTag(tag); err == nil && subject != "" && w.tags == 0 {
@@ -180,7 +188,8 @@ func (w *guardWalk) checkManifest(d Digest) error {
 		}
 	}
 	if subject := w.access.r.manifest(w.repository, d).GetSubject(); len(subject) > 0 {
-		w.manifests, w.reason = append(w.manifests, Digest(subject)), d.String()+" is attached to an image, so the rules for that image's tags apply"
+		w.manifests = append(w.manifests, Digest(subject))
+		w.reason = d.String() + " is attached to an image, so the rules for that image's tags apply"
 	}
 	w.manifests = append(w.manifests, w.digests(inRepository(nil, rangeChild, w.repository, d))...)
 	return nil
@@ -191,7 +200,7 @@ func (w *guardWalk) checkManifest(d Digest) error {
 // exists.
 func (w *guardWalk) checkUntagged(tag string, subject Digest) error {
 	row := w.access.r.manifest(w.repository, subject)
-	if row.GetPushed().GetActor() == w.rights.Subject() || row == nil && w.act == policy.Drop {
+	if row.GetPushed().GetActor() == w.rights.Subject() || (row == nil && w.act == policy.Drop) {
 		return nil
 	}
 	w.reason = "its image has no tag, and was not pushed by you"

@@ -160,7 +160,8 @@ func earliest(p *metav1.PushTime) int64 {
 // acceptPushTime returns the push time to store for an authorized claim. A time in the future, beyond clock skew, counts
 // as unknown.
 func (t *txn) acceptPushTime(claim *metav1.PushTime, arrival int64) *metav1.PushTime {
-	if claim.GetBasis() == metav1.PushBasis_PUSH_BASIS_UNKNOWN || claim.GetTime() <= 0 || max(claim.GetTime(), claim.GetAlternative()) > t.wall+hour {
+	if claim.GetBasis() == metav1.PushBasis_PUSH_BASIS_UNKNOWN || claim.GetTime() <= 0 ||
+		max(claim.GetTime(), claim.GetAlternative()) > t.wall+hour {
 		return &metav1.PushTime{Time: arrival, Basis: metav1.PushBasis_PUSH_BASIS_UNKNOWN}
 	}
 	return &metav1.PushTime{Time: claim.GetTime(), Alternative: claim.GetAlternative(), Basis: claim.GetBasis()}

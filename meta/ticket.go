@@ -35,7 +35,8 @@ func ticketKey(repository, vulnerability string) []byte {
 
 func (t *txn) putTicket(c *metav1.PutTicket) (*metav1.Result, error) {
 	row, old := proto.CloneOf(c.GetTicket()), &metav1.Ticket{}
-	if err := cmp.Or(ParseRepository(row.GetRepository()), checkName(metav1.Noun_NOUN_SCANNER, "vulnerability", row.GetVulnerability())); err != nil {
+	err := cmp.Or(ParseRepository(row.GetRepository()), checkName(metav1.Noun_NOUN_SCANNER, "vulnerability", row.GetVulnerability()))
+	if err != nil {
 		return nil, err
 	}
 	key := ticketKey(row.GetRepository(), row.GetVulnerability())
@@ -44,7 +45,8 @@ func (t *txn) putTicket(c *metav1.PutTicket) (*metav1.Result, error) {
 	case proto.Size(row) > maxTicketBytes:
 		return nil, tooLarge(metav1.Noun_NOUN_SCANNER, "ticket: has more than %d bytes", maxTicketBytes)
 	case stored != row.GetUpdated().GetIndex() || stored == t.index:
-		return nil, conflict(metav1.Noun_NOUN_SCANNER, "ticket for %s in %s: was changed at the same time", row.GetVulnerability(), row.GetRepository())
+		return nil, conflict(metav1.Noun_NOUN_SCANNER,
+			"ticket for %s in %s: was changed at the same time", row.GetVulnerability(), row.GetRepository())
 	case c.GetDelete():
 		t.delIfExists(key)
 		return nil, nil

@@ -67,7 +67,9 @@ type Exposure struct {
 // It omits those that a trusted VEX statement suppresses, or that are exempted at the wall time now. complete is false if
 // there may be others, because a tagged image is not scanned or the repository is being restored. rest is called before
 // each manifest, and its error ends the call.
-func (t Tickets) Exposures(repository string, severity metav1.Severity, now int64, rest func() error) (all map[string]*Exposure, complete bool, err error) {
+func (t Tickets) Exposures(
+	repository string, severity metav1.Severity, now int64, rest func() error,
+) (all map[string]*Exposure, complete bool, err error) {
 	v, prefix := t.v, nameKey(nil, rangeManifest, repository)
 	if v.repository(repository).GetDeleting() {
 		return nil, !v.Restoring(repository), v.err

@@ -38,7 +38,8 @@ func (t trash) evictable(l Life, d Digest) bool {
 	ok, checked := true, 0
 	t.claimants(l, d, func(v Value) bool {
 		subject := cmp.Or(SubjectOfTag(v.Tag), Digest(held.GetManifest().GetSubject()))
-		ok, checked = endedByMove(v.FormerValue) || isQueueable(v.FormerValue) && t.unrestorable(l, subject), checked+1
+		ok = endedByMove(v.FormerValue) || (isQueueable(v.FormerValue) && t.unrestorable(l, subject))
+		checked++
 		return ok && checked < maxClaimsChecked
 	})
 	return ok

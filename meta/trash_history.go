@@ -285,7 +285,7 @@ func (r *rows) formerLife(l Life) *metav1.FormerLife {
 func (t trash) endLife(repository string, row *metav1.Repository) {
 	l := Life{repository, row.GetCreated().GetIndex()}
 	former := t.formerLife(l)
-	if !t.hasHistory() || former != nil && !row.GetRestoring() {
+	if !t.hasHistory() || (former != nil && !row.GetRestoring()) {
 		return
 	}
 	former = cmp.Or(former, &metav1.FormerLife{Created: row.GetCreated(), Deleted: t.stamp(), Policy: t.rules.Policy().GetRevision()})

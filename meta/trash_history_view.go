@@ -159,8 +159,9 @@ func LifeOf(key []byte) (l Life, ok bool) {
 func (h History) Of(l Life, tag, token string, n int) (values []Value, next string, err error) {
 	const positionSize = 12
 	position, err := hex.DecodeString(token)
-	if err != nil || token != "" && len(position) != positionSize || n < 1 {
-		return nil, "", invalid(metav1.Noun_NOUN_CURSOR, "page: got %q and a size of %d, expected what the page before gave, and at least 1", clip(token), n)
+	if err != nil || (token != "" && len(position) != positionSize) || n < 1 {
+		return nil, "", invalid(metav1.Noun_NOUN_CURSOR,
+			"page: got %q and a size of %d, expected what the page before gave, and at least 1", clip(token), n)
 	}
 	if row := h.v.tag(l.Repository, tag); row != nil && token == "" && h.v.life(l.Repository) == l {
 		values = append(values, Value{Life: l, Tag: tag, Key: make([]byte, positionSize), FormerValue: h.v.valueOf(l.Repository, row)})

@@ -39,7 +39,8 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 	case row != nil && t.life(l.Repository) != l:
 		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: another repository now has this name", l.Repository)
 	case row != nil && !row.GetRestoring(), row == nil && c.GetDone():
-		return nil, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted; finish that with `pontoon repo delete %[1]s`, then restore it", l.Repository)
+		return nil, conflict(metav1.Noun_NOUN_REPOSITORY,
+			"repository %s: is being deleted; finish that with `pontoon repo delete %[1]s`, then restore it", l.Repository)
 	case row == nil:
 		t.restoring = t.system.GetVersion() >= versionOfSafeguards // labels the event of the new repository
 		t.ensureRepository(l.Repository)
@@ -81,7 +82,8 @@ func (t *txn) restoreTag(repository string, v *metav1.TagValue) error {
 	switch current := Digest(row.GetDigest()); {
 	case t.manifest(repository, d) == nil:
 		return notInTrash(d)
-	case current == d && (t.promotedFrom == "" || SubjectOfTag(v.GetTag()) != ""): // a promotion renews a tag's age, which fallback tags do not have
+	case current == d && (t.promotedFrom == "" || SubjectOfTag(v.GetTag()) != ""):
+		// A promotion renews a tag's age, which fallback tags do not have.
 		return nil
 	case current != d && row.GetRevision() > v.GetRevision():
 		e := Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "tag %s: was pushed again, and is now %s", v.GetTag(), current)
@@ -107,7 +109,8 @@ func (t *txn) restoreManifest(l Life, d Digest) error {
 		return notInTrash(d)
 	}
 	for _, packed := range held.GetManifest().GetChildren() {
-		if child := Digest(packed); child != d && t.has(l.key(rangeHeld, child)) && t.manifest(l.Repository, child) == nil { // even if indexes may be sparse: the child would lose its claim
+		// This applies even if indexes may be sparse: the child would lose its claim.
+		if child := Digest(packed); child != d && t.has(l.key(rangeHeld, child)) && t.manifest(l.Repository, child) == nil {
 			return conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: was deleted while its index was being restored; try again", child)
 		}
 	}
@@ -120,7 +123,8 @@ func (t *txn) restoreManifest(l Life, d Digest) error {
 // after the index seen.
 func (h History) Restore(v Value, at Point, seen uint64) ([]*metav1.RestoreContent, error) {
 	if !h.Restorable(v) {
-		return nil, cmp.Or(h.v.err, error(unknown(metav1.Noun_NOUN_MANIFEST, "its image is no longer in the trash: %s", releaseReasons[v.GetRelease()])))
+		gone := unknown(metav1.Noun_NOUN_MANIFEST, "its image is no longer in the trash: %s", releaseReasons[v.GetRelease()])
+		return nil, cmp.Or(h.v.err, error(gone))
 	}
 	r := &restorePlanner{History: h, Life: v.Life, asked: at, at: cmp.Or(at, Point{Index: v.GetEnded().GetIndex() - 1})}
 	r.row = func(d Digest) *metav1.Manifest { return cmp.Or(h.live(v.Life, d), h.v.held(v.Life, d).GetManifest()) }

@@ -63,7 +63,8 @@ func (t uploads) openUpload(c *metav1.OpenUpload) (*metav1.Result, error) {
 		return nil, err
 	}
 	if c.GetAlgorithm() > 0xff || algorithmOf(byte(c.GetAlgorithm())) == "" {
-		return nil, invalid(metav1.Noun_NOUN_DIGEST, "digest algorithm: got byte %d, expected that of sha256, sha512 or sha384", c.GetAlgorithm())
+		return nil, invalid(metav1.Noun_NOUN_DIGEST,
+			"digest algorithm: got byte %d, expected that of sha256, sha512 or sha384", c.GetAlgorithm())
 	}
 	if err := checkName(metav1.Noun_NOUN_STORE, "store", c.GetStore()); err != nil {
 		return nil, err

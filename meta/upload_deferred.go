@@ -14,7 +14,7 @@ func (t uploads) openDeferred(id, repository string, revision uint64, open *meta
 		return revision, nil
 	}
 	u := t.upload(id)
-	if err := needsVersion(versionOfSafeguards, t.system); err != nil || u != nil && !IsUnwritten(u) {
+	if err := needsVersion(versionOfSafeguards, t.system); err != nil || (u != nil && !IsUnwritten(u)) {
 		return revision, err
 	}
 	if row := t.collection(); row.GetRunning() != nil || row.GetLastEnded() > open.GetWrittenAfter() {

@@ -46,7 +46,8 @@ func (t uploads) dropPartPages(id string, u *metav1.Upload) {
 func (v *View) PagedParts(id string, pages uint32) (parts []*metav1.Part, err error) {
 	for page := range pages {
 		row := &metav1.PartPage{}
-		if _, err := lookupResult(v, row, v.read(partPageKey(id, page), row), metav1.Noun_NOUN_UPLOAD, "upload %s: has ended", clip(id)); err != nil {
+		found := v.read(partPageKey(id, page), row)
+		if _, err := lookupResult(v, row, found, metav1.Noun_NOUN_UPLOAD, "upload %s: has ended", clip(id)); err != nil {
 			return nil, err
 		}
 		parts = append(parts, row.GetParts()...)

@@ -30,7 +30,8 @@ func (v *View) FurthestUpload(prefix string) (id string, err error) {
 			if !strings.HasPrefix(u.ID, prefix) {
 				return id, nil
 			}
-			if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED && v.ClusterTime() < u.GetExpires() && u.GetOffset() > offset {
+			if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED &&
+				v.ClusterTime() < u.GetExpires() && u.GetOffset() > offset {
 				id, offset = u.ID, u.GetOffset()
 			}
 		}

@@ -30,7 +30,8 @@ func (t uploads) saveUpload(c *metav1.SaveUpload) (*metav1.Result, error) {
 			c.GetId(), clip(c.GetAttempt()), u.GetOffset())
 	}
 	if c.GetOffset() < u.GetOffset() {
-		return nil, invalid(metav1.Noun_NOUN_RANGE, "upload %s: got offset %d, %d bytes are saved already", c.GetId(), c.GetOffset(), u.GetOffset())
+		return nil, invalid(metav1.Noun_NOUN_RANGE,
+			"upload %s: got offset %d, %d bytes are saved already", c.GetId(), c.GetOffset(), u.GetOffset())
 	}
 	if err := t.saveMultipart(u, c); err != nil {
 		return nil, err
@@ -39,7 +40,8 @@ func (t uploads) saveUpload(c *metav1.SaveUpload) (*metav1.Result, error) {
 		return nil, err
 	}
 	if sum := partsSize(u.GetParts()) + piecesSize(u.GetPieces()); sum != c.GetOffset() {
-		return nil, invalid(metav1.Noun_NOUN_RANGE, "upload %s: parts and pieces hold %d bytes, the offset is %d", c.GetId(), sum, c.GetOffset())
+		return nil, invalid(metav1.Noun_NOUN_RANGE,
+			"upload %s: parts and pieces hold %d bytes, the offset is %d", c.GetId(), sum, c.GetOffset())
 	}
 	if u.incremental {
 		if n := len(u.GetParts()); n > 0 && u.GetParts()[n-1].GetNumber() == maxParts && len(u.GetPieces()) > 0 {
@@ -146,7 +148,8 @@ func appendParts(u uploadStep, parts []*metav1.Part, low, high int32) (highest i
 			return 0, tooLarge(metav1.Noun_NOUN_UPLOAD, "upload: got part number %d, at most %d exist", n, maxParts)
 		}
 		if n <= highest || n < low || n >= high {
-			return 0, invalid(metav1.Noun_NOUN_UPLOAD, "upload: got part number %d, expected one above %d and in [%d, %d), which this attempt may use",
+			return 0, invalid(metav1.Noun_NOUN_UPLOAD,
+				"upload: got part number %d, expected one above %d and in [%d, %d), which this attempt may use",
 				n, highest, low, high)
 		}
 		if p.GetSize() < 0 || len(p.GetEtag()) > maxText || len(p.GetChecksum()) > maxText {

@@ -20,7 +20,8 @@ func (t uploads) supersede(store string, p *metav1.Piece) {
 		t.condemn(store, p.GetKey(), p.GetSize(), "")
 		return
 	}
-	t.put(objectKey(nil, store, p.GetKey()), &metav1.Object{State: &metav1.Object_Condemned{Condemned: &metav1.Condemned{Size: p.GetSize()}}})
+	condemned := &metav1.Condemned{Size: p.GetSize()}
+	t.put(objectKey(nil, store, p.GetKey()), &metav1.Object{State: &metav1.Object_Condemned{Condemned: condemned}})
 	t.putEmpty(supersededKey(store, p.GetKey()))
 }
 
@@ -51,7 +52,8 @@ func (t uploads) supersedeUnsaved(store string, c *metav1.CommitUpload) error {
 			return err
 		}
 		if p.GetKey() == c.GetKey() || p.GetSize() < 0 || t.object(store, p.GetKey()) != nil {
-			return invalid(metav1.Noun_NOUN_UPLOAD, "upload %s: piece %s: is saved or committed, or has a negative size", c.GetId(), clip(p.GetKey()))
+			return invalid(metav1.Noun_NOUN_UPLOAD,
+				"upload %s: piece %s: is saved or committed, or has a negative size", c.GetId(), clip(p.GetKey()))
 		}
 		t.supersede(store, p)
 	}

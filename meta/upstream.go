@@ -47,7 +47,8 @@ func (t *txn) recordUpstream(c *metav1.RecordUpstream) (*metav1.Result, error) {
 	t.read(key, row)
 	switch tag := cmp.Or(c.GetAbsentTag(), c.GetPresentTag()); {
 	case len(c.GetList()) > MaxUpstreamList(subject):
-		return nil, tooLarge(metav1.Noun_NOUN_PROXY, "list: got %d bytes, at most %d are recorded", len(c.GetList()), MaxUpstreamList(subject))
+		return nil, tooLarge(metav1.Noun_NOUN_PROXY,
+			"list: got %d bytes, at most %d are recorded", len(c.GetList()), MaxUpstreamList(subject))
 	case tag == "":
 		row.List = c.GetList()
 	case subject == "" || SubjectOfTag(tag) != subject:
@@ -75,7 +76,7 @@ func (t *change) deleteUpstreamListing(repository string, subject Digest) {
 func (p Proxies) Listing(repository string, subject Digest) (*metav1.UpstreamListing, error) {
 	v := p.v
 	if row := v.repository(repository); v.system.GetVersion() < versionOfSafeguards || !isCached(row) || row.GetDeleting() ||
-		subject != "" && v.manifest(repository, subject) == nil {
+		(subject != "" && v.manifest(repository, subject) == nil) {
 		return nil, v.err
 	}
 	row := &metav1.UpstreamListing{}

@@ -53,9 +53,12 @@ func isFallbackName(tag string) bool { return SubjectOfTag(tag) != "" }
 
 // recordPulls adds the pulls of a manifest to the totals, unless the backfill has yet to read the manifest's row.
 func (t *change) recordPulls(repository string, d Digest, n int64) {
+	if t.system.GetVersion() < versionOfSafeguards {
+		return
+	}
 	backfill := &metav1.ActivityBackfill{}
-	if t.system.GetVersion() < versionOfSafeguards ||
-		t.read(prefixKey(nil, rangeActivityBackfill), backfill) && bytes.Compare(inRepository(nil, rangePulls, repository, d), backfill.GetNext()) >= 0 {
+	backfilling := t.read(prefixKey(nil, rangeActivityBackfill), backfill)
+	if backfilling && bytes.Compare(inRepository(nil, rangePulls, repository, d), backfill.GetNext()) >= 0 {
 		return
 	}
 	if t.isPulledDirectly(repository, d) {

@@ -54,7 +54,13 @@ func (m Measurement) Measure(v *View) (rows []Space, total Space, err error) {
 	if m.By != ByProject && m.By != ByRepository && m.By != ByTag {
 		return nil, total, invalid(metav1.Noun_NOUN_UNSPECIFIED, "by: got %q, expected project, repository or tag", clip(string(m.By)))
 	}
-	s := &measurer{Measurement: m, v: v, throttledScan: throttledScan{r: &v.rows, pause: m.Rest}, scopes: map[string]*spaceScope{}, byName: map[string]*bucket{}}
+	s := &measurer{
+		Measurement:   m,
+		v:             v,
+		throttledScan: throttledScan{r: &v.rows, pause: m.Rest},
+		scopes:        map[string]*spaceScope{},
+		byName:        map[string]*bucket{},
+	}
 	if s.rights, err = v.Access().Rights(m.Who); err != nil {
 		return nil, total, err
 	}
@@ -194,7 +200,8 @@ func (s *measurer) trashScope(name []byte) *spaceScope {
 		return scope
 	}
 	l, _ := cutLife(name)
-	if s.v.life(l.Repository) == l && s.liveScope([]byte(l.Repository)) != nil || s.v.Access().checkCanSeeDeleted(s.Who, s.rights, l) == nil {
+	isLive := s.v.life(l.Repository) == l && s.liveScope([]byte(l.Repository)) != nil
+	if isLive || s.v.Access().checkCanSeeDeleted(s.Who, s.rights, l) == nil {
 		scope = s.newScope(l.Repository)
 	}
 	s.scopes[string(name)] = scope
@@ -252,7 +259,7 @@ func (s *measurer) collectBuckets(c *cursor, r byte, d Digest, scopeOf func(name
 		rest := c.it.Key()[len(prefix):]
 		end := max(slices.Index(rest, 0), 0)
 		scope := scopeOf(rest[:end])
-		if scope == nil || r == rangeReference && !s.v.isBlobReference(rest, d) {
+		if scope == nil || (r == rangeReference && !s.v.isBlobReference(rest, d)) {
 			continue
 		}
 		within, beside := scope.selected, !scope.selected

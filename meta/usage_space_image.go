@@ -47,8 +47,11 @@ func (s *measurer) markNeeded(parts map[Digest]bool) {
 	}
 	var needed []Digest
 	for d := range parts {
-		if s.step() &&
-			(d != s.Image && len(s.v.tagsOf(s.Repositories, d, 1)) > 0 || slices.ContainsFunc(s.v.parents(s.Repositories, d, len(parts)+1), foreign)) {
+		if !s.step() {
+			continue
+		}
+		tagged := d != s.Image && len(s.v.tagsOf(s.Repositories, d, 1)) > 0
+		if tagged || slices.ContainsFunc(s.v.parents(s.Repositories, d, len(parts)+1), foreign) {
 			needed = append(needed, d)
 		}
 	}

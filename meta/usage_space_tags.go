@@ -78,8 +78,10 @@ func (g manifestGraph) readTags() (images map[Digest]*bucket, kept []Digest) {
 	g.each(rangeTagged, func(key, _ []byte) {
 		d, rest := cutDigest(key)
 		tag, _ := cutName(rest)
-		for ancestor, depth := g.subjects[d], 0; ancestor != "" && depth < maxReferrerDepth; ancestor, depth = g.subjects[ancestor], depth+1 {
+		ancestor := g.subjects[d]
+		for depth := 0; ancestor != "" && depth < maxReferrerDepth; depth++ {
 			kept = append(kept, ancestor)
+			ancestor = g.subjects[ancestor]
 		}
 		if subject := SubjectOfTag(tag); subject != "" {
 			g.below[subject] = append(g.below[subject], d)

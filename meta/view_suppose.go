@@ -11,6 +11,19 @@ func (v *View) Suppose(commands ...*metav1.Command) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	after := &readSnapshot{snap: v.snap, index: t.index, term: v.term, clock: v.clock, system: t.system, rules: t.rules, verdicts: t.verdicts}
-	return &View{rawView: rawView{rows{src: &t.buf, decoder: viewDecoder(t.system)}}, readSnapshot: after, stale: v.stale, ahead: v.ahead}, nil
+	after := &readSnapshot{
+		snap:     v.snap,
+		index:    t.index,
+		term:     v.term,
+		clock:    v.clock,
+		system:   t.system,
+		rules:    t.rules,
+		verdicts: t.verdicts,
+	}
+	return &View{
+		rawView:      rawView{rows{src: &t.buf, decoder: viewDecoder(t.system)}},
+		readSnapshot: after,
+		stale:        v.stale,
+		ahead:        v.ahead,
+	}, nil
 }

@@ -77,7 +77,8 @@ func (t webhooks) check(w *metav1.Webhook, isNew bool) error {
 	}
 	switch base, ok := strings.CutPrefix(w.GetName(), prefix); {
 	case !ok || ParseTag(base) != nil:
-		return invalid(metav1.Noun_NOUN_WEBHOOK, "name of a webhook for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", w.GetRepositories(), w.GetName(), prefix)
+		return invalid(metav1.Noun_NOUN_WEBHOOK,
+			"name of a webhook for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", w.GetRepositories(), w.GetName(), prefix)
 	case proto.Size(w) > maxWebhookBytes:
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook: has more than %d bytes with its URL, secret and headers", maxWebhookBytes)
 	}
@@ -87,7 +88,8 @@ func (t webhooks) check(w *metav1.Webhook, isNew bool) error {
 		}
 	}
 	if strings.HasPrefix(t.rights.Subject(), policy.KindForeign) {
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK, "the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK,
+			"the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")
 	}
 	return nil
 }
@@ -136,13 +138,18 @@ func (t webhooks) update(c *metav1.UpdateWebhook) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(t.check(next, false), fromPolicyError(t.rights, accounts(t).may(policy.Administer, next.GetRepositories()))); err != nil {
+	err = cmp.Or(t.check(next, false), fromPolicyError(t.rights, accounts(t).may(policy.Administer, next.GetRepositories())))
+	if err != nil {
 		return nil, err
 	}
 	if next.GetCreated().GetIndex() != w.GetCreated().GetIndex() || next.GetUpdated() != w.GetUpdated() || w.GetUpdated() == t.index {
 		return nil, conflict(metav1.Noun_NOUN_WEBHOOK, "webhook %s: was changed at the same time: try again", w.GetName())
 	}
-	w.Repositories, w.Actions, w.Format, w.Sealed, w.Options = next.GetRepositories(), next.GetActions(), next.GetFormat(), next.GetSealed(), next.GetOptions()
+	w.Repositories = next.GetRepositories()
+	w.Actions = next.GetActions()
+	w.Format = next.GetFormat()
+	w.Sealed = next.GetSealed()
+	w.Options = next.GetOptions()
 	w.Maker, w.Updated = t.creator(), t.index
 	if p := w.GetProgress(); p != nil { // these describe the previous receiver
 		p.Accepted, p.Failure, p.Failing, p.Hindrance = nil, "", 0, ""

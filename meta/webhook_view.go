@@ -91,7 +91,13 @@ func (h Webhooks) Rights(w *metav1.Webhook) (policy.Rights, error) {
 // creatorRights returns the current permissions of the creator of a webhook or mirror, who must still administer the
 // repositories.
 func (a Access) creatorRights(m *metav1.WebhookMaker, repositories string) (policy.Rights, error) {
-	id := identityOf(&metav1.Actor{Subject: m.GetSubject(), Source: m.GetSource(), Issued: m.GetAccount(), Trust: m.GetTrust(), Address: m.GetAddress()})
+	id := identityOf(&metav1.Actor{
+		Subject: m.GetSubject(),
+		Source:  m.GetSource(),
+		Issued:  m.GetAccount(),
+		Trust:   m.GetTrust(),
+		Address: m.GetAddress(),
+	})
 	_, err := a.Rights(id)
 	if m.GetGone() {
 		err = unauthenticated("%s was removed", id.Subject)
@@ -128,7 +134,7 @@ func (r *rows) webhook(name string) *metav1.Webhook {
 }
 
 func (r *rows) ownWebhook(rights policy.Rights, name string) (*metav1.Webhook, error) {
-	if w := r.webhook(name); r.err != nil || w != nil && rights.Allows(policy.Administer, w.GetRepositories()) {
+	if w := r.webhook(name); r.err != nil || (w != nil && rights.Allows(policy.Administer, w.GetRepositories())) {
 		return w, r.err
 	}
 	return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %.80q: not found in your projects: see `pontoon webhook list`", name)
@@ -137,7 +143,8 @@ func (r *rows) ownWebhook(rights policy.Rights, name string) (*metav1.Webhook, e
 func (r *rows) updatableWebhook(rights policy.Rights, name string) (*metav1.Webhook, error) {
 	w, err := r.ownWebhook(rights, name)
 	if err == nil && strings.HasPrefix(name, ConfiguredWebhook) {
-		return nil, invalid(metav1.Noun_NOUN_WEBHOOK, "webhook %s: is defined in the configuration file: change notifications.endpoints on every node", name)
+		return nil, invalid(metav1.Noun_NOUN_WEBHOOK,
+			"webhook %s: is defined in the configuration file: change notifications.endpoints on every node", name)
 	}
 	return w, err
 }

@@ -14,5 +14,8 @@ func IsDamage(err error) bool {
 	if err != nil && strings.Contains(err.Error(), "object size mismatch") { // Pebble reports a truncated table only by this text
 		return true
 	}
-	return pebble.IsCorruptionError(err) || IsError(err) && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, pebble.ErrDBNotPristine))
+	if pebble.IsCorruptionError(err) {
+		return true
+	}
+	return IsError(err) && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, pebble.ErrDBNotPristine))
 }

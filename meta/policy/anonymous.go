@@ -75,7 +75,8 @@ func (r *Rules) checkAnonymous(next *metav1.Policy) error {
 		if r.anonymous == AnonymousNoAccess {
 			reason = "projects.forbidpublic forbids access"
 		}
-		return &DeniedError{Message: fmt.Sprintf("rule %s: the setting %s without a login: replace anonymous with users, robots or everybody",
+		return &DeniedError{Message: fmt.Sprintf("rule %s: the setting %s without a login: "+
+			"replace anonymous with users, robots or everybody",
 			rule.GetName(), reason)}
 	}
 	return nil

@@ -45,10 +45,29 @@ func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 		return nil, errs[0]
 	}
 	old := r.rules.policy
-	e := editor{Rights: r, change: proto.CloneOf(c), administered: map[string][]string{}, coveringCache: map[string]string{}, next: &metav1.Policy{
-		Groups: old.GetGroups(), Rules: old.GetRules(), Protections: old.GetProtections(), Revision: old.GetRevision(), Applied: old.GetApplied(),
-	}}
-	for _, step := range []func() error{e.checkSections, e.collectAdministered, e.replaceGroups, e.replaceRules, e.replaceProtections, e.updateRobots, e.checkEmptyGroups} {
+	e := editor{
+		Rights:        r,
+		change:        proto.CloneOf(c),
+		administered:  map[string][]string{},
+		coveringCache: map[string]string{},
+		next: &metav1.Policy{
+			Groups:      old.GetGroups(),
+			Rules:       old.GetRules(),
+			Protections: old.GetProtections(),
+			Revision:    old.GetRevision(),
+			Applied:     old.GetApplied(),
+		},
+	}
+	steps := []func() error{
+		e.checkSections,
+		e.collectAdministered,
+		e.replaceGroups,
+		e.replaceRules,
+		e.replaceProtections,
+		e.updateRobots,
+		e.checkEmptyGroups,
+	}
+	for _, step := range steps {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -63,7 +82,9 @@ func CheckSize(p *metav1.Policy) error {
 	}
 	return cmp.Or(
 		checkProjects("rules", p.GetRules(), maxRulePatterns, func(r *metav1.Rule) int { return len(r.GetTags()) }),
-		checkProjects("protections", p.GetProtections(), maxProtectionPatterns, func(p *metav1.Protection) int { return len(p.GetTags()) + len(p.GetExceptTags()) }))
+		checkProjects("protections", p.GetProtections(), maxProtectionPatterns, func(p *metav1.Protection) int {
+			return len(p.GetTags()) + len(p.GetExceptTags())
+		}))
 }
 
 // checkProjects limits the number of patterns per project, and thus the cost of evaluating one tag.
@@ -76,7 +97,8 @@ func checkProjects[T interface{ GetRepositories() []string }](section string, en
 		for _, name := range projects(e.GetRepositories()) {
 			patterns[name] += tagPatterns(e)
 			if patterns[name] > limit {
-				return fmt.Errorf("the %s of %.80q exceed the limit of %d repository and tag patterns: combine patterns with *", section, name, limit)
+				return fmt.Errorf("the %s of %.80q exceed the limit of %d repository and tag patterns: combine patterns with *",
+					section, name, limit)
 			}
 		}
 	}
@@ -120,7 +142,8 @@ func (e editor) collectAdministered() error {
 			e.administered[project(p)] = append(e.administered[project(p)], p)
 		}
 		if len(e.administered[project(p)]) > maxAdministered {
-			return fmt.Errorf("%s is an admin through more than %d patterns in the project %s, which exceeds the limit: combine them", e.subject, maxAdministered, project(p))
+			return fmt.Errorf("%s is an admin through more than %d patterns in the project %s, which exceeds the limit: combine them",
+				e.subject, maxAdministered, project(p))
 		}
 	}
 	for _, p := range e.limit.GetRepositories() {
@@ -156,7 +179,10 @@ func (e editor) requireAdmin(section, name string, patterns []string) error {
 	if len(lacking) == 0 {
 		return nil
 	}
-	return &DeniedError{Rule: name, Message: fmt.Sprintf("%s: %q: %s may not change it: that requires an admin of %s", section, name, e.subject, joinFirst(lacking))}
+	return &DeniedError{
+		Rule:    name,
+		Message: fmt.Sprintf("%s: %q: %s may not change it: that requires an admin of %s", section, name, e.subject, joinFirst(lacking)),
+	}
 }
 
 // replaceEntries replaces the entries that the caller administers with the given entries.

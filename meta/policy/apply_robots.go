@@ -79,7 +79,8 @@ func checkReach(r *Rules) error {
 		}
 	}
 	if total > maxReach {
-		return fmt.Errorf("counted for each robot, the rules have %d patterns, at most %d are accepted: combine patterns with *", total, maxReach)
+		return fmt.Errorf("counted for each robot, the rules have %d patterns, at most %d are accepted: combine patterns with *",
+			total, maxReach)
 	}
 	return nil
 }
@@ -89,7 +90,7 @@ func (e editor) robotsAfter(after *Rules) (map[string]*metav1.Robot, error) {
 	listed, robots := e.hasSection(SectionRobots), maps.Clone(e.rules.robots)
 	for name, previous := range robots {
 		subject := KindRobot + name
-		if previous.GetRetired() || !listed && (after.Names(subject) || !e.rules.policyNames(subject)) {
+		if previous.GetRetired() || (!listed && (after.Names(subject) || !e.rules.policyNames(subject))) {
 			continue
 		}
 		if e.administersAll(e.rules.Reach(subject)) {
@@ -102,10 +103,12 @@ func (e editor) robotsAfter(after *Rules) (map[string]*metav1.Robot, error) {
 			robots[robot.GetName()] = e.activeRobot(robot.GetName(), robot)
 		}
 	}
-	named := slices.AppendSeq(slices.AppendSeq(slices.Collect(maps.Keys(after.byPrincipal)), maps.Keys(after.groups)), maps.Keys(after.exempting))
+	named := slices.Collect(maps.Keys(after.byPrincipal))
+	named = slices.AppendSeq(named, maps.Keys(after.groups))
+	named = slices.AppendSeq(named, maps.Keys(after.exempting))
 	for _, subject := range sortedSet(named) {
 		name, isRobot := strings.CutPrefix(subject, KindRobot)
-		if !isRobot || robots[name] != nil && !robots[name].GetRetired() {
+		if !isRobot || (robots[name] != nil && !robots[name].GetRetired()) {
 			continue
 		}
 		if listed {
@@ -118,7 +121,13 @@ func (e editor) robotsAfter(after *Rules) (map[string]*metav1.Robot, error) {
 
 // activeRobot returns an active robot with the settings of spec and its existing owner.
 func (e editor) activeRobot(name string, spec *metav1.Robot) *metav1.Robot {
-	return &metav1.Robot{Name: name, Description: spec.GetDescription(), From: spec.GetFrom(), Trust: e.trustsWithRevision(name, spec.GetTrust()), Owner: e.rules.robots[name].GetOwner()}
+	return &metav1.Robot{
+		Name:        name,
+		Description: spec.GetDescription(),
+		From:        spec.GetFrom(),
+		Trust:       e.trustsWithRevision(name, spec.GetTrust()),
+		Owner:       e.rules.robots[name].GetOwner(),
+	}
 }
 
 // assignOwner sets a robot's owner when the robot receives its first permissions. An admin cannot take over an existing
@@ -128,7 +137,9 @@ func (e editor) assignOwner(robot *metav1.Robot, after *Rules) error {
 	if len(robot.GetOwner()) > 0 {
 		return nil
 	}
-	isNew, isGlobalAdmin, owner := e.rules.robots[name] == nil, e.administersAll([]string{Everything}), sortedSet(after.granted(KindRobot+name))
+	isNew := e.rules.robots[name] == nil
+	isGlobalAdmin := e.administersAll([]string{Everything})
+	owner := sortedSet(after.granted(KindRobot + name))
 	switch {
 	case isNew && !isGlobalAdmin:
 		owner = e.widen(owner)
@@ -183,14 +194,17 @@ func (e editor) checkGrantsToOwnRobots(after *Rules) error {
 	for _, robot := range sortedByName(after.robots) {
 		subject := KindRobot + robot.GetName()
 		principal, owner := after.matchPrincipal(subject, newPrincipals), after.Owner(subject)
-		if principal == "" || e.rules.matchPrincipal(subject, oldPrincipals) != "" || slices.Contains(owner, Everything) || e.administersAll(owner) {
+		if principal == "" || e.rules.matchPrincipal(subject, oldPrincipals) != "" ||
+			slices.Contains(owner, Everything) || e.administersAll(owner) {
 			continue
 		}
 		description, advice := subject, "choose another name"
 		if principal != subject {
 			description, advice = principal+" holds "+subject+", which", "name the other members"
 		}
-		return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: %s, or have an admin of both %s", description, joinFirst(owner), advice, newPrincipals[principal])}
+		message := fmt.Sprintf("%s belongs to the admins of %s: %s, or have an admin of both %s",
+			description, joinFirst(owner), advice, newPrincipals[principal])
+		return &DeniedError{Message: message}
 	}
 	return nil
 }

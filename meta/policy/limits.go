@@ -20,8 +20,9 @@ func (r Rights) CheckAdminLimit(visible func(pattern string) bool) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		if counts[name] > maxAdministered && shown[name] {
-			return fmt.Errorf("%s is an admin through more than %d patterns in the project %s, and cannot change rules, protections or robots: "+
-				"an admin of ** must replace them with fewer, wider patterns such as %[3]s/**", r.subject, maxAdministered, name)
+			return fmt.Errorf("%s is an admin through more than %d patterns in the project %s, and cannot change rules, "+
+				"protections or robots: an admin of ** must replace them with fewer, wider patterns such as %[3]s/**",
+				r.subject, maxAdministered, name)
 		}
 	}
 	return nil

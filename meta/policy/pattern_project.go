@@ -5,7 +5,7 @@ package policy
 func CommonProject(patterns ...string) (common string) {
 	for i, pattern := range patterns {
 		first := project(pattern)
-		if first == Everything || i > 0 && first != common {
+		if first == Everything || (i > 0 && first != common) {
 			return ""
 		}
 		common = first

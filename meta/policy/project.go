@@ -66,7 +66,12 @@ func policyOf(row *metav1.Project) *metav1.Policy {
 		}
 	}
 	for _, robot := range row.GetRobots() {
-		p.Robots = append(p.Robots, &metav1.Robot{Name: prefix + robot.GetName(), Description: robot.GetDescription(), From: robot.GetFrom(), Owner: whole})
+		p.Robots = append(p.Robots, &metav1.Robot{
+			Name:        prefix + robot.GetName(),
+			Description: robot.GetDescription(),
+			From:        robot.GetFrom(),
+			Owner:       whole,
+		})
 		if robot.GetRole() != "" {
 			p.Rules = append(p.Rules, &metav1.Rule{
 				Name: prefix + "robot-" + robot.GetName(), Who: []string{KindRobot + prefix + robot.GetName()},

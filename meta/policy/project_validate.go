@@ -38,7 +38,8 @@ func CheckProjectSize(row *metav1.Project) error {
 	case len(row.GetProtections()) > maxProjectProtections:
 		return fmt.Errorf("a project may have %d rules for immutable tags: combine them", maxProjectProtections)
 	case proto.Size(row) > maxProjectBytes:
-		return fmt.Errorf("the members, robots and immutable tags of a project may have %d bytes: combine them with groups and patterns", maxProjectBytes)
+		return fmt.Errorf("the members, robots and immutable tags of a project may have %d bytes: combine them with groups and patterns",
+			maxProjectBytes)
 	}
 	return CheckSize(policyOf(row))
 }
@@ -57,9 +58,12 @@ func (r Rights) MayCreateProject(creators []string) bool {
 	if r.Allows(Administer, Everything) {
 		return true
 	}
-	return strings.HasPrefix(r.subject, KindUser) && r.withinLimit(Access{Everything, Administer}) && slices.ContainsFunc(creators, func(creator string) bool {
+	if !strings.HasPrefix(r.subject, KindUser) || !r.withinLimit(Access{Everything, Administer}) {
+		return false
+	}
+	return slices.ContainsFunc(creators, func(creator string) bool {
 		group, isGroup := strings.CutPrefix(creator, KindGroup)
-		return slices.Contains(r.principals, creator) || isGroup && slices.Contains(r.externalGroups, group)
+		return slices.Contains(r.principals, creator) || (isGroup && slices.Contains(r.externalGroups, group))
 	})
 }
 
@@ -86,7 +90,7 @@ func checkProjectPrincipal(principal string) error {
 func CheckProjectRobot(project string, robot *metav1.ProjectRobot) error {
 	err := cmp.Or(CheckSubject(KindRobot+project+"/"+robot.GetName()), checkWithin(project, robot.GetRepositories()),
 		checkRobot(&metav1.Robot{Name: robot.GetName(), Description: robot.GetDescription(), From: robot.GetFrom()}))
-	if err != nil || robot.GetRole() == "" && len(robot.GetRepositories())+len(robot.GetTags()) == 0 {
+	if err != nil || (robot.GetRole() == "" && len(robot.GetRepositories())+len(robot.GetTags()) == 0) {
 		return err
 	}
 	return checkRule(&metav1.Rule{
@@ -127,14 +131,17 @@ func (r Rights) MayName(project, principal string) error {
 		owner := r.rules.Owner(subject)
 		return !slices.Contains(owner, Everything) && !r.Allows(Administer, owner...)
 	}
-	if robot := r.rules.Robot(principal); strings.HasPrefix(principal, KindRobot) && (robot == nil || robot.GetRetired() || foreign(principal)) {
-		return &DeniedError{Message: principal + " does not exist, or belongs to a project that you do not administer: `pontoon robot list` shows your robots"}
+	robot := r.rules.Robot(principal)
+	if strings.HasPrefix(principal, KindRobot) && (robot == nil || robot.GetRetired() || foreign(principal)) {
+		return &DeniedError{Message: principal + " does not exist, or belongs to a project that you do not administer: " +
+			"`pontoon robot list` shows your robots"}
 	}
 	name, isGroup := strings.CutPrefix(principal, KindGroup)
 	groups := r.rules.policy.GetGroups()
 	i, found := slices.BinarySearchFunc(groups, name, func(g *metav1.Group, name string) int { return cmp.Compare(g.GetName(), name) })
 	if isGroup && found && slices.ContainsFunc(groups[i].GetMembers(), foreign) {
-		return &DeniedError{Message: principal + " contains a robot of a project that you do not administer: add its users, or ask a registry-wide admin"}
+		return &DeniedError{Message: principal + " contains a robot of a project that you do not administer: " +
+			"add its users, or ask a registry-wide admin"}
 	}
 	return nil
 }
@@ -155,7 +162,9 @@ func (r Rights) WithoutProject(project string) (next *metav1.Policy, robots []st
 		allowed = allowed && r.Allows(Administer, p.GetOwner()...)
 	}
 	if !allowed {
-		return nil, nil, &DeniedError{Message: fmt.Sprintf("project %s: has access rules, immutable tags or robots that %s may not change: ask a registry-wide admin to delete it", project, r.subject)}
+		message := fmt.Sprintf("project %s: has access rules, immutable tags or robots that %s may not change: "+
+			"ask a registry-wide admin to delete it", project, r.subject)
+		return nil, nil, &DeniedError{Message: message}
 	}
 	if len(robots)+len(delegated.GetRules())+len(delegated.GetProtections()) == 0 {
 		return r.rules.policy, nil, nil

@@ -125,7 +125,7 @@ func (r Rights) Grant(a Access, tag string) (rule string, ok bool) {
 	if !r.withinLimit(a) {
 		return r.rules.For(Identity{Subject: Anonymous}, nil).Grant(a, tag)
 	}
-	anyTag := tag == "" || a.Verb != Push && a.Verb != Delete
+	anyTag := tag == "" || (a.Verb != Push && a.Verb != Delete)
 	for rule := range r.Rules(a.Repository) {
 		if RoleHas(rule.GetRole(), a.Verb) && (anyTag || len(rule.GetTags()) == 0 || MatchesTag(rule.GetTags(), tag)) {
 			return rule.GetName(), true
@@ -135,7 +135,10 @@ func (r Rights) Grant(a Access, tag string) (rule string, ok bool) {
 }
 
 func (r Rights) withinLimit(a Access) bool {
-	return r.limit == nil || RoleHas(r.limit.GetRole(), a.Verb) && (a.Repository == "" || Covers(r.limit.GetRepositories(), a.Repository))
+	if r.limit == nil {
+		return true
+	}
+	return RoleHas(r.limit.GetRole(), a.Verb) && (a.Repository == "" || Covers(r.limit.GetRepositories(), a.Repository))
 }
 
 // Allows reports whether the rules allow verb on all of the given names or patterns.
@@ -163,7 +166,8 @@ func (r Rights) Judge(a Access, tag string) error {
 		}
 	}
 	if !r.withinLimit(a) {
-		denied.Rule, reason = "", fmt.Sprintf("this token is limited to the role %s on %s", r.limit.GetRole(), joinFirst(r.limit.GetRepositories()))
+		denied.Rule = ""
+		reason = fmt.Sprintf("this token is limited to the role %s on %s", r.limit.GetRole(), joinFirst(r.limit.GetRepositories()))
 	}
 	if r.foreign {
 		reason = "the token does not grant it within auth.token.repositories"
@@ -207,7 +211,7 @@ func (r Rights) Listed() []string { return r.Reach(List) }
 
 // Reach is like Listed, but for any verb.
 func (r Rights) Reach(verb Verb) []string {
-	if r.limit == nil || slices.Contains(r.limit.GetRepositories(), Everything) && RoleHas(r.limit.GetRole(), verb) {
+	if r.limit == nil || (slices.Contains(r.limit.GetRepositories(), Everything) && RoleHas(r.limit.GetRole(), verb)) {
 		return r.Patterns(verb)
 	}
 	public := r.rules.For(Identity{Subject: Anonymous}, nil).Patterns(verb)
@@ -252,7 +256,8 @@ func (r Rights) Unprotected(repository, tag string, act Act) error {
 		if act == Drop {
 			allowed, verb = p.GetDelete(), "delete"
 		}
-		if len(allowed) == 0 || act == Sign && allowed[0] == Nobody || slices.ContainsFunc(allowed, func(principal string) bool { return slices.Contains(r.principals, principal) }) {
+		isCaller := func(principal string) bool { return slices.Contains(r.principals, principal) }
+		if len(allowed) == 0 || (act == Sign && allowed[0] == Nobody) || slices.ContainsFunc(allowed, isCaller) {
 			continue
 		}
 		exempted := "only " + joinFirst(allowed)

@@ -71,7 +71,11 @@ func (e editor) trustsWithRevision(robot string, given []*metav1.Trust) (out []*
 		since[canonicalTrust(t)] = t.GetSince()
 	}
 	for _, t := range given {
-		out = append(out, &metav1.Trust{Issuer: t.GetIssuer(), Claims: t.GetClaims(), Since: cmp.Or(since[canonicalTrust(t)], e.next.GetRevision()+1)})
+		out = append(out, &metav1.Trust{
+			Issuer: t.GetIssuer(),
+			Claims: t.GetClaims(),
+			Since:  cmp.Or(since[canonicalTrust(t)], e.next.GetRevision()+1),
+		})
 	}
 	return out
 }
@@ -107,7 +111,8 @@ func (r *Rules) compileTrusts() {
 // CheckSource returns an error if name is not a valid name for an issuer or another identity provider.
 func CheckSource(name string) error {
 	if !robotName.MatchString(name) {
-		return fmt.Errorf("got %.80q, expected the name of an entry of auth.oidc: lowercase letters and digits, with . _ or - between them", name)
+		return fmt.Errorf("got %.80q, expected the name of an entry of auth.oidc: lowercase letters and digits, with . _ or - between them",
+			name)
 	}
 	return nil
 }
@@ -144,9 +149,13 @@ func checkValues(values []string) error {
 // login source other than the htpasswd file.
 func NamesElsewhere(p *metav1.Policy) bool {
 	hasExternal := func(principals []string) bool {
-		return slices.ContainsFunc(principals, func(principal string) bool { return principal != Htpasswd && strings.HasPrefix(principal, KindLogin) })
+		return slices.ContainsFunc(principals, func(principal string) bool {
+			return principal != Htpasswd && strings.HasPrefix(principal, KindLogin)
+		})
 	}
 	return slices.ContainsFunc(p.GetRobots(), func(r *metav1.Robot) bool { return len(r.GetTrust()) > 0 }) ||
 		slices.ContainsFunc(p.GetRules(), func(r *metav1.Rule) bool { return hasExternal(r.GetWho()) }) ||
-		slices.ContainsFunc(p.GetProtections(), func(p *metav1.Protection) bool { return hasExternal(p.GetMove()) || hasExternal(p.GetDelete()) })
+		slices.ContainsFunc(p.GetProtections(), func(p *metav1.Protection) bool {
+			return hasExternal(p.GetMove()) || hasExternal(p.GetDelete())
+		})
 }

@@ -57,7 +57,9 @@ func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %.80q: %v", e.Se
 // references between entries.
 func Check(p *metav1.Policy) []*InvalidError {
 	return slices.Concat(
-		checkSection(SectionGroups, p.GetGroups(), func(g *metav1.Group) error { return checkEach("members", g.GetMembers(), checkPolicySubject) }),
+		checkSection(SectionGroups, p.GetGroups(), func(g *metav1.Group) error {
+			return checkEach("members", g.GetMembers(), checkPolicySubject)
+		}),
 		checkSection(SectionRules, p.GetRules(), checkRule),
 		checkSection(SectionProtect, p.GetProtections(), checkProtection),
 		checkSection(SectionRobots, p.GetRobots(), checkRobot))
@@ -135,12 +137,18 @@ func checkProtectionWith(p *metav1.Protection, checkPrincipal func(string) error
 	if len(p.GetExceptTags()) > 0 {
 		exceptionsErr = checkPatternList("except_tags", p.GetExceptTags(), CheckTagPattern)
 	}
-	return cmp.Or(checkPatternList("repositories", p.GetRepositories(), CheckPattern), checkPatternList("tags", p.GetTags(), CheckTagPattern), exceptionsErr,
-		checkExempt("move", p.GetMove()), checkExempt("delete", p.GetDelete()))
+	return cmp.Or(
+		checkPatternList("repositories", p.GetRepositories(), CheckPattern),
+		checkPatternList("tags", p.GetTags(), CheckTagPattern),
+		exceptionsErr,
+		checkExempt("move", p.GetMove()),
+		checkExempt("delete", p.GetDelete()),
+	)
 }
 
 func checkRobot(r *metav1.Robot) error {
-	if err := cmp.Or(checkPolicySubject(KindRobot+r.GetName()), CheckDescription(r.GetDescription()), checkTrusts(r.GetTrust())); err != nil || len(r.GetFrom()) == 0 {
+	err := cmp.Or(checkPolicySubject(KindRobot+r.GetName()), CheckDescription(r.GetDescription()), checkTrusts(r.GetTrust()))
+	if err != nil || len(r.GetFrom()) == 0 {
 		return err
 	}
 	return checkPatternList("from", r.GetFrom(), func(s string) error {

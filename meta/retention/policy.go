@@ -36,8 +36,12 @@ func ApproveAbove(p *metav1.RetentionPolicy) int64 { return int64(cmp.Or(p.GetAp
 func Replace(current, given *metav1.RetentionPolicy, rights policy.Rights) (*metav1.RetentionPolicy, error) {
 	next, limit := &metav1.RetentionPolicy{Schedule: given.GetSchedule(), ApproveAbove: given.GetApproveAbove()}, MaxPolicy
 	if !rights.Allows(policy.Administer, policy.Everything) {
-		if next.Schedule != "" && next.Schedule != current.GetSchedule() || next.ApproveAbove != 0 && ApproveAbove(next) != ApproveAbove(current) {
-			return nil, &policy.DeniedError{Message: "all projects share one schedule and its limit, and only an admin of ** can change them"}
+		changesSchedule := next.Schedule != "" && next.Schedule != current.GetSchedule()
+		changesLimit := next.ApproveAbove != 0 && ApproveAbove(next) != ApproveAbove(current)
+		if changesSchedule || changesLimit {
+			return nil, &policy.DeniedError{
+				Message: "all projects share one schedule and its limit, and only an admin of ** can change them",
+			}
 		}
 		next.Schedule, next.ApproveAbove, limit = current.GetSchedule(), current.GetApproveAbove(), maxDelegated
 	}
@@ -60,7 +64,8 @@ func Replace(current, given *metav1.RetentionPolicy, rights policy.Rights) (*met
 		if rights.Allows(policy.Administer, r.GetRepositories()...) {
 			next.Rules = append(next.Rules, r)
 		} else if !proto.Equal(r, others[r.GetName()]) { // a rule that the caller can only read may be resubmitted unchanged
-			return nil, &policy.DeniedError{Message: fmt.Sprintf("rule %s: %s is not admin of all of its repositories", r.GetName(), rights.Subject())}
+			message := fmt.Sprintf("rule %s: %s is not admin of all of its repositories", r.GetName(), rights.Subject())
+			return nil, &policy.DeniedError{Message: message}
 		}
 	}
 	return next, sortAndCheck(next)
@@ -82,7 +87,10 @@ func sortAndCheck(p *metav1.RetentionPolicy) error {
 
 // Check validates a rule.
 func Check(r *metav1.RetentionRule) error {
-	numbers := []int64{int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled()), r.GetKeepPushed(), r.GetKeepPulled(), r.GetDeleteAfter(), r.GetDeleteReplaced()}
+	numbers := []int64{
+		int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled()),
+		r.GetKeepPushed(), r.GetKeepPulled(), r.GetDeleteAfter(), r.GetDeleteReplaced(),
+	}
 	repositories, tags := slices.Concat(r.GetRepositories(), r.GetExceptRepositories()), slices.Concat(r.GetTags(), r.GetExceptTags())
 	switch name := r.GetName(); {
 	case len(name) > maxName || strings.Contains(name, "*") || policy.CheckTagPattern(name) != nil:

@@ -48,7 +48,8 @@ func (ps Policies) ReplaceExcept(project string, given *metav1.RetentionPolicy, 
 			stored[FullName(r)], home[FullName(r)] = r, key
 		}
 	}
-	if err := cmp.Or(setSchedule(next[project], project, given, rights), checkGiven(project, given.GetRules(), stored, rights)); err != nil {
+	err := cmp.Or(setSchedule(next[project], project, given, rights), checkGiven(project, given.GetRules(), stored, rights))
+	if err != nil {
 		return nil, err
 	}
 	for _, r := range given.GetRules() {
@@ -112,9 +113,12 @@ func setSchedule(p *metav1.RetentionPolicy, project string, given *metav1.Retent
 		p.Schedule, p.ApproveAbove = schedule, percent
 	case (schedule == "" || schedule == p.GetSchedule()) && (percent == 0 || int64(percent) == ApproveAbove(p)):
 	case project == "":
-		return &policy.DeniedError{Message: "only an admin of ** can change the registry-wide schedule and its limit: to set a project's own, add --project NAME"}
+		return &policy.DeniedError{
+			Message: "only an admin of ** can change the registry-wide schedule and its limit: to set a project's own, add --project NAME",
+		}
 	default:
-		return &policy.DeniedError{Message: fmt.Sprintf("only an admin of %s can change the project's schedule and its limit", Scope(project))}
+		message := fmt.Sprintf("only an admin of %s can change the project's schedule and its limit", Scope(project))
+		return &policy.DeniedError{Message: message}
 	}
 	return nil
 }
@@ -132,12 +136,14 @@ func checkGiven(project string, given []*metav1.RetentionRule, stored map[string
 		old, owner := stored[FullName(r)], Project(r)
 		switch {
 		case project != "" && owner != project:
-			return fmt.Errorf("rule %s: applies to repositories outside the project %s: use patterns such as %s", r.GetName(), project, Scope(project))
+			return fmt.Errorf("rule %s: applies to repositories outside the project %s: use patterns such as %s",
+				r.GetName(), project, Scope(project))
 		case seen[FullName(r)]:
 			return fmt.Errorf("rule %s: another rule has this name", FullName(r))
 		case proto.Equal(r, old): // also a rule that the caller can only read
 		case !rights.Allows(policy.Administer, r.GetRepositories()...):
-			return &policy.DeniedError{Message: fmt.Sprintf("rule %s: %s is not admin of all of its repositories", r.GetName(), rights.Subject())}
+			message := fmt.Sprintf("rule %s: %s is not admin of all of its repositories", r.GetName(), rights.Subject())
+			return &policy.DeniedError{Message: message}
 		case old != nil && !rights.Allows(policy.Administer, old.GetRepositories()...):
 			return fmt.Errorf("rule %s: a rule of another admin has this name: choose another", FullName(r))
 		}

@@ -33,7 +33,7 @@ func byUse(t *Tag) (int64, bool) {
 	if t.Origin != 0 && pulled != Never {
 		pulled = t.PulledWall
 	}
-	if t.Adopted || t.Undated && pulled != Never {
+	if t.Adopted || (t.Undated && pulled != Never) {
 		return max(0, pulled), true
 	}
 	return max(t.origin(t.Pushed), pulled), !t.Undated
@@ -78,6 +78,6 @@ func topN(tags []*Tag, n int, countImages bool, by ranking) func(*Tag) bool {
 	return func(t *Tag) bool {
 		rank, _ := by(t)
 		imageRank, ok := best[[2]string{t.Type, t.Image}]
-		return rank >= threshold[t.Type] || ok && imageRank >= threshold[t.Type]
+		return rank >= threshold[t.Type] || (ok && imageRank >= threshold[t.Type])
 	}
 }

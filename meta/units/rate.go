@@ -25,7 +25,8 @@ func ParseRate(text string) (n int64, warning string, ok bool) {
 	number, prefix, unit, perSecond := m[1], m[2], m[3], strings.ToLower(m[4])
 	// The case of the unit is significant only if the prefix has its standard case.
 	cased := prefix == "k" || prefix != strings.ToLower(prefix)
-	if len(unit) > 1 || unit == "b" && (perSecond == "ps" || perSecond == "/s" && cased) {
+	meansBits := unit == "b" && (perSecond == "ps" || (perSecond == "/s" && cased))
+	if len(unit) > 1 || meansBits {
 		bits, ok := ParseBytes(number + "B")
 		return bits / 8, "", ok && (bits == 0 || bits >= 8)
 	}

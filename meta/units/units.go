@@ -36,7 +36,7 @@ var sizeWithUnit = regexp.MustCompile(`^\+?(\d+(\.\d+)?) *(?:B?|([KMGTP])(IB?|B)
 // units, as in 5G, and nonzero sizes of less than one byte.
 func ParseBytes(text string) (n int64, ok bool) {
 	m := sizeWithUnit.FindStringSubmatch(strings.ToUpper(text))
-	if m == nil || m[2] != "" && m[3] == "" {
+	if m == nil || (m[2] != "" && m[3] == "") {
 		return 0, false
 	}
 	size, ok := new(big.Rat).SetString(m[1])
