@@ -42,8 +42,9 @@ const (
 )
 
 // startOverAdvice is the advice for a node that pledged and then disappeared. Pledges do not expire.
-const startOverAdvice = "; if that node has exited, see its log; if it will never return, stop all nodes that agreed to form a cluster with it, empty their " +
-	"data directories (they hold no data yet) and start again"
+const startOverAdvice = "; if that node has exited, see its log; " +
+	"if it will never return, stop all nodes that agreed to form a cluster with it, " +
+	"empty their data directories (they hold no data yet) and start again"
 
 // errRefused marks errors that stop the node because only an operator can resolve them.
 var errRefused = errors.New("refused")
@@ -137,7 +138,8 @@ func (b *bootstrapper) describePeers(ctx context.Context) (map[string]*clusterv1
 		reason := "it was discovered by gossip, but its node address does not respond"
 		// Containers on different hosts often have the same address, each in its own network.
 		if slices.ContainsFunc(peers, func(p gossip.Peer) bool { _, is := silent[p.ID]; return is && p.NodeAddr == b.advertise }) {
-			reason = "it advertises " + b.advertise + ", the same address as this node: set cluster.advertise on each node to the address where the others reach it"
+			reason = "it advertises " + b.advertise + ", the same address as this node: " +
+				"set cluster.advertise on each node to the address where the others reach it"
 		}
 		return nil, fmt.Errorf("waiting for %s to respond: %s", strings.Join(slices.Sorted(maps.Keys(silent)), ", "), reason)
 	}
@@ -157,7 +159,8 @@ func (b *bootstrapper) tryJoin(ctx context.Context, discovered map[string]*clust
 	case len(ids) == 0:
 		return false, nil
 	case b.cfg.ClusterID != "" && members[b.cfg.ClusterID] == nil:
-		return false, fmt.Errorf("ClusterID is %s, but only %s was discovered: check cluster.id", b.cfg.ClusterID, strings.Join(ids, " and "))
+		return false, fmt.Errorf("ClusterID is %s, but only %s was discovered: check cluster.id",
+			b.cfg.ClusterID, strings.Join(ids, " and "))
 	case b.cfg.ClusterID != "":
 		return true, b.join(ctx, members[b.cfg.ClusterID])
 	case len(ids) > 1: // for example, an old cluster and one restored from its backup
@@ -198,7 +201,8 @@ func (b *bootstrapper) sendJoin(ctx context.Context, id string) (*clusterv1.Join
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*rpcTimeout)
 	defer cancel()
-	resp, err := peer.Join(ctx, &clusterv1.JoinRequest{Node: b.registration.row(), ClusterId: b.cfg.ClusterID, PrivateStore: b.cfg.PrivateStore})
+	req := &clusterv1.JoinRequest{Node: b.registration.row(), ClusterId: b.cfg.ClusterID, PrivateStore: b.cfg.PrivateStore}
+	resp, err := peer.Join(ctx, req)
 	return resp, refusal.FromStatus(err)
 }
 
@@ -247,9 +251,11 @@ func (b *bootstrapper) negotiate(ctx context.Context, expect int, discovered map
 		return fmt.Errorf("waiting for node %s, which is unreachable, to bootstrap the cluster of %s%s",
 			ident.Pledge.Founder, strings.Join(ident.Pledge.Members, ", "), startOverAdvice)
 	case ident.Pledge.Founder != b.id:
-		return fmt.Errorf("waiting for node %s to bootstrap the cluster of %s", ident.Pledge.Founder, strings.Join(ident.Pledge.Members, ", "))
+		return fmt.Errorf("waiting for node %s to bootstrap the cluster of %s",
+			ident.Pledge.Founder, strings.Join(ident.Pledge.Members, ", "))
 	case len(ident.Pledge.Members) != expect:
-		return fmt.Errorf("this node agreed to form a cluster of %d nodes, but cluster.expect is now %d: empty the data directory to start over", len(ident.Pledge.Members), expect)
+		return fmt.Errorf("this node agreed to form a cluster of %d nodes, but cluster.expect is now %d: "+
+			"empty the data directory to start over", len(ident.Pledge.Members), expect)
 	}
 	if err := b.confirmPledges(ctx, ident.Pledge); err != nil {
 		return err
@@ -296,7 +302,8 @@ func (b *bootstrapper) confirmPledges(ctx context.Context, p *pledge) error {
 			return fmt.Errorf("waiting for node %s to agree to form the cluster: %w%s", id, refusal.FromStatus(err), startOverAdvice)
 		}
 		if !resp.GetAgreed() {
-			return fmt.Errorf("waiting for node %s to agree to the members %s; it has agreed to %q", id, strings.Join(p.Members, ", "), resp.GetPledge().GetMembers())
+			return fmt.Errorf("waiting for node %s to agree to the members %s; it has agreed to %q",
+				id, strings.Join(p.Members, ", "), resp.GetPledge().GetMembers())
 		}
 	}
 	return nil

@@ -347,7 +347,8 @@ func (c *Config) expectedNodes(ctx context.Context) (int, error) {
 		// A name that does not resolve yet counts as one node that has not started.
 		addresses, err := net.DefaultResolver.LookupHost(ctx, host)
 		if err == nil && len(largerFamily(addresses)) > 1 {
-			return 0, fmt.Errorf("cluster.join entry %q resolves to %d addresses: set cluster.expect to the number of nodes that form the cluster", entry, len(addresses))
+			return 0, fmt.Errorf("cluster.join entry %q resolves to %d addresses: "+
+				"set cluster.expect to the number of nodes that form the cluster", entry, len(addresses))
 		}
 	}
 	return max(2, len(c.Join)), nil

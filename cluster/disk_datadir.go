@@ -119,10 +119,12 @@ func (w *dataDirWatch) lossError(problem string) error {
 	logInfo, lerr := os.Stat(filepath.Join(root, logFile))
 	switch err := disk.ReadJSON(filepath.Join(root, "node.json"), &found); {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
-		advice = "if it was only moved or unmounted, put it back before the next start; otherwise that start creates a new node, which replaces this node in the cluster"
+		advice = "if it was only moved or unmounted, put it back before the next start; " +
+			"otherwise that start creates a new node, which replaces this node in the cluster"
 		if config, _ := w.roster.committedConfiguration(); len(config.Servers) == 1 && lerr != nil {
-			return fmt.Errorf("%w: %s was in use by this node, and %s; %w: put it back, or restore a backup there, before the next start; otherwise that start "+
-				"creates a new node with an empty registry", ErrTaken, root, problem, ErrOnly)
+			return fmt.Errorf("%w: %s was in use by this node, and %s; %w: "+
+				"put it back, or restore a backup there, before the next start; "+
+				"otherwise that start creates a new node with an empty registry", ErrTaken, root, problem, ErrOnly)
 		}
 	case err == nil && lerr == nil && !w.dir.isSameFile(logFile, logInfo) && found.NodeID == w.id:
 		advice = "empty it and let the node join as a new node"

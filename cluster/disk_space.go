@@ -52,7 +52,9 @@ func (s *spaceWatch) run(ctx context.Context) error {
 		case level != previous && level == disk.Roomy:
 			s.log.Info("disk space is available again: this node resumes normal operation")
 		case level > previous:
-			s.log.Error("low disk space: this node is not ready, and becomes leader only if no other node can", "error", s.space.Low(), "raft", map[bool]string{true: "out", false: "follows"}[level == disk.Full])
+			raftState := map[bool]string{true: "out", false: "follows"}[level == disk.Full]
+			s.log.Error("low disk space: this node is not ready, and becomes leader only if no other node can",
+				"error", s.space.Low(), "raft", raftState)
 		}
 		previous = level
 		if _, isLeader := s.raft.isLeader(); isLeader && level > disk.Roomy {

@@ -36,8 +36,8 @@ func (g *diskGate) checkWritable() error {
 func stallError(dir, operation string, took time.Duration, storeErr error) error {
 	switch {
 	case isOutOfFiles(storeErr):
-		return fmt.Errorf("too few file descriptors for the metadata in %s: the attempt to %s has taken %v: %w; raise the limit (ulimit -n, or LimitNOFILE "+
-			"of the service), or lower http.maxconnections", dir, operation, took, storeErr)
+		return fmt.Errorf("too few file descriptors for the metadata in %s: the attempt to %s has taken %v: %w; "+
+			"raise the limit (ulimit -n, or LimitNOFILE of the service), or lower http.maxconnections", dir, operation, took, storeErr)
 	case storeErr != nil:
 		return fmt.Errorf("cannot write the metadata in %s: the attempt to %s has taken %v: %w", dir, operation, took, storeErr)
 	}
@@ -99,7 +99,9 @@ func (g *diskGate) watch(ctx context.Context) error {
 	return every(ctx, disk.TickEvery, func(context.Context) error {
 		g.disk.Tick(time.Now())
 		if op, took := g.disk.Stuck(); took > abortAfter {
-			err := fmt.Errorf("%w; the process exits so that the other nodes detect the failure; restart it after you fix the problem", stallError(g.cfg.DataDir, op, took.Round(time.Second), g.stores.Trouble()))
+			stall := stallError(g.cfg.DataDir, op, took.Round(time.Second), g.stores.Trouble())
+			err := fmt.Errorf("%w; the process exits so that the other nodes detect the failure; restart it after you fix the problem",
+				stall)
 			abort(g.cfg, g.log, err)
 			return err
 		}

@@ -113,8 +113,8 @@ func (i *integrity) checkNotDiverged() error {
 	if d == nil {
 		return nil
 	}
-	return refusal.Unavailable("the state of node %s diverged from the majority of the voters at or before index %d: the node serves no requests until it "+
-		"has automatically replaced its state with the leader's", i.id, d.index)
+	return refusal.Unavailable("the state of node %s diverged from the majority of the voters at or before index %d: "+
+		"the node serves no requests until it has automatically replaced its state with the leader's", i.id, d.index)
 }
 
 // stateRepair compares this node's state with the voters' and replaces it if it has diverged.
@@ -170,14 +170,17 @@ func (r *stateRepair) compare(ctx context.Context) bool {
 	switch v.result {
 	case noMajority:
 		r.cfg.Metrics.Diverged(false)
-		r.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. Compare the states when all voters are reachable; "+
+		r.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. "+
+			"Compare the states when all voters are reachable; "+
 			divergenceGuide, "index", v.index, "hashes", v.shortHashes())
 	case othersDiverged:
 		r.cfg.Metrics.Diverged(false)
-		r.log.Warn("the state of another voter diverged from the majority; that node replaces its state automatically", "index", v.index, "odd", v.differing)
+		r.log.Warn("the state of another voter diverged from the majority; that node replaces its state automatically",
+			"index", v.index, "odd", v.differing)
 	case selfDiverged:
 		r.cfg.Metrics.Diverged(true)
-		r.log.Error("the state of this node diverged from the majority: the node stops serving and replaces its state", "index", v.index, "hashes", v.shortHashes())
+		r.log.Error("the state of this node diverged from the majority: the node stops serving and replaces its state",
+			"index", v.index, "hashes", v.shortHashes())
 		r.integrity.diverged.Store(&divergence{index: v.index, majorityHash: v.majorityHash, applied: r.applied()})
 	}
 	return v.result != hashesMissing && v.result != noMajority

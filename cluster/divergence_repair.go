@@ -80,7 +80,8 @@ func (r *stateRepair) replaceState(ctx context.Context, d *divergence) error {
 		return err
 	}
 	if !resp.Success {
-		return fmt.Errorf("the log of this node no longer holds entry %d, where the state of leader %s ends", snapshot.witness.GetIndex(), leader)
+		return fmt.Errorf("the log of this node no longer holds entry %d, where the state of leader %s ends",
+			snapshot.witness.GetIndex(), leader)
 	}
 	updated := *d
 	updated.replaced = true
@@ -129,6 +130,14 @@ func (r *stateRepair) openSnapshot() (*raft.InstallSnapshotRequest, io.ReadClose
 	if err != nil {
 		return nil, nil, err
 	}
-	return &raft.InstallSnapshotRequest{RPCHeader: rpcHeader(r.id), SnapshotVersion: m.Version, Term: term, Size: m.Size,
-		LastLogIndex: m.Index, LastLogTerm: m.Term, Configuration: raft.EncodeConfiguration(m.Configuration), ConfigurationIndex: m.ConfigurationIndex}, data, nil
+	return &raft.InstallSnapshotRequest{
+		RPCHeader:          rpcHeader(r.id),
+		SnapshotVersion:    m.Version,
+		Term:               term,
+		Size:               m.Size,
+		LastLogIndex:       m.Index,
+		LastLogTerm:        m.Term,
+		Configuration:      raft.EncodeConfiguration(m.Configuration),
+		ConfigurationIndex: m.ConfigurationIndex,
+	}, data, nil
 }

@@ -77,7 +77,13 @@ type autopilotDelegate struct {
 
 // run runs autopilot until the term ends.
 func (v *voterJob) run(ctx context.Context, l Leadership) error {
-	p := &autopilotDelegate{voterJob: v, term: l.Term, lastContact: map[string]time.Time{}, lastStats: map[string]autopilot.ServerStats{}, tolerance: -1}
+	p := &autopilotDelegate{
+		voterJob:    v,
+		term:        l.Term,
+		lastContact: map[string]time.Time{},
+		lastStats:   map[string]autopilot.ServerStats{},
+		tolerance:   -1,
+	}
 	p.report = func() {
 		var err error
 		failed := v.changeErr.Swap(nil)
@@ -88,7 +94,8 @@ func (v *voterJob) run(ctx context.Context, l Leadership) error {
 	}
 	a := autopilot.New(autopilotRaft{v}, p,
 		autopilot.WithLogger(raftlog.NewLogger(v.log)), autopilot.WithPromoter(promoter{p}),
-		autopilot.WithUpdateInterval(v.cfg.scaleInterval(autopilotInterval)), autopilot.WithReconcileInterval(v.cfg.scaleInterval(autopilotInterval)))
+		autopilot.WithUpdateInterval(v.cfg.scaleInterval(autopilotInterval)),
+		autopilot.WithReconcileInterval(v.cfg.scaleInterval(autopilotInterval)))
 	a.Start(ctx)
 	<-ctx.Done()
 	<-a.Stop()
@@ -146,7 +153,9 @@ func (d *autopilotDelegate) syncMembers(c raft.Configuration) {
 }
 
 // FetchServerStats queries all members concurrently. A member that does not respond is reported as unhealthy.
-func (d *autopilotDelegate) FetchServerStats(ctx context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
+func (d *autopilotDelegate) FetchServerStats(
+	ctx context.Context, servers map[raft.ServerID]*autopilot.Server,
+) map[raft.ServerID]*autopilot.ServerStats {
 	// Autopilot allows half of its interval, which may be too short for a busy node.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTimeout)
 	defer cancel()
@@ -176,7 +185,11 @@ func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) *autopilo
 		return &autopilot.ServerStats{LastContact: -1}
 	}
 	// A voter needs the log, and a node that serves requests must also have applied it.
-	s := autopilot.ServerStats{LastContact: time.Duration(h.GetLastContact()), LastTerm: h.GetLastLogTerm(), LastIndex: min(h.GetLastLog(), h.GetApplied())}
+	s := autopilot.ServerStats{
+		LastContact: time.Duration(h.GetLastContact()),
+		LastTerm:    h.GetLastLogTerm(),
+		LastIndex:   min(h.GetLastLog(), h.GetApplied()),
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lastContact[id], d.lastStats[id] = time.Now(), s
@@ -260,8 +273,14 @@ func (d *autopilotDelegate) candidates(s *autopilot.State) []candidate {
 	var all []candidate
 	for id, m := range s.Servers {
 		all = append(all, candidate{
-			id: string(id), voter: m.HasVotingRights(), leader: m.State == autopilot.RaftLeader, healthy: m.Health.Healthy,
-			ready: m.Health.IsStable(now, wait), dead: d.isDead(string(id)), superseded: d.supersededBy(string(id)) != "", since: m.Health.StableSince,
+			id:         string(id),
+			voter:      m.HasVotingRights(),
+			leader:     m.State == autopilot.RaftLeader,
+			healthy:    m.Health.Healthy,
+			ready:      m.Health.IsStable(now, wait),
+			dead:       d.isDead(string(id)),
+			superseded: d.supersededBy(string(id)) != "",
+			since:      m.Health.StableSince,
 		})
 	}
 	return all
@@ -314,7 +333,8 @@ func (d *autopilotDelegate) NotifyState(s *autopilot.State) {
 	switch {
 	case before < 0 || before == s.FailureTolerance:
 	case before > s.FailureTolerance:
-		d.log.Warn("failure tolerance dropped", "from", before, "to", s.FailureTolerance, "voters", len(s.Voters), "cause", d.describeToleranceDrop(s))
+		d.log.Warn("failure tolerance dropped",
+			"from", before, "to", s.FailureTolerance, "voters", len(s.Voters), "cause", d.describeToleranceDrop(s))
 	default:
 		d.log.Info("failure tolerance rose", "from", before, "to", s.FailureTolerance, "voters", len(s.Voters))
 	}

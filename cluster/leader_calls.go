@@ -23,7 +23,12 @@ type leaderCalls struct {
 
 // callLeader runs an operation on the leader: locally if this node leads, otherwise by one RPC. It retries while the
 // leader is unavailable.
-func callLeader[T any](ctx context.Context, c *leaderCalls, local func(context.Context) (T, error), remote func(context.Context, clusterv1.NodeServiceClient) (T, error)) (T, error) {
+func callLeader[T any](
+	ctx context.Context,
+	c *leaderCalls,
+	local func(context.Context) (T, error),
+	remote func(context.Context, clusterv1.NodeServiceClient) (T, error),
+) (T, error) {
 	for attempt := 0; ; attempt++ {
 		resp, err := callLeaderOnce(ctx, c, local, remote)
 		// An operation with an unknown outcome may have taken effect, so only the caller can decide to retry it.
@@ -37,13 +42,18 @@ func callLeader[T any](ctx context.Context, c *leaderCalls, local func(context.C
 	}
 }
 
-func callLeaderOnce[T any](ctx context.Context, c *leaderCalls, local func(context.Context) (T, error), remote func(context.Context, clusterv1.NodeServiceClient) (T, error)) (T, error) {
+func callLeaderOnce[T any](
+	ctx context.Context,
+	c *leaderCalls,
+	local func(context.Context) (T, error),
+	remote func(context.Context, clusterv1.NodeServiceClient) (T, error),
+) (T, error) {
 	var nothing T
 	leader, _ := c.leaders.Now()
 	switch leader {
 	case "":
-		return nothing, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress; if that majority is " +
-			"permanently lost, see `pontoon cluster recover`")
+		return nothing, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress; " +
+			"if that majority is permanently lost, see `pontoon cluster recover`")
 	case c.self:
 		return local(ctx)
 	}

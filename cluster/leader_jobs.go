@@ -43,7 +43,8 @@ func (c *clockJob) run(ctx context.Context, _ Leadership) error {
 			return nil
 		}
 		// Trimming the events before index 0 is a no-op.
-		_, err = c.ledger.Propose(ctx, systemCommand(c.id, &metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Limit: 1}}}))
+		trim := &metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Limit: 1}}}
+		_, err = c.ledger.Propose(ctx, systemCommand(c.id, trim))
 		return err
 	})
 }

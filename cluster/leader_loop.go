@@ -93,7 +93,8 @@ func (l *leaderLoop) leadTerm(ctx context.Context, term uint64) error {
 
 	cause, silent := l.pulse.Elected(term)
 	l.elections.add(Election{Term: term, At: time.Now(), NodeID: l.id, Cause: cause, Silence: silent})
-	l.log.Info("this node is now the leader", "term", term, "cause", cause, "before", l.pulse.Before(), "silence", silent.Round(time.Millisecond))
+	l.log.Info("this node is now the leader",
+		"term", term, "cause", cause, "before", l.pulse.Before(), "silence", silent.Round(time.Millisecond))
 	defer l.log.Info("this node is no longer the leader", "term", term)
 
 	ctx, end := context.WithCancelCause(ctx)

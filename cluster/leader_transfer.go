@@ -243,7 +243,8 @@ func (t *leadershipTransfer) transferWith(ctx context.Context, to string, start 
 	case err == nil:
 		return "", refusal.Unavailable("leadership was lost to node %s before the transfer completed", leader)
 	case isLeader:
-		return "", meta.Refuse(preconditionKind, metav1.Noun_NOUN_NODE, "%v: the other node may be down or lagging; this node remains the leader", err)
+		return "", meta.Refuse(preconditionKind, metav1.Noun_NOUN_NODE,
+			"%v: the other node may be down or lagging; this node remains the leader", err)
 	}
 	return "", refusal.Unavailable("leadership was lost before the transfer completed: %v", err)
 }

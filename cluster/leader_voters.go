@@ -125,7 +125,9 @@ func (p promoter) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopi
 // FilterFailedServerRemovals prevents the removal of voters. A dead voter is first demoted, and is removed only after
 // Config.DeadForget or when it is superseded.
 func (p promoter) FilterFailedServerRemovals(_ *autopilot.Config, _ *autopilot.State, f *autopilot.FailedServers) *autopilot.FailedServers {
-	removable := slices.DeleteFunc(slices.Clone(f.FailedNonVoters), func(s *autopilot.Server) bool { return !p.delegate.isRemovable(string(s.ID)) })
+	removable := slices.DeleteFunc(slices.Clone(f.FailedNonVoters), func(s *autopilot.Server) bool {
+		return !p.delegate.isRemovable(string(s.ID))
+	})
 	return &autopilot.FailedServers{FailedNonVoters: removable}
 }
 
@@ -155,7 +157,9 @@ func (r autopilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) 
 
 // changeSuffrage promotes or demotes a member, excluding other membership changes, and waits for the result. Raft rejects
 // the change if the configuration differs from the one that was checked.
-func (r autopilotRaft) changeSuffrage(id raft.ServerID, from raft.ServerSuffrage, message string, submit func(index uint64) raft.IndexFuture) raft.IndexFuture {
+func (r autopilotRaft) changeSuffrage(
+	id raft.ServerID, from raft.ServerSuffrage, message string, submit func(index uint64) raft.IndexFuture,
+) raft.IndexFuture {
 	defer r.removal.lockChanges()()
 	config, index := r.roster.committedConfiguration()
 	if s, member := suffrageOf(config, string(id)); !member || s != from {

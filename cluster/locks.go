@@ -27,7 +27,9 @@ var ErrLockLost = errors.New("the lock was lost")
 //
 // release stops the renewals and releases the lock. Call it exactly once, before Run ends. If it fails, the lock expires
 // after ttl.
-func (n *Node) Lock(ctx context.Context, name string, ttl time.Duration) (_ context.Context, token uint64, release func() error, err error) {
+func (n *Node) Lock(
+	ctx context.Context, name string, ttl time.Duration,
+) (_ context.Context, token uint64, release func() error, err error) {
 	h := &heldLock{id: n.id, releaseTimeout: n.cfg.Hold, leaders: n.leaders, ledger: n, name: name, ttl: ttl}
 	sent := time.Now()
 	result, err := n.Propose(ctx, h.command(&metav1.Command{Kind: &metav1.Command_AcquireLock{
@@ -39,7 +41,8 @@ func (n *Node) Lock(ctx context.Context, name string, ttl time.Duration) (_ cont
 	if late := time.Since(sent); late >= ttl {
 		// The lock may already have expired and been granted to another holder.
 		_ = h.release(ctx) // otherwise it expires
-		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("acquiring the lock took %v, longer than its lease", late.Round(time.Millisecond)))
+		tooLate := refusal.Unavailable("acquiring the lock took %v, longer than its lease", late.Round(time.Millisecond))
+		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, tooLate)
 	}
 	held, cancel := context.WithCancelCause(ctx)
 	renewed := make(chan struct{})

@@ -100,7 +100,8 @@ func (c *Config) findAdvertised(ctx context.Context, listen string, member bool,
 		if *key.value == "" || !gossip.IsUnspecified(*key.value) {
 			continue
 		}
-		text := fmt.Sprintf("%s is %s, which other nodes cannot connect to: use an address of this host, or remove the setting", key.name, *key.value)
+		text := fmt.Sprintf("%s is %s, which other nodes cannot connect to: use an address of this host, or remove the setting",
+			key.name, *key.value)
 		if !member { // earlier releases accepted this, and their clusters must keep working
 			return Reach{}, errors.New(text)
 		}
@@ -179,7 +180,7 @@ func (c *Config) advertisedGossip(ctx context.Context, node string, findLocal fu
 	}
 	localAddrs := gossip.OwnAddresses()
 	// If gossip listens on one specific address of this host, it is not reachable at another.
-	if !gossip.IsUnspecified(c.GossipListen) && (c.Advertise == "" || err == nil && gossip.IsOwn(a, localAddrs)) {
+	if !gossip.IsUnspecified(c.GossipListen) && (c.Advertise == "" || (err == nil && gossip.IsOwn(a, localAddrs))) {
 		return c.GossipListen, nil
 	}
 	if _, parseErr := netip.ParseAddr(host); err == nil && (parseErr == nil || !a.IsLoopback()) {

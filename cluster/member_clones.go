@@ -40,8 +40,8 @@ func (c *cloneDetector) checkAtStart(ctx context.Context) error {
 	}
 	for _, addr := range slices.Compact(previous) {
 		if addr != c.advertise && c.isCloneAt(ctx, addr) {
-			return fmt.Errorf("node %s also responds at %s: the data directory was copied; each node needs its own directory, so empty this one and let the "+
-				"node join as a new node", c.id, addr)
+			return fmt.Errorf("node %s also responds at %s: the data directory was copied; "+
+				"each node needs its own directory, so empty this one and let the node join as a new node", c.id, addr)
 		}
 	}
 	_, gossip := c.addresses()
@@ -72,13 +72,13 @@ func (c *cloneDetector) watch(ctx context.Context) error {
 			continue // this node's previous address, or false gossip
 		}
 		if time.Duration(d.GetUptime()) > time.Since(c.began) {
-			return fmt.Errorf("node %s also runs at %s and started earlier: the data directory was copied; each node needs its own directory, so empty this one "+
-				"and let the node join as a new node", c.id, at)
+			return fmt.Errorf("node %s also runs at %s and started earlier: the data directory was copied; "+
+				"each node needs its own directory, so empty this one and let the node join as a new node", c.id, at)
 		}
 		if reportedAt != at {
 			reportedAt = at
-			c.log.Error("another node runs on a copy of this node's data directory and should exit by itself; if it does not, stop it, empty its directory and "+
-				"let it join as a new node", "address", at)
+			c.log.Error("another node runs on a copy of this node's data directory and should exit by itself; "+
+				"if it does not, stop it, empty its directory and let it join as a new node", "address", at)
 		}
 	}
 }

@@ -49,7 +49,8 @@ func (a *admission) admit(ctx context.Context, r *clusterv1.JoinRequest) (*clust
 		return &clusterv1.JoinResponse{LeaderId: leader, LeaderAddress: at}, nil
 	}
 	id := r.GetNode().GetId()
-	if _, err := a.ledger.Propose(ctx, systemCommand(a.id, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: r.GetNode()}}})); err != nil {
+	put := &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: r.GetNode()}}}
+	if _, err := a.ledger.Propose(ctx, systemCommand(a.id, put)); err != nil {
 		return nil, err
 	}
 	if !a.raft.isMember(id) {
@@ -73,10 +74,11 @@ func (a *admission) checkJoin(ctx context.Context, ident identity, r *clusterv1.
 	case node.GetId() != caller:
 		return reject(metav1.Kind_KIND_DENIED, "the certificate belongs to node %q, but the request is for node %q", caller, node.GetId())
 	case r.GetClusterId() != "" && r.GetClusterId() != ident.ClusterID:
-		return reject(metav1.Kind_KIND_DENIED, "this is cluster %s, but the node is configured for cluster %s (ClusterID)", ident.ClusterID, r.GetClusterId())
+		return reject(metav1.Kind_KIND_DENIED, "this is cluster %s, but the node is configured for cluster %s (ClusterID)",
+			ident.ClusterID, r.GetClusterId())
 	case r.GetPrivateStore() || a.cfg.PrivateStore:
-		return reject(metav1.Kind_KIND_DENIED, "the storage directory is not declared as shared by all nodes: set storage.filesystem.shared on every node if "+
-			"they mount the same directory, or use storage.s3, storage.azure or storage.gcs")
+		return reject(metav1.Kind_KIND_DENIED, "the storage directory is not declared as shared by all nodes: "+
+			"set storage.filesystem.shared on every node if they mount the same directory, or use storage.s3, storage.azure or storage.gcs")
 	}
 	if err := a.upgrade.checkNode(node); err != nil {
 		return err
@@ -100,8 +102,9 @@ func (a *admission) checkNameFree(ctx context.Context, node *metav1.Node) error 
 			continue
 		}
 		if _, err := a.health.fetch(ctx, m.GetId()); err == nil {
-			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NODE, "the name %q is in use by node %s at %s, which is running: give this node "+
-				"another name (cluster.node)", node.GetName(), m.GetId(), m.GetAddress())
+			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NODE,
+				"the name %q is in use by node %s at %s, which is running: give this node another name (cluster.node)",
+				node.GetName(), m.GetId(), m.GetAddress())
 		}
 	}
 	return nil

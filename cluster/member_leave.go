@@ -169,7 +169,8 @@ func (m *membership) departureReason(ctx context.Context) string {
 		m.leaderSeen = time.Now()
 		return ""
 	}
-	if known && !m.raft.isMember(m.id) || time.Since(m.leaderSeen) > m.cfg.scaleInterval(leaderlessTimeout) {
+	removed := known && !m.raft.isMember(m.id)
+	if removed || time.Since(m.leaderSeen) > m.cfg.scaleInterval(leaderlessTimeout) {
 		if m.wasRemoved(ctx) {
 			return departedRemoved
 		}

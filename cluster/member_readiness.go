@@ -115,8 +115,10 @@ func (j *joinReadiness) waitReason(ctx context.Context) string {
 	reason := pendingVoterChange(members, j.id, j.cfg.Voters)
 	// After this long the leader is not going to act. It may have another cluster.voters, or reach a member that this
 	// node cannot.
-	if timeout := min(j.cfg.DeadReplace, maxDeadVoterWait) + j.cfg.scaleInterval(joinWaitMargin); reason != "" && now.Sub(j.since) > timeout {
-		j.log.Warn("reporting ready although the leader did not change the voters in time; check that cluster.voters is the same on all nodes",
+	timeout := min(j.cfg.DeadReplace, maxDeadVoterWait) + j.cfg.scaleInterval(joinWaitMargin)
+	if reason != "" && now.Sub(j.since) > timeout {
+		j.log.Warn("reporting ready although the leader did not change the voters in time; "+
+			"check that cluster.voters is the same on all nodes",
 			"waited", now.Sub(j.since).Round(time.Second), "for", reason)
 		return ""
 	}
@@ -135,7 +137,13 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 	for _, s := range config.Servers {
 		id := string(s.ID)
 		m := byID[id]
-		all = append(all, memberView{id: id, name: m.GetName(), voter: s.Suffrage == raft.Voter, leader: id == leader, healthy: m.followsLeader() && m.Lag <= maxHealthyLag})
+		all = append(all, memberView{
+			id:      id,
+			name:    m.GetName(),
+			voter:   s.Suffrage == raft.Voter,
+			leader:  id == leader,
+			healthy: m.followsLeader() && m.Lag <= maxHealthyLag,
+		})
 	}
 	if p := j.dir.currentIdentity().Pledge; p != nil {
 		for _, id := range p.Members {
@@ -173,7 +181,8 @@ func pendingVoterChange(members []memberView, self string, limit int) string {
 	}
 	switch {
 	case slices.Contains(promote, self) && unreachable != "":
-		return "joined; waiting to become a voter: this node takes the vote of an unreachable node after that node is declared dead (cluster.dead.replace) or replaced." + unreachable
+		return "joined; waiting to become a voter: this node takes the vote of an unreachable node " +
+			"after that node is declared dead (cluster.dead.replace) or replaced." + unreachable
 	case slices.Contains(promote, self):
 		return "joined; waiting to become a voter: the leader promotes this node after it has kept up with the log for a few seconds"
 	case len(promote) > 0:

@@ -36,7 +36,14 @@ type registration struct {
 
 // row returns the address book row that this node should have.
 func (r *registration) row() *metav1.Node {
-	self := &metav1.Node{Id: r.id, Name: r.name(), Release: r.cfg.Release, MinVersion: r.cfg.minVersion, MaxVersion: r.cfg.maxVersion, BootId: r.boot}
+	self := &metav1.Node{
+		Id:         r.id,
+		Name:       r.name(),
+		Release:    r.cfg.Release,
+		MinVersion: r.cfg.minVersion,
+		MaxVersion: r.cfg.maxVersion,
+		BootId:     r.boot,
+	}
 	self.Address, self.GossipAddress = r.addresses()
 	if r.trust != nil {
 		self.CertificateName = r.trust.CertificateName()
@@ -103,7 +110,8 @@ func (r *registration) announceOnce(ctx context.Context, self *metav1.Node) (boo
 			return true, nil
 		}
 	}
-	_, err := r.ledger.Propose(ctx, systemCommand(r.id, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: self}}}))
+	put := &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: self}}}
+	_, err := r.ledger.Propose(ctx, systemCommand(r.id, put))
 	return err == nil, err
 }
 

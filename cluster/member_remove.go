@@ -121,9 +121,11 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 	case left == 0:
 		return reject("node %s is the last voter and cannot be removed; to shut the cluster down, stop its nodes", id)
 	case after < 0 && !force:
-		return reject("without node %s only %d of %d voters are reachable, fewer than a majority: writes would stop; bring the others back first, or use --force", id, healthy, left)
+		return reject("without node %s only %d of %d voters are reachable, fewer than a majority: writes would stop; "+
+			"bring the others back first, or use --force", id, healthy, left)
 	case before > 0 && after == 0 && !force:
-		return reject("without node %s the cluster tolerates no further voter failure (%d voters are left): add another node first, or use --force", id, left)
+		return reject("without node %s the cluster tolerates no further voter failure (%d voters are left): "+
+			"add another node first, or use --force", id, left)
 	}
 	return nil
 }
@@ -156,11 +158,15 @@ func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map
 func (r *removal) remove(ctx context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderCallTimeout)
 	defer cancel()
-	return r.removeWith(ctx, node, dryRun, func(node string, dryRun bool) (string, error) { return r.sendToLeader(ctx, node, force, dryRun, by) })
+	return r.removeWith(ctx, node, dryRun, func(node string, dryRun bool) (string, error) {
+		return r.sendToLeader(ctx, node, force, dryRun, by)
+	})
 }
 
 // removeWith implements remove, using send to call the leader.
-func (r *removal) removeWith(ctx context.Context, node string, dryRun bool, send func(node string, dryRun bool) (string, error)) (string, error) {
+func (r *removal) removeWith(
+	ctx context.Context, node string, dryRun bool, send func(node string, dryRun bool) (string, error),
+) (string, error) {
 	id, err := r.leaderCalls.retryUnknown(ctx, func() (string, error) { return send(node, true) })
 	switch {
 	case meta.KindOf(err) == metav1.Kind_KIND_OUTCOME_UNKNOWN:
@@ -195,7 +201,8 @@ func (r *removal) sendToLeader(ctx context.Context, node string, force, dryRun b
 // a row that addressBookJob deletes, instead of a member without a name.
 func (r *removal) removeMember(ctx context.Context, id string, by *metav1.Envelope) error {
 	if err := r.raft.current().RemoveServer(raft.ServerID(id), 0, configChangeTimeout).Error(); err != nil {
-		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) ||
+			errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			return refusal.Unavailable("node %s was not removed: %v", id, err)
 		}
 		return refusal.UnknownOutcome("node %s may or may not have been removed: %v", id, err)
@@ -206,7 +213,8 @@ func (r *removal) removeMember(ctx context.Context, id string, by *metav1.Envelo
 
 // deleteRow deletes a node's row from the address book.
 func (r *removal) deleteRow(ctx context.Context, id string, by *metav1.Envelope) error {
-	_, err := r.ledger.Propose(ctx, &metav1.Command{Envelope: envelopeOf(by), Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
+	remove := &metav1.Command{Envelope: envelopeOf(by), Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}}
+	_, err := r.ledger.Propose(ctx, remove)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil // the node never registered
 	}
@@ -218,5 +226,10 @@ func (r *removal) deleteRow(ctx context.Context, id string, by *metav1.Envelope)
 
 // envelopeOf copies the caller's details into an envelope for a new command from this node.
 func envelopeOf(by *metav1.Envelope) *metav1.Envelope {
-	return &metav1.Envelope{Actor: by.GetActor(), ClientAddress: by.GetClientAddress(), RequestId: by.GetRequestId(), NodeId: by.GetNodeId()}
+	return &metav1.Envelope{
+		Actor:         by.GetActor(),
+		ClientAddress: by.GetClientAddress(),
+		RequestId:     by.GetRequestId(),
+		NodeId:        by.GetNodeId(),
+	}
 }

@@ -71,7 +71,8 @@ func (r *roster) lookupID(name string) (string, error) {
 	case 0:
 		return "", meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_NODE, "node %q: no member has this id or name", name)
 	}
-	return "", meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_NODE, "node %q: the members %s have this name: specify a node id instead", name, strings.Join(found, " and "))
+	return "", meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_NODE,
+		"node %q: the members %s have this name: specify a node id instead", name, strings.Join(found, " and "))
 }
 
 // committedConfiguration returns the last applied configuration and its index. Raft's GetConfiguration cannot provide

@@ -48,7 +48,8 @@ func (u *upgrade) permit(c *metav1.Command) error {
 	}
 	if have := u.roster.version(); needed > have && have > 0 {
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
-			"this operation requires command version %d, the cluster has %d: upgrade all nodes%s", needed, have, finalizeHint(u.cfg.ManualUpgrade))
+			"this operation requires command version %d, the cluster has %d: upgrade all nodes%s",
+			needed, have, finalizeHint(u.cfg.ManualUpgrade))
 	}
 	common, behind := u.commonVersion()
 	if next := c.GetRaiseVersion().GetVersion(); next > common {
@@ -76,7 +77,8 @@ func (u *upgrade) commonVersion() (version uint32, behind string) {
 	for _, s := range u.raft.configuration().Servers {
 		m := book[string(s.ID)]
 		if m.GetMaxVersion() < version {
-			version, behind = m.GetMaxVersion(), fmt.Sprintf("node %s (%s, release %q, up to %d)", s.ID, m.GetName(), m.GetRelease(), m.GetMaxVersion())
+			version = m.GetMaxVersion()
+			behind = fmt.Sprintf("node %s (%s, release %q, up to %d)", s.ID, m.GetName(), m.GetRelease(), m.GetMaxVersion())
 		}
 	}
 	return version, behind
@@ -85,7 +87,8 @@ func (u *upgrade) commonVersion() (version uint32, behind string) {
 // checkNode rejects a node that does not support the cluster's command version.
 func (u *upgrade) checkNode(node *metav1.Node) error {
 	if err := checkVersion(u.roster.version(), node.GetMinVersion(), node.GetMaxVersion()); err != nil {
-		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "node %s (release %q): %v", node.GetId(), node.GetRelease(), err)
+		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE,
+			"node %s (release %q): %v", node.GetId(), node.GetRelease(), err)
 	}
 	return nil
 }
@@ -94,11 +97,14 @@ func (u *upgrade) checkNode(node *metav1.Node) error {
 func checkVersion(cluster, oldest, newest uint32) error {
 	switch {
 	case cluster > newest:
-		return fmt.Errorf("the cluster has command version %d, this release supports %d to %d: install the release that the other nodes run, or a newer one",
+		return fmt.Errorf("the cluster has command version %d, this release supports %d to %d: "+
+			"install the release that the other nodes run, or a newer one",
 			cluster, oldest, newest)
 	case cluster < oldest && cluster > 0:
-		return fmt.Errorf("the cluster has command version %d, this release needs at least %d: install an intermediate release on all nodes, wait for the "+
-			"version to rise (`pontoon cluster finalize` if cluster.upgrade is manual), then install this release", cluster, oldest)
+		return fmt.Errorf("the cluster has command version %d, this release needs at least %d: "+
+			"install an intermediate release on all nodes, "+
+			"wait for the version to rise (`pontoon cluster finalize` if cluster.upgrade is manual), then install this release",
+			cluster, oldest)
 	}
 	return nil
 }
@@ -168,5 +174,6 @@ func (u *upgrade) checkFinalized(version uint32) error {
 	}
 	_, behind := u.commonVersion()
 	return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER,
-		"the command version stays at %d: %s does not support a newer one; upgrade it, or remove it if it is permanently gone", version, behind)
+		"the command version stays at %d: %s does not support a newer one; upgrade it, or remove it if it is permanently gone",
+		version, behind)
 }

@@ -111,9 +111,21 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, boot: randomID(), began: time.Now(), fatal: newFirstError(), ending: make(chan struct{}), phase: newPhase(),
-		elections: &elections{}, leaders: ledger.NewLeaders(), leaderChanges: newNotifier(), raft: newRaftHandle(), fresh: &freshness{start: time.Now()},
-		disk: &disk.Watch{}, space: disk.NewSpace(cfg.DataDir, cfg.MinFree, cfg.Ballast)}
+	n := &Node{
+		cfg:           cfg,
+		boot:          randomID(),
+		began:         time.Now(),
+		fatal:         newFirstError(),
+		ending:        make(chan struct{}),
+		phase:         newPhase(),
+		elections:     &elections{},
+		leaders:       ledger.NewLeaders(),
+		leaderChanges: newNotifier(),
+		raft:          newRaftHandle(),
+		fresh:         &freshness{start: time.Now()},
+		disk:          &disk.Watch{},
+		space:         disk.NewSpace(cfg.DataDir, cfg.MinFree, cfg.Ballast),
+	}
 	if cfg.FreeSpace != nil {
 		n.space.Ask(cfg.FreeSpace)
 	}
@@ -173,8 +185,15 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 	}
 	n.advertise = reach.Node
 	n.host, err = transport.New(transport.Config{
-		NodeID: n.id, Listener: listener, Credentials: n.trust, Resolve: n.peers.resolve, Identity: n.peers.identity, Gate: n.gate.checkWritable, Dial: n.cfg.Dial, Log: n.log,
-		MaxConns: n.cfg.Share.Accepted,
+		NodeID:      n.id,
+		Listener:    listener,
+		Credentials: n.trust,
+		Resolve:     n.peers.resolve,
+		Identity:    n.peers.identity,
+		Gate:        n.gate.checkWritable,
+		Dial:        n.cfg.Dial,
+		Log:         n.log,
+		MaxConns:    n.cfg.Share.Accepted,
 		Open: []string{
 			clusterv1.NodeService_Describe_FullMethodName,
 			clusterv1.NodeService_Pledge_FullMethodName,
@@ -184,7 +203,10 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 			return n.installer.install(ctx, r, data) // installer is set before the transport serves requests
 		},
 		Snapshot:         func() (*raft.InstallSnapshotRequest, io.ReadCloser, error) { return n.repair.openSnapshot() },
-		HeartbeatTimeout: 2 * n.cfg.scaleTimeout(raftTimeout), VoteTimeout: 4 * n.cfg.scaleTimeout(raftTimeout), HandTimeout: n.cfg.scaleTimeout(raftTimeout) / 2, RecheckEvery: n.cfg.scaleInterval(recheckInterval),
+		HeartbeatTimeout: 2 * n.cfg.scaleTimeout(raftTimeout),
+		VoteTimeout:      4 * n.cfg.scaleTimeout(raftTimeout),
+		HandTimeout:      n.cfg.scaleTimeout(raftTimeout) / 2,
+		RecheckEvery:     n.cfg.scaleInterval(recheckInterval),
 	})
 	if err != nil {
 		return err
@@ -194,8 +216,15 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 		return nil
 	}
 	n.gossip, err = gossip.Open(gossip.Config{
-		NodeID: n.id, Label: n.cfg.ClusterName, Listen: n.cfg.GossipListen, Advertise: reach.Gossip,
-		Keys: n.trust.GossipKeys(), IsNodeID: trust.IsNodeID, Meta: gossipMeta(&n.cfg, n.advertise, n.dir.currentIdentity()), Log: n.log, Packets: n.cfg.packets,
+		NodeID:    n.id,
+		Label:     n.cfg.ClusterName,
+		Listen:    n.cfg.GossipListen,
+		Advertise: reach.Gossip,
+		Keys:      n.trust.GossipKeys(),
+		IsNodeID:  trust.IsNodeID,
+		Meta:      gossipMeta(&n.cfg, n.advertise, n.dir.currentIdentity()),
+		Log:       n.log,
+		Packets:   n.cfg.packets,
 	})
 	n.peers.gossip = n.gossip
 	return err

@@ -59,7 +59,12 @@ func (s *service) ReadIndex(context.Context, *clusterv1.ReadIndexRequest) (*clus
 // Term returns the current term. Raft persists a term before it grants a vote in it.
 func (s *service) Term(context.Context, *clusterv1.TermRequest) (*clusterv1.TermResponse, error) {
 	r := s.raft.current()
-	return &clusterv1.TermResponse{Term: r.CurrentTerm(), Applied: s.applied(), LastLog: r.LastIndex(), LowOnSpace: s.space.Low() != nil}, nil
+	return &clusterv1.TermResponse{
+		Term:       r.CurrentTerm(),
+		Applied:    s.applied(),
+		LastLog:    r.LastIndex(),
+		LowOnSpace: s.space.Low() != nil,
+	}, nil
 }
 
 // Hashes returns the state hashes that this node has recorded at the requested indexes (META-9).

@@ -91,7 +91,7 @@ func (n *Node) Status(ctx context.Context) Status {
 	for _, m := range s.Members {
 		if m.Voter {
 			all++
-			if m.followsLeader() || leader == "" && m.Reachable {
+			if m.followsLeader() || (leader == "" && m.Reachable) {
 				healthy++
 			}
 		}
@@ -128,7 +128,8 @@ func (n *Node) Ready(context.Context) error {
 		return fmt.Errorf("not ready: %s", n.phase.get())
 	}
 	if age > maxReadyAge {
-		return fmt.Errorf("not ready: no read index for %v: there is no quorum, or this node is disconnected or catching up", age.Round(time.Second))
+		return fmt.Errorf("not ready: no read index for %v: there is no quorum, or this node is disconnected or catching up",
+			age.Round(time.Second))
 	}
 	if n.dir.currentIdentity().Newcomer {
 		return fmt.Errorf("not ready: %s", n.phase.get())

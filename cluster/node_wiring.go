@@ -101,9 +101,20 @@ func (n *Node) assembleLeader(cfg *Config) {
 	book := &addressBookJob{cfg: cfg, log: n.log, raft: n.raft, roster: n.roster, removal: n.removal}
 	expiry := &expiryJob{id: n.id, cfg: cfg, ledger: n}
 	clock := &clockJob{id: n.id, cfg: cfg, state: n.state, term: n.term, ledger: n}
-	n.leaderLoop = &leaderLoop{id: n.id, cfg: cfg, log: n.log, dir: n.dir, raft: n.raft, state: n.state, leaderChanges: n.leaderChanges, pulse: n.pulse,
-		elections: n.elections, term: n.term, jobs: []Duty{
+	n.leaderLoop = &leaderLoop{
+		id:            n.id,
+		cfg:           cfg,
+		log:           n.log,
+		dir:           n.dir,
+		raft:          n.raft,
+		state:         n.state,
+		leaderChanges: n.leaderChanges,
+		pulse:         n.pulse,
+		elections:     n.elections,
+		term:          n.term,
+		jobs: []Duty{
 			{Name: "voters", Run: n.voterJob.run}, {Name: "address-book", Run: book.run}, {Name: "upgrade", Run: n.upgrade.run},
 			{Name: "expiry", Run: expiry.run}, {Name: "clock", Run: clock.run},
-		}}
+		},
+	}
 }

@@ -59,7 +59,7 @@ func checkNotCompacted(logs *raftlog.Store, index uint64) error {
 	if err != nil {
 		return fmt.Errorf("read first index of the log: %w", err)
 	}
-	if first <= index && first > 0 || index == 0 && first == 1 {
+	if (first <= index && first > 0) || (index == 0 && first == 1) {
 		return nil
 	}
 	return compactedError(index)

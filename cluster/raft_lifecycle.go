@@ -157,7 +157,9 @@ type lowSpaceTransport struct {
 }
 
 // RequestVote implements raft.Transport.
-func (t lowSpaceTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t lowSpaceTransport) RequestVote(
+	id raft.ServerID, at raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if err := t.checkMayCampaign(); err != nil && !args.LeadershipTransfer {
 		return err // a transfer is exempt: the leader has no better target, and failing it would leave no leader
 	}
@@ -165,7 +167,9 @@ func (t lowSpaceTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, 
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t lowSpaceTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t lowSpaceTransport) RequestPreVote(
+	id raft.ServerID, at raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if err := t.checkMayCampaign(); err != nil {
 		return err
 	}

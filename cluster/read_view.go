@@ -69,7 +69,7 @@ func (r *stateReader) view(ctx context.Context, read meta.Read, fn func(*meta.Vi
 	if read.Content {
 		allowed = max(allowed, r.cfg.ReadsOffline)
 	}
-	if read.Local || read.Recent && r.mayFallBack(3*freshnessInterval, read.MinIndex) {
+	if read.Local || (read.Recent && r.mayFallBack(3*freshnessInterval, read.MinIndex)) {
 		return r.viewLocal(fn, false)
 	}
 	// A read gives up early only if it can fall back to the local state, which a node that has just started cannot. If

@@ -100,7 +100,8 @@ func Room(dir string) func() error {
 	return func() error {
 		free, err := disk.Free(dir)
 		if err == nil && free < restoreMinFree {
-			err = fmt.Errorf("disk full: %s has %d MiB free, and %d MiB must stay free: %w", dir, free>>20, restoreMinFree>>20, syscall.ENOSPC)
+			err = fmt.Errorf("disk full: %s has %d MiB free, and %d MiB must stay free: %w",
+				dir, free>>20, restoreMinFree>>20, syscall.ENOSPC)
 		}
 		return err
 	}
@@ -114,17 +115,20 @@ func HasState(dataDir string) error {
 		return fmt.Errorf("check for a node in %s: %w", dataDir, err)
 	}
 	if ident.ClusterID != "" {
-		return fmt.Errorf("%w: %s belongs to node %s of cluster %s; restore into an empty directory", ErrHasState, dataDir, ident.NodeID, ident.ClusterID)
+		return fmt.Errorf("%w: %s belongs to node %s of cluster %s; restore into an empty directory",
+			ErrHasState, dataDir, ident.NodeID, ident.ClusterID)
 	}
 	if ident.Pledge != nil || ident.Founding != nil {
-		return fmt.Errorf("%w: node %s in %s has already agreed to form a cluster; restore into an empty directory", ErrHasState, ident.NodeID, dataDir)
+		return fmt.Errorf("%w: node %s in %s has already agreed to form a cluster; restore into an empty directory",
+			ErrHasState, ident.NodeID, dataDir)
 	}
 	if ident.Restoring {
 		return nil
 	}
 	for _, name := range []string{state.PointerFile, state.FirstStore, filepath.Join("raft", "log.db")} {
 		if _, err := os.Lstat(filepath.Join(dataDir, name)); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("%w: found %s in %s, but %w: it was started and found no cluster, or it is damaged; restore into an empty directory",
+			return errors.Join(fmt.Errorf("%w: found %s in %s, but %w: it was started and found no cluster, or it is damaged; "+
+				"restore into an empty directory",
 				ErrHasState, name, dataDir, ErrUnclaimed), err)
 		}
 	}

@@ -69,7 +69,8 @@ func (i *installer) install(ctx context.Context, req *raft.InstallSnapshotReques
 	}
 	defer i.installing.Unlock()
 	if req.SnapshotVersion < raft.SnapshotVersionMin || req.SnapshotVersion > raft.SnapshotVersionMax {
-		return nil, fmt.Errorf("snapshot version is %d, this release supports %d to %d", req.SnapshotVersion, raft.SnapshotVersionMin, raft.SnapshotVersionMax)
+		return nil, fmt.Errorf("snapshot version is %d, this release supports %d to %d",
+			req.SnapshotVersion, raft.SnapshotVersionMin, raft.SnapshotVersionMax)
 	}
 	resp, err := i.skipResponse(req)
 	if err != nil || resp != nil {
@@ -163,7 +164,8 @@ func (i *installer) verify(store *kv.Store, req *raft.InstallSnapshotRequest) (_
 		return nil, fmt.Errorf("the snapshot records entry %d of term %d and has applied %d; the leader announced entry %d of term %d",
 			w.GetIndex(), w.GetTerm(), applied, req.LastLogIndex, req.LastLogTerm)
 	case w.GetConfigurationIndex() != req.ConfigurationIndex || !bytes.Equal(w.GetConfiguration(), req.Configuration):
-		return nil, fmt.Errorf("the snapshot has the Raft configuration of entry %d; the leader announced entry %d, or a different configuration", w.GetConfigurationIndex(), req.ConfigurationIndex)
+		return nil, fmt.Errorf("the snapshot has the Raft configuration of entry %d; "+
+			"the leader announced entry %d, or a different configuration", w.GetConfigurationIndex(), req.ConfigurationIndex)
 	}
 	return w, nil
 }

@@ -15,7 +15,9 @@ import (
 
 // replace stops Raft, replaces the node's state with the snapshot, and restarts Raft. It blocks new proposals meanwhile.
 // skipResponse is called again once Raft is down and the log and state can no longer change.
-func (i *installer) replace(ctx context.Context, in *stagedSnapshot, skipResponse func() (*raft.InstallSnapshotResponse, error)) (_ *raft.InstallSnapshotResponse, err error) {
+func (i *installer) replace(
+	ctx context.Context, in *stagedSnapshot, skipResponse func() (*raft.InstallSnapshotResponse, error),
+) (_ *raft.InstallSnapshotResponse, err error) {
 	begun := false
 	defer func() {
 		switch {

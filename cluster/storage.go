@@ -81,7 +81,8 @@ func checkCluster(cfg *Config, dir *directory, state *meta.State) error {
 	ident := dir.currentIdentity()
 	if stateClusterID := system.GetClusterId(); stateClusterID != "" {
 		if ident.ClusterID != "" && ident.ClusterID != stateClusterID {
-			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory mixes files of two nodes", stateClusterID, ident.ClusterID)
+			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory mixes files of two nodes",
+				stateClusterID, ident.ClusterID)
 		}
 		if ident, err = dir.updateIdentity(func(i *identity) bool {
 			// Recover raises the incarnation in node.json first. The state follows through the log.

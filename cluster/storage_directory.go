@@ -151,7 +151,8 @@ func (d *directory) load() error {
 		return fmt.Errorf("read identity: %w", err)
 	case !named && log:
 		// A log without an identity means that part of the directory was lost.
-		return fmt.Errorf("data directory %s has a Raft log, but node.json is missing or empty: the node's identity was lost; %s", d.path, disk.StartAnew)
+		return fmt.Errorf("data directory %s has a Raft log, but node.json is missing or empty: the node's identity was lost; %s",
+			d.path, disk.StartAnew)
 	case !named:
 		// A power cut during the first start can leave empty files. The node had acknowledged nothing by then.
 		d.identity, d.created = identity{Format: 1, NodeID: randomID()}, true
@@ -172,7 +173,8 @@ func (d *directory) load() error {
 		return departedError(d.identity.NodeID, d.identity.ClusterID, gone)
 	}
 	if d.identity.Format != 1 || d.identity.NodeID == "" {
-		return fmt.Errorf("read identity: node.json has format %d and node id %q; this release supports format 1", d.identity.Format, d.identity.NodeID)
+		return fmt.Errorf("read identity: node.json has format %d and node id %q; this release supports format 1",
+			d.identity.Format, d.identity.NodeID)
 	}
 	err = disk.ReadJSON(filepath.Join(d.path, "peers.json"), &d.peers)
 	var system *fs.PathError
@@ -202,7 +204,7 @@ func (d *directory) updateIdentity(edit func(*identity) bool) (identity, error) 
 	if !edit(&next) {
 		return old, nil
 	}
-	next.Newcomer = next.Newcomer || old.ClusterID == "" && next.ClusterID != ""
+	next.Newcomer = next.Newcomer || (old.ClusterID == "" && next.ClusterID != "")
 	done := d.watch.Begin("save the node's identity")
 	err := disk.WriteJSON(filepath.Join(d.path, "node.json"), next)
 	done()

@@ -48,7 +48,7 @@ func ExamineStore(ctx context.Context, dataDir string, mark Mark) error {
 		return nil
 	}
 	owner, epoch, err := mark.Owner(ctx)
-	if err != nil || owner == "" || ident.Founding != nil && ident.Founding.ClusterID == owner {
+	if err != nil || owner == "" || (ident.Founding != nil && ident.Founding.ClusterID == owner) {
 		return nil // the start reports an unreadable marker
 	}
 	return otherOwnerError(owner, epoch)
@@ -71,12 +71,14 @@ func LastPeers(dataDir string) (addresses []string) {
 }
 
 func unfinishedRestoreError(path string) error {
-	return fmt.Errorf("a restore in %s did not finish: run `pontoon snapshot restore` again, or empty the directory and let the node join as a new node", path)
+	return fmt.Errorf("a restore in %s did not finish: "+
+		"run `pontoon snapshot restore` again, or empty the directory and let the node join as a new node", path)
 }
 
 func otherOwnerError(owner, epoch string) error {
-	return fmt.Errorf("%w: the store belongs to cluster %s (epoch %s): start with that cluster's data directories, restore it from a backup, "+
-		"join its nodes, or use an empty bucket or directory", errRefused, owner, epoch)
+	return fmt.Errorf("%w: the store belongs to cluster %s (epoch %s): "+
+		"start with that cluster's data directories, restore it from a backup, join its nodes, or use an empty bucket or directory",
+		errRefused, owner, epoch)
 }
 
 func otherClusterError(want, got string) error {

@@ -160,7 +160,8 @@ func (t *trustReports) tokenNeed(id string) (*clusterv1.TokenNeed, error) {
 	if until := expiry.Add(t.tokens.Leeway); !time.Now().After(until) { // do not count uploads yet, because most will have ended by then
 		return &clusterv1.TokenNeed{Until: timestamppb.New(until), Assumed: !signed}, nil
 	}
-	uploads, err := uploadsBegunBy(v, expiry.Add(2*t.tokens.Leeway)) // one leeway for the token, and one for the leader's clock, which timestamps uploads
+	// One leeway for the token, and one for the leader's clock, which timestamps uploads.
+	uploads, err := uploadsBegunBy(v, expiry.Add(2*t.tokens.Leeway))
 	if err != nil || uploads == 0 {
 		return nil, err
 	}
@@ -248,7 +249,8 @@ func (n *Node) ReloadOperatorCA() error {
 func checkCertificateName(ctx context.Context, node *metav1.Node) error {
 	if name, ok := transport.PeerName(ctx); ok && node.GetCertificateName() != name {
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NODE,
-			"node %s wants to join with the certificate name %q, but its certificate is for %q", node.GetId(), node.GetCertificateName(), name)
+			"node %s wants to join with the certificate name %q, but its certificate is for %q",
+			node.GetId(), node.GetCertificateName(), name)
 	}
 	return nil
 }
