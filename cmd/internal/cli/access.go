@@ -20,7 +20,14 @@ var accessService = newService(adminv1connect.NewAccessServiceClient)
 
 func newAccess(a *app) *cobra.Command {
 	return group("access", "Manage access rules, roles and tag protection (RBAC)",
-		newAccessApply(a), newAccessShow(a), newAccessHistory(a), newAccessCheck(a), newAccessDenials(a), newAccessPermissions(a), newAccessSubjects(a))
+		newAccessApply(a),
+		newAccessShow(a),
+		newAccessHistory(a),
+		newAccessCheck(a),
+		newAccessDenials(a),
+		newAccessPermissions(a),
+		newAccessSubjects(a),
+	)
 }
 
 // revisionFlag returns the value of --revision, or nil if the flag was not given.
@@ -38,7 +45,8 @@ func newAccessShow(a *app) *cobra.Command {
 		Example: "  pontoon access show > access.yml\n  pontoon access show --revision 7",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := call(cmd.Context(), a, accessService, accessClient.GetPolicy, &adminv1.GetPolicyRequest{Revision: revisionFlag(cmd)})
+			req := &adminv1.GetPolicyRequest{Revision: revisionFlag(cmd)}
+			res, err := call(cmd.Context(), a, accessService, accessClient.GetPolicy, req)
 			if err != nil {
 				return err
 			}
@@ -65,14 +73,20 @@ func newAccessHistory(a *app) *cobra.Command {
 		Example: "  pontoon access history\n  pontoon access history -o json     # includes the diff of each change",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := callPages(cmd.Context(), a, accessService, accessClient.ListRevisions, &adminv1.ListRevisionsRequest{PageSize: pageSize})
+			req := &adminv1.ListRevisionsRequest{PageSize: pageSize}
+			all, err := callPages(cmd.Context(), a, accessService, accessClient.ListRevisions, req)
 			if err != nil {
 				return err
 			}
 			return a.show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, r := range all.GetRevisions() {
-					rows = append(rows, []string{fmt.Sprint(r.GetRevision()), a.formatTime(r.GetApplied()), verb.Cell(r.GetAppliedBy()), summarizeAccessChanges(r.GetChanges())})
+					rows = append(rows, []string{
+						fmt.Sprint(r.GetRevision()),
+						a.formatTime(r.GetApplied()),
+						verb.Cell(r.GetAppliedBy()),
+						summarizeAccessChanges(r.GetChanges()),
+					})
 				}
 				a.writeTable(w, "REVISION\tAPPLIED\tBY\tCHANGES", rows)
 			})
@@ -108,7 +122,9 @@ func newAccessPermissions(a *app) *cobra.Command {
 
 func newAccessSubjects(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "subjects REPOSITORY[:TAG]", Aliases: []string{"who"}, Short: "List the users, groups and robot accounts with access to a repository or tag",
+		Use:     "subjects REPOSITORY[:TAG]",
+		Aliases: []string{"who"},
+		Short:   "List the users, groups and robot accounts with access to a repository or tag",
 		Example: "  pontoon access subjects payments/api:v2",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -116,14 +132,21 @@ func newAccessSubjects(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			res, err := call(cmd.Context(), a, accessService, accessClient.ListGrants, &adminv1.ListGrantsRequest{Repository: repository, Tag: tag})
+			req := &adminv1.ListGrantsRequest{Repository: repository, Tag: tag}
+			res, err := call(cmd.Context(), a, accessService, accessClient.ListGrants, req)
 			if err != nil {
 				return err
 			}
 			return a.show(res, func(w io.Writer) {
 				var rows [][]string
 				for _, g := range res.GetGrants() {
-					rows = append(rows, []string{g.GetSubject(), verb.Cell(g.GetVerbs()...), verb.Cell(g.GetRules()...), verb.Cell(g.GetGroups()...), verb.Cell(g.GetNotes()...)})
+					rows = append(rows, []string{
+						g.GetSubject(),
+						verb.Cell(g.GetVerbs()...),
+						verb.Cell(g.GetRules()...),
+						verb.Cell(g.GetGroups()...),
+						verb.Cell(g.GetNotes()...),
+					})
 				}
 				a.writeTable(w, "WHO\tMAY\tRULES\tGROUPS\tNOTES", rows)
 				formatSubjects := func(subjects []string) string {
@@ -134,7 +157,8 @@ func newAccessSubjects(a *app) *cobra.Command {
 					if except := protection.GetExceptTags(); len(except) > 0 {
 						tags += " except " + verb.Cell(except...)
 					}
-					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", protection.GetName(), tags, formatSubjects(protection.GetMove()), formatSubjects(protection.GetDelete()))
+					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s",
+						protection.GetName(), tags, formatSubjects(protection.GetMove()), formatSubjects(protection.GetDelete()))
 				}
 				verb.Warn(w, res.GetWarnings())
 			})
@@ -144,7 +168,7 @@ func newAccessSubjects(a *app) *cobra.Command {
 
 func parseAccessTarget(cmd *cobra.Command, s string) (repository, tag string, err error) {
 	repository, tag, tagged := strings.Cut(s, ":")
-	if tagged && tag == "" || strings.Contains(tag, "/") || strings.Contains(s, "@") {
+	if (tagged && tag == "") || strings.Contains(tag, "/") || strings.Contains(s, "@") {
 		err = usageErrorf(cmd, "got %q, expected REPOSITORY or REPOSITORY:TAG, without a host or digest", s)
 	}
 	return repository, tag, err

@@ -35,7 +35,8 @@ func newAccessApply(a *app) *cobra.Command {
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if removeRule != "" && removeRule != policy.InitialName {
-				return usageErrorf(cmd, "--remove-rule: got %q, expected %s: to remove any other rule, delete it from the file", removeRule, policy.InitialName)
+				return usageErrorf(cmd, "--remove-rule: got %q, expected %s: to remove any other rule, delete it from the file",
+					removeRule, policy.InitialName)
 			}
 			file, err := readAccessFile(args[0], cmd.InOrStdin())
 			if err != nil {
@@ -47,7 +48,12 @@ func newAccessApply(a *app) *cobra.Command {
 			}
 			return a.changeAccessRules(cmd, c, func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error) {
 				req := &adminv1.ApplyPolicyRequest{
-					Policy: file.Policy, Sections: file.Sections, EndInitial: removeRule != "", Revision: revision, DryRun: dryRun, Partial: file.Partial,
+					Policy:             file.Policy,
+					Sections:           file.Sections,
+					EndInitial:         removeRule != "",
+					Revision:           revision,
+					DryRun:             dryRun,
+					Partial:            file.Partial,
 					KeepDelegatedAfter: keepAfter,
 				}
 				res, err := call(cmd.Context(), a, accessService, accessClient.ApplyPolicy, req)
@@ -56,7 +62,8 @@ func newAccessApply(a *app) *cobra.Command {
 				}
 				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), removesEntries) {
 					err = &config.Error{Problems: []config.Problem{config.ProblemAt(args[0], file.Ragged, "",
-						"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
+						"may be truncated: it has no final newline, and it omits part of the current rules. "+
+							"If the file is complete, add a final newline")}}
 				}
 				return res.GetChange(), err
 			})
@@ -64,7 +71,8 @@ func newAccessApply(a *app) *cobra.Command {
 	}
 	c.Flags(cmd)
 	cmd.Flags().Uint64("revision", 0, "apply only if the rules are still at this revision, which --dry-run prints")
-	cmd.Flags().StringVar(&removeRule, "remove-rule", "", "remove the rule `initial`, which gives every user in the htpasswd file full access")
+	cmd.Flags().StringVar(&removeRule, "remove-rule", "",
+		"remove the rule `initial`, which gives every user in the htpasswd file full access")
 	cmd.Flags().BoolVar(&removeDelegated, "remove-delegated", false, "also remove the entries of project admins that the file omits")
 	flagAlias(cmd, "end", "remove-rule")
 	return cmd
@@ -87,7 +95,8 @@ func removesEntries(c *adminv1.EntryChange) bool {
 	if c.GetSection() == policy.SectionRules && c.GetName() == policy.InitialName {
 		return false
 	}
-	return c.GetKind() == "removed" || slices.ContainsFunc(c.GetFields(), func(f *adminv1.FieldChange) bool { return len(f.GetRemoved()) > 0 })
+	removesValues := func(f *adminv1.FieldChange) bool { return len(f.GetRemoved()) > 0 }
+	return c.GetKind() == "removed" || slices.ContainsFunc(c.GetFields(), removesValues)
 }
 
 func readAccessFile(path string, in io.Reader) (*accessfile.File, error) {
@@ -100,7 +109,9 @@ func readAccessFile(path string, in io.Reader) (*accessfile.File, error) {
 
 // changeAccessRules previews a change, asks for confirmation, and applies it. The change fails if the rules are no longer
 // at the revision of the preview.
-func (a *app) changeAccessRules(cmd *cobra.Command, c verb.Consent, send func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error)) error {
+func (a *app) changeAccessRules(
+	cmd *cobra.Command, c verb.Consent, send func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error),
+) error {
 	res, err := send(revisionFlag(cmd), true)
 	if err != nil {
 		return err
@@ -116,7 +127,8 @@ func (a *app) changeAccessRules(cmd *cobra.Command, c verb.Consent, send func(re
 			verb.Say(w, "%swould change revision %d: %s", verb.Lines(preview), revision, countAccessChanges(res.GetChanges()))
 		})
 	case !c.Yes:
-		if err := a.confirm(cmd, fmt.Sprintf("%sThis changes revision %d: %s\n", preview, revision, countAccessChanges(res.GetChanges()))); err != nil {
+		summary := fmt.Sprintf("%sThis changes revision %d: %s\n", preview, revision, countAccessChanges(res.GetChanges()))
+		if err := a.confirm(cmd, summary); err != nil {
 			return err
 		}
 		preview = ""
@@ -131,7 +143,12 @@ func (a *app) changeAccessRules(cmd *cobra.Command, c verb.Consent, send func(re
 
 var (
 	changeSigns  = map[string]string{"added": "+", "changed": "~", "removed": "-"}
-	sectionNouns = map[string]string{policy.SectionGroups: "group", policy.SectionRules: "rule", policy.SectionProtect: "protection", policy.SectionRobots: "robot"}
+	sectionNouns = map[string]string{
+		policy.SectionGroups:  "group",
+		policy.SectionRules:   "rule",
+		policy.SectionProtect: "protection",
+		policy.SectionRobots:  "robot",
+	}
 )
 
 func changeHeadline(c *adminv1.EntryChange) string {
@@ -159,7 +176,8 @@ func formatAccessChange(change *adminv1.PolicyChange) string {
 		verb.Say(w, "without the rule initial:")
 	}
 	for _, l := range change.GetLosses() {
-		verb.Say(w, "  %s\n    lost: %s on **\n    kept: %s", verb.Cell(l.GetUsers()...), verb.Cell(l.GetVerbs()...), cmp.Or(l.GetKeeps(), "nothing"))
+		verb.Say(w, "  %s\n    lost: %s on **\n    kept: %s",
+			verb.Cell(l.GetUsers()...), verb.Cell(l.GetVerbs()...), cmp.Or(l.GetKeeps(), "nothing"))
 	}
 	verb.Warn(w, change.GetWarnings())
 	return w.String()

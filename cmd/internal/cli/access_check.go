@@ -18,8 +18,9 @@ func newAccessCheck(a *app) *cobra.Command {
 		Long: "Check whether a subject has a permission, and show the deciding rule. Exit codes: 0 allowed, 1 denied.\n\n" +
 			"VERB is list, pull, push, move, delete, pin, review or administer. push checks a push of new content, which is a move if\n" +
 			"the tag already exists. move always checks as if the tag existed.",
-		Example: "  pontoon access check --as robot:payments-ci push payments/api:v2\n  pontoon access check --as anonymous pull base/debian",
-		Args:    exactArgs(2), PreRunE: nonEmptyFlags("as", "from"),
+		Example: "  pontoon access check --as robot:payments-ci push payments/api:v2\n" +
+			"  pontoon access check --as anonymous pull base/debian",
+		Args: exactArgs(2), PreRunE: nonEmptyFlags("as", "from"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			req.Verb = args[0]
 			if req.Repository, req.Tag, err = parseAccessTarget(cmd, args[1]); err != nil {
@@ -42,7 +43,8 @@ func newAccessCheck(a *app) *cobra.Command {
 			}), exit)
 		},
 	}
-	cmd.Flags().StringVar(&req.Subject, "as", "", "the subject: user:NAME, robot:NAME, group:NAME, everybody or anonymous (default with --registry: you)")
+	cmd.Flags().StringVar(&req.Subject, "as", "",
+		"the subject: user:NAME, robot:NAME, group:NAME, everybody or anonymous (default with --registry: you)")
 	cmd.Flags().StringVar(&req.From, "from", "", "the client IP address of the robot account (default: one of its allowed addresses)")
 	return cmd
 }

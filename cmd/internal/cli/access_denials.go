@@ -28,11 +28,13 @@ func newAccessDenials(a *app) *cobra.Command {
 				return err
 			}
 			if n := res.GetMissingNodes(); n > 0 {
-				verb.Warn(cmd.ErrOrStderr(), []string{fmt.Sprintf("the denials on %s are missing: no response, or an older release", verb.Count(int64(n), "node"))})
+				warning := fmt.Sprintf("the denials on %s are missing: no response, or an older release", verb.Count(int64(n), "node"))
+				verb.Warn(cmd.ErrOrStderr(), []string{warning})
 			}
 			return a.show(res, func(w io.Writer) {
 				if len(res.GetDenials()) == 0 {
-					verb.Say(w, "none of your requests were denied in the last 24 hours. If a client failed, check that it is logged in as you")
+					verb.Say(w,
+						"none of your requests were denied in the last 24 hours. If a client failed, check that it is logged in as you")
 				}
 				for _, d := range res.GetDenials() {
 					a.writeDenial(w, d)

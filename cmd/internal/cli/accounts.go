@@ -21,7 +21,8 @@ import (
 func (a *app) showIssuedSecret(cmd *cobra.Command, s *adminv1.IssuedSecret) error {
 	return a.show(s, func(w io.Writer) {
 		_, name, _ := strings.Cut(s.GetSubject(), ":")
-		verb.Say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It will not be shown again. Log in with the user name %s", s.GetId(), s.GetSubject(), a.formatTimeOrNever(s.GetExpires()), name)
+		verb.Say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It will not be shown again. Log in with the user name %s",
+			s.GetId(), s.GetSubject(), a.formatTimeOrNever(s.GetExpires()), name)
 		verb.Warn(cmd.ErrOrStderr(), s.GetWarnings())
 		verb.Say(w, "%s", s.GetSecret())
 	})
@@ -73,7 +74,8 @@ func (a *app) revokeSecret(cmd *cobra.Command, subject, id string) error {
 			return usageErrorf(cmd, "standard input must contain exactly one complete secret, starting with pontoonrobot or pontoontoken")
 		}
 	}
-	res, err := call(cmd.Context(), a, accessService, accessClient.RevokeSecret, &adminv1.RevokeSecretRequest{Subject: subject, Id: cmp.Or(secretID(id), id)})
+	req := &adminv1.RevokeSecretRequest{Subject: subject, Id: cmp.Or(secretID(id), id)}
+	res, err := call(cmd.Context(), a, accessService, accessClient.RevokeSecret, req)
 	if err != nil {
 		return err
 	}
@@ -94,7 +96,8 @@ func newEnableOrDisable(a *app, kind, name, short string) *cobra.Command {
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			subject := kind + strings.TrimPrefix(args[0], kind)
-			res, err := call(cmd.Context(), a, accessService, accessClient.DisableSubject, &adminv1.DisableSubjectRequest{Subject: subject, Enable: name == "enable"})
+			req := &adminv1.DisableSubjectRequest{Subject: subject, Enable: name == "enable"}
+			res, err := call(cmd.Context(), a, accessService, accessClient.DisableSubject, req)
 			if err != nil {
 				return err
 			}

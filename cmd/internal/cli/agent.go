@@ -49,7 +49,8 @@ func newAgent(a *app) *cobra.Command {
 				return usageErrorf(cmd, "--cleanup-on-exit needs --containerd-certs-dir")
 			}
 			if strings.Contains(o.certsDir, ":") {
-				return usageErrorf(cmd, "--%s: got %q, expected one folder: the first in config_path, without a registry's name", certsDirFlag, o.certsDir)
+				return usageErrorf(cmd, "--%s: got %q, expected one folder: the first in config_path, without a registry's name",
+					certsDirFlag, o.certsDir)
 			}
 			return a.withQueuedOutput(func() error { return a.runAgent(cmd.Context(), o) })
 		},
@@ -61,13 +62,15 @@ func newAgent(a *app) *cobra.Command {
 	f.StringVar(&o.cacheSize, "cache-size", "20GiB", "maximum `SIZE` of the cache; layers above half of it are relayed but not kept")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:5002", "loopback `ADDRESS` for containerd")
 	f.StringVar(&o.peerListen, "peer-listen", ":5003", "`ADDRESS` for other agents")
-	f.StringVar(&o.advertise, "advertise", "", "`IP[:PORT]` at which other agents reach this one (default: this host's address on the route to the registry)")
+	f.StringVar(&o.advertise, "advertise", "",
+		"`IP[:PORT]` at which other agents reach this one (default: this host's address on the route to the registry)")
 	f.StringVar(&o.name, "name", "", "name of this host (default: its host name)")
 	f.StringVar(&o.zone, "zone", "", "zone of this host; peers in the same zone are preferred")
 	f.StringVar(&o.logLevel, "log-level", "info", "error, warn, info or debug")
 	f.StringArrayVar(&o.labels, "label", nil, "`KEY=VALUE` label by which preheating selects this host; repeatable")
 	f.StringVar(&o.kubernetesNode, "kubernetes-node", "", "`NAME` of the Kubernetes Node that provides the default name, zone and labels")
-	f.StringVar(&o.certsDir, certsDirFlag, "", "containerd's config_path `FOLDER`, in which the agent edits hosts.toml (default: edit nothing)")
+	f.StringVar(&o.certsDir, certsDirFlag, "",
+		"containerd's config_path `FOLDER`, in which the agent edits hosts.toml (default: edit nothing)")
 	f.BoolVar(&o.cleanupOnExit, "cleanup-on-exit", false, "restore hosts.toml when the agent is stopped")
 	f.StringVar(&o.metricsListen, "metrics-listen", "", "`ADDRESS` for /metrics, /livez and /readyz (default: none)")
 	cmd.AddCommand(newAgentList(a), newAgentCleanup(a))
@@ -76,7 +79,7 @@ func newAgent(a *app) *cobra.Command {
 
 func (a *app) runAgent(ctx context.Context, o agentOptions) error {
 	size, ok := units.ParseBytes(o.cacheSize)
-	if !ok || size != 0 && size < 1<<20 {
+	if !ok || (size != 0 && size < 1<<20) {
 		return &usageError{text: fmt.Sprintf("--cache-size: got %q, expected 0 or at least 1MiB, with a unit as in 20GiB", o.cacheSize)}
 	}
 	if local, err := netip.ParseAddrPort(o.listen); err != nil || !local.Addr().IsLoopback() {
@@ -141,7 +144,11 @@ func (a *app) runAgent(ctx context.Context, o agentOptions) error {
 	}
 	host.Header = grant.FormatRedirectHeader(running.ID(), bound)
 	services := agentServices{
-		options: o, agent: running, labels: labels, getenv: a.getenv, monitor: &agenthost.Monitor{Host: host, Status: running.Status, Log: log},
+		options: o,
+		agent:   running,
+		labels:  labels,
+		getenv:  a.getenv,
+		monitor: &agenthost.Monitor{Host: host, Status: running.Status, Log: log},
 	}
 	return services.run(ctx, local, peers)
 }

@@ -62,8 +62,15 @@ func (a *app) writeAgents(w io.Writer, res *adminv1.ListAgentsResponse) {
 			state = "problem: " + s.GetProblem()
 		}
 		rows = append(rows, []string{
-			s.GetName(), orDash(s.GetZone()), s.GetPlatform(), orDash(s.GetRelease()), units.Bytes(s.GetCacheBytes()) + " of " + units.Bytes(s.GetCacheLimit()),
-			units.Bytes(t.GetFromPeers()), units.Bytes(t.GetFromRegistry()), units.Bytes(t.GetFromCache()), state,
+			s.GetName(),
+			orDash(s.GetZone()),
+			s.GetPlatform(),
+			orDash(s.GetRelease()),
+			units.Bytes(s.GetCacheBytes()) + " of " + units.Bytes(s.GetCacheLimit()),
+			units.Bytes(t.GetFromPeers()),
+			units.Bytes(t.GetFromRegistry()),
+			units.Bytes(t.GetFromCache()),
+			state,
 		})
 	}
 	a.writeTable(w, "NAME\tZONE\tPLATFORM\tRELEASE\tCACHE\tFROM PEERS\tFROM REGISTRY\tFROM CACHE\tSTATE", rows)

@@ -63,7 +63,13 @@ func (s agentServices) run(ctx context.Context, local, peers net.Listener) error
 	})
 	group.Go(func() { s.monitor.RunWatchdog(ctx, s.getenv) })
 	group.Go(func() {
-		fleet.RunReporter(ctx, fleet.ReporterConfig{Agent: s.agent, Labels: s.labels, Version: releaseName(), Problem: s.monitor.Problem, Log: s.monitor.Log})
+		fleet.RunReporter(ctx, fleet.ReporterConfig{
+			Agent:   s.agent,
+			Labels:  s.labels,
+			Version: releaseName(),
+			Problem: s.monitor.Problem,
+			Log:     s.monitor.Log,
+		})
 	})
 	errs[2] = s.agent.Run(ctx, local, peers)
 	cancel()

@@ -26,7 +26,8 @@ func newAnomalyList(a *app) *cobra.Command {
 	req := &adminv1.ListAnomaliesRequest{}
 	cmd := &cobra.Command{
 		Use: "list", Short: "List recent alerts on unusual pulls",
-		Long: "List alerts on unusual pulls and on gaps in the audit log, newest first. Each alert has a command that shows its evidence.\n" +
+		Long: "List alerts on unusual pulls and on gaps in the audit log, newest first. " +
+			"Each alert has a command that shows its evidence.\n" +
 			"The last 1,000 alerts are kept. For older alerts, run `pontoon audit --action anomaly.alert`.",
 		Example: "  pontoon anomaly list\n  pontoon anomaly list --limit 0 -o json",
 		Args:    exactArgs(0),
@@ -73,19 +74,22 @@ func newAnomalyTest(a *app) *cobra.Command {
 	req := &adminv1.TestAnomalyRulesRequest{}
 	cmd := &cobra.Command{
 		Use: "test", Short: "Show the alerts that the rules would have raised",
-		Long: "Evaluate past pulls with the node's anomaly settings, even if alerts are not enabled. Nothing is stored or sent. The usual\n" +
+		Long: "Evaluate past pulls with the node's anomaly settings, even if alerts are not enabled. " +
+			"Nothing is stored or sent. The usual\n" +
 			"pulls are learned from the time before --since. The other flags replace a setting for this test.\n\n" +
 			"-o json prints one alert per line. The exit code is 5 if a node or file could not be read.",
-		Example: "  pontoon anomaly test --since 30d\n  pontoon anomaly test --exempt robot:trivy --minimum 50 --hours 'Mon-Fri 07:00-20:00'",
-		Args:    exactArgs(0),
+		Example: "  pontoon anomaly test --since 30d\n" +
+			"  pontoon anomaly test --exempt robot:trivy --minimum 50 --hours 'Mon-Fri 07:00-20:00'",
+		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			req.Since = cmp.Or(req.GetSince(), timestamppb.New(time.Now().AddDate(0, 0, -30)))
 			var last *adminv1.TestAnomalyRulesResponse
 			alerts := 0
-			err := stream(cmd.Context(), a, anomalyService, anomalyClient.TestAnomalyRules, req, func(part *adminv1.TestAnomalyRulesResponse) error {
+			showPart := func(part *adminv1.TestAnomalyRulesResponse) error {
 				last, alerts = part, alerts+len(part.GetAlerts())
 				return a.showTestedAlerts(part.GetAlerts())
-			})
+			}
+			err := stream(cmd.Context(), a, anomalyService, anomalyClient.TestAnomalyRules, req, showPart)
 			if err != nil {
 				return err
 			}

@@ -43,7 +43,8 @@ func newApply(a *app) *cobra.Command {
 		Use: "apply -f FILE|DIR|-", Short: "Apply projects, access rules, policies and other settings from YAML files",
 		Long: "Apply settings from YAML files: projects, members, groups, access rules, robot accounts, immutable tags, retention,\n" +
 			"signature and vulnerability policies, quotas, remotes, pull-through caches, mirrors and webhooks. `pontoon export` prints\n" +
-			"the format. The files of `pontoon access apply`, `pontoon retention update` and `pontoon policy apply` are valid input too.\n\n" +
+			"the format. The files of `pontoon access apply`, " +
+			"`pontoon retention update` and `pontoon policy apply` are valid input too.\n\n" +
 			"  projects:\n    - {name: payments, description: Payment services}\n" +
 			"  members:\n    payments:\n      user:ann: admin\n" +
 			"  robots:\n    - {name: payments/ci, role: developer, secret: {env: CI_SECRET}}\n" +
@@ -75,13 +76,15 @@ func newApply(a *app) *cobra.Command {
 	}
 	flags.Flags(cmd)
 	f := cmd.Flags()
-	f.StringArrayVarP(&flags.paths, "file", "f", nil, "read this file, the .yml, .yaml and .json files below this directory, or - for standard input; repeat it for each `PATH`")
+	f.StringArrayVarP(&flags.paths, "file", "f", nil,
+		"read this file, the .yml, .yaml and .json files below this directory, or - for standard input; repeat it for each `PATH`")
 	f.BoolVar(&flags.check, "check", false, "like --dry-run, but exit with code 7 if anything would change, or removed access remains")
 	f.StringVar(&flags.req.Source, "source", "default", "the `NAME` of the source that manages these objects, such as a git repository")
 	f.BoolVar(&flags.req.Prune, "prune", false, "also delete the objects of this source that the files omit")
 	f.BoolVar(&flags.req.TakeOver, "take-over", false, "also manage existing objects that have another source or none")
 	f.BoolVar(&flags.req.Force, "force", false, "allow a project, or the registry, to lose its last admin")
-	f.BoolVar(&flags.load.KeepSecrets, "keep-secrets", false, "keep the stored secrets, without reading the files and variables that supply them")
+	f.BoolVar(&flags.load.KeepSecrets, "keep-secrets", false,
+		"keep the stored secrets, without reading the files and variables that supply them")
 	f.StringVar(&flags.load.Project, "project", "", "read policy files and the retention schedule as those of this `PROJECT`")
 	f.BoolVar(&flags.schema, "schema", false, "print the JSON Schema of the files, for editors and linters")
 	return cmd
@@ -97,7 +100,8 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 		return a.reportInvalidInput(ctx, set, req)
 	}
 	if req.GetPrune() && len(set.Objects) == 0 {
-		return usageErrorf(cmd, "the input has no objects, so --prune would delete everything of the source %s: nothing was changed", req.GetSource())
+		return usageErrorf(cmd, "the input has no objects, so --prune would delete everything of the source %s: nothing was changed",
+			req.GetSource())
 	}
 	if req.GetPrune() && len(set.Empty) > 0 {
 		return usageErrorf(cmd, "%s is empty or missing, so --prune would delete the objects that it should contain: "+
@@ -186,7 +190,9 @@ func (a *app) confirmApply(cmd *cobra.Command, flags *applyFlags, preview *admin
 }
 
 // applyObjects sends the request. If the node rejects objects, the error names their files and lines.
-func (a *app) applyObjects(ctx context.Context, set *objectfile.Set, req *adminv1.ApplyObjectsRequest) (*adminv1.ApplyObjectsResponse, error) {
+func (a *app) applyObjects(
+	ctx context.Context, set *objectfile.Set, req *adminv1.ApplyObjectsRequest,
+) (*adminv1.ApplyObjectsResponse, error) {
 	res, err := call(ctx, a, objectService.withTimeout(bulkTimeout), objectClient.ApplyObjects, req)
 	if details := objectProblems(err); len(details.GetProblems()) > 0 {
 		return nil, problemsError(exitCode(err), "nothing was changed", set.Locate(details.GetProblems()), int(details.GetOmitted()))
@@ -284,8 +290,10 @@ func summarizeChanges(res *adminv1.ApplyObjectsResponse, planned bool) string {
 		id            adminv1.ObjectAction
 		planned, done string
 	}{
-		{adminv1.ObjectAction_OBJECT_ACTION_CREATE, "to create", "created"}, {adminv1.ObjectAction_OBJECT_ACTION_UPDATE, "to change", "changed"},
-		{adminv1.ObjectAction_OBJECT_ACTION_TAKE_OVER, "to take over", "taken over"}, {adminv1.ObjectAction_OBJECT_ACTION_DELETE, "to delete", "deleted"},
+		{adminv1.ObjectAction_OBJECT_ACTION_CREATE, "to create", "created"},
+		{adminv1.ObjectAction_OBJECT_ACTION_UPDATE, "to change", "changed"},
+		{adminv1.ObjectAction_OBJECT_ACTION_TAKE_OVER, "to take over", "taken over"},
+		{adminv1.ObjectAction_OBJECT_ACTION_DELETE, "to delete", "deleted"},
 	} {
 		if planned {
 			action.done = action.planned

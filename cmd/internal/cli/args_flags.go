@@ -37,7 +37,7 @@ type optionalDuration struct {
 
 func (o optionalDuration) Set(text string) error {
 	d, err := config.ParseDuration(text)
-	if text != o.zero && (err != nil || d < 0 || d == 0 && o.zero == never) {
+	if text != o.zero && (err != nil || d < 0 || (d == 0 && o.zero == never)) {
 		return fmt.Errorf("expected a duration such as 90d, 12h or 30m, or %s", o.zero)
 	}
 	*o.value = durationpb.New(d)

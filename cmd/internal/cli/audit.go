@@ -27,7 +27,8 @@ func newAudit(a *app) *cobra.Command {
 	q := &adminv1.SearchAuditRequest{}
 	cmd := &cobra.Command{
 		Use: "audit", Short: "Search the audit log",
-		Long: "Show the audit records of all nodes that match all filters, oldest first. Times are in UTC. -o json prints one record per line.\n" +
+		Long: "Show the audit records of all nodes that match all filters, oldest first. " +
+			"Times are in UTC. -o json prints one record per line.\n" +
 			"Nodes and files that could not be read are listed at the end, and the exit code is then 5.",
 		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
 			"  pontoon audit --actor robot:payments-ci --since 30d\n" +
@@ -58,7 +59,8 @@ func newAudit(a *app) *cobra.Command {
 					if shown == 1 {
 						fmt.Fprintf(out, auditRowFormat, "TIME", "ACTION", "OUTCOME", "WHO", "IP", "WHAT")
 					}
-					fmt.Fprintf(out, auditRowFormat, r.GetTimestamp().AsTime().Format(time.RFC3339), auditCell(r.GetAction()), auditCell(r.GetOutcome()),
+					fmt.Fprintf(out, auditRowFormat, r.GetTimestamp().AsTime().Format(time.RFC3339),
+						auditCell(r.GetAction()), auditCell(r.GetOutcome()),
 						auditCell(r.GetUser()), auditCell(r.GetIp()), auditDetails(r))
 				}
 				return out.Flush()
@@ -77,7 +79,8 @@ func newAudit(a *app) *cobra.Command {
 	flagAlias(cmd, "who", "actor")
 	f.Var(singleValue{&q.Repository}, "repository", "filter by repository `NAME`, or by a pattern such as payments/**")
 	f.Var(singleValue{&q.Tag}, "tag", "filter by `TAG`, or by a pattern such as v*")
-	f.Var(singleValue{&q.Action}, "action", "filter by `ACTION`, such as tag.delete, or by one part of it: delete, push, pull, tag, secret, login")
+	f.Var(singleValue{&q.Action}, "action",
+		"filter by `ACTION`, such as tag.delete, or by one part of it: delete, push, pull, tag, secret, login")
 	f.Var(singleValue{&q.Outcome}, "outcome", "filter by outcome: accepted, refused or failed")
 	f.Var(singleValue{&q.Ip}, "ip", "filter by client `ADDRESS`, or by a range such as 10.1.0.0/16")
 	f.Var(singleValue{&q.Digest}, "digest", "filter by the `DIGEST` before or after the action, or by a prefix of it")

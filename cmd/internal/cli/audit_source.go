@@ -20,7 +20,8 @@ type auditSource interface {
 	Verify(context.Context, func(*adminv1.VerifyAuditResponse) error) error
 }
 
-const auditFromUsage = "read audit files from `FOLDER` instead of a node: an audit.directory, or a cluster's folder under pontoon-audit in the backups"
+const auditFromUsage = "read audit files from `FOLDER` instead of a node: " +
+	"an audit.directory, or a cluster's folder under pontoon-audit in the backups"
 
 func (a *app) openAuditSource(cmd *cobra.Command) (auditSource, error) {
 	if from := cmd.Flag("from"); from.Changed {

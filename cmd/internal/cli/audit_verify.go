@@ -16,7 +16,8 @@ func newAuditVerify(a *app) *cobra.Command {
 		Use: "verify", Short: "Check the audit log for missing, modified or reordered records",
 		Long: "Verify the hashes in each node's audit log, compare its files with their copies in the backups, and compare\n" +
 			"the changes that the nodes recorded with each other.\n\n" +
-			"Exit codes: 0 the log is intact, apart from losses that a node recorded itself; 1 records are missing, modified or reordered;\n" +
+			"Exit codes: 0 the log is intact, apart from losses that a node recorded itself; " +
+			"1 records are missing, modified or reordered;\n" +
 			"5 no fault was found, but a node or a file could not be read.",
 		Args: maxArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -40,7 +41,8 @@ func newAuditVerify(a *app) *cobra.Command {
 			}
 			err = a.show(all, func(w io.Writer) {
 				for _, f := range all.GetFindings() {
-					fmt.Fprintf(w, "%s: node %s: %s: %s\n", f.GetKind(), quoteUnprintable(f.GetNode()), f.GetFile(), quoteUnprintable(f.GetDetail()))
+					fmt.Fprintf(w, "%s: node %s: %s: %s\n",
+						f.GetKind(), quoteUnprintable(f.GetNode()), f.GetFile(), quoteUnprintable(f.GetDetail()))
 				}
 				if faults > 0 && len(all.GetMissing()) > 0 {
 					fmt.Fprintf(w, "not read:%s\n", formatFirstItems(all.GetMissing()))

@@ -71,7 +71,9 @@ func isDialError(err error) bool { return errors.As(err, new(*dialError)) }
 //	res, err := call(ctx, a, lockService, lockClient.ReleaseLock, req)
 //
 // The timeout starts after the connection is set up, because a credential helper may prompt for a passphrase.
-func call[C, Req, Res any](ctx context.Context, a *app, s service[C], method func(C, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+func call[C, Req, Res any](
+	ctx context.Context, a *app, s service[C], method func(C, context.Context, *Req) (*Res, error), req *Req,
+) (*Res, error) {
 	client, err := s.dial(ctx, a)
 	if err != nil {
 		return nil, err
@@ -135,7 +137,9 @@ type streamMethod[C, Req, Res any] func(C, context.Context, *Req) (*connect.Serv
 
 // stream calls a server-streaming method and passes each message to handle, which may keep it. Unless the service has
 // noTimeout, the call fails if the node sends nothing for three minutes.
-func stream[C, Req, Res any](ctx context.Context, a *app, s service[C], method streamMethod[C, Req, Res], req *Req, handle func(*Res) error) error {
+func stream[C, Req, Res any](
+	ctx context.Context, a *app, s service[C], method streamMethod[C, Req, Res], req *Req, handle func(*Res) error,
+) error {
 	client, err := s.dial(ctx, a)
 	if err != nil {
 		return err

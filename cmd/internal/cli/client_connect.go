@@ -89,8 +89,10 @@ func socketError(path string, err error) error {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		advice = "no node runs here: start one with `pontoon serve`, or select one with --registry, --socket or --config"
 	case errors.Is(err, fs.ErrPermission):
-		return &exitError{exitUnavailable, fmt.Errorf("%s: the admin socket belongs to another user: run this command as root or as the user of the node (your user ID is %d): %w",
-			path, os.Geteuid(), fs.ErrPermission)}
+		err := fmt.Errorf("%s: the admin socket belongs to another user: "+
+			"run this command as root or as the user of the node (your user ID is %d): %w",
+			path, os.Geteuid(), fs.ErrPermission)
+		return &exitError{exitUnavailable, err}
 	}
 	return &exitError{exitUnavailable, fmt.Errorf("%s: %s", path, advice)}
 }

@@ -42,7 +42,8 @@ func newClusterInitSecrets(a *app) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&secrets.Cluster, "cluster-secret", "", "`NAME` of the Secret for the cluster secret, with the key haSharedSecret")
+	cmd.Flags().StringVar(&secrets.Cluster, "cluster-secret", "",
+		"`NAME` of the Secret for the cluster secret, with the key haSharedSecret")
 	cmd.Flags().StringVar(&secrets.Users, "users", "", "`NAME` of the Secret for the user admin, with the keys htpasswd and password")
 	return cmd
 }

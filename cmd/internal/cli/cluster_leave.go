@@ -26,17 +26,20 @@ func newClusterLeave(a *app) *cobra.Command {
 		Example: "  pontoon cluster leave --dry-run\n  pontoon cluster leave --yes",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			preview, err := call(cmd.Context(), a, memberService, memberClient.LeaveCluster, &adminv1.LeaveClusterRequest{Force: force, DryRun: true})
+			previewReq := &adminv1.LeaveClusterRequest{Force: force, DryRun: true}
+			preview, err := call(cmd.Context(), a, memberService, memberClient.LeaveCluster, previewReq)
 			if err != nil {
 				return err
 			}
 			if d.dryRun {
 				return a.show(preview, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s may leave\n", preview.GetId()) })
 			}
-			if err := a.confirmDelete(cmd, d, fmt.Sprintf("Node %s will leave the cluster permanently and stop.\n", preview.GetId())); err != nil {
+			summary := fmt.Sprintf("Node %s will leave the cluster permanently and stop.\n", preview.GetId())
+			if err := a.confirmDelete(cmd, d, summary); err != nil {
 				return err
 			}
-			res, err := call(cmd.Context(), a, memberService.withTimeout(leaveTimeout), memberClient.LeaveCluster, &adminv1.LeaveClusterRequest{Force: force})
+			req := &adminv1.LeaveClusterRequest{Force: force}
+			res, err := call(cmd.Context(), a, memberService.withTimeout(leaveTimeout), memberClient.LeaveCluster, req)
 			if err != nil {
 				return err
 			}

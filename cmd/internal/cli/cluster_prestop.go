@@ -32,7 +32,8 @@ func newClusterPrestop(a *app) *cobra.Command {
 			return pod.PreStop(cmd.Context(), prestopNode{a}, args[0], wait, a.getenv, cmd.OutOrStdout())
 		},
 	}
-	cmd.Flags().Var(newDurationFlag(&wait, 10*time.Minute), "wait", "how long to wait; the pod's grace period must cover this time plus the node's drain time")
+	cmd.Flags().Var(newDurationFlag(&wait, 10*time.Minute), "wait",
+		"how long to wait; the pod's grace period must cover this time plus the node's drain time")
 	return cmd
 }
 

@@ -76,12 +76,15 @@ func (a *app) recoverCluster(dataDir string, yes, manualUpgrade bool) (err error
 	}
 	writeLogPosition(a.out, before)
 	if !yes {
-		_, err = fmt.Fprint(a.out, "\nNothing was changed. Choose the remaining node with the highest last term, or if terms are equal, with the highest\n"+
+		_, err = fmt.Fprint(a.out, "\nNothing was changed. "+
+			"Choose the remaining node with the highest last term, or if terms are equal, with the highest\n"+
 			"last index. Run `pontoon cluster recover --yes` on that node only. See --help for details.\n")
 		return err
 	}
-	_, err = fmt.Fprintf(a.out, "\nRecovered: this node is the only voter, incarnation %d. Its log is committed up to entry %d, including unacknowledged writes.\n"+
-		"Start it. Then empty the data directories of all other nodes and start them: they join as new nodes.\n", r.Incarnation, before.LastIndex)
+	_, err = fmt.Fprintf(a.out, "\nRecovered: this node is the only voter, incarnation %d. "+
+		"Its log is committed up to entry %d, including unacknowledged writes.\n"+
+		"Start it. Then empty the data directories of all other nodes and start them: they join as new nodes.\n",
+		r.Incarnation, before.LastIndex)
 	return err
 }
 

@@ -25,7 +25,8 @@ func newClusterRemove(a *app) *cobra.Command {
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			remove := func(dryRun bool) (*adminv1.RemoveMemberResponse, error) {
-				return call(cmd.Context(), a, memberService, memberClient.RemoveMember, &adminv1.RemoveMemberRequest{Node: args[0], Force: force, DryRun: dryRun})
+				req := &adminv1.RemoveMemberRequest{Node: args[0], Force: force, DryRun: dryRun}
+				return call(cmd.Context(), a, memberService, memberClient.RemoveMember, req)
 			}
 			preview, err := remove(true)
 			if err != nil {
@@ -45,6 +46,7 @@ func newClusterRemove(a *app) *cobra.Command {
 		},
 	}
 	d.addTo(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if the cluster loses its quorum or no longer tolerates a node failure")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"remove the node even if the cluster loses its quorum or no longer tolerates a node failure")
 	return cmd
 }

@@ -23,8 +23,10 @@ func newClusterResume(a *app) *cobra.Command {
 	req := &adminv1.ResumeClusterRequest{}
 	cmd := &cobra.Command{
 		Use: "resume", Short: "Resume the background jobs of a restored or outdated cluster (never in a restore drill)",
-		Long: "A restored cluster serves pulls and pushes, but its mirrors, webhooks, scans, retention and cache eviction are paused: its data is\n" +
-			"out of date, and the original cluster may still be running. This command shows the paused jobs and which side of each mirror is\n" +
+		Long: "A restored cluster serves pulls and pushes, but its mirrors, webhooks, scans, retention and cache eviction are paused: " +
+			"its data is\n" +
+			"out of date, and the original cluster may still be running. " +
+			"This command shows the paused jobs and which side of each mirror is\n" +
 			"newer, asks for confirmation, and resumes the jobs. Do not run it in a restore drill.\n\n" +
 			"A cluster is outdated if its stores have a newer state, or another cluster has taken over. It then also rejects pushes.\n" +
 			"`pontoon status` says how to get the newer state back. Resuming loses that state, and requires --discard-newer.",
@@ -63,7 +65,9 @@ func (a *app) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, err
 	if !res.GetPaused() {
 		return false, a.showf(res, notPaused)
 	}
-	preview := fmt.Sprintf("restored from cluster %s as of %s; paused:\n  %s\nwould resume all of these; do not resume in a restore drill, "+
+	preview := fmt.Sprintf("restored from cluster %s as of %s; paused:\n"+
+		"  %s\n"+
+		"would resume all of these; do not resume in a restore drill, "+
 		"or while that cluster is running",
 		res.GetRestoredFrom(), a.formatTime(res.GetMoment()), strings.Join(res.GetWaiting(), "\n  "))
 	if res.GetOutdated() != "" {

@@ -29,7 +29,8 @@ func newClusterSecret(a *app) *cobra.Command {
 			}
 			err := config.WriteSecret(args[0])
 			if errors.Is(err, fs.ErrExist) {
-				return &exitError{exitConflict, fmt.Errorf("%s already exists and was not changed: delete it first if no node uses it", args[0])}
+				err := fmt.Errorf("%s already exists and was not changed: delete it first if no node uses it", args[0])
+				return &exitError{exitConflict, err}
 			}
 			if err != nil {
 				return err

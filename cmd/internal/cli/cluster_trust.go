@@ -41,7 +41,13 @@ func (a *app) writeTrust(w io.Writer, t *adminv1.GetTrustResponse) {
 	var rows [][]string
 	hasAuthorities := false
 	for _, n := range t.GetNodes() {
-		row := []string{n.GetId(), orDash(n.GetName()), formatTrustedKeys(n.GetSecrets()), orDash(n.GetCertificateName()), a.formatTime(n.GetCertificateExpires())}
+		row := []string{
+			n.GetId(),
+			orDash(n.GetName()),
+			formatTrustedKeys(n.GetSecrets()),
+			orDash(n.GetCertificateName()),
+			a.formatTime(n.GetCertificateExpires()),
+		}
 		if n.GetError() != "" {
 			row[2] = "UNREACHABLE"
 		}
@@ -59,7 +65,8 @@ func (a *app) writeTrust(w io.Writer, t *adminv1.GetTrustResponse) {
 	}
 	_, _ = fmt.Fprintf(w, "\nnext: %s\n", nextRotationStep("secret", t.GetNodes(), (*adminv1.NodeTrust).GetSecrets))
 	if hasAuthorities {
-		_, _ = fmt.Fprintf(w, "next for cluster.tls: %s\n", nextRotationStep("authority", t.GetNodes(), (*adminv1.NodeTrust).GetAuthorities))
+		_, _ = fmt.Fprintf(w, "next for cluster.tls: %s\n",
+			nextRotationStep("authority", t.GetNodes(), (*adminv1.NodeTrust).GetAuthorities))
 	}
 }
 
@@ -94,8 +101,16 @@ type rotation struct {
 }
 
 func newRotation(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
-	r := rotation{noun: noun, nodes: len(nodes), trustedBy: map[string][]string{}, signsOn: map[string][]string{}, missingOn: map[string][]string{}, connections: map[string]uint32{},
-		tokenNeeds: map[string]*adminv1.TokenNeed{}, tokensConfirmed: map[string]bool{}}
+	r := rotation{
+		noun:            noun,
+		nodes:           len(nodes),
+		trustedBy:       map[string][]string{},
+		signsOn:         map[string][]string{},
+		missingOn:       map[string][]string{},
+		connections:     map[string]uint32{},
+		tokenNeeds:      map[string]*adminv1.TokenNeed{},
+		tokensConfirmed: map[string]bool{},
+	}
 	for _, n := range nodes {
 		member := cmp.Or(n.GetName(), n.GetId())
 		if n.GetError() != "" {
@@ -164,7 +179,8 @@ func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv
 	}
 	for _, id := range r.order {
 		if len(r.missingOn[id]) > 0 {
-			return fmt.Sprintf("%s is trusted by %s but not by %s, and no node signs with it: to introduce it, add it there in second place; "+
+			return fmt.Sprintf("%s is trusted by %s but not by %s, and no node signs with it: "+
+				"to introduce it, add it there in second place; "+
 				"to retire it, remove it from the other nodes", id, joinWithAnd(r.trustedBy[id]), joinWithAnd(r.missingOn[id]))
 		}
 	}
@@ -172,7 +188,8 @@ func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv
 	case len(r.order) == 0:
 		return "no node reports what it trusts"
 	case len(r.order) == 1:
-		return fmt.Sprintf("no rotation is in progress: all %d nodes trust only %s. To rotate, add a new %s on every node, after the one that signs",
+		return fmt.Sprintf("no rotation is in progress: all %d nodes trust only %s. "+
+			"To rotate, add a new %s on every node, after the one that signs",
 			r.nodes, r.order[0], noun)
 	case len(r.signsOn) > 1:
 		var parts []string
@@ -216,7 +233,8 @@ func (r rotation) stepWithLiveTokens() string {
 				"If it is the old one, a node may have signed with it before its last start: %s", id, wait))
 		}
 	}
-	return strings.Join(parts, "; ") + ". If the old secret was stolen, do not wait: it can be used to forge any user's token until it is removed from every node"
+	return strings.Join(parts, "; ") + ". If the old secret was stolen, do not wait: " +
+		"it can be used to forge any user's token until it is removed from every node"
 }
 
 // stepWithOneSigner returns the next step when all nodes trust the same secrets and sign with the same one.
@@ -239,7 +257,8 @@ func (r rotation) stepWithOneSigner() string {
 			"or an attacker: remove the old one from every node to close it", joinWithAnd(busy))
 	}
 	return fmt.Sprintf("all %d nodes trust %s, %s signs. If %s is the new one: it is safe to make it sign on every node. "+
-		"If it is the old one: it is safe to remove it from every node", r.nodes, joinWithAnd(append([]string{signer}, idle...)), signer, joinWithAnd(idle))
+		"If it is the old one: it is safe to remove it from every node",
+		r.nodes, joinWithAnd(append([]string{signer}, idle...)), signer, joinWithAnd(idle))
 }
 
 // joinWithAnd joins words as in "a, b and c".

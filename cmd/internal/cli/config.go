@@ -15,7 +15,11 @@ import (
 )
 
 func newConfig(a *app) *cobra.Command {
-	return group("config", "Validate and print the configuration, and list all settings", newConfigCheck(a), newConfigPrint(a), newConfigKeys(a))
+	return group("config", "Validate and print the configuration, and list all settings",
+		newConfigCheck(a),
+		newConfigPrint(a),
+		newConfigKeys(a),
+	)
 }
 
 func newConfigCheck(a *app) *cobra.Command {
@@ -61,7 +65,8 @@ func newConfigCheck(a *app) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&syntaxOnly, "syntax-only", false, "do not check files, directories, addresses or buckets; use this to validate on another machine")
+	cmd.Flags().BoolVar(&syntaxOnly, "syntax-only", false,
+		"do not check files, directories, addresses or buckets; use this to validate on another machine")
 	return cmd
 }
 

@@ -36,7 +36,9 @@ func (a *app) confirm(cmd *cobra.Command, preview string) error {
 
 // previewAndDelete previews a deletion, asks for confirmation, and deletes. call sends the request, and must change
 // nothing if preview is set. describe prints a response, with an action such as "would remove".
-func previewAndDelete[T proto.Message](a *app, cmd *cobra.Command, d deleteFlags, call func(preview bool) (T, error), describe func(w io.Writer, action string, res T)) error {
+func previewAndDelete[T proto.Message](
+	a *app, cmd *cobra.Command, d deleteFlags, call func(preview bool) (T, error), describe func(w io.Writer, action string, res T),
+) error {
 	text := func(action string, res T) func(io.Writer) {
 		return func(w io.Writer) { describe(w, action, res) }
 	}

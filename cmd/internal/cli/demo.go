@@ -24,8 +24,10 @@ func newDemo(a *app) *cobra.Command {
 			"until you press Ctrl-C.\n\n" +
 			"The nodes are processes of this program. They listen on loopback addresses and store their data in a temporary\n" +
 			"directory.",
-		Example: "  pontoon demo\n  pontoon demo --sample                      # with logins and sample projects\n  pontoon demo --once --addr 127.0.0.1:0     # exit after the demonstration",
-		Args:    exactArgs(0),
+		Example: "  pontoon demo\n" +
+			"  pontoon demo --sample                      # with logins and sample projects\n" +
+			"  pontoon demo --once --addr 127.0.0.1:0     # exit after the demonstration",
+		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withQueuedOutput(func() error {
 				c.Out, c.JSON, c.Env, c.Status = a.out, a.wantsJSON(), withoutSettings(os.Environ()), nodeStatus
@@ -35,7 +37,8 @@ func newDemo(a *app) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&c.Once, "once", false, "exit after the demonstration")
 	cmd.Flags().BoolVar(&c.Keep, "keep", false, "keep the temporary directory with data and logs")
-	cmd.Flags().BoolVar(&c.Sample, "sample", false, "require logins, print them, and add projects with images, a chart, signatures, a policy and a robot account")
+	cmd.Flags().BoolVar(&c.Sample, "sample", false,
+		"require logins, print them, and add projects with images, a chart, signatures, a policy and a robot account")
 	cmd.Flags().StringVar(&c.Addr, "addr", "127.0.0.1:5000", "listen address of the load balancer")
 	return cmd
 }

@@ -27,7 +27,8 @@ var doctorService = newService(adminv1connect.NewDoctorServiceClient, connect.Wi
 func newDoctor(a *app) *cobra.Command {
 	var agentDataDir string
 	cmd := newDoctorWith(a, func(ctx context.Context) (*adminv1.ExamineResponse, error) { return a.diagnose(ctx, agentDataDir) })
-	cmd.Flags().StringVar(&agentDataDir, "agent-data-dir", agenthost.DefaultDataDir, "data `FOLDER` of this host's agent, which is checked if it has run here")
+	cmd.Flags().StringVar(&agentDataDir, "agent-data-dir", agenthost.DefaultDataDir,
+		"data `FOLDER` of this host's agent, which is checked if it has run here")
 	return cmd
 }
 
@@ -86,7 +87,8 @@ func (a *app) diagnose(ctx context.Context, agentDataDir string) (*adminv1.Exami
 func (a *app) loadConfigForSocket() (*config.Loaded, error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err == nil && a.socket != "" && a.configPath == "" && filepath.Dir(a.socket) != filepath.Clean(c.Cluster.DataDir) {
-		return nil, fmt.Errorf("this host was not checked, because the configuration of the node at %s is unknown: select it with --config", a.socket)
+		return nil, fmt.Errorf("this host was not checked, because the configuration of the node at %s is unknown: select it with --config",
+			a.socket)
 	}
 	return c, err
 }

@@ -16,7 +16,8 @@ func newDu(a *app) *cobra.Command {
 	req := &adminv1.MeasureSpaceRequest{}
 	cmd := &cobra.Command{
 		Use: "du [PATTERN | REPOSITORY@DIGEST]", Short: "Show the storage used by projects, repositories or tags",
-		Long: "Show the storage used by projects, repositories or tags, largest first. A tag's size includes its platforms and signatures.\n" +
+		Long: "Show the storage used by projects, repositories or tags, largest first. " +
+			"A tag's size includes its platforms and signatures.\n" +
 			"With a digest, the command measures one image and its platforms, regardless of its tags.\n\n" +
 			"  SIZE    all referenced layers, each counted once: SHARED + KEPT + FREES\n" +
 			"  SHARED  layers that other images also use\n" +
@@ -57,6 +58,7 @@ func (a *app) writeSpace(w io.Writer, res *adminv1.MeasureSpaceResponse) {
 		verb.Say(w, "%s", note)
 	}
 	if res.GetPartial() {
-		verb.Say(w, "only repositories that you may pull from are counted: if other repositories share these layers, a deletion frees less space")
+		verb.Say(w,
+			"only repositories that you may pull from are counted: if other repositories share these layers, a deletion frees less space")
 	}
 }

@@ -87,10 +87,12 @@ func (a *app) writeEvents(w io.Writer, res *adminv1.WatchEventsResponse) (err er
 		}
 	}
 	if gap := res.GetGap(); gap != nil {
-		line(&adminv1.WatchEventsResponse{Gap: gap}, "gap", gap.GetTime().AsTime().Format(time.RFC3339), gap.GetCause()+": list the tags again to get the current state")
+		advice := gap.GetCause() + ": list the tags again to get the current state"
+		line(&adminv1.WatchEventsResponse{Gap: gap}, "gap", gap.GetTime().AsTime().Format(time.RFC3339), advice)
 	}
 	for _, e := range res.GetEvents() {
-		line(e, e.GetId(), e.GetTime().AsTime().Format(time.RFC3339), e.GetAction(), strings.TrimSuffix(e.GetRepository()+":"+e.GetTag(), ":"),
+		line(e, e.GetId(), e.GetTime().AsTime().Format(time.RFC3339),
+			e.GetAction(), strings.TrimSuffix(e.GetRepository()+":"+e.GetTag(), ":"),
 			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser())+formatNewVulnerabilities(e), verb.Cell(e.GetCause()))
 	}
 	return err
@@ -103,5 +105,6 @@ func formatNewVulnerabilities(e *adminv1.Change) string {
 		return ""
 	}
 	worst := f.GetWorst()[0]
-	return fmt.Sprintf("  %d new from %s, most severe %q (%s) in %q", f.GetCount(), f.GetScanner(), worst.GetId(), worst.GetSeverity(), worst.GetPackage())
+	return fmt.Sprintf("  %d new from %s, most severe %q (%s) in %q",
+		f.GetCount(), f.GetScanner(), worst.GetId(), worst.GetSeverity(), worst.GetPackage())
 }

@@ -42,9 +42,11 @@ var exitCodes = []struct {
 	{exitFailure, "The command failed, or a check found a problem."},
 	{exitUsage, "Invalid arguments, flags or configuration."},
 	{exitNotFound, "The object was not found."},
-	{exitConflict, "Conflict: the object already exists, has changed or is in use, a lock is held, or `pontoon policy explain` finds a violation. " +
+	{exitConflict, "Conflict: the object already exists, has changed or is in use, " +
+		"a lock is held, or `pontoon policy explain` finds a violation. " +
 		"For `pontoon serve`: the node is no longer a cluster member, or the data directory of a single node was removed."},
-	{exitUnavailable, "Unavailable: no node responds, the node is not ready, the cluster has no quorum, or a timeout or limit was reached."},
+	{exitUnavailable,
+		"Unavailable: no node responds, the node is not ready, the cluster has no quorum, or a timeout or limit was reached."},
 	{exitWarnings, "`pontoon doctor` found only warnings."},
 	{exitDrift, "`pontoon apply --check` found drift: the registry differs from the files."},
 	{70, "The node stopped because its disk is not responding."},
@@ -152,7 +154,8 @@ func printError(w io.Writer, err error) {
 		text = strings.ReplaceAll(text, "\n", "\n  ")
 	}
 	first, _, _ := strings.Cut(text, " ")
-	if usage := (*usageError)(nil); !errors.As(err, &usage) || strings.TrimSuffix(first, ":") != "pontoon" { // a usage error already starts with the program name
+	// A usage error already starts with the program name.
+	if usage := (*usageError)(nil); !errors.As(err, &usage) || strings.TrimSuffix(first, ":") != "pontoon" {
 		text = "pontoon: " + text
 	}
 	_, _ = fmt.Fprintln(w, escapeLines(redact.Text(text)))

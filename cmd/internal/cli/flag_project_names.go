@@ -11,7 +11,8 @@ import (
 
 // checkProjectFlag returns a usage error if --project is given and is not the name of a project.
 func checkProjectFlag(cmd *cobra.Command) error {
-	if f := cmd.Flags().Lookup("project"); f.Changed && (strings.Contains(f.Value.String(), "/") || meta.ParseRepository(f.Value.String()) != nil) {
+	f := cmd.Flags().Lookup("project")
+	if f.Changed && (strings.Contains(f.Value.String(), "/") || meta.ParseRepository(f.Value.String()) != nil) {
 		return usageErrorf(cmd, "--project: got %.80q, expected the part of a repository name before the first slash", f.Value.String())
 	}
 	return nil

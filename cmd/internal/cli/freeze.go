@@ -35,10 +35,12 @@ func newFreezeCreate(a *app) *cobra.Command {
 	req := &adminv1.SetFreezeRequest{}
 	cmd := &cobra.Command{
 		Use: "create PATTERN", Short: "Freeze repositories: make them read-only for a limited time",
-		Long: "Make repositories read-only on all nodes and for all users, for up to 400 days. '**' matches all repositories. Rejected writes show\n" +
+		Long: "Make repositories read-only on all nodes and for all users, for up to 400 days. " +
+			"'**' matches all repositories. Rejected writes show\n" +
 			"the reason and the end time. Pulls, logins and backups continue. Freezing the same pattern again replaces your own freeze.",
-		Example: "  pontoon freeze create '**' --for 2h --reason 'bucket migration'\n  pontoon freeze create 'prod/**' --until 2027-01-04 --reason holidays",
-		Args:    rangeArgs(1, 1), PreRunE: nonEmptyFlags("for", "until"),
+		Example: "  pontoon freeze create '**' --for 2h --reason 'bucket migration'\n" +
+			"  pontoon freeze create 'prod/**' --until 2027-01-04 --reason holidays",
+		Args: rangeArgs(1, 1), PreRunE: nonEmptyFlags("for", "until"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Ttl, err = parseLifetime(cmd, "freeze", duration, until); err != nil {
 				return err
@@ -60,7 +62,10 @@ func newFreezeCreate(a *app) *cobra.Command {
 // repository named "delete".
 func newFreezeDelete(a *app, old implicitCreate) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "delete PATTERN", Aliases: []string{"end"}, Short: "Delete the freeze that has exactly this pattern", Example: "  pontoon freeze delete 'prod/**'",
+		Use:     "delete PATTERN",
+		Aliases: []string{"end"},
+		Short:   "Delete the freeze that has exactly this pattern",
+		Example: "  pontoon freeze delete 'prod/**'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if old.hasFlags(cmd) && len(args) == 0 && cmd.CalledAs() == cmd.Name() {
 				return old.run(cmd, []string{cmd.Name()})
@@ -110,7 +115,13 @@ func newFreezeList(a *app) *cobra.Command {
 func (a *app) writeFreezes(w io.Writer, all []*adminv1.Freeze) {
 	var rows [][]string
 	for _, f := range all {
-		rows = append(rows, []string{f.GetRepositories(), a.formatTime(f.GetUntil()), verb.Cell(f.GetSet().GetBy()), f.GetAuthority(), f.GetReason()})
+		rows = append(rows, []string{
+			f.GetRepositories(),
+			a.formatTime(f.GetUntil()),
+			verb.Cell(f.GetSet().GetBy()),
+			f.GetAuthority(),
+			f.GetReason(),
+		})
 	}
 	a.writeTable(w, "FROZEN\tUNTIL\tBY\tAS ADMIN OF\tREASON", rows)
 }

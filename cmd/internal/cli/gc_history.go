@@ -39,9 +39,19 @@ func (a *app) writeCycles(w io.Writer, cycles []*adminv1.Cycle) {
 	for _, c := range cycles {
 		n := c.GetCount()
 		reason := strings.ToLower(strings.TrimPrefix(c.GetTrigger().String(), "CYCLE_TRIGGER_"))
-		rows = append(rows, []string{strconv.FormatUint(c.GetId(), 10), a.formatTime(c.GetBegun()), words.Took(c), reason, words.Outcome(c.GetOutcome()),
-			strconv.FormatInt(n.GetMarked(), 10), formatCountAndSize(n.GetCondemnedBlobs(), n.GetCondemnedBytes()), formatCountAndSize(n.GetDeletedKeys(), n.GetDeletedBytes()),
-			formatCountAndSize(n.GetOrphanKeys(), n.GetOrphanBytes()), formatCountAndSize(c.GetKept().GetKeys(), c.GetKept().GetBytes()), orDash(c.GetTrouble())})
+		rows = append(rows, []string{
+			strconv.FormatUint(c.GetId(), 10),
+			a.formatTime(c.GetBegun()),
+			words.Took(c),
+			reason,
+			words.Outcome(c.GetOutcome()),
+			strconv.FormatInt(n.GetMarked(), 10),
+			formatCountAndSize(n.GetCondemnedBlobs(), n.GetCondemnedBytes()),
+			formatCountAndSize(n.GetDeletedKeys(), n.GetDeletedBytes()),
+			formatCountAndSize(n.GetOrphanKeys(), n.GetOrphanBytes()),
+			formatCountAndSize(c.GetKept().GetKeys(), c.GetKept().GetBytes()),
+			orDash(c.GetTrouble()),
+		})
 	}
 	a.writeTable(w, "CYCLE\tBEGUN\tTOOK\tWHY\tOUTCOME\tBLOBS\tCONDEMNED\tDELETED\tORPHANS\tWAITING\tTROUBLE", rows)
 }

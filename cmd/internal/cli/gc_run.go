@@ -41,7 +41,8 @@ func newGCRun(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.runGC(cmd, opts) },
 	}
 	cmd.Flags().BoolVar(&opts.wait, "wait", false, "wait for the cycle to finish; exit with code 1 if it was incomplete")
-	cmd.Flags().StringVar(&opts.expireBefore, "expire-backups-before", "", "expire backups older than this `TIME` (local unless it has a time zone) or age")
+	cmd.Flags().StringVar(&opts.expireBefore, "expire-backups-before", "",
+		"expire backups older than this `TIME` (local unless it has a time zone) or age")
 	flagAlias(cmd, "give-up-restore-before", "expire-backups-before")
 	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "expire backups without asking for confirmation")
 	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "list what would be collected, without changing anything")
@@ -79,7 +80,8 @@ func (a *app) runGC(cmd *cobra.Command, opts gcRunOptions) error {
 func parsePastTime(s string, now time.Time) (time.Time, error) {
 	at, ok := verb.ParseTimeOrAge(s, now, now.Location())
 	if !ok {
-		return time.Time{}, fmt.Errorf("got %q, expected now, a duration ago such as 72h, a day such as 2026-11-20, or a time such as 2026-11-20T15:04:05Z", s)
+		return time.Time{}, fmt.Errorf("got %q, expected now, a duration ago such as 72h, "+
+			"a day such as 2026-11-20, or a time such as 2026-11-20T15:04:05Z", s)
 	}
 	if at.After(now) {
 		return time.Time{}, fmt.Errorf("got %s, expected a time in the past", s)
@@ -118,7 +120,8 @@ func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreRespons
 		printLine("%s: %s", action, words.Restorable(b, a.formatTime))
 	}
 	for _, b := range res.GetHeld() {
-		printLine("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, a.formatTime))
+		printLine("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)",
+			words.Restorable(b, a.formatTime))
 	}
 	switch o := res.GetOldest(); {
 	case len(res.GetGivenUp()) == 0:
@@ -127,7 +130,8 @@ func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreRespons
 	case o == nil:
 		printLine("NO BACKUP WILL REMAIN: no earlier state can be restored, and deleted data is lost permanently")
 	case !o.GetComplete():
-		printLine("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete", a.formatTime(o.GetTime()))
+		printLine("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete",
+			a.formatTime(o.GetTime()))
 	default:
 		printLine("states before %s (index %d) can no longer be restored afterwards", a.formatTime(o.GetTime()), o.GetIndex())
 	}
@@ -137,7 +141,8 @@ func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreRespons
 // showGCPlan lists what a cycle would collect.
 func (a *app) showGCPlan(ctx context.Context) error {
 	req := &adminv1.PlanCycleRequest{}
-	err := stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.PlanCycle, req, func(m *adminv1.PlanCycleResponse) error {
+	untimed := collectionService.withTimeout(noTimeout)
+	err := stream(ctx, a, untimed, collectionClient.PlanCycle, req, func(m *adminv1.PlanCycleResponse) error {
 		if a.wantsJSON() {
 			return a.showJSONLine(m)
 		}
@@ -210,7 +215,8 @@ func (a *app) runGCCycle(ctx context.Context, wait bool) error {
 		a.showRetainedSpace(ctx)
 	}
 	if wait && last.GetCycle().GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_DONE {
-		return &exitError{exitFailure, fmt.Errorf("cycle %d is incomplete: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome())))}
+		reason := cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome()))
+		return &exitError{exitFailure, fmt.Errorf("cycle %d is incomplete: %s", last.GetCycle().GetId(), reason)}
 	}
 	return nil
 }

@@ -14,7 +14,9 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 	var d deleteFlags
 	req := &adminv1.AdoptStoreRequest{}
 	cmd := &cobra.Command{
-		Use: "take-ownership", Aliases: []string{"adopt"}, Short: "Take ownership of the object store, so that this cluster can delete from it",
+		Use:     "take-ownership",
+		Aliases: []string{"adopt"},
+		Short:   "Take ownership of the object store, so that this cluster can delete from it",
 		Long: "Only the cluster named in the store's ownership marker deletes from the store. A restored cluster serves pulls and\n" +
 			"pushes without the marker but deletes nothing, so a restore cannot harm a running cluster. When the old cluster is\n" +
 			"permanently gone, take ownership with --from. The old cluster then deletes nothing, even if it returns. Without\n" +
@@ -28,7 +30,8 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 			"Objects that the old cluster wrote are kept even after you delete their images here, because that cluster may still\n" +
 			"need them. Once it is gone, use --delete-epoch with its epoch. This deletes the objects of that epoch that were\n" +
 			"deleted here, and those that the old cluster received after the restore point. You cannot undo this.",
-		Example: "  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --dry-run\n  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --yes\n" +
+		Example: "  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --dry-run\n" +
+			"  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --yes\n" +
 			"  pontoon gc take-ownership --delete-epoch 6f1c2b3a --yes       # later, when you need nothing from the old cluster",
 		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -38,9 +41,12 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would change, without changing anything")
 	cmd.Flags().StringVar(&req.From, "from", "", "`ID` of the cluster that currently owns the store")
-	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "continue even if required layers are missing; copy them from the replica, or mark them as lost")
-	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "replace a permanently lost store with the current one; refill it from the replica, or mark all layers as lost")
-	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "delete-epoch", nil, "delete the objects of this `EPOCH` that this cluster does not use; can be repeated")
+	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false,
+		"continue even if required layers are missing; copy them from the replica, or mark them as lost")
+	cmd.Flags().BoolVar(&req.NewStore, "new-store", false,
+		"replace a permanently lost store with the current one; refill it from the replica, or mark all layers as lost")
+	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "delete-epoch", nil,
+		"delete the objects of this `EPOCH` that this cluster does not use; can be repeated")
 	flagAlias(cmd, "forget-epoch", "delete-epoch")
 	return cmd
 }
@@ -72,7 +78,8 @@ func (a *app) requestOwnership(ctx context.Context, req *adminv1.AdoptStoreReque
 	var out *adminv1.Adoption
 	p := a.startProgress()
 	defer p.end()
-	err := stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.AdoptStore, req, func(m *adminv1.AdoptStoreResponse) error {
+	untimed := collectionService.withTimeout(noTimeout)
+	err := stream(ctx, a, untimed, collectionClient.AdoptStore, req, func(m *adminv1.AdoptStoreResponse) error {
 		if s := m.GetSearch(); s != nil {
 			if a.wantsJSON() {
 				return nil // the result includes the totals
@@ -94,9 +101,11 @@ func ownershipPreview(preview *adminv1.Adoption, req *adminv1.AdoptStoreRequest)
 		case b == nil:
 			printLine("The store has no ownership marker. A marker will be created, and this cluster will then delete from the store.")
 		case req.GetFrom() == "": // The request would have been rejected for another cluster's marker.
-			printLine("The ownership marker names this cluster. It will be written again, and this cluster will then delete from the store.")
+			printLine("The ownership marker names this cluster. " +
+				"It will be written again, and this cluster will then delete from the store.")
 		default:
-			printLine("Ownership will move from cluster %s (epoch %s, swept through index %d) to this cluster. From then on, only this cluster deletes from the store.",
+			printLine("Ownership will move from cluster %s (epoch %s, swept through index %d) to this cluster. "+
+				"From then on, only this cluster deletes from the store.",
 				b.GetCluster(), b.GetEpoch(), b.GetSweptThrough())
 		}
 		if preview.GetSearch() {
@@ -115,7 +124,8 @@ func writeOwnershipResult(w io.Writer, result *adminv1.Adoption) {
 	if result.GetNeedless() {
 		_, _ = fmt.Fprintln(w, "this cluster already owns the store")
 	} else {
-		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n", result.GetAfter().GetSweptThrough())
+		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n",
+			result.GetAfter().GetSweptThrough())
 	}
 	if result.GetRefill() {
 		_, _ = fmt.Fprintln(w, "refilling the store from the replica, and taking a new backup: see `pontoon storage status`")

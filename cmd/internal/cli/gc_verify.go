@@ -28,7 +28,8 @@ func newGCVerify(a *app) *cobra.Command {
 			req := &adminv1.VerifyStoreRequest{MarkLost: mark}
 			var sum *adminv1.VerifySum
 			p := a.startProgress()
-			err := stream(cmd.Context(), a, collectionService.withTimeout(noTimeout), collectionClient.VerifyStore, req, func(m *adminv1.VerifyStoreResponse) error {
+			untimed := collectionService.withTimeout(noTimeout)
+			err := stream(cmd.Context(), a, untimed, collectionClient.VerifyStore, req, func(m *adminv1.VerifyStoreResponse) error {
 				sum = m.GetSum()
 				return a.showVerifyMessage(p, m)
 			})
@@ -79,8 +80,10 @@ func writeVerifySummary(w io.Writer, s *adminv1.VerifySum) {
 	if s.GetMarkedLost() > 0 {
 		printLine("%d layers were marked lost: push them again", s.GetMarkedLost())
 	}
-	printLine("checked %d manifests, %d references, %d blobs, %d keys, at index %d", s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
-	printLine("waiting to be deleted: %d keys (%s), and %d orphans (%s)", s.GetUnneededKeys(), units.Bytes(s.GetUnneededBytes()), s.GetOrphanKeys(), units.Bytes(s.GetOrphanBytes()))
+	printLine("checked %d manifests, %d references, %d blobs, %d keys, at index %d",
+		s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
+	printLine("waiting to be deleted: %d keys (%s), and %d orphans (%s)",
+		s.GetUnneededKeys(), units.Bytes(s.GetUnneededBytes()), s.GetOrphanKeys(), units.Bytes(s.GetOrphanBytes()))
 	printLine("the contents of layers were not read: to verify them, run `pontoon storage scrub --wait`")
 	if s.GetDifferences() == 0 {
 		printLine("clean: no differences")

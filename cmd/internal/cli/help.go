@@ -46,7 +46,8 @@ func (t topic) command() *cobra.Command {
 			if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
 				return cmd.Help()
 			}
-			return &usageError{text: fmt.Sprintf("%s %s: this is a help topic, not a command.\n%s", cmd.Root().Name(), cmd.CalledAs(), text)}
+			message := fmt.Sprintf("%s %s: this is a help topic, not a command.\n%s", cmd.Root().Name(), cmd.CalledAs(), text)
+			return &usageError{text: message}
 		},
 	}
 	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { _, _ = fmt.Fprintln(cmd.OutOrStdout(), text) })

@@ -2,7 +2,8 @@ package cli
 
 // topics are the topics of `pontoon help`. No search term may be the name of a command.
 var topics = []topic{
-	{"tutorial getting-started quickstart quick-start install installation", "demo, serve, setup", "tutorials/first-image.md tutorials/production-cluster.md",
+	{"tutorial getting-started quickstart quick-start install installation",
+		"demo, serve, setup", "tutorials/first-image.md tutorials/production-cluster.md",
 		`  pontoon demo     # try a three-node cluster on this machine
   pontoon serve    # run a registry on 127.0.0.1:5000
   pontoon setup    # generate the configuration of a production cluster`},
@@ -54,7 +55,8 @@ If the local disk of a node is full, pontoon status reports it.`},
   pontoon freeze create '**' --for 2h --reason 'moving the bucket'
   pontoon freeze delete '**'
   pontoon status       # shows why writes fail: a freeze, no quorum, a full disk or a storage error`},
-	{"password users passwd credentials htpasswd authentication auth", "auth.htpasswd; token create, user disable", "admin/auth/README.md user/login.md",
+	{"password users passwd credentials htpasswd authentication auth",
+		"auth.htpasswd; token create, user disable", "admin/auth/README.md user/login.md",
 		`Local users are listed in the file that auth.htpasswd.path sets. A running node reloads the file when it changes.
 
   htpasswd -Bc FILE alice              # create the file with its first user
@@ -96,7 +98,8 @@ developer, maintainer, admin, auditor or pinner.
   pontoon access apply access.yml --remove-rule initial    # the rule "initial" gives every user full access
   pontoon access check --as user:alice push team/app       # why a request is allowed or denied
   pontoon access subjects team/app                         # who has access`},
-	{"immutable immutable-tag tag-protection protect immutability protected overwrite", "access apply, with a protect section", "admin/immutable-tags.md",
+	{"immutable immutable-tag tag-protection protect immutability protected overwrite",
+		"access apply, with a protect section", "admin/immutable-tags.md",
 		`A tag protection rule restricts who can overwrite and delete tags. It also applies to admins, and to registries
 without authentication. This rule makes release tags immutable:
 
@@ -122,14 +125,16 @@ are always throttled. A client that exceeds a limit receives HTTP status 429 wit
   pontoon config keys | grep '^access\.'    # the settings
 
 To limit storage, see pontoon help quota.`},
-	{"sign signing image-signing signed cosign notation sigstore", "policy apply, signature list", "admin/image-signing.md admin/policies.md",
+	{"sign signing image-signing signed cosign notation sigstore",
+		"policy apply, signature list", "admin/image-signing.md admin/policies.md",
 		`Sign images with cosign or notation. A signature policy sets which tags require a signature, and by which signer.
 
   pontoon policy apply policy.yml --dry-run    # see --help for the file format
   pontoon signature list --unsigned            # tags without a trusted signature
   pontoon policy explain team/app:v1           # why an image passes or fails
   pontoon signature revocation create team/app:v1 --reason TEXT`},
-	{"scan cve vulnerabilities vulnerability-scanning scanning scanner trivy", "vulnerability list, policy explain", "admin/vulnerability-scanning.md admin/policies.md",
+	{"scan cve vulnerabilities vulnerability-scanning scanning scanner trivy",
+		"vulnerability list, policy explain", "admin/vulnerability-scanning.md admin/policies.md",
 		`To scan images for vulnerabilities, add Trivy or a Harbor scanner adapter to scan.scanners in the configuration.
 
   pontoon vulnerability list --severity high       # tags with high or critical vulnerabilities
@@ -195,13 +200,15 @@ To restore a deleted image, see pontoon help undelete.`},
 
 To use your own certificate, set http.tls.certificate and http.tls.key. A running node reloads the files when they change.
 To get a certificate through ACME, set http.tls.letsencrypt.`},
-	{"troubleshooting troubleshoot debug health ps info ping inspect", "doctor, status, cluster members", "admin/troubleshooting.md admin/doctor.md",
+	{"troubleshooting troubleshoot debug health ps info ping inspect",
+		"doctor, status, cluster members", "admin/troubleshooting.md admin/doctor.md",
 		`  pontoon doctor             # diagnose problems and suggest fixes
   pontoon status             # health of this node and its cluster
   pontoon cluster members    # state of each node
 
 Health probes can use /readyz, /livez and /startupz, which are also served at the registry's address.`},
-	{"slow metrics monitoring performance latency stats top", "status; log.slowrequest, /metrics", "admin/monitoring.md runbooks/slow-push.md",
+	{"slow metrics monitoring performance latency stats top",
+		"status; log.slowrequest, /metrics", "admin/monitoring.md runbooks/slow-push.md",
 		`  pontoon status       # unreachable nodes, frequent leader changes, storage errors
 
 Requests that take longer than log.slowrequest (2s) are logged with the duration of each phase. The listener at

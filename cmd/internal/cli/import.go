@@ -47,7 +47,8 @@ func withImportFlags(cmd *cobra.Command, o *importer.Options) *cobra.Command {
 	flags.BoolVar(&o.Overwrite, "overwrite", false, "overwrite existing tags that point to a different image")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be copied without changing anything")
 	flags.IntVar(&o.Parallel, "parallel", 8, "the number of images, and of layers, to copy in parallel")
-	flags.Var(newDurationFlag(&o.RetryTimeout, time.Minute), "retry-timeout", "how long to retry when the source or target is unavailable or rate-limited")
+	flags.Var(newDurationFlag(&o.RetryTimeout, time.Minute), "retry-timeout",
+		"how long to retry when the source or target is unavailable or rate-limited")
 	flagAlias(cmd, "patience", "retry-timeout")
 	return cmd
 }

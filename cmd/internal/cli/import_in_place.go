@@ -24,12 +24,16 @@ const importProgressInterval = 5 * time.Second
 func newImportInPlace(a *app) *cobra.Command {
 	req := &adminv1.AdoptRequest{}
 	cmd := &cobra.Command{
-		Use: "in-place STORE", Aliases: []string{"adopt"}, Short: "Import images from distribution's bucket or directory without copying layers",
+		Use:     "in-place STORE",
+		Aliases: []string{"adopt"},
+		Short:   "Import images from distribution's bucket or directory without copying layers",
 		Long: "Import images from a distribution bucket or directory that is configured in the stores setting. No layers are copied,\n" +
-			"and nothing is written to that store. Run the import while the old registry is in use, and again after you make it read-only.\n\n" +
+			"and nothing is written to that store. " +
+			"Run the import while the old registry is in use, and again after you make it read-only.\n\n" +
 			"A later run imports only the changes, and never undoes a push to this registry. If a run is interrupted, run it again.",
 		Example: "  pontoon import in-place old --dry-run\n  pontoon import in-place old\n  pontoon import in-place old --harbor harbor",
-		Args:    exactArgs(1), PreRunE: nonEmptyFlags("repositories", "harbor"),
+		Args:    exactArgs(1),
+		PreRunE: nonEmptyFlags("repositories", "harbor"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Store = args[0]
 			return a.importInPlace(cmd, req)
@@ -39,7 +43,8 @@ func newImportInPlace(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&req.Repositories, "repositories", "", "import only repositories that match this `pattern`, such as 'team/**'")
 	cmd.Flags().StringVar(&req.Harbor, "harbor", "", "for a Harbor store: read artifacts and tags from the Harbor API of this `remote`")
 	cmd.Flags().BoolVar(&req.WithoutTags, "without-tags", false, "continue even if the store contains no tags")
-	cmd.Flags().BoolVar(&req.Again, "reimport-deleted", false, "also import content that was imported earlier and then deleted from this registry")
+	cmd.Flags().BoolVar(&req.Again, "reimport-deleted", false,
+		"also import content that was imported earlier and then deleted from this registry")
 	flagAlias(cmd, "again", "reimport-deleted")
 	return cmd
 }
@@ -51,7 +56,8 @@ func (a *app) importInPlace(cmd *cobra.Command, req *adminv1.AdoptRequest) error
 		all.Counts, all.Notes, all.Warnings = m.GetCounts(), append(all.Notes, m.GetNotes()...), append(all.Warnings, m.GetWarnings()...)
 		if n := m.GetCounts(); time.Since(lastProgress) >= importProgressInterval {
 			lastProgress = time.Now()
-			verb.Say(cmd.ErrOrStderr(), "so far: %s listed, %s, %s, %s", verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()),
+			verb.Say(cmd.ErrOrStderr(), "so far: %s listed, %s, %s, %s",
+				verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()),
 				verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetNewTags()+n.GetMovedTags(), "tag"))
 		}
 		return nil
@@ -67,7 +73,8 @@ func (a *app) importInPlace(cmd *cobra.Command, req *adminv1.AdoptRequest) error
 		return err
 	}
 	if n.GetFailedTags()+n.GetFailedRepositories() > 0 {
-		return fmt.Errorf("%s and %s cannot be imported; see the notes for the reasons", verb.Count(n.GetFailedTags(), "tag"), countRepositories(n.GetFailedRepositories()))
+		return fmt.Errorf("%s and %s cannot be imported; see the notes for the reasons",
+			verb.Count(n.GetFailedTags(), "tag"), countRepositories(n.GetFailedRepositories()))
 	}
 	return nil
 }
@@ -86,7 +93,8 @@ func writeImportResult(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.Adop
 	if req.GetDryRun() {
 		action = "would import"
 	}
-	verb.Say(w, "listed %s of %s in %v", verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()), took.Round(100*time.Millisecond))
+	verb.Say(w, "listed %s of %s in %v",
+		verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()), took.Round(100*time.Millisecond))
 	verb.Say(w, "%s %s, %s of %s, and %s of tags", action, verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetBlobs(), "blob"),
 		units.Bytes(n.GetBytes()), verb.Count(n.GetFormerValues(), "former value"))
 	verb.Say(w, "tags: %d new, %d moved, %d deleted, %d unchanged, %d kept as they were written here",

@@ -18,7 +18,8 @@ func newImportMigrate(a *app) *cobra.Command {
 	var wait, stop bool
 	cmd := &cobra.Command{
 		Use: "migrate STORE", Aliases: []string{"settle"}, Short: "Copy the layers of an in-place import to the cluster's own store",
-		Long: "Copy the layers of an in-place import to the cluster's own store, so that the old store is no longer needed. The leader copies\n" +
+		Long: "Copy the layers of an in-place import to the cluster's own store, so that the old store is no longer needed. " +
+			"The leader copies\n" +
 			"in the background while pulls and pushes continue, and a new leader resumes the work. The old store is not modified.\n\n" +
 			"Buckets on the same endpoint use server-side copies, and directories on the same file system use hard links.\n" +
 			"Otherwise the data passes through the leader, within the store's bandwidth limit.",
@@ -50,7 +51,8 @@ func newImportMigrate(a *app) *cobra.Command {
 			return a.showLegacyStore(cmd, args[0])
 		},
 	}
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until no layer is served from the old store; copying continues if this command is interrupted")
+	cmd.Flags().BoolVar(&wait, "wait", false,
+		"wait until no layer is served from the old store; copying continues if this command is interrupted")
 	cmd.Flags().BoolVar(&stop, "stop", false, "stop copying after the current batch")
 	consent.Flags(cmd)
 	return cmd

@@ -30,7 +30,8 @@ func newImportRegistry(a *app) *cobra.Command {
 			})
 		},
 	}, &o)
-	cmd.Flags().StringVar(&caFile, "source-ca", "", "`FILE` with the CA certificate of the source (default: the system CAs and docker's certs.d)")
+	cmd.Flags().StringVar(&caFile, "source-ca", "",
+		"`FILE` with the CA certificate of the source (default: the system CAs and docker's certs.d)")
 	cmd.Flags().Float64Var(&o.RequestsPerSecond, "requests", 0, "maximum requests per second to the source; 0 means no limit")
 	aws.addTo(cmd, "this shell")
 	return cmd

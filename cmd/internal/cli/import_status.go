@@ -19,7 +19,8 @@ func newImportStatus(a *app) *cobra.Command {
 		Example: "  pontoon import status\n  pontoon import status old -o json",
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, &adminv1.ListOldStoresRequest{Name: cmp.Or(args...)})
+			req := &adminv1.ListOldStoresRequest{Name: cmp.Or(args...)}
+			res, err := call(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, req)
 			if err != nil {
 				return err
 			}
@@ -44,7 +45,8 @@ func (a *app) getLegacyStore(cmd *cobra.Command, name string, brief bool) (*admi
 	if name == "" {
 		return nil, usageErrorf(cmd, "STORE is empty")
 	}
-	res, err := call(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, &adminv1.ListOldStoresRequest{Name: name, Brief: brief})
+	req := &adminv1.ListOldStoresRequest{Name: name, Brief: brief}
+	res, err := call(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, req)
 	if err != nil {
 		return nil, err
 	}
@@ -109,11 +111,13 @@ func legacyStoreState(s *adminv1.OldStore) string {
 	case served && s.GetGivenUp():
 		return "decommissioned: layers are served from it, and garbage collection deletes the unused ones"
 	case served:
-		return fmt.Sprintf("in use: the old registry's garbage-collect could delete layers until `pontoon import migrate %s` has copied them", s.GetName())
+		return fmt.Sprintf("in use: the old registry's garbage-collect could delete layers "+
+			"until `pontoon import migrate %s` has copied them", s.GetName())
 	case unused && s.GetNeededByBackup() != "":
 		return fmt.Sprintf("no layer is served from it, but backup %s still needs it", s.GetNeededByBackup())
 	case unused && s.GetGivenUp():
 		return "decommissioned: no layer is served from it, and garbage collection deletes the unused objects"
 	}
-	return "no longer needed: you can delete its docker/ folder and its entry in the stores setting" // other folders may belong to the cluster's own store
+	// Other folders may belong to the cluster's own store.
+	return "no longer needed: you can delete its docker/ folder and its entry in the stores setting"
 }

@@ -87,7 +87,8 @@ func (a *app) waitForLock(ctx context.Context, opts lockOptions) (lockGrant, err
 	defer tick.Stop()
 	for {
 		sent := time.Now()
-		res, err := call(ctx, a, lockService, lockClient.AcquireLock, &adminv1.AcquireLockRequest{Name: opts.name, Holder: opts.holder, Ttl: durationpb.New(opts.ttl)})
+		req := &adminv1.AcquireLockRequest{Name: opts.name, Holder: opts.holder, Ttl: durationpb.New(opts.ttl)}
+		res, err := call(ctx, a, lockService, lockClient.AcquireLock, req)
 		if err == nil {
 			return lockGrant{res.GetToken(), sent.Add(opts.ttl)}, nil
 		}
@@ -133,7 +134,8 @@ func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, co
 		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", opts.name, context.Cause(ctx))}
 	}
 	// Release the lock even if ctx was canceled by a signal.
-	_, err := call(context.WithoutCancel(ctx), a, lockService, lockClient.ReleaseLock, &adminv1.ReleaseLockRequest{Name: opts.name, Token: g.token})
+	req := &adminv1.ReleaseLockRequest{Name: opts.name, Token: g.token}
+	_, err := call(context.WithoutCancel(ctx), a, lockService, lockClient.ReleaseLock, req)
 	if runErr != nil {
 		return runErr
 	}

@@ -39,7 +39,8 @@ func newLogin(a *app) *cobra.Command {
 	flags.StringVar(&opts.TokenFile, "id-token", "", "`FILE` with the ID token of a job, or - for standard input")
 	flags.StringVar(&opts.Audience, "audience", "", "on GitHub Actions: fetch the job's ID token for this `AUDIENCE`")
 	flags.StringVar(&opts.Robot, "robot", "", "`NAME` of the robot account, if several accounts trust the job")
-	flags.StringVar(&opts.expires, "expires", "", "the secret expires after this `TIME`, such as 30m or 2d (default and maximum: the issuer's lifetime)")
+	flags.StringVar(&opts.expires, "expires", "",
+		"the secret expires after this `TIME`, such as 30m or 2d (default and maximum: the issuer's lifetime)")
 	flags.BoolVar(&opts.Print, "print", false, "print the secret instead of storing it")
 	return cmd
 }
@@ -50,14 +51,15 @@ func (f *loginFlags) validate(cmd *cobra.Command) error {
 	var err error
 	f.Lifetime, err = config.ParseDuration(cmp.Or(f.expires, "0s"))
 	switch {
-	case err != nil || f.expires != "" && f.Lifetime < time.Second:
+	case err != nil || (f.expires != "" && f.Lifetime < time.Second):
 		return usageErrorf(cmd, "--expires: got %q, expected a duration such as 30m, 12h or 2d", f.expires)
 	case f.TokenFile != "" && f.Audience != "":
 		return usageErrorf(cmd, "--id-token and --audience cannot be used together")
 	case f.Device && f.Port != 0:
 		return usageErrorf(cmd, "--device and --port cannot be used together")
 	case job && (f.Device || f.Port != 0 || f.Provider != ""):
-		return usageErrorf(cmd, "--provider, --device and --port are for interactive login, and cannot be used with --id-token or --audience")
+		return usageErrorf(cmd,
+			"--provider, --device and --port are for interactive login, and cannot be used with --id-token or --audience")
 	case !job && f.Robot != "":
 		return usageErrorf(cmd, "--robot needs --id-token or --audience")
 	}

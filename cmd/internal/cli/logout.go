@@ -9,7 +9,8 @@ import (
 func newLogout(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "logout HOST[:PORT]", Short: "Log out: revoke and remove the stored credentials",
-		Long: "Remove the stored credentials, even if the registry is unreachable. A secret that was issued for an ID token is also revoked.\n" +
+		Long: "Remove the stored credentials, even if the registry is unreachable. " +
+			"A secret that was issued for an ID token is also revoked.\n" +
 			"Other secrets stay valid, because they may be shared.",
 		Example: "  pontoon logout registry.example.com",
 		Args:    exactArgs(1),
@@ -31,7 +32,8 @@ func (a *app) logOut(cmd *cobra.Command, host string) error {
 	case revoked:
 		verb.Say(cmd.OutOrStdout(), "Logged out of %s. The secret was revoked.", r.Host())
 	case removed:
-		verb.Say(cmd.OutOrStdout(), "Logged out of %s. Nothing was revoked: the secret was no longer valid, or was not issued for an ID token.", r.Host())
+		verb.Say(cmd.OutOrStdout(), "Logged out of %s. "+
+			"Nothing was revoked: the secret was no longer valid, or was not issued for an ID token.", r.Host())
 	default:
 		verb.Say(cmd.OutOrStdout(), "No login is stored for %s.", r.Host())
 	}

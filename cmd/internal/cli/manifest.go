@@ -19,10 +19,12 @@ func newManifest(a *app) *cobra.Command {
 func newManifestList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list REPOSITORY", Short: "List the manifests of a repository, tagged or not",
-		Example: "  pontoon manifest list team/app\n  pontoon manifest list team/app -o json | jq -r '.manifests[] | select(.tags == []) | .digest'",
-		Args:    exactArgs(1),
+		Example: "  pontoon manifest list team/app\n" +
+			"  pontoon manifest list team/app -o json | jq -r '.manifests[] | select(.tags == []) | .digest'",
+		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := callPages(cmd.Context(), a, repositoryService, repositoryClient.ListManifests, &adminv1.ListManifestsRequest{Repository: args[0], PageSize: pageSize})
+			req := &adminv1.ListManifestsRequest{Repository: args[0], PageSize: pageSize}
+			all, err := callPages(cmd.Context(), a, repositoryService, repositoryClient.ListManifests, req)
 			if err != nil {
 				return err
 			}
@@ -54,13 +56,15 @@ func newManifestDelete(a *app) *cobra.Command {
 				return err
 			}
 			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveManifestResponse, error) {
-				return call(cmd.Context(), a, repositoryService.withTimeout(noTimeout), repositoryClient.RemoveManifest, &adminv1.RemoveManifestRequest{
+				untimed := repositoryService.withTimeout(noTimeout)
+				return call(cmd.Context(), a, untimed, repositoryClient.RemoveManifest, &adminv1.RemoveManifestRequest{
 					Repository: repository, Digest: digest, Preview: preview, ForEver: permanent, Whole: recursive,
 				})
 			}, func(w io.Writer, action string, res *adminv1.RemoveManifestResponse) {
 				writeDeletedManifest(w, action, repository, res)
 				if recursive && !res.GetWhole() {
-					_, _ = fmt.Fprintln(w, "its platforms and signatures are kept: --recursive takes effect only after the upgrade is finalized")
+					_, _ = fmt.Fprintln(w,
+						"its platforms and signatures are kept: --recursive takes effect only after the upgrade is finalized")
 				}
 				a.writeTrashOutcome(w, res, permanent, "manifest restore "+args[0])
 			})
@@ -89,5 +93,6 @@ func writeDeletedManifest(w io.Writer, action, repository string, res *adminv1.R
 }
 
 func newManifestRestore(a *app) *cobra.Command {
-	return (&restorer{app: a}).newCommand(formDigest, "Restore a deleted manifest and its tags", "  pontoon manifest restore team/app@sha256:...")
+	return (&restorer{app: a}).newCommand(formDigest, "Restore a deleted manifest and its tags",
+		"  pontoon manifest restore team/app@sha256:...")
 }

@@ -19,8 +19,10 @@ import (
 func newManifestShow(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "show REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show the layers, configuration and referrers of an image",
-		Long: "Show an image's platforms or layers, the images that share them, its configuration, and its signatures, SBOMs and other referrers.\n" +
-			"For the layers of one platform, use that platform's digest. This command requires pull permission, but is not counted as a pull.",
+		Long: "Show an image's platforms or layers, the images that share them, " +
+			"its configuration, and its signatures, SBOMs and other referrers.\n" +
+			"For the layers of one platform, use that platform's digest. " +
+			"This command requires pull permission, but is not counted as a pull.",
 		Example: "  pontoon manifest show team/app:v1\n  pontoon manifest show team/app@sha256:... -o json | jq '.configuration.labels'",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -121,12 +123,21 @@ func (a *app) writeImageContents(w io.Writer, res *adminv1.DescribeImageResponse
 	var platforms, layers [][]string
 	for _, platform := range res.GetOutline().GetPlatforms() {
 		if platform.GetDigest() != res.GetManifest().GetDigest() {
-			platforms = append(platforms, []string{imageText(platform.GetName() + " " + platform.GetOsVersion()), platform.GetDigest(), storedSize(platform)})
+			platforms = append(platforms, []string{
+				imageText(platform.GetName() + " " + platform.GetOsVersion()),
+				platform.GetDigest(),
+				storedSize(platform),
+			})
 		}
 	}
 	table("PLATFORM\tDIGEST\tSIZE", platforms)
 	for _, l := range res.GetLayers() {
-		layers = append(layers, []string{l.GetDigest(), storedSize(l), sharingImages(l), imageText(meta.Line(cmp.Or(l.GetCreatedBy(), l.GetTitle()), 100))})
+		layers = append(layers, []string{
+			l.GetDigest(),
+			storedSize(l),
+			sharingImages(l),
+			imageText(meta.Line(cmp.Or(l.GetCreatedBy(), l.GetTitle()), 100)),
+		})
 	}
 	table("LAYER\tSIZE\tSHARED WITH\tMADE BY", layers)
 	if n := res.GetUnlistedLayers(); n > 0 {
@@ -166,7 +177,14 @@ func sharingImages(l *adminv1.Layer) string {
 
 func (a *app) referrerRows(all []*adminv1.Referrer, indent string) (rows [][]string) {
 	for _, r := range all {
-		rows = append(rows, []string{indent + r.GetKind(), r.GetDigest(), imageText(r.GetArtifactType()), units.Bytes(r.GetSize()), a.formatTime(r.GetPushed()), imageText(r.GetPlatform())})
+		rows = append(rows, []string{
+			indent + r.GetKind(),
+			r.GetDigest(),
+			imageText(r.GetArtifactType()),
+			units.Bytes(r.GetSize()),
+			a.formatTime(r.GetPushed()),
+			imageText(r.GetPlatform()),
+		})
 		rows = append(rows, a.referrerRows(r.GetReferrers(), indent+"  ")...)
 	}
 	return rows

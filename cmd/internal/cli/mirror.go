@@ -18,9 +18,17 @@ var mirrorService = newService(adminv1connect.NewMirrorServiceClient)
 
 func newMirror(a *app) *cobra.Command {
 	return withProjectNames(group("mirror", "Replicate images to and from other registries",
-		newMirrorCreate(a), newMirrorUpdate(a), newMirrorList(a), newMirrorShow(a), newMirrorRun(a), newMirrorVerify(a), newMirrorClearFailures(a), newMirrorDelete(a),
+		newMirrorCreate(a),
+		newMirrorUpdate(a),
+		newMirrorList(a),
+		newMirrorShow(a),
+		newMirrorRun(a),
+		newMirrorVerify(a),
+		newMirrorClearFailures(a),
+		newMirrorDelete(a),
 		newMirrorPauseOrResume(a, "pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
-		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME)))
+		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME),
+	))
 }
 
 func (a *app) controlMirror(cmd *cobra.Command, name string, control metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
@@ -96,7 +104,8 @@ func newMirrorDelete(a *app) *cobra.Command {
 		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a mirror, keeping the images in both registries",
 		Example: "  pontoon mirror delete team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], "remove this mirror; the images are kept in both registries"); !yes {
+			const change = "remove this mirror; the images are kept in both registries"
+			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], change); !yes {
 				return err
 			}
 			res, err := call(cmd.Context(), a, mirrorService, mirrorClient.RemoveMirror, &adminv1.RemoveMirrorRequest{Name: args[0]})

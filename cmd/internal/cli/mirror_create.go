@@ -71,7 +71,8 @@ func (mf *mirrorFlags) applyTo(cmd *cobra.Command, rule *metav1.MirrorRule) (err
 func newMirrorCreate(a *app) *cobra.Command {
 	req, flags := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, &mirrorFlags{overwrite: objectfile.OverwriteModes[0]}
 	cmd := &cobra.Command{
-		Use: "create [PROJECT/]NAME SOURCE TARGET", Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
+		Use:   "create [PROJECT/]NAME SOURCE TARGET",
+		Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
 		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
 			"Either SOURCE or TARGET is a local repository or pattern. The other is REMOTE:PATTERN, or REMOTE: to keep the same names.\n" +
 			"A push mirror replicates after every push. A pull mirror runs on its --schedule, or when you run `pontoon mirror run`.\n" +
@@ -80,7 +81,8 @@ func newMirrorCreate(a *app) *cobra.Command {
 		Example: "  pontoon mirror create team/dr 'team/**' team/standby:\n" +
 			"  pontoon mirror create team/releases 'team/**' 'team/quay:acme/**' --tag 'v*' --overwrite never\n" +
 			"  pontoon mirror create team/alpine hub:library/alpine team/alpine --tag '3.*' --schedule @daily",
-		Args: exactArgs(3), PreRunE: nonEmptyFlags("tag", "except-tag", "schedule", "overwrite", "bandwidth"),
+		Args:    exactArgs(3),
+		PreRunE: nonEmptyFlags("tag", "except-tag", "schedule", "overwrite", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
 			rule := req.GetRule()

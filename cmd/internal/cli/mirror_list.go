@@ -66,13 +66,22 @@ func (a *app) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 			run = "running"
 		}
 		rows = append(rows, []string{
-			m.GetName(), source, target, formatDeletes(r), m.GetState(), events, m.GetLag().AsDuration().Round(time.Second).String(), formatAtLeast(m.GetFailed(), m.GetMoreFailed()), run,
+			m.GetName(),
+			source,
+			target,
+			formatDeletes(r),
+			m.GetState(),
+			events,
+			m.GetLag().AsDuration().Round(time.Second).String(),
+			formatAtLeast(m.GetFailed(), m.GetMoreFailed()),
+			run,
 		})
 		if m.GetReason() != "" {
 			warnings = append(warnings, m.GetName()+": "+m.GetReason())
 		}
 		if last := cmp.Or(m.GetRunning(), m.GetLastRun()); last.GetReason() == "trimmed" {
-			warnings = append(warnings, m.GetName()+": events were trimmed before the mirror processed them, so its run of "+a.formatTime(last.GetBegun())+
+			warnings = append(warnings, m.GetName()+": events were trimmed before the mirror processed them, "+
+				"so its run of "+a.formatTime(last.GetBegun())+
 				" compares all tags. Deletions among those events are not replicated")
 		}
 		for _, f := range m.GetFailures() {
@@ -80,7 +89,13 @@ func (a *app) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 			if f.GetDeletion() {
 				subject += " (deletion)"
 			}
-			failures = append(failures, []string{f.GetRepository(), subject, a.formatTime(f.GetSince()), a.formatTime(f.GetNextTry()), f.GetReason()})
+			failures = append(failures, []string{
+				f.GetRepository(),
+				subject,
+				a.formatTime(f.GetSince()),
+				a.formatTime(f.GetNextTry()),
+				f.GetReason(),
+			})
 		}
 	}
 	a.writeTable(w, "NAME\tSOURCE\tTARGET\tDELETES\tSTATE\tEVENTS BEHIND\tLAG\tFAILED\tLAST RUN", rows)

@@ -26,7 +26,8 @@ func newMirrorRun(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "run NAME", Short: "Run a mirror now: compare all tags, copy differences and retry failures",
 		Long: "Compare all tags now, copy the differences and retry failures. If a run is in progress, the new run starts after it.\n" +
-			"The run continues on the leader if this command exits. The exit code is 1 if tags failed, or if the remote failed for a minute.",
+			"The run continues on the leader if this command exits. " +
+			"The exit code is 1 if tags failed, or if the remote failed for a minute.",
 		Example: "  pontoon mirror run team/alpine", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			request, err := a.controlMirror(cmd, args[0], metav1.Steering_STEERING_RUN)
@@ -65,16 +66,19 @@ func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, requestIndex uin
 			if connect.CodeOf(err) != connect.CodeUnavailable || time.Since(lastHealthy) >= mirrorFailureTimeout {
 				return nil, err
 			}
-		case m.GetLastRun().GetAnswers() >= requestIndex && (m.GetFailed() > 0 || !m.GetMoreFailed() && m.GetRunning().GetReason() != "failures"):
+		case m.GetLastRun().GetAnswers() >= requestIndex &&
+			(m.GetFailed() > 0 || (!m.GetMoreFailed() && m.GetRunning().GetReason() != "failures")):
 			return m, nil
 		case state == "active":
 			lastHealthy = time.Now()
 		case state != "failing" || time.Since(lastHealthy) >= mirrorFailureTimeout:
-			return nil, fmt.Errorf("mirror %s is %s, and its run will continue when the mirror is active again: %s", name, state, m.GetReason())
+			return nil, fmt.Errorf("mirror %s is %s, and its run will continue when the mirror is active again: %s",
+				name, state, m.GetReason())
 		}
 		if m.GetRunning() != nil && time.Since(lastProgress) >= mirrorProgressInterval {
 			lastProgress = time.Now()
-			verb.Say(cmd.ErrOrStderr(), "%s: %s", cmp.Or(m.GetReason(), m.GetRunning().GetRepository(), name), formatMirrorCount(m.GetRunning().GetCount()))
+			verb.Say(cmd.ErrOrStderr(), "%s: %s",
+				cmp.Or(m.GetReason(), m.GetRunning().GetRepository(), name), formatMirrorCount(m.GetRunning().GetCount()))
 		}
 		select {
 		case <-cmd.Context().Done():

@@ -19,7 +19,8 @@ func newMirrorVerify(a *app) *cobra.Command {
 	req := &adminv1.VerifyMirrorRequest{}
 	cmd := &cobra.Command{
 		Use: "verify NAME", Short: "Check that the target of a mirror has all images of the source",
-		Long: "Compare this cluster, at a single log index, with the remote: every source tag with its platforms, layers and signatures.\n" +
+		Long: "Compare this cluster, at a single log index, with the remote: " +
+			"every source tag with its platforms, layers and signatures.\n" +
 			"Nothing is changed. The exit code is 1 if a tag is missing, different or incomplete, and 5 if the remote does not respond.\n" +
 			"Tags that exist only at the target are listed, but are not failures.",
 		Example: "  pontoon mirror verify team/dr", Args: nameArg,
@@ -58,7 +59,13 @@ func (a *app) writeMirrorDifferences(w io.Writer, r *adminv1.VerifyMirrorRespons
 	var rows [][]string
 	for _, d := range r.GetDifferences() {
 		rows = append(rows, []string{
-			d.GetRepository(), verb.Cell(d.GetTag()), d.GetKind(), short(d.GetHere()), short(d.GetThere()), verb.Cell(d.GetNewer()), verb.Cell(d.GetReason()),
+			d.GetRepository(),
+			verb.Cell(d.GetTag()),
+			d.GetKind(),
+			short(d.GetHere()),
+			short(d.GetThere()),
+			verb.Cell(d.GetNewer()),
+			verb.Cell(d.GetReason()),
 		})
 	}
 	slices.SortFunc(rows, slices.Compare)

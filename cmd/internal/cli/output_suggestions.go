@@ -50,7 +50,13 @@ func addLocalFlags(text, flags string, applies func(words []string) bool) string
 // connectionFlags returns the flags that selected the node or registry, quoted for a shell.
 func (a *app) connectionFlags() string {
 	var words []string
-	for _, flag := range [][2]string{{"--registry", a.registry.Registry}, {"--registry-ca", a.registry.CA}, {"--socket", a.socket}, {"--config", a.configPath}} {
+	targetFlags := [][2]string{
+		{"--registry", a.registry.Registry},
+		{"--registry-ca", a.registry.CA},
+		{"--socket", a.socket},
+		{"--config", a.configPath},
+	}
+	for _, flag := range targetFlags {
 		if flag[1] != "" && (flag[0] != "--registry" || !strings.Contains(flag[1], "@")) { // an address with "@" may hold a password
 			words = append(words, flag[0], suggest.ShellWord(flag[1]))
 		}
@@ -61,8 +67,8 @@ func (a *app) connectionFlags() string {
 // callsNode reports whether a command sends its requests to the node or registry that the connection flags select.
 func callsNode(cmd *cobra.Command) bool {
 	path := commandPath(cmd)
-	return cmd.HasParent() && !slices.Contains(localCommands, path) &&
-		!slices.Contains([]string{"login", "logout", "credential-provider", "setup", "help", "version", "config keys", "robot generate-secret"}, path)
+	withoutNode := []string{"login", "logout", "credential-provider", "setup", "help", "version", "config keys", "robot generate-secret"}
+	return cmd.HasParent() && !slices.Contains(localCommands, path) && !slices.Contains(withoutNode, path)
 }
 
 // commandPath returns the words of a command without the name of the program.

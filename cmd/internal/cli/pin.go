@@ -67,14 +67,20 @@ func newPinList(a *app) *cobra.Command {
 		Example: "  pontoon pin list 'team/**'",
 		Args:    rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := streamAll(cmd.Context(), a, pinService, pinClient.ListPins, &adminv1.ListPinsRequest{Repositories: optionalArg(args)})
+			req := &adminv1.ListPinsRequest{Repositories: optionalArg(args)}
+			all, err := streamAll(cmd.Context(), a, pinService, pinClient.ListPins, req)
 			if err != nil {
 				return err
 			}
 			return a.show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, pin := range all.GetPins() {
-					rows = append(rows, []string{pin.GetRepository() + "@" + pin.GetDigest(), pin.GetName(), verb.Cell(pin.GetSet().GetBy()), a.formatTime(pin.GetUntil())})
+					rows = append(rows, []string{
+						pin.GetRepository() + "@" + pin.GetDigest(),
+						pin.GetName(),
+						verb.Cell(pin.GetSet().GetBy()),
+						a.formatTime(pin.GetUntil()),
+					})
 				}
 				a.writeTable(w, "IMAGE\tNAME\tBY\tUNTIL", rows)
 			})

@@ -34,7 +34,8 @@ func newPinKubernetes(a *app) *cobra.Command {
 	pinner := &podPinner{app: a}
 	cmd := &cobra.Command{
 		Use: "kubernetes [-]", Short: "Pin the images that the pods of a Kubernetes cluster use",
-		Long: "Pin the images from this registry that Kubernetes pods are running or waiting for. With -, the pod list is read from standard input.\n" +
+		Long: "Pin the images from this registry that Kubernetes pods are running or waiting for. " +
+			"With -, the pod list is read from standard input.\n" +
 			"Otherwise, run the command in a pod whose service account can list pods in all namespaces.\n\n" +
 			"Run it at a much shorter interval than --for. Pins of images that are no longer used expire automatically. A missing image\n" +
 			"causes a warning. Exit codes: 1 some pins were rejected, and the others were created; 3 no pod uses any of the hosts.",
@@ -52,7 +53,8 @@ func newPinKubernetes(a *app) *cobra.Command {
 			return pinner.pinAll(cmd, ttl)
 		},
 	}
-	cmd.Flags().StringSliceVar(&pinner.census.Hosts, "host", nil, "a `HOST[:PORT]` that pods use for this registry, in addition to --registry (repeatable)")
+	cmd.Flags().StringSliceVar(&pinner.census.Hosts, "host", nil,
+		"a `HOST[:PORT]` that pods use for this registry, in addition to --registry (repeatable)")
 	cmd.Flags().StringVar(&pinner.duration, "for", "7d", "the duration of the pins")
 	cmd.Flags().StringVar(&pinner.name, "name", "kubernetes", pinNameUsage)
 	cmd.Flags().BoolVar(&pinner.dryRun, "dry-run", false, "list the images without contacting the registry")
@@ -63,7 +65,8 @@ func (p *podPinner) collectHosts(cmd *cobra.Command) error {
 	if registry := cmd.Flag("registry").Value.String(); registry != "" {
 		p.census.Hosts = append(p.census.Hosts, path.Base(registry)) // remove the scheme
 	}
-	if len(p.census.Hosts) == 0 || slices.ContainsFunc(p.census.Hosts, func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }) {
+	invalidHost := func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }
+	if len(p.census.Hosts) == 0 || slices.ContainsFunc(p.census.Hosts, invalidHost) {
 		return usageErrorf(cmd, "--host or --registry is required, with the HOST[:PORT] that pods use in their image names")
 	}
 	return nil
@@ -86,8 +89,9 @@ func (p *podPinner) findImages(cmd *cobra.Command, source string) error {
 func (p *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
 	images, all, rejected := p.census.Images(), &adminv1.ListPinsResponse{}, 0
 	if len(images) == 0 {
-		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: use --host to add other names of this registry",
-			verb.Count(p.census.Pods, "pod"), verb.Cell(p.census.Hosts...)))
+		err := fmt.Errorf("no image of %s is from %s: use --host to add other names of this registry",
+			verb.Count(p.census.Pods, "pod"), verb.Cell(p.census.Hosts...))
+		return connect.NewError(connect.CodeNotFound, err)
 	}
 	pinned := map[string]bool{}
 	for _, image := range images {
@@ -125,7 +129,8 @@ func (p *podPinner) pinOne(ctx context.Context, image pod.Image, ttl *durationpb
 	if p.dryRun {
 		return &adminv1.Pin{Repository: image.Repository, Digest: image.Reference, Name: p.name}, nil
 	}
-	res, err := call(ctx, p.app, pinService, pinClient.SetPin, &adminv1.SetPinRequest{Repository: image.Repository, Reference: image.Reference, Name: p.name, Ttl: ttl})
+	req := &adminv1.SetPinRequest{Repository: image.Repository, Reference: image.Reference, Name: p.name, Ttl: ttl}
+	res, err := call(ctx, p.app, pinService, pinClient.SetPin, req)
 	if connect.CodeOf(err) == connect.CodeNotFound && image.Otherwise != "" {
 		return p.pinOne(ctx, pod.Image{Repository: image.Repository, Reference: image.Otherwise}, ttl)
 	}

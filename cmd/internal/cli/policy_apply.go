@@ -31,7 +31,8 @@ func newPolicyApply(a *app) *cobra.Command {
 			"  signers:\n    - {name: release, key: cosign.pub}\n" +
 			"  require:    # signature policies\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
 			"  gates:      # vulnerability policies\n" +
-			"    - {name: no-high, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
+			"    - {name: no-high, repositories: team/**, tags: prod-*, " +
+			"severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
 			"The exit code is 4 if the policy was changed after the preview.",
 		Example: "  pontoon policy apply policy.yml --dry-run\n  pontoon policy apply policy.yml --project team",
 		Args:    rangeArgs(1, 1),
@@ -62,7 +63,8 @@ func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, project, path stri
 	difference, removes := verdictfile.Difference(current, file.Policy)
 	if removes && file.Ragged > 0 {
 		return &config.Error{Problems: []config.Problem{config.ProblemAt(path, file.Ragged, "",
-			"may be truncated: it does not end with a newline, and it removes part of the current policy. If the file is complete, add a newline")}}
+			"may be truncated: it does not end with a newline, and it removes part of the current policy. "+
+				"If the file is complete, add a newline")}}
 	}
 	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: current.GetRevision(), Preview: true}
 	preview, err := a.setPolicy(ctx, project, req)
@@ -110,7 +112,8 @@ func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) stri
 	if len(rows) > 0 {
 		a.writeTable(w, "TAG\tRULE\tREASON", rows)
 	}
-	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass", verb.Count(preview.GetTags(), "existing tag"), preview.GetUnmet())
+	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass",
+		verb.Count(preview.GetTags(), "existing tag"), preview.GetUnmet())
 	if n := len(preview.GetExamples()); int64(n) < preview.GetUnmet() {
 		fmt.Fprintf(w, " (the first %d are shown)", n)
 	}

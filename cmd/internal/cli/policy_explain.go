@@ -22,14 +22,17 @@ func newPolicyExplain(a *app) *cobra.Command {
 	var wait time.Duration
 	req := &adminv1.ExplainVerdictRequest{}
 	cmd := &cobra.Command{
-		Use: "explain REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show an image's signatures and vulnerabilities, and why it passes or fails",
+		Use:   "explain REPOSITORY:TAG|REPOSITORY@DIGEST",
+		Short: "Show an image's signatures and vulnerabilities, and why it passes or fails",
 		Long: "Show an image's signatures, vulnerabilities, SBOMs and VEX statements, the result of each policy rule, and how to\n" +
 			"fix violations. For a tag, the rules that match the tag are evaluated. For a digest, all rules of the repository\n" +
 			"are evaluated. With --tag, the command checks whether that tag can be set to the image.\n\n" +
 			"Exit codes: 0 the image passes; 3 the image does not exist; 4 a rule denies it; 5 it is not verified or scanned\n" +
 			"yet, or no node responds.",
-		Example: "  pontoon policy explain team/app:v1\n  pontoon policy explain team/app@sha256:... --tag prod-1 --wait 5m     # in a pipeline",
-		Args:    rangeArgs(1, 1), PreRunE: nonEmptyFlags("tag", "severity"),
+		Example: "  pontoon policy explain team/app:v1\n" +
+			"  pontoon policy explain team/app@sha256:... --tag prod-1 --wait 5m     # in a pipeline",
+		Args:    rangeArgs(1, 1),
+		PreRunE: nonEmptyFlags("tag", "severity"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Repository, req.Reference, err = parseImageOrPattern(cmd, args[0], true); err != nil {
 				return err
@@ -60,7 +63,9 @@ func newPolicyExplain(a *app) *cobra.Command {
 }
 
 // waitForEvaluation polls until no rule is waiting for a verification or a scan, or until the time end.
-func (a *app) waitForEvaluation(ctx context.Context, req *adminv1.ExplainVerdictRequest, end time.Time) (*adminv1.ExplainVerdictResponse, error) {
+func (a *app) waitForEvaluation(
+	ctx context.Context, req *adminv1.ExplainVerdictRequest, end time.Time,
+) (*adminv1.ExplainVerdictResponse, error) {
 	for {
 		res, err := call(ctx, a, verdictService, verdictClient.ExplainVerdict, req)
 		if res.GetStanding() != rulePending || !time.Now().Before(end) {
@@ -84,7 +89,13 @@ func (a *app) writeSignatures(w io.Writer, res *adminv1.ExplainVerdictResponse) 
 	}
 	for _, s := range res.GetSignatures() {
 		text := reportText(s.GetFormat()) + " signature " + s.GetId()
-		for _, line := range [][2]string{{"signer", s.GetSigner()}, {"subject", s.GetIdentity()}, {"key", cmp.Or(s.GetKeys()...)}, {"reason", s.GetReason()}} {
+		details := [][2]string{
+			{"signer", s.GetSigner()},
+			{"subject", s.GetIdentity()},
+			{"key", cmp.Or(s.GetKeys()...)},
+			{"reason", s.GetReason()},
+		}
+		for _, line := range details {
 			if line[1] != "" {
 				text += "\n            " + line[0] + ": " + reportText(line[1])
 			}
@@ -102,9 +113,11 @@ func (a *app) writeSignatures(w io.Writer, res *adminv1.ExplainVerdictResponse) 
 func (a *app) writeScanReports(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 	verb.Say(w, "vulnerabilities: %s", formatVulnerabilities(res.GetImage()))
 	for _, r := range res.GetReports() {
-		verb.Say(w, "\nscan of %s by %s: %s", shortDigest(r.GetPlatform()), r.GetScanner(), strings.TrimSuffix(r.GetOutcome()+": "+reportText(r.GetTrouble()), ": -"))
+		outcome := strings.TrimSuffix(r.GetOutcome()+": "+reportText(r.GetTrouble()), ": -")
+		verb.Say(w, "\nscan of %s by %s: %s", shortDigest(r.GetPlatform()), r.GetScanner(), outcome)
 		if r.GetScanned() != nil {
-			verb.Say(w, "last scanned %s in %v by %s, with a database from %s", a.formatTime(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond),
+			verb.Say(w, "last scanned %s in %v by %s, with a database from %s",
+				a.formatTime(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond),
 				reportText(r.GetProgram()), a.formatTime(r.GetDatabaseTime()))
 		}
 		if len(r.GetCovered()) > 0 {
@@ -113,7 +126,13 @@ func (a *app) writeScanReports(w io.Writer, res *adminv1.ExplainVerdictResponse)
 		var rows [][]string
 		for _, f := range r.GetFindings() {
 			rows = append(rows, []string{
-				reportText(f.GetId()), f.GetSeverity(), reportText(f.GetPackage()), reportText(f.GetVersion()), reportText(f.GetFixed()), a.formatTime(f.GetFirstSeen()), vulnerabilityNote(f),
+				reportText(f.GetId()),
+				f.GetSeverity(),
+				reportText(f.GetPackage()),
+				reportText(f.GetVersion()),
+				reportText(f.GetFixed()),
+				a.formatTime(f.GetFirstSeen()),
+				vulnerabilityNote(f),
 			})
 		}
 		if len(rows) > 0 {
@@ -149,7 +168,8 @@ func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag stri
 		verb.Say(w, "no policy rule applies to this image")
 	}
 	for _, r := range image.GetRulings() {
-		verb.Say(w, "%s %s: %s", policyKind(r.GetKind()), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+reportText(r.GetWhy()), ": -"))
+		result := strings.TrimSuffix(r.GetStanding()+": "+reportText(r.GetWhy()), ": -")
+		verb.Say(w, "%s %s: %s", policyKind(r.GetKind()), r.GetRule(), result)
 		if r.GetDeniesUnscanned() {
 			verb.Say(w, "  fails closed: an image without a completed scan is denied")
 		} else if r.GetKind() == "gate" {
@@ -188,7 +208,8 @@ func suggestFix(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 		if r.GetDeniesProjectExemptions() {
 			admin = "a registry-wide admin"
 		}
-		return fmt.Sprintf("rebuild it with the fixed packages, or have %s run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
+		return fmt.Sprintf("rebuild it with the fixed packages, "+
+			"or have %s run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
 			admin, reportText(strings.Join(res.GetBlocking(), " ")), image.GetRepository())
 	case len(r.GetFindings()) > 0:
 		return "rebuild it with the fixed packages"
@@ -199,5 +220,6 @@ func suggestFix(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 	case len(r.GetSigners()) == 0:
 		return "push an image that the rule can check"
 	}
-	return "have it signed by " + verb.Cell(r.GetSigners()...) + ", with cosign or notation, as REGISTRY/" + image.GetRepository() + "@" + image.GetDigest()
+	return "have it signed by " + verb.Cell(r.GetSigners()...) +
+		", with cosign or notation, as REGISTRY/" + image.GetRepository() + "@" + image.GetDigest()
 }

@@ -30,7 +30,8 @@ func addPolicyProjectFlag(cmd *cobra.Command, project *string) {
 func (a *app) registryPolicy(ctx context.Context) (*adminv1.GetVerdictPolicyResponse, error) {
 	res, err := call(ctx, a, verdictService, verdictClient.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
 	if denial, ok := errors.AsType[*connect.Error](err); ok && denial.Code() == connect.CodePermissionDenied {
-		return nil, connect.NewError(denial.Code(), fmt.Errorf("%s. For the policy of one project, add --project PROJECT", denial.Message()))
+		err := fmt.Errorf("%s. For the policy of one project, add --project PROJECT", denial.Message())
+		return nil, connect.NewError(denial.Code(), err)
 	}
 	return res, err
 }
@@ -55,7 +56,9 @@ func (a *app) currentPolicy(ctx context.Context, project string) (*metav1.Verdic
 }
 
 // setPolicy sets or previews the policy of a project, or the registry-wide policy if project is empty.
-func (a *app) setPolicy(ctx context.Context, project string, req *adminv1.SetVerdictPolicyRequest) (*adminv1.SetVerdictPolicyResponse, error) {
+func (a *app) setPolicy(
+	ctx context.Context, project string, req *adminv1.SetVerdictPolicyRequest,
+) (*adminv1.SetVerdictPolicyResponse, error) {
 	if project == "" {
 		return call(ctx, a, verdictService.withTimeout(policyPreviewTimeout), verdictClient.SetVerdictPolicy, req)
 	}

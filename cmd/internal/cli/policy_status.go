@@ -57,7 +57,13 @@ func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, e
 			return a.show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, t := range all.GetTags() {
-					rows = append(rows, []string{t.GetRepository() + ":" + t.GetTag(), shortDigest(t.GetDigest()), formatSigners(t), formatVulnerabilities(t), formatPolicyStatus(t)})
+					rows = append(rows, []string{
+						t.GetRepository() + ":" + t.GetTag(),
+						shortDigest(t.GetDigest()),
+						formatSigners(t),
+						formatVulnerabilities(t),
+						formatPolicyStatus(t),
+					})
 				}
 				a.writeTable(w, "IMAGE\tDIGEST\tSIGNED\tVULNERABILITIES\tPOLICY", rows)
 			})

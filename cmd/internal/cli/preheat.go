@@ -22,7 +22,8 @@ func newPreheat(a *app) *cobra.Command {
 	req := &adminv1.PreheatRequest{}
 	cmd := &cobra.Command{
 		Use: "preheat " + formTag + "|" + formDigest, Short: "Download an image to the agents of hosts before a rollout",
-		Long: "Download an image's large layers into the caches of the selected hosts' agents. The hosts share the layers with each other.\n" +
+		Long: "Download an image's large layers into the caches of the selected hosts' agents. " +
+			"The hosts share the layers with each other.\n" +
 			"You must be allowed to pull the image, and be a registry admin or be listed in the setting agents.preheat.\n\n" +
 			"The exit code is 1 if any host fails. Hosts that are offline at the start are skipped. If you interrupt the command, the\n" +
 			"hosts finish their current layers, and the next preheat continues with the others.",
@@ -45,7 +46,8 @@ func newPreheat(a *app) *cobra.Command {
 		},
 	}
 	addHostsFlag(cmd, &req.Hosts)
-	cmd.Flags().StringVar(&req.Platform, "platform", "", "download this `OS/ARCH[/VARIANT]` on all selected hosts (default: each host's own)")
+	cmd.Flags().StringVar(&req.Platform, "platform", "",
+		"download this `OS/ARCH[/VARIANT]` on all selected hosts (default: each host's own)")
 	return cmd
 }
 

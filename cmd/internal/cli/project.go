@@ -17,7 +17,14 @@ var browseService = newService(adminv1connect.NewBrowseServiceClient)
 
 func newProject(a *app) *cobra.Command {
 	return group("project", "Manage projects, their members and their immutable tags",
-		newProjectCreate(a), newProjectList(a), newProjectShow(a), newProjectUpdate(a), newProjectDelete(a), newProjectMember(a), newProjectImmutable(a))
+		newProjectCreate(a),
+		newProjectList(a),
+		newProjectShow(a),
+		newProjectUpdate(a),
+		newProjectDelete(a),
+		newProjectMember(a),
+		newProjectImmutable(a),
+	)
 }
 
 func newProjectList(a *app) *cobra.Command {
@@ -41,8 +48,15 @@ func newProjectList(a *app) *cobra.Command {
 				rows := make([][]string, 0, len(all))
 				for _, r := range all {
 					rows = append(rows, []string{
-						r.GetName(), fmt.Sprint(r.GetRepositories()), fmt.Sprint(r.GetTags()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated()),
-						a.formatTime(r.GetLastPushed()), fmt.Sprint(r.GetPulls()), orDash(r.GetVisibility()), orDash(r.GetDescription()),
+						r.GetName(),
+						fmt.Sprint(r.GetRepositories()),
+						fmt.Sprint(r.GetTags()),
+						units.Bytes(r.GetBytes()),
+						a.formatTime(r.GetCreated()),
+						a.formatTime(r.GetLastPushed()),
+						fmt.Sprint(r.GetPulls()),
+						orDash(r.GetVisibility()),
+						orDash(r.GetDescription()),
 					})
 				}
 				a.writeTable(w, "PROJECT\tREPOSITORIES\tTAGS\tSIZE\tCREATED\tLAST PUSH\tPULLS\tVISIBILITY\tDESCRIPTION", rows)

@@ -48,7 +48,9 @@ func newProjectCreate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showWarned(cmd, res, func(w io.Writer) { verb.Say(w, "created the %s project %s", res.GetProject().GetVisibility(), args[0]) })
+			return a.showWarned(cmd, res, func(w io.Writer) {
+				verb.Say(w, "created the %s project %s", res.GetProject().GetVisibility(), args[0])
+			})
 		},
 	}
 	cmd.Flags().StringVar(&req.Description, "description", "", "one line that describes the project")
@@ -132,7 +134,8 @@ func newProjectDelete(a *app) *cobra.Command {
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.DeleteProjectResponse, error) {
-				return call(cmd.Context(), a, projectService, projectClient.DeleteProject, &adminv1.DeleteProjectRequest{Project: args[0], DryRun: preview})
+				req := &adminv1.DeleteProjectRequest{Project: args[0], DryRun: preview}
+				return call(cmd.Context(), a, projectService, projectClient.DeleteProject, req)
 			}, func(w io.Writer, action string, res *adminv1.DeleteProjectResponse) {
 				verb.Say(w, "%s project %s with", action, args[0])
 				for _, line := range res.GetDeleted() {

@@ -16,7 +16,11 @@ import (
 )
 
 func newProjectImmutable(a *app) *cobra.Command {
-	return group("immutable", "Manage the immutable tags of a project", newProjectImmutableAdd(a), newProjectImmutableList(a), newProjectImmutableRemove(a))
+	return group("immutable", "Manage the immutable tags of a project",
+		newProjectImmutableAdd(a),
+		newProjectImmutableList(a),
+		newProjectImmutableRemove(a),
+	)
 }
 
 func newProjectImmutableAdd(a *app) *cobra.Command {
@@ -38,7 +42,8 @@ func newProjectImmutableAdd(a *app) *cobra.Command {
 					*exempt = nil
 				}
 			}
-			res, err := call(cmd.Context(), a, projectService, projectClient.SetProjectProtection, &adminv1.SetProjectProtectionRequest{Project: args[0], Protection: p})
+			req := &adminv1.SetProjectProtectionRequest{Project: args[0], Protection: p}
+			res, err := call(cmd.Context(), a, projectService, projectClient.SetProjectProtection, req)
 			if err != nil {
 				return err
 			}
@@ -51,8 +56,10 @@ func newProjectImmutableAdd(a *app) *cobra.Command {
 	f.StringSliceVar(&p.Tags, "tags", nil, "the tag patterns to protect")
 	f.StringSliceVar(&p.ExceptTags, "except-tags", nil, "tag patterns that stay mutable")
 	f.StringSliceVar(&p.Repositories, "repositories", nil, "repository patterns in the project (default: the whole project)")
-	f.StringSliceVar(&p.Move, "move", []string{policy.Nobody}, "the subjects that may still move the tags, nobody, or anyone with push permission")
-	f.StringSliceVar(&p.Delete, "delete", []string{policy.Nobody}, "the subjects that may still delete the tags, nobody, or anyone with delete permission")
+	f.StringSliceVar(&p.Move, "move", []string{policy.Nobody},
+		"the subjects that may still move the tags, nobody, or anyone with push permission")
+	f.StringSliceVar(&p.Delete, "delete", []string{policy.Nobody},
+		"the subjects that may still delete the tags, nobody, or anyone with delete permission")
 	return cmd
 }
 
@@ -62,7 +69,8 @@ func newProjectImmutableList(a *app) *cobra.Command {
 		Example: "  pontoon project immutable list payments",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, projectService, projectClient.ListProjectProtections, &adminv1.ListProjectProtectionsRequest{Project: args[0]})
+			req := &adminv1.ListProjectProtectionsRequest{Project: args[0]}
+			res, err := call(cmd.Context(), a, projectService, projectClient.ListProjectProtections, req)
 			if err != nil {
 				return err
 			}
@@ -75,8 +83,13 @@ func newProjectImmutableList(a *app) *cobra.Command {
 						source = "access rules"
 					}
 					rows = append(rows, []string{
-						p.GetName(), join(p.GetRepositories(), policy.ProjectPattern(args[0])), verb.Cell(p.GetTags()...), verb.Cell(p.GetExceptTags()...),
-						join(p.GetMove(), objectfile.Unrestricted), join(p.GetDelete(), objectfile.Unrestricted), source,
+						p.GetName(),
+						join(p.GetRepositories(), policy.ProjectPattern(args[0])),
+						verb.Cell(p.GetTags()...),
+						verb.Cell(p.GetExceptTags()...),
+						join(p.GetMove(), objectfile.Unrestricted),
+						join(p.GetDelete(), objectfile.Unrestricted),
+						source,
 					})
 				}
 				a.writeTable(w, "RULE\tREPOSITORIES\tTAGS\tEXCEPT\tMOVE\tDELETE\tDEFINED IN", rows)

@@ -13,7 +13,11 @@ import (
 const forceLastAdminUsage = "allow the project to lose its last admin"
 
 func newProjectMember(a *app) *cobra.Command {
-	return group("member", "Manage the members of a project and their roles", newProjectMemberAdd(a), newProjectMemberList(a), newProjectMemberRemove(a))
+	return group("member", "Manage the members of a project and their roles",
+		newProjectMemberAdd(a),
+		newProjectMemberList(a),
+		newProjectMemberRemove(a),
+	)
 }
 
 func newProjectMemberAdd(a *app) *cobra.Command {
@@ -22,7 +26,8 @@ func newProjectMemberAdd(a *app) *cobra.Command {
 		Use: "add PROJECT SUBJECT", Aliases: []string{"update"}, Short: "Add a member to a project, or change the member's role",
 		Long: "Add a member to a project, or change the member's role. SUBJECT is user:NAME, group:NAME, robot:NAME, or everybody for\n" +
 			"all who log in. `pontoon access apply` does not change members.",
-		Example: "  pontoon project member add payments user:ann --role developer\n  pontoon project member add payments group:sre --role admin\n" +
+		Example: "  pontoon project member add payments user:ann --role developer\n" +
+			"  pontoon project member add payments group:sre --role admin\n" +
 			"  pontoon project member add base robot:payments/ci --role viewer",
 		Args: exactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -50,18 +55,30 @@ func newProjectMemberList(a *app) *cobra.Command {
 		Example: "  pontoon project member list payments",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, projectService, projectClient.ListProjectMembers, &adminv1.ListProjectMembersRequest{Project: args[0]})
+			req := &adminv1.ListProjectMembersRequest{Project: args[0]}
+			res, err := call(cmd.Context(), a, projectService, projectClient.ListProjectMembers, req)
 			if err != nil {
 				return err
 			}
 			return a.showWarned(cmd, res, func(w io.Writer) {
 				var members, rules [][]string
 				for _, m := range res.GetMembers() {
-					members = append(members, []string{m.GetSubject(), m.GetRole(), policy.MemberRule(args[0], m.GetRole()), orDash(m.GetAdded().GetActor())})
+					members = append(members, []string{
+						m.GetSubject(),
+						m.GetRole(),
+						policy.MemberRule(args[0], m.GetRole()),
+						orDash(m.GetAdded().GetActor()),
+					})
 				}
 				a.writeTable(w, "MEMBER\tROLE\tRULE\tADDED BY", members)
 				for _, r := range res.GetRules() {
-					rules = append(rules, []string{r.GetName(), r.GetRole(), verb.Cell(r.GetWho()...), verb.Cell(r.GetRepositories()...), verb.Cell(r.GetTags()...)})
+					rules = append(rules, []string{
+						r.GetName(),
+						r.GetRole(),
+						verb.Cell(r.GetWho()...),
+						verb.Cell(r.GetRepositories()...),
+						verb.Cell(r.GetTags()...),
+					})
 				}
 				if len(rules) > 0 {
 					verb.Say(w, "")

@@ -13,10 +13,13 @@ import (
 func newPromote(a *app) *cobra.Command {
 	req := &adminv1.PromoteRequest{}
 	cmd := &cobra.Command{
-		Use: "promote " + formTag + "|" + formDigest + " " + formTag, Short: "Promote an image to another repository without copying layers",
-		Long: "Tag an image in another repository, together with its platforms, signatures and SBOMs. No layers are copied, and the source is kept.\n" +
+		Use:   "promote " + formTag + "|" + formDigest + " " + formTag,
+		Short: "Promote an image to another repository without copying layers",
+		Long: "Tag an image in another repository, together with its platforms, signatures and SBOMs. " +
+			"No layers are copied, and the source is kept.\n" +
 			"A pull-through cache first fetches the parts of the image that it lacks, also with --dry-run.\n" +
-			"As with a push, an existing tag is overwritten unless it is protected. The tag is set last: if a promotion is interrupted, run it again.",
+			"As with a push, an existing tag is overwritten unless it is protected. " +
+			"The tag is set last: if a promotion is interrupted, run it again.",
 		Example: "  pontoon promote staging/app:rc7 prod/app:v7 --dry-run\n  pontoon promote staging/app@sha256:... prod/app:v7",
 		Args:    rangeArgs(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -35,7 +38,8 @@ func newPromote(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&req.Preview, "dry-run", false, "show what would change without changing anything")
-	cmd.Flags().BoolVar(&req.ReplaceAttached, "replace-attached", false, "replace the image's cosign tags in the target, even if this removes signatures")
+	cmd.Flags().BoolVar(&req.ReplaceAttached, "replace-attached", false,
+		"replace the image's cosign tags in the target, even if this removes signatures")
 	return cmd
 }
 

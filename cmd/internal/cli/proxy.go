@@ -33,7 +33,9 @@ func (a *app) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, erro
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(res.GetProxies(), func(proxy *adminv1.Proxy) bool { return proxy.GetRepositories() == objectfile.CachePattern(prefix) })
+	i := slices.IndexFunc(res.GetProxies(), func(proxy *adminv1.Proxy) bool {
+		return proxy.GetRepositories() == objectfile.CachePattern(prefix)
+	})
 	if i < 0 {
 		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon proxy list`", objectfile.CachePattern(prefix))
 	}
@@ -42,7 +44,10 @@ func (a *app) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, erro
 
 func newProxyList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List pull-through caches with their usage and upstream errors", Example: "  pontoon proxy list", Args: exactArgs(0),
+		Use:     "list",
+		Short:   "List pull-through caches with their usage and upstream errors",
+		Example: "  pontoon proxy list",
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), a, proxyService, proxyClient.ListProxies, &adminv1.ListProxiesRequest{})
 			if err != nil {
@@ -76,9 +81,16 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 			from += " (" + proxy.GetUpstream() + ")"
 		}
 		rows = append(rows, []string{
-			proxy.GetRepositories(), from, verb.Cell(proxy.GetAllow()...), verb.Cell(proxy.GetNamespaces()...),
-			proxyDuration(proxy.GetFresh(), "0s"), proxyDuration(proxy.GetStale(), "no limit"), proxyDuration(proxy.GetKeep(), "no limit"), proxySize(proxy),
-			fmt.Sprint(proxy.GetFetchedRepositories()), fmt.Sprint(proxy.GetFetchedTags()),
+			proxy.GetRepositories(),
+			from,
+			verb.Cell(proxy.GetAllow()...),
+			verb.Cell(proxy.GetNamespaces()...),
+			proxyDuration(proxy.GetFresh(), "0s"),
+			proxyDuration(proxy.GetStale(), "no limit"),
+			proxyDuration(proxy.GetKeep(), "no limit"),
+			proxySize(proxy),
+			fmt.Sprint(proxy.GetFetchedRepositories()),
+			fmt.Sprint(proxy.GetFetchedTags()),
 		})
 		if proxy.GetTrouble() != "" {
 			warnings = append(warnings, proxy.GetRepositories()+": "+proxy.GetTrouble())
@@ -99,8 +111,11 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 func newProxyDelete(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete PREFIX", Aliases: []string{"remove"}, Short: "Delete a pull-through cache; cached images are kept until you delete their repositories",
-		Example: "  pontoon proxy delete hub", Args: exactArgs(1),
+		Use:     "delete PREFIX",
+		Aliases: []string{"remove"},
+		Short:   "Delete a pull-through cache; cached images are kept until you delete their repositories",
+		Example: "  pontoon proxy delete hub",
+		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			proxy, err := a.findProxy(cmd, args[0])
 			if err != nil {
@@ -117,7 +132,8 @@ func newProxyDelete(a *app) *cobra.Command {
 			if ok, err := a.confirmChange(cmd, consent, proxy, preview); !ok {
 				return err
 			}
-			res, err := call(cmd.Context(), a, proxyService, proxyClient.RemoveProxy, &adminv1.RemoveProxyRequest{Repositories: proxy.GetRepositories()})
+			req := &adminv1.RemoveProxyRequest{Repositories: proxy.GetRepositories()}
+			res, err := call(cmd.Context(), a, proxyService, proxyClient.RemoveProxy, req)
 			if err != nil {
 				return err
 			}

@@ -26,15 +26,19 @@ func (pf *proxyFlags) addTo(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&pf.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
 	f.StringVar(&pf.upstream, "upstream", "", "the upstream `PATH` that replaces the local prefix, such as library")
-	f.StringSliceVar(&pf.allow, "allow", nil, "allow upstream repositories that match this `PATTERN`; '**' allows all that the remote can read")
+	f.StringSliceVar(&pf.allow, "allow", nil,
+		"allow upstream repositories that match this `PATTERN`; '**' allows all that the remote can read")
 	f.StringSliceVar(&pf.namespaces, "ns", nil, "serve containerd's mirror requests for this `REGISTRY`, such as docker.io")
-	f.StringVar(&pf.tagTTL, "tag-ttl", pf.tagTTL, "serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
+	f.StringVar(&pf.tagTTL, "tag-ttl", pf.tagTTL,
+		"serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
 	flagAlias(cmd, "fresh", "tag-ttl")
-	f.StringVar(&pf.maxStale, "max-stale", pf.maxStale, "if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
+	f.StringVar(&pf.maxStale, "max-stale", pf.maxStale,
+		"if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
 	flagAlias(cmd, "stale", "max-stale")
 	f.StringVar(&pf.keep, "keep", pf.keep, "keep an image for this `DURATION` after its last pull; 0 keeps it indefinitely")
 	f.StringVar(&pf.size, "size", pf.size, "above this `SIZE`, evict the least recently pulled images; 0 means no limit")
-	f.StringVar(&pf.minAge, "min-age", "", "serve a new upstream image only this `DURATION` after the cache first saw it, such as 3d; 0 means no wait")
+	f.StringVar(&pf.minAge, "min-age", "",
+		"serve a new upstream image only this `DURATION` after the cache first saw it, such as 3d; 0 means no wait")
 	f.BoolVar(&pf.keepRemovedTags, "keep-removed-tags", false, "keep serving a cached tag after the upstream has removed it")
 	cmd.PreRunE = nonEmptyFlags("remote", "allow", "tag-ttl", "max-stale", "keep", "size", "min-age")
 }
@@ -52,7 +56,8 @@ func (pf *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 		p.Allow = cleanList(pf.allow, strings.TrimSpace)
 	}
 	if !objectfile.CanMatchUpstream(p.GetAllow(), p.GetUpstream()) {
-		return fmt.Errorf("--allow matches no repository: use patterns of upstream names, which all start with %s/, such as '%[1]s/**'", p.GetUpstream())
+		return fmt.Errorf("--allow matches no repository: use patterns of upstream names, which all start with %s/, such as '%[1]s/**'",
+			p.GetUpstream())
 	}
 	if f.Changed("ns") {
 		p.Namespaces = cleanList(pf.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
@@ -63,7 +68,12 @@ func (pf *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	for _, entry := range []struct {
 		flag, text string
 		into       **durationpb.Duration
-	}{{"tag-ttl", pf.tagTTL, &p.Fresh}, {"max-stale", pf.maxStale, &p.Stale}, {"keep", pf.keep, &p.Keep}, {"min-age", pf.minAge, &p.MinAge}} {
+	}{
+		{"tag-ttl", pf.tagTTL, &p.Fresh},
+		{"max-stale", pf.maxStale, &p.Stale},
+		{"keep", pf.keep, &p.Keep},
+		{"min-age", pf.minAge, &p.MinAge},
+	} {
 		if entry.text == "" {
 			continue
 		}
@@ -78,7 +88,7 @@ func (pf *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	warnIfMinutes(cmd.ErrOrStderr(), "min-age", pf.minAge)
 	if pf.size != "" {
 		var ok bool
-		if p.Size, ok = units.ParseBytes(pf.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
+		if p.Size, ok = units.ParseBytes(pf.size); !ok || (p.GetSize() != 0 && p.GetSize() < 1<<20) {
 			return fmt.Errorf("--size: got %q, expected a size of at least 1MiB, such as 500GiB, or 0", pf.size)
 		}
 	}
@@ -98,15 +108,19 @@ func cleanList(given []string, clean func(string) string) (out []string) {
 func newProxyCreate(a *app) *cobra.Command {
 	flags := &proxyFlags{tagTTL: "30s", keep: "7d"}
 	cmd := &cobra.Command{
-		Use: "create PREFIX --remote NAME --allow PATTERN", Aliases: []string{"add"}, Short: "Create a pull-through cache of a remote registry",
-		Long: "Create a pull-through cache for the repositories under PREFIX ('**' means all repositories). These repositories reject pushes.\n" +
+		Use:     "create PREFIX --remote NAME --allow PATTERN",
+		Aliases: []string{"add"},
+		Short:   "Create a pull-through cache of a remote registry",
+		Long: "Create a pull-through cache for the repositories under PREFIX ('**' means all repositories). " +
+			"These repositories reject pushes.\n" +
 			"Anyone who may pull from them can read every upstream repository that --allow matches, using the remote's credentials.",
 		Example: "  pontoon proxy create hub --remote hub --allow 'library/*' --ns docker.io\n" +
 			"  pontoon proxy create team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if flags.remote == "" || len(flags.allow) == 0 {
-				return usageErrorf(cmd, "--remote and --allow are required; --allow lists the upstream repositories to cache, or '**' for all that the remote can read")
+				return usageErrorf(cmd, "--remote and --allow are required; "+
+					"--allow lists the upstream repositories to cache, or '**' for all that the remote can read")
 			}
 			return a.saveProxy(cmd, flags, &adminv1.Proxy{Repositories: objectfile.CachePattern(args[0])})
 		},

@@ -20,7 +20,8 @@ var minAgeService = newService(adminv1connect.NewMinAgeServiceClient)
 func newProxyWaiting(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "waiting [PREFIX]", Short: "List the images that have not reached the minimum age of their cache",
-		Long:    "List the images that a pull-through cache with --min-age does not serve yet. PREFIX is a cache, a repository or a pattern.",
+		Long: "List the images that a pull-through cache with --min-age does not serve yet. " +
+			"PREFIX is a cache, a repository or a pattern.",
 		Example: "  pontoon proxy waiting\n  pontoon proxy waiting hub/library/alpine", Args: rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			patterns := []string{optionalArg(args)}
@@ -29,7 +30,8 @@ func newProxyWaiting(a *app) *cobra.Command {
 			}
 			all := &adminv1.ListWaitingImagesResponse{}
 			for _, pattern := range patterns {
-				res, err := call(cmd.Context(), a, minAgeService, minAgeClient.ListWaitingImages, &adminv1.ListWaitingImagesRequest{Repositories: pattern})
+				req := &adminv1.ListWaitingImagesRequest{Repositories: pattern}
+				res, err := call(cmd.Context(), a, minAgeService, minAgeClient.ListWaitingImages, req)
 				if err != nil {
 					return err
 				}
@@ -39,7 +41,10 @@ func newProxyWaiting(a *app) *cobra.Command {
 				var rows [][]string
 				for _, image := range all.GetImages() {
 					rows = append(rows, []string{
-						image.GetRepository() + "@" + image.GetDigest(), verb.Cell(image.GetTags()...), a.formatTime(image.GetFirstSeen()), a.formatTime(image.GetUntil()),
+						image.GetRepository() + "@" + image.GetDigest(),
+						verb.Cell(image.GetTags()...),
+						a.formatTime(image.GetFirstSeen()),
+						a.formatTime(image.GetUntil()),
 					})
 				}
 				a.writeTable(w, "IMAGE\tTAGS\tFIRST SEEN\tWAITS UNTIL", rows)
@@ -53,10 +58,13 @@ func newProxyWaiting(a *app) *cobra.Command {
 
 func newProxyRelease(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "release " + formTag + "|" + formDigest, Short: "Serve a waiting image before it reaches the minimum age",
-		Long: "Serve an image, with its platforms, before it reaches the minimum age of its pull-through cache. A tag selects the newest\n" +
+		Use:   "release " + formTag + "|" + formDigest,
+		Short: "Serve a waiting image before it reaches the minimum age",
+		Long: "Serve an image, with its platforms, before it reaches the minimum age of its pull-through cache. " +
+			"A tag selects the newest\n" +
 			"digest that the cache has seen for it. To release exactly the image that you checked, specify its digest.",
-		Example: "  pontoon proxy release hub/library/alpine:3\n  pontoon proxy release hub/library/alpine@sha256:...", Args: rangeArgs(1, 1),
+		Example: "  pontoon proxy release hub/library/alpine:3\n  pontoon proxy release hub/library/alpine@sha256:...",
+		Args:    rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			image, err := parseReference(cmd, args[0], formTag, formDigest)
 			if err != nil {

@@ -28,7 +28,8 @@ func newQuotaUpdate(a *app) *cobra.Command {
 	size, tags, trash, unreferenced := quotaLimit{isSize: true}, quotaLimit{}, quotaLimit{isSize: true}, quotaLimit{isSize: true}
 	cmd := &cobra.Command{
 		Use: "update PROJECT", Aliases: []string{"set"}, Short: "Create or update the quota of a project, or the default quota",
-		Long: "Create or update the quota of a project. '*' is the default quota for projects without their own. Limits that you omit do not\n" +
+		Long: "Create or update the quota of a project. " +
+			"'*' is the default quota for projects without their own. Limits that you omit do not\n" +
 			"change, including limits inherited from '*'. To remove a limit, set it to 0 or none.",
 		Example: "  pontoon quota update team --bytes 500GiB --trash 100GiB\n  pontoon quota update '*' --tags 10000",
 		Args:    rangeArgs(1, 1),
@@ -42,7 +43,10 @@ func newQuotaUpdate(a *app) *cobra.Command {
 			}
 			previous := cmp.Or(current.GetProjects()...).GetQuota()
 			return a.setQuota(cmd, args[0], current.GetCounting(), &metav1.Quota{
-				Bytes: size.orCurrent(previous.GetBytes()), Tags: tags.orCurrent(previous.GetTags()), Held: trash.orCurrent(previous.GetHeld()), Unnamed: unreferenced.orCurrent(previous.GetUnnamed()),
+				Bytes:   size.orCurrent(previous.GetBytes()),
+				Tags:    tags.orCurrent(previous.GetTags()),
+				Held:    trash.orCurrent(previous.GetHeld()),
+				Unnamed: unreferenced.orCurrent(previous.GetUnnamed()),
 			})
 		},
 	}
@@ -78,7 +82,8 @@ func newQuotaList(a *app) *cobra.Command {
 		Example: "  pontoon quota list",
 		Args:    rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := callPages(cmd.Context(), a, quotaService, quotaClient.ListQuotas, &adminv1.ListQuotasRequest{Project: optionalArg(args), PageSize: pageSize})
+			req := &adminv1.ListQuotasRequest{Project: optionalArg(args), PageSize: pageSize}
+			all, err := callPages(cmd.Context(), a, quotaService, quotaClient.ListQuotas, req)
 			if err != nil {
 				return err
 			}
@@ -105,8 +110,12 @@ func (a *app) writeQuotas(w io.Writer, counting bool, projects ...*adminv1.Proje
 			source = "from *"
 		}
 		rows = append(rows, []string{
-			s.GetProject(), formatUsage(units.Bytes, s.GetUsed(), q.GetBytes()), formatUsage(number, s.GetTags(), q.GetTags()),
-			formatUsage(units.Bytes, s.GetHeld(), q.GetHeld()), formatUsage(units.Bytes, s.GetUnnamed(), cmp.Or(q.GetUnnamed(), 2*q.GetBytes())), source,
+			s.GetProject(),
+			formatUsage(units.Bytes, s.GetUsed(), q.GetBytes()),
+			formatUsage(number, s.GetTags(), q.GetTags()),
+			formatUsage(units.Bytes, s.GetHeld(), q.GetHeld()),
+			formatUsage(units.Bytes, s.GetUnnamed(), cmp.Or(q.GetUnnamed(), 2*q.GetBytes())),
+			source,
 		})
 		if s.GetWarning() != "" {
 			warnings = append(warnings, s.GetWarning())

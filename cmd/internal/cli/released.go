@@ -131,7 +131,12 @@ func (r Released) adaptStep(a *app, step func(*cobra.Command, []string) error) f
 			return r.Usage(cmd, "%s", e.reason)
 		}
 		if e, ok := errors.AsType[*exitError](err); ok && e.err == nil {
-			byCode := map[int]error{exitFailure: r.Failure, exitConflict: r.Conflict, exitUnavailable: r.Unavailable, exitWarnings: r.Warnings}
+			byCode := map[int]error{
+				exitFailure:     r.Failure,
+				exitConflict:    r.Conflict,
+				exitUnavailable: r.Unavailable,
+				exitWarnings:    r.Warnings,
+			}
 			return cmp.Or(byCode[e.code], err)
 		}
 		return err

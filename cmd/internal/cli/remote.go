@@ -41,7 +41,8 @@ func newRemoteList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your remote registries and the shared ones", Example: "  pontoon remote list", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := call(cmd.Context(), a, remoteService, remoteClient.ListRemotes, &adminv1.ListRemotesRequest{Project: projectFlag(cmd)})
+			req := &adminv1.ListRemotesRequest{Project: projectFlag(cmd)}
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.ListRemotes, req)
 			if err != nil {
 				return err
 			}
@@ -63,7 +64,15 @@ func (a *app) writeRemotes(w io.Writer, all []*adminv1.Remote) {
 		if r.GetShared() {
 			shared = "yes"
 		}
-		rows = append(rows, []string{r.GetName(), r.GetUrl(), verb.Cell(user), shared, verb.Cell(remoteLimits(r)...), verb.Cell(r.GetUsedBy()...), a.formatTime(r.GetChanged())})
+		rows = append(rows, []string{
+			r.GetName(),
+			r.GetUrl(),
+			verb.Cell(user),
+			shared,
+			verb.Cell(remoteLimits(r)...),
+			verb.Cell(r.GetUsedBy()...),
+			a.formatTime(r.GetChanged()),
+		})
 		if r.GetProblem() != "" {
 			warnings = append(warnings, r.GetProblem())
 		}
@@ -113,7 +122,8 @@ func (a *app) writeRemoteCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res
 		verb.Say(w, "the client certificate %s is valid until %s", c.GetSubject(), a.formatTime(c.GetExpires()))
 	}
 	if res.GetPullLimit() > 0 {
-		verb.Say(w, "%d of %d pulls in %s are left", res.GetPullsRemaining(), res.GetPullLimit(), units.Duration(int64(res.GetPullWindow().AsDuration())))
+		verb.Say(w, "%d of %d pulls in %s are left",
+			res.GetPullsRemaining(), res.GetPullLimit(), units.Duration(int64(res.GetPullWindow().AsDuration())))
 	}
 }
 
@@ -185,7 +195,8 @@ func newRemoteCreate(a *app) *cobra.Command {
 		Use: "create [PROJECT/]NAME URL", Aliases: []string{"add"}, Short: "Register a remote registry and its credentials",
 		Long: "Register a remote registry and its credentials. Without PROJECT/, the remote belongs to the whole cluster.\n" +
 			"The password and the client key are stored encrypted and are never shown again.",
-		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB\n" +
+		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n" +
+			"  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB\n" +
 			"  pontoon remote create aws 111122223333.dkr.ecr.eu-west-1.amazonaws.com --ecr\n" +
 			"  pontoon remote create plant registry.example.com --client-cert-file client.crt --client-key-file client.key",
 		Args: remoteArgs(2, 2), PreRunE: nonEmptyFlags(remoteValueFlags...),
@@ -210,7 +221,8 @@ func newRemoteUpdate(a *app) *cobra.Command {
 	var f remoteFlags
 	cmd := &cobra.Command{
 		Use: "update NAME", Aliases: []string{"set"}, Short: "Update a remote registry, for example its password",
-		Long: "Update a remote registry. Settings that you omit do not change, but the stored password is not reused for a new URL or user,\n" +
+		Long: "Update a remote registry. " +
+			"Settings that you omit do not change, but the stored password is not reused for a new URL or user,\n" +
 			"nor the client key for a new URL. --ecr, --password-file and --anonymous each replace the current login.",
 		Example: "  pontoon remote update hub --password-file token.txt\n  pontoon remote update hub --requests 10",
 		Args:    remoteArgs(1, 1), PreRunE: nonEmptyFlags(append([]string{"url"}, remoteValueFlags...)...),
@@ -225,7 +237,8 @@ func newRemoteUpdate(a *app) *cobra.Command {
 			case proto.Size(s) == 0:
 				return usageErrorf(cmd, "nothing to update: specify at least one flag")
 			}
-			res, err := call(cmd.Context(), a, remoteService, remoteClient.ChangeRemote, &adminv1.ChangeRemoteRequest{Name: args[0], Settings: s})
+			req := &adminv1.ChangeRemoteRequest{Name: args[0], Settings: s}
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.ChangeRemote, req)
 			if err != nil {
 				return err
 			}
@@ -246,7 +259,8 @@ func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, action stri
 		verb.Warn(cmd.ErrOrStderr(), []string{"with http://, the password is sent unencrypted"})
 	}
 	if e := r.GetEcr(); e != nil && e.GetRole() == "" && (r.GetShared() || strings.Contains(r.GetName(), "/")) {
-		verb.Warn(cmd.ErrOrStderr(), []string{"project admins can use this remote with all ECR permissions of the nodes: restrict them with --aws-role"})
+		verb.Warn(cmd.ErrOrStderr(), []string{"project admins can use this remote with all ECR permissions of the nodes: " +
+			"restrict them with --aws-role"})
 	}
 	if r.GetProblem() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{r.GetProblem()})

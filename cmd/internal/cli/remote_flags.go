@@ -23,7 +23,17 @@ type remoteFlags struct {
 }
 
 // remoteValueFlags lists the flags of both commands that must not be empty.
-var remoteValueFlags = []string{"user", "password-file", "ca-file", "bandwidth", "client-cert-file", "client-key-file", "aws-region", "aws-role", "aws-external-id"}
+var remoteValueFlags = []string{
+	"user",
+	"password-file",
+	"ca-file",
+	"bandwidth",
+	"client-cert-file",
+	"client-key-file",
+	"aws-region",
+	"aws-role",
+	"aws-external-id",
+}
 
 // ecrFlags holds the flags for a login to Amazon ECR.
 type ecrFlags struct {
@@ -45,11 +55,14 @@ func (f *remoteFlags) addTo(cmd *cobra.Command) {
 	set.StringVar(&f.user, "user", "", "log in as this `USER`")
 	set.StringVar(&f.passwordFile, "password-file", "", "read the password or token from this `FILE`, or - for standard input")
 	set.StringVar(&f.caFile, "ca-file", "", "also trust the CA certificates in this PEM `FILE`")
-	set.StringVar(&f.clientCertFile, "client-cert-file", "", "upload the TLS client certificate in this PEM `FILE`, which may also contain the key")
-	set.StringVar(&f.clientKeyFile, "client-key-file", "", "upload the client certificate's key from this PEM `FILE`, or - for standard input")
+	set.StringVar(&f.clientCertFile, "client-cert-file", "",
+		"upload the TLS client certificate in this PEM `FILE`, which may also contain the key")
+	set.StringVar(&f.clientKeyFile, "client-key-file", "",
+		"upload the client certificate's key from this PEM `FILE`, or - for standard input")
 	f.aws.addTo(cmd, "each node")
 	set.Float64Var(&f.requests, "requests", 0, "maximum requests per second for the whole cluster; 0 means no limit")
-	set.StringVar(&f.bandwidth, "bandwidth", "", "maximum transfer `RATE` for the whole cluster, such as 50MiB/s or 100Mbit/s; 0 means no limit")
+	set.StringVar(&f.bandwidth, "bandwidth", "",
+		"maximum transfer `RATE` for the whole cluster, such as 50MiB/s or 100Mbit/s; 0 means no limit")
 	set.BoolVar(&f.shared, "shared", false, "let the admins of all projects pull with this remote's credentials")
 }
 
@@ -57,10 +70,16 @@ func (f *remoteFlags) addTo(cmd *cobra.Command) {
 func (f *remoteFlags) settings(cmd *cobra.Command) (s *adminv1.RemoteSettings, err error) {
 	given := cmd.Flags().Changed
 	s = &adminv1.RemoteSettings{
-		Url: pointerIf(f.url != "", f.url), User: pointerIf(given("user") || f.anonymous, f.user), Password: pointerIf(f.anonymous, ""), Ca: pointerIf(f.noCA, ""),
-		RequestsPerSecond: pointerIf(given("requests"), f.requests), Shared: pointerIf(given("shared"), f.shared),
-		Ecr: pointerIf(given("ecr"), f.aws.ecr), AwsRegion: pointerIf(given("aws-region"), f.aws.region),
-		AwsRole: pointerIf(given("aws-role") || f.noRole, f.aws.role), AwsExternalId: pointerIf(given("aws-external-id"), f.aws.externalID),
+		Url:               pointerIf(f.url != "", f.url),
+		User:              pointerIf(given("user") || f.anonymous, f.user),
+		Password:          pointerIf(f.anonymous, ""),
+		Ca:                pointerIf(f.noCA, ""),
+		RequestsPerSecond: pointerIf(given("requests"), f.requests),
+		Shared:            pointerIf(given("shared"), f.shared),
+		Ecr:               pointerIf(given("ecr"), f.aws.ecr),
+		AwsRegion:         pointerIf(given("aws-region"), f.aws.region),
+		AwsRole:           pointerIf(given("aws-role") || f.noRole, f.aws.role),
+		AwsExternalId:     pointerIf(given("aws-external-id"), f.aws.externalID),
 		ClientCertificate: pointerIf(f.noClientCert, ""),
 	}
 	if given("bandwidth") {
@@ -76,8 +95,10 @@ func (f *remoteFlags) settings(cmd *cobra.Command) (s *adminv1.RemoteSettings, e
 		content    objectfile.Content
 		into       **string
 	}{
-		{"--password-file", f.passwordFile, objectfile.PlainText, &s.Password}, {"--ca-file", f.caFile, objectfile.CACertificates, &s.Ca},
-		{"--client-cert-file", f.clientCertFile, objectfile.PEM, &s.ClientCertificate}, {"--client-key-file", f.clientKeyFile, objectfile.PEM, &s.ClientKey},
+		{"--password-file", f.passwordFile, objectfile.PlainText, &s.Password},
+		{"--ca-file", f.caFile, objectfile.CACertificates, &s.Ca},
+		{"--client-cert-file", f.clientCertFile, objectfile.PEM, &s.ClientCertificate},
+		{"--client-key-file", f.clientKeyFile, objectfile.PEM, &s.ClientKey},
 	} {
 		switch {
 		case file.path == "":

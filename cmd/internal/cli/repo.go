@@ -18,7 +18,13 @@ type repositoryClient = adminv1connect.RepositoryServiceClient
 var repositoryService = newService(adminv1connect.NewRepositoryServiceClient, connect.WithProtoJSON())
 
 func newRepo(a *app) *cobra.Command {
-	return group("repo", "List, describe, delete and restore repositories", newRepoList(a), newRepoShow(a), newRepoUpdate(a), newRepoDelete(a), newRepoRestore(a))
+	return group("repo", "List, describe, delete and restore repositories",
+		newRepoList(a),
+		newRepoShow(a),
+		newRepoUpdate(a),
+		newRepoDelete(a),
+		newRepoRestore(a),
+	)
 }
 
 func newRepoDelete(a *app) *cobra.Command {
@@ -32,7 +38,8 @@ func newRepoDelete(a *app) *cobra.Command {
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveRepositoryResponse, error) {
-				return call(cmd.Context(), a, repositoryService.withTimeout(noTimeout), repositoryClient.RemoveRepository, &adminv1.RemoveRepositoryRequest{
+				untimed := repositoryService.withTimeout(noTimeout)
+				return call(cmd.Context(), a, untimed, repositoryClient.RemoveRepository, &adminv1.RemoveRepositoryRequest{
 					Name: args[0], Preview: preview, ForEver: permanent,
 				})
 			}, func(w io.Writer, action string, res *adminv1.RemoveRepositoryResponse) {
@@ -48,7 +55,8 @@ func newRepoDelete(a *app) *cobra.Command {
 
 func writeDeletedRepository(w io.Writer, action string, res *adminv1.RemoveRepositoryResponse) {
 	r := res.GetRepository()
-	_, _ = fmt.Fprintf(w, "%s %s: %s, %s, %s\n", action, r.GetName(), verb.Count(r.GetTags(), "tag"), verb.Count(r.GetManifests(), "manifest"), units.Bytes(r.GetBytes()))
+	_, _ = fmt.Fprintf(w, "%s %s: %s, %s, %s\n",
+		action, r.GetName(), verb.Count(r.GetTags(), "tag"), verb.Count(r.GetManifests(), "manifest"), units.Bytes(r.GetBytes()))
 }
 
 func newRepoList(a *app) *cobra.Command {
@@ -56,15 +64,19 @@ func newRepoList(a *app) *cobra.Command {
 	var project string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List repositories with their sizes, last pushes and pulls",
-		Example: "  pontoon repo list\n  pontoon repo list --project team --sort largest --limit 10\n  pontoon repo list -o json | jq -r '.repositories[].name'",
-		Args:    exactArgs(0), PreRunE: nonEmptyFlags("search", "project"),
+		Example: "  pontoon repo list\n" +
+			"  pontoon repo list --project team --sort largest --limit 10\n" +
+			"  pontoon repo list -o json | jq -r '.repositories[].name'",
+		Args: exactArgs(0), PreRunE: nonEmptyFlags("search", "project"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := readList(cmd, a, l, project != "", func(order adminv1.Order, size int32, token string) ([]*adminv1.Repository, string, error) {
-				page, err := call(cmd.Context(), a, repositoryService, repositoryClient.ListRepositories, &adminv1.ListRepositoriesRequest{
+			readPage := func(order adminv1.Order, size int32, token string) ([]*adminv1.Repository, string, error) {
+				req := &adminv1.ListRepositoriesRequest{
 					Project: project, Search: l.search, Order: order, PageSize: size, PageToken: token,
-				})
+				}
+				page, err := call(cmd.Context(), a, repositoryService, repositoryClient.ListRepositories, req)
 				return page.GetRepositories(), page.GetNextPageToken(), err
-			})
+			}
+			all, err := readList(cmd, a, l, project != "", readPage)
 			if err != nil {
 				return err
 			}
@@ -72,8 +84,14 @@ func newRepoList(a *app) *cobra.Command {
 				rows := make([][]string, 0, len(all))
 				for _, r := range all {
 					rows = append(rows, []string{
-						r.GetName(), fmt.Sprint(r.GetTags()), fmt.Sprint(r.GetManifests()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated()),
-						a.formatTime(r.GetLastPushed()), fmt.Sprint(r.GetPulls()), imageText(r.GetDescription()),
+						r.GetName(),
+						fmt.Sprint(r.GetTags()),
+						fmt.Sprint(r.GetManifests()),
+						units.Bytes(r.GetBytes()),
+						a.formatTime(r.GetCreated()),
+						a.formatTime(r.GetLastPushed()),
+						fmt.Sprint(r.GetPulls()),
+						imageText(r.GetDescription()),
 					})
 				}
 				a.writeTable(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE\tCREATED\tLAST PUSH\tPULLS\tDESCRIPTION", rows)

@@ -26,7 +26,8 @@ func newRepoShow(a *app) *cobra.Command {
 		Example: "  pontoon repo show team/app\n  pontoon repo show team/app --readme > README.md",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, descriptionService, descriptionClient.GetDescription, &adminv1.GetDescriptionRequest{Repository: args[0]})
+			req := &adminv1.GetDescriptionRequest{Repository: args[0]}
+			res, err := call(cmd.Context(), a, descriptionService, descriptionClient.GetDescription, req)
 			if err != nil {
 				return err
 			}
@@ -52,8 +53,9 @@ func newRepoUpdate(a *app) *cobra.Command {
 		Long: "Set the description or README of a repository. This requires the permission to push every tag.\n\n" +
 			"The description is one line of at most 256 characters. The README is Markdown of at most 64 KiB, in UTF-8, or in\n" +
 			"UTF-16 with a byte order mark. An empty value removes the text.",
-		Example: "  pontoon repo update team/app --description 'The checkout service' --readme README.md\n  pontoon repo update team/app --readme ''",
-		Args:    exactArgs(1),
+		Example: "  pontoon repo update team/app --description 'The checkout service' --readme README.md\n" +
+			"  pontoon repo update team/app --readme ''",
+		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.SetDescriptionRequest{Repository: args[0]}
 			if !utf8.ValidString(description) {
@@ -100,7 +102,8 @@ func readReadme(cmd *cobra.Command, path string) (string, error) {
 	case err != nil || !utf8.Valid(text):
 		return "", usageErrorf(cmd, "--readme: %s is not valid UTF-8: save it as UTF-8", path)
 	case len(text) > maxText:
-		return "", usageErrorf(cmd, "--readme: %s has %d bytes, at most 64 KiB are accepted: shorten it and link to the full text", path, len(text))
+		return "", usageErrorf(cmd, "--readme: %s has %d bytes, at most 64 KiB are accepted: shorten it and link to the full text",
+			path, len(text))
 	default:
 		return string(text), nil
 	}

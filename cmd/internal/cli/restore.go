@@ -32,7 +32,8 @@ type restorer struct {
 	req     adminv1.RestoreRequest
 }
 
-const restoreHelp = "\n\nSignatures and SBOMs are restored with their image. A tag that now points to a different image is skipped unless you use\n" +
+const restoreHelp = "\n\nSignatures and SBOMs are restored with their image. " +
+	"A tag that now points to a different image is skipped unless you use\n" +
 	"--overwrite. A tag that is pushed after the preview is always skipped.\n\n" +
 	"Exit codes: 3 not found; 4 some items were rejected, and the rest were restored."
 
@@ -85,7 +86,7 @@ func (r *restorer) preview(cmd *cobra.Command) (bool, error) {
 	}
 	// Print only the preview if there is nothing to do. For a retention run or a repository, continue even if no image is
 	// left to restore, because the run must still be stopped and the repository made visible again.
-	if restored, _, _ := countRestored(res); restored == 0 && r.isSingleImage() || res.GetNote() != "" {
+	if restored, _, _ := countRestored(res); (restored == 0 && r.isSingleImage()) || res.GetNote() != "" {
 		r.consent.Dry = true
 	}
 	if ok, err := r.app.confirmChange(cmd, r.consent, res, restoredText("would restore", res)); !ok {
@@ -152,13 +153,14 @@ func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
 		return nil
 	}
 	// A restored repository is no longer in the trash, so repeating the same command would find nothing.
-	repositoryRestored := !r.req.GetPreview() && !r.isSingleImage() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
+	repositoryRestored := !r.req.GetPreview() && !r.isSingleImage() &&
+		r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
 	retryIndex, tagMoved := map[string]uint64{}, false
 	for _, item := range res.GetRestored() {
 		if item.GetRefusal() == "" {
 			continue
 		}
-		tagMoved = tagMoved || item.GetReplaces() != "" && item.GetValue().GetRestorable()
+		tagMoved = tagMoved || (item.GetReplaces() != "" && item.GetValue().GetRestorable())
 		if name, index := item.GetValue().GetRepository(), item.GetValue().GetEnded().GetIndex()-1; repositoryRestored {
 			retryIndex[name] = min(index, cmp.Or(retryIndex[name], index))
 		}
@@ -173,7 +175,8 @@ func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
 	return connect.NewError(connect.CodeFailedPrecondition, errors.New(text))
 }
 
-const restoreToUsage = "restore to a log index (48213), a time ('2026-11-20 09:00', local unless it has a time zone) or a duration ago (2h, 3d)"
+const restoreToUsage = "restore to a log index (48213), " +
+	"a time ('2026-11-20 09:00', local unless it has a time zone) or a duration ago (2h, 3d)"
 
 // restorePoint is the flag --to. It accepts a log index, a time or a duration before now.
 type restorePoint struct{ req *adminv1.RestoreRequest }

@@ -21,15 +21,20 @@ var retentionService = newService(adminv1connect.NewRetentionServiceClient, with
 
 func newRetention(a *app) *cobra.Command {
 	return group("retention", "Manage tag retention rules and runs",
-		withProjectFlag(newRetentionUpdate(a), "replace only this `PROJECT`'s rules and schedule; the file may also be its Harbor policy (JSON)", nil),
+		withProjectFlag(newRetentionUpdate(a),
+			"replace only this `PROJECT`'s rules and schedule; the file may also be its Harbor policy (JSON)", nil),
 		withProjectFlag(newRetentionShow(a), "print only this `PROJECT`'s rules and schedule", nil),
 		withProjectFlag(newRetentionHistory(a), "list only the runs in this `PROJECT`", nil),
-		withProjectPattern(newRetentionPlan(a), 0), withProjectPattern(newRetentionRun(a), 0), withProjectPattern(newRetentionUndo(a), 1))
+		withProjectPattern(newRetentionPlan(a), 0),
+		withProjectPattern(newRetentionRun(a), 0),
+		withProjectPattern(newRetentionUndo(a), 1),
+	)
 }
 
 // withProjectPattern adds --project to a command whose last argument, at the given position, is an optional pattern.
 func withProjectPattern(cmd *cobra.Command, position int) *cobra.Command {
-	return withProjectFlag(cmd, "work only in this `PROJECT`; the default pattern is PROJECT/**", func(project string, args []string) ([]string, error) {
+	const usage = "work only in this `PROJECT`; the default pattern is PROJECT/**"
+	return withProjectFlag(cmd, usage, func(project string, args []string) ([]string, error) {
 		if len(args) == position {
 			return append(args, retention.Scope(project)), nil
 		}
@@ -59,7 +64,8 @@ func newRetentionShow(a *app) *cobra.Command {
 	}
 }
 
-// getRetention returns the retention rules and runs of a project, or all if project is empty. It prints a warning if scheduled runs are waiting for approval.
+// getRetention returns the retention rules and runs of a project, or all if project is empty.
+// It prints a warning if scheduled runs are waiting for approval.
 func (a *app) getRetention(cmd *cobra.Command, project string) (*adminv1.GetRetentionResponse, error) {
 	current, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{Project: project})
 	if current.GetWaiting() != "" {
@@ -88,7 +94,12 @@ func newRetentionHistory(a *app) *cobra.Command {
 						state = "ended"
 					}
 					rows = append(rows, []string{
-						fmt.Sprint(start.GetIndex()), a.formatTime(start.GetTime()), verb.Cell(start.GetBy()), r.GetRepositories(), fmt.Sprint(r.GetRemoved()), state,
+						fmt.Sprint(start.GetIndex()),
+						a.formatTime(start.GetTime()),
+						verb.Cell(start.GetBy()),
+						r.GetRepositories(),
+						fmt.Sprint(r.GetRemoved()),
+						state,
 					})
 				}
 				a.writeTable(w, "RUN\tBEGUN\tBY\tREPOSITORIES\tREMOVED\tSTATE", rows)

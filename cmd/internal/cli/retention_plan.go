@@ -164,7 +164,9 @@ func readPlanFile(path string, in io.Reader, pattern string) (*retentionPlan, er
 	case !policy.Covers([]string{s.GetRepositories()}, pattern):
 		return invalid("is a plan for %s, which does not include %s", s.GetRepositories(), pattern)
 	default:
-		res.Verdicts = slices.DeleteFunc(res.Verdicts, func(v *adminv1.Verdict) bool { return !policy.Covers([]string{pattern}, v.GetRepository()) })
+		res.Verdicts = slices.DeleteFunc(res.Verdicts, func(v *adminv1.Verdict) bool {
+			return !policy.Covers([]string{pattern}, v.GetRepository())
+		})
 		s.Repositories, s.Removed, s.ReplacedImages = pattern, int64(len(res.GetVerdicts())), countReplaced(res.GetVerdicts())
 	}
 	return res, nil

@@ -23,7 +23,8 @@ func newRetentionRun(a *app) *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
 		Use: "run [PATTERN]", Aliases: []string{"apply"}, Short: "Run the retention rules now: preview, confirm and delete tags",
-		Long: "Show a plan, ask for confirmation, and delete its tags. A tag is skipped if the current rules no longer delete it, or if it\n" +
+		Long: "Show a plan, ask for confirmation, and delete its tags. " +
+			"A tag is skipped if the current rules no longer delete it, or if it\n" +
 			"was written after the plan was made.\n\n" +
 			"If the schedule is waiting for approval, this command approves it, even if the plan deletes nothing.",
 		Example: "  pontoon retention run 'team/**'\n  pontoon retention run --plan plan.json --yes",
@@ -34,7 +35,8 @@ func newRetentionRun(a *app) *cobra.Command {
 				res, err = readPlanFile(path, cmd.InOrStdin(), optionalArg(args))
 			} else {
 				res, err = a.requestPlan(cmd.Context(), &adminv1.PlanRetentionRequest{Repositories: optionalArg(args), OnlyRemoved: true})
-				if code := connect.CodeOf(err); (code == connect.CodeNotFound || code == connect.CodeInvalidArgument) && isFile(optionalArg(args)) {
+				code := connect.CodeOf(err)
+				if (code == connect.CodeNotFound || code == connect.CodeInvalidArgument) && isFile(optionalArg(args)) {
 					return usageErrorf(cmd, "%s is a file, not a repository: use --plan %[1]s", args[0])
 				}
 			}
@@ -63,7 +65,8 @@ func (a *app) confirmAndRunPlan(cmd *cobra.Command, c verb.Consent, res *retenti
 		verb.Warn(cmd.ErrOrStderr(), res.GetSummary().GetWarnings())
 		if kept := int64(len(res.GetVerdicts())) - res.GetSummary().GetRemoved(); kept > 0 {
 			images := countReplaced(res.GetVerdicts()) - res.GetSummary().GetReplacedImages()
-			verb.Say(cmd.ErrOrStderr(), "the plan keeps %s%s: use --dry-run to see why", verb.Count(kept-images, "matching tag"), andReplaced(images))
+			verb.Say(cmd.ErrOrStderr(), "the plan keeps %s%s: use --dry-run to see why",
+				verb.Count(kept-images, "matching tag"), andReplaced(images))
 		}
 	}
 	return a.runPlan(cmd, onlyDeletions(res))
@@ -74,7 +77,8 @@ func (a *app) confirmAndRunPlan(cmd *cobra.Command, c verb.Consent, res *retenti
 func (a *app) runPlan(cmd *cobra.Command, res *retentionPlan) error {
 	summary := proto.CloneOf(res.GetSummary())
 	summary.Warnings = nil
-	all, err := call(cmd.Context(), a, retentionService, retentionClient.ApplyRetention, &adminv1.ApplyRetentionRequest{Plan: summary, More: len(res.GetVerdicts()) > 0})
+	firstReq := &adminv1.ApplyRetentionRequest{Plan: summary, More: len(res.GetVerdicts()) > 0}
+	all, err := call(cmd.Context(), a, retentionService, retentionClient.ApplyRetention, firstReq)
 	if err != nil {
 		return err
 	}
@@ -98,7 +102,8 @@ func (a *app) runPlan(cmd *cobra.Command, res *retentionPlan) error {
 			verb.Say(w, "spared %s:%s: %s", v.GetRepository(), v.GetTag(), strings.TrimPrefix(v.GetRule()+": "+v.GetReason(), ": "))
 		}
 		replaced := countReplaced(res.GetVerdicts()) - countReplaced(all.GetSpared())
-		verb.Say(w, "run %d removed %s%s, and spared %d", all.GetRun(), verb.Count(all.GetRemoved()-replaced, "tag"), andReplaced(replaced), len(all.GetSpared()))
+		verb.Say(w, "run %d removed %s%s, and spared %d",
+			all.GetRun(), verb.Count(all.GetRemoved()-replaced, "tag"), andReplaced(replaced), len(all.GetSpared()))
 	})
 }
 

@@ -44,7 +44,8 @@ func (a *app) readRetentionDraft(cmd *cobra.Command, path string) (d retentionDr
 		return d, err
 	}
 	d.current, err = a.getRetention(cmd, project)
-	if connect.CodeOf(err) == connect.CodeFailedPrecondition && d.file.Project != "" { // older clusters import Harbor policies into their single policy
+	// Older clusters import Harbor policies into their single policy.
+	if connect.CodeOf(err) == connect.CodeFailedPrecondition && d.file.Project != "" {
 		d.current, err = a.getRetention(cmd, "")
 	}
 	return d, err
@@ -70,15 +71,19 @@ func newRetentionUpdate(a *app) *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
 		Use: "update FILE", Aliases: []string{"set"}, Short: "Preview and update the retention rules from a file",
-		Long: "Replace the retention rules of the repositories that you administer. Use - as FILE to read standard input. This deletes no tags:\n" +
+		Long: "Replace the retention rules of the repositories that you administer. " +
+			"Use - as FILE to read standard input. This deletes no tags:\n" +
 			"the schedule or `pontoon retention run` does. Keep rules override delete rules. Tags that match no rule are kept.\n" +
-			"With --project, the file has that project's rules and its own schedule. Without it, an admin of ** does not remove the rules\n" +
+			"With --project, the file has that project's rules and its own schedule. " +
+			"Without it, an admin of ** does not remove the rules\n" +
 			"that projects have created themselves.\n\n" +
 			"  schedule: \"0 3 * * *\"\n  rules:\n    - name: dev\n      repositories: team/**\n      tags: dev-*\n" +
 			"      keep: {newest: 5, pulled: 3d}     # or always; also last_pulled, pushed, count: images\n" +
 			"      delete: {after: 7d}               # or now\n\nExit code 4 means that the rules changed after the preview.",
-		Example: "  pontoon retention update retention.yml --dry-run\n  pontoon retention update team.yml --project team\n  pontoon retention update harbor.json --project team",
-		Args:    rangeArgs(1, 1),
+		Example: "  pontoon retention update retention.yml --dry-run\n" +
+			"  pontoon retention update team.yml --project team\n" +
+			"  pontoon retention update harbor.json --project team",
+		Args: rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := a.readRetentionDraft(cmd, args[0])
 			if err != nil {
@@ -105,8 +110,10 @@ func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) er
 		return err
 	}
 	if kept := d.keptRules(next, d.current.GetSelfServiceRules()); len(kept) > 0 {
-		warnings = append(warnings, fmt.Sprintf("the file omits rules that projects have created (%d), such as %s. They are kept: to change them, use --project",
-			len(kept), retention.FullName(kept[0])))
+		warning := fmt.Sprintf("the file omits rules that projects have created (%d), such as %s. "+
+			"They are kept: to change them, use --project",
+			len(kept), retention.FullName(kept[0]))
+		warnings = append(warnings, warning)
 	}
 	if kept := d.keptRules(next, d.current.GetReadOnlyRules()); len(kept) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the file omits rules that you may not remove (%d), such as %s. They are kept",
@@ -154,7 +161,9 @@ func (d retentionDraft) keptRules(next *metav1.RetentionPolicy, names []string) 
 	for _, rule := range next.GetRules() {
 		delete(kept, retention.FullName(rule))
 	}
-	return slices.DeleteFunc(slices.Clone(d.current.GetPolicy().GetRules()), func(r *metav1.RetentionRule) bool { return !kept[retention.FullName(r)] })
+	return slices.DeleteFunc(slices.Clone(d.current.GetPolicy().GetRules()), func(r *metav1.RetentionRule) bool {
+		return !kept[retention.FullName(r)]
+	})
 }
 
 // effectivePolicy returns the policy that would be in effect after setting next. It adds the parts that next omits but
@@ -166,12 +175,15 @@ func (d retentionDraft) effectivePolicy(ctx context.Context, next *metav1.Retent
 	if err != nil || ownsSchedule {
 		return out, err
 	}
-	out.Schedule, out.ApproveAbove = cmp.Or(next.GetSchedule(), current.GetSchedule()), cmp.Or(next.GetApproveAbove(), current.GetApproveAbove())
+	out.Schedule = cmp.Or(next.GetSchedule(), current.GetSchedule())
+	out.ApproveAbove = cmp.Or(next.GetApproveAbove(), current.GetApproveAbove())
 	for i, rule := range current.GetRules() {
-		if slices.ContainsFunc(out.GetRules(), func(r *metav1.RetentionRule) bool { return retention.FullName(r) == retention.FullName(rule) }) {
+		sameName := func(r *metav1.RetentionRule) bool { return retention.FullName(r) == retention.FullName(rule) }
+		if slices.ContainsFunc(out.GetRules(), sameName) {
 			continue
 		}
-		removable, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: slices.Concat(current.GetRules()[:i], current.GetRules()[i+1:])})
+		otherRules := slices.Concat(current.GetRules()[:i], current.GetRules()[i+1:])
+		removable, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: otherRules})
 		if err != nil {
 			return nil, err
 		}
@@ -191,7 +203,8 @@ func (d retentionDraft) preview(ctx context.Context, next *metav1.RetentionPolic
 	difference, removes := retentionfile.Difference(d.current.GetPolicy(), outcome)
 	if removes && d.file.Ragged > 0 {
 		return "", &config.Error{Problems: []config.Problem{config.ProblemAt(path, d.file.Ragged, "",
-			"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
+			"may be truncated: it has no final newline, and it omits part of the current rules. "+
+				"If the file is complete, add a final newline")}}
 	}
 	project := d.current.GetProject()
 	if project != "" {
@@ -213,7 +226,8 @@ func (d retentionDraft) preview(ctx context.Context, next *metav1.RetentionPolic
 
 func (d retentionDraft) writeEffect(ctx context.Context, w io.Writer, next *metav1.RetentionPolicy, patterns ...string) error {
 	for _, pattern := range patterns {
-		plan, err := d.app.requestPlan(ctx, &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, Project: d.current.GetProject(), OnlyRemoved: true})
+		req := &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, Project: d.current.GetProject(), OnlyRemoved: true}
+		plan, err := d.app.requestPlan(ctx, req)
 		if err != nil {
 			return err
 		}

@@ -15,14 +15,21 @@ import (
 
 func newRobot(a *app) *cobra.Command {
 	return group("robot", "Manage robot accounts for CI and other automation",
-		ofProjectRobot(newRobotCreate(a)), ofProjectRobot(newRobotRotate(a)), newRobotList(a), ofProjectRobot(newRobotRevoke(a)), ofProjectRobot(newRobotDelete(a)),
+		ofProjectRobot(newRobotCreate(a)),
+		ofProjectRobot(newRobotRotate(a)),
+		newRobotList(a),
+		ofProjectRobot(newRobotRevoke(a)),
+		ofProjectRobot(newRobotDelete(a)),
 		ofProjectRobot(newEnableOrDisable(a, policy.KindRobot, "disable", "Disable a robot account without revoking its secrets")),
-		ofProjectRobot(newEnableOrDisable(a, policy.KindRobot, "enable", "Enable a disabled robot account")), newRobotGenerateSecret(a))
+		ofProjectRobot(newEnableOrDisable(a, policy.KindRobot, "enable", "Enable a disabled robot account")),
+		newRobotGenerateSecret(a),
+	)
 }
 
 // ofProjectRobot adds --project to a command whose first argument is a robot's name. The flag turns NAME into PROJECT/NAME.
 func ofProjectRobot(cmd *cobra.Command) *cobra.Command {
-	project, run := cmd.Flags().String("project", "", "the project that the robot account belongs to; the same as the name PROJECT/NAME"), cmd.RunE
+	project := cmd.Flags().String("project", "", "the project that the robot account belongs to; the same as the name PROJECT/NAME")
+	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := nonEmptyFlags("project")(cmd, args); err != nil {
 			return err
@@ -43,16 +50,20 @@ func newRobotCreate(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a robot account and print its secret",
 		Long: "Create a robot account and print its secret.\n\n" +
-			"With --project, the robot account belongs to that project and logs in as PROJECT/NAME. Its role applies to the whole project\n" +
+			"With --project, the robot account belongs to that project and logs in as PROJECT/NAME. " +
+			"Its role applies to the whole project\n" +
 			"unless you give --repositories, and `pontoon access apply` does not change it. Otherwise it is added to the access rules.",
 		Example: "  pontoon robot create ci --project team --role developer > secret\n" +
 			"  pontoon robot create ci --role developer --repositories 'team/**' --tags 'dev-*' > secret",
 		Args: exactArgs(1), PreRunE: nonEmptyFlags("role", "repositories", "tags", "from"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = robotName(args[0])
-			if hasScope := len(req.GetRepositories()) > 0 || strings.Contains(req.GetName(), "/"); req.GetRole() != "" && !hasScope ||
-				req.GetRole() == "" && len(req.GetRepositories())+len(req.GetTags()) > 0 {
-				return usageErrorf(cmd, "--role and --repositories must be used together, and --tags requires both; with --project, --role is enough")
+			hasScope := len(req.GetRepositories()) > 0 || strings.Contains(req.GetName(), "/")
+			missingScope := req.GetRole() != "" && !hasScope
+			missingRole := req.GetRole() == "" && len(req.GetRepositories())+len(req.GetTags()) > 0
+			if missingScope || missingRole {
+				return usageErrorf(cmd,
+					"--role and --repositories must be used together, and --tags requires both; with --project, --role is enough")
 			}
 			res, err := call(cmd.Context(), a, accessService, accessClient.CreateRobot, req)
 			if err != nil {
@@ -94,8 +105,10 @@ func newRobotRotate(a *app) *cobra.Command {
 			return a.showIssuedSecret(cmd, res.GetIssued())
 		},
 	}
-	cmd.Flags().Var(optionalDuration{&req.Overlap, "0"}, "overlap", "how long the previous secrets stay valid, such as 7d (default: they expire immediately)")
-	cmd.Flags().Var(optionalDuration{&req.Lifetime, never}, "expires", "the lifetime of the new secret, such as 90d or never (default: same as the previous secret)")
+	cmd.Flags().Var(optionalDuration{&req.Overlap, "0"}, "overlap",
+		"how long the previous secrets stay valid, such as 7d (default: they expire immediately)")
+	cmd.Flags().Var(optionalDuration{&req.Lifetime, never}, "expires",
+		"the lifetime of the new secret, such as 90d or never (default: same as the previous secret)")
 	return cmd
 }
 
@@ -137,7 +150,8 @@ func (a *app) robotRows(r *adminv1.Robot) (rows [][]string) {
 	}
 	for i, s := range secrets {
 		if s.GetState() == "active" || s.GetState() == "replaced" || i == len(secrets)-1 {
-			rows = append(rows, slices.Concat([]string{r.GetName(), login}, a.secretCells(s), []string{verb.Cell(r.GetFrom()...), verb.Cell(r.GetDescription())}))
+			details := []string{verb.Cell(r.GetFrom()...), verb.Cell(r.GetDescription())}
+			rows = append(rows, slices.Concat([]string{r.GetName(), login}, a.secretCells(s), details))
 		}
 	}
 	return rows
@@ -166,13 +180,16 @@ func newRobotRevoke(a *app) *cobra.Command {
 func newRobotDelete(a *app) *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Permanently delete a robot account and its secrets, and remove it from all rules",
+		Use:     "delete NAME",
+		Aliases: []string{"remove"},
+		Short:   "Permanently delete a robot account and its secrets, and remove it from all rules",
 		Example: "  pontoon robot delete ci --dry-run\n  pontoon robot delete ci --yes",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := robotName(args[0])
 			send := func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error) {
-				res, err := call(cmd.Context(), a, accessService, accessClient.RemoveRobot, &adminv1.RemoveRobotRequest{Name: name, Revision: revision, DryRun: dryRun})
+				req := &adminv1.RemoveRobotRequest{Name: name, Revision: revision, DryRun: dryRun}
+				res, err := call(cmd.Context(), a, accessService, accessClient.RemoveRobot, req)
 				return res.GetChange(), err
 			}
 			preview, err := send(nil, true)
@@ -184,7 +201,8 @@ func newRobotDelete(a *app) *cobra.Command {
 				return a.changeAccessRules(cmd, c, send)
 			}
 			name = only.GetName() // a project's robot is not part of any revision of the access rules
-			return previewAndDelete(a, cmd, deleteFlags{c.Yes, c.Dry}, func(dryRun bool) (*adminv1.PolicyChange, error) { return send(nil, dryRun) },
+			remove := func(dryRun bool) (*adminv1.PolicyChange, error) { return send(nil, dryRun) }
+			return previewAndDelete(a, cmd, deleteFlags{c.Yes, c.Dry}, remove,
 				func(w io.Writer, action string, _ *adminv1.PolicyChange) {
 					verb.Say(w, "%s robot %s with its secrets and roles", action, name)
 				})

@@ -43,10 +43,13 @@ func newRoot(a *app) *cobra.Command {
 	root.SetErr(a.err)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usageErrorf(cmd, "%s", err) })
 	flags := root.PersistentFlags()
-	flags.StringVarP(&a.configPath, "config", "c", "", "configuration file (default $"+config.PathVariable+", otherwise "+config.SystemConfig+" if it exists)")
+	flags.StringVarP(&a.configPath, "config", "c", "",
+		"configuration file (default $"+config.PathVariable+", otherwise "+config.SystemConfig+" if it exists)")
 	flags.StringVar(&a.socket, "socket", "", "admin socket of the node (default: pontoon.sock in cluster.datadir)")
-	flags.StringVar(&a.registry.Registry, "registry", "", "use the admin API at `HOST[:PORT]` with the credentials of docker login, instead of the local node; requires admin.allow")
-	flags.StringVar(&a.registry.CA, "registry-ca", "", "`FILE` with the CA certificate of --registry (default: the system's CAs and Docker's certs.d)")
+	flags.StringVar(&a.registry.Registry, "registry", "",
+		"use the admin API at `HOST[:PORT]` with the credentials of docker login, instead of the local node; requires admin.allow")
+	flags.StringVar(&a.registry.CA, "registry-ca", "",
+		"`FILE` with the CA certificate of --registry (default: the system's CAs and Docker's certs.d)")
 	flags.StringVarP(&a.format, "output", "o", "text", "output format: text or json")
 	root.Flags().BoolVarP(&version, "version", "v", false, "show the version")
 	root.AddCommand(
@@ -57,7 +60,8 @@ func newRoot(a *app) *cobra.Command {
 		newPolicy(a), newSignature(a), newVulnerability(a), newVerdict(a),
 		newApply(a), newExport(a),
 		newRemote(a), newMirror(a), newProxy(a), newAgent(a), newWebhook(a), newLock(a),
-		newStatus(a), newDoctor(a), newCluster(a), newSnapshot(a), newStorage(a), newStandby(a), newConfig(a), newCertificate(a), newVersion(a),
+		newStatus(a), newDoctor(a), newCluster(a), newSnapshot(a), newStorage(a),
+		newStandby(a), newConfig(a), newCertificate(a), newVersion(a),
 	)
 	addTopics(root)
 	enableHelpSearch(root)

@@ -27,7 +27,8 @@ func newServe(a *app) *cobra.Command {
 			return a.withQueuedOutput(func() error { return a.serve(cmd.Context(), rejoin) })
 		},
 	}
-	cmd.Flags().BoolVar(&rejoin, "rejoin", false, "if this node has left the cluster or was removed, discard its data and join as a new node")
+	cmd.Flags().BoolVar(&rejoin, "rejoin", false,
+		"if this node has left the cluster or was removed, discard its data and join as a new node")
 	return cmd
 }
 

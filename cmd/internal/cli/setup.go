@@ -15,7 +15,8 @@ func newSetup(a *app) *cobra.Command {
 	p := &setup.Plan{}
 	cmd := &cobra.Command{
 		Use: "setup", Short: "Generate the configuration files for a new cluster and its load balancer",
-		Long: "Generate the configuration, cluster secret, certificates, first user and load balancer configuration, and print the installation\n" +
+		Long: "Generate the configuration, cluster secret, certificates, " +
+			"first user and load balancer configuration, and print the installation\n" +
 			"steps. Run it once, on one of the hosts. In a terminal, it prompts for missing values.\n\n" +
 			"It starts no services and makes no network connections. If any of its files exists, it writes nothing and exits with code 4.",
 		Example: "  pontoon setup\n" +
@@ -36,17 +37,21 @@ func newSetup(a *app) *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringSliceVar(&p.Hosts, "hosts", nil, "comma-separated `ADDRESSES` or names that the hosts use to reach each other")
-	f.StringSliceVar(&p.Names, "name", nil, "one or more `HOST[:PORT]` names that clients use; the load balancer listens on PORT (default 443)")
+	f.StringSliceVar(&p.Names, "name", nil,
+		"one or more `HOST[:PORT]` names that clients use; the load balancer listens on PORT (default 443)")
 	f.StringVar(&p.Balancer, "balancer", setup.HAProxy, "`KIND` of load balancer: "+setup.BalancerKinds)
-	f.StringSliceVar(&p.From, "balancer-from", nil, "`ADDRESSES` or ranges that load balancers connect from (default: --name, if it is an IP address)")
+	f.StringSliceVar(&p.From, "balancer-from", nil,
+		"`ADDRESSES` or ranges that load balancers connect from (default: --name, if it is an IP address)")
 	f.StringVar(&p.Driver, "driver", "", "`KIND` of object store: "+setup.Drivers+" (default s3)")
 	f.StringVar(&p.Bucket, "bucket", "", "`NAME` of the bucket or Azure container for the layers")
 	f.StringVar(&p.Account, "account", "", "`NAME` of the Azure storage account")
 	f.StringVar(&p.Region, "region", "", "`REGION` of the bucket")
 	f.StringVar(&p.Endpoint, "endpoint", "", "`URL` of an S3-compatible service, or of a private endpoint (default: the cloud's own)")
 	f.StringVar(&p.EndpointCA, "endpoint-ca", "", "`FILE` with the private CA certificate of the object store")
-	f.StringVar(&p.AccessKey, "access-key", "", "access key `ID` for the bucket (default: the nodes find credentials, such as an instance role)")
-	f.StringVar(&p.SecretKeyFile, "secret-key-file", "", "`FILE` with the S3 secret access key, the Azure account key or Google's JSON key (default: the identity of the hosts)")
+	f.StringVar(&p.AccessKey, "access-key", "",
+		"access key `ID` for the bucket (default: the nodes find credentials, such as an instance role)")
+	f.StringVar(&p.SecretKeyFile, "secret-key-file", "",
+		"`FILE` with the S3 secret access key, the Azure account key or Google's JSON key (default: the identity of the hosts)")
 	f.StringVar(&p.Mount, "mount", "", "store layers in this shared `DIR`, which every host mounts, instead of a bucket")
 	addOtherStoreFlags(cmd, &p.Replica, "replica", "the replica, which gets a copy of the layers and backups")
 	addOtherStoreFlags(cmd, &p.Marker, "marker", "the ownership marker, if the S3 service has no conditional writes")
@@ -59,9 +64,13 @@ func newSetup(a *app) *cobra.Command {
 	f.StringVar(&p.PasswordFile, "password-file", "", "`FILE` with the first user's password (default: generate and print a password)")
 	f.BoolVar(&p.Console, "console", false, "serve the web console at /ui/")
 	f.StringSliceVar(&p.ConsoleAllow, "console-allow", nil, "serve the web console only to these `NETWORKS`")
-	f.StringSliceVar(&p.Admins, "admin", nil, "first admins, as `NAME`, user:NAME or group:NAME; the first NAME is the default of --user. Other users then need a project or an access rule")
-	f.StringSliceVar(&p.ProjectCreators, "project-creators", nil, "`SUBJECTS` that may create projects besides the admins: everybody, user:NAME or group:NAME")
-	f.StringSliceVar(&p.AdminAllow, "admin-allow", nil, "`NETWORKS` from which commands work with --registry (default: commands work only on a node)")
+	f.StringSliceVar(&p.Admins, "admin", nil,
+		"first admins, as `NAME`, user:NAME or group:NAME; the first NAME is the default of --user. "+
+			"Other users then need a project or an access rule")
+	f.StringSliceVar(&p.ProjectCreators, "project-creators", nil,
+		"`SUBJECTS` that may create projects besides the admins: everybody, user:NAME or group:NAME")
+	f.StringSliceVar(&p.AdminAllow, "admin-allow", nil,
+		"`NETWORKS` from which commands work with --registry (default: commands work only on a node)")
 	f.StringVar(&p.URL, "url", "", "public `URL` of the registry, for webhooks and redirects")
 	f.StringSliceVar(&p.LDAP.URLs, "ldap-url", nil, "`URLS` of the LDAP servers: ldaps://HOST, or ldap://HOST for StartTLS")
 	f.StringVar(&p.LDAP.Profile, "ldap-profile", "", "`KIND` of directory: openldap (default) or activedirectory")

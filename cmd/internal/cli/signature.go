@@ -59,7 +59,8 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 		if r.Repositories, image, err = parseImageOrPattern(cmd, args[0], false); err != nil {
 			return err
 		}
-		if err := setRevocationTarget(cmd, r, [][2]string{{"image", image}, {"image", r.GetId()}, {"key", key}, {"signature", signature}}); err != nil {
+		targets := [][2]string{{"image", image}, {"image", r.GetId()}, {"key", key}, {"signature", signature}}
+		if err := setRevocationTarget(cmd, r, targets); err != nil {
 			return err
 		}
 		if r.GetReason() == "" && !req.GetLift() {
@@ -77,7 +78,8 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 			}
 			verb.Say(w, "revoked %s; `pontoon policy status --failing` lists the affected tags", target)
 			if r.GetRepositories() != "**" {
-				verb.Say(w, "copies in other repositories still pass, including future ones. To revoke it everywhere, run `pontoon signature revocation create '**' --%s %s --reason TEXT`",
+				verb.Say(w, "copies in other repositories still pass, including future ones. "+
+					"To revoke it everywhere, run `pontoon signature revocation create '**' --%s %s --reason TEXT`",
 					r.GetWhat(), res.GetRevocation().GetId())
 			}
 		})
@@ -114,7 +116,14 @@ func newRevocationList(a *app) *cobra.Command {
 			return a.show(res, func(w io.Writer) {
 				var rows [][]string
 				for _, r := range res.GetRevocations() {
-					rows = append(rows, []string{r.GetWhat(), r.GetId(), r.GetRepositories(), a.formatTime(r.GetSet().GetTime()), reportText(r.GetSet().GetBy()), reportText(r.GetReason())})
+					rows = append(rows, []string{
+						r.GetWhat(),
+						r.GetId(),
+						r.GetRepositories(),
+						a.formatTime(r.GetSet().GetTime()),
+						reportText(r.GetSet().GetBy()),
+						reportText(r.GetReason()),
+					})
 				}
 				a.writeTable(w, "KIND\tID\tIN\tSINCE\tBY\tREASON", rows)
 			})

@@ -29,7 +29,8 @@ func newSnapshotExpire(a *app) *cobra.Command {
 func withSnapshotRetirement(a *app, release bool, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = exactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		res, err := call(cmd.Context(), a, snapshotService, snapshotClient.RetireSnapshot, &adminv1.RetireSnapshotRequest{Id: args[0], Release: release})
+		req := &adminv1.RetireSnapshotRequest{Id: args[0], Release: release}
+		res, err := call(cmd.Context(), a, snapshotService, snapshotClient.RetireSnapshot, req)
 		if err != nil {
 			return err
 		}

@@ -58,7 +58,8 @@ func (a *app) warnOfPlain(keys crypt.Keys) crypt.Keys {
 	var once sync.Once
 	keys.OnPlain = func(name string) {
 		once.Do(func() {
-			verb.Warn(a.err, []string{name + " is not encrypted. That is expected if it is older than backup.encryption. Otherwise, find out who wrote it"})
+			verb.Warn(a.err, []string{name + " is not encrypted. " +
+				"That is expected if it is older than backup.encryption. Otherwise, find out who wrote it"})
 		})
 	}
 	return keys

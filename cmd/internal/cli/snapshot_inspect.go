@@ -106,7 +106,8 @@ func (a *app) inspectSnapshot(ctx context.Context, selection snapshotSelection, 
 
 func writeSnapshotState(w io.Writer, l *backup.Loaded) {
 	_, _ = fmt.Fprintf(w, "cluster %s, incarnation %d, at index %d, %s\nsnapshot of index %d by release %s, followed by %d log entries\n\n",
-		l.System.GetClusterId(), l.System.GetIncarnation(), l.Index, formatWallTime(l.WallTime), l.Snapshot.Index, cmp.Or(l.Snapshot.Release, "(unknown)"), l.Replayed)
+		l.System.GetClusterId(), l.System.GetIncarnation(), l.Index, formatWallTime(l.WallTime),
+		l.Snapshot.Index, cmp.Or(l.Snapshot.Release, "(unknown)"), l.Replayed)
 }
 
 func (a *app) writeSnapshotRepositories(w io.Writer, all []inspectedRepository) {
@@ -116,7 +117,12 @@ func (a *app) writeSnapshotRepositories(w io.Writer, all []inspectedRepository) 
 		rows = append(rows, []string{r.Name, strconv.FormatInt(r.Tags, 10), strconv.FormatInt(r.Manifests, 10), units.Bytes(r.Bytes)})
 		sum.Tags, sum.Manifests, sum.Bytes = sum.Tags+r.Tags, sum.Manifests+r.Manifests, sum.Bytes+r.Bytes
 	}
-	rows = append(rows, []string{fmt.Sprintf("(%d repositories)", len(all)), strconv.FormatInt(sum.Tags, 10), strconv.FormatInt(sum.Manifests, 10), units.Bytes(sum.Bytes)})
+	rows = append(rows, []string{
+		fmt.Sprintf("(%d repositories)", len(all)),
+		strconv.FormatInt(sum.Tags, 10),
+		strconv.FormatInt(sum.Manifests, 10),
+		units.Bytes(sum.Bytes),
+	})
 	a.writeTable(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE", rows)
 	for _, r := range all {
 		for _, t := range r.Tagged {

@@ -24,8 +24,10 @@ func newSnapshotList(a *app) *cobra.Command {
 			"layers that it needs.\n\n" +
 			"With SRC, list the snapshots in that location. No running node is needed. SRC is `latest` for the configured backup\n" +
 			"location, a bucket as s3://, gs:// or azure://NAME[/PREFIX], or a directory.",
-		Example: "  pontoon snapshot list -o json\n  pontoon snapshot list latest           # after a disaster\n  pontoon snapshot list s3://other-bucket",
-		Args:    cobra.MaximumNArgs(1),
+		Example: "  pontoon snapshot list -o json\n" +
+			"  pontoon snapshot list latest           # after a disaster\n" +
+			"  pontoon snapshot list s3://other-bucket",
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				return a.listStoredSnapshots(cmd.Context(), args[0])
@@ -120,7 +122,14 @@ func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
 		if !x.Complete {
 			state = "unfinished"
 		}
-		rows = append(rows, []string{x.Cluster, strconv.FormatUint(x.Incarnation, 10), strconv.FormatUint(x.Index, 10), state, units.Bytes(x.Size), x.Name})
+		rows = append(rows, []string{
+			x.Cluster,
+			strconv.FormatUint(x.Incarnation, 10),
+			strconv.FormatUint(x.Index, 10),
+			state,
+			units.Bytes(x.Size),
+			x.Name,
+		})
 	}
 	return a.showText(func(w io.Writer) { a.writeTable(w, "CLUSTER\tINCARNATION\tINDEX\tSTATE\tSIZE\tNAME", rows) })
 }

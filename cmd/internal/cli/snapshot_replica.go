@@ -29,7 +29,8 @@ func replicaAdvice(c *config.Config, src string) string {
 		return ""
 	}
 	return fmt.Sprintf("the store in the replica section, %s, may have the backups. If the primary store is lost, "+
-		"move the settings under replica to storage, remove any bucket or directory from the backup section, and repeat the command", c.Replica.Storage.Place())
+		"move the settings under replica to storage, remove any bucket or directory from the backup section, and repeat the command",
+		c.Replica.Storage.Place())
 }
 
 func withReplicaAdvice(c *config.Config, src string, err error) error {
@@ -85,7 +86,8 @@ func (s *snapshotSource) currentCluster(ctx context.Context, m replica.Marker) s
 	var current []string
 	for _, stored := range all {
 		id := stored.ClusterID
-		if replaced := m.HasPredecessor(id) || id == m.Source().Cluster && holder != ""; stored.Complete && (id == holder || !replaced) {
+		replaced := m.HasPredecessor(id) || (id == m.Source().Cluster && holder != "")
+		if stored.Complete && (id == holder || !replaced) {
 			current = append(current, id)
 		}
 	}
@@ -112,7 +114,9 @@ func prepareForReplica(ctx context.Context, store *server.OfflineStore, state *k
 }
 
 // finishRestoreFromReplica checks every layer. The layers of the last pushes may be missing, but others only with acceptMissing.
-func (a *app) finishRestoreFromReplica(ctx context.Context, into *cluster.Restoration, store *server.OfflineStore, restored *restoredSnapshot, acceptMissing bool) error {
+func (a *app) finishRestoreFromReplica(
+	ctx context.Context, into *cluster.Restoration, store *server.OfflineStore, restored *restoredSnapshot, acceptMissing bool,
+) error {
 	if err := a.markMissingLayers(ctx, into, store, restored); err != nil {
 		return err
 	}
@@ -127,8 +131,11 @@ func (a *app) finishRestoreFromReplica(ctx context.Context, into *cluster.Restor
 		}
 	}
 	if len(unexpected) > 0 && !acceptMissing {
-		return &exitError{exitConflict, fmt.Errorf("the restore did not finish, because the replica lacks %d older layers. If they were deleted from a versioned bucket, "+
-			"run `pontoon storage undelete`. Otherwise, use --accept-missing to mark them as lost:%s", len(unexpected), formatFirstItems(unexpected))}
+		err := fmt.Errorf("the restore did not finish, because the replica lacks %d older layers. "+
+			"If they were deleted from a versioned bucket, "+
+			"run `pontoon storage undelete`. Otherwise, use --accept-missing to mark them as lost:%s",
+			len(unexpected), formatFirstItems(unexpected))
+		return &exitError{exitConflict, err}
 	}
 	return restored.notCopied.Record(into)
 }

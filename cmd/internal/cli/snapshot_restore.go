@@ -64,12 +64,17 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			return a.restoreSnapshot(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().StringVar(&opts.to, "to", "", "point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&opts.to, "to", "",
+		"point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log "+
+			"(default: the time of NAME, otherwise latest)")
 	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
 	cmd.Flags().BoolVar(&opts.ifEmpty, "if-empty", false, "do nothing and exit with code 0 if the data directory already contains a node")
-	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false, "check every layer, list the missing ones, mark them as lost, and continue")
-	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false, "revoke all robot secrets and personal access tokens, even if the newest permissions are available")
-	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false, "keep all secrets without asking if the newest permissions are unavailable")
+	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
+		"check every layer, list the missing ones, mark them as lost, and continue")
+	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false,
+		"revoke all robot secrets and personal access tokens, even if the newest permissions are available")
+	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false,
+		"keep all secrets without asking if the newest permissions are unavailable")
 	cmd.Flags().BoolVar(&opts.fromReplica, "from-replica", false, "read the replica's copy of the backup, and keep the primary store")
 	a.addIdentityFlag(cmd)
 	return cmd
@@ -80,9 +85,11 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err != nil {
 		return err
 	}
-	if err := cluster.HasState(c.Cluster.DataDir); errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) && opts.ifEmpty {
+	err = cluster.HasState(c.Cluster.DataDir)
+	if errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) && opts.ifEmpty {
 		return a.showRestoreSkipped(err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return &exitError{exitConflict, err}
 	}
 	source, err := opts.sourceConfig(ctx, c.Config)
@@ -128,7 +135,8 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	}
 	if roles := store.Roles(); roles != nil {
 		if err := into.Record(time.Now(), &metav1.Command{Kind: &metav1.Command_SwapStores{SwapStores: roles}}); err != nil {
-			return fmt.Errorf("record that the replica section names the primary store: %w. Exchange the sections storage and replica, and restore again", err)
+			return fmt.Errorf("record that the replica section names the primary store: %w. "+
+				"Exchange the sections storage and replica, and restore again", err)
 		}
 	}
 	if err := a.revokeSecretsIfRequested(into, opts, result.permissions); err != nil {
@@ -205,8 +213,10 @@ func (r *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, ac
 	if r.checkReason == "" || acceptMissing {
 		return nil
 	}
-	return &exitError{exitConflict, fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. Restore to a later time, or use --accept-missing "+
-		"to check every layer and mark the missing ones as lost", r.checkReason)}
+	err = fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. "+
+		"Restore to a later time, or use --accept-missing "+
+		"to check every layer and mark the missing ones as lost", r.checkReason)
+	return &exitError{exitConflict, err}
 }
 
 // markLostBatchSize is the maximum number of MarkLost commands in one Raft log entry.
@@ -233,7 +243,8 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 			return nil
 		}
 		restored.missing = append(restored.missing, l)
-		batch = append(batch, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey()}}})
+		markLost := &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey()}
+		batch = append(batch, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: markLost}})
 		if len(batch) < markLostBatchSize {
 			return nil
 		}
@@ -274,7 +285,16 @@ func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot)
 			Rights   *restoredPermissions  `json:"rights"`
 			Layers   *layerTally           `json:"layers,omitempty"`
 			Tags     []standby.RevertedTag `json:"reverted_tags,omitempty"`
-		}{true, summarizeState(restored.Loaded), restored.system.GetClusterId(), restored.system.GetEpoch(), []missingLayer{}, restored.permissions, restored.filled, restored.revertedTags()}
+		}{
+			true,
+			summarizeState(restored.Loaded),
+			restored.system.GetClusterId(),
+			restored.system.GetEpoch(),
+			[]missingLayer{},
+			restored.permissions,
+			restored.filled,
+			restored.revertedTags(),
+		}
 		if restored.filled != nil {
 			out.Missing = restored.filled.Missing
 		}
@@ -285,7 +305,9 @@ func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot)
 	}
 	return a.showText(func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, followed by %d log entries).\n"+
-			"It is cluster %s now, with this node as its only voter.\n", restored.from.ClusterID, restored.Index, formatWallTime(restored.WallTime), restored.from.Index, restored.Replayed, restored.system.GetClusterId())
+			"It is cluster %s now, with this node as its only voter.\n",
+			restored.from.ClusterID, restored.Index, formatWallTime(restored.WallTime),
+			restored.from.Index, restored.Replayed, restored.system.GetClusterId())
 		restored.permissions.write(w)
 		writeMissingLayers(w, restored)
 		writeStepsAfterRestore(w, c, restored)
@@ -305,7 +327,8 @@ func writeMissingLayers(w io.Writer, restored *restoredSnapshot) {
 		restored.filled.write(w)
 	}
 	if restored.checkReason != "" {
-		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", restored.checkReason, len(restored.missing))
+		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n",
+			restored.checkReason, len(restored.missing))
 	}
 	for _, l := range restored.missing {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), joinNames(l.Repositories), l.Wrong)
@@ -327,13 +350,17 @@ func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSna
 		if restored.storeOwner != "" {
 			command += " --from " + restored.storeOwner
 		}
-		_, _ = fmt.Fprintf(w, "  3. Nothing is deleted from the store yet. If the old cluster is permanently gone and you restored the right point in time:\n"+
+		_, _ = fmt.Fprintf(w, "  3. Nothing is deleted from the store yet. "+
+			"If the old cluster is permanently gone and you restored the right point in time:\n"+
 			"     %s\n"+
 			"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
-			"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n", command, restored.from.Epoch)
+			"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n",
+			command, restored.from.Epoch)
 	}
-	_, _ = fmt.Fprintf(w, "  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
+	_, _ = fmt.Fprintf(w,
+		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
 	if c.Cluster.ID != "" && c.Cluster.ID != restored.system.GetClusterId() {
-		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, restored.system.GetClusterId())
+		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. "+
+			"Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, restored.system.GetClusterId())
 	}
 }

@@ -22,13 +22,16 @@ func checkStoreMayBeFilled(ctx context.Context, store *server.OfflineStore, s *m
 	if err != nil || id == "" || id == s.GetClusterId() || id == s.GetRestored().GetClusterId() {
 		return id, err
 	}
-	return id, &exitError{exitConflict, fmt.Errorf("nothing was restored: %s belongs to cluster %s. Configure an empty bucket or directory. If that cluster "+
-		"is an earlier restore that you have discarded, delete its ownership marker %s instead", store.Location(), id, owner.MarkName)}
+	err = fmt.Errorf("nothing was restored: %s belongs to cluster %s. Configure an empty bucket or directory. If that cluster "+
+		"is an earlier restore that you have discarded, delete its ownership marker %s instead", store.Location(), id, owner.MarkName)
+	return id, &exitError{exitConflict, err}
 }
 
 // restoreLayers fills the store from a self-contained backup. Unless acceptMissing is set, it fails if a needed layer is missing or
 // damaged.
-func (a *app) restoreLayers(ctx context.Context, dir *backup.Directory, into *cluster.Restoration, store *server.OfflineStore, acceptMissing bool) (*layerTally, error) {
+func (a *app) restoreLayers(
+	ctx context.Context, dir *backup.Directory, into *cluster.Restoration, store *server.OfflineStore, acceptMissing bool,
+) (*layerTally, error) {
 	v := into.View()
 	defer v.Close()
 	tally := a.newLayerTally("restoring layers")
@@ -38,8 +41,9 @@ func (a *app) restoreLayers(ctx context.Context, dir *backup.Directory, into *cl
 		return nil, fmt.Errorf("copy the layers to %s (run the command again to continue): %w", store.Location(), err)
 	}
 	if tally.MissingCount > 0 && !acceptMissing {
-		return nil, &exitError{exitConflict, fmt.Errorf("the restore did not finish, because %d layers are missing or damaged in the backup. "+
-			"Restore from another copy, or use --accept-missing to mark them as lost:%s", tally.MissingCount, tally.missingList())}
+		err := fmt.Errorf("the restore did not finish, because %d layers are missing or damaged in the backup. "+
+			"Restore from another copy, or use --accept-missing to mark them as lost:%s", tally.MissingCount, tally.missingList())
+		return nil, &exitError{exitConflict, err}
 	}
 	return tally, nil
 }

@@ -26,7 +26,9 @@ type restoredPermissions struct {
 
 // bootstrapWithPermissions turns the loaded state into a new cluster, with the permissions of the newest state that can
 // be read.
-func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restoration, from *openedSnapshot, loaded *backup.Loaded) (*restoredPermissions, error) {
+func (a *app) bootstrapWithPermissions(
+	ctx context.Context, into *cluster.Restoration, from *openedSnapshot, loaded *backup.Loaded,
+) (*restoredPermissions, error) {
 	line := a.startProgress()
 	defer line.end()
 	newest, err := backup.LoadNewest(ctx, from.Snapshot, loaded, into.Scratch, loadProgress(line, "newest permissions: "))
@@ -49,7 +51,9 @@ func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restor
 
 // revokeSecretsIfRequested revokes all secrets if the operator asks for that. If the newest permissions may be missing,
 // the operator must choose.
-func (a *app) revokeSecretsIfRequested(into *cluster.Restoration, opts snapshotRestoreOptions, permissions *restoredPermissions) (err error) {
+func (a *app) revokeSecretsIfRequested(
+	into *cluster.Restoration, opts snapshotRestoreOptions, permissions *restoredPermissions,
+) (err error) {
 	permissions.Revoked = opts.revokeSecrets
 	if permissions.Doubt != "" && permissions.Secrets > 0 && !opts.revokeSecrets && !opts.keepSecrets {
 		permissions.Revoked, err = a.askToRevoke(permissions)
@@ -94,7 +98,8 @@ func (p *restoredPermissions) write(w io.Writer) {
 	switch {
 	case p.Secrets == 0:
 	case p.Revoked:
-		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). Create new ones with `pontoon robot rotate` and `pontoon token create`.\n", p.Secrets)
+		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). Create new ones with `pontoon robot rotate` and `pontoon token create`.\n",
+			p.Secrets)
 	default:
 		_, _ = fmt.Fprintf(w, "Valid secrets: %d. `pontoon robot list` and `pontoon token list` show them.\n", p.Secrets)
 	}

@@ -46,9 +46,11 @@ func newSnapshotSave(a *app) *cobra.Command {
 			"If the node has backup.encryption, the snapshot is encrypted. Layers are not.\n\n" +
 			"A snapshot protects its layers according to backup.keep and backup.keepfor. For a file, only backup.keepfor\n" +
 			"applies. With --hold, it protects them until you run `pontoon snapshot delete`.",
-		Example: "  pontoon snapshot save\n  pontoon snapshot save before-upgrade.tar --hold\n  pontoon snapshot save /mnt/backup --layers --prune",
+		Example: "  pontoon snapshot save\n" +
+			"  pontoon snapshot save before-upgrade.tar --hold\n" +
+			"  pontoon snapshot save /mnt/backup --layers --prune",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 || opts.noWait && len(args) == 1 {
+			if len(args) > 1 || (opts.noWait && len(args) == 1) {
 				return usageErrorf(cmd, "expected at most one file, and none with --no-wait")
 			}
 			if opts.layers && (len(args) == 0 || args[0] == "") {
@@ -79,7 +81,8 @@ func newSnapshotSave(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&opts.layers, "layers", false, "write a self-contained backup to DIR: the snapshot and all its layers")
 	cmd.Flags().BoolVar(&opts.quick, "quick", false, "with --layers, check only the size of layers that DIR already has, not their digest")
 	cmd.Flags().BoolVar(&opts.prune, "prune", false, "with --layers, delete older snapshots in DIR, and the layers that only they need")
-	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false, "with --layers, save the snapshot even if layers are missing or damaged in the store")
+	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
+		"with --layers, save the snapshot even if layers are missing or damaged in the store")
 	a.addIdentityFlag(cmd)
 	return cmd
 }
@@ -90,7 +93,8 @@ func (a *app) saveToBackupLocation(ctx context.Context, opts snapshotSaveOptions
 	var last *adminv1.Snapshot
 	var warnings []string
 	req := &adminv1.SaveSnapshotRequest{Hold: opts.hold, NoWait: opts.noWait}
-	err := stream(ctx, a, snapshotService.withTimeout(noTimeout), snapshotClient.SaveSnapshot, req, func(m *adminv1.SaveSnapshotResponse) error {
+	untimed := snapshotService.withTimeout(noTimeout)
+	err := stream(ctx, a, untimed, snapshotClient.SaveSnapshot, req, func(m *adminv1.SaveSnapshotResponse) error {
 		last, warnings = m.GetSnapshot(), m.GetWarnings()
 		line.show(fmt.Sprintf("snapshot %s: %s", last.GetId(), words.BackupState(last.GetState())))
 		return nil
@@ -105,7 +109,8 @@ func (a *app) saveToBackupLocation(ctx context.Context, opts snapshotSaveOptions
 			_, _ = fmt.Fprintf(w, "requested snapshot %s\n", last.GetId())
 			return
 		}
-		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", last.GetId(), units.Bytes(last.GetSize()), last.GetIndex(), last.GetName())
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n",
+			last.GetId(), units.Bytes(last.GetSize()), last.GetIndex(), last.GetName())
 	})
 }
 
@@ -141,7 +146,8 @@ func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err err
 	if err := os.Link(f.Name(), path); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
-	res, err := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, &adminv1.CompleteSnapshotRequest{Written: written, Name: path})
+	req := &adminv1.CompleteSnapshotRequest{Written: written, Name: path}
+	res, err := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, req)
 	if err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
@@ -151,7 +157,8 @@ func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err err
 	verb.Warn(a.err, res.GetWarnings())
 	saved := res.GetSnapshot()
 	return a.show(saved, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", saved.GetId(), units.Bytes(saved.GetSize()), saved.GetIndex(), path)
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n",
+			saved.GetId(), units.Bytes(saved.GetSize()), saved.GetIndex(), path)
 	})
 }
 
@@ -163,7 +170,8 @@ func (a *app) downloadSnapshot(ctx context.Context, hold bool, f *os.File, id *s
 	var total int64
 	req := &adminv1.ReadSnapshotRequest{Hold: hold}
 	// If the stream ends early, the node discards the snapshot.
-	err := stream(ctx, a, snapshotService.withTimeout(noTimeout), snapshotClient.ReadSnapshot, req, func(m *adminv1.ReadSnapshotResponse) error {
+	untimed := snapshotService.withTimeout(noTimeout)
+	err := stream(ctx, a, untimed, snapshotClient.ReadSnapshot, req, func(m *adminv1.ReadSnapshotResponse) error {
 		if m.GetId() != "" {
 			*id = m.GetId()
 		}
@@ -215,7 +223,8 @@ func (a *app) discardSnapshot(ctx context.Context, id string) error {
 	if id == "" {
 		return nil
 	}
-	_, err := call(context.WithoutCancel(ctx), a, snapshotService, snapshotClient.RetireSnapshot, &adminv1.RetireSnapshotRequest{Id: id, Release: true})
+	req := &adminv1.RetireSnapshotRequest{Id: id, Release: true}
+	_, err := call(context.WithoutCancel(ctx), a, snapshotService, snapshotClient.RetireSnapshot, req)
 	if err != nil && exitCode(err) != exitNotFound {
 		return fmt.Errorf("discard snapshot %s (to retry, run `pontoon snapshot delete %s`): %w", id, id, err)
 	}

@@ -66,10 +66,12 @@ func (a *app) saveWithLayers(ctx context.Context, opts snapshotSaveOptions) (err
 	if saved.Name == "" {
 		return errors.Join(err, a.discardSnapshot(ctx, saved.ID))
 	}
-	res, recordErr := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, &adminv1.CompleteSnapshotRequest{Written: saved.written, Name: saved.Name})
+	req := &adminv1.CompleteSnapshotRequest{Written: saved.written, Name: saved.Name}
+	res, recordErr := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, req)
 	verb.Warn(a.err, res.GetWarnings())
 	if recordErr != nil { // The backup does not depend on the record.
-		verb.Warn(a.err, []string{fmt.Sprintf("the backup is complete, but `pontoon snapshot list` will not show it as complete: %v", recordErr)})
+		warning := fmt.Sprintf("the backup is complete, but `pontoon snapshot list` will not show it as complete: %v", recordErr)
+		verb.Warn(a.err, []string{warning})
 	}
 	return errors.Join(err, a.showSavedDirectory(saved, opts.prune))
 }
@@ -86,7 +88,9 @@ func checkOutsideStores(c *config.Config, path string) error {
 		}
 		for _, s := range stores {
 			if s.Driver == "filesystem" && isSameFile(at, s.Filesystem.RootDirectory) {
-				return &usageError{text: fmt.Sprintf("%s is in the store %s, and would be lost with it: choose a directory on other storage", path, s.Filesystem.RootDirectory)}
+				message := fmt.Sprintf("%s is in the store %s, and would be lost with it: choose a directory on other storage",
+					path, s.Filesystem.RootDirectory)
+				return &usageError{text: message}
 			}
 		}
 		if at == filepath.Dir(at) {
@@ -102,7 +106,9 @@ func isSameFile(a, b string) bool {
 }
 
 // fillDirectory downloads a snapshot, copies its layers and publishes it. It sets saved.Name once the snapshot is published.
-func (a *app) fillDirectory(ctx context.Context, c *config.Config, dir *backup.Directory, keys crypt.Keys, opts snapshotSaveOptions, saved *savedDirectory) (err error) {
+func (a *app) fillDirectory(
+	ctx context.Context, c *config.Config, dir *backup.Directory, keys crypt.Keys, opts snapshotSaveOptions, saved *savedDirectory,
+) (err error) {
 	state, err := a.downloadState(ctx, dir, keys, opts.hold, saved)
 	if err != nil {
 		return err
@@ -127,7 +133,9 @@ func (a *app) fillDirectory(ctx context.Context, c *config.Config, dir *backup.D
 }
 
 // downloadState writes an unfinished snapshot to dir, and loads it from there.
-func (a *app) downloadState(ctx context.Context, dir *backup.Directory, keys crypt.Keys, hold bool, saved *savedDirectory) (*temporaryState, error) {
+func (a *app) downloadState(
+	ctx context.Context, dir *backup.Directory, keys crypt.Keys, hold bool, saved *savedDirectory,
+) (*temporaryState, error) {
 	f, err := dir.CreateSnapshot()
 	if err != nil {
 		return nil, err
@@ -148,7 +156,9 @@ func (a *app) downloadState(ctx context.Context, dir *backup.Directory, keys cry
 }
 
 // saveLayers copies the layers of a state from the configured stores to dir.
-func (a *app) saveLayers(ctx context.Context, c *config.Config, dir *backup.Directory, v *meta.View, opts snapshotSaveOptions) (_ *layerTally, err error) {
+func (a *app) saveLayers(
+	ctx context.Context, c *config.Config, dir *backup.Directory, v *meta.View, opts snapshotSaveOptions,
+) (_ *layerTally, err error) {
 	stores, err := server.OpenExistingOfflineStore(ctx, c)
 	if err != nil {
 		return nil, err
@@ -174,7 +184,8 @@ func (a *app) showSavedDirectory(saved *savedDirectory, pruned bool) error {
 		return a.showJSON(saved)
 	}
 	return a.showText(func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", saved.ID, units.Bytes(saved.written.GetSize()), saved.State.Index, saved.Name)
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n",
+			saved.ID, units.Bytes(saved.written.GetSize()), saved.State.Index, saved.Name)
 		saved.Layers.write(w)
 		if pruned {
 			_, _ = fmt.Fprintf(w, "deleted older snapshots and %d layers\n", saved.Pruned)

@@ -34,11 +34,14 @@ func (a *app) warnOfMissingSecret(c *config.Config, v *meta.View) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		warnings = append(warnings, err.Error())
 	case c.HTTP.TLS.Mode == "issued":
-		warnings = append(warnings, "this node has no cluster secret, and a new one changes the authority that clients trust (`pontoon cluster ca`): "+remedy)
+		warnings = append(warnings,
+			"this node has no cluster secret, and a new one changes the authority that clients trust (`pontoon cluster ca`): "+remedy)
 	}
 	if len(encrypted) > 0 {
-		warnings = append(warnings, fmt.Sprintf("this node lacks the cluster secret that decrypts %d of the snapshot's webhooks, passwords and client keys of remotes, and ACME keys: "+
-			"%s, or create the webhooks and set the passwords and client keys again after the restore", len(encrypted), remedy))
+		warning := fmt.Sprintf("this node lacks the cluster secret that decrypts %d of the snapshot's webhooks, "+
+			"passwords and client keys of remotes, and ACME keys: "+
+			"%s, or create the webhooks and set the passwords and client keys again after the restore", len(encrypted), remedy)
+		warnings = append(warnings, warning)
 	} else if warning := c.SecretAtRisk(); warning != "" && len(secrets) > 0 {
 		warnings = append(warnings, warning)
 	}

@@ -110,10 +110,13 @@ func parseRestoreTarget(s string, now time.Time) (backup.Target, error) {
 	if index, err := strconv.ParseUint(s, 10, 64); err == nil && index > 0 {
 		return backup.Target{Index: index}, nil
 	}
-	if at, ok := verb.ParseTimeOrAge(s, now, now.Location()); ok && !at.Equal(now) && at.Unix() > 0 && at.Before(time.Unix(0, math.MaxInt64)) {
+	at, ok := verb.ParseTimeOrAge(s, now, now.Location())
+	if ok && !at.Equal(now) && at.Unix() > 0 && at.Before(time.Unix(0, math.MaxInt64)) {
 		return backup.Target{WallTime: at.UnixNano()}, nil
 	}
-	return backup.Target{}, &usageError{text: fmt.Sprintf("--to: got %q, expected an index such as 48213, a time such as 2026-11-26T09:30:00Z, an age such as 10m, or latest", s)}
+	message := fmt.Sprintf("--to: got %q, expected an index such as 48213, "+
+		"a time such as 2026-11-26T09:30:00Z, an age such as 10m, or latest", s)
+	return backup.Target{}, &usageError{text: message}
 }
 
 // openSnapshotSource opens the location that SRC names, without reading a snapshot.
@@ -159,7 +162,8 @@ func openBucketSource(ctx context.Context, c *config.Config, src string) (server
 	u, err := url.Parse(src)
 	if err != nil || u.Host == "" {
 		scheme, _, _ := strings.Cut(src, "://")
-		return server.StoredBackups{}, backup.Selector{}, &usageError{text: fmt.Sprintf("got %q, expected %s://BUCKET or %[2]s://BUCKET/PREFIX", src, scheme)}
+		message := fmt.Sprintf("got %q, expected %s://BUCKET or %[2]s://BUCKET/PREFIX", src, scheme)
+		return server.StoredBackups{}, backup.Selector{}, &usageError{text: message}
 	}
 	root, sel, _ := splitArchivePath(strings.Trim(u.Path, "/"))
 	stored, err := server.OpenBucketArchive(ctx, c.Backup.Bucket(bucketDriverOf(src)).At(u.Host, root))

@@ -98,8 +98,9 @@ func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) er
 	case len(result.Wrong) > 0:
 		return &exitError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(result.Wrong))}
 	case result.ReplicaError != "", result.Replica != nil && len(result.Replica.Wrong) > 0:
-		return &exitError{exitFailure, errors.New("the copy in the replica is damaged: `pontoon storage verify` repairs the latest backup, " +
-			"and `pontoon storage scrub --wait` the layers")}
+		err := errors.New("the copy in the replica is damaged: `pontoon storage verify` repairs the latest backup, " +
+			"and `pontoon storage scrub --wait` the layers")
+		return &exitError{exitFailure, err}
 	}
 	return context.Cause(ctx)
 }
@@ -192,12 +193,16 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 		if !deep {
 			return backup.Layers(ctx, v, store, name, each)
 		}
-		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) { line.count("reading layers", read.Add(n), 0, units.Bytes) })
+		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) {
+			line.count("reading layers", read.Add(n), 0, units.Bytes)
+		})
 	}, func(reason error) error { return reason })
 }
 
 // verifySavedLayers checks the layers in a self-contained backup.
-func (a *app) verifySavedLayers(ctx context.Context, dir *backup.Directory, state *temporaryState, deep bool, result *snapshotVerification) error {
+func (a *app) verifySavedLayers(
+	ctx context.Context, dir *backup.Directory, state *temporaryState, deep bool, result *snapshotVerification,
+) error {
 	v, tally := state.View(), a.newLayerTally("checking layers")
 	defer v.Close()
 	defer tally.line.end()

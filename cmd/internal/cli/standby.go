@@ -43,7 +43,8 @@ func callStandby[T doctor.StandbyStatus | standby.Report](ctx context.Context, a
 	}
 	res, err := conn.http.Do(req)
 	if err != nil {
-		return nil, &exitError{exitUnavailable, fmt.Errorf("call the standby node: %w: if it has stopped, start it and run `pontoon doctor`", err)}
+		err = fmt.Errorf("call the standby node: %w: if it has stopped, start it and run `pontoon doctor`", err)
+		return nil, &exitError{exitUnavailable, err}
 	}
 	defer func() { _ = res.Body.Close() }() // The body was only read.
 	switch res.StatusCode {
@@ -118,7 +119,8 @@ func newStandbyFailover(a *app) *cobra.Command {
 		Example: "  pontoon standby failover --dry-run\n  pontoon standby failover", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			failover := func(preview bool) (*standby.Report, error) {
-				return callStandby[standby.Report](cmd.Context(), a, server.StandbyFailoverPath, standby.Options{Preview: preview, Force: force})
+				opts := standby.Options{Preview: preview, Force: force}
+				return callStandby[standby.Report](cmd.Context(), a, server.StandbyFailoverPath, opts)
 			}
 			report, err := failover(consent.Dry || !consent.Yes)
 			describe := func(w io.Writer) { describeFailover(w, report) }
@@ -143,7 +145,8 @@ func newStandbyFailover(a *app) *cobra.Command {
 
 func describeFailover(w io.Writer, r *standby.Report) {
 	if r.Cluster == "" {
-		verb.Say(w, "A failover would continue from %s, and make cluster %s read-only. It cannot be undone.", describeMoment(r.Time), r.From)
+		verb.Say(w, "A failover would continue from %s, and make cluster %s read-only. It cannot be undone.",
+			describeMoment(r.Time), r.From)
 	} else {
 		verb.Say(w, "Failed over to the new cluster %s, with all changes up to %s.", r.Cluster, describeMoment(r.Time))
 	}
@@ -153,7 +156,8 @@ func describeFailover(w io.Writer, r *standby.Report) {
 	}
 	if r.Cluster != "" {
 		verb.Say(w, "This node accepts pushes in a few seconds. Send the clients to this site, and add a new replica.")
-		verb.Say(w, "To list the pushes that only the old cluster has, run there: pontoon audit --action push --outcome accepted --since %s",
+		verb.Say(w, "To list the pushes that only the old cluster has, run there: "+
+			"pontoon audit --action push --outcome accepted --since %s",
 			r.Time.UTC().Format(time.RFC3339))
 	}
 }

@@ -64,7 +64,8 @@ func newStatus(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().Var(newDurationFlag(&goal.wait, 0), "wait", "how long to wait until the node is ready and --tolerance is met")
-	cmd.Flags().IntVar(&goal.tolerance, "tolerance", 0, "number of further node failures that the cluster must tolerate (default: not checked)")
+	cmd.Flags().IntVar(&goal.tolerance, "tolerance", 0,
+		"number of further node failures that the cluster must tolerate (default: not checked)")
 	cmd.Flags().BoolVar(&listJobs, "jobs", false, "also list every background job, with its last success and next run")
 	return cmd
 }
@@ -80,7 +81,7 @@ type statusGoal struct {
 // failedToleranceCheck returns a failed check if the cluster tolerates fewer failures than requested, and nil otherwise.
 func (g statusGoal) failedToleranceCheck(s *adminv1.GetStatusResponse) *adminv1.Check {
 	c := s.GetCluster()
-	if !g.checkTolerance || c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance {
+	if !g.checkTolerance || (c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance) {
 		return nil
 	}
 	detail := fmt.Sprintf("%s; --tolerance requires %d.", words.Tolerance(c), g.tolerance)
@@ -90,7 +91,7 @@ func (g statusGoal) failedToleranceCheck(s *adminv1.GetStatusResponse) *adminv1.
 		switch {
 		case m.GetVoter() && !m.GetReachable():
 			unhealthy = append(unhealthy, member+": "+words.Silence(m))
-		case m.GetVoter() && m.GetLastContact() == nil || m.GetLastContact().AsDuration() > maxLeaderSilence:
+		case (m.GetVoter() && m.GetLastContact() == nil) || m.GetLastContact().AsDuration() > maxLeaderSilence:
 			unhealthy = append(unhealthy, member+" has no contact with the leader")
 		case !m.GetVoter():
 			nonVoters = append(nonVoters, member)

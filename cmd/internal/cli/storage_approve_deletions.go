@@ -13,7 +13,8 @@ func newStorageApproveDeletions(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "approve-deletions", Short: "Allow an unusually large deletion from the replica",
-		Long: "The replica deletes layers replica.keepfor after they were deleted from the registry. If more than replica.maxdelete percent are\n" +
+		Long: "The replica deletes layers replica.keepfor after they were deleted from the registry. " +
+			"If more than replica.maxdelete percent are\n" +
 			"due at once, it deletes nothing until you approve, because the replica then has the last copy of these layers.",
 		Example: "  pontoon storage approve-deletions --dry-run\n  pontoon storage approve-deletions", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -29,7 +30,8 @@ func newStorageApproveDeletions(a *app) *cobra.Command {
 			if yes, err := a.confirmChange(cmd, consent, status, preview); !yes {
 				return err
 			}
-			res, err := call(cmd.Context(), a, storageService, storageClient.ApproveReplicaDeletions, &adminv1.ApproveReplicaDeletionsRequest{Through: held.GetThrough()})
+			req := &adminv1.ApproveReplicaDeletionsRequest{Through: held.GetThrough()}
+			res, err := call(cmd.Context(), a, storageService, storageClient.ApproveReplicaDeletions, req)
 			if err != nil {
 				return err
 			}

@@ -39,5 +39,6 @@ func newStoragePruneReplica(a *app) *cobra.Command {
 }
 
 func describePruned(res *adminv1.PruneReplicaResponse) string {
-	return "the expired backups and " + verb.Count(res.GetLayers(), "deleted layer") + " (" + units.Bytes(res.GetBytes()) + ") from the replica"
+	layers := verb.Count(res.GetLayers(), "deleted layer")
+	return "the expired backups and " + layers + " (" + units.Bytes(res.GetBytes()) + ") from the replica"
 }

@@ -35,10 +35,13 @@ func newStorageScrub(a *app) *cobra.Command {
 	var wait, cancel bool
 	cmd := &cobra.Command{
 		Use: "scrub", Short: "Read every layer now, verify its digest, and repair it",
-		Long: "Start a pass of the scrub on the leader. It reads every layer at up to scrub.bandwidth and verifies its digest, while pushes and\n" +
-			"pulls continue. A damaged layer is repaired from the replica. Without an intact copy it is marked as lost, and the next push of\n" +
+		Long: "Start a pass of the scrub on the leader. " +
+			"It reads every layer at up to scrub.bandwidth and verifies its digest, while pushes and\n" +
+			"pulls continue. A damaged layer is repaired from the replica. " +
+			"Without an intact copy it is marked as lost, and the next push of\n" +
 			"that layer repairs every image that uses it.\n\n" +
-			"The pass continues if you interrupt this command; `pontoon storage status` shows its progress. If a requested pass is already\n" +
+			"The pass continues if you interrupt this command; `pontoon storage status` shows its progress. " +
+			"If a requested pass is already\n" +
 			"running, the new pass follows it.",
 		Example: "  pontoon storage scrub --wait\n  pontoon storage scrub --cancel", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -66,7 +69,8 @@ func newStorageScrub(a *app) *cobra.Command {
 			return a.showScrubResult(cmd.Context(), status)
 		},
 	}
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait for the pass to finish; exit with code 1 if damaged layers remain or a store is unavailable")
+	cmd.Flags().BoolVar(&wait, "wait", false,
+		"wait for the pass to finish; exit with code 1 if damaged layers remain or a store is unavailable")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "end the requested pass instead of starting one")
 	return cmd
 }
@@ -83,7 +87,8 @@ func (a *app) waitForScrub(ctx context.Context, index uint64) (*adminv1.ScrubSta
 	for responded, logged := time.Now(), (time.Time{}); ; {
 		s, err := a.scrubStatus(ctx, "")
 		switch {
-		case connect.CodeOf(err) == connect.CodeUnavailable && time.Since(responded) < scrubOutageLimit: // An election must not end the wait.
+		case connect.CodeOf(err) == connect.CodeUnavailable && time.Since(responded) < scrubOutageLimit:
+			// An election must not end the wait.
 		case err != nil:
 			return nil, err
 		case s.GetLast().GetIndex() >= index:
@@ -131,8 +136,9 @@ func (a *app) showScrubResult(ctx context.Context, s *adminv1.ScrubStatus) error
 	if err != nil || s.GetDamagedLayers() == 0 {
 		return err
 	}
-	return &exitError{exitFailure, fmt.Errorf("damage remains in %s: push an image that contains a missing or corrupt layer again, to any repository",
-		verb.Count(s.GetDamagedLayers(), "layer"))}
+	err = fmt.Errorf("damage remains in %s: push an image that contains a missing or corrupt layer again, to any repository",
+		verb.Count(s.GetDamagedLayers(), "layer"))
+	return &exitError{exitFailure, err}
 }
 
 // writeScrubStatus prints the scrub's lines of `storage status`.

@@ -25,9 +25,11 @@ func newStorageStatus(a *app) *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the state of the replica and the scrub",
-		Long: "Show the primary store and the replica. The replica is complete up to a moment if it has the metadata of that moment and all its\n" +
+		Long: "Show the primary store and the replica. " +
+			"The replica is complete up to a moment if it has the metadata of that moment and all its\n" +
 			"layers. If the primary store and all nodes were lost now, the later changes would be lost.\n\n" +
-			"--wait also lists the replica, so that missing layers and backups are copied again. It fails if the replica has a problem.\n\n" +
+			"--wait also lists the replica, so that missing layers and backups are copied again. " +
+			"It fails if the replica has a problem.\n\n" +
 			"Also show the progress of the scrub, the age of its oldest check, and the damaged layers with their tags.",
 		Example: "  pontoon storage status\n  pontoon storage status --wait 10m", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -54,7 +56,9 @@ func (a *app) storageStatus(ctx context.Context) (*adminv1.GetStorageResponse, e
 
 // waitForReplica waits until the replica is complete up to the index of res, lacks no older layer, and has no problem. It returns
 // the last status, also with an error.
-func (a *app) waitForReplica(cmd *cobra.Command, res *adminv1.GetStorageResponse, timeout time.Duration) (*adminv1.GetStorageResponse, error) {
+func (a *app) waitForReplica(
+	cmd *cobra.Command, res *adminv1.GetStorageResponse, timeout time.Duration,
+) (*adminv1.GetStorageResponse, error) {
 	if res.GetReplica() == nil {
 		return res, errors.New("cannot wait: this node has no replica section in its configuration")
 	}
@@ -146,5 +150,6 @@ func (a *app) writeStores(w io.Writer, res *adminv1.GetStorageResponse) {
 }
 
 func describeHeldDeletion(held *adminv1.HeldDeletion) string {
-	return fmt.Sprintf("the deletion of %s (%s) from the replica, which is an unusually large share", verb.Count(held.GetLayers(), "layer"), units.Bytes(held.GetBytes()))
+	return fmt.Sprintf("the deletion of %s (%s) from the replica, which is an unusually large share",
+		verb.Count(held.GetLayers(), "layer"), units.Bytes(held.GetBytes()))
 }

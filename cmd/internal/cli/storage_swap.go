@@ -19,7 +19,8 @@ func newStorageSwap(a *app) *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "swap", Short: "Make the replica the primary store, and the primary store the replica",
-		Long: "Exchange the roles of the two stores while the cluster serves, for example to move to another bucket. Every node must have the\n" +
+		Long: "Exchange the roles of the two stores while the cluster serves, for example to move to another bucket. " +
+			"Every node must have the\n" +
 			"same replica section, and the replica must be complete. Uploads that are running may have to start again.\n\n" +
 			"The roles are stored in the metadata, so the configuration file need not change. The leader finishes the swap even if this\n" +
 			"command is interrupted. While a swap is in progress, the command only waits for it.",
@@ -42,7 +43,8 @@ func newStorageSwap(a *app) *cobra.Command {
 				if yes, err := a.confirmChange(cmd, consent, status, preview); !yes {
 					return err
 				}
-				if _, err := call(ctx, a, storageService, storageClient.SwapStores, &adminv1.SwapStoresRequest{Primary: target}); err != nil {
+				req := &adminv1.SwapStoresRequest{Primary: target}
+				if _, err := call(ctx, a, storageService, storageClient.SwapStores, req); err != nil {
 					return err
 				}
 			}
@@ -64,7 +66,10 @@ func newStorageSwap(a *app) *cobra.Command {
 func (a *app) waitForSwap(ctx context.Context, timeout time.Duration) (*adminv1.GetStorageResponse, error) {
 	for deadline := time.After(timeout); ; {
 		status, err := a.storageStatus(ctx)
-		if err == nil && !status.GetSwapping() || err != nil && connect.CodeOf(err) != connect.CodeUnavailable { // An election must not end the wait.
+		// An election must not end the wait.
+		finished := err == nil && !status.GetSwapping()
+		failed := err != nil && connect.CodeOf(err) != connect.CodeUnavailable
+		if finished || failed {
 			return status, err
 		}
 		select {

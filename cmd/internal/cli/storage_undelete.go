@@ -18,8 +18,10 @@ func newStorageUndelete(a *app) *cobra.Command {
 	var primary bool
 	cmd := &cobra.Command{
 		Use: "undelete", Short: "Remove the delete markers from a versioned replica",
-		Long: "In a bucket with versioning, deleting an object only hides it behind a delete marker, even if it has an object lock. This\n" +
-			"command removes the delete markers from all layers, backups and ownership markers, so that `pontoon snapshot restore` finds\n" +
+		Long: "In a bucket with versioning, " +
+			"deleting an object only hides it behind a delete marker, even if it has an object lock. This\n" +
+			"command removes the delete markers from all layers, " +
+			"backups and ownership markers, so that `pontoon snapshot restore` finds\n" +
 			"them again. It deletes no data, and can be repeated.\n\n" +
 			"It reads the configuration file and needs no running node. It acts on the bucket of the replica section, or on that of the\n" +
 			"storage section if there is no replica.",
@@ -34,10 +36,12 @@ func newStorageUndelete(a *app) *cobra.Command {
 				section, store = "replica", c.Replica.Storage
 			}
 			if store.IsBucket() && store.Driver != "s3" {
-				return fmt.Errorf("%s.%s has no delete markers: restore soft-deleted objects with the tools of that cloud", section, store.Driver)
+				return fmt.Errorf("%s.%s has no delete markers: restore soft-deleted objects with the tools of that cloud",
+					section, store.Driver)
 			}
 			if !store.IsBucket() {
-				return fmt.Errorf("the %s section names a directory, which has no delete markers: configure the versioned bucket as storage.s3 or replica.s3", section)
+				return fmt.Errorf("the %s section names a directory, which has no delete markers: "+
+					"configure the versioned bucket as storage.s3 or replica.s3", section)
 			}
 			bucket, err := s3.Open(cmd.Context(), store.S3.ForDriver())
 			if err != nil {
@@ -102,5 +106,6 @@ func (u undeletion) write(w io.Writer) {
 	if u.Preview {
 		action = "would undelete"
 	}
-	verb.Say(w, "%s %s and %s (%s) in %s", action, verb.Count(u.Layers, "layer"), verb.Count(u.Other, "other object"), units.Bytes(u.Bytes), u.Location)
+	verb.Say(w, "%s %s and %s (%s) in %s",
+		action, verb.Count(u.Layers, "layer"), verb.Count(u.Other, "other object"), units.Bytes(u.Bytes), u.Location)
 }

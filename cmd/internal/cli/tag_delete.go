@@ -23,7 +23,8 @@ func newTagDelete(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete REPOSITORY:TAG...", Aliases: []string{"remove"}, Short: "Delete tags by name, or by pattern and age",
 		Long: "Delete a tag. Its manifest is kept, unless you use --permanent.\n\n" +
-			"You can name up to 100 tags of one repository. If some cannot be deleted, the others are still deleted, and the exit\ncode is 1.\n\n" +
+			"You can name up to 100 tags of one repository. If some cannot be deleted, the others are still deleted, and the exit\n" +
+			"code is 1.\n\n" +
 			"With * in the repository or tag, or with --older-than, the command starts a retention run with this single rule,\n" +
 			"which requires the admin role. An image is deleted with its last tag. Pinned, protected and frozen images are kept,\n" +
 			"but the configured retention rules are ignored. `pontoon retention undo` restores what the run deleted.",
@@ -39,7 +40,8 @@ func newTagDelete(a *app) *cobra.Command {
 				return err
 			}
 			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveTagResponse, error) {
-				res, err := call(cmd.Context(), a, repositoryService.withTimeout(noTimeout), repositoryClient.RemoveTag, &adminv1.RemoveTagRequest{
+				untimed := repositoryService.withTimeout(noTimeout)
+				res, err := call(cmd.Context(), a, untimed, repositoryClient.RemoveTag, &adminv1.RemoveTagRequest{
 					Repository: repository, Tag: tag, Digest: digest, Preview: preview, ForEver: permanent,
 				})
 				digest = cmp.Or(digest, res.GetTag().GetDigest()) // do not delete a tag that moves after the preview
@@ -65,7 +67,8 @@ func writeDeletedTag(w io.Writer, action, repository string, res *adminv1.Remove
 		_, _ = fmt.Fprintln(w, "the manifest has no other tag, so it can only be pulled by digest")
 	}
 	if by := res.GetPinnedBy(); len(by) > 0 {
-		_, _ = fmt.Fprintf(w, "the tag can be recreated only with the same content, because it is protected by %s\n", strings.Join(by, ", "))
+		_, _ = fmt.Fprintf(w, "the tag can be recreated only with the same content, because it is protected by %s\n",
+			strings.Join(by, ", "))
 	}
 }
 
@@ -81,7 +84,7 @@ func (a *app) addBulkDelete(cmd *cobra.Command, consent func() verb.Consent) {
 	deleteOne := cmd.RunE
 	age := cmd.Flags().String(olderThanFlag, "", "delete only tags that were pushed at least this long ago, such as 30d")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 1 || !strings.Contains(args[0], "*") && !cmd.Flags().Changed(olderThanFlag) {
+		if len(args) > 1 || (!strings.Contains(args[0], "*") && !cmd.Flags().Changed(olderThanFlag)) {
 			return deleteOne(cmd, args)
 		}
 		rule, err := bulkDeleteRule(cmd, args[0], *age)
@@ -119,5 +122,10 @@ func bulkDeleteRule(cmd *cobra.Command, pattern, age string) (_ *metav1.Retentio
 				olderThanFlag, age, after.Minutes()*daysPerMonth, after.Seconds())
 		}
 	}
-	return &metav1.RetentionRule{Name: "tag-remove", Repositories: []string{repositories}, Tags: []string{tags}, DeleteAfter: new(int64(after))}, nil
+	return &metav1.RetentionRule{
+		Name:         "tag-remove",
+		Repositories: []string{repositories},
+		Tags:         []string{tags},
+		DeleteAfter:  new(int64(after)),
+	}, nil
 }

@@ -34,7 +34,8 @@ func (a *app) deleteSeveralTags(cmd *cobra.Command, d deleteFlags, args []string
 		if len(req.GetTags()) == 0 {
 			return last, nil
 		}
-		if last, err = call(cmd.Context(), a, tagBatchService.withTimeout(noTimeout), adminv1connect.TagBatchServiceClient.RemoveTags, req); err == nil {
+		last, err = call(cmd.Context(), a, tagBatchService.withTimeout(noTimeout), adminv1connect.TagBatchServiceClient.RemoveTags, req)
+		if err == nil {
 			last.Results = append(last.Results, skipped...)
 		}
 		return last, err
@@ -52,14 +53,16 @@ func (a *app) deleteSeveralTags(cmd *cobra.Command, d deleteFlags, args []string
 		}
 	})
 	all := len(last.GetResults())
-	if failed := len(slices.DeleteFunc(last.GetResults(), func(r *adminv1.TagRemoval) bool { return r.GetRemoved() != nil })); err == nil && failed > 0 {
+	wasRemoved := func(r *adminv1.TagRemoval) bool { return r.GetRemoved() != nil }
+	if failed := len(slices.DeleteFunc(last.GetResults(), wasRemoved)); err == nil && failed > 0 {
 		return &exitError{exitFailure, fmt.Errorf("%d of %d tags cannot be deleted", failed, all)}
 	}
 	return err
 }
 
 func tagBatchOf(cmd *cobra.Command, args []string) (*adminv1.RemoveTagsRequest, error) {
-	if slices.ContainsFunc([]string{"permanent", "if-digest", olderThanFlag}, cmd.Flags().Changed) || strings.Contains(strings.Join(args, ""), "*") {
+	hasSingleTagFlag := slices.ContainsFunc([]string{"permanent", "if-digest", olderThanFlag}, cmd.Flags().Changed)
+	if hasSingleTagFlag || strings.Contains(strings.Join(args, ""), "*") {
 		return nil, usageErrorf(cmd, "--permanent, --if-digest, --%s and patterns need a single argument", olderThanFlag)
 	}
 	req := &adminv1.RemoveTagsRequest{}

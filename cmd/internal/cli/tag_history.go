@@ -23,7 +23,8 @@ func newTagHistory(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			all, err := callPages(cmd.Context(), a, historyService, historyClient.ListHistory, &adminv1.ListHistoryRequest{Repository: r.repository, Tag: r.tag, PageSize: pageSize})
+			req := &adminv1.ListHistoryRequest{Repository: r.repository, Tag: r.tag, PageSize: pageSize}
+			all, err := callPages(cmd.Context(), a, historyService, historyClient.ListHistory, req)
 			if err != nil {
 				return err
 			}
@@ -34,7 +35,13 @@ func newTagHistory(a *app) *cobra.Command {
 					if v.GetRestored() {
 						began = "restored"
 					}
-					rows = append(rows, []string{fmt.Sprint(v.GetSince().GetIndex()), v.GetDigest(), a.formatAction(v.GetSince(), began), a.formatEnding(v), a.formatRestorable(v)})
+					rows = append(rows, []string{
+						fmt.Sprint(v.GetSince().GetIndex()),
+						v.GetDigest(),
+						a.formatAction(v.GetSince(), began),
+						a.formatEnding(v),
+						a.formatRestorable(v),
+					})
 				}
 				a.writeTable(w, "INDEX\tDIGEST\tSINCE\tENDED\tRESTORABLE", rows)
 			})
@@ -63,7 +70,10 @@ func (a *app) formatEnding(v *adminv1.Value) string {
 
 func (a *app) formatRestorable(v *adminv1.Value) string {
 	reason := map[string]string{
-		"window": "trash retention expired", "quota": "purged by the trash quota", "emptied": "emptied from the trash", "cache": "a pull-through cache follows its upstream",
+		"window":  "trash retention expired",
+		"quota":   "purged by the trash quota",
+		"emptied": "emptied from the trash",
+		"cache":   "a pull-through cache follows its upstream",
 	}
 	switch released := cmp.Or(reason[v.GetReleased()], v.GetReleased()); {
 	case v.GetEnded() == nil:

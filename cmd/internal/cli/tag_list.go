@@ -17,8 +17,10 @@ func newTagList(a *app) *cobra.Command {
 	var wide bool
 	cmd := &cobra.Command{
 		Use: "list REPOSITORY", Short: "List the tags of a repository",
-		Example: "  pontoon tag list team/app\n  pontoon tag list team/app --sort newest --limit 20 --wide\n  pontoon tag list team/app --search rc",
-		Args:    exactArgs(1), PreRunE: nonEmptyFlags("search"),
+		Example: "  pontoon tag list team/app\n" +
+			"  pontoon tag list team/app --sort newest --limit 20 --wide\n" +
+			"  pontoon tag list team/app --search rc",
+		Args: exactArgs(1), PreRunE: nonEmptyFlags("search"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			out := &adminv1.ListTagsResponse{}
 			out.Tags, err = readList(cmd, a, l, wide, func(order adminv1.Order, size int32, token string) ([]*adminv1.Tag, string, error) {
@@ -35,14 +37,16 @@ func newTagList(a *app) *cobra.Command {
 				return err
 			}
 			if out.GetFilling() {
-				verb.Warn(cmd.ErrOrStderr(), []string{"the time index is still being built after the upgrade, so older tags may be missing: " +
+				verb.Warn(cmd.ErrOrStderr(), []string{"the time index is still being built after the upgrade, " +
+					"so older tags may be missing: " +
 					"use --sort name to list all tags"})
 			}
 			return a.show(out, func(w io.Writer) { a.writeTags(w, out.GetTags(), wide) })
 		},
 	}
 	l.addTo(cmd, "name, name-descending, version, version-descending, newest or oldest")
-	cmd.Flags().BoolVar(&wide, "wide", false, "also show kind, size, platforms, pulls, last pull, signatures and vulnerabilities (requires pull permission)")
+	cmd.Flags().BoolVar(&wide, "wide", false,
+		"also show kind, size, platforms, pulls, last pull, signatures and vulnerabilities (requires pull permission)")
 	return cmd
 }
 
@@ -63,7 +67,8 @@ func (a *app) writeTags(w io.Writer, tags []*adminv1.Tag, wide bool) {
 				platforms = append(platforms, imageText(platform.GetName()))
 			}
 			row = append(row, imageKind(o), imageSize(o), imageText(strings.Join(platforms, ",")),
-				fmt.Sprint(o.GetPulls()), a.formatTime(o.GetLastPulled()), imageText(o.GetVerdict().GetSigned()), vulnerabilityCounts(o.GetVerdict()))
+				fmt.Sprint(o.GetPulls()), a.formatTime(o.GetLastPulled()),
+				imageText(o.GetVerdict().GetSigned()), vulnerabilityCounts(o.GetVerdict()))
 		}
 		rows = append(rows, row)
 	}

@@ -35,7 +35,8 @@ func newTokenCreate(a *app) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&req.User, "user", "", "the owner of the token, when you run this on a node (default with --registry: you)")
 	f.StringVar(&req.Role, "role", "", "limit the token to this role: "+roleNames()+" (default: all of the user's permissions)")
-	f.StringSliceVar(&req.Repositories, "repositories", nil, "limit the token to these repository patterns (default: all of the user's repositories)")
+	f.StringSliceVar(&req.Repositories, "repositories", nil,
+		"limit the token to these repository patterns (default: all of the user's repositories)")
 	f.StringVar(&req.Description, "description", "", "a description of the token")
 	f.Var(optionalDuration{&req.Lifetime, never}, "expires", "the lifetime of the token, or never (default 90d)")
 	return cmd

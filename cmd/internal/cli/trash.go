@@ -21,14 +21,21 @@ func newTrashList(a *app) *cobra.Command {
 		Example: "  pontoon trash list 'team/**'",
 		Args:    rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := streamAll(cmd.Context(), a, historyService, historyClient.ListTrash, &adminv1.ListTrashRequest{Repositories: optionalArg(args)})
+			req := &adminv1.ListTrashRequest{Repositories: optionalArg(args)}
+			all, err := streamAll(cmd.Context(), a, historyService, historyClient.ListTrash, req)
 			if err != nil {
 				return err
 			}
 			return a.show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, v := range all.GetValues() {
-					rows = append(rows, []string{v.GetRepository(), verb.Cell(v.GetTag()), v.GetDigest(), a.formatEnding(v), a.formatTime(v.GetHeldUntil())})
+					rows = append(rows, []string{
+						v.GetRepository(),
+						verb.Cell(v.GetTag()),
+						v.GetDigest(),
+						a.formatEnding(v),
+						a.formatTime(v.GetHeldUntil()),
+					})
 				}
 				a.writeTable(w, "REPOSITORY\tTAG\tDIGEST\tENDED\tKEPT UNTIL", rows)
 			})

@@ -23,7 +23,8 @@ func newUsage(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "usage [PROJECT]", Short: "Show daily storage usage and pull counts",
 		Long: "Show daily storage usage and pull counts for one project or all projects. Days and hours are in UTC.\n\n" +
-			"USED is the content that manifests reference at the end of the day. TRASH is content that is only in the trash. A layer counts once per project.\n" +
+			"USED is the content that manifests reference at the end of the day. " +
+			"TRASH is content that is only in the trash. A layer counts once per project.\n" +
 			"Each manifest request is one pull, so an index and its platform count as two. -o json includes hourly counts.",
 		Example: "  pontoon usage\n  pontoon usage team --days 180\n  pontoon usage team --days 1 -o json | jq .days[0].pulls",
 		Args:    rangeArgs(0, 1),
@@ -31,7 +32,8 @@ func newUsage(a *app) *cobra.Command {
 			if days < 1 {
 				return usageErrorf(cmd, "--days: got %d, expected 1 or more", days)
 			}
-			res, err := call(cmd.Context(), a, usageService, usageClient.GetUsage, &adminv1.GetUsageRequest{Project: optionalArg(args), Days: days})
+			req := &adminv1.GetUsageRequest{Project: optionalArg(args), Days: days}
+			res, err := call(cmd.Context(), a, usageService, usageClient.GetUsage, req)
 			if err != nil {
 				return err
 			}
@@ -46,14 +48,25 @@ func (a *app) writeUsage(w io.Writer, res *adminv1.GetUsageResponse) {
 	var rows [][]string
 	for _, d := range res.GetDays() {
 		if d.GetMeasured() || totalPulls(d) > 0 || len(rows) > 0 { // skip the days before the first record
-			rows = append(rows, []string{d.GetDate(), measuredSize(d, d.GetUsed()), measuredSize(d, d.GetHeld()), strconv.FormatInt(totalPulls(d), 10), busiestHour(d)})
+			rows = append(rows, []string{
+				d.GetDate(),
+				measuredSize(d, d.GetUsed()),
+				measuredSize(d, d.GetHeld()),
+				strconv.FormatInt(totalPulls(d), 10),
+				busiestHour(d),
+			})
 		}
 	}
 	a.writeTable(w, "DAY\tUSED\tTRASH\tPULLS\tBUSIEST HOUR", rows)
 	rows = nil
 	for _, project := range res.GetLargest() {
 		now := project.GetDays()[len(project.GetDays())-1]
-		rows = append(rows, []string{project.GetProject(), units.Bytes(now.GetUsed()), units.Bytes(now.GetHeld()), strconv.FormatInt(totalPulls(project.GetDays()...), 10)})
+		rows = append(rows, []string{
+			project.GetProject(),
+			units.Bytes(now.GetUsed()),
+			units.Bytes(now.GetHeld()),
+			strconv.FormatInt(totalPulls(project.GetDays()...), 10),
+		})
 	}
 	if len(rows) > 0 {
 		verb.Say(w, "")

@@ -41,7 +41,13 @@ func newUserList(a *app) *cobra.Command {
 					default:
 						login = "not in htpasswd"
 					}
-					rows = append(rows, []string{u.GetName(), login, fmt.Sprint(u.GetTokens()), a.formatTime(u.GetLastUsed()), verb.Cell(u.GetGroups()...)})
+					rows = append(rows, []string{
+						u.GetName(),
+						login,
+						fmt.Sprint(u.GetTokens()),
+						a.formatTime(u.GetLastUsed()),
+						verb.Cell(u.GetGroups()...),
+					})
 				}
 				a.writeTable(w, "USER\tLOGIN\tTOKENS\tLAST USED\tGROUPS", rows)
 			})

@@ -25,12 +25,21 @@ const webhookTestTimeout = 6 * time.Minute
 
 func newWebhook(a *app) *cobra.Command {
 	return withProjectNames(group("webhook", "Manage webhooks for push, pull and delete events",
-		newWebhookCreate(a), newWebhookList(a), newWebhookShow(a), newWebhookUpdate(a), newWebhookDelete(a), newWebhookTest(a), newWebhookResend(a)))
+		newWebhookCreate(a),
+		newWebhookList(a),
+		newWebhookShow(a),
+		newWebhookUpdate(a),
+		newWebhookDelete(a),
+		newWebhookTest(a),
+		newWebhookResend(a),
+	))
 }
 
 func newWebhookShow(a *app) *cobra.Command {
 	return replaces("webhook list NAME", &cobra.Command{
-		Use: "show NAME", Short: "Show a webhook with its recent deliveries and dead-lettered events", Example: "  pontoon webhook show team/flux",
+		Use:     "show NAME",
+		Short:   "Show a webhook with its recent deliveries and dead-lettered events",
+		Example: "  pontoon webhook show team/flux",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if slices.Contains(args, "") {
 				return usageErrorf(cmd, "NAME is empty")
@@ -68,8 +77,16 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 	var warnings []string
 	for _, h := range list.GetWebhooks() {
 		rows = append(rows, []string{
-			h.GetName(), h.GetRepositories(), verb.Cell(h.GetActions()...), h.GetFormat(), verb.Cell(h.GetReceiver()), verb.Cell(h.GetMaker()),
-			h.GetState(), h.GetLag().AsDuration().Round(time.Second).String(), fmt.Sprint(h.GetSetAside()), a.formatTime(h.GetDelivered()),
+			h.GetName(),
+			h.GetRepositories(),
+			verb.Cell(h.GetActions()...),
+			h.GetFormat(),
+			verb.Cell(h.GetReceiver()),
+			verb.Cell(h.GetMaker()),
+			h.GetState(),
+			h.GetLag().AsDuration().Round(time.Second).String(),
+			fmt.Sprint(h.GetSetAside()),
+			a.formatTime(h.GetDelivered()),
 			formatWebhookOptions(h.GetOptions()),
 		})
 		if h.GetReason() != "" {
@@ -80,7 +97,14 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 			if e.GetAgain() {
 				reason += "; waiting to be resent"
 			}
-			events = append(events, []string{e.GetId(), a.formatTime(e.GetTime()), e.GetAction(), e.GetRepository(), verb.Cell(e.GetTag()), reason})
+			events = append(events, []string{
+				e.GetId(),
+				a.formatTime(e.GetTime()),
+				e.GetAction(),
+				e.GetRepository(),
+				verb.Cell(e.GetTag()),
+				reason,
+			})
 		}
 	}
 	a.writeTable(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tCREATOR\tSTATE\tLAG\tDEAD-LETTERED\tDELIVERED\tOPTIONS", rows)
@@ -95,7 +119,14 @@ func (a *app) writeDeliveries(w io.Writer, list *adminv1.ListWebhooksResponse) {
 	var rows [][]string
 	for _, h := range list.GetWebhooks() {
 		for _, d := range h.GetDeliveries() {
-			rows = append(rows, []string{d.GetId(), a.formatTime(d.GetTime()), d.GetAction(), d.GetRepository(), verb.Cell(d.GetTag()), d.GetOutcome()})
+			rows = append(rows, []string{
+				d.GetId(),
+				a.formatTime(d.GetTime()),
+				d.GetAction(),
+				d.GetRepository(),
+				verb.Cell(d.GetTag()),
+				d.GetOutcome(),
+			})
 		}
 	}
 	if len(rows) > 0 {
@@ -133,7 +164,9 @@ func (a *app) confirmWebhookChange(cmd *cobra.Command, consent verb.Consent, nam
 		return false, err
 	}
 	for _, h := range res.GetWebhooks() {
-		h.Events = slices.DeleteFunc(h.Events, func(e *adminv1.SetAsideEvent) bool { return len(ids) > 0 && !slices.Contains(ids, e.GetId()) })
+		h.Events = slices.DeleteFunc(h.Events, func(e *adminv1.SetAsideEvent) bool {
+			return len(ids) > 0 && !slices.Contains(ids, e.GetId())
+		})
 	}
 	return a.confirmChange(cmd, consent, res, func(w io.Writer) {
 		a.writeWebhooks(w, res)
@@ -169,7 +202,8 @@ func newWebhookTest(a *app) *cobra.Command {
 		Use: "test NAME", Short: "Send a test request, which refers to no image; the exit code is 1 if it fails",
 		Example: "  pontoon webhook test team/flux", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, webhookService.withTimeout(webhookTestTimeout), webhookClient.TestWebhook, &adminv1.TestWebhookRequest{Name: args[0]})
+			req := &adminv1.TestWebhookRequest{Name: args[0]}
+			res, err := call(cmd.Context(), a, webhookService.withTimeout(webhookTestTimeout), webhookClient.TestWebhook, req)
 			if err != nil {
 				return err
 			}
@@ -203,7 +237,8 @@ func newWebhookResend(a *app) *cobra.Command {
 				return err
 			}
 			if !req.GetDrop() && res.GetEvents() > 0 {
-				return a.showf(res, "%s: %d; delivered events disappear from `pontoon webhook show %s` within a minute", result, res.GetEvents(), args[0])
+				return a.showf(res, "%s: %d; delivered events disappear from `pontoon webhook show %s` within a minute",
+					result, res.GetEvents(), args[0])
 			}
 			return a.showf(res, "%s: %d", result, res.GetEvents())
 		},

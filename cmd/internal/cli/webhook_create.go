@@ -26,7 +26,8 @@ func newWebhookCreate(a *app) *cobra.Command {
 	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}, Options: &adminv1.WebhookOptions{}}, ""
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME URL", Short: "Create a webhook that sends a project's events to a URL",
-		Long: "Create a webhook that sends a project's future events to a URL. Without a project or --repositories, it applies to all repositories.\n" +
+		Long: "Create a webhook that sends a project's future events to a URL. " +
+			"Without a project or --repositories, it applies to all repositories.\n" +
 			"The webhook has your permissions, and stops if you are no longer an admin of its repositories.\n" +
 			"If the URL or a header contains a secret, pass the whole value as @FILE, or as @- to read standard input.",
 		Example: "  pontoon webhook create team/flux https://flux.example.com/hook/bed6d00b --secret-file token\n" +
@@ -83,14 +84,17 @@ func warnOfUnsentActions(w io.Writer, name, repositories string, actions []strin
 func addWebhookFlags(cmd *cobra.Command, req *adminv1.CreateWebhookRequest, secretFile *string) {
 	f := cmd.Flags()
 	f.StringVar(&req.Repositories, "repositories", "", "send events only for this repository or `PATTERN` in the project")
-	f.StringSliceVar(&req.Actions, "action", nil, "the actions to send: those of pontoon events, anomaly.alert, manifest.pull or blob.pull (default tag.push)")
+	f.StringSliceVar(&req.Actions, "action", nil,
+		"the actions to send: those of pontoon events, anomaly.alert, manifest.pull or blob.pull (default tag.push)")
 	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution, harbor, slack or teams")
 	f.StringVar(secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
 	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")
 	f.StringSliceVar(&req.Options.Tags, "tag", nil, "send events only for tags that match this `PATTERN`")
 	f.StringSliceVar(&req.Options.ExceptTags, "except-tag", nil, "send no events for tags that match this `PATTERN`")
-	f.Var(optionalDuration{value: &req.Options.Timeout, zero: "0"}, "timeout", "wait this `DURATION` for the receiver's response, from 1s to 5m (default 10s)")
-	f.BoolVar(&req.Options.AllPushes, "all-pushes", false, "also send tag.push for restored tags, and for the tags of signatures, attestations and referrers")
+	f.Var(optionalDuration{value: &req.Options.Timeout, zero: "0"}, "timeout",
+		"wait this `DURATION` for the receiver's response, from 1s to 5m (default 10s)")
+	f.BoolVar(&req.Options.AllPushes, "all-pushes", false,
+		"also send tag.push for restored tags, and for the tags of signatures, attestations and referrers")
 }
 
 // undoWebhookWithoutOptions deletes a webhook that a node of an earlier release created without its options.
@@ -110,7 +114,8 @@ func readWebhookTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string
 	var headers []string
 	for i := 0; err == nil && i < len(t.GetHeaders()); i++ {
 		if _, value, _ := strings.Cut(t.GetHeaders()[i], ":"); strings.HasPrefix(strings.TrimSpace(value), "@") {
-			return errors.New("--header: only a whole header can be read from a file: put the line `Name: value` in the file, and use --header @FILE")
+			return errors.New("--header: only a whole header can be read from a file: " +
+				"put the line `Name: value` in the file, and use --header @FILE")
 		}
 		var text string
 		text, err = valueOrFile(in, "--header", t.GetHeaders()[i])

@@ -13,8 +13,16 @@ var webhookUpdateService = newService(adminv1connect.NewWebhookUpdateServiceClie
 
 // webhookFlagFields lists the flags that replace a field of UpdateWebhookRequest.
 var webhookFlagFields = []struct{ flag, field string }{
-	{"url", "url"}, {"secret-file", "secret"}, {"header", "headers"}, {"repositories", "repositories"}, {"action", "actions"}, {"format", "format"},
-	{"tag", "tags"}, {"except-tag", "except_tags"}, {"timeout", "timeout"}, {"all-pushes", "all_pushes"},
+	{"url", "url"},
+	{"secret-file", "secret"},
+	{"header", "headers"},
+	{"repositories", "repositories"},
+	{"action", "actions"},
+	{"format", "format"},
+	{"tag", "tags"},
+	{"except-tag", "except_tags"},
+	{"timeout", "timeout"},
+	{"all-pushes", "all_pushes"},
 }
 
 func newWebhookUpdate(a *app) *cobra.Command {
@@ -36,7 +44,8 @@ func newWebhookUpdate(a *app) *cobra.Command {
 				Target: given.GetTarget(), Options: given.GetOptions(),
 			}
 			for _, f := range webhookFlagFields {
-				if cmd.Flags().Changed(f.flag) || f.field == "secret" && noSecret || f.field == "headers" && noHeaders {
+				cleared := (f.field == "secret" && noSecret) || (f.field == "headers" && noHeaders)
+				if cmd.Flags().Changed(f.flag) || cleared {
 					req.Fields = append(req.Fields, f.field)
 				}
 			}
