@@ -33,7 +33,8 @@ func (r *release) writePackage(p *program) error {
 	if err != nil {
 		return err
 	}
-	files := slices.Concat([]file{{name: "./usr/bin/pontoon", mode: 0o755, content: p.content}}, unit, shared, p.legalFiles("./usr/share/doc/pontoon/"))
+	binary := []file{{name: "./usr/bin/pontoon", mode: 0o755, content: p.content}}
+	files := slices.Concat(binary, unit, shared, p.legalFiles("./usr/share/doc/pontoon/"))
 	data, err := r.tarGz(files)
 	if err != nil {
 		return err
@@ -44,7 +45,9 @@ func (r *release) writePackage(p *program) error {
 	}
 	deb := []byte("!<arch>\n")
 	for _, member := range []file{
-		{name: "debian-binary", content: []byte("2.0\n")}, {name: "control.tar.gz", content: controlArchive}, {name: "data.tar.gz", content: data},
+		{name: "debian-binary", content: []byte("2.0\n")},
+		{name: "control.tar.gz", content: controlArchive},
+		{name: "data.tar.gz", content: data},
 	} {
 		deb = fmt.Appendf(deb, "%-16s%-12d0     0     100644  %-10d`\n", member.name, r.date.Unix(), len(member.content))
 		deb = append(deb, member.content...)

@@ -42,7 +42,8 @@ func (r *release) writeImage(programs []*program, dir string) error {
 	}
 	name := imageName + ":" + r.version
 	if _, err := layout.Write(dir, mutate.AppendManifests(empty.Index, mutate.IndexAddendum{
-		Add: index, Descriptor: v1.Descriptor{Annotations: map[string]string{oci.AnnotationRefName: name, "io.containerd.image.name": name}},
+		Add:        index,
+		Descriptor: v1.Descriptor{Annotations: map[string]string{oci.AnnotationRefName: name, "io.containerd.image.name": name}},
 	})); err != nil {
 		return fmt.Errorf("write the image: %w", err)
 	}
@@ -75,7 +76,8 @@ func (r *release) image(p *program) (v1.Image, error) {
 		return nil, err
 	}
 	created := v1.Time{Time: r.date}
-	base, err := mutate.ConfigFile(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON), &v1.ConfigFile{
+	emptyImage := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	base, err := mutate.ConfigFile(emptyImage, &v1.ConfigFile{
 		OS: p.os, Architecture: p.arch, Created: created, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint: []string{"/usr/bin/pontoon"}, Cmd: []string{"serve"}, WorkingDir: "/",

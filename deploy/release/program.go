@@ -33,7 +33,8 @@ func (r *release) build(ctx context.Context, dir, pkg string, systems []string, 
 			"GOOS=" + goos, "GOARCH=" + arch, "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false", "GOWORK=off",
 			"GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOEXPERIMENT=",
 		}
-		if _, err := output(ctx, env, "go", "-C", dir, "build", "-trimpath", "-ldflags=-s -w -X main.release=v"+r.version, "-o", binary, pkg); err != nil {
+		ldflags := "-ldflags=-s -w -X main.release=v" + r.version
+		if _, err := output(ctx, env, "go", "-C", dir, "build", "-trimpath", ldflags, "-o", binary, pkg); err != nil {
 			return nil, err
 		}
 		binaries = append(binaries, binary)

@@ -125,11 +125,30 @@ func schemaOf(attributes []attribute, computed bool) map[string]schema.Attribute
 		req, opt, comp, sens := a.isRequired, !a.isRequired, computed && !a.isRequired, a.secret != nil
 		switch t := frameworkType(a.typ).(type) {
 		case types.ObjectType:
-			all[a.name] = schema.SingleNestedAttribute{Attributes: schemaOf(a.nested, false), Required: req, Optional: opt, Computed: comp, MarkdownDescription: a.doc}
+			all[a.name] = schema.SingleNestedAttribute{
+				Attributes:          schemaOf(a.nested, false),
+				Required:            req,
+				Optional:            opt,
+				Computed:            comp,
+				MarkdownDescription: a.doc,
+			}
 		case types.SetType:
-			all[a.name] = schema.SetAttribute{ElementType: t.ElemType, Required: req, Optional: opt, Computed: comp, MarkdownDescription: a.doc}
+			all[a.name] = schema.SetAttribute{
+				ElementType:         t.ElemType,
+				Required:            req,
+				Optional:            opt,
+				Computed:            comp,
+				MarkdownDescription: a.doc,
+			}
 		case types.MapType:
-			all[a.name] = schema.MapAttribute{ElementType: t.ElemType, Required: req, Optional: opt, Computed: comp, Sensitive: sens, MarkdownDescription: a.doc}
+			all[a.name] = schema.MapAttribute{
+				ElementType:         t.ElemType,
+				Required:            req,
+				Optional:            opt,
+				Computed:            comp,
+				Sensitive:           sens,
+				MarkdownDescription: a.doc,
+			}
 		default:
 			switch t {
 			case types.BoolType:
@@ -137,7 +156,13 @@ func schemaOf(attributes []attribute, computed bool) map[string]schema.Attribute
 			case types.NumberType:
 				all[a.name] = schema.NumberAttribute{Required: req, Optional: opt, Computed: comp, MarkdownDescription: a.doc}
 			default:
-				all[a.name] = schema.StringAttribute{Required: req, Optional: opt, Computed: comp, Sensitive: sens, MarkdownDescription: a.doc}
+				all[a.name] = schema.StringAttribute{
+					Required:            req,
+					Optional:            opt,
+					Computed:            comp,
+					Sensitive:           sens,
+					MarkdownDescription: a.doc,
+				}
 			}
 		}
 	}

@@ -42,7 +42,9 @@ func secret(name string, field **adminv1.ObjectSecret, doc string) attribute {
 }
 
 // typedSecret returns an attribute for a secret that format converts to text. A placeholder keeps the stored secret.
-func typedSecret(name string, field **adminv1.ObjectSecret, t tftypes.Type, format func(tftypes.Value) (string, error), doc string) attribute {
+func typedSecret(
+	name string, field **adminv1.ObjectSecret, t tftypes.Type, format func(tftypes.Value) (string, error), doc string,
+) attribute {
 	a := attribute{name: name, doc: doc, typ: t, secret: field}
 	a.get = func() tftypes.Value {
 		if *field == nil {

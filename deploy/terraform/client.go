@@ -72,7 +72,8 @@ func newClient(ctx context.Context, config clientConfig) (*client, error) {
 		}
 		config.username, config.password = stored.Username, stored.Password
 		if config.username == "" {
-			return nil, fmt.Errorf("no credentials for %s: set username and password in the provider block, set %s and %s, or run `docker login %[1]s`",
+			return nil, fmt.Errorf("no credentials for %s: "+
+				"set username and password in the provider block, set %s and %s, or run `docker login %[1]s`",
 				registry.Host(), variableOf("username"), variableOf("password"))
 		}
 	}
@@ -99,10 +100,12 @@ func (c *client) Do(r *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case res.StatusCode/100 == 3:
-		err = fmt.Errorf("%s redirects to %.200q, but credentials are not sent to another host: correct the provider's address", host, res.Header.Get("Location"))
+		err = fmt.Errorf("%s redirects to %.200q, but credentials are not sent to another host: correct the provider's address",
+			host, res.Header.Get("Location"))
 	case res.StatusCode == http.StatusNotFound && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/json"):
 		err = fmt.Errorf("%s does not offer ObjectService to you: admin.allow on its nodes must include your address, "+
-			"a load balancer must forward that address with the PROXY protocol, and the nodes must run a release that has `pontoon apply`", host)
+			"a load balancer must forward that address with the PROXY protocol, and the nodes must run a release that has `pontoon apply`",
+			host)
 	default:
 		return res, nil
 	}

@@ -41,7 +41,8 @@ func (r *objectResource) addError(diags *diag.Diagnostics, action, name, field, 
 func (r *objectResource) report(diags *diag.Diagnostics, action, name string, err error) {
 	problems := problemsOf(err)
 	exists := slices.ContainsFunc(problems, func(p *adminv1.ObjectProblem) bool {
-		return p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_EXISTS || p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_NOT_MANAGED
+		return p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_EXISTS ||
+			p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_NOT_MANAGED
 	})
 	switch invalid, _ := errors.AsType[*attributeError](err); {
 	case exists || errors.Is(err, errExists):
@@ -69,7 +70,8 @@ func (r *objectResource) reportProblems(diags *diag.Diagnostics, action, name st
 
 // describeExisting says what to do about an object that cannot be created because it exists.
 func (r *objectResource) describeExisting(name string) string {
-	advice := fmt.Sprintf("It already exists. To manage it with Terraform, import it: add an import block with id = %q, and apply again.", name)
+	advice := fmt.Sprintf("It already exists. To manage it with Terraform, import it: add an import block with id = %q, and apply again.",
+		name)
 	if r.kind.id == memberKind.id && strings.HasSuffix(name, ":"+r.client.username) { // the creator of a project becomes its admin
 		advice += " If the provider's account gets its permissions from this membership, remove the resource instead: " +
 			"a destroy would delete it before the project."

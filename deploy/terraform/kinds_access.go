@@ -62,7 +62,8 @@ var robotKind = kind{
 			texts("from", &r.From, "The addresses and CIDR ranges from which it may connect. Defaults to all."),
 			trust(&r.Trust),
 			boolean("disabled", r.Disabled, "Rejects its logins."),
-			robotSecret(r, "A secret from `pontoon robot generate-secret`, or `\"\"` for none. If it is omitted, a secret is generated, unless the robot has `trust`."),
+			robotSecret(r, "A secret from `pontoon robot generate-secret`, or `\"\"` for none. "+
+				"If it is omitted, a secret is generated, unless the robot has `trust`."),
 		}
 	},
 }
@@ -123,7 +124,8 @@ var immutableTagsKind = kind{
 // allowedTo returns the attribute for the subjects that may still move or delete immutable tags. No subjects means anyone.
 func allowedTo(action string, field *[]string) attribute {
 	anyone := textSetValue([]string{"anyone"})
-	plain := texts(action, field, "The subjects that may still "+action+" the tags, `nobody`, or `anyone` with the permission.").or("nobody")
+	plain := texts(action, field,
+		"The subjects that may still "+action+" the tags, `nobody`, or `anyone` with the permission.").or("nobody")
 	a := plain
 	a.get = func() tftypes.Value {
 		if len(*field) == 0 {

@@ -90,7 +90,8 @@ var mirrorKind = kind{
 			texts("except_tags", &r.ExceptTags, docExceptTags),
 			text("schedule", &r.Schedule, "When to compare all tags: a cron expression in UTC, or `@every 1h`."),
 			events,
-			choice("overwrite", &r.Overwrite, []string{"older", "always", "never"}, "When to overwrite a different tag at the target: `always`, `never` or `older`.").or("older"),
+			choice("overwrite", &r.Overwrite, []string{"older", "always", "never"},
+				"When to overwrite a different tag at the target: `always`, `never` or `older`.").or("older"),
 			boolean("delete", &r.Deletes, "Deletes a tag at the target when a user deletes it here."),
 			number("requests", &r.RequestsPerSecond, docRequests),
 			bandwidth(&r.BytesPerSecond, docBandwidth),
@@ -145,7 +146,8 @@ var webhookKind = kind{
 			texts("tags", &w.Tags, docTags),
 			texts("except_tags", &w.ExceptTags, docExceptTags),
 			duration("timeout", &w.Timeout, "The limit of one request, from `1s` to `5m`.").or("10s"),
-			boolean("all_pushes", &w.AllPushes, "Also sends `tag.push` for restored tags, and for the tags of signatures, attestations and referrers."),
+			boolean("all_pushes", &w.AllPushes,
+				"Also sends `tag.push` for restored tags, and for the tags of signatures, attestations and referrers."),
 		}
 	},
 }

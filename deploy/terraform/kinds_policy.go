@@ -44,7 +44,8 @@ var signerKind = kind{
 				pem, err := parsePublicFile(text)
 				return errors.Join(err, use(&metav1.Signer{Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: pem}}}))
 			}, "A public key in PEM, such as `file(\"cosign.pub\")`."),
-			object("certificate", s.GetCertificate() != nil, func() error { return use(&metav1.Signer{Kind: &metav1.Signer_Certificate{Certificate: c}}) },
+			object("certificate", s.GetCertificate() != nil,
+				func() error { return use(&metav1.Signer{Kind: &metav1.Signer_Certificate{Certificate: c}}) },
 				"Cosign signatures with certificates from your own CA.",
 				publicFile("roots", &c.Roots, "The root certificates in PEM.").required(),
 				text("subject", &c.Subject, docSubject),
@@ -57,9 +58,11 @@ var signerKind = kind{
 				text("subject", &k.Subject, docSubject),
 				text("subject_pattern", &k.SubjectPattern, docSubjectPattern),
 			),
-			object("notation", s.GetNotation() != nil, func() error { return use(&metav1.Signer{Kind: &metav1.Signer_Notation{Notation: n}}) },
+			object("notation", s.GetNotation() != nil,
+				func() error { return use(&metav1.Signer{Kind: &metav1.Signer_Notation{Notation: n}}) },
 				"Notation signatures.",
-				jsonFile("statement", &n.Statement, "One statement of a trust policy, as JSON. Limit its scope with `repositories`.").required(),
+				jsonFile("statement", &n.Statement,
+					"One statement of a trust policy, as JSON. Limit its scope with `repositories`.").required(),
 				trustStores(&n.Stores).required(),
 			),
 		}
@@ -119,7 +122,8 @@ var signatureRuleKind = kind{
 			ruleName(o, docAnyName),
 			texts("repositories", &r.Repositories, docRepositories).required(),
 			texts("tags", &r.Tags, docTags),
-			signers("signed_by", o, false, "Names of signers in the same project, or of registry-wide signers for a registry-wide rule. One of them must have signed."),
+			signers("signed_by", o, false, "Names of signers in the same project, or of registry-wide signers for a registry-wide rule. "+
+				"One of them must have signed."),
 			signers("signed_by_all", o, true, "Like `signed_by`, but each of them must have signed."),
 			either("pulls", &r.RefusePulls, "warn", "refuse", docPulls),
 		}
@@ -177,7 +181,8 @@ var vulnerabilityRuleKind = kind{
 			}, "Ignores a vulnerability for this many days after it was first found, such as `7d`."),
 			either("pulls", &g.RefusePulls, "warn", "refuse", docPulls),
 			either("unscanned", &g.DenyUnscanned, "allow", "deny", "With `deny`, an image without a scan does not meet the rule."),
-			either("project_exemptions", &g.DenyProjectExemptions, "allow", "deny", "With `deny`, a registry-wide rule ignores the exemptions of project admins."),
+			either("project_exemptions", &g.DenyProjectExemptions, "allow", "deny",
+				"With `deny`, a registry-wide rule ignores the exemptions of project admins."),
 		}
 	},
 }

@@ -28,7 +28,8 @@ var quotaKind = kind{
 
 var retentionRuleKind = kind{
 	"retention_rule", metav1.ObjectKind_OBJECT_KIND_RETENTION_RULE, "team/dev",
-	"A [retention rule](../admin/retention.md). Keep rules override delete rules, so make a delete rule depend on its keep rules with `depends_on`.",
+	"A [retention rule](../admin/retention.md). " +
+		"Keep rules override delete rules, so make a delete rule depend on its keep rules with `depends_on`.",
 	func(o *adminv1.Object) []attribute {
 		r := orNew(o.GetRetentionRule().GetRule())
 		o.Spec = &adminv1.Object_RetentionRule{RetentionRule: &adminv1.RetentionRuleSpec{Rule: r}}
@@ -64,7 +65,7 @@ func deletion(name string, field **int64, doc string) attribute {
 		return formatDuration(n)
 	}, func(s string) (int64, bool) {
 		n, ok := units.ParseDuration(s)
-		return n, s == "now" || ok && n > 0
+		return n, s == "now" || (ok && n > 0)
 	}, "now, or an age above zero such as 90d", "An age such as `90d`, or `now`.").required()
 	after.warn = units.MinutesWarning
 	return object(name, *field != nil, func() error { *field = n; return nil }, doc, after)
@@ -81,7 +82,8 @@ var retentionScheduleKind = kind{
 		o.Spec = &adminv1.Object_RetentionSchedule{RetentionSchedule: s}
 		return []attribute{
 			text("project", &o.Name, "The project, or `*` for the registry-wide schedule.").identity(),
-			text("schedule", &s.Schedule, "A cron expression in UTC, or a word such as `@daily`. Without it, retention runs only on request."),
+			text("schedule", &s.Schedule,
+				"A cron expression in UTC, or a word such as `@daily`. Without it, retention runs only on request."),
 			formatted("approve_above", func() string {
 				if s.GetApproveAbove() == 0 {
 					return defaultApproveAbove

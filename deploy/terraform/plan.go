@@ -18,7 +18,8 @@ import (
 // Read replaces the values in the state that differ from the stored object. The others keep their spelling.
 func (r *objectResource) Read(ctx context.Context, req resource.ReadRequest, res *resource.ReadResponse) {
 	if r.client == nil {
-		res.Diagnostics.AddWarning("Drift is not detected", "The settings of the Pontoon provider are not known yet, so its resources are not refreshed.")
+		res.Diagnostics.AddWarning("Drift is not detected",
+			"The settings of the Pontoon provider are not known yet, so its resources are not refreshed.")
 		return
 	}
 	state := valuesOf(req.State.Raw)
@@ -38,7 +39,9 @@ func (r *objectResource) Read(ctx context.Context, req resource.ReadRequest, res
 	res.State.Raw = state.as(req.State.Raw.Type())
 }
 
-func (r *objectResource) refresh(ctx context.Context, state values, stored *adminv1.Object, private privateState, diags *diag.Diagnostics) error {
+func (r *objectResource) refresh(
+	ctx context.Context, state values, stored *adminv1.Object, private privateState, diags *diag.Diagnostics,
+) error {
 	previous, _ := r.kind.canonical(state) // an invalid value differs, and is replaced
 	current := r.kind.encode(stored)
 	state[managerAttribute] = textValue(r.client.managerOf(stored))
@@ -98,9 +101,11 @@ func (r *objectResource) isStored(ctx context.Context, stored *adminv1.Object, a
 	if err != nil {
 		return false, nil
 	}
-	res, err := r.client.apply(ctx, &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, DryRun: true, Review: a.secret == nil, TakeOver: true})
+	req := &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, DryRun: true, Review: a.secret == nil, TakeOver: true}
+	res, err := r.client.apply(ctx, req)
 	switch change := r.changeIn(res); {
-	case len(problemsOf(err)) > 0 || connect.CodeOf(err) == connect.CodePermissionDenied || connect.CodeOf(err) == connect.CodeInvalidArgument:
+	case len(problemsOf(err)) > 0 || connect.CodeOf(err) == connect.CodePermissionDenied ||
+		connect.CodeOf(err) == connect.CodeInvalidArgument:
 		return false, nil
 	case err != nil:
 		return false, err
@@ -198,7 +203,7 @@ func (r *objectResource) plan(ctx context.Context, config, prior values, known b
 		if before.IsNull() || !v.IsFullyKnown() || v.Equal(before) {
 			continue
 		}
-		same := isEmpty(v) && isEmpty(before) || a.secret == nil && wanted[a.name].Equal(previous[a.name])
+		same := (isEmpty(v) && isEmpty(before)) || (a.secret == nil && wanted[a.name].Equal(previous[a.name]))
 		if !same && r.client != nil && !a.identifies && (a.secret == nil || a.is(before, imported)) {
 			if same, err = r.isStoredNow(ctx, prior, a, v); err != nil {
 				return nil, err

@@ -86,7 +86,9 @@ func (r *objectResource) previewWrite(ctx context.Context, config, plan values, 
 // isRejection reports whether the registry has evaluated a request and rejected it.
 func isRejection(err error) bool {
 	code := connect.CodeOf(err)
-	return len(problemsOf(err)) > 0 || code == connect.CodePermissionDenied || (code == connect.CodeFailedPrecondition && connect.IsWireError(err))
+	return len(problemsOf(err)) > 0 ||
+		code == connect.CodePermissionDenied ||
+		(code == connect.CodeFailedPrecondition && connect.IsWireError(err))
 }
 
 // standIns has valid values for unknown required attributes. The registry reports only an object's first problem, so an omitted

@@ -21,7 +21,8 @@ import (
 // settings are the attributes of the provider block.
 var settings = []struct{ name, doc string }{
 	{"address", "The registry as `HOST[:PORT]`, as for `docker login`. Required."},
-	{"username", "A user or robot. Without `username` and `password`, the provider uses the credentials of `docker login` or `pontoon login`."},
+	{"username",
+		"A user or robot. Without `username` and `password`, the provider uses the credentials of `docker login` or `pontoon login`."},
 	{"password", "A robot secret, personal access token or password. Sensitive."},
 	{"ca", "The only CA certificates to trust, in PEM. By default, the system's CAs and those in Docker's `certs.d` are trusted."},
 	{"ca_file", "A file with such certificates, as an alternative to `ca`."},
@@ -46,7 +47,9 @@ func (pontoonProvider) Schema(_ context.Context, _ provider.SchemaRequest, res *
 	res.Schema.Attributes = map[string]schema.Attribute{}
 	for _, s := range settings {
 		res.Schema.Attributes[s.name] = schema.StringAttribute{
-			Optional: true, Sensitive: s.name == "password", MarkdownDescription: fmt.Sprintf("%s Environment: `%s`.", s.doc, variableOf(s.name)),
+			Optional:            true,
+			Sensitive:           s.name == "password",
+			MarkdownDescription: fmt.Sprintf("%s Environment: `%s`.", s.doc, variableOf(s.name)),
 		}
 	}
 }

@@ -46,7 +46,10 @@ func (r *objectResource) Metadata(_ context.Context, _ resource.MetadataRequest,
 func (r *objectResource) Schema(_ context.Context, _ resource.SchemaRequest, res *resource.SchemaResponse) {
 	attributes := schemaOf(r.kind.attributes(), true)
 	attributes[idAttribute] = schema.StringAttribute{Computed: true, MarkdownDescription: "The object's name, which is also its import ID."}
-	attributes[managerAttribute] = schema.StringAttribute{Computed: true, MarkdownDescription: "The source that manages the object, or empty if none does."}
+	attributes[managerAttribute] = schema.StringAttribute{
+		Computed:            true,
+		MarkdownDescription: "The source that manages the object, or empty if none does.",
+	}
 	res.Schema = schema.Schema{Attributes: attributes, MarkdownDescription: r.kind.doc}
 }
 
@@ -62,7 +65,8 @@ func (r *objectResource) ValidateConfig(_ context.Context, req resource.Validate
 	for _, a := range r.kind.attributes() {
 		if a.is(config[a.name], imported) || a.is(config[a.name], changed) {
 			res.Diagnostics.AddAttributeError(path.Root(a.name), "The secret is not known",
-				"The value comes from a resource whose secret was imported, and the registry never returns secrets. Supply the secret itself.")
+				"The value comes from a resource whose secret was imported, and the registry never returns secrets. "+
+					"Supply the secret itself.")
 		}
 		for _, warning := range a.warningsOf(config[a.name]) {
 			res.Diagnostics.AddAttributeWarning(path.Root(a.name), "Ambiguous value", units.Escape(warning))
@@ -76,7 +80,8 @@ func (r *objectResource) Create(ctx context.Context, req resource.CreateRequest,
 		err = r.checkNameIsFree(ctx, o.GetName())
 	}
 	if err == nil {
-		err = r.write(ctx, &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, CreateOnly: true}, state, res.Private, &res.Diagnostics)
+		create := &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, CreateOnly: true}
+		err = r.write(ctx, create, state, res.Private, &res.Diagnostics)
 	}
 	if err != nil {
 		r.report(&res.Diagnostics, "create", o.GetName(), err)
@@ -160,7 +165,8 @@ func (r *objectResource) checkAbsent(ctx context.Context, state values) error {
 	}
 	_, err = r.client.apply(ctx, &adminv1.ApplyObjectsRequest{Objects: []*adminv1.Object{o}, DryRun: true})
 	switch rejected := len(problemsOf(err)) > 0; {
-	case connect.CodeOf(err) == connect.CodePermissionDenied, rejected && r.kind.id == projectKind.id: // a project's name is reported as taken
+	case connect.CodeOf(err) == connect.CodePermissionDenied, rejected && r.kind.id == projectKind.id:
+		// A project's name is reported as taken.
 		return fmt.Errorf("it may still exist, but %s has no permission for it: apply again with an account that has", r.client.username)
 	case rejected: // for example, its remote has been deleted too
 		return nil
@@ -200,7 +206,9 @@ func (r *objectResource) desired(send, state values) (*adminv1.Object, values, e
 }
 
 // write applies the request's object, and sets the computed attributes in state.
-func (r *objectResource) write(ctx context.Context, req *adminv1.ApplyObjectsRequest, state values, private privateState, diags *diag.Diagnostics) error {
+func (r *objectResource) write(
+	ctx context.Context, req *adminv1.ApplyObjectsRequest, state values, private privateState, diags *diag.Diagnostics,
+) error {
 	written := req.GetObjects()[0]
 	defer r.run.forget(r.kind, written.GetName())
 	res, err := r.client.apply(ctx, req)
@@ -236,7 +244,8 @@ func (r *objectResource) changeIn(res *adminv1.ApplyObjectsResponse) *adminv1.Ob
 func (r *objectResource) ImportState(ctx context.Context, req resource.ImportStateRequest, res *resource.ImportStateResponse) {
 	o, err := r.client.find(ctx, r.kind, req.ID)
 	if err == nil && o == nil {
-		err = fmt.Errorf("it does not exist, or you may not review it. An import ID looks like %s; `pontoon export` lists all objects", r.kind.example)
+		err = fmt.Errorf("it does not exist, or you may not review it. An import ID looks like %s; `pontoon export` lists all objects",
+			r.kind.example)
 	}
 	if err != nil {
 		r.report(&res.Diagnostics, "import", req.ID, err)
@@ -247,6 +256,7 @@ func (r *objectResource) ImportState(ctx context.Context, req resource.ImportSta
 	res.State.Raw = state.as(res.State.Raw.Type())
 	if slices.ContainsFunc(r.kind.attributes(), func(a attribute) bool { return a.generate != nil && a.is(state[a.name], imported) }) {
 		res.Diagnostics.AddWarning("The secret cannot be imported", fmt.Sprintf(
-			"%s keeps its secret, but the attribute secret has only a placeholder. Do not pass that attribute to other resources.", units.Escape(o.GetName())))
+			"%s keeps its secret, but the attribute secret has only a placeholder. Do not pass that attribute to other resources.",
+			units.Escape(o.GetName())))
 	}
 }
