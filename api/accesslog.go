@@ -19,7 +19,8 @@ const maxLoggedBytes = 1024
 func (s *Server) logRequest(r *http.Request, res *response, total time.Duration) {
 	state, ctx := res.state, r.Context()
 	level := slog.LevelInfo
-	if state.route.handler == metrics.HandlerHealth || state.route.handler == metrics.HandlerAgent && res.code() < http.StatusBadRequest {
+	agentSucceeded := state.route.handler == metrics.HandlerAgent && res.code() < http.StatusBadRequest
+	if state.route.handler == metrics.HandlerHealth || agentSucceeded {
 		level = slog.LevelDebug
 	}
 	if !s.cfg.AccessLogOff && s.cfg.Log.Enabled(ctx, level) {

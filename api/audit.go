@@ -42,7 +42,8 @@ func NoteError(ctx context.Context, err error) {
 
 func noteCaller(ctx context.Context, id policy.Identity, failed bool) {
 	if state := requestStateOf(ctx); state != nil {
-		state.caller.Store(&caller{id.Name, id.Subject, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, id.Workload, failed, id.Session != ""})
+		sender := &caller{id.Name, id.Subject, id.Method, cmp.Or(id.Secret, id.Trust), id.Rule, id.Workload, failed, id.Session != ""}
+		state.caller.Store(sender)
 	}
 }
 
@@ -54,7 +55,7 @@ const statusClientClosed = 499
 func (s *Server) audit(r *http.Request, res *response) {
 	state, status := res.state, res.code()
 	sender, failure := state.caller.Load(), state.failure.Load()
-	if s.cfg.Audit == nil || sender == nil && failure == nil {
+	if s.cfg.Audit == nil || (sender == nil && failure == nil) {
 		return
 	}
 	if sender == nil {
@@ -76,7 +77,8 @@ func (s *Server) audit(r *http.Request, res *response) {
 	}
 	// A password can be presented on any route. The login behind a token or session was recorded when that was issued.
 	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); sender.name != "" && !sender.failed && !sender.inSession &&
-		(state.route.handler == metrics.HandlerToken || state.route.handler == metrics.HandlerConsole || strings.EqualFold(scheme, "Basic")) {
+		(state.route.handler == metrics.HandlerToken || state.route.handler == metrics.HandlerConsole ||
+			strings.EqualFold(scheme, "Basic")) {
 		s.cfg.Audit(newRecord("login", "accepted"))
 	}
 	action, outcome := state.route.auditAction(r.Method), "refused"
@@ -152,7 +154,7 @@ func byMethod(method, get, head, put, del string) string {
 }
 
 func (rt route) byTag() bool {
-	return rt.handler == metrics.HandlerHistory || rt.handler == metrics.HandlerManifest && !strings.Contains(rt.reference, ":")
+	return rt.handler == metrics.HandlerHistory || (rt.handler == metrics.HandlerManifest && !strings.Contains(rt.reference, ":"))
 }
 
 // fillAuditRecord sets the repository, revision, tags and digest that the request refers to.

@@ -13,5 +13,6 @@ func isBrowserNavigation(r *http.Request) bool {
 }
 
 func serveConsoleDisabled(w http.ResponseWriter, _ *http.Request) {
-	http.Error(w, "this node serves no console: set console.enabled to true, or REGISTRY_CONSOLE_ENABLED=true, on every node", http.StatusNotFound)
+	http.Error(w, "this node serves no console: set console.enabled to true, or REGISTRY_CONSOLE_ENABLED=true, on every node",
+		http.StatusNotFound)
 }

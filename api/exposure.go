@@ -26,7 +26,8 @@ func (e Exposure) Check() error {
 	var errs []error
 	if !e.TLS && !e.TLSNone {
 		errs = append(errs, fmt.Errorf("http.addr %s can be reached from other machines, so passwords and layers would cross the network "+
-			"unencrypted: set http.tls.certificate and http.tls.key, or set `http.tls: none` if a proxy in front of it terminates TLS", e.Addr))
+			"unencrypted: set http.tls.certificate and http.tls.key, or set `http.tls: none` if a proxy in front of it terminates TLS",
+			e.Addr))
 	}
 	if !e.Login && !e.LoginNone {
 		errs = append(errs, fmt.Errorf("http.addr %s can be reached from other machines, so anybody there could push and delete: "+

@@ -165,7 +165,8 @@ func (h *Health) Report(ctx context.Context) Report {
 		select {
 		case <-running:
 		case <-ctx.Done():
-			return Report{Started: h.Started(), At: time.Now(), Checks: []Result{{Name: nodeCheck, Error: "the request ended before the checks did"}}}
+			unfinished := Result{Name: nodeCheck, Error: "the request ended before the checks did"}
+			return Report{Started: h.Started(), At: time.Now(), Checks: []Result{unfinished}}
 		}
 	}
 }

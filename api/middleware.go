@@ -46,7 +46,13 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		res.finish()
 		total := time.Since(state.begin)
-		routeMetrics.End(metrics.Result{Status: res.code(), Latency: res.latency, Duration: total, Received: res.bytesRead(), Sent: res.written})
+		routeMetrics.End(metrics.Result{
+			Status:   res.code(),
+			Latency:  res.latency,
+			Duration: total,
+			Received: res.bytesRead(),
+			Sent:     res.written,
+		})
 		s.cfg.Metrics.CountQuotaDenial(state.failure.Load())
 		s.logRequest(r, res, total)
 		s.audit(r, res)
@@ -134,7 +140,8 @@ func (s *Server) handlePanic(res *response, r *http.Request, p any) {
 	h.Set("Docker-Distribution-Api-Version", "registry/2.0")
 	h.Set("X-Content-Type-Options", "nosniff")
 	res.WriteHeader(http.StatusInternalServerError)
-	_, _ = fmt.Fprintf(res, `{"errors":[{"code":"UNKNOWN","message":"internal error; the registry log has the cause","detail":{"request":%q}}]}`+"\n", res.state.id)
+	const body = `{"errors":[{"code":"UNKNOWN","message":"internal error; the registry log has the cause","detail":{"request":%q}}]}` + "\n"
+	_, _ = fmt.Fprintf(res, body, res.state.id)
 }
 
 // Panicked logs and counts a panic that a mounted handler has recovered itself. r must be a request of this server. Call

@@ -29,8 +29,9 @@ func newProxyListener(l net.Listener, trusted []netip.Prefix, timeout time.Durat
 				return proxyproto.SKIP, nil
 			},
 		},
-		untrustedHeader: newPeerLog(log, slog.LevelWarn, "a PROXY protocol header came from an address that http.proxyprotocol.trusted does not have; such connections are refused"),
-		invalidHeader:   newPeerLog(log, slog.LevelWarn, "a PROXY protocol header cannot be used; such connections are closed"),
+		untrustedHeader: newPeerLog(log, slog.LevelWarn,
+			"a PROXY protocol header came from an address that http.proxyprotocol.trusted does not have; such connections are refused"),
+		invalidHeader: newPeerLog(log, slog.LevelWarn, "a PROXY protocol header cannot be used; such connections are closed"),
 		missingHeader: newPeerLog(log, slog.LevelInfo, "no PROXY protocol header came from an address in http.proxyprotocol.trusted; "+
 			"it is treated as the client, and anyone who connects through it could send a forged header"),
 	}
@@ -39,7 +40,7 @@ func newProxyListener(l net.Listener, trusted []netip.Prefix, timeout time.Durat
 // validateProxyHeader accepts a header for a TCP client, and the LOCAL command that load balancers send with health
 // checks.
 func validateProxyHeader(h *proxyproto.Header) error {
-	if h.Command.IsLocal() || h.TransportProtocol.IsStream() && (h.TransportProtocol.IsIPv4() || h.TransportProtocol.IsIPv6()) {
+	if h.Command.IsLocal() || (h.TransportProtocol.IsStream() && (h.TransportProtocol.IsIPv4() || h.TransportProtocol.IsIPv6())) {
 		return nil
 	}
 	return fmt.Errorf("family %#x: expected TCP", byte(h.TransportProtocol))

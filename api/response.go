@@ -47,7 +47,7 @@ func (w *response) Header() http.Header { return w.inner.Header() }
 func (w *response) Unwrap() http.ResponseWriter { return w.inner }
 
 func (w *response) WriteHeader(status int) {
-	if w.status == 0 && status >= 200 || status == http.StatusSwitchingProtocols {
+	if (w.status == 0 && status >= 200) || status == http.StatusSwitchingProtocols {
 		w.status, w.latency = status, time.Since(w.state.begin)
 		h := w.inner.Header()
 		h["Server-Timing"] = []string{w.state.timing.header(w.latency)}

@@ -114,7 +114,8 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	if debug != nil {
 		g.Go(func() error {
-			return serveError("debug listener", debugServer.Serve(Bound(debugServer, debug, debugConnLimit(s.cfg.MaxConnections), s.cfg.Metrics.HTTP.DebugConnections)))
+			limited := Bound(debugServer, debug, debugConnLimit(s.cfg.MaxConnections), s.cfg.Metrics.HTTP.DebugConnections)
+			return serveError("debug listener", debugServer.Serve(limited))
 		})
 	}
 	if s.tls != nil {

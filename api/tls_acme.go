@@ -54,6 +54,9 @@ func (c TLSConfig) challengeConfig(hello *tls.ClientHelloInfo) (*tls.Config, err
 		return nil, err
 	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, NextProtos: []string{challengeProtocol}, Certificates: []tls.Certificate{*cert}, SessionTicketsDisabled: true,
+		MinVersion:             tls.VersionTLS12,
+		NextProtos:             []string{challengeProtocol},
+		Certificates:           []tls.Certificate{*cert},
+		SessionTicketsDisabled: true,
 	}, nil
 }

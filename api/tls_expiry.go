@@ -26,7 +26,8 @@ func (s *Server) Expiring() error {
 			return fmt.Errorf("http.tls.certificate: certificate %d in %s: %w", i+1, s.tls.cfg.CertFile, err)
 		}
 		if err := checkExpiry(c, time.Now()); err != nil {
-			return fmt.Errorf("http.tls.certificate: %s in %s %w: renew it, a running node reads the file again", describeCertificate(c), s.tls.cfg.CertFile, err)
+			return fmt.Errorf("http.tls.certificate: %s in %s %w: renew it, a running node reads the file again",
+				describeCertificate(c), s.tls.cfg.CertFile, err)
 		}
 	}
 	return nil

@@ -84,7 +84,7 @@ func (c *sniffConn) Read(p []byte) (int, error) {
 	var err error
 	if !c.sniffed {
 		var n int
-		if n, err = c.Conn.Read(p); n == 0 || !isPartialMethod(p[:n]) && !startsWithMethod(p[:n]) {
+		if n, err = c.Conn.Read(p); n == 0 || (!isPartialMethod(p[:n]) && !startsWithMethod(p[:n])) {
 			c.sniffed = n > 0
 			return n, err
 		}

@@ -56,7 +56,8 @@ func (s *Server) startSpan(r *http.Request, state *requestState) context.Context
 		name, attrs = name+" "+template, append(attrs, attribute.String("http.route", template))
 	}
 	ctx := propagation.TraceContext{}.Extract(r.Context(), propagation.MapCarrier{"traceparent": r.Header.Get("Traceparent")})
-	ctx, span := s.cfg.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(state.begin), trace.WithAttributes(attrs...))
+	ctx, span := s.cfg.Tracer.Start(ctx, name,
+		trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(state.begin), trace.WithAttributes(attrs...))
 	if span.IsRecording() {
 		state.trace = &requestTrace{s.cfg.Tracer, span}
 	}

@@ -39,8 +39,14 @@ func (s *Server) notifyPull(r *http.Request, res *response) {
 		return
 	}
 	e := &metav1.Event{ // strings are cloned so that a queued event does not retain a large request
-		WallTime: time.Now().UnixNano(), Actor: state.userName(), ClientAddress: r.RemoteAddr, RequestId: state.id, Repository: strings.Clone(state.route.name), After: d.Bytes(),
-		Host: strings.Clone(meta.ClientText(r.Host)), UserAgent: strings.Clone(meta.ClientText(redact.Text(r.UserAgent()))),
+		WallTime:      time.Now().UnixNano(),
+		Actor:         state.userName(),
+		ClientAddress: r.RemoteAddr,
+		RequestId:     state.id,
+		Repository:    strings.Clone(state.route.name),
+		After:         d.Bytes(),
+		Host:          strings.Clone(meta.ClientText(r.Host)),
+		UserAgent:     strings.Clone(meta.ClientText(redact.Text(r.UserAgent()))),
 	}
 	if state.route.byTag() {
 		e.Tag = strings.Clone(state.route.reference)

@@ -174,7 +174,7 @@ func decode(body []byte, dst any) error {
 		return fmt.Errorf("it has more than %d values, and no more are read", maxValues)
 	}
 	err := json.Unmarshal(body, dst)
-	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](err); err == nil || ok && mistyped.Field != "" {
+	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](err); err == nil || (ok && mistyped.Field != "") {
 		return nil
 	}
 	return errMalformed

@@ -80,10 +80,12 @@ func (r *Reader) describeLayer(b meta.Browser, image meta.Digest, d descriptor, 
 	if d.digest() == "" {
 		return out
 	}
-	links, more, err := b.Sharers(meta.Link{Blob: d.digest(), Repository: r.repository, Manifest: image}, maxSharers, maxSharersPerRepository)
+	link := meta.Link{Blob: d.digest(), Repository: r.repository, Manifest: image}
+	links, more, err := b.Sharers(link, maxSharers, maxSharersPerRepository)
 	out.MoreSharers = r.found(err) && more
 	for _, l := range links {
-		out.SharedWith = append(out.SharedWith, &adminv1.Sharer{Repository: l.Repository, Digest: l.Manifest.String(), Tag: r.tagOf(l.Repository, l.Manifest)})
+		sharer := &adminv1.Sharer{Repository: l.Repository, Digest: l.Manifest.String(), Tag: r.tagOf(l.Repository, l.Manifest)}
+		out.SharedWith = append(out.SharedWith, sharer)
 	}
 	return out
 }
@@ -125,7 +127,12 @@ func (r *Reader) describeConfig(ctx context.Context, m *manifest, out *adminv1.D
 	case adminv1.ImageKind_IMAGE_KIND_CHART:
 		var c struct{ Name, Version, AppVersion, Description string }
 		if err = r.readBlob(ctx, config.digest(), &c); err == nil {
-			dst.Chart = &adminv1.Chart{Name: limitText(c.Name), Version: limitText(c.Version), AppVersion: limitText(c.AppVersion), Description: limitText(c.Description)}
+			dst.Chart = &adminv1.Chart{
+				Name:        limitText(c.Name),
+				Version:     limitText(c.Version),
+				AppVersion:  limitText(c.AppVersion),
+				Description: limitText(c.Description),
+			}
 		}
 	case adminv1.ImageKind_IMAGE_KIND_MODEL:
 		var c modelConfiguration
@@ -141,8 +148,15 @@ func (r *Reader) describeConfig(ctx context.Context, m *manifest, out *adminv1.D
 		c.describe(out.GetOutline().GetPlatforms()[0])
 		steps = c.fill(dst)
 		runtime := c.Config
-		out.Gaps = slices.Concat(out.Gaps, truncationNote("labels", len(runtime.Labels)), truncationNote("variables", len(runtime.Env)), truncationNote("ports", len(runtime.ExposedPorts)),
-			truncationNote("volumes", len(runtime.Volumes)), truncationNote("words of the entrypoint", len(runtime.Entrypoint)), truncationNote("words of the command", len(runtime.Cmd)))
+		out.Gaps = slices.Concat(
+			out.Gaps,
+			truncationNote("labels", len(runtime.Labels)),
+			truncationNote("variables", len(runtime.Env)),
+			truncationNote("ports", len(runtime.ExposedPorts)),
+			truncationNote("volumes", len(runtime.Volumes)),
+			truncationNote("words of the entrypoint", len(runtime.Entrypoint)),
+			truncationNote("words of the command", len(runtime.Cmd)),
+		)
 	}
 	if err != nil {
 		out.Gaps = append(out.Gaps, fmt.Sprintf("the configuration is not shown: %v", err))

@@ -85,7 +85,12 @@ type platform struct {
 
 func (p platform) truncated() platform {
 	const limit = 64
-	return platform{units.Shorten(p.OS, limit), units.Shorten(p.Architecture, limit), units.Shorten(p.Variant, limit), units.Shorten(p.OSVersion, limit)}
+	return platform{
+		units.Shorten(p.OS, limit),
+		units.Shorten(p.Architecture, limit),
+		units.Shorten(p.Variant, limit),
+		units.Shorten(p.OSVersion, limit),
+	}
 }
 
 func (p *platform) describe(dst *adminv1.Platform) {
@@ -183,7 +188,8 @@ func (m *manifest) kind() adminv1.ImageKind {
 // artifactType returns the most specific type of a manifest that is not an image.
 func (m *manifest) artifactType() string {
 	t := m.row.GetArtifactType()
-	if layers := m.layers(); len(layers) > 0 && (t == ocispec.MediaTypeImageConfig || t == dockerConfig || t == ocispec.MediaTypeEmptyJSON) {
+	genericType := t == ocispec.MediaTypeImageConfig || t == dockerConfig || t == ocispec.MediaTypeEmptyJSON
+	if layers := m.layers(); len(layers) > 0 && genericType {
 		return limitText(layers[0].MediaType)
 	}
 	return t

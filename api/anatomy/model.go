@@ -15,7 +15,8 @@ const (
 	modelConfig   = "application/vnd.cncf.model.config.v1+json"
 )
 
-var modelLayer = regexp.MustCompile(`^application/vnd\.cncf\.model\.(weight|weight\.config|doc|code|dataset)\.v1\.(raw|tar|tar\+gzip|tar\+zstd)$`)
+var modelLayer = regexp.MustCompile(`^application/vnd\.cncf\.model\.(weight|weight\.config|doc|code|dataset)\.v1\.` +
+	`(raw|tar|tar\+gzip|tar\+zstd)$`)
 
 // modelContents maps the middle of a layer's media type to Layer.content.
 var modelContents = map[string]string{

@@ -110,7 +110,10 @@ func (t tree) size() (size int64) {
 
 // isBlob reports whether an index entry refers to a blob instead of a manifest, as in BuildKit's cache.
 func isBlob(d descriptor) bool {
-	return !slices.Contains([]string{"", meta.MediaTypeImage, meta.MediaTypeIndex, meta.MediaTypeArtifact, meta.MediaTypeDockerManifest, meta.MediaTypeDockerList}, d.MediaType)
+	manifestTypes := []string{
+		"", meta.MediaTypeImage, meta.MediaTypeIndex, meta.MediaTypeArtifact, meta.MediaTypeDockerManifest, meta.MediaTypeDockerList,
+	}
+	return !slices.Contains(manifestTypes, d.MediaType)
 }
 
 // addPlatforms lists the platforms of an index in out, and derives the kind of the index from their kinds.
@@ -118,7 +121,7 @@ func (r *Reader) addPlatforms(t tree, out *adminv1.Outline) {
 	images, charts, models := 0, 0, 0
 	for _, entry := range t.entries {
 		child := r.manifests[entry.digest()]
-		if entry.digest() == "" || isBlob(entry) || entry.attestedDigest() != "" || child != nil && child.isIndex() {
+		if entry.digest() == "" || isBlob(entry) || entry.attestedDigest() != "" || (child != nil && child.isIndex()) {
 			continue
 		}
 		p := &adminv1.Platform{Digest: entry.Digest, Absent: child == nil, Encrypted: child != nil && child.isEncrypted()}
@@ -170,7 +173,8 @@ func (r *Reader) Place(ctx context.Context) error {
 		var g errgroup.Group
 		g.SetLimit(maxConcurrentFetches)
 		for config, images := range r.unresolved {
-			blob, err := r.view.Blob(r.repository, config) // before the cache lookup: a sparse image may reference another repository's blob
+			// Before the cache lookup: a sparse image may reference another repository's blob.
+			blob, err := r.view.Blob(r.repository, config)
 			if !r.found(err) {
 				continue
 			}

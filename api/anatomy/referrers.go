@@ -32,7 +32,8 @@ type attachment struct {
 func (r *Reader) referrers(ctx context.Context, top *manifest, outline *adminv1.Outline) (out []*adminv1.Referrer, more bool) {
 	queue, listed := []subject{{digest: top.digest, dst: &out}}, map[meta.Digest]bool{top.digest: true}
 	for _, p := range outline.GetPlatforms() {
-		if d, err := meta.ParseDigest(p.GetDigest()); err == nil && !slices.ContainsFunc(queue, func(s subject) bool { return s.digest == d }) {
+		d, err := meta.ParseDigest(p.GetDigest())
+		if err == nil && !slices.ContainsFunc(queue, func(s subject) bool { return s.digest == d }) {
 			queue = append(queue, subject{digest: d, platform: cmp.Or(p.GetName(), p.GetDigest()), dst: &out})
 		}
 	}
@@ -49,8 +50,14 @@ func (r *Reader) referrers(ctx context.Context, top *manifest, outline *adminv1.
 			}
 			pushed := m.row.GetPushed()
 			node := &adminv1.Referrer{
-				Digest: a.digest.String(), Kind: m.referrerKind(a.tag), ArtifactType: m.artifactType(), Size: tree{manifests: []*manifest{m}}.size(),
-				Pushed: timestamp(pushed.GetWallTime()), PushedBy: pushed.GetActor(), Tag: a.tag, Platform: s.platform,
+				Digest:       a.digest.String(),
+				Kind:         m.referrerKind(a.tag),
+				ArtifactType: m.artifactType(),
+				Size:         tree{manifests: []*manifest{m}}.size(),
+				Pushed:       timestamp(pushed.GetWallTime()),
+				PushedBy:     pushed.GetActor(),
+				Tag:          a.tag,
+				Platform:     s.platform,
 			}
 			listed[a.digest], *s.dst = true, append(*s.dst, node)
 			queue = append(queue, subject{digest: a.digest, depth: s.depth + 1, dst: &node.Referrers})

@@ -44,7 +44,8 @@ func (a *Authenticator) checkSource(name, source string) error {
 
 // accountOf converts a person to an account row, omitting groups whose names are not valid in rules.
 func accountOf(source string, p Person) *metav1.Account {
-	groups := slices.DeleteFunc(slices.Sorted(slices.Values(p.Groups)), func(g string) bool { return g == "" || policy.CheckDescription(g) != nil })
+	isInvalid := func(g string) bool { return g == "" || policy.CheckDescription(g) != nil }
+	groups := slices.DeleteFunc(slices.Sorted(slices.Values(p.Groups)), isInvalid)
 	return &metav1.Account{Source: source, Id: p.ID, Groups: slices.Compact(groups)}
 }
 
@@ -114,7 +115,8 @@ func (l *login) findAccount(access meta.Access) error {
 // different person would revoke the user's tokens.
 func checkStableID(previous *metav1.Account, p Person) error {
 	if previous.GetSource() == policy.SourceLDAP && strings.HasPrefix(p.ID, ByDN) && !strings.HasPrefix(previous.GetId(), ByDN) {
-		return fmt.Errorf("the directory %w: it no longer lets auth.ldap.binddn read the entryUUID or objectGUID of %s", ErrUnavailable, p.Name)
+		return fmt.Errorf("the directory %w: it no longer lets auth.ldap.binddn read the entryUUID or objectGUID of %s",
+			ErrUnavailable, p.Name)
 	}
 	return nil
 }

@@ -111,7 +111,8 @@ type Config struct {
 // Validate returns an error for the first invalid field. It opens no file.
 func (c Config) Validate() error {
 	if min(c.RequestsPerMinute, c.RequestBurst) < 0 || max(c.RequestsPerMinute, c.RequestBurst) > MaxRequests {
-		return fmt.Errorf("auth: RequestsPerMinute %d or RequestBurst %d is not between 0 and %d", c.RequestsPerMinute, c.RequestBurst, MaxRequests)
+		return fmt.Errorf("auth: RequestsPerMinute %d or RequestBurst %d is not between 0 and %d",
+			c.RequestsPerMinute, c.RequestBurst, MaxRequests)
 	}
 	switch c.Mode {
 	case ModeNone:

@@ -60,7 +60,8 @@ func (a *Authenticator) Authorize(r *http.Request, required ...policy.Access) (p
 		err = a.authorizeLogin(r, l, required)
 	}
 	a.reportLogin(r, l, err)
-	if err == nil && (len(required) == 0 || required[0].Repository == "") && l.Subject == policy.Anonymous && l.Scopes == nil && !isAnonymousSearch(r, required) {
+	noRepository := len(required) == 0 || required[0].Repository == ""
+	if err == nil && noRepository && l.Subject == policy.Anonymous && l.Scopes == nil && !isAnonymousSearch(r, required) {
 		// This applies even if anonymous pulls are allowed. After a 200 from /v2/, docker would never send its
 		// credentials, and regctl would take the public part of the catalog for the whole.
 		err = unauthenticated("%v", errNoCredentials)
@@ -159,7 +160,7 @@ func (a *Authenticator) authorizeLogin(r *http.Request, l *login, required []pol
 	if authenticated && a.cfg.OnIdentity != nil {
 		a.cfg.OnIdentity(r.Context(), l.Identity)
 	}
-	if err == nil && (l.recorded && l.Trust == "" || l.personID != "") {
+	if err == nil && ((l.recorded && l.Trust == "") || l.personID != "") {
 		a.queueUse(l)
 	}
 	return err
@@ -181,7 +182,8 @@ func (a *Authenticator) checkLogin(r *http.Request, l *login, required []policy.
 	if localErr == nil && len(required) > 0 {
 		return nil
 	}
-	initial = initial && l.secretHash == nil && l.Scopes == nil && l.personID == "" && l.idToken == nil // secrets and tokens may depend on state that this node lacks
+	// Secrets and tokens may depend on state that this node lacks.
+	initial = initial && l.secretHash == nil && l.Scopes == nil && l.personID == "" && l.idToken == nil
 	if initial {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, freshStateTimeout)
@@ -213,7 +215,7 @@ func (a *Authenticator) evaluate(v *meta.View, r *http.Request, l *login, requir
 	if l.Subject != policy.Anonymous {
 		l.Name = nameOf(l.Subject, access.Rules())
 	}
-	l.recorded = l.Secret != "" || l.line != "" && recordsLines(v)
+	l.recorded = l.Secret != "" || (l.line != "" && recordsLines(v))
 	if l.recorded {
 		if l.row, err = access.Secret(l.Subject, cmp.Or(l.Secret, l.line)); err != nil {
 			return err

@@ -50,7 +50,9 @@ func (a *Authenticator) byBasicOrCertificate(r *http.Request, scopes []policy.Ac
 // isPublicPull reports whether a token request is only for pulls, and names a repository that anonymous may pull. One is
 // enough, because containerd also names the upstream repository when it pulls from a mirror.
 func (a *Authenticator) isPublicPull(anonymous policy.Identity, scopes []policy.Access) bool {
-	return !needsWrite(scopes) && slices.ContainsFunc(scopes, func(s policy.Access) bool { return s.Repository != "" && a.Allows(anonymous, s) })
+	return !needsWrite(scopes) && slices.ContainsFunc(scopes, func(s policy.Access) bool {
+		return s.Repository != "" && a.Allows(anonymous, s)
+	})
 }
 
 // hasRobot reports whether this node's local state maps a verified certificate to a robot.
@@ -71,7 +73,8 @@ func (l *login) checkCertificate() error {
 	if l.certificateExpires.IsZero() || time.Now().Before(l.certificateExpires) {
 		return nil
 	}
-	return unauthenticated("the token was issued for a client certificate that expired at %s", l.certificateExpires.UTC().Format(time.RFC3339))
+	return unauthenticated("the token was issued for a client certificate that expired at %s",
+		l.certificateExpires.UTC().Format(time.RFC3339))
 }
 
 // tokenExpiry returns the expiry of a registry token that is issued now.

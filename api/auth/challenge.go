@@ -85,7 +85,9 @@ func (a *Authenticator) neededScopes(r *http.Request, required []policy.Access) 
 		scopes = append(scopes, access)
 	}
 	query, supportsMountScope := r.URL.Query(), a.cfg.Elsewhere.TokenServer == nil // external token servers do not support mountScope
-	if from := query.Get("from"); query.Has("mount") && (from == "" && supportsMountScope || meta.ParseRepository(from) == nil) && from != required[0].Repository {
+	from := query.Get("from")
+	mounts := query.Has("mount") && ((from == "" && supportsMountScope) || meta.ParseRepository(from) == nil)
+	if mounts && from != required[0].Repository {
 		scopes = append(scopes, policy.Access{Repository: from, Verb: policy.Pull})
 	}
 	return scopes
@@ -103,7 +105,7 @@ func (a *Authenticator) realm(r *http.Request) string {
 		u.Scheme = "http"
 	}
 	address, _ := netip.ParseAddr(u.Hostname())
-	if u.Host == "" || u.Scheme != "https" && u.Hostname() != "localhost" && !address.IsLoopback() {
+	if u.Host == "" || (u.Scheme != "https" && u.Hostname() != "localhost" && !address.IsLoopback()) {
 		return ""
 	}
 	return u.String()

@@ -56,7 +56,7 @@ func (a *Authenticator) secureSite(r *http.Request) (site, error) {
 		origin = &url.URL{}
 	}
 	// A proxy may have rewritten Host to loopback. The cookie would then leave this machine without Secure.
-	mayBeProxied := s.Scheme == "http" && (origin.Scheme == "https" || a.cfg.Host == "" && Forwarded(r.Header))
+	mayBeProxied := s.Scheme == "http" && (origin.Scheme == "https" || (a.cfg.Host == "" && Forwarded(r.Header)))
 	if mayBeProxied || isInsecure(&s.URL) || isInsecure(origin) || isPlainHTTPNavigation(r) {
 		return s, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_UNSPECIFIED,
 			"a login needs https, or localhost: open the console by https; behind a proxy that ends TLS, set http.host to its https URL")
@@ -73,7 +73,8 @@ func (a *Authenticator) secureSite(r *http.Request) (site, error) {
 // isPlainHTTPNavigation detects a browser on plain HTTP before it submits a password. Browsers send
 // Upgrade-Insecure-Requests with every navigation, but Sec-Fetch-Site only over HTTPS or to loopback.
 func isPlainHTTPNavigation(r *http.Request) bool {
-	return r.TLS == nil && !forwardedTLS(r.Header) && r.Header.Get("Upgrade-Insecure-Requests") == "1" && r.Header.Get("Sec-Fetch-Site") == ""
+	return r.TLS == nil && !forwardedTLS(r.Header) && r.Header.Get("Upgrade-Insecure-Requests") == "1" &&
+		r.Header.Get("Sec-Fetch-Site") == ""
 }
 
 func forwardedTLS(h http.Header) bool {

@@ -110,8 +110,10 @@ func (a *Authenticator) Return(w http.ResponseWriter, r *http.Request, provider 
 	}
 	cookie, _ := url.ParseQuery(s.read(r, loginCookie)) // a malformed cookie has no seed
 	trip := s.newTrip(provider, cookie.Get("seed"))
-	if cookie.Get("seed") == "" || !constantTimeEqual(r.URL.Query().Get("state"), trip.State) { // keep the cookie, because any link can lead here
-		return "", unauthenticated("this login was started in another browser or at another address, was replaced by a newer one, or took more than %.0f minutes: log in again", loginTimeout.Minutes())
+	if cookie.Get("seed") == "" || !constantTimeEqual(r.URL.Query().Get("state"), trip.State) {
+		// Keep the cookie, because any link can lead here.
+		return "", unauthenticated("this login was started in another browser or at another address, "+
+			"was replaced by a newer one, or took more than %.0f minutes: log in again", loginTimeout.Minutes())
 	}
 	s.remove(w, loginCookie)
 	l, err := a.byCode(r, trip)
@@ -131,14 +133,19 @@ func (a *Authenticator) byCode(r *http.Request, trip Trip) (*login, error) {
 	}
 	subject, account := policy.KindUser+token.Person.Name, accountOf(token.Issuer, *token.Person)
 	l := &login{Identity: policy.Identity{
-		Name: subject, Subject: subject, Method: policy.MethodOIDC, Source: token.Issuer, TokensUntil: time.Now().Add(token.Lifetime).UnixNano(),
+		Name:        subject,
+		Subject:     subject,
+		Method:      policy.MethodOIDC,
+		Source:      token.Issuer,
+		TokensUntil: time.Now().Add(token.Lifetime).UnixNano(),
 	}}
 	if err := cmp.Or(a.checkAccount(token.Person.Name, account), a.keepFormerID(account, token.FormerIDs)); err != nil {
 		return l, err
 	}
 	l.personID = account.GetId()
 	actor := policy.Identity{Name: l.Name, Method: l.Method, Address: a.cfg.ClientAddress(r)} // the node acts, under the user's name
-	return l, a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: &metav1.NoteAccount{Subject: subject, Account: account}}})
+	note := &metav1.NoteAccount{Subject: subject, Account: account}
+	return l, a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}})
 }
 
 // redeem returns the verified ID token of a person, and checks that it was issued for this login.
@@ -155,7 +162,8 @@ func (a *Authenticator) redeem(r *http.Request, trip Trip) (*IDToken, error) {
 	if err != nil {
 		return nil, providerError(err)
 	}
-	if nonce := token.Claims["nonce"]; token.Person == nil || token.Issuer != trip.Provider || len(nonce) != 1 || !constantTimeEqual(nonce[0], trip.Nonce) {
+	nonce := token.Claims["nonce"]
+	if token.Person == nil || token.Issuer != trip.Provider || len(nonce) != 1 || !constantTimeEqual(nonce[0], trip.Nonce) {
 		return nil, unauthenticated("the ID token belongs to another login: its issuer, audience or nonce differs")
 	}
 	return token, nil

@@ -131,7 +131,8 @@ func (a *Authenticator) resumeSession(v *meta.View, r *http.Request, c sessionRe
 		l.line = l.Secret
 		// Compare the line here too. If nodes use different salts, only the node of the login can revoke the line, and it
 		// may be down for the session's lifetime.
-		if set, name := a.users.snapshot(), strings.TrimPrefix(c.subject, policy.KindUser); set.lines[name] != l.line && set.changed[name] > row.GetCreated().GetWallTime() {
+		set, name := a.users.snapshot(), strings.TrimPrefix(c.subject, policy.KindUser)
+		if set.lines[name] != l.line && set.changed[name] > row.GetCreated().GetWallTime() {
 			return nil, unauthenticated("the password of %s has changed", c.subject)
 		}
 	}
@@ -170,8 +171,9 @@ func (a *Authenticator) byForm(r *http.Request, user, password string) (*login, 
 	if len(user) > maxUser || len(password) > maxPassword {
 		return unverifiedLogin(methodUnknown), unauthenticated("%v", errLongBasic)
 	}
-	if l := bySecret(user, password); l != nil && l.Method == methodRobot || looksLikeJWT(trimSecret(password)) {
-		return unverifiedLogin(methodUnknown), unauthenticated("the console is for people: expected a password or a personal token, not a robot's secret or an ID token")
+	if l := bySecret(user, password); (l != nil && l.Method == methodRobot) || looksLikeJWT(trimSecret(password)) {
+		return unverifiedLogin(methodUnknown), unauthenticated(
+			"the console is for people: expected a password or a personal token, not a robot's secret or an ID token")
 	}
 	return a.byCredentials(r, user, password)
 }
@@ -203,7 +205,8 @@ func (a *Authenticator) openSession(w http.ResponseWriter, r *http.Request, s si
 	value := base64.RawURLEncoding.EncodeToString([]byte(l.Subject)) + "." + rand.Text()
 	sum, expires := sha256.Sum256([]byte(value)), l.Time+int64(a.cfg.SessionLifetime)
 	row := &metav1.Session{Sha256: sum[:], TokensUntil: l.TokensUntil, Expires: min(expires, cmp.Or(l.TokensUntil, expires))}
-	if err := a.proposeAs(r.Context(), l.Identity, &metav1.Command{Kind: &metav1.Command_OpenSession{OpenSession: &metav1.OpenSession{Session: row}}}); err != nil {
+	command := &metav1.Command{Kind: &metav1.Command_OpenSession{OpenSession: &metav1.OpenSession{Session: row}}}
+	if err := a.proposeAs(r.Context(), l.Identity, command); err != nil {
 		return err
 	}
 	if err := a.endSession(r); err != nil { // end the browser's previous session
@@ -250,5 +253,6 @@ func (a *Authenticator) endSession(r *http.Request) error {
 	case err != nil:
 		return err
 	}
-	return a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_EndSession{EndSession: &metav1.EndSession{Subject: c.subject, Id: meta.SecretID(c.sum)}}})
+	end := &metav1.EndSession{Subject: c.subject, Id: meta.SecretID(c.sum)}
+	return a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_EndSession{EndSession: end}})
 }

@@ -23,7 +23,8 @@ const maxBinds = 8
 
 // tokenPattern matches tokens sent by mistake: for another registry, truncated, or quoted by jq. Active Directory would
 // count them as wrong passwords and lock the account (AUTH-12).
-var tokenPattern = regexp.MustCompile(`\b(pontoon(robot|token)|eyJ[\w-]{16}|(gh[pousr]_|github_pat_|gl(pat|cbt|dt)-|dckr_[po]at_)[\w-]{16})`)
+var tokenPattern = regexp.MustCompile(`\b(pontoon(robot|token)|eyJ[\w-]{16}|` +
+	`(gh[pousr]_|github_pat_|gl(pat|cbt|dt)-|dckr_[po]at_)[\w-]{16})`)
 
 // directory holds the Authenticator's state for LDAP logins (Elsewhere.Directory).
 type directory struct {
@@ -43,7 +44,9 @@ type directory struct {
 }
 
 func (d *directory) open(c Config) {
-	d.queue, d.valid, d.invalid = newVerifyQueue(2*maxBinds, c.Wait), newTTLCache[Person](c.Remember, maxCached), newTTLCache[struct{}](c.Remember, maxCached)
+	d.queue = newVerifyQueue(2*maxBinds, c.Wait)
+	d.valid = newTTLCache[Person](c.Remember, maxCached)
+	d.invalid = newTTLCache[struct{}](c.Remember, maxCached)
 	d.accepted, d.unshared, d.absent = newTTLCache[string](acceptedTTL, maxCached), newLocalFailures(), newLocalFailures()
 }
 

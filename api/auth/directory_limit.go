@@ -93,7 +93,9 @@ func (a *Authenticator) countBind(ctx context.Context, count *failureCount, req 
 }
 
 // reserveBind adds a pending bind to the count and returns the new row. It waits at most Config.Wait for other pending binds.
-func (a *Authenticator) reserveBind(ctx context.Context, count *failureCount, bind *metav1.FailedBind, known bool) (*metav1.FailedBinds, error) {
+func (a *Authenticator) reserveBind(
+	ctx context.Context, count *failureCount, bind *metav1.FailedBind, known bool,
+) (*metav1.FailedBinds, error) {
 	for deadline := time.Now().Add(a.cfg.Wait); ; time.Sleep(pendingPoll) {
 		seen, now := count.load(ctx), time.Now()
 		if wasShared := count.shared; now.UnixNano() >= seen.GetPendingUntil() {
@@ -102,11 +104,14 @@ func (a *Authenticator) reserveBind(ctx context.Context, count *failureCount, bi
 				failed = seen.GetBinds()
 			}
 			if !mayBind(failed, bind, known, a.cfg.Elsewhere.MaxFailures) {
-				return nil, throttled(time.Unix(0, seen.GetExpires()).Sub(now), "too many failed logins for this name, and another could lock its directory account")
+				return nil, throttled(time.Unix(0, seen.GetExpires()).Sub(now),
+					"too many failed logins for this name, and another could lock its directory account")
 			}
 			pending := now.Add(pendingTime)
 			next := &metav1.FailedBinds{
-				Binds: append(slices.Clone(failed), bind), PendingUntil: pending.UnixNano(), Expires: pending.Add(a.cfg.Elsewhere.FailureWindow).UnixNano(),
+				Binds:        append(slices.Clone(failed), bind),
+				PendingUntil: pending.UnixNano(),
+				Expires:      pending.Add(a.cfg.Elsewhere.FailureWindow).UnixNano(),
 			}
 			if count.swap(ctx, seen, next) {
 				return next, nil

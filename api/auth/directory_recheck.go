@@ -68,7 +68,9 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &round))
 	}
 	if round.lost > 1 && 2*round.lost > round.present {
-		round.losses, err = nil, fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, which suggests a configuration error: "+
+		round.losses = nil
+		err = fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, "+
+			"which suggests a configuration error: "+
 			"check auth.ldap, or run `pontoon user delete` for users who have left", round.lost, round.present)
 	}
 	for _, c := range append(round.losses, round.updates...) {
@@ -105,7 +107,8 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 	if !previous.GetAbsent() {
 		round.present++
 	}
-	c := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: &metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()}}}
+	note := &metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()}
+	c := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}
 	switch same := meta.SameAccount(previous, current); {
 	case same && previous.GetAbsent() && time.Since(time.Unix(0, seen.GetWallTime())) > forgetAfter:
 		c.Kind = &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: subject, Seen: seen.GetIndex()}}

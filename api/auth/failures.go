@@ -22,7 +22,7 @@ func (l *login) failed(err error) bool {
 	}
 	kind := meta.KindOf(err)
 	return kind == metav1.Kind_KIND_UNAUTHENTICATED || kind == metav1.Kind_KIND_QUOTA ||
-		kind == metav1.Kind_KIND_DENIED && meta.NounOf(err) == metav1.Noun_NOUN_SECRET
+		(kind == metav1.Kind_KIND_DENIED && meta.NounOf(err) == metav1.Noun_NOUN_SECRET)
 }
 
 // reportLogin updates the consecutive failure counts, and calls Config.OnFailure for a failed login.
@@ -42,7 +42,7 @@ func (a *Authenticator) reportLogin(r *http.Request, l *login, err error) {
 // loggableIdentity returns the login's identity without any name or secret ID that does not exist.
 func (a *Authenticator) loggableIdentity(l *login) policy.Identity {
 	name, isUser := strings.CutPrefix(l.Subject, policy.KindUser)
-	exists := l.row != nil || l.Scopes != nil || isUser && a.users.snapshot().lines[name] != ""
+	exists := l.row != nil || l.Scopes != nil || (isUser && a.users.snapshot().lines[name] != "")
 	if a.cfg.Ledger != nil {
 		_ = a.viewLocal(func(v *meta.View) error { // on error, no robot is named
 			rules := v.Access().Rules()

@@ -55,7 +55,7 @@ func (a *Authenticator) recordLine(ctx context.Context, l *login, records func(*
 		return err
 	}
 	err := a.viewLocal(lookup)
-	if err == nil && wanted && (l.row == nil || !l.stale && !slices.Contains(l.row.GetNodes(), a.cfg.NodeID)) {
+	if err == nil && wanted && (l.row == nil || (!l.stale && !slices.Contains(l.row.GetNodes(), a.cfg.NodeID))) {
 		if err = a.proposeLine(ctx, &metav1.NotePassword{Subject: l.Subject, Id: l.line}); err == nil {
 			err = a.viewLocal(lookup)
 		}

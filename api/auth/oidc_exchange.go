@@ -145,5 +145,6 @@ func (a *Authenticator) revokeExchangedSecret(r *http.Request) error {
 	if l == nil || !l.row.GetTraded() {
 		return badRequest("expected Basic authentication with a secret that was exchanged for an ID token")
 	}
-	return a.proposeAs(r.Context(), l.Identity, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: &metav1.RevokeSecret{Subject: l.Subject, Id: l.Secret}}})
+	revoke := &metav1.RevokeSecret{Subject: l.Subject, Id: l.Secret}
+	return a.proposeAs(r.Context(), l.Identity, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: revoke}})
 }

@@ -57,7 +57,8 @@ func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 	}
 	chosen, err := chooseRobot(access.Rules(), mapped, policy.KindRobot+l.typedName)
 	if err != nil && !l.certificateExpires.IsZero() {
-		return unauthenticated("several robots trust the client certificate %.200q: narrow their trust mappings so that one matches", l.Workload)
+		return unauthenticated("several robots trust the client certificate %.200q: narrow their trust mappings so that one matches",
+			l.Workload)
 	}
 	l.Subject, l.Trust = chosen.Subject, chosen.ID
 	return err
@@ -73,7 +74,8 @@ func chooseRobot(rules *policy.Rules, mapped []policy.Trusted, named string) (po
 	first := slices.MinFunc(mapped, func(a, b policy.Trusted) int { return cmp.Compare(a.Since, b.Since) })
 	for _, t := range mapped {
 		if t.Subject != first.Subject && (t.Since == first.Since || slices.Equal(rules.Owner(t.Subject), rules.Owner(first.Subject))) {
-			return policy.Trusted{}, unauthenticated("several robots trust this ID token, such as %s and %s: log in with the name of one as the user", first.Subject, t.Subject)
+			return policy.Trusted{}, unauthenticated("several robots trust this ID token, such as %s and %s: "+
+				"log in with the name of one as the user", first.Subject, t.Subject)
 		}
 	}
 	return first, nil

@@ -86,7 +86,8 @@ func (a *Authenticator) verifyScanner(r *http.Request, token string) (*verifiedT
 	case cluster != v.Issuer:
 		return nil, unauthenticated("the token is from another cluster")
 	case time.Since(v.Expiry.Time()) > Leeway:
-		return nil, unauthenticated("the scanner's token expired on %s: the scan exceeded its timeout in scan.scanners", v.Expiry.Time().UTC().Format(time.RFC3339))
+		return nil, unauthenticated("the scanner's token expired on %s: the scan exceeded its timeout in scan.scanners",
+			v.Expiry.Time().UTC().Format(time.RFC3339))
 	}
 	return v, nil
 }
@@ -107,7 +108,8 @@ func (a *Authenticator) authorizeScanner(r *http.Request, token string, required
 		allowed = allowed && access.Verb == policy.Pull && id.InScope(access)
 	}
 	if !allowed {
-		return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "%s may pull the image %s, and nothing else", id.Name, id.Image)
+		return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+			"%s may pull the image %s, and nothing else", id.Name, id.Image)
 	}
 	return id, nil
 }

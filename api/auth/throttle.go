@@ -80,10 +80,15 @@ type throttle struct {
 
 func newThrottle() *throttle {
 	return &throttle{
-		pairs: newTokenBuckets(10, 20*time.Second), names: newTokenBuckets(30, 6*time.Second), addresses: newTokenBuckets(20, 3*time.Second),
-		node: newTokenBuckets(40, time.Second), reserves: newTokenBuckets(30, time.Second), provenChecks: newTokenBuckets(5000, 2*time.Millisecond),
-		charged:     newTTLCache[lane](failedTTL, maxBuckets),
-		failedConns: newTTLCache[struct{}](time.Minute, maxCached), proven: newTTLCache[struct{}](provenTTL, maxBuckets),
+		pairs:        newTokenBuckets(10, 20*time.Second),
+		names:        newTokenBuckets(30, 6*time.Second),
+		addresses:    newTokenBuckets(20, 3*time.Second),
+		node:         newTokenBuckets(40, time.Second),
+		reserves:     newTokenBuckets(30, time.Second),
+		provenChecks: newTokenBuckets(5000, 2*time.Millisecond),
+		charged:      newTTLCache[lane](failedTTL, maxBuckets),
+		failedConns:  newTTLCache[struct{}](time.Minute, maxCached),
+		proven:       newTTLCache[struct{}](provenTTL, maxBuckets),
 	}
 }
 

@@ -63,7 +63,8 @@ type throttledError struct {
 // throttled returns a throttledError. The message includes the delay, because no client displays Retry-After.
 func throttled(wait time.Duration, reason string) error {
 	seconds := int((wait + time.Second - 1) / time.Second)
-	return &throttledError{meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_UNSPECIFIED, "%s: try again in %d s", reason, seconds), seconds}
+	err := meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_UNSPECIFIED, "%s: try again in %d s", reason, seconds)
+	return &throttledError{err, seconds}
 }
 
 func (e *throttledError) Error() string { return e.err.Error() }

@@ -101,7 +101,8 @@ func (t *tokens) sign(c claims) (string, error) {
 		return "", fmt.Errorf("sign token: %w", err)
 	}
 	if len(token) > maxToken {
-		return "", badRequest("scope: the token would have %d bytes, at most %d are accepted: ask for fewer repositories", len(token), maxToken)
+		return "", badRequest("scope: the token would have %d bytes, at most %d are accepted: ask for fewer repositories",
+			len(token), maxToken)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -126,7 +127,8 @@ func (t *tokens) hasOwnKeyID(token string) bool {
 	var header struct{ Kid string }
 	first, _, _ := strings.Cut(token, ".")
 	raw, err := base64.RawURLEncoding.DecodeString(first)
-	return err == nil && json.Unmarshal(raw, &header) == nil && slices.ContainsFunc(t.keys(), func(k Key) bool { return k.ID == header.Kid })
+	return err == nil && json.Unmarshal(raw, &header) == nil &&
+		slices.ContainsFunc(t.keys(), func(k Key) bool { return k.ID == header.Kid })
 }
 
 // verify verifies a token's signature and caches the result. Its errors quote nothing from the token.
@@ -141,7 +143,8 @@ func (t *tokens) verify(token string) (*verifiedToken, error) {
 	}
 	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.HS256})
 	if err != nil {
-		return nil, unauthenticated("expected a token of %s, signed with HS256; secrets and personal tokens are sent as passwords", TokenPath)
+		return nil, unauthenticated("expected a token of %s, signed with HS256; secrets and personal tokens are sent as passwords",
+			TokenPath)
 	}
 	v := &verifiedToken{key: parsed.Headers[0].KeyID}
 	key, err := t.key(v.key)
@@ -182,7 +185,14 @@ func (a *Authenticator) byToken(token string) (*login, error) {
 		return unverifiedLogin(methodToken), err
 	}
 	l := &login{line: v.Line, cluster: v.Issuer, certificateExpires: v.CertificateExpiry.Time(), Identity: policy.Identity{
-		Subject: v.Subject, Method: v.Method, Secret: v.Secret, Issued: v.Issued, Scopes: v.scopes, Source: v.Source, Trust: v.Trust, Workload: v.Workload,
+		Subject:  v.Subject,
+		Method:   v.Method,
+		Secret:   v.Secret,
+		Issued:   v.Issued,
+		Scopes:   v.scopes,
+		Source:   v.Source,
+		Trust:    v.Trust,
+		Workload: v.Workload,
 	}}
 	now := time.Now()
 	if early := v.NotBefore.Time().Sub(now); early > Leeway {
@@ -199,7 +209,7 @@ func (l *login) checkToken(v *meta.View, r *http.Request, required []policy.Acce
 	if l.Scopes == nil {
 		return nil
 	}
-	if system, err := v.System(); err != nil || system.GetClusterId() != l.cluster && l.Method != methodForeign {
+	if system, err := v.System(); err != nil || (system.GetClusterId() != l.cluster && l.Method != methodForeign) {
 		return unauthenticated("the token is from another cluster")
 	}
 	if l.line != "" && l.Secret == "" && !v.Stale() && recordsLines(v) {

@@ -36,7 +36,8 @@ type tokenResponse struct {
 // ServeHTTP serves TokenPath and LoginPath. TokenPath accepts GET with Basic credentials or none, and POST with the OAuth
 // password grant.
 func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path != TokenPath && r.URL.Path != LoginPath || a.users == nil || a.cfg.Ledger == nil {
+	isEndpoint := r.URL.Path == TokenPath || r.URL.Path == LoginPath
+	if !isEndpoint || a.users == nil || a.cfg.Ledger == nil {
 		http.NotFound(w, r)
 		return
 	}
@@ -112,7 +113,8 @@ func (a *Authenticator) identifyTokenClient(r *http.Request, scopes []policy.Acc
 	user, password := r.PostForm.Get("username"), r.PostForm.Get("password")
 	switch kind := r.PostForm.Get("grant_type"); {
 	case kind == "refresh_token":
-		return unverifiedLogin(methodUnknown), unauthenticated("this registry does not issue refresh tokens: log in again with a user and a password or secret")
+		return unverifiedLogin(methodUnknown), unauthenticated(
+			"this registry does not issue refresh tokens: log in again with a user and a password or secret")
 	case kind != "password":
 		return nil, badRequest("grant_type: expected password, in a form of the type application/x-www-form-urlencoded")
 	case user == "" && password == "":

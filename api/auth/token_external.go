@@ -17,9 +17,11 @@ func byForeignToken(server TokenServer, token string) (*login, error) {
 		return unverifiedLogin(methodToken), providerError(err)
 	}
 	if policy.CheckDescription(t.Subject) != nil || len(t.Access) > maxScopes {
-		return unverifiedLogin(methodToken), unauthenticated("expected a token with one short line as its sub, and at most %d entries of access", maxScopes)
+		return unverifiedLogin(methodToken), unauthenticated("expected a token with one short line as its sub, "+
+			"and at most %d entries of access", maxScopes)
 	}
-	l := &login{Identity: policy.Identity{Subject: policy.KindForeign + cmp.Or(t.Subject, policy.Anonymous), Method: methodForeign, Scopes: scopesOf(t.Access)}}
+	subject := policy.KindForeign + cmp.Or(t.Subject, policy.Anonymous)
+	l := &login{Identity: policy.Identity{Subject: subject, Method: methodForeign, Scopes: scopesOf(t.Access)}}
 	for _, scope := range l.Scopes {
 		if scope.Verb == policy.List {
 			for _, pattern := range server.Repositories() {
@@ -41,7 +43,8 @@ func scopesOf(access []Resource) []policy.Access {
 	scopes := []policy.Access{}
 	for _, r := range access {
 		all := slices.Contains(r.Actions, "*")
-		if catalog := (policy.Access{Verb: policy.List}); all && r.Type == "registry" && r.Name == "catalog" && !slices.Contains(scopes, catalog) {
+		catalog := policy.Access{Verb: policy.List}
+		if all && r.Type == "registry" && r.Name == "catalog" && !slices.Contains(scopes, catalog) {
 			scopes = append(scopes, catalog)
 		}
 		if r.Type != "repository" || meta.ParseRepository(r.Name) != nil {

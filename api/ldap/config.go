@@ -98,7 +98,8 @@ func (c Config) parseURL(s string) (*url.URL, error) {
 		return nil, settingError("url", "expected ldaps://HOST[:PORT] or ldap://HOST[:PORT], without user, base or filter")
 	}
 	if c.Plain && u.Scheme == "ldap" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
-		return nil, settingError("plain", "is for loopback only, since passwords would travel to %s in the clear: leave it out, or use ldaps://", u.Host)
+		return nil, settingError("plain",
+			"is for loopback only, since passwords would travel to %s in the clear: leave it out, or use ldaps://", u.Host)
 	}
 	return &url.URL{Scheme: u.Scheme, Host: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), ports[u.Scheme]))}, nil
 }
@@ -113,8 +114,9 @@ func (e Entries) validate(section string) error {
 	if dn, err := goldap.ParseDN(e.Base); err != nil || len(dn.RDNs) == 0 {
 		return settingError(section+".base", "got %q, expected a DN such as ou=%s,dc=example,dc=org", e.Base, section)
 	}
-	if _, err := goldap.CompileFilter(e.Filter); e.Filter != "" && err != nil || placeholder.MatchString(e.Filter) {
-		return settingError(section+".filter", "got %q, expected a filter for all %s, in parentheses and without a place for the name", e.Filter, section)
+	if _, err := goldap.CompileFilter(e.Filter); (e.Filter != "" && err != nil) || placeholder.MatchString(e.Filter) {
+		return settingError(section+".filter", "got %q, expected a filter for all %s, in parentheses and without a place for the name",
+			e.Filter, section)
 	}
 	if !attributeName.MatchString(e.Attribute) {
 		return settingError(section+".attribute", "got %q, expected the name of one attribute", e.Attribute)
@@ -151,7 +153,8 @@ func (c Config) withDefaults() Config {
 	if c.Profile == ActiveDirectory {
 		// Disabled accounts are excluded regardless of the filter. Distribution lists, which users can often join
 		// themselves, are not treated as groups by default.
-		u.Filter = "(&" + cmp.Or(u.Filter, "(objectCategory=person)(objectClass=user)") + "(!(userAccountControl:1.2.840.113556.1.4.803:=2)))"
+		const enabled = "(!(userAccountControl:1.2.840.113556.1.4.803:=2))"
+		u.Filter = "(&" + cmp.Or(u.Filter, "(objectCategory=person)(objectClass=user)") + enabled + ")"
 		u.Attribute = cmp.Or(u.Attribute, "sAMAccountName")
 		g.Filter = cmp.Or(g.Filter, securityGroup)
 		g.Attribute = cmp.Or(g.Attribute, "sAMAccountName") // unlike cn, it is unique in a domain

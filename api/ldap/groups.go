@@ -28,7 +28,8 @@ func (c *conn) groups(dn, name string) (names []string, err error) {
 	}
 	found, err := c.groupEntries(dn, name)
 	required := parseDNOrEmpty(g.Require)
-	admitted := g.Require == "" || slices.ContainsFunc(found, func(e *goldap.Entry) bool { return required.EqualFold(parseDNOrEmpty(e.DN)) })
+	isRequired := func(e *goldap.Entry) bool { return required.EqualFold(parseDNOrEmpty(e.DN)) }
+	admitted := g.Require == "" || slices.ContainsFunc(found, isRequired)
 	if err == nil && (len(found) == 0 || !admitted) {
 		err = c.checkHealth()
 	}
@@ -147,8 +148,9 @@ func (c *conn) walk(in Entries, dn string, level []*goldap.Entry) (all []*goldap
 				seen[group.DN], all, members = true, append(all, group), append(members, c.memberFilters(group.DN))
 			}
 		}
-		if len(all) > maxGroups || depth == maxDepth && len(members) > 0 {
-			c.warn("a user is in too many groups or levels of groups, so only the nearest are used: narrow auth.ldap.groups.filter", "dn", dn)
+		if len(all) > maxGroups || (depth == maxDepth && len(members) > 0) {
+			c.warn("a user is in too many groups or levels of groups, so only the nearest are used: narrow auth.ldap.groups.filter",
+				"dn", dn)
 			break
 		}
 		if level, err = c.groupsWith(in, members...); err != nil {

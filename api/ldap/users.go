@@ -38,7 +38,7 @@ func (e Entries) name(entry *goldap.Entry) (string, error) {
 // searchLimited returns the entries that a request finds, up to its size limit.
 func (c *conn) searchLimited(r *goldap.SearchRequest) ([]*goldap.Entry, error) {
 	found, err := c.Search(r)
-	if err == nil || goldap.IsErrorWithCode(err, goldap.LDAPResultSizeLimitExceeded) && len(found.Entries) >= r.SizeLimit {
+	if err == nil || (goldap.IsErrorWithCode(err, goldap.LDAPResultSizeLimitExceeded) && len(found.Entries) >= r.SizeLimit) {
 		return found.Entries, nil
 	}
 	return nil, fmt.Errorf("search %s: %w", r.BaseDN, err)

@@ -73,7 +73,7 @@ func redactAttr(_ []string, a slog.Attr) slog.Attr {
 	if redact.Name(a.Key) {
 		return slog.String(a.Key, redact.Mark)
 	}
-	if kind := a.Value.Kind(); kind == slog.KindString || kind == slog.KindAny && a.Key != slog.LevelKey {
+	if kind := a.Value.Kind(); kind == slog.KindString || (kind == slog.KindAny && a.Key != slog.LevelKey) {
 		if text := a.Value.String(); redact.Finds(text) {
 			return slog.String(a.Key, redact.Text(text))
 		}

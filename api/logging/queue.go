@@ -272,7 +272,7 @@ func (q *Queue) finishBatch(size int) {
 	q.writeStarted = time.Time{}
 	lines, errs := q.unreportedDrops()
 	report := q.reportDropped
-	if lines == 0 || report == nil || q.size > queueBytes/2 && time.Since(q.reportedAt) < reportInterval {
+	if lines == 0 || report == nil || (q.size > queueBytes/2 && time.Since(q.reportedAt) < reportInterval) {
 		q.mu.Unlock()
 		return
 	}

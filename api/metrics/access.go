@@ -18,7 +18,9 @@ type loginMetrics struct{ logins *prometheus.CounterVec }
 func loginResults() []string { return []string{"ok", "failed", "braked", "busy"} }
 
 func newLoginMetrics(r *Registry) *loginMetrics {
-	m := &loginMetrics{logins: r.counter("pontoon_logins_total", "Logins checked, by result: ok, failed, braked (throttled) or busy.", "result")}
+	m := &loginMetrics{
+		logins: r.counter("pontoon_logins_total", "Logins checked, by result: ok, failed, braked (throttled) or busy.", "result"),
+	}
 	for _, result := range loginResults() {
 		m.logins.WithLabelValues(result)
 	}
@@ -52,13 +54,15 @@ func (r *Registry) WatchAccess(ledger meta.Ledger, failedInARow func() int) erro
 
 func reportAccess(out Samples, s accessStats) {
 	out.Gauge("pontoon_logins_failed_in_a_row",
-		"The highest number of consecutive failed logins for one name on this node. A successful login, or 15 minutes without a failure, resets the count.",
+		"The highest number of consecutive failed logins for one name on this node. "+
+			"A successful login, or 15 minutes without a failure, resets the count.",
 		float64(s.failedInARow))
 	out = out.If(s.secretsKnown)
 	robots := slices.DeleteFunc(slices.Clone(s.expiring), func(secret *adminv1.Secret) bool {
 		return !strings.HasPrefix(secret.GetSubject(), "robot:")
 	})
-	out.Gauge("pontoon_robot_secrets_expiring", "Robot secrets that expire within 14 days; `pontoon robot list` shows them.", float64(len(robots)))
+	out.Gauge("pontoon_robot_secrets_expiring",
+		"Robot secrets that expire within 14 days; `pontoon robot list` shows them.", float64(len(robots)))
 	out.Gauge("pontoon_personal_tokens_expiring", "Personal tokens that expire within 14 days.", float64(len(s.expiring)-len(robots)))
 	var next time.Time
 	if len(robots) > 0 {

@@ -17,7 +17,9 @@ func (r *Registry) WatchAdopted(source func() AdoptedStats) error {
 		out.Gauge("pontoon_adopted_exposed_layers",
 			"Imported layers whose old registry is not decommissioned, and could delete them.", float64(s.Exposed))
 		out.Gauge("pontoon_adopted_lost_layers", "Imported layers that are missing or corrupt, and not repaired.", float64(s.Lost))
-		out.Gauge("pontoon_adopted_unreadable_stores", "Imported stores that are in use and that this node cannot read.", float64(s.Unreadable))
-		out.Gauge("pontoon_adopted_stuck_stores", "On the leader: imported stores in which verification or copying fails.", float64(s.Stuck))
+		out.Gauge("pontoon_adopted_unreadable_stores",
+			"Imported stores that are in use and that this node cannot read.", float64(s.Unreadable))
+		out.Gauge("pontoon_adopted_stuck_stores",
+			"On the leader: imported stores in which verification or copying fails.", float64(s.Stuck))
 	})
 }

@@ -16,8 +16,10 @@ func (r *Registry) WatchAudit(source func() (written, lost, size uint64, failing
 		return auditStats{written, lost, size, failing, lag()}
 	}, func(out Samples, s auditStats) {
 		out.Counter("pontoon_audit_records_total", "Records that this node wrote to its audit log.", float64(s.written))
-		out.Counter("pontoon_audit_lost_total", "Audit records that were not written, or were deleted early without a copy.", float64(s.lost))
-		out.Gauge("pontoon_audit_failing", "1 while the audit log cannot be written, sent or archived; `pontoon status` shows why.", Bool(s.failing))
+		out.Counter("pontoon_audit_lost_total",
+			"Audit records that were not written, or were deleted early without a copy.", float64(s.lost))
+		out.Gauge("pontoon_audit_failing",
+			"1 while the audit log cannot be written, sent or archived; `pontoon status` shows why.", Bool(s.failing))
 		out.Gauge("pontoon_audit_bytes", "Size of the closed files of the audit log, which audit.maxsize limits.", float64(s.size))
 		out.Gauge("pontoon_audit_lag_seconds",
 			"Time since syslog and standard output were last up to date with this node's audit log; 0 if neither is used.", s.lag.Seconds())

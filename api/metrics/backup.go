@@ -56,8 +56,10 @@ func reportBackup(out Samples, s backupStats) {
 	}
 	out.If(s.verifiedKnown).Gauge("pontoon_backup_verified_age_seconds",
 		"On the leader: seconds since the last full snapshot was complete and read back; +Inf without one.", age)
-	out.If(s.lagKnown).Gauge("pontoon_backup_log_lag_entries", "On the leader: applied log entries that are not archived yet.", float64(s.lagEntries))
-	out.If(s.lagKnown).Gauge("pontoon_backup_log_lag_seconds", "On the leader: how long the oldest of them has been waiting.", s.lag.Seconds())
+	out.If(s.lagKnown).Gauge("pontoon_backup_log_lag_entries",
+		"On the leader: applied log entries that are not archived yet.", float64(s.lagEntries))
+	out.If(s.lagKnown).Gauge("pontoon_backup_log_lag_seconds",
+		"On the leader: how long the oldest of them has been waiting.", s.lag.Seconds())
 }
 
 // BackupVerified records when the last full snapshot was verified. The zero time means that there is no such snapshot.

@@ -85,23 +85,30 @@ type GCStats struct {
 // WatchCollection registers the scrape-time metrics of garbage collection. Each scrape calls source.
 func (r *Registry) WatchCollection(source func() GCStats) error {
 	return watch(r, source, func(out Samples, s GCStats) {
-		out.Gauge("registry_gc_bucket_findings", "Bucket settings that conflict with the registry; see `pontoon gc status`.", float64(s.Findings))
-		out.Gauge("registry_gc_bucket_findings_grave", "Bucket settings that can cause the loss of layers, uploads or backups.", float64(s.Grave))
+		out.Gauge("registry_gc_bucket_findings",
+			"Bucket settings that conflict with the registry; see `pontoon gc status`.", float64(s.Findings))
+		out.Gauge("registry_gc_bucket_findings_grave",
+			"Bucket settings that can cause the loss of layers, uploads or backups.", float64(s.Grave))
 		out.If(s.Looked).Gauge("registry_gc_mark_held",
 			"1 while this cluster holds the store's ownership marker. At 0, nothing is deleted.", Bool(s.MarkHeld))
 		out.If(s.Looked).Gauge("registry_gc_swept_through_index",
-			"Log index up to which keys marked for deletion may have been deleted, according to the ownership marker.", float64(s.SweptThrough))
+			"Log index up to which keys marked for deletion may have been deleted, according to the ownership marker.",
+			float64(s.SweptThrough))
 		out.If(!s.LastEnded.IsZero()).Gauge("registry_gc_last_cycle_age_seconds",
 			"Seconds since the last cycle ended.", max(0, time.Since(s.LastEnded).Seconds()))
 		kept := out.If(s.Cycles)
 		kept.Gauge("registry_gc_reclaimable_bytes",
 			"Bytes that are marked for deletion and not deleted yet, as of the last cycle.", float64(s.Kept.GetBytes()))
-		kept.Gauge("registry_gc_kept_keys", "Keys that are marked for deletion and not deleted yet, as of the last cycle.", float64(s.Kept.GetKeys()))
-		kept.Gauge("registry_gc_kept_for_backup_keys", "Keys marked for deletion that a backup may still need.", float64(s.Kept.GetForBackup()))
-		kept.Gauge("registry_gc_kept_for_delay_keys", "Keys marked for deletion whose gc.delay has not passed.", float64(s.Kept.GetForDelay()))
+		kept.Gauge("registry_gc_kept_keys",
+			"Keys that are marked for deletion and not deleted yet, as of the last cycle.", float64(s.Kept.GetKeys()))
+		kept.Gauge("registry_gc_kept_for_backup_keys",
+			"Keys marked for deletion that a backup may still need.", float64(s.Kept.GetForBackup()))
+		kept.Gauge("registry_gc_kept_for_delay_keys",
+			"Keys marked for deletion whose gc.delay has not passed.", float64(s.Kept.GetForDelay()))
 		kept.Gauge("registry_gc_kept_for_mark_keys",
 			"Keys marked for deletion that are kept because this cluster does not own the store.", float64(s.Kept.GetForMark()))
 		kept.Gauge("registry_gc_kept_for_epoch_keys",
-			"Keys marked for deletion that another cluster wrote, and whose epoch was not released for deletion.", float64(s.Kept.GetForEpoch()))
+			"Keys marked for deletion that another cluster wrote, and whose epoch was not released for deletion.",
+			float64(s.Kept.GetForEpoch()))
 	})
 }

@@ -67,9 +67,10 @@ func newHTTP(r *Registry) *HTTP {
 			"Connections that hold a slot for HTTP/2 over TLS; clients without a slot get HTTP/1.1.").WithLabelValues(),
 		StalledClosed: r.counter("pontoon_http_silent_cut_total",
 			"Connections that were closed after a minute of silence, because too many connections were silent.").WithLabelValues(),
-		Panics:     r.counter("pontoon_http_panics_total", "Requests whose handler panicked. Each one is a bug.").WithLabelValues(),
-		routes:     newRoutes(r),
-		slow:       r.counter("pontoon_http_slow_requests_total", "Requests for which the node itself took longer than log.slowrequest.", "handler"),
+		Panics: r.counter("pontoon_http_panics_total", "Requests whose handler panicked. Each one is a bug.").WithLabelValues(),
+		routes: newRoutes(r),
+		slow: r.counter("pontoon_http_slow_requests_total",
+			"Requests for which the node itself took longer than log.slowrequest.", "handler"),
 		tlsReloads: r.counter("pontoon_tls_reloads_total", "Reads of changed certificate files, by result (ok, failed).", "result"),
 	}
 }

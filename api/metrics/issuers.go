@@ -11,7 +11,8 @@ func (r *Registry) WatchIssuers(keyErrors func() map[string]error) error {
 	return watch(r, keyErrors, func(out Samples, errs map[string]error) {
 		for _, issuer := range Each(out, slices.Collect(maps.Keys(errs))) {
 			out.With("issuer", issuer).Gauge("pontoon_issuer_keys_failing",
-				"1 while the keys of an issuer or the token server cannot be fetched or read; `pontoon status` shows why.", Bool(errs[issuer] != nil))
+				"1 while the keys of an issuer or the token server cannot be fetched or read; `pontoon status` shows why.",
+				Bool(errs[issuer] != nil))
 		}
 	})
 }

@@ -13,8 +13,10 @@ func (r *Registry) WatchLDAP(failing func() int, rechecked func(context.Context)
 	return watch(r, func() ldapStats {
 		return ldapStats{failing(), rechecked(context.Background()) != nil}
 	}, func(out Samples, s ldapStats) {
-		out.Gauge("pontoon_ldap_servers_failing", "Servers in auth.ldap.url that failed on this node's last request.", float64(s.failingServers))
+		out.Gauge("pontoon_ldap_servers_failing",
+			"Servers in auth.ldap.url that failed on this node's last request.", float64(s.failingServers))
 		out.Gauge("pontoon_ldap_recheck_failing",
-			"1 on a leader that could not recheck all LDAP accounts, so that tokens of users who have left stay valid.", Bool(s.recheckFailing))
+			"1 on a leader that could not recheck all LDAP accounts, so that tokens of users who have left stay valid.",
+			Bool(s.recheckFailing))
 	})
 }

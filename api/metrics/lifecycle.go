@@ -47,7 +47,8 @@ func (s *lifecycleStats) read(v *meta.View) error {
 
 func reportLifecycle(out Samples, s lifecycleStats) {
 	out.If(s.freezesKnown).Gauge("pontoon_freezes", "Active freezes; `pontoon freeze list` shows them.", float64(s.freezes))
-	out.If(s.retentionKnown).Gauge("pontoon_retention_waiting", "1 while scheduled retention waits for the approval of a plan.", Bool(s.waiting))
+	out.If(s.retentionKnown).Gauge("pontoon_retention_waiting",
+		"1 while scheduled retention waits for the approval of a plan.", Bool(s.waiting))
 	out.If(s.scheduled).Gauge("pontoon_retention_last_run_timestamp_seconds",
 		"When the last scheduled run ended, or the schedule was set; absent without one.", s.lastRun.Seconds())
 	out.If(s.quotasKnown).Gauge("pontoon_trash_held_bytes",
@@ -57,7 +58,8 @@ func reportLifecycle(out Samples, s lifecycleStats) {
 			quota := out.With("project", project.Project).With("resource", r.name)
 			quota.Gauge("pontoon_quota_usage",
 				"Usage of projects with a quota: used_bytes, held_bytes (trash) and tags. Only the 500 fullest projects.", float64(r.used))
-			quota.If(r.limit > 0).Gauge("pontoon_quota_limit", "Quota limits of those projects; absent where there is no limit.", float64(r.limit))
+			quota.If(r.limit > 0).Gauge("pontoon_quota_limit",
+				"Quota limits of those projects; absent where there is no limit.", float64(r.limit))
 		}
 	}
 }
@@ -88,7 +90,11 @@ type quotaResource struct {
 }
 
 func quotaResources(s meta.Standing) [3]quotaResource {
-	return [3]quotaResource{{"used_bytes", s.Used, s.Quota.GetBytes()}, {"held_bytes", s.Held, s.Quota.GetHeld()}, {"tags", s.Tags, s.Quota.GetTags()}}
+	return [3]quotaResource{
+		{"used_bytes", s.Used, s.Quota.GetBytes()},
+		{"held_bytes", s.Held, s.Quota.GetHeld()},
+		{"tags", s.Tags, s.Quota.GetTags()},
+	}
 }
 
 // utilization returns the highest ratio of usage to limit among a project's resources.

@@ -45,7 +45,8 @@ func (r *Registry) WatchNode(source func() NodeStats) error {
 		out.Gauge("pontoon_failure_tolerance", "Voters that may still fail before writes stop.", float64(s.FailureTolerance))
 		out.Gauge("pontoon_queue_bytes", "Bytes of commands that wait on this node for the leader's log.", float64(s.QueueBytes))
 		out.Gauge("pontoon_leader_silence_seconds",
-			"Longest gap between two leader heartbeats in the last minute or two; 0 on a node that was the leader throughout.", s.LeaderSilence.Seconds())
+			"Longest gap between two leader heartbeats in the last minute or two; 0 on a node that was the leader throughout.",
+			s.LeaderSilence.Seconds())
 		out.Counter("pontoon_state_panics_total",
 			"Commands that caused a panic in this node's state machine and were rejected. Each one is a bug.", float64(s.Panics))
 		out.Gauge("pontoon_disk_size_bytes", "Size of the file system of the data directory; 0 if it is not known.", float64(s.DiskSize))
@@ -53,7 +54,8 @@ func (r *Registry) WatchNode(source func() NodeStats) error {
 		out.Gauge("pontoon_disk_wanted_bytes", "Bytes that must be free (cluster.disk.minfree).", float64(s.DiskWanted))
 		out.Gauge("pontoon_disk_ballast_bytes", "Size of the ballast file in bytes; 0 after it was released.", float64(s.Ballast))
 		out.Gauge("pontoon_disk_level",
-			"0: enough space; 1: low, the node does not lead and is not ready; 2: full, it does not take part in Raft.", float64(s.DiskLevel))
+			"0: enough space; 1: low, the node does not lead and is not ready; 2: full, it does not take part in Raft.",
+			float64(s.DiskLevel))
 		reportCertificate(out, "cluster", s.ClusterCertificate)
 		reportCertificate(out, "public", s.PublicCertificate)
 	})

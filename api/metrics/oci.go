@@ -23,7 +23,8 @@ func pullResults() []string {
 func newOCIMetrics(r *Registry) *ociMetrics {
 	m := &ociMetrics{
 		pulls: r.counter("registry_pulls_total",
-			"GETs of manifests and blobs, by result. unauthenticated, denied, not_found and refused are client errors; error is a registry failure.", "what", "result"),
+			"GETs of manifests and blobs, by result. unauthenticated, denied, not_found and refused are client errors; "+
+				"error is a registry failure.", "what", "result"),
 		pushes:     r.counter("pontoon_pushes_total", "Manifests and blobs committed.", "what"),
 		blobBytes:  r.counter("pontoon_blob_bytes_total", "Bytes of blobs that clients uploaded or downloaded.", "direction"),
 		pullSeries: map[[2]string]prometheus.Counter{},

@@ -30,10 +30,12 @@ func newRaftMetrics(r *Registry) *raftMetrics {
 			"State comparisons that found voters with different states; odd means that this node differs from the majority.", "odd"),
 		proposalSeconds: r.histogram("pontoon_proposal_seconds",
 			"Time from proposing a command to its result on this node.", secondsBuckets).WithLabelValues(),
-		entryCommands: r.histogram("pontoon_log_entry_commands", "Commands in one log entry, on the leader.", batchBuckets).WithLabelValues(),
-		readBatch:     r.histogram("pontoon_read_index_batch_size", "Reads that shared one round of the read index.", batchBuckets).WithLabelValues(),
-		readSeconds:   r.histogram("pontoon_read_index_seconds", "Time of one round of the read index.", secondsBuckets).WithLabelValues(),
-		readErrors:    r.counter("pontoon_read_index_errors_total", "Rounds of the read index that failed.").WithLabelValues(),
+		entryCommands: r.histogram("pontoon_log_entry_commands",
+			"Commands in one log entry, on the leader.", batchBuckets).WithLabelValues(),
+		readBatch: r.histogram("pontoon_read_index_batch_size",
+			"Reads that shared one round of the read index.", batchBuckets).WithLabelValues(),
+		readSeconds: r.histogram("pontoon_read_index_seconds", "Time of one round of the read index.", secondsBuckets).WithLabelValues(),
+		readErrors:  r.counter("pontoon_read_index_errors_total", "Rounds of the read index that failed.").WithLabelValues(),
 	}
 	m.proposals.WithLabelValues("ok")
 	m.diverged.WithLabelValues("true")

@@ -22,10 +22,14 @@ func (r *Registry) WatchRemotes(ledger meta.Ledger, source func() RemoteStats) e
 	return watch(r, func() stats {
 		s := stats{RemoteStats: source()}
 		// The health checks report a state that cannot be read.
-		_ = ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) { s.paused, err = v.Paused(); return err })
+		_ = ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) {
+			s.paused, err = v.Paused()
+			return err
+		})
 		return s
 	}, func(out Samples, s stats) {
-		out.Gauge("pontoon_remotes_locked", "Remotes whose password is encrypted with a secret that this node does not have.", float64(s.Locked))
+		out.Gauge("pontoon_remotes_locked",
+			"Remotes whose password is encrypted with a secret that this node does not have.", float64(s.Locked))
 		out.Counter("pontoon_remote_logins_total", "Token requests of this node that other registries responded to.", float64(s.Logins))
 		out.Counter("pontoon_remote_withheld_total",
 			"Requests that this node did not send to other registries because the rate limit was reached.", float64(s.Refused))

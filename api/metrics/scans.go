@@ -5,7 +5,8 @@ import "time"
 // ScanCounter registers the metrics of vulnerability scans and returns the function that counts a scan. It panics if it is
 // called twice.
 func (r *Registry) ScanCounter() func(scanner, outcome string, took time.Duration) {
-	scans := r.counter("pontoon_scans_total", "Scans that this node ran as the leader, by result: done, failed or unscannable.", "scanner", "outcome")
+	scans := r.counter("pontoon_scans_total",
+		"Scans that this node ran as the leader, by result: done, failed or unscannable.", "scanner", "outcome")
 	seconds := r.histogram("pontoon_scan_duration_seconds", "Duration of completed scans, including the time in the scanner's own queue.",
 		[]float64{1, 2, 5, 10, 30, 60, 120, 300, 900, 3600}, "scanner")
 	return func(scanner, outcome string, took time.Duration) {
@@ -50,9 +51,11 @@ func (r *Registry) WatchScanFailures(source func() []ScanFailureStats) error {
 		for _, s := range Each(out, scanners) {
 			scanner := out.With("scanner", s.Name)
 			scanner.Gauge("pontoon_scanner_degraded",
-				"On the leader: 1 if the scanner is too old, cannot update its database, or does not know the age of its database.", Bool(s.Degraded))
+				"On the leader: 1 if the scanner is too old, cannot update its database, or does not know the age of its database.",
+				Bool(s.Degraded))
 			scanner.Gauge("pontoon_scan_failing_images", "On the leader: images whose last scan failed.", float64(s.Scans))
-			scanner.Gauge("pontoon_scan_unreadable_vex_images", "On the leader: images with a VEX document that cannot be read.", float64(s.VEX))
+			scanner.Gauge("pontoon_scan_unreadable_vex_images",
+				"On the leader: images with a VEX document that cannot be read.", float64(s.VEX))
 		}
 	})
 }

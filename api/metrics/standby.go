@@ -20,7 +20,8 @@ func (r *Registry) WatchStandby(source func() StandbyStats) error {
 		if s.Serving {
 			serving = 1
 		}
-		out.Gauge("pontoon_standby_lag_seconds", "How far this standby node is behind the primary site. 0 until it has loaded the metadata.", lag)
+		out.Gauge("pontoon_standby_lag_seconds",
+			"How far this standby node is behind the primary site. 0 until it has loaded the metadata.", lag)
 		out.Gauge("pontoon_standby_serving", "1 if this standby node serves pulls.", serving)
 		out.Gauge("pontoon_standby_problems", "Problems of this standby node; see `pontoon standby status`.", float64(s.Problems))
 	})

@@ -17,12 +17,14 @@ type storageMetrics struct {
 
 func newStorageMetrics(r *Registry) *storageMetrics {
 	return &storageMetrics{
-		seconds: r.histogram("registry_storage_action_seconds", "Duration of calls to the object store.", transferBuckets(), "driver", "action"),
-		calls:   r.counter("registry_storage_action_total", "Calls to the object store.", "action"),
-		errors:  r.counter("pontoon_storage_errors_total", "Calls to the object store that failed.", "driver", "action"),
-		bytes:   r.counter("pontoon_storage_bytes_total", "Bytes transferred to or from the object store.", "driver", "action"),
+		seconds: r.histogram("registry_storage_action_seconds",
+			"Duration of calls to the object store.", transferBuckets(), "driver", "action"),
+		calls:  r.counter("registry_storage_action_total", "Calls to the object store.", "action"),
+		errors: r.counter("pontoon_storage_errors_total", "Calls to the object store that failed.", "driver", "action"),
+		bytes:  r.counter("pontoon_storage_bytes_total", "Bytes transferred to or from the object store.", "driver", "action"),
 		rejected: r.counter("pontoon_storage_refused_total",
-			"Calls that were not sent to the object store, because the circuit breaker is open or too many are in flight (busy).", "driver", "why"),
+			"Calls that were not sent to the object store, because the circuit breaker is open or too many are in flight (busy).",
+			"driver", "why"),
 		retries: r.counter("pontoon_storage_repeated_total",
 			"Retries against the object store: failed calls, and interrupted streams (read).", "driver", "action"),
 		breakerOpen: r.gauge("pontoon_storage_breaker_open",

@@ -11,7 +11,8 @@ func (r *Registry) WatchTasks(source func() map[string]bool) error {
 	return watch(r, source, func(out Samples, due map[string]bool) {
 		for _, task := range Each(out, slices.Collect(maps.Keys(due))) {
 			out.With("task", task).Gauge("pontoon_task_due",
-				"1 from the scheduled time of a task (backup, gc, retention) until the task has finished; absent without a schedule.", Bool(due[task]))
+				"1 from the scheduled time of a task (backup, gc, retention) until the task has finished; absent without a schedule.",
+				Bool(due[task]))
 		}
 	})
 }

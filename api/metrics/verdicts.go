@@ -22,7 +22,8 @@ func reportCensus(out Samples, s *CensusStats) {
 	}
 	for _, state := range []string{"signed", "unsigned", "unverified", "untrusted", "expired", "revoked", "pending"} {
 		out.With("signatures", state).Gauge("pontoon_verdict_images",
-			"On the leader: tagged images that are signed, unsigned, unverified, untrusted, expired, revoked or pending.", float64(s.Signatures[state]))
+			"On the leader: tagged images that are signed, unsigned, unverified, untrusted, expired, revoked or pending.",
+			float64(s.Signatures[state]))
 	}
 	for _, severity := range []string{"critical", "high", "medium", "low", "negligible", "unknown"} {
 		out.With("severity", severity).Gauge("pontoon_verdict_vulnerable_images",

@@ -12,7 +12,8 @@ type WebhookStats = struct {
 // WatchWebhooks registers the metrics of webhooks. Each scrape calls source.
 func (r *Registry) WatchWebhooks(source func() WebhookStats) error {
 	return watch(r, source, func(out Samples, s WebhookStats) {
-		out.Gauge("pontoon_webhook_lag_seconds", "On the leader: age of the oldest event that a webhook has yet to deliver.", s.Lag.Seconds())
+		out.Gauge("pontoon_webhook_lag_seconds",
+			"On the leader: age of the oldest event that a webhook has yet to deliver.", s.Lag.Seconds())
 		out.Gauge("pontoon_webhook_set_aside", "On the leader: dead-lettered webhook events.", float64(s.SetAside))
 		out.Gauge("pontoon_webhook_halted", "On the leader: webhooks that are stopped or paused.", float64(s.Halted))
 		out.Counter("pontoon_webhook_delivered_total", "Webhook requests of this node that a receiver accepted.", float64(s.Delivered))

@@ -89,7 +89,8 @@ func (m pushedManifest) checkPlaceholder() error {
 func isPlaceholder(body []byte) bool {
 	var image ocispec.Manifest
 	empty := ocispec.DescriptorEmptyJSON.Digest
-	return bytes.Contains(body, []byte(empty)) && json.Unmarshal(body, &image) == nil && image.ArtifactType == "" && image.Config.Digest != empty &&
+	return bytes.Contains(body, []byte(empty)) && json.Unmarshal(body, &image) == nil &&
+		image.ArtifactType == "" && image.Config.Digest != empty &&
 		len(image.Layers) == 1 && image.Layers[0].Digest == empty && strings.Contains(image.Layers[0].MediaType, ".tar")
 }
 

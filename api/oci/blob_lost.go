@@ -29,17 +29,21 @@ func (b storedBlob) markLost(reason string) error {
 	defer cancel()
 	if err := b.checkMayBeLost(ctx); err != nil {
 		b.Log.ErrorContext(ctx, "blob is missing from the store, and was not marked as lost because the store may be misconfigured: "+
-			"check the bucket, the root directory and its mount", "why", reason, "digest", b.digest.String(), "key", b.row.GetKey(), "error", err)
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: the store is not the one that it was pushed to", b.digest)
+			"check the bucket, the root directory and its mount",
+			"why", reason, "digest", b.digest.String(), "key", b.row.GetKey(), "error", err)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+			"blob %s: the store is not the one that it was pushed to", b.digest)
 	}
 	repositories := b.countRepositories(ctx)
 	_, err := b.pusher(pullsActor()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
 		Digest: b.digest.Bytes(), Store: b.row.GetStore(), Key: b.row.GetKey(),
 	}}})
 	if meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: it was just stored again; retry the request", b.digest)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+			"blob %s: it was just stored again; retry the request", b.digest)
 	}
-	b.Log.ErrorContext(ctx, "blob is lost: push it again, to any repository", "why", reason, "digest", b.digest.String(), "size", b.row.GetSize(),
+	b.Log.ErrorContext(ctx, "blob is lost: push it again, to any repository",
+		"why", reason, "digest", b.digest.String(), "size", b.row.GetSize(),
 		"store", b.row.GetStore(), "key", b.row.GetKey(), "repositories", repositories, "repository", b.name, "marked", err == nil)
 	if err == nil {
 		b.Metrics.Lost()
@@ -100,7 +104,8 @@ func (b storedBlob) diagnose(err error) error {
 		if b.sent {
 			return err
 		}
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "blob %s: its bytes were damaged on their way from the store", b.digest)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+			"blob %s: its bytes were damaged on their way from the store", b.digest)
 	default:
 		reason = "its content does not match its digest"
 	}
@@ -121,12 +126,14 @@ func (b storedBlob) isCorrupt(ctx context.Context, store blobs.Source, found err
 	for i := range corruptionRereads {
 		computed, err := b.reread(ctx, store)
 		if err != nil {
-			b.Log.WarnContext(ctx, "blob from the store was corrupt and could not be read again: it is not marked as lost, and the next pull checks again",
+			b.Log.WarnContext(ctx,
+				"blob from the store was corrupt and could not be read again: it is not marked as lost, and the next pull checks again",
 				"digest", b.digest.String(), "key", b.row.GetKey(), "found", found, "error", err)
 			return false
 		}
-		if computed == b.digest || i > 0 && computed != wrong {
-			b.Log.WarnContext(ctx, "blob from the store was corrupt in a different way each time: it is not marked as lost; check the network path to the store",
+		if computed == b.digest || (i > 0 && computed != wrong) {
+			b.Log.WarnContext(ctx, "blob from the store was corrupt in a different way each time: "+
+				"it is not marked as lost; check the network path to the store",
 				"digest", b.digest.String(), "key", b.row.GetKey(), "error", found)
 			return false
 		}

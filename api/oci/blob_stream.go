@@ -284,7 +284,8 @@ func checksumError(in io.Reader) error {
 
 // classifyStreamError attributes an interrupted stream to the store or to the client.
 func (b storedBlob) classifyStreamError(err error) error {
-	if errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
+	if errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, blobs.ErrCorrupt) ||
+		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
 		if b.r.Context().Err() == nil {
 			return fmt.Errorf("read blob: %w", err)
 		}

@@ -50,7 +50,8 @@ func tagCondition(header http.Header) (*metav1.TagCondition, error) {
 	value, ended := strings.CutSuffix(value, `"`)
 	d, err := meta.ParseDigest(value)
 	if !quoted || !ended || err != nil {
-		return nil, invalid(metav1.Noun_NOUN_TAG, `If-Match: got %s, expected "<digest>" of the manifest that the tag must have`, clip(match[0]))
+		return nil, invalid(metav1.Noun_NOUN_TAG,
+			`If-Match: got %s, expected "<digest>" of the manifest that the tag must have`, clip(match[0]))
 	}
 	return &metav1.TagCondition{Digest: d.Bytes()}, nil
 }

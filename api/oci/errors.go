@@ -122,7 +122,8 @@ func (c *call) bodyError(err error) error {
 	if c.r.Context().Err() != nil || errors.As(err, &network) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return clientGone(err)
 	}
-	return &statusError{errorStatus{http.StatusBadRequest, "SIZE_INVALID"}, invalid(metav1.Noun_NOUN_SIZE, "body: it cannot be read to its end: %v", err)}
+	cause := invalid(metav1.Noun_NOUN_SIZE, "body: it cannot be read to its end: %v", err)
+	return &statusError{errorStatus{http.StatusBadRequest, "SIZE_INVALID"}, cause}
 }
 
 // retryAfter returns the Retry-After value of a rate limit error, or "" for any other error.

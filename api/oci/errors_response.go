@@ -122,7 +122,10 @@ func (c *call) logError(st errorStatus, err error) {
 	if st.status < http.StatusInternalServerError && st.status != statusClientClosed {
 		return
 	}
-	attrs := []any{"error", err, "status", st.status, "method", c.r.Method, "path", clip(c.r.URL.Path), "request", c.RequestID(c.r.Context())}
+	attrs := []any{
+		"error", err, "status", st.status,
+		"method", c.r.Method, "path", clip(c.r.URL.Path), "request", c.RequestID(c.r.Context()),
+	}
 	if st.status == http.StatusInternalServerError {
 		c.Log.ErrorContext(c.r.Context(), "request failed", attrs...)
 		return

@@ -243,7 +243,8 @@ func (c *call) view(content bool, fn func(*meta.View) error) error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), cacheMissQuorumTimeout)
 	defer cancel()
 	c.setStale(false)
-	if currentErr := c.viewAs(ctx, meta.Read{MinIndex: c.minRevision}, fn); currentErr == nil || meta.KindOf(currentErr) == metav1.Kind_KIND_UNKNOWN {
+	currentErr := c.viewAs(ctx, meta.Read{MinIndex: c.minRevision}, fn)
+	if currentErr == nil || meta.KindOf(currentErr) == metav1.Kind_KIND_UNKNOWN {
 		return currentErr
 	}
 	c.setStale(true)
@@ -268,7 +269,7 @@ func (c *call) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	return c.Ledger.View(ctx, read, func(v *meta.View) error {
 		c.Timing(c.r.Context(), "ledger", time.Since(started))
 		c.setRevision(v.Index())
-		if v.Stale() && !c.Standby && (c.target == targetUpload || c.r.Method != http.MethodGet && c.mayPush()) {
+		if v.Stale() && !c.Standby && (c.target == targetUpload || (c.r.Method != http.MethodGet && c.mayPush())) {
 			// This applies even if stale reads are allowed: an outdated upload state could get a PUT cancelled for a
 			// wrong digest.
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: pushes need the latest state")

@@ -34,7 +34,8 @@ func (m pushedManifest) checkPlatforms() error {
 	if err != nil || len(missing) == 0 {
 		return err
 	}
-	cause := unknown(metav1.Noun_NOUN_MANIFEST, "manifest: %d manifests of required platforms are not in repository %s; push them first", len(missing), m.name)
+	cause := unknown(metav1.Noun_NOUN_MANIFEST,
+		"manifest: %d manifests of required platforms are not in repository %s; push them first", len(missing), m.name)
 	cause.Names = missing
 	return cause
 }

@@ -68,7 +68,7 @@ func (c *call) getManifest() error {
 	if head {
 		// A HEAD counts as a pull, because a client that has the image sends nothing else. The exceptions are a mirror's
 		// HEAD, and a HEAD by digest from a pusher, which only checks what it can skip.
-		if tag != "" && !c.setTagTimeHeaders(info) || tag == "" && !c.mayPush() && len(c.r.Header[meta.HeaderWritten]) == 0 {
+		if (tag != "" && !c.setTagTimeHeaders(info)) || (tag == "" && !c.mayPush() && len(c.r.Header[meta.HeaderWritten]) == 0) {
 			c.notePull(info.digest)
 		}
 		c.setHeader("Content-Type", info.row.GetMediaType())
@@ -111,7 +111,8 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 		}
 		if head && c.skipsExistingImages() && !c.mayFetch() && c.mayPush() {
 			if lost, err := v.HasLostLayer(c.name, info.digest); err != nil || lost {
-				return cmp.Or[error](err, unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: one of its layers is lost; push the image again", info.digest))
+				lostErr := unknown(metav1.Noun_NOUN_MANIFEST, "manifest %s: one of its layers is lost; push the image again", info.digest)
+				return cmp.Or[error](err, lostErr)
 			}
 		}
 		if err := c.evaluateAdmission(v, info); err != nil {

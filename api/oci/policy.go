@@ -67,7 +67,7 @@ func (c *call) enforcePolicy(info *manifestInfo) (err error) {
 // GET the image that they sign. Nobody pushes to a pull-through cache, so a rule that fails closed exempts no client
 // there.
 func (c *call) policyDenial(p meta.Pull) error {
-	if p.Refusal == nil || c.r.Method != http.MethodGet || c.mayPush() && (c.proxied == nil || !p.FailClosed) {
+	if p.Refusal == nil || c.r.Method != http.MethodGet || (c.mayPush() && (c.proxied == nil || !p.FailClosed)) {
 		return nil
 	}
 	return p.Refusal

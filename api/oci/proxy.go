@@ -198,7 +198,8 @@ func (c *call) readableSibling(d meta.Digest) (row *metav1.Blob, err error) {
 		source, err := v.MountSource(d, func(repository string) bool {
 			pull := policy.Access{Repository: repository, Verb: policy.Pull}
 			other, _ := v.Proxies().Of(repository) // a denial means no
-			return other != nil && other.Proxy.GetRepositories() == c.proxied.Proxy.GetRepositories() && v.Proxies().CheckLayerAge(other, d) == nil &&
+			return other != nil && other.Proxy.GetRepositories() == c.proxied.Proxy.GetRepositories() &&
+				v.Proxies().CheckLayerAge(other, d) == nil &&
 				c.identity.InScope(pull) && c.Access.Allows(c.identity, pull) && v.Access().Judge(c.identity, pull) == nil
 		})
 		if err == nil {

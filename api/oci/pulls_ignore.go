@@ -53,5 +53,5 @@ func (i *ignoreList) addAgents(patterns ...string) {
 func (i *ignoreList) has(subject, agent string) bool {
 	hasPrefix := func(s string) bool { return len(agent) >= len(s) && strings.EqualFold(agent[:len(s)], s) }
 	return slices.Contains(i.subjects, subject) ||
-		slices.ContainsFunc(i.prefixes, hasPrefix) && policy.MatchesTag(i.agents, strings.ToLower(agent))
+		(slices.ContainsFunc(i.prefixes, hasPrefix) && policy.MatchesTag(i.agents, strings.ToLower(agent)))
 }

@@ -137,7 +137,8 @@ func (r *reporter) proposePending(ctx context.Context) error {
 		health.Progress(ctx)
 		add := &metav1.AddPulls{}
 		for _, key := range keys {
-			add.Pulls = append(add.Pulls, &metav1.PullCount{Repository: key.repository, Digest: key.digest.Bytes(), Count: r.pending.counts[key]})
+			pull := &metav1.PullCount{Repository: key.repository, Digest: key.digest.Bytes(), Count: r.pending.counts[key]}
+			add.Pulls = append(add.Pulls, pull)
 		}
 		if err := r.proposePulls(ctx, add); err != nil {
 			return err

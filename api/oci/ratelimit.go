@@ -22,7 +22,9 @@ func (c *call) checkRateLimit() error {
 	if c.Limit == nil || c.isScanner() || c.target == targetBase || c.target == targetUpload {
 		return nil
 	}
-	if c.r.Method != http.MethodGet && c.r.Method != http.MethodHead || c.target != targetManifest && c.target != targetBlob && c.target != targetReferrers {
+	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
+	isContent := c.target == targetManifest || c.target == targetBlob || c.target == targetReferrers
+	if !isRead || !isContent {
 		return c.Limit(c.r, c.identity)
 	}
 	if c.readsReferrer(meta.Read{Local: true}) {
@@ -45,7 +47,8 @@ func (c *call) readsReferrer(read meta.Read) (exempt bool) {
 	if c.target == targetReferrers {
 		subject = d
 	}
-	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String() // the empty JSON blob is the config of most referrers
+	// The empty JSON blob is the config of most referrers.
+	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String()
 	err = c.Ledger.View(c.r.Context(), read, func(v *meta.View) (err error) {
 		if byName {
 			exempt = !isUncached(v, c.name, subject)

@@ -152,7 +152,9 @@ func (l *referrerList) describe(row referrer) (json.RawMessage, error) {
 	return descriptor(row.GetMediaType(), row.Digest, row.GetSize(), row.ArtifactType, annotations)
 }
 
-func descriptor(mediaType string, d meta.Digest, size int64, artifactType string, annotations []*metav1.Annotation) (json.RawMessage, error) {
+func descriptor(
+	mediaType string, d meta.Digest, size int64, artifactType string, annotations []*metav1.Annotation,
+) (json.RawMessage, error) {
 	out := ocispec.Descriptor{MediaType: mediaType, Digest: godigest.Digest(d.String()), Size: size, ArtifactType: artifactType}
 	for _, a := range annotations {
 		if out.Annotations == nil {

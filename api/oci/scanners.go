@@ -34,7 +34,8 @@ func (c *call) authorizeScanner(v *meta.View) error {
 			return err
 		}
 	}
-	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "%s may pull the image %s by its digest, and nothing else", c.identity.Name, c.identity.Image)
+	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+		"%s may pull the image %s by its digest, and nothing else", c.identity.Name, c.identity.Image)
 }
 
 // partOfImage reports whether wanted is the image, one of its platforms or layers, or part of a referrer of any of its

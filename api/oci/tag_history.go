@@ -112,7 +112,8 @@ func (p *historyPage) parseTime(name string) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339, strings.ReplaceAll(text, " ", "+"))
 	if err != nil && p.query.Has(name) {
-		return t, invalid(metav1.Noun_NOUN_CURSOR, "%s: got %q, expected a time such as 2026-05-04T03:02:01Z", name, clip(p.query.Get(name)))
+		return t, invalid(metav1.Noun_NOUN_CURSOR,
+			"%s: got %q, expected a time such as 2026-05-04T03:02:01Z", name, clip(p.query.Get(name)))
 	}
 	return t, nil
 }
@@ -147,7 +148,9 @@ func (p *historyPage) read(v *meta.View) error {
 // add appends an event if it matches the filters and the page has room.
 func (p *historyPage) add(value meta.Value, event string, stamp *metav1.Stamp) {
 	d, at := meta.Digest(value.GetDigest()), time.Unix(0, stamp.GetWallTime()).UTC()
-	if stamp.GetIndex() >= p.below || p.digest != "" && p.digest != d || !at.After(p.since) || !p.before.IsZero() && !at.Before(p.before) {
+	otherDigest := p.digest != "" && p.digest != d
+	outsidePeriod := !at.After(p.since) || (!p.before.IsZero() && !at.Before(p.before))
+	if stamp.GetIndex() >= p.below || otherDigest || outsidePeriod {
 		return
 	}
 	p.more = len(p.events) == p.n

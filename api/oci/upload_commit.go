@@ -121,7 +121,7 @@ func (c uploader) commit(a *push.Attempt, d meta.Digest) error {
 func (c uploader) resolveCommitConflict(d meta.Digest, cause error) error {
 	row := (*metav1.Upload)(nil)
 	if kind := meta.KindOf(cause); meta.NounOf(cause) != metav1.Noun_NOUN_UPLOAD ||
-		kind != metav1.Kind_KIND_CONFLICT && kind != metav1.Kind_KIND_UNKNOWN {
+		(kind != metav1.Kind_KIND_CONFLICT && kind != metav1.Kind_KIND_UNKNOWN) {
 		return cause
 	}
 	err := c.view(false, func(v *meta.View) (err error) {

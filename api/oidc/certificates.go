@@ -143,8 +143,12 @@ func (e *entry) verifyOrdinary(chain []*x509.Certificate) (*auth.IDToken, error)
 		return nil, fmt.Errorf("is not valid for client authentication: %.300s", err.Error())
 	}
 	c := claims{
-		"sub": {leaf.Subject.String()}, "cn": {leaf.Subject.CommonName}, "o": leaf.Subject.Organization, "ou": leaf.Subject.OrganizationalUnit,
-		"dns": leaf.DNSNames, "email": leaf.EmailAddresses,
+		"sub":   {leaf.Subject.String()},
+		"cn":    {leaf.Subject.CommonName},
+		"o":     leaf.Subject.Organization,
+		"ou":    leaf.Subject.OrganizationalUnit,
+		"dns":   leaf.DNSNames,
+		"email": leaf.EmailAddresses,
 	}
 	for _, uri := range leaf.URIs {
 		c["uri"] = append(c["uri"], uri.String())

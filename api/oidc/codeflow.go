@@ -67,8 +67,10 @@ func (s *Issuers) RedeemTokens(ctx context.Context, t auth.Trip, code string) (i
 		granted, err = client.Exchange(context.WithValue(ctx, oauth2.HTTPClient, direct), code, oauth2.VerifierOption(t.Verifier))
 		return err
 	})
-	if rejection, ok := errors.AsType[*oauth2.RetrieveError](err); ok && rejection.ErrorCode != "" && rejection.Response.StatusCode < http.StatusInternalServerError {
-		return "", "", fmt.Errorf("%s refused the code of this login: %.40q %.300q", f.Name, rejection.ErrorCode, strings.ReplaceAll(rejection.ErrorDescription, code, "…"))
+	rejection, ok := errors.AsType[*oauth2.RetrieveError](err)
+	if ok && rejection.ErrorCode != "" && rejection.Response.StatusCode < http.StatusInternalServerError {
+		return "", "", fmt.Errorf("%s refused the code of this login: %.40q %.300q",
+			f.Name, rejection.ErrorCode, strings.ReplaceAll(rejection.ErrorDescription, code, "…"))
 	} else if ok {
 		err = fmt.Errorf("its token endpoint responds with %d", rejection.Response.StatusCode) // the body is untrusted
 	}
@@ -92,7 +94,13 @@ func (s *Issuers) client(ctx context.Context, t auth.Trip) (*codeFlow, *oauth2.C
 	if endpoint.AuthURL == "" {
 		return nil, nil, f.unavailable()
 	}
-	return f, &oauth2.Config{ClientID: f.Audience, ClientSecret: f.People.PublishedSecret, Scopes: f.People.Scopes, RedirectURL: t.Redirect, Endpoint: endpoint}, nil
+	return f, &oauth2.Config{
+		ClientID:     f.Audience,
+		ClientSecret: f.People.PublishedSecret,
+		Scopes:       f.People.Scopes,
+		RedirectURL:  t.Redirect,
+		Endpoint:     endpoint,
+	}, nil
 }
 
 func (f *codeFlow) unavailable() error {
@@ -138,7 +146,8 @@ func (f *codeFlow) discover(ctx context.Context) (endpoints, error) {
 		return endpoints{}, err
 	}
 	if !t.allows(doc.Authorize) || !t.allows(doc.Token) {
-		return endpoints{}, fmt.Errorf("got %.200q and %.200q as authorization_endpoint and token_endpoint, expected https URLs", doc.Authorize, doc.Token)
+		return endpoints{}, fmt.Errorf("got %.200q and %.200q as authorization_endpoint and token_endpoint, expected https URLs",
+			doc.Authorize, doc.Token)
 	}
 	style := oauth2.AuthStyleInParams // with auto-detection, the library could send a code twice
 	if f.People.PublishedSecret != "" && !slices.Contains(doc.Methods, "client_secret_post") {
@@ -162,5 +171,8 @@ func (f *codeFlow) withClient(ctx context.Context, send func(context.Context, *h
 		return err
 	}
 	defer t.next.CloseIdleConnections()
-	return send(ctx, &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }})
+	return send(ctx, &http.Client{
+		Transport:     t,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	})
 }

@@ -75,7 +75,8 @@ func (c Config) Validate() error {
 	var errs []error
 	for i, e := range c {
 		e = e.Settled()
-		if err := cmp.Or(e.checkName(), e.checkTrustDomain(), e.checkIssuer(), e.checkKeys(), e.checkPeople(), e.checkUnique(c[:i])); err != nil {
+		err := cmp.Or(e.checkName(), e.checkTrustDomain(), e.checkIssuer(), e.checkKeys(), e.checkPeople(), e.checkUnique(c[:i]))
+		if err != nil {
 			errs = append(errs, fmt.Errorf("auth.oidc.%d.%w", i, err))
 		}
 	}
@@ -106,7 +107,8 @@ func (e Entry) checkIssuer() error {
 	case (e.JWKS == "" || e.People != nil) && (!isSecureURL(e.Issuer) || strings.ContainsAny(e.Issuer, "?#")):
 		return errors.New("issuer: expected an https URL without a login or query (http only on loopback)")
 	case e.Audience == "":
-		return errors.New("audience: is missing, so tokens for other services would be accepted: set the registry's host, or for people the client's id")
+		return errors.New("audience: is missing, so tokens for other services would be accepted: " +
+			"set the registry's host, or for people the client's id")
 	}
 	return nil
 }
@@ -129,7 +131,8 @@ func (e Entry) checkUnique(others Config) error {
 		other = other.Settled()
 		sameDomain := e.TrustDomain != "" && other.TrustDomain == e.TrustDomain
 		if sameDomain && e.ClientCA != "" && other.ClientCA != "" {
-			return fmt.Errorf("clientca: %s already accepts the certificates of %s: use one entry for each trust domain", other.Name, e.TrustDomain)
+			return fmt.Errorf("clientca: %s already accepts the certificates of %s: use one entry for each trust domain",
+				other.Name, e.TrustDomain)
 		}
 		sameIssuer := other.Issuer == e.Issuer && (e.TrustDomain == "" || other.TrustDomain == "")
 		if e.acceptsTokens() && other.Audience == e.Audience && (sameDomain || sameIssuer) {
@@ -145,7 +148,7 @@ func (e Entry) onDisk() bool { return e.JWKS != "" && !strings.Contains(e.JWKS, 
 // tampered with.
 func isSecureURL(address string) bool {
 	u, err := url.Parse(address)
-	return err == nil && u.Host != "" && u.User == nil && (u.Scheme == "https" || u.Scheme == "http" && isLoopback(u))
+	return err == nil && u.Host != "" && u.User == nil && (u.Scheme == "https" || (u.Scheme == "http" && isLoopback(u)))
 }
 
 func isLoopback(u *url.URL) bool {

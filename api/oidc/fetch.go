@@ -147,7 +147,8 @@ func (t *transport) get(ctx context.Context, address string) ([]byte, error) {
 	defer res.Body.Close()
 	switch body, err := io.ReadAll(io.LimitReader(res.Body, keyset.MaxBytes+1)); {
 	case res.StatusCode == http.StatusUnauthorized || res.StatusCode == http.StatusForbidden:
-		return nil, fmt.Errorf("%s responds with %d: if it requires a login, set bearerfile, and set jwks to the URL of the keys", address, res.StatusCode)
+		return nil, fmt.Errorf("%s responds with %d: if it requires a login, set bearerfile, and set jwks to the URL of the keys",
+			address, res.StatusCode)
 	case res.StatusCode != http.StatusOK:
 		return nil, fmt.Errorf("%s responds with %d", address, res.StatusCode)
 	case err != nil:

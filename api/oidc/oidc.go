@@ -87,7 +87,12 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 		e.profile, s.entries = profiles()[e.Profile], append(s.entries, e)
 		if p := e.People; p != nil {
 			s.providers = append(s.providers, auth.Provider{
-				Name: e.Name, Issuer: e.Issuer, ClientID: e.Audience, ClientSecret: p.PublishedSecret, Scopes: p.Scopes, Claims: p.expectedClaims(),
+				Name:         e.Name,
+				Issuer:       e.Issuer,
+				ClientID:     e.Audience,
+				ClientSecret: p.PublishedSecret,
+				Scopes:       p.Scopes,
+				Claims:       p.expectedClaims(),
 			})
 			s.flows[e.Name] = &codeFlow{Entry: e.Entry, log: log.With("issuer", e.Name), redeeming: make(chan struct{}, maxRedeeming)}
 		}
@@ -192,9 +197,11 @@ func (s *Issuers) entryOf(unverified jwt.Claims) (found *entry, _ error) {
 	case found != nil:
 		return found, nil
 	case audiences != nil:
-		return nil, fmt.Errorf("has the audience %.100q, expected one of %q", unverified.Audience[:min(len(unverified.Audience), 3)], audiences)
+		return nil, fmt.Errorf("has the audience %.100q, expected one of %q",
+			unverified.Audience[:min(len(unverified.Audience), 3)], audiences)
 	case strings.HasPrefix(unverified.Subject, "spiffe://"):
-		return nil, fmt.Errorf("has the SPIFFE ID %.200q and the issuer %.200q, which is not in auth.oidc: check trustdomain and issuer", unverified.Subject, unverified.Issuer)
+		return nil, fmt.Errorf("has the SPIFFE ID %.200q and the issuer %.200q, which is not in auth.oidc: check trustdomain and issuer",
+			unverified.Subject, unverified.Issuer)
 	}
 	return nil, fmt.Errorf("has the issuer %.200q, which is not in auth.oidc", unverified.Issuer)
 }
@@ -212,7 +219,8 @@ func checkTimes(unverified jwt.Claims) error {
 	case unverified.Expiry == nil:
 		return errors.New("has no exp, so it would never expire")
 	case time.Since(unverified.Expiry.Time()) > auth.Leeway:
-		return fmt.Errorf("expired at %s: `pontoon login` exchanges a fresh token for a longer-lived secret", unverified.Expiry.Time().UTC().Format(time.RFC3339))
+		return fmt.Errorf("expired at %s: `pontoon login` exchanges a fresh token for a longer-lived secret",
+			unverified.Expiry.Time().UTC().Format(time.RFC3339))
 	case max(time.Until(unverified.NotBefore.Time()), time.Until(unverified.IssuedAt.Time())) > auth.Leeway:
 		return errors.New("is not valid yet: compare the clocks of the registry and the issuer")
 	}

@@ -57,11 +57,14 @@ func (e Entry) checkPeople() error {
 	case p == nil:
 		return nil
 	case len(p.Allow) == 0:
-		return errors.New(`people.allow: is missing: say who may log in, such as {groups: [staff]}, or {sub: "*"} for all whom your own issuer knows`)
+		return errors.New(`people.allow: is missing: say who may log in, such as {groups: [staff]}, ` +
+			`or {sub: "*"} for all whom your own issuer knows`)
 	case detectProfile(e.Issuer) != "" && !ownUsers.isMetBy(p.Allow):
-		return errors.New("people.allow: anybody can have an account at this issuer: expected hd, sub, groups or groups_direct without *, or email with a whole domain")
+		return errors.New("people.allow: anybody can have an account at this issuer: " +
+			"expected hd, sub, groups or groups_direct without *, or email with a whole domain")
 	case p.UsernameClaim != email && strings.Contains(e.Name, "."):
-		return fmt.Errorf("name: users would be called VALUE@%s, which looks like somebody's e-mail address: choose a name without a dot", e.Name)
+		return fmt.Errorf("name: users would be called VALUE@%s, which looks like somebody's e-mail address: choose a name without a dot",
+			e.Name)
 	}
 	for name, patterns := range e.People.Allow {
 		if len(patterns) == 0 || slices.Contains(patterns, "") {
@@ -83,12 +86,15 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		return nil, errors.New("omits its groups because there are too many (Microsoft Entra ID's group overage, above 200 groups): " +
 			"have the issuer send only the groups that are assigned to the application, or use app roles with people.groupsclaim: roles")
 	case p.usesEmail() && (c.single(emailVerified) != "true" || !emailPattern.MatchString(c.single(email))):
-		return nil, errors.New("has no verified e-mail address (email, email_verified): verify it at the issuer, or have people.usernameclaim and people.allow name other claims")
+		return nil, errors.New("has no verified e-mail address (email, email_verified): " +
+			"verify it at the issuer, or have people.usernameclaim and people.allow name other claims")
 	case e.Profile == "google" && p.usesEmail() && !googleManagesEmail(c):
-		return nil, fmt.Errorf("is of a personal Google account (it has no hd claim), which does not prove that its owner still has the address %.100q: "+
+		return nil, fmt.Errorf("is of a personal Google account (it has no hd claim), "+
+			"which does not prove that its owner still has the address %.100q: "+
 			"log in with a Google Workspace account", c.single(email))
 	case !policy.MatchesClaims(p.Allow, c):
-		return nil, fmt.Errorf("is valid, but people.allow of %s does not admit its owner: %.100q has %s", e.Name, c.single(p.UsernameClaim), c.describe(p.Allow))
+		return nil, fmt.Errorf("is valid, but people.allow of %s does not admit its owner: %.100q has %s",
+			e.Name, c.single(p.UsernameClaim), c.describe(p.Allow))
 	case c.single(p.UsernameClaim) == "":
 		return nil, fmt.Errorf("has no single %s, which people.usernameclaim names: people.scopes may lack its scope", p.UsernameClaim)
 	}
@@ -106,7 +112,7 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 
 // hasOverage reports whether the issuer has replaced the groups with a reference to another source.
 func (c claims) hasOverage(groupsClaim string) bool {
-	return c[groupsClaim] == nil && (c["_claim_names/"+groupsClaim] != nil || groupsClaim == "groups" && c.single("hasgroups") == "true")
+	return c[groupsClaim] == nil && (c["_claim_names/"+groupsClaim] != nil || (groupsClaim == "groups" && c.single("hasgroups") == "true"))
 }
 
 // usesEmail reports whether the email claim is used in Allow, as the user name or as the groups.

@@ -48,19 +48,25 @@ func profiles() map[string]profile {
 		},
 		"kubernetes": {
 			"https://kubernetes.default.svc.cluster.local",
-			[]string{"kubernetes.default.svc", "kubernetes.default.svc.*", "oidc.eks.*.amazonaws.com", "container.googleapis.com", "*.oic.prod-aks.azure.com"},
+			[]string{
+				"kubernetes.default.svc", "kubernetes.default.svc.*", "oidc.eks.*.amazonaws.com",
+				"container.googleapis.com", "*.oic.prod-aks.azure.com",
+			},
 			[]claimRequirement{{"sub": namespaced, "kubernetes.io/namespace": literal}},
-			"a namespace without *, as kubernetes.io/namespace or in sub (system:serviceaccount:NAMESPACE:NAME): `kubectl get serviceaccounts -A` lists them",
+			"a namespace without *, as kubernetes.io/namespace or in sub (system:serviceaccount:NAMESPACE:NAME): " +
+				"`kubectl get serviceaccounts -A` lists them",
 		},
 		"circleci": {
 			"", []string{"oidc.circleci.com"},
 			[]claimRequirement{{"oidc.circleci.com/project-id": literal}, {"oidc.circleci.com/vcs-origin": literal}},
-			"oidc.circleci.com/project-id (see Project Settings, Overview) and, to keep forks out, oidc.circleci.com/vcs-origin (github.com/OWNER/NAME), both without *",
+			"oidc.circleci.com/project-id (see Project Settings, Overview) and, to keep forks out, " +
+				"oidc.circleci.com/vcs-origin (github.com/OWNER/NAME), both without *",
 		},
 		"buildkite": {
 			"https://agent.buildkite.com", []string{"agent.buildkite.com"},
 			[]claimRequirement{{"organization_id": literal}, {"pipeline_id": literal, "pipeline_slug": literal}},
-			"organization_id, and pipeline_id or pipeline_slug, without *: a job has them as $BUILDKITE_ORGANIZATION_ID and $BUILDKITE_PIPELINE_ID, " +
+			"organization_id, and pipeline_id or pipeline_slug, without *: " +
+				"a job has them as $BUILDKITE_ORGANIZATION_ID and $BUILDKITE_PIPELINE_ID, " +
 				"and asks for its token with --claim organization_id,pipeline_id",
 		},
 		"google": {
@@ -98,7 +104,8 @@ func (p profile) check(claims map[string][]string) error {
 			return nil
 		}
 	}
-	return errors.New("expected a claim that tells workloads apart, such as sub, with more than * as its value: a refused login names the sub of its token")
+	return errors.New("expected a claim that tells workloads apart, such as sub, with more than * as its value: " +
+		"a refused login names the sub of its token")
 }
 
 func (r claimRequirement) isMetBy(claims map[string][]string) bool {

@@ -23,11 +23,13 @@ func (e Entry) checkTrustDomain() error {
 	}
 	switch domain := e.trustDomain(); {
 	case domain.IsZero() || e.TrustDomain != domain.Name():
-		return fmt.Errorf("trustdomain: got %.80q, expected a name in lower case without a port or path, such as example.org", e.TrustDomain)
+		return fmt.Errorf("trustdomain: got %.80q, expected a name in lower case without a port or path, such as example.org",
+			e.TrustDomain)
 	case e.People != nil || e.Profile != "":
 		return errors.New("trustdomain: cannot be combined with people or profile: use a separate entry")
 	case e.Issuer == "" && e.JWKS == "" && e.acceptsTokens():
-		return errors.New("jwks: is missing: for JWT-SVIDs, set it to the SPIFFE bundle; for X.509-SVIDs only, set clientca and omit audience")
+		return errors.New("jwks: is missing: for JWT-SVIDs, set it to the SPIFFE bundle; " +
+			"for X.509-SVIDs only, set clientca and omit audience")
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ func (p People) expectedClaims() []string {
 func (f *codeFlow) addUserinfo(ctx context.Context, e *entry, c claims, accessToken string) error {
 	p := f.People
 	expected := p.expectedClaims()
-	if accessToken == "" || c.single("sub") == "" || c.hasOverage(p.GroupsClaim) || !slices.ContainsFunc(expected, func(name string) bool { return c[name] == nil }) {
+	isMissing := func(name string) bool { return c[name] == nil }
+	if accessToken == "" || c.single("sub") == "" || c.hasOverage(p.GroupsClaim) || !slices.ContainsFunc(expected, isMissing) {
 		return nil
 	}
 	endpoints := f.endpoints(ctx)
@@ -90,7 +91,9 @@ func belongTogether(idToken claims, accessToken, clientID string) bool {
 	// The userinfo endpoint verifies the token.
 	payload, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[1], "="))
 	access, _ := flatten(payload) // without readable claims, the token is opaque
-	return !slices.ContainsFunc([]string{"client_id", "azp", "cid"}, func(name string) bool { return access[name] != nil && access.single(name) != clientID })
+	return !slices.ContainsFunc([]string{"client_id", "azp", "cid"}, func(name string) bool {
+		return access[name] != nil && access.single(name) != clientID
+	})
 }
 
 // userinfo returns the claims from the userinfo endpoint (OpenID Connect Core, section 5.3).
@@ -113,7 +116,8 @@ func (f *codeFlow) userinfo(ctx context.Context, e *entry, address, accessToken 
 		return err
 	})
 	if status == http.StatusBadRequest || status == http.StatusUnauthorized || status == http.StatusForbidden {
-		return nil, fmt.Errorf("the userinfo endpoint of %s rejected the access token with status %d: check people.scopes, or have the issuer add the claims to the ID token", f.Name, status)
+		return nil, fmt.Errorf("the userinfo endpoint of %s rejected the access token with status %d: "+
+			"check people.scopes, or have the issuer add the claims to the ID token", f.Name, status)
 	}
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("the endpoint responds with %d", status) // the body is untrusted
@@ -142,7 +146,9 @@ func (e *entry) parseUserinfo(ctx context.Context, body []byte) (claims, error) 
 		return nil, err
 	}
 	info, err := flatten(signed.UnsafePayloadWithoutVerification())
-	if info["iss"] != nil && info.single("iss") != e.Issuer || info["aud"] != nil && !slices.Contains(info["aud"], e.Audience) {
+	wrongIssuer := info["iss"] != nil && info.single("iss") != e.Issuer
+	wrongAudience := info["aud"] != nil && !slices.Contains(info["aud"], e.Audience)
+	if wrongIssuer || wrongAudience {
 		return nil, errors.New("is signed for another issuer or client: its iss or aud differs")
 	}
 	return info, err

@@ -74,8 +74,9 @@ func responseOf(err error) *remote.Error {
 // 403, as it does when it denies access, so only the message tells the two apart.
 func (f *fetcher) isPolicyDenial(err error) bool {
 	res := responseOf(err)
-	return res.Status == http.StatusPreconditionFailed || res.Status == http.StatusForbidden && f.client.IsPontoon() &&
-		(strings.HasPrefix(res.Quote(), "policy violation: ") || strings.HasPrefix(res.Quote(), "minimum age: "))
+	return res.Status == http.StatusPreconditionFailed ||
+		(res.Status == http.StatusForbidden && f.client.IsPontoon() &&
+			(strings.HasPrefix(res.Quote(), "policy violation: ") || strings.HasPrefix(res.Quote(), "minimum age: ")))
 }
 
 // quoteResponse returns the status and text of the upstream's response, to append to an error.
@@ -105,10 +106,15 @@ func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item stri
 		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it", item, pattern), false}
 	case f.isPolicyDenial(err):
 		f.recordHealth(ctx, f.from.Proxy, nil)
-		return deniedError{meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "the upstream of %s denies it%s", pattern, quoteResponse(err))}
-	case errors.Is(err, remote.ErrDenied) && !f.known && !f.client.RefusesLogin(ctx): // not an upstream failure: a client's typo must not raise an alert
+		denial := meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"the upstream of %s denies it%s", pattern, quoteResponse(err))
+		return deniedError{denial}
+	case errors.Is(err, remote.ErrDenied) && !f.known && !f.client.RefusesLogin(ctx):
+		// Not an upstream failure: a client's typo must not raise an alert.
 		f.cfg.Log.InfoContext(ctx, "an upstream denies a request", "proxy", pattern, "repository", f.from.Upstream, "error", err)
-		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy%s", item, pattern, quoteResponse(err)), true}
+		absent := meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy%s",
+			item, pattern, quoteResponse(err))
+		return notFoundError{absent, true}
 	}
 	f.recordHealth(ctx, f.from.Proxy, err)
 	switch {
@@ -138,9 +144,11 @@ func (f *fetcher) clientError(ctx context.Context, err error) error {
 		return err
 	}
 	if ctx.Err() == nil {
-		f.cfg.Log.InfoContext(ctx, "a pull-through cache could not fetch the requested content", "repository", f.from.Repository, "error", err)
+		f.cfg.Log.InfoContext(ctx, "a pull-through cache could not fetch the requested content",
+			"repository", f.from.Repository, "error", err)
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the proxy %s could not fetch it now: try again", f.from.Proxy.GetRepositories())
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY,
+		"the proxy %s could not fetch it now: try again", f.from.Proxy.GetRepositories())
 }
 
 // upstreamFailure describes an ongoing failure of an upstream.
@@ -167,9 +175,11 @@ func (p *Proxy) recordHealth(ctx context.Context, proxy *metav1.Proxy, err error
 	}
 	switch {
 	case err != nil && !failed:
-		p.cfg.Log.WarnContext(ctx, "the upstream of a pull-through cache is failing: only cached content is served", "proxy", pattern, "error", err)
+		p.cfg.Log.WarnContext(ctx, "the upstream of a pull-through cache is failing: only cached content is served",
+			"proxy", pattern, "error", err)
 	case err == nil && failed:
-		p.cfg.Log.InfoContext(ctx, "the upstream of a pull-through cache is responding again", "proxy", pattern, "after", now.Sub(previous.since).Round(time.Second))
+		p.cfg.Log.InfoContext(ctx, "the upstream of a pull-through cache is responding again",
+			"proxy", pattern, "after", now.Sub(previous.since).Round(time.Second))
 	}
 }
 

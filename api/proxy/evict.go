@@ -60,7 +60,8 @@ func (p *Proxy) evict(ctx context.Context, states map[string]*evictionState) err
 	for _, proxy := range all {
 		e, started := cmp.Or(states[proxy.GetRepositories()], &evictionState{revision: proxy.GetSet().GetIndex()}), time.Now()
 		states[proxy.GetRepositories()] = e
-		if p.cfg.ReadOnly != nil || started.Before(e.notBefore) || started.Before(e.due) && (proxy.GetSize() == 0 || index == e.scannedIndex) {
+		if p.cfg.ReadOnly != nil || started.Before(e.notBefore) ||
+			(started.Before(e.due) && (proxy.GetSize() == 0 || index == e.scannedIndex)) {
 			err = errors.Join(err, e.err)
 			continue
 		}
@@ -162,7 +163,7 @@ func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 			pinged, reachable = true, s.pingUpstream(ctx)
 		}
 		switch {
-		case !img.Kept && (expired && reachable || oversize && idle >= minIdleTime):
+		case !img.Kept && ((expired && reachable) || (oversize && idle >= minIdleTime)):
 			if err := s.remove(ctx, img); err != nil {
 				return started, err
 			}

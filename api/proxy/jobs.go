@@ -94,7 +94,11 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(con
 	}
 	slots := js.slots[proxy]
 	if slots == nil {
-		slots = &proxySlots{lists: make(chan struct{}, maxLists), reporting: make(chan struct{}, 1), completing: make(chan struct{}, maxCompleting)}
+		slots = &proxySlots{
+			lists:      make(chan struct{}, maxLists),
+			reporting:  make(chan struct{}, 1),
+			completing: make(chan struct{}, maxCompleting),
+		}
 	}
 	if js.total >= maxJobs || slots.running >= maxProxyJobs {
 		return nil, unavailable(from, "has too many pending requests from this node")

@@ -178,7 +178,12 @@ func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 	if dl.size, err = dl.stat(ctx, dl.digest); err != nil { // even if another repository has it, the upstream must confirm it (PROXY-5)
 		return err
 	}
-	lock := fetchLock{fetcher: dl.fetcher, lock: dl.lock, present: present, onHolder: func(node string) { dl.source.set(layerSource{node: node}) }}
+	lock := fetchLock{
+		fetcher:  dl.fetcher,
+		lock:     dl.lock,
+		present:  present,
+		onHolder: func(node string) { dl.source.set(layerSource{node: node}) },
+	}
 	found, _, err := lock.check(ctx)
 	if !found && err == nil {
 		dl.arrival = dl.cfg.Cache.Arrive(dl.layer(dl.newArrivalReader))
@@ -196,7 +201,10 @@ func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 			if err := dl.fetch(ctx); err != nil {
 				return err
 			}
-			return dl.viewLocal(ctx, func(v *meta.View) (err error) { source, row, err = v.Proxies().Sibling(dl.from, dl.digest); return err })
+			return dl.viewLocal(ctx, func(v *meta.View) (err error) {
+				source, row, err = v.Proxies().Sibling(dl.from, dl.digest)
+				return err
+			})
 		})
 	}
 	if err != nil {
@@ -235,7 +243,8 @@ func (dl *download) fetch(ctx context.Context) error {
 	case err == nil || sourceErr != nil:
 		return cmp.Or(sourceErr, err)
 	case meta.KindOf(err) == metav1.Kind_KIND_INVALID && meta.NounOf(err) == metav1.Noun_NOUN_DIGEST: // only the push has hashed all bytes
-		return dl.upstreamError(ctx, metav1.Noun_NOUN_BLOB, "blob "+dl.digest.String(), fmt.Errorf("the content does not match the digest: %w", blobs.ErrCorrupt))
+		mismatch := fmt.Errorf("the content does not match the digest: %w", blobs.ErrCorrupt)
+		return dl.upstreamError(ctx, metav1.Noun_NOUN_BLOB, "blob "+dl.digest.String(), mismatch)
 	case errors.Is(err, blobs.ErrCorrupt) && errors.As(err, new(*push.ReadError)):
 		return dl.upstreamError(ctx, metav1.Noun_NOUN_BLOB, "blob "+dl.digest.String(), err)
 	}

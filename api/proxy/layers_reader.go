@@ -176,7 +176,7 @@ func (r *layerReader) receive(p []byte) (int, error) {
 		r.blobCount.fetched.Add(uint64(n))
 	}
 	switch {
-	case err == nil || errors.Is(err, io.EOF) && r.offset+int64(n) == r.size:
+	case err == nil || (errors.Is(err, io.EOF) && r.offset+int64(n) == r.size):
 		return n, nil
 	case errors.Is(err, io.EOF):
 		err = fmt.Errorf("%w: %s ends after %d of its %d bytes", remote.ErrUnavailable, r.digest, r.offset+int64(n), r.size)

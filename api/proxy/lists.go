@@ -43,7 +43,7 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, _ bool) ([]string,
 		}
 		return tags, f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
-	if err != nil && !isAbsentUpstream(err) || doubt.Why == "" && !from.Proxy.GetKeepRemovedTags() {
+	if (err != nil && !isAbsentUpstream(err)) || (doubt.Why == "" && !from.Proxy.GetKeepRemovedTags()) {
 		return tags, doubt, err
 	}
 	cached, readErr := p.cachedTags(ctx, from)

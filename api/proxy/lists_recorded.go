@@ -33,9 +33,11 @@ func (p *Proxy) record(ctx context.Context, from *meta.Proxied, subject meta.Dig
 		return
 	}
 	change.Repository, change.Subject = from.Repository, subject.Bytes()
-	_, err := p.pusher.Into(from.Repository, systemCaller()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_RecordUpstream{RecordUpstream: change}})
+	command := &metav1.Command{Kind: &metav1.Command_RecordUpstream{RecordUpstream: change}}
+	_, err := p.pusher.Into(from.Repository, systemCaller()).Propose(ctx, command)
 	if err != nil && ctx.Err() == nil && !isUnknown(err) { // KIND_UNKNOWN: the content was evicted meanwhile
-		p.cfg.Log.InfoContext(ctx, "a pull-through cache could not record a response of its upstream", "repository", from.Repository, "error", err)
+		p.cfg.Log.InfoContext(ctx, "a pull-through cache could not record a response of its upstream",
+			"repository", from.Repository, "error", err)
 	}
 }
 
@@ -92,7 +94,8 @@ func (p *Proxy) ResolveTag(ctx context.Context, from *meta.Proxied, tag string, 
 	case isAbsentUpstream(err) && !wasAbsent && row != nil:
 		p.record(ctx, from, subject, &metav1.RecordUpstream{Response: &metav1.RecordUpstream_AbsentTag{AbsentTag: tag}})
 	case wasAbsent && cached == nil && (meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE || isBlockedLocally(err)):
-		absent := meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_TAG, "tag %s: the upstream of %s did not have it at the last check", tag, from.Proxy.GetRepositories())
+		absent := meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_TAG,
+			"tag %s: the upstream of %s did not have it at the last check", tag, from.Proxy.GetRepositories())
 		return "", p.markStale(fmt.Errorf("%w, so its last response is repeated", err), 0), notFoundError{err: absent}
 	}
 	return d, doubt, err

@@ -66,7 +66,9 @@ func (p *Proxy) Tag(ctx context.Context, from *meta.Proxied, tag string, cached 
 
 // awaitRevalidation takes the result of jobs.join and returns the job's result. If the job fails and the cached tag may
 // still be served, it returns stale.
-func awaitRevalidation[T any](ctx context.Context, p *Proxy, from *meta.Proxied, tag string, cached *metav1.Tag, stale T, j *job[T], err error) (result T, _ Doubt, _ error) {
+func awaitRevalidation[T any](
+	ctx context.Context, p *Proxy, from *meta.Proxied, tag string, cached *metav1.Tag, stale T, j *job[T], err error,
+) (result T, _ Doubt, _ error) {
 	age, limit := max(ageOf(cached), 0), time.Duration(from.Proxy.GetStale())
 	usable := cached != nil && (limit == 0 || age < limit)
 	switch {
@@ -78,7 +80,7 @@ func awaitRevalidation[T any](ctx context.Context, p *Proxy, from *meta.Proxied,
 	}
 	removed := isAbsentUpstream(err)
 	switch {
-	case err == nil || ctx.Err() != nil || cached == nil || isDeniedUpstream(err) || removed && !from.Proxy.GetKeepRemovedTags():
+	case err == nil || ctx.Err() != nil || cached == nil || isDeniedUpstream(err) || (removed && !from.Proxy.GetKeepRemovedTags()):
 		return result, Doubt{}, err
 	case usable || removed || isBlockedLocally(err):
 		return stale, p.markStale(err, age), nil
@@ -136,7 +138,7 @@ func (f *fetcher) readTag(ctx context.Context, tag string) (s tagState, err erro
 func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) {
 	state, err := f.readTag(ctx, tag)
 	row := state.cached
-	if err != nil || Fresh(f.from, row) && len(state.due) == 0 { // another job, perhaps on another node, has just revalidated it
+	if err != nil || (Fresh(f.from, row) && len(state.due) == 0) { // another job, perhaps on another node, has just revalidated it
 		return meta.Digest(row.GetDigest()), err
 	}
 	head, err := f.headManifest(ctx, tag)
@@ -203,10 +205,10 @@ func (f *fetcher) wasJustConfirmed(row *metav1.Tag, d meta.Digest) bool {
 // serve it again. It returns the error for the client.
 func (f *fetcher) dropIfWithdrawn(ctx context.Context, tag string, state tagState, cause error) error {
 	removed, denied := isAbsentUpstream(cause), isDeniedUpstream(cause)
-	if state.upstream != nil && (removed || denied && !f.followsWithDelay(tag)) {
+	if state.upstream != nil && (removed || (denied && !f.followsWithDelay(tag))) {
 		f.forgetTag(ctx, tag)
 	}
-	if state.cached != nil && (denied || removed && !f.from.Proxy.GetKeepRemovedTags()) {
+	if state.cached != nil && (denied || (removed && !f.from.Proxy.GetKeepRemovedTags())) {
 		if err := f.followTag(ctx, &metav1.FollowTag{Tag: tag, Before: state.cached.GetDigest()}); err != nil && !denied {
 			return err
 		}
@@ -270,7 +272,8 @@ func (f *fetcher) serveUncached(ctx context.Context, tag string, d meta.Digest, 
 func (f *fetcher) reportNotStored(ctx context.Context, item string, cause error) {
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		f.notStored.Add(1)
-		f.cfg.Log.WarnContext(ctx, "a pull-through cache could not store the fetched content, and will fetch it again", "repository", f.from.Repository, "what", item, "error", cause)
+		f.cfg.Log.WarnContext(ctx, "a pull-through cache could not store the fetched content, and will fetch it again",
+			"repository", f.from.Repository, "what", item, "error", cause)
 	}
 }
 

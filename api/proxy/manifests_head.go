@@ -16,7 +16,9 @@ import (
 
 // Describe returns the descriptor of a tag or digest that the repository lacks, without fetching the manifest. It returns
 // a zero descriptor if the manifest must be fetched, because it is a signature, or a minimum age, a policy or a tag protection applies.
-func (p *Proxy) Describe(ctx context.Context, from *meta.Proxied, tag string, d meta.Digest) (described ocispec.Descriptor, _ Doubt, err error) {
+func (p *Proxy) Describe(
+	ctx context.Context, from *meta.Proxied, tag string, d meta.Digest,
+) (described ocispec.Descriptor, _ Doubt, err error) {
 	if meta.SubjectOfTag(tag) != "" { // ResolveTag records the absence of such a tag
 		return described, Doubt{}, nil
 	}
@@ -37,7 +39,11 @@ func (p *Proxy) Describe(ctx context.Context, from *meta.Proxied, tag string, d 
 	var cached *metav1.Tag
 	if known.GetMediaType() != "" {
 		cached = &metav1.Tag{Digest: meta.LatestDigest(known).Bytes(), Confirmed: known.GetConfirmed()}
-		described = ocispec.Descriptor{MediaType: known.GetMediaType(), Size: known.GetSize(), Digest: godigest.Digest(meta.LatestDigest(known).String())}
+		described = ocispec.Descriptor{
+			MediaType: known.GetMediaType(),
+			Size:      known.GetSize(),
+			Digest:    godigest.Digest(meta.LatestDigest(known).String()),
+		}
 	}
 	if Fresh(from, cached) {
 		return described, Doubt{}, nil
@@ -58,7 +64,7 @@ func (p *Proxy) Describe(ctx context.Context, from *meta.Proxied, tag string, d 
 // describeTag resolves an uncached tag with HEAD, and stores the response. known is the previous response, or nil.
 func (f *fetcher) describeTag(ctx context.Context, tag string, known *metav1.Tag) (ocispec.Descriptor, error) {
 	head, err := f.headManifest(ctx, tag)
-	if known != nil && (isAbsentUpstream(err) && !f.from.Proxy.GetKeepRemovedTags() || isDeniedUpstream(err)) {
+	if known != nil && ((isAbsentUpstream(err) && !f.from.Proxy.GetKeepRemovedTags()) || isDeniedUpstream(err)) {
 		f.forgetTag(ctx, tag)
 	}
 	if err != nil {

@@ -27,7 +27,8 @@ func (f *fetcher) advance(ctx context.Context, tag string, state tagState, lates
 			return "", false, err
 		}
 		// Signatures are verified during the wait. If this job fails or is rejected, the first pull fetches them.
-		_, _ = f.platforms.join(f.Proxy, f.from, "signatures "+string(latest), func(ctx context.Context, f *fetcher, _ *job[struct{}]) error {
+		key := "signatures " + string(latest)
+		_, _ = f.platforms.join(f.Proxy, f.from, key, func(ctx context.Context, f *fetcher, _ *job[struct{}]) error {
 			return f.FetchSignatures(ctx, f.from, latest, true)
 		})
 	}
@@ -72,7 +73,8 @@ type tooEarlyError struct{ error }
 func (e tooEarlyError) Unwrap() error { return e.error }
 
 func (f *fetcher) proposeAdmission(ctx context.Context, d meta.Digest) error {
-	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_AdmitImage{AdmitImage: &metav1.AdmitImage{Repository: f.from.Repository, Digest: d.Bytes()}}})
+	admit := &metav1.AdmitImage{Repository: f.from.Repository, Digest: d.Bytes()}
+	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_AdmitImage{AdmitImage: admit}})
 	if meta.KindOf(err) == metav1.Kind_KIND_DENIED {
 		return tooEarlyError{err}
 	}

@@ -74,7 +74,9 @@ func (p *Proxy) downloadLayers(ctx context.Context, from *meta.Proxied, layers [
 	return group.Wait()
 }
 
-func (p *Proxy) absentLayers(ctx context.Context, repository string, manifest meta.Digest) (from *meta.Proxied, absent []meta.Digest, err error) {
+func (p *Proxy) absentLayers(
+	ctx context.Context, repository string, manifest meta.Digest,
+) (from *meta.Proxied, absent []meta.Digest, err error) {
 	err = p.viewLocal(ctx, func(v *meta.View) (err error) {
 		if from, err = v.Proxies().Of(repository); from == nil {
 			return err
@@ -211,13 +213,16 @@ func isSignature(r ocispec.Descriptor) bool {
 	const signaturePredicate = "https://sigstore.dev/cosign/sign/v1"
 	// Some registries list a referrer with the media type of its empty configuration in place of its artifact type.
 	untyped := r.ArtifactType == "" || r.ArtifactType == ocispec.MediaTypeEmptyJSON
-	return (untyped || meta.IsSignatureType(r.ArtifactType)) && cmp.Or(r.Annotations["dev.sigstore.bundle.predicateType"], signaturePredicate) == signaturePredicate
+	return (untyped || meta.IsSignatureType(r.ArtifactType)) &&
+		cmp.Or(r.Annotations["dev.sigstore.bundle.predicateType"], signaturePredicate) == signaturePredicate
 }
 
 // fetchAttached fetches, for each subject, the manifest under cosign's tag with the given suffix, and the referrers for
 // which wanted returns true. It continues after an error, because an upstream may support only one of the two methods,
 // and returns the first error.
-func (f *fetcher) fetchAttached(ctx context.Context, subjects []meta.Digest, suffix string, wanted func(ocispec.Descriptor) bool) (first error) {
+func (f *fetcher) fetchAttached(
+	ctx context.Context, subjects []meta.Digest, suffix string, wanted func(ocispec.Descriptor) bool,
+) (first error) {
 	for _, subject := range subjects {
 		if tag := cosignTag(subject, suffix); meta.SubjectOfTag(tag) != "" {
 			if _, _, err := f.Tag(ctx, f.from, tag, nil); !isAbsentUpstream(err) {
@@ -251,14 +256,19 @@ func (f *fetcher) awaitVerification(ctx context.Context, subjects []meta.Digest)
 				if verified, err := v.Examined(f.from.Repository, d); err != nil {
 					return err
 				} else if !verified {
-					wanted = append(wanted, &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SIGNATURES, Repository: f.from.Repository, Digest: d.Bytes()})
+					wanted = append(wanted, &metav1.Wanted{
+						Examination: metav1.Examination_EXAMINATION_SIGNATURES,
+						Repository:  f.from.Repository,
+						Digest:      d.Bytes(),
+					})
 				}
 			}
 			return nil
 		})
 		if err == nil && len(wanted) > 0 && !requested {
 			_, err = f.cfg.Ledger.Propose(ctx, &metav1.Command{
-				Envelope: systemCaller().Envelope, Kind: &metav1.Command_WantExaminations{WantExaminations: &metav1.WantExaminations{Wanted: wanted}},
+				Envelope: systemCaller().Envelope,
+				Kind:     &metav1.Command_WantExaminations{WantExaminations: &metav1.WantExaminations{Wanted: wanted}},
 			})
 		}
 		switch {

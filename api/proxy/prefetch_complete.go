@@ -72,7 +72,8 @@ func (f *fetcher) completeWithRetries(ctx context.Context, slots *proxySlots, d 
 		}
 		err := f.complete(ctx, d)
 		<-slots.completing
-		if meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE && !errors.Is(err, remote.ErrUnavailable) && !errors.Is(err, remote.ErrLimited) {
+		if meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE && !errors.Is(err, remote.ErrUnavailable) &&
+			!errors.Is(err, remote.ErrLimited) {
 			return nil // a quota, a denial or a missing layer will not change within seconds
 		}
 		if try == completionTries || !sleep(ctx, completionPause) {
@@ -249,7 +250,8 @@ func (f *fetcher) unrequestedPlatforms(ctx context.Context, index meta.Digest) (
 			return nil
 		}
 		platforms = digestsOf(slices.DeleteFunc(entries, func(m ocispec.Descriptor) bool {
-			return m.Platform == nil || m.Platform.OS != "linux" || m.Platform.Architecture != "amd64" && m.Platform.Architecture != "arm64"
+			return m.Platform == nil || m.Platform.OS != "linux" ||
+				(m.Platform.Architecture != "amd64" && m.Platform.Architecture != "arm64")
 		}))
 		return nil
 	})

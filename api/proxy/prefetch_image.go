@@ -33,7 +33,8 @@ func (p *Proxy) FetchImage(ctx context.Context, from *meta.Proxied, reference st
 	for i := 0; i < len(w.queue); i++ {
 		if len(w.queue) > maxImageManifests {
 			return "", nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY,
-				"%s@%s has more than %d platforms and attachments: copy it with `pontoon import registry`", from.Repository, root, maxImageManifests)
+				"%s@%s has more than %d platforms and attachments: copy it with `pontoon import registry`",
+				from.Repository, root, maxImageManifests)
 		}
 		if err := w.visit(ctx, w.queue[i]); err != nil {
 			return "", nil, err

@@ -32,7 +32,8 @@ func (p *Proxy) ReportPull(from *meta.Proxied, d meta.Digest) {
 		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 		defer cancel()
 		if _, err := f.client.HeadManifest(ctx, from.Upstream, d.String()); err != nil {
-			f.cfg.Log.DebugContext(ctx, "a pull-through cache could not report a pull to its upstream", "repository", from.Repository, "error", err)
+			f.cfg.Log.DebugContext(ctx, "a pull-through cache could not report a pull to its upstream",
+				"repository", from.Repository, "error", err)
 		}
 		return nil
 	})

@@ -130,7 +130,14 @@ func (a *Attempt) begin(ctx context.Context) error {
 		}
 		a.revision, base = res.GetUpload().GetRevision(), res.GetUpload().GetPartBase()
 	}
-	w, err := a.cfg.Store.Writer(ctx, blobs.Attempt{Name: a.keys, From: a.saved, PartBase: base, Length: length, Chunk: a.Chunk, Last: a.last})
+	w, err := a.cfg.Store.Writer(ctx, blobs.Attempt{
+		Name:     a.keys,
+		From:     a.saved,
+		PartBase: base,
+		Length:   length,
+		Chunk:    a.Chunk,
+		Last:     a.last,
+	})
 	if err != nil {
 		return lostUpload(a.id, a.explainLimit(fmt.Errorf("open writer of upload %s: %w", a.id, err)))
 	}

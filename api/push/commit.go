@@ -147,7 +147,7 @@ func (a *Attempt) rehash(ctx context.Context, done blobs.Finished, algorithm byt
 // It also saves a piece that was added to others, because Finish may then cut them to their lengths.
 func (a *Attempt) saveBeforeFinish(ctx context.Context, p blobs.Progress) error {
 	addsPiece := p.Incremental && len(p.Pieces) > max(1, len(a.saved.Pieces))
-	if a.saved.MultipartID == "" && !addsPiece || p.Size == a.saved.Size {
+	if (a.saved.MultipartID == "" && !addsPiece) || p.Size == a.saved.Size {
 		return nil
 	}
 	return a.record(ctx, p, 0)

@@ -35,12 +35,14 @@ func lostUpload(id string, err error) error {
 // explainLimit rewords an error about the limits of the store or the metadata, which speaks of parts and pieces, in the
 // client's terms. It returns other errors unchanged.
 func (a *Attempt) explainLimit(err error) error {
-	if !errors.Is(err, blobs.ErrTooLarge) && (meta.KindOf(err) != metav1.Kind_KIND_TOO_LARGE || meta.NounOf(err) != metav1.Noun_NOUN_UPLOAD) {
+	uploadTooLarge := meta.KindOf(err) == metav1.Kind_KIND_TOO_LARGE && meta.NounOf(err) == metav1.Noun_NOUN_UPLOAD
+	if !errors.Is(err, blobs.ErrTooLarge) && !uploadTooLarge {
 		return err
 	}
 	cause := "too many of its chunks were interrupted: split the layer, or start over"
 	if !a.saved.Incremental {
 		cause = "it has too many chunks: split the layer, or use larger chunks"
 	}
-	return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_UPLOAD, "upload %s: it exceeds the store's maximum layer size, or %s", a.id, cause)
+	return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_UPLOAD,
+		"upload %s: it exceeds the store's maximum layer size, or %s", a.id, cause)
 }

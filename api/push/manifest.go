@@ -41,7 +41,9 @@ func ParseManifest(claimed meta.Digest, mediaType string, body []byte) (*Manifes
 }
 
 // Manifest validates the repository and tag names, calls ParseManifest and Put, and returns the manifest's digest.
-func (r *Repository) Manifest(ctx context.Context, d meta.Digest, mediaType string, body []byte, tags []string, condition *metav1.TagCondition) (meta.Digest, error) {
+func (r *Repository) Manifest(
+	ctx context.Context, d meta.Digest, mediaType string, body []byte, tags []string, condition *metav1.TagCondition,
+) (meta.Digest, error) {
 	if err := meta.ParseRepository(r.repository); err != nil {
 		return "", err
 	}

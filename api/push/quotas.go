@@ -108,6 +108,7 @@ func (t *target) releaseIfOverQuota(ctx context.Context, pushErr error) {
 		return err
 	})
 	if err == nil && s.Forgivable(pushErr) {
-		_ = t.confirm(ctx, &metav1.ConfirmContent{Repository: t.repository, Refused: true}) // on failure they count until their grace period ends
+		// On failure they count until their grace period ends.
+		_ = t.confirm(ctx, &metav1.ConfirmContent{Repository: t.repository, Refused: true})
 	}
 }

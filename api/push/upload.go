@@ -74,7 +74,8 @@ func (r *Repository) Upload(v *meta.View, id string) (*Upload, error) {
 	case err != nil:
 		return nil, err
 	case row.GetRepository() != r.repository || !mayContinue(r.caller.Envelope.GetActor(), row):
-		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_UPLOAD, "upload: got %q, expected an open upload of %s", id, r.repository)
+		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_UPLOAD,
+			"upload: got %q, expected an open upload of %s", id, r.repository)
 	case row.GetStore() != r.cfg.StoreName:
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 			"upload %s is in store %q, this node has %q", id, row.GetStore(), r.cfg.StoreName)
@@ -135,7 +136,8 @@ func (a *Attempt) endPrivate(ctx context.Context, err error) error {
 		return nil
 	}
 	kind := meta.KindOf(err)
-	noResponse := kind == metav1.Kind_KIND_OUTCOME_UNKNOWN || kind == metav1.Kind_KIND_UNAVAILABLE && meta.NounOf(err) == metav1.Noun_NOUN_CLUSTER
+	noResponse := kind == metav1.Kind_KIND_OUTCOME_UNKNOWN ||
+		(kind == metav1.Kind_KIND_UNAVAILABLE && meta.NounOf(err) == metav1.Noun_NOUN_CLUSTER)
 	if _, isReadErr := errors.AsType[*ReadError](err); isReadErr || !noResponse { // a reader's error may come from another cluster
 		a.cancelUpload(ctx)
 	}

@@ -68,7 +68,7 @@ func (f *File[T]) refresh() *snapshot[T] {
 func (f *File[T]) read(r snapshot[T]) *snapshot[T] {
 	body, err := Text(f.path)
 	r.readAt, r.err = time.Now(), err
-	if err != nil || len(body) > 0 && bytes.Equal(body, r.body) {
+	if err != nil || (len(body) > 0 && bytes.Equal(body, r.body)) {
 		return &r
 	}
 	if value, err := f.parse(body); err != nil {

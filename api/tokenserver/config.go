@@ -42,13 +42,16 @@ func (c Config) Validate() error {
 		}
 	}
 	u, err := url.Parse(c.Realm)
-	require(c.AutoRedirect || err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http"),
+	require(c.AutoRedirect || (err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")),
 		"realm: expected the URL at which clients fetch tokens, such as https://gitlab.example.com/jwt/auth")
-	require(c.Service != "" && !strings.ContainsFunc(c.Service, unicode.IsControl), "service: expected the token server's name for this registry, the aud of its tokens")
+	require(c.Service != "" && !strings.ContainsFunc(c.Service, unicode.IsControl),
+		"service: expected the token server's name for this registry, the aud of its tokens")
 	require(c.Issuer != "", "issuer: is missing: name the iss of the server's tokens")
-	require(c.RootCertBundle != "" || c.JWKS != "", "rootcertbundle: is missing: name the certificate with which tokens are signed, or set auth.token.jwks")
+	require(c.RootCertBundle != "" || c.JWKS != "",
+		"rootcertbundle: is missing: name the certificate with which tokens are signed, or set auth.token.jwks")
 	for _, name := range c.algorithms() {
-		require(slices.Contains(keyset.Algorithms(), name), "signingalgorithms: got %.12q, expected those of key pairs: %v", name, keyset.Algorithms())
+		require(slices.Contains(keyset.Algorithms(), name), "signingalgorithms: got %.12q, expected those of key pairs: %v",
+			name, keyset.Algorithms())
 	}
 	require(len(c.Repositories) > 0, "repositories: is empty, so no token would be accepted: write ** for all")
 	for _, pattern := range c.Repositories {

@@ -103,7 +103,8 @@ func (s *Server) verify(token string, k keySets) (*auth.ForeignToken, error) {
 		return nil, err
 	}
 	if !k.bundle.Certified(signed) && !k.bundle.Signed(signed) && !k.jwks.Signed(signed) {
-		return nil, fmt.Errorf("is signed by no key of auth.token.rootcertbundle or auth.token.jwks (its kid is %.80q; a kid that is not a fingerprint needs jwks)",
+		return nil, fmt.Errorf("is signed by no key of auth.token.rootcertbundle or auth.token.jwks "+
+			"(its kid is %.80q; a kid that is not a fingerprint needs jwks)",
 			signed.Signatures[0].Header.KeyID)
 	}
 	var c struct {

@@ -31,7 +31,8 @@ func Collection(s *adminv1.GetCollectionResponse, formatTime When) (out Lines) {
 		out.add("running", "cycle %d since %s: %s, %s", c.GetId(), formatTime(c.GetBegun()), Phase(c.GetPhase()), Count(c.GetCount()))
 	}
 	if c := s.GetLast(); c != nil {
-		out.add("last", "cycle %d, %s at %s after %s: %s", c.GetId(), Outcome(c.GetOutcome()), formatTime(c.GetEnded()), Took(c), Count(c.GetCount()))
+		out.add("last", "cycle %d, %s at %s after %s: %s",
+			c.GetId(), Outcome(c.GetOutcome()), formatTime(c.GetEnded()), Took(c), Count(c.GetCount()))
 		out.add("waiting", "%s", Kept(c.GetKept()))
 		if c.GetTrouble() != "" {
 			out.add("trouble", "%s", c.GetTrouble())
@@ -127,14 +128,20 @@ func Kept(k *metav1.CycleKept) string {
 // Linking describes the progress of the migration that links old manifests to their layers. It must finish before any
 // cycle runs.
 func Linking(l *adminv1.LinkWalk) string {
-	return fmt.Sprintf("reading the manifests of releases before command version 4, to link them to their layers: %d read, %d %%", l.GetVisited(), l.GetPercent())
+	return fmt.Sprintf("reading the manifests of releases before command version 4, to link them to their layers: %d read, %d %%",
+		l.GetVisited(), l.GetPercent())
 }
 
 // holdDescriptions maps the kind of a hold (see gc.Holder) to a description of the objects that it counts.
 var holdDescriptions = map[string]string{
-	"untagged": "manifests without a tag", "grace": "layers that no manifest needs", "upload": "open uploads", "delay": "deleted layers within gc.delay",
-	"backup": "deleted layers that a backup may need", "epoch": "deleted layers that another cluster wrote", "snapshot": "backups",
-	"trash": "layers of images in the trash",
+	"untagged": "manifests without a tag",
+	"grace":    "layers that no manifest needs",
+	"upload":   "open uploads",
+	"delay":    "deleted layers within gc.delay",
+	"backup":   "deleted layers that a backup may need",
+	"epoch":    "deleted layers that another cluster wrote",
+	"snapshot": "backups",
+	"trash":    "layers of images in the trash",
 }
 
 // Holds describes each reason why space that no tag needs is still in use, and how to free that space.
@@ -160,7 +167,8 @@ func Restorable(b *adminv1.Restorable, formatTime When) string {
 	if !b.GetComplete() {
 		return fmt.Sprintf("backup %s in %s, begun %s and not complete", b.GetBackup(), b.GetPlace(), formatTime(b.GetTime()))
 	}
-	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s", b.GetBackup(), b.GetPlace(), formatTime(b.GetTime()), b.GetIndex(), units.Bytes(b.GetSize()))
+	return fmt.Sprintf("backup %s in %s, state of %s, index %d, %s",
+		b.GetBackup(), b.GetPlace(), formatTime(b.GetTime()), b.GetIndex(), units.Bytes(b.GetSize()))
 }
 
 // BackupState returns the name of a backup's state.

@@ -68,7 +68,8 @@ func storeStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {
 	case s.GetCollected() == nil:
 		out.add("garbage", "no cycle has ended yet")
 	default:
-		out.add("garbage", "last cycle %s at %s, %s wait to be deleted", s.GetOutcome(), formatTime(s.GetCollected()), units.Bytes(s.GetReclaimable()))
+		out.add("garbage", "last cycle %s at %s, %s wait to be deleted",
+			s.GetOutcome(), formatTime(s.GetCollected()), units.Bytes(s.GetReclaimable()))
 	}
 	if n := s.GetFindings(); n > 0 {
 		out.add("problem", "%d bucket settings conflict with the registry: see `pontoon gc status`", n)
@@ -85,7 +86,10 @@ const (
 
 // electionCauses describes the values of Election.cause, in display order.
 var electionCauses = []struct{ name, text string }{
-	{"start", "at a start"}, {"silence", "after the leader stopped responding"}, {"late", "after late responses to the leader"}, {"handover", "handed over"},
+	{"start", "at a start"},
+	{"silence", "after the leader stopped responding"},
+	{"late", "after late responses to the leader"},
+	{"handover", "handed over"},
 }
 
 // ElectionSummary counts the leader elections of the last day.
@@ -134,7 +138,8 @@ func Elections(elections []*adminv1.Election, now time.Time) string {
 	if sum.Truncated {
 		more = " or more"
 	}
-	text := fmt.Sprintf("%d%s known in the last day: %s; the last %s ago", sum.Total, more, strings.Join(reasons, ", "), now.Sub(elections[0].GetAt().AsTime()).Round(time.Second))
+	age := now.Sub(elections[0].GetAt().AsTime()).Round(time.Second)
+	text := fmt.Sprintf("%d%s known in the last day: %s; the last %s ago", sum.Total, more, strings.Join(reasons, ", "), age)
 	if s := elections[0].GetSilence().AsDuration(); s > 0 {
 		text += fmt.Sprintf(", after a silence of %s", s.Round(10*time.Millisecond))
 	}

@@ -153,7 +153,8 @@ func pathOf(method protoreflect.MethodDescriptor) string {
 // describeMethod returns a method's comment, followed by its permission and its properties.
 func (a *API) describeMethod(method protoreflect.MethodDescriptor) string {
 	parts := []string{comment(method), a.permission(pathOf(method))}
-	if options, ok := method.Options().(*descriptorpb.MethodOptions); ok && options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS {
+	options, ok := method.Options().(*descriptorpb.MethodOptions)
+	if ok && options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS {
 		parts = append(parts, "Read-only.")
 	}
 	if method.IsStreamingServer() {

@@ -90,8 +90,10 @@ var examples = map[string]string{"google-duration": "3600s"}
 // WriteOpenAPI writes the OpenAPI description as YAML.
 func (a *API) WriteOpenAPI(w io.Writer) error {
 	doc := document{Paths: map[string]pathItem{}, Components: components{
-		SecuritySchemes: map[string]securityScheme{"basic": {"http", "basic", "A user's name with a password or token, or a robot's name with its secret."}},
-		Schemas:         map[string]*schema{errorSchemaName: errorSchema()},
+		SecuritySchemes: map[string]securityScheme{
+			"basic": {"http", "basic", "A user's name with a password or token, or a robot's name with its secret."},
+		},
+		Schemas: map[string]*schema{errorSchemaName: errorSchema()},
 	}}
 	for _, service := range a.services {
 		doc.Tags = append(doc.Tags, tag{string(service.Name()), comment(service)})
@@ -136,7 +138,11 @@ func (a *API) operation(method protoreflect.MethodDescriptor) operation {
 
 // framesSchema follows https://connectrpc.com/docs/protocol#streaming-rpcs.
 func framesSchema(content string) *schema {
-	return &schema{Type: "string", Format: "binary", Description: content + " A frame has a byte of flags, a 4-byte big-endian length, and JSON."}
+	return &schema{
+		Type:        "string",
+		Format:      "binary",
+		Description: content + " A frame has a byte of flags, a 4-byte big-endian length, and JSON.",
+	}
 }
 
 func reference(name protoreflect.FullName) *schema {

@@ -64,6 +64,8 @@ func Started(v *meta.View, keys []Key, repository, owner, id string) (time.Time,
 // sign ignores the prefix "user:" of the owner, which a user's name gets when the cluster's first access rules are set.
 func sign(key Key, fields []byte, epoch, repository, owner string) []byte {
 	mac := hmac.New(sha256.New, key.Key)
-	_, _ = fmt.Fprintf(mac, "pontoon upload id\x00%x\x00%s\x00%s\x00%s", fields, epoch, repository, strings.TrimPrefix(owner, policy.KindUser)) // a hash never fails
+	// A hash never fails.
+	_, _ = fmt.Fprintf(mac, "pontoon upload id\x00%x\x00%s\x00%s\x00%s",
+		fields, epoch, repository, strings.TrimPrefix(owner, policy.KindUser))
 	return mac.Sum(nil)[:length-macOffset]
 }
