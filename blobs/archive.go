@@ -97,7 +97,8 @@ func (r *retryArchive) Put(ctx context.Context, name string, body []byte) error 
 func (r *retryArchive) withRetries(ctx context.Context, action string, fn func(isRetry bool) error) error {
 	for tries := 0; ; tries++ {
 		err := fn(tries > 0)
-		if err == nil || !isConnectionError(err) || errors.Is(err, ErrRefused) || tries == maxRetries || !sleepWithJitter(ctx, retryDelay<<tries) {
+		retryable := err != nil && isConnectionError(err) && !errors.Is(err, ErrRefused)
+		if !retryable || tries == maxRetries || !sleepWithJitter(ctx, retryDelay<<tries) {
 			return err
 		}
 		r.watcher.Repeated(action)

@@ -85,7 +85,8 @@ func (b *Breaker) Check(ctx context.Context) error {
 
 // runProbe probes the store and reports the result to done.
 func (b *Breaker) runProbe(ctx context.Context, done func(error)) error {
-	probeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout) // the caller's cancellation must not affect the result
+	// The caller's cancellation must not affect the result.
+	probeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 	defer cancel()
 	err := b.probe(probeCtx)
 	if err != nil && probeCtx.Err() != nil {
@@ -276,7 +277,7 @@ func (w *breakerWriter) Close(ctx context.Context) (Progress, error) {
 // admission from the breaker; results are dropped unless the breaker is closed.
 func (w *breakerWriter) record(err error, isClose bool) {
 	failed := errors.Is(err, ErrUnavailable)
-	if w.failureRecorded || !failed && (err != nil || !isClose) || w.b.cb.State() != gobreaker.StateClosed {
+	if w.failureRecorded || (!failed && (err != nil || !isClose)) || w.b.cb.State() != gobreaker.StateClosed {
 		return
 	}
 	done, rejectErr := w.b.cb.Allow()

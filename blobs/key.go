@@ -51,7 +51,8 @@ func ParseKey(key string) (name Name, object int, err error) {
 	}
 	n, err := strconv.ParseInt(number, 10, 64)
 	if err != nil || n < 1 || n > maxObjectNumber || strconv.FormatInt(n, 10) != number {
-		return Name{}, 0, fmt.Errorf("key %.200q: the number after the attempt must be 1 to %d, without leading zeros", key, maxObjectNumber)
+		return Name{}, 0, fmt.Errorf("key %.200q: the number after the attempt must be 1 to %d, without leading zeros",
+			key, maxObjectNumber)
 	}
 	return name, int(n), nil
 }
@@ -89,5 +90,5 @@ func checkElement(e string) error {
 }
 
 func isLowerOrDigit(c byte) bool {
-	return c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
+	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9')
 }

@@ -94,7 +94,16 @@ func (s *store) Open(ctx context.Context, key string, offset, length int64) (io.
 	if s.isLowLatency(latency) || length < minRanges*s.size {
 		return in, nil
 	}
-	return &stream{s: s, ctx: ctx, key: key, pos: offset, end: offset + length, latency: latency, sequential: in, step: s.stepFrom(offset)}, nil
+	return &stream{
+		s:          s,
+		ctx:        ctx,
+		key:        key,
+		pos:        offset,
+		end:        offset + length,
+		latency:    latency,
+		sequential: in,
+		step:       s.stepFrom(offset),
+	}, nil
 }
 
 // isLowLatency records the latency of a response and reports whether the store has recently shown low latency.

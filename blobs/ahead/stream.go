@@ -154,7 +154,13 @@ func (r *stream) checkGain(waited time.Duration) {
 func (r *stream) fetch(offset int64) *prefetch {
 	ctx, cancel := context.WithTimeout(r.ctx, rangeTimeout)
 	buffer := r.s.buffers.Get().(*[]byte)
-	f := &prefetch{offset: offset, buffer: buffer, bytes: (*buffer)[:min(r.s.size, r.end-offset)], cancel: cancel, done: make(chan struct{})}
+	f := &prefetch{
+		offset: offset,
+		buffer: buffer,
+		bytes:  (*buffer)[:min(r.s.size, r.end-offset)],
+		cancel: cancel,
+		done:   make(chan struct{}),
+	}
 	go func() {
 		defer close(f.done)
 		defer cancel()

@@ -18,7 +18,8 @@ const firstRetryDelay, maxRetryDelay = 200 * time.Millisecond, 3 * time.Second
 
 // withDeadline limits ctx to the time for a call that transfers size bytes.
 func (s *Store) withDeadline(ctx context.Context, size int64) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, s.config.CallTimeout+time.Duration(size/objstore.MinBytesPerSecond)*time.Second, objstore.ErrCallTimeout)
+	timeout := s.config.CallTimeout + time.Duration(size/objstore.MinBytesPerSecond)*time.Second
+	return context.WithTimeoutCause(ctx, timeout, objstore.ErrCallTimeout)
 }
 
 // callOnce runs fn within the concurrency limit, with a deadline that allows for transferring size bytes, and translates its
@@ -60,5 +61,6 @@ func (s *Store) call(ctx context.Context, size int64, fn func(context.Context) e
 }
 
 func isRetryable(err error) bool {
-	return errors.Is(err, blobs.ErrUnavailable) && !errors.As(err, new(*tls.CertificateVerificationError)) && !errors.Is(err, http.ErrSchemeMismatch)
+	return errors.Is(err, blobs.ErrUnavailable) && !errors.As(err, new(*tls.CertificateVerificationError)) &&
+		!errors.Is(err, http.ErrSchemeMismatch)
 }

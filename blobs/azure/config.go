@@ -123,18 +123,21 @@ func (c Config) Validate() error {
 			failed = append(failed, errors.New("azure: "+problem))
 		}
 	}
-	rejectIf(!accountPattern.MatchString(c.AccountName), "accountname: must be the name of a storage account: 3 to 24 lowercase letters and digits")
+	rejectIf(!accountPattern.MatchString(c.AccountName),
+		"accountname: must be the name of a storage account: 3 to 24 lowercase letters and digits")
 	rejectIf(!containerPattern.MatchString(c.Container) || len(c.Container) < 3 || len(c.Container) > 63,
 		"container: must be the name of a container: 3 to 63 lowercase letters, digits and single dashes")
 	rejectIf(!realmPattern.MatchString(c.Realm), "realm: must be a DNS suffix such as core.windows.net")
 	if u := parseURL(c.ServiceURL); hasURL {
-		rejectIf(u == nil || u.User != nil || strings.ContainsAny(c.ServiceURL, "?#"), "serviceurl: must be a URL such as https://ACCOUNT.blob.core.windows.net, without a SAS token")
+		rejectIf(u == nil || u.User != nil || strings.ContainsAny(c.ServiceURL, "?#"),
+			"serviceurl: must be a URL such as https://ACCOUNT.blob.core.windows.net, without a SAS token")
 		rejectIf(u != nil && u.Scheme == "http" && c.Credentials.Type != sharedKey && c.Credentials.Type != "",
 			"serviceurl: must begin with https:// unless credentials.type is shared_key")
 	}
 	rejectIf(c.Proxy != "" && parseURL(c.Proxy) == nil, "proxy: must be http://host:port or https://host:port")
 	root := strings.Trim(c.RootDirectory, "/")
-	rejectIf(root != "" && slices.ContainsFunc(strings.Split(root, "/"), isBadElement), "rootdirectory: no element may be empty, end with a dot or contain a backslash")
+	rejectIf(root != "" && slices.ContainsFunc(strings.Split(root, "/"), isBadElement),
+		"rootdirectory: no element may be empty, end with a dot or contain a backslash")
 	rejectIf(len(root) > 256, "rootdirectory: at most 256 bytes")
 	c.validateCredentials(rejectIf)
 	rejectIf(c.Memory < 8<<20 || c.Memory > 1<<40, "memory: must be 8 MiB to 1 TiB")
@@ -150,7 +153,8 @@ func (c Config) validateCredentials(rejectIf func(invalid bool, problem string))
 	switch id := c.Credentials; id.Type {
 	case sharedKey:
 		key, err := base64.StdEncoding.DecodeString(c.AccountKey)
-		rejectIf(err != nil || len(key) == 0, "accountkey: must be an access key of the account, in Base64 as Azure shows it, not a connection string or SAS token")
+		rejectIf(err != nil || len(key) == 0,
+			"accountkey: must be an access key of the account, in Base64 as Azure shows it, not a connection string or SAS token")
 	case clientSecret:
 		rejectIf(id.TenantID == "", "credentials.tenantid: is required for the type client_secret")
 		rejectIf(id.ClientID == "", "credentials.clientid: is required for the type client_secret")
@@ -172,7 +176,7 @@ func isBadElement(e string) bool {
 // parseURL returns nil unless value is an HTTP or HTTPS URL.
 func parseURL(value string) *url.URL {
 	u, err := url.Parse(value)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil
 	}
 	return u

@@ -123,16 +123,19 @@ func connectionHint(err error) string {
 }
 
 const (
-	hintRole      = "access is denied: assign the role " + contributorRole + " to the identity; a new assignment can take 10 minutes to apply"
+	hintRole = "access is denied: assign the role " + contributorRole +
+		" to the identity; a new assignment can take 10 minutes to apply"
 	hintImmutable = "the blob, container or account has an immutability policy or a legal hold: remove it, or use another container"
 	hintToken     = "the identity's token was rejected: check that the identity and the storage account are in the same tenant"
 )
 
 // errorHints maps the error codes that affect all requests to advice for the operator.
 var errorHints = map[string]string{
-	"AuthenticationFailed": "the credentials were rejected: check accountname and accountkey (after a rotation, update it and send SIGHUP), " +
+	"AuthenticationFailed": "the credentials were rejected: " +
+		"check accountname and accountkey (after a rotation, update it and send SIGHUP), " +
 		"and this machine's clock",
-	"AuthorizationFailure": "the request was not authorized: check accountkey, and that the storage account's firewall or private endpoint " +
+	"AuthorizationFailure": "the request was not authorized: " +
+		"check accountkey, and that the storage account's firewall or private endpoint " +
 		"admits this machine",
 	"AuthorizationPermissionMismatch":    hintRole,
 	"InvalidAuthenticationInfo":          hintToken,
@@ -162,7 +165,8 @@ func Refusal(err error) string {
 		response.status == http.StatusPreconditionFailed, response.status == http.StatusRequestedRangeNotSatisfiable:
 		return ""
 	default:
-		return strings.TrimSpace(fmt.Sprintf("the store responded with status %d %s", response.status, response.code)) + ": check accountname and serviceurl"
+		summary := strings.TrimSpace(fmt.Sprintf("the store responded with status %d %s", response.status, response.code))
+		return summary + ": check accountname and serviceurl"
 	}
 }
 

@@ -25,8 +25,10 @@ const environmentPrincipal = "the service principal in the environment"
 
 // identityAdvice says what to check if a kind of identity gets no token.
 var identityAdvice = map[string]string{
-	clientSecret: "check credentials.tenantid, credentials.clientid and credentials.secret; if the secret has expired, update it and send SIGHUP",
-	workloadIdentity: "check the application's federated credential, and AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_FEDERATED_TOKEN_FILE, " +
+	clientSecret: "check credentials.tenantid, credentials.clientid and credentials.secret; " +
+		"if the secret has expired, update it and send SIGHUP",
+	workloadIdentity: "check the application's federated credential, " +
+		"and AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_FEDERATED_TOKEN_FILE, " +
 		"which the pod label azure.workload.identity/use sets",
 	managedIdentity:      "assign a managed identity to this machine; for a user-assigned one, set credentials.clientid",
 	environmentPrincipal: "check AZURE_TENANT_ID, AZURE_CLIENT_ID, and AZURE_CLIENT_SECRET or AZURE_CLIENT_CERTIFICATE_PATH",
@@ -68,7 +70,8 @@ func newIdentity(c Config, t transports) (*identity, error) {
 	id := &identity{kind: identityKind(c.Credentials.Type), timeout: c.CallTimeout * 2 / 3}
 	// Instance discovery would ask the public cloud about every other login service.
 	options := azcore.ClientOptions{Transport: t.login, Cloud: cloudOf(c.Realm), Retry: policy.RetryOptions{MaxRetries: -1}}
-	tenant, app := cmp.Or(c.Credentials.TenantID, os.Getenv("AZURE_TENANT_ID")), cmp.Or(c.Credentials.ClientID, os.Getenv("AZURE_CLIENT_ID"))
+	tenant := cmp.Or(c.Credentials.TenantID, os.Getenv("AZURE_TENANT_ID"))
+	app := cmp.Or(c.Credentials.ClientID, os.Getenv("AZURE_CLIENT_ID"))
 	var err error
 	switch id.kind {
 	case clientSecret:
@@ -77,7 +80,10 @@ func newIdentity(c Config, t transports) (*identity, error) {
 			&azidentity.ClientSecretCredentialOptions{ClientOptions: options, DisableInstanceDiscovery: true})
 	case environmentPrincipal:
 		id.secret = os.Getenv("AZURE_CLIENT_SECRET")
-		id.source, err = azidentity.NewEnvironmentCredential(&azidentity.EnvironmentCredentialOptions{ClientOptions: options, DisableInstanceDiscovery: true})
+		id.source, err = azidentity.NewEnvironmentCredential(&azidentity.EnvironmentCredentialOptions{
+			ClientOptions:            options,
+			DisableInstanceDiscovery: true,
+		})
 	case workloadIdentity:
 		if _, err = os.Stat(os.Getenv("AZURE_FEDERATED_TOKEN_FILE")); err != nil {
 			err = fmt.Errorf("find the token file: %w", err)
@@ -126,7 +132,7 @@ func (id *identity) GetToken(ctx context.Context, options policy.TokenRequestOpt
 	_ = json.Unmarshal(payload, &body) // the status alone is reported otherwise
 	err = &tokenError{id.kind, fmt.Sprintf("status %d: %s", status, id.summary(cmp.Or(body.Description, body.Message, "no reason given")))}
 	// A managed identity endpoint responds with 404 or 410 while it is being updated.
-	if isTransient(status) || id.kind == managedIdentity && (status == http.StatusNotFound || status == http.StatusGone) {
+	if isTransient(status) || (id.kind == managedIdentity && (status == http.StatusNotFound || status == http.StatusGone)) {
 		err = fmt.Errorf("%w: %w", blobs.ErrUnavailable, err)
 	}
 	return token, err

@@ -38,8 +38,9 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]s3.Findin
 	}
 	sampled := func(match func(*container.BlobItem) bool) bool { return slices.ContainsFunc(sample.items, match) }
 	addIf(err != nil, "unread", false, fmt.Sprintf("the container's settings could not be read: %v", err))
-	addIf(uploads >= BlockLifetime, "uploads", true, fmt.Sprintf("Azure discards an upload 7 days after its last block, but an upload may be idle "+
-		"for %v and then resume: such pushes fail. Set gc.uploads to less than 168h", uploads))
+	addIf(uploads >= BlockLifetime, "uploads", true,
+		fmt.Sprintf("Azure discards an upload 7 days after its last block, but an upload may be idle "+
+			"for %v and then resume: such pushes fail. Set gc.uploads to less than 168h", uploads))
 	// A policy that the container inherits from the account, or that is set on single blobs, shows only on the blobs.
 	locked := settings.immutable || sampled(isImmutable)
 	addIf(locked && !settings.versioned, "objectlock", true, "the container has an immutability policy or a legal hold, so layers "+
@@ -48,17 +49,20 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]s3.Findin
 		"cannot be deleted. Remove it from the account, the container and the blobs, or use another container")
 	addIf(settings.public, "public", false, "the container allows anonymous access, so layers and backups can be read without logging in. "+
 		"Set its access level to private")
-	addIf(settings.hierarchical, "hierarchical", false, "the storage account has a hierarchical namespace (Data Lake Storage), so deleted layers "+
-		"leave empty directories that slow down listings. Use an account without it")
-	addIf(sampled(isArchived), "transition", true, "some blobs are in the archive tier, where they cannot be read: pulls and restores fail. "+
-		"Rehydrate them, and remove the lifecycle rule that archives them")
+	addIf(settings.hierarchical, "hierarchical", false,
+		"the storage account has a hierarchical namespace (Data Lake Storage), "+
+			"so deleted layers leave empty directories that slow down listings. Use an account without it")
+	addIf(sampled(isArchived), "transition", true,
+		"some blobs are in the archive tier, where they cannot be read: pulls and restores fail. "+
+			"Rehydrate them, and remove the lifecycle rule that archives them")
 	addIf(sampled(expires), "expiration", true, "some blobs have an expiry time: layers that are in use will be LOST. Remove the expiry")
 	primary := !s.replica.Load()
 	versioned := settings.versioned || sampled(isVersion)
 	addIf(primary && versioned && !locked, "versioning", false, "the storage account keeps blob versions, so deleting layers "+
 		"frees no space unless a lifecycle rule deletes previous versions. Add such a rule, or disable versioning")
-	addIf(primary && (settings.softDelete || sampled(isDeleted)), "softdelete", false, "the storage account has soft delete for blobs, so deleted "+
-		"layers and temporary blobs are billed until its retention ends. Keep the retention short, or disable soft delete")
+	addIf(primary && (settings.softDelete || sampled(isDeleted)), "softdelete", false,
+		"the storage account has soft delete for blobs, "+
+			"so deleted layers and temporary blobs are billed until its retention ends. Keep the retention short, or disable soft delete")
 	return found, nil
 }
 

@@ -58,8 +58,9 @@ func (s *Store) listPage(ctx context.Context, r pageRequest) (p page, err error)
 
 // errHierarchical is the error of a listing that needs byte order, on an account that sorts "/" before all other characters. See
 // the remarks in https://learn.microsoft.com/en-us/rest/api/storageservices/list-blobs.
-var errHierarchical = fmt.Errorf("%w: the storage account has a hierarchical namespace, whose listings are in another order, so repositories "+
-	"would be missed: copy the blobs to an account without it, or copy the images from the running registry", blobs.ErrUnsupported)
+var errHierarchical = fmt.Errorf("%w: the storage account has a hierarchical namespace, whose listings are in another order, "+
+	"so repositories would be missed: copy the blobs to an account without it, or copy the images from the running registry",
+	blobs.ErrUnsupported)
 
 // list yields the blobs whose keys pass validate, and skips all others.
 func (s *Store) list(ctx context.Context, prefix, after string, limit int32, validate func(string) error) iter.Seq2[blobs.Object, error] {

@@ -66,7 +66,7 @@ func ifAbsent() *blob.ModifiedAccessConditions {
 
 func isConditionFailure(err error) bool {
 	response := responseOf(err)
-	return response.code == "BlobAlreadyExists" || response.status == http.StatusPreconditionFailed && response.code == "ConditionNotMet"
+	return response.code == "BlobAlreadyExists" || (response.status == http.StatusPreconditionFailed && response.code == "ConditionNotMet")
 }
 
 // putIfAbsent creates a blob. Conditional writes are not retried, because a first try whose response was lost would make the

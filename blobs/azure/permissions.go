@@ -34,7 +34,8 @@ func (s *Store) Try(ctx context.Context) s3.Trial {
 	t.try("Get User Delegation Key", func() error {
 		_, err := t.s.Presign(ctx, trialPlain, time.Minute)
 		if errors.Is(err, blobs.ErrUnsupported) { // pulls still work
-			t.skip("redirects, because the identity lacks the role " + delegatorRole + " on the storage account; the nodes serve all layers themselves")
+			t.skip("redirects, because the identity lacks the role " + delegatorRole +
+				" on the storage account; the nodes serve all layers themselves")
 			return nil
 		}
 		return err

@@ -87,7 +87,8 @@ func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.
 	err := s.call(ctx, 0, func(ctx context.Context) (err error) {
 		stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) }) // the deadline applies only to the response headers
 		defer stop()
-		out, err = s.blob(key).DownloadStream(streamCtx, &blob.DownloadStreamOptions{Range: blob.HTTPRange{Offset: offset, Count: max(length, 0)}})
+		byteRange := blob.HTTPRange{Offset: offset, Count: max(length, 0)}
+		out, err = s.blob(key).DownloadStream(streamCtx, &blob.DownloadStreamOptions{Range: byteRange})
 		return err
 	})
 	if err != nil {

@@ -114,7 +114,10 @@ func (d *delegation) keyUntil(ctx context.Context, s *Store, expiry time.Time) (
 		return nil, d.denied
 	}
 	expiry = expiry.Add(keyReuse).Truncate(time.Second)
-	period := service.KeyInfo{Start: new(time.Now().Add(-clockSkew).UTC().Format(sas.TimeFormat)), Expiry: new(expiry.Format(sas.TimeFormat))}
+	period := service.KeyInfo{
+		Start:  new(time.Now().Add(-clockSkew).UTC().Format(sas.TimeFormat)),
+		Expiry: new(expiry.Format(sas.TimeFormat)),
+	}
 	err := s.call(ctx, 0, func(ctx context.Context) error {
 		key, err := d.service.GetUserDelegationCredential(ctx, period, nil)
 		if err == nil {

@@ -97,7 +97,9 @@ func (s *Store) stage(ctx context.Context, name, id string, c objstore.Content) 
 
 // put stores c in one request if condition holds, and returns the ETag. condition may be nil. The blob is visible at once, so
 // the request has a checksum for Azure to verify. That is MD5, because Azurite rejects requests with a CRC-64.
-func (s *Store) put(ctx context.Context, call objstore.Call, name string, c objstore.Content, condition *blob.ModifiedAccessConditions) (etag string, err error) {
+func (s *Store) put(
+	ctx context.Context, call objstore.Call, name string, c objstore.Content, condition *blob.ModifiedAccessConditions,
+) (etag string, err error) {
 	err = s.send(ctx, call, c, func(ctx context.Context, body *requestBody) error {
 		sum := md5.New()
 		if _, err := io.Copy(sum, body); err != nil {

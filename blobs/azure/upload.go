@@ -120,7 +120,8 @@ func fingerprint(p blobs.Progress) string {
 // or the bytes of an attempt that was not accepted.
 func (s *Store) commitOnce(ctx context.Context, p blobs.Progress) error {
 	commitErr := s.commit(ctx, p, ifAbsent())
-	if commitErr != nil && !isConditionFailure(commitErr) && !errors.Is(commitErr, blobs.ErrNotFound) && !errors.Is(commitErr, blobs.ErrCorrupt) {
+	if commitErr != nil && !isConditionFailure(commitErr) &&
+		!errors.Is(commitErr, blobs.ErrNotFound) && !errors.Is(commitErr, blobs.ErrCorrupt) {
 		return commitErr
 	}
 	out, err := s.properties(ctx, p.MultipartKey)

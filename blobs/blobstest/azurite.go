@@ -49,7 +49,8 @@ func StartAzurite(t testing.TB) AzureServer {
 	}
 	host, port, _ := strings.Cut(address, ":")
 	// The SDK asks for a newer API version than Azurite knows. Azurite would close idle connections after 5 seconds.
-	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), binary, "--blobHost", host, "--blobPort", port, "--location", t.TempDir(),
+	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), binary,
+		"--blobHost", host, "--blobPort", port, "--location", t.TempDir(),
 		"--silent", "--disableTelemetry", "--skipApiVersionCheck", "--blobKeepAliveTimeout", "600")
 	var output strings.Builder
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "AZURITE_ACCOUNTS="+s.AccountName+":"+s.AccountKey), &output, &output
@@ -105,7 +106,12 @@ func (s AzureServer) create(ctx context.Context, path, query, blobType string, b
 	if len(body) > 0 {
 		signed[3] = strconv.Itoa(len(body))
 	}
-	for _, h := range [][2]string{{"x-ms-blob-type", blobType}, {"x-ms-date", time.Now().UTC().Format(http.TimeFormat)}, {"x-ms-version", "2021-12-02"}} {
+	signedHeaders := [][2]string{
+		{"x-ms-blob-type", blobType},
+		{"x-ms-date", time.Now().UTC().Format(http.TimeFormat)},
+		{"x-ms-version", "2021-12-02"},
+	}
+	for _, h := range signedHeaders {
 		if h[1] != "" {
 			r.Header.Set(h[0], h[1])
 			signed = append(signed, h[0]+":"+h[1])

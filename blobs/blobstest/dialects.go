@@ -54,7 +54,8 @@ var dialects = []dialect{
 		name:        "no-chunks",
 		description: "Akamai and Storj know no aws-chunked bodies, nor checksums behind them.",
 		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isChunked(r) && writeError(w, http.StatusNotImplemented, "NotImplemented", "A header you provided implies functionality that is not implemented.")
+			return isChunked(r) && writeError(w, http.StatusNotImplemented, "NotImplemented",
+				"A header you provided implies functionality that is not implemented.")
 		},
 	}, {
 		name:        "chunks-stored",
@@ -84,7 +85,8 @@ var dialects = []dialect{
 		name:        "slow-key",
 		description: "Cloudflare R2 takes one write a second to a key.",
 		onRequest: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isPut(r) && x.proxy.wasJustWritten(r.URL.Path) && writeError(w, http.StatusTooManyRequests, "TooManyRequests", "Reduce your request rate for the same object.")
+			return isPut(r) && x.proxy.wasJustWritten(r.URL.Path) &&
+				writeError(w, http.StatusTooManyRequests, "TooManyRequests", "Reduce your request rate for the same object.")
 		},
 		onResponse: func(x *exchange, resp *http.Response) error {
 			if isPut(resp.Request) && resp.StatusCode == http.StatusOK {
@@ -97,7 +99,8 @@ var dialects = []dialect{
 		description: "Backblaze B2 refuses requests with the headers of checksums.",
 		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
 			name := firstChecksumHeader(r)
-			return name != "" && writeError(w, http.StatusBadRequest, "InvalidArgument", fmt.Sprintf("Unsupported header '%s' received for this API call.", name))
+			return name != "" && writeError(w, http.StatusBadRequest, "InvalidArgument",
+				fmt.Sprintf("Unsupported header '%s' received for this API call.", name))
 		},
 	}, {
 		name:        "sums-break-signatures",
@@ -118,15 +121,17 @@ var dialects = []dialect{
 		description: "SeaweedFS 3.97 to 4.16 looks at the condition when a write begins, so that all take effect that begin together.",
 		onRequest:   checkConditionEarly,
 	}, {
-		name:        "oss-forbid-overwrite",
-		description: "Alibaba OSS rejects conditional writes (github.com/tobi/walgit/issues/67), but can create an object only if it is absent.",
+		name: "oss-forbid-overwrite",
+		description: "Alibaba OSS rejects conditional writes (github.com/tobi/walgit/issues/67), " +
+			"but can create an object only if it is absent.",
 		onRequest: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 			return rejectConditions(x, w, r) || forbidOverwrite("X-Oss-Forbid-Overwrite")(x, w, r)
 		},
 		onResponse: reportFileAlreadyExists,
 	}, {
-		name:        "cos-forbid-overwrite",
-		description: "Tencent COS can create an object only if it is absent. Its PutObject documents no other condition, so this dialect ignores them.",
+		name: "cos-forbid-overwrite",
+		description: "Tencent COS can create an object only if it is absent. " +
+			"Its PutObject documents no other condition, so this dialect ignores them.",
 		onRequest: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 			return ignoreConditions(x, w, r) || forbidOverwrite("X-Cos-Forbid-Overwrite")(x, w, r)
 		},
@@ -141,13 +146,15 @@ var dialects = []dialect{
 		name:        "encoding-changed",
 		description: "Google Cloud Storage changes Accept-Encoding before it compares signatures.",
 		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return strings.Contains(r.Header.Get("Authorization"), "accept-encoding") && writeError(w, http.StatusForbidden, "SignatureDoesNotMatch", "The signatures differ.")
+			return strings.Contains(r.Header.Get("Authorization"), "accept-encoding") &&
+				writeError(w, http.StatusForbidden, "SignatureDoesNotMatch", "The signatures differ.")
 		},
 	}, {
 		name:        "no-bulk-delete",
 		description: "Google Cloud Storage had no call that deletes several objects until 2026, and said so with 400.",
 		onRequest: func(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isDelete(r) && writeError(w, http.StatusBadRequest, "NotImplemented", "A header or query you provided requested a function that is not implemented.")
+			return isDelete(r) && writeError(w, http.StatusBadRequest, "NotImplemented",
+				"A header or query you provided requested a function that is not implemented.")
 		},
 	}, {
 		name:        "error-in-200",
@@ -192,7 +199,8 @@ var services = map[string][]string{
 	"swift":       {"plain-part-list", "no-conditions"},
 	"garage":      {"conditions-ignored"},
 	"babel": { // all dialects that can be combined and still support the ownership marker; those that reject headers come first
-		"no-sums", "range-sum", "composite-bare", "bare-etags", "need-md5", "no-chunks", "encoding-changed", "no-bulk-delete", "error-in-200", "short-pages",
+		"no-sums", "range-sum", "composite-bare", "bare-etags", "need-md5", "no-chunks",
+		"encoding-changed", "no-bulk-delete", "error-in-200", "short-pages",
 	},
 	"google": {"encoding-changed", "sums-break-signatures", "no-bulk-delete", "conditions-ignored"},
 }
@@ -218,7 +226,8 @@ func isConditional(r *http.Request) bool {
 }
 
 func rejectConditions(_ *exchange, w http.ResponseWriter, r *http.Request) bool {
-	return isConditional(r) && writeError(w, http.StatusNotImplemented, "NotImplemented", "A header you provided implies functionality that is not implemented.")
+	return isConditional(r) &&
+		writeError(w, http.StatusNotImplemented, "NotImplemented", "A header you provided implies functionality that is not implemented.")
 }
 
 func ignoreConditions(x *exchange, _ http.ResponseWriter, r *http.Request) bool {
@@ -230,13 +239,15 @@ func ignoreConditions(x *exchange, _ http.ResponseWriter, r *http.Request) bool 
 }
 
 func isChunked(r *http.Request) bool {
-	return strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") || strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked")
+	return strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") ||
+		strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked")
 }
 
 // firstChecksumHeader returns the name of the first checksum header in r, or "" if there is none.
 func firstChecksumHeader(r *http.Request) string {
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
-		if lower := strings.ToLower(name); strings.HasPrefix(lower, "x-amz-checksum-") || lower == "x-amz-sdk-checksum-algorithm" || lower == "x-amz-trailer" {
+		lower := strings.ToLower(name)
+		if strings.HasPrefix(lower, "x-amz-checksum-") || lower == "x-amz-sdk-checksum-algorithm" || lower == "x-amz-trailer" {
 			return lower
 		}
 	}
@@ -247,7 +258,8 @@ func firstChecksumHeader(r *http.Request) string {
 func writeError(w http.ResponseWriter, status int, code, message string) bool {
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
-	_, _ = fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>%s</Code><Message>%s</Message></Error>", code, message) // fails only if the client has disconnected
+	// The write fails only if the client has disconnected.
+	_, _ = fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>%s</Code><Message>%s</Message></Error>", code, message)
 	return true
 }
 
@@ -311,7 +323,8 @@ func rejectListedChecksums(x *exchange, w http.ResponseWriter, r *http.Request) 
 	}
 	body, _ := io.ReadAll(r.Body) // The real server reports an incomplete body.
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	return bytes.Contains(body, []byte("<Checksum")) && writeError(w, http.StatusBadRequest, "MalformedXML", "The XML you provided did not validate against our published schema")
+	return bytes.Contains(body, []byte("<Checksum")) &&
+		writeError(w, http.StatusBadRequest, "MalformedXML", "The XML you provided did not validate against our published schema")
 }
 
 func requireAllParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
@@ -322,7 +335,7 @@ func requireAllParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 func requireEqualParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 	sizes := completedParts(x, r)
 	for n, size := range sizes {
-		if size > sizes[0] || size < sizes[0] && n < len(sizes)-1 {
+		if size > sizes[0] || (size < sizes[0] && n < len(sizes)-1) {
 			return writeError(w, http.StatusBadRequest, "InvalidPart", "All non-trailing parts must have the same length.")
 		}
 	}
@@ -347,8 +360,9 @@ func checkConditionEarly(x *exchange, w http.ResponseWriter, r *http.Request) bo
 	}
 	if want := r.Header.Get("If-Match"); want != "" && etag == "" {
 		return writeError(w, http.StatusNotFound, "NoSuchKey", "The specified key does not exist.")
-	} else if want != "" && want != etag || want == "" && etag != "" {
-		return writeError(w, http.StatusPreconditionFailed, "PreconditionFailed", "At least one of the pre-conditions you specified did not hold")
+	} else if (want != "" && want != etag) || (want == "" && etag != "") {
+		return writeError(w, http.StatusPreconditionFailed, "PreconditionFailed",
+			"At least one of the pre-conditions you specified did not hold")
 	}
 	select { // simulates the time that the service takes to write
 	case <-time.After(raceWindow):

@@ -30,7 +30,8 @@ func reportFileAlreadyExists(_ *exchange, resp *http.Response) error {
 	if resp.StatusCode != http.StatusPreconditionFailed || !isPut(resp.Request) {
 		return nil
 	}
-	const body = "<Error><Code>FileAlreadyExists</Code><Message>The object you specified already exists and can not be overwritten.</Message></Error>"
+	const body = "<Error><Code>FileAlreadyExists</Code>" +
+		"<Message>The object you specified already exists and can not be overwritten.</Message></Error>"
 	err := resp.Body.Close()
 	resp.StatusCode, resp.Body, resp.ContentLength = http.StatusConflict, io.NopCloser(strings.NewReader(body)), int64(len(body))
 	resp.Header.Del("Content-Length")

@@ -101,7 +101,11 @@ func newGCS(t testing.TB, server *httptest.Server, more []string) *GCS {
 	identity := newGCSIdentity(t, endpoint)
 	g := &GCS{
 		GCSServer: GCSServer{Endpoint: endpoint, Bucket: "pontoon", KeyFile: identity.keyFile, identity: identity},
-		AccessKey: "GOOG1EPONTOON", SecretKey: "pontoon-secret", dir: t.TempDir(), buckets: map[string]*gcsBucket{}, serial: time.Now().UnixMicro(),
+		AccessKey: "GOOG1EPONTOON",
+		SecretKey: "pontoon-secret",
+		dir:       t.TempDir(),
+		buckets:   map[string]*gcsBucket{},
+		serial:    time.Now().UnixMicro(),
 	}
 	for _, name := range append(more, g.Bucket) {
 		g.buckets[name] = &gcsBucket{name: name, settings: "{}", objects: map[string]*gcsObject{}, uploads: map[string]*gcsUpload{}}
@@ -226,7 +230,9 @@ func (g *GCS) serve(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body) // the client could otherwise miss the response
 	if isJSON {
 		writeGCSJSON(w, e.status, map[string]any{"error": map[string]any{
-			"code": e.status, "message": e.message, "errors": []map[string]string{{"domain": "global", "reason": e.reason, "message": e.message}},
+			"code":    e.status,
+			"message": e.message,
+			"errors":  []map[string]string{{"domain": "global", "reason": e.reason, "message": e.message}},
 		}})
 		return
 	}
@@ -235,7 +241,9 @@ func (g *GCS) serve(w http.ResponseWriter, r *http.Request) {
 	writeError(w, e.status, e.code, message.String())
 }
 
-func (g *GCS) serveStorage(w http.ResponseWriter, r *http.Request, route func(*http.Request) (bucket, object string, m gcsMethod)) *gcsError {
+func (g *GCS) serveStorage(
+	w http.ResponseWriter, r *http.Request, route func(*http.Request) (bucket, object string, m gcsMethod),
+) *gcsError {
 	bucket, object, method := route(r)
 	call := &gcsCall{w: w, r: r, object: object, vendor: "X-Goog-"}
 	if e := g.authenticate(call); e != nil {
@@ -267,7 +275,8 @@ func (g *GCS) serveStorage(w http.ResponseWriter, r *http.Request, route func(*h
 // authenticate accepts a token, a signed URL or the HMAC key. Only the last allows x-amz- headers (migrating).
 func (g *GCS) authenticate(c *gcsCall) *gcsError {
 	switch r := c.r; {
-	case strings.Contains(r.Header.Get("Authorization"), "Credential="+g.AccessKey+"/") || strings.HasPrefix(r.URL.Query().Get("X-Amz-Credential"), g.AccessKey+"/"):
+	case strings.Contains(r.Header.Get("Authorization"), "Credential="+g.AccessKey+"/") ||
+		strings.HasPrefix(r.URL.Query().Get("X-Amz-Credential"), g.AccessKey+"/"):
 		c.vendor = "X-Amz-"
 		if firstChecksumHeader(r) != "" { // as in the dialect sums-break-signatures
 			return &gcsError{http.StatusForbidden, "SignatureDoesNotMatch", "forbidden", "Invalid argument."}
@@ -296,7 +305,8 @@ func (g *GCS) authorizeLocked(permission string) *gcsError {
 	if !slices.Contains(g.denied, permission) {
 		return nil
 	}
-	return &gcsError{http.StatusForbidden, "AccessDenied", "forbidden", fmt.Sprintf("%s does not have %s access to the resource.", GCSAccount, permission)}
+	message := fmt.Sprintf("%s does not have %s access to the resource.", GCSAccount, permission)
+	return &gcsError{http.StatusForbidden, "AccessDenied", "forbidden", message}
 }
 
 func writeGCSJSON(w http.ResponseWriter, status int, body any) {

@@ -87,7 +87,8 @@ func (g *GCS) commitLocked(b *gcsBucket, name string, o *gcsObject, ifGeneration
 	}
 	if e == nil && live != nil && time.Since(live.written) < time.Second {
 		g.throttled++
-		e = &gcsError{http.StatusTooManyRequests, "SlowDown", "rateLimitExceeded", "The object exceeded the rate limit for object mutation operations."}
+		const message = "The object exceeded the rate limit for object mutation operations."
+		e = &gcsError{http.StatusTooManyRequests, "SlowDown", "rateLimitExceeded", message}
 	}
 	if e != nil {
 		o.remove()

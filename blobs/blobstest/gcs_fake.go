@@ -128,7 +128,8 @@ func runFakeGCS(t testing.TB, publicHost string, buckets []string) string {
 	}
 	host, port, _ := net.SplitHostPort(address)
 	s := &Server{exited: make(chan struct{}), cmd: exec.Command(binary, //nolint:noctx // Stop kills it
-		"-backend", "memory", "-data", seed, "-scheme", "http", "-host", host, "-port", port, "-public-host", publicHost, "-log-level", "error")}
+		"-backend", "memory", "-data", seed, "-scheme", "http", "-host", host, "-port", port,
+		"-public-host", publicHost, "-log-level", "error")}
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -181,7 +181,8 @@ func (id *gcsIdentity) exchangeJWT(w http.ResponseWriter, r *http.Request) {
 
 // exchangeSubjectToken follows https://cloud.google.com/iam/docs/reference/sts/rest/v1/TopLevel/token.
 func (id *gcsIdentity) exchangeSubjectToken(w http.ResponseWriter, r *http.Request) {
-	id.grant(w, r.PostFormValue("grant_type") == "urn:ietf:params:oauth:grant-type:token-exchange" && r.PostFormValue("audience") == gcsPool &&
+	id.grant(w, r.PostFormValue("grant_type") == "urn:ietf:params:oauth:grant-type:token-exchange" &&
+		r.PostFormValue("audience") == gcsPool &&
 		r.PostFormValue("subject_token") == gcsSubjectToken && r.PostFormValue("scope") == gcsScope)
 }
 
@@ -191,7 +192,10 @@ func (id *gcsIdentity) impersonate(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	}
-	writeGCSJSON(w, http.StatusOK, map[string]string{"accessToken": id.newToken(), "expireTime": time.Now().Add(time.Hour).UTC().Format(time.RFC3339)})
+	writeGCSJSON(w, http.StatusOK, map[string]string{
+		"accessToken": id.newToken(),
+		"expireTime":  time.Now().Add(time.Hour).UTC().Format(time.RFC3339),
+	})
 }
 
 func (id *gcsIdentity) signBlob(w http.ResponseWriter, r *http.Request) {
@@ -229,7 +233,9 @@ func (id *gcsIdentity) verifyURL(r *http.Request) *gcsError {
 	date, _ := time.Parse("20060102T150405Z", query.Get("X-Goog-Date"))
 	seconds, _ := strconv.Atoi(query.Get("X-Goog-Expires"))
 	host, _, _ := net.SplitHostPort(r.Host)
-	canonical := strings.Join([]string{r.Method, r.URL.EscapedPath(), query.Encode(), "host:" + host + "\n", query.Get("X-Goog-SignedHeaders"), unsignedPayload}, "\n")
+	canonical := strings.Join([]string{
+		r.Method, r.URL.EscapedPath(), query.Encode(), "host:" + host + "\n", query.Get("X-Goog-SignedHeaders"), unsignedPayload,
+	}, "\n")
 	text := fmt.Sprintf("%s\n%s\n%s\n%x", query.Get("X-Goog-Algorithm"), query.Get("X-Goog-Date"), scope, sha256.Sum256([]byte(canonical)))
 	switch {
 	case account != GCSAccount || scope != date.Format("20060102")+"/auto/storage/goog4_request" || !id.verify(text, signature):

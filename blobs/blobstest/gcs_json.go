@@ -35,7 +35,9 @@ func (g *GCS) routeJSON(r *http.Request) (bucket, object string, m gcsMethod) {
 	case call == "DELETE" && len(path) == 3:
 		m = gcsMethod{"storage.objects.delete", "ifGenerationMatch", g.deleteObject}
 	case call == "POST" && len(path) == 8 && path[3] == "rewriteTo":
-		m = gcsMethod{"storage.objects.create", "maxBytesRewrittenPerCall rewriteToken", func(c *gcsCall) *gcsError { return g.rewrite(c, path[5], path[7]) }}
+		m = gcsMethod{"storage.objects.create", "maxBytesRewrittenPerCall rewriteToken", func(c *gcsCall) *gcsError {
+			return g.rewrite(c, path[5], path[7])
+		}}
 	}
 	return path[0], object, m
 }

@@ -302,7 +302,7 @@ func (g *GCS) listUploads(c *gcsCall) *gcsError {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for id, u := range c.bucket.uploads {
-		if strings.HasPrefix(u.name, query.Get("prefix")) && (u.name > afterKey || u.name == afterKey && afterID != "" && id > afterID) {
+		if strings.HasPrefix(u.name, query.Get("prefix")) && (u.name > afterKey || (u.name == afterKey && afterID != "" && id > afterID)) {
 			page.Upload = append(page.Upload, entry{u.name, id, u.started.UTC()})
 		}
 	}

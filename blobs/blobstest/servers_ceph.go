@@ -45,14 +45,16 @@ func startCeph(t testing.TB) S3Server {
 	conf := "--conf=" + in.write("ceph.conf", fmt.Sprintf(cephConfig, in.dir, ports[0], ports[1]))
 	in.write("osd/created", "")
 	in.write("rgw/created", "")
-	in.run("monmaptool", conf, "--create", "--addv", "a", "[v2:127.0.0.1:"+ports[0]+"]", "--fsid", "7a1f7f0e-3c53-4a55-9d3c-706f6e746f6f", "monmap")
+	in.run("monmaptool", conf, "--create", "--addv", "a", "[v2:127.0.0.1:"+ports[0]+"]",
+		"--fsid", "7a1f7f0e-3c53-4a55-9d3c-706f6e746f6f", "monmap")
 	in.run("ceph-mon", conf, "--mkfs", "-i", "a", "--monmap", "monmap")
 	in.start("ceph-mon", conf, "-d", "-i", "a", "--public-addr", "v2:127.0.0.1:"+ports[0])
 	const osd = "0d5f7f0e-3c53-4a55-9d3c-706f6e746f6f"
 	in.run("ceph", conf, "osd", "new", osd)
 	in.run("ceph-osd", conf, "--mkfs", "-i", "0", "--osd-uuid", osd)
 	in.start("ceph-osd", conf, "-d", "-i", "0")
-	in.run("radosgw-admin", conf, "user", "create", "--uid=pontoon", "--display-name=pontoon", "--access-key=pontoon", "--secret-key="+realServerSecret)
+	in.run("radosgw-admin", conf, "user", "create", "--uid=pontoon", "--display-name=pontoon",
+		"--access-key=pontoon", "--secret-key="+realServerSecret)
 	in.start("radosgw", conf, "-d")
 	return in.createBucket(ports[1], "pontoon")
 }

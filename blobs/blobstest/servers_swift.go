@@ -61,7 +61,8 @@ func startSwift(t testing.TB) S3Server {
 	t.Cleanup(func() { _ = syslog.Close() }) // never read
 	_, syslogPort, _ := net.SplitHostPort(syslog.LocalAddr().String())
 	start := func(server, port, sections string) {
-		in.start("swift-"+server+"-server", in.write(server+".conf", fmt.Sprintf(swiftDefaults, in.dir, me.Username, syslogPort, port)+sections), "--verbose")
+		settings := fmt.Sprintf(swiftDefaults, in.dir, me.Username, syslogPort, port) + sections
+		in.start("swift-"+server+"-server", in.write(server+".conf", settings), "--verbose")
 	}
 	in.write("swift.conf", "[swift-hash]\nswift_hash_path_suffix = pontoon\n")
 	in.write("devices/disk/created", "")

@@ -49,7 +49,8 @@ func testArchive(t *testing.T, f Fixture) {
 	if err := a.Put(ctx, name, Bytes(blobs.MaxArchived+1)); err == nil {
 		t.Error("an object over 16 MiB is no error")
 	}
-	for _, invalid := range []string{"", "e1/upload/attempt", "../pontoon-backup/x", "pontoon-backup/.x", "pontoon-backup//x", "_objects/x-y"} {
+	invalidNames := []string{"", "e1/upload/attempt", "../pontoon-backup/x", "pontoon-backup/.x", "pontoon-backup//x", "_objects/x-y"}
+	for _, invalid := range invalidNames {
 		if err := a.Put(ctx, invalid, nil); err == nil {
 			t.Errorf("Put of %q is no error", invalid)
 		}
@@ -88,7 +89,12 @@ func testArchiveOrder(t *testing.T, f Fixture) {
 		}
 	}
 	for prefix, want := range map[string][]string{
-		"": all, "pontoon-backup/": all[1:], "pontoon-backup/a/": inDirectory, "pontoon-backup/a": all[1:6], "pontoon-backup/c": nil, "pontoon-backup/a/y/z": all[4:5],
+		"":                     all,
+		"pontoon-backup/":      all[1:],
+		"pontoon-backup/a/":    inDirectory,
+		"pontoon-backup/a":     all[1:6],
+		"pontoon-backup/c":     nil,
+		"pontoon-backup/a/y/z": all[4:5],
 	} {
 		if got := archiveNames(ctx, t, b, prefix, ""); !slices.Equal(got, want) {
 			t.Errorf("List(%q) = %q, want %q", prefix, got, want)

@@ -25,12 +25,14 @@ func testAppendKey(t *testing.T, f Fixture) {
 		}
 		rest := content[s.From.Size:]
 		failing := make([]byte, min(len(rest), 1000)) // in the last segment, only io.EOF is missing
-		if _, err := appender.AppendKey(ctx, s, io.MultiReader(bytes.NewReader(failing), iotest.ErrReader(broken))); !errors.Is(err, broken) {
+		brokenBody := io.MultiReader(bytes.NewReader(failing), iotest.ErrReader(broken))
+		if _, err := appender.AppendKey(ctx, s, brokenBody); !errors.Is(err, broken) {
 			t.Fatalf("from %d, with a failing reader: AppendKey = %v", s.From.Size, err)
 		}
 		in := bytes.NewReader(rest)
 		p, err := appender.AppendKey(ctx, s, in)
-		if read := int64(len(rest) - in.Len()); err != nil || p.Size != s.From.Size+read || read < min(s.Length, int64(len(rest))) || read == s.Size {
+		read := int64(len(rest) - in.Len())
+		if err != nil || p.Size != s.From.Size+read || read < min(s.Length, int64(len(rest))) || read == s.Size {
 			t.Fatalf("from %d: AppendKey read %d bytes, and returned %d, %v", s.From.Size, read, p.Size, err)
 		}
 		s.From = p

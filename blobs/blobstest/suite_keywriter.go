@@ -21,7 +21,8 @@ func testPutKey(t *testing.T, f Fixture) {
 	sizes := []int64{0, 1, f.Part, f.Part + 1}
 	for i, size := range sizes {
 		key, content := blobs.Name{Epoch: "e", Upload: "u", Attempt: "a"}.Key(i), Bytes(size)
-		if err := writer.PutKey(ctx, key, size, io.MultiReader(bytes.NewReader(content), iotest.ErrReader(rejected))); !errors.Is(err, rejected) {
+		rejectedBody := io.MultiReader(bytes.NewReader(content), iotest.ErrReader(rejected))
+		if err := writer.PutKey(ctx, key, size, rejectedBody); !errors.Is(err, rejected) {
 			t.Errorf("%d bytes that end with an error: PutKey = %v", size, err)
 		}
 		if err := writer.PutKey(ctx, key, size+1, bytes.NewReader(content)); err == nil {

@@ -52,7 +52,7 @@ func testAnyChunkSize(t *testing.T, f Fixture) {
 			put(ctx, t, f.Nodes[n%len(f.Nodes)], l, data[at:end], length)
 			at = end
 		}
-		if n := len(l.Progress.Pieces); n > 8 || c.chunk == 1 && n > 1 {
+		if n := len(l.Progress.Pieces); n > 8 || (c.chunk == 1 && n > 1) {
 			t.Errorf("%d pieces for %d bytes: small chunks must not make many", n, c.total)
 		}
 		finish(ctx, t, f.Nodes[0], l, data)

@@ -31,7 +31,8 @@ type Arrival struct {
 // Arrive starts downloading a layer if the disk is usable and has space. The caller must close the result.
 func (c *Cache) Arrive(layer blobs.Layer) *Arrival {
 	a := &Arrival{c: c}
-	if _, fills := c.disk.usable(); !fills || layer.Size <= 0 || layer.Size > c.cfg.Transit || godigest.Digest(layer.Digest).Validate() != nil {
+	_, fills := c.disk.usable()
+	if !fills || layer.Size <= 0 || layer.Size > c.cfg.Transit || godigest.Digest(layer.Digest).Validate() != nil {
 		return a
 	}
 	if err := c.checkSpace(); err != nil {

@@ -98,9 +98,15 @@ func New(cfg Config) (*Cache, error) {
 		return nil, err
 	}
 	c := &Cache{
-		cfg: cfg, space: spaceOf, admitted: make(chan *fill, cfg.Fills), wake: make(chan struct{}, 1),
-		peerSlots: make(chan struct{}, maxPeerRequests), peerBackoff: map[string]time.Time{}, received: map[string]int64{}, needsPurge: true,
-		disk: disk{hook: cfg.Disk, log: cfg.Log, slots: make(chan struct{}, cfg.Fills+readSlots)},
+		cfg:         cfg,
+		space:       spaceOf,
+		admitted:    make(chan *fill, cfg.Fills),
+		wake:        make(chan struct{}, 1),
+		peerSlots:   make(chan struct{}, maxPeerRequests),
+		peerBackoff: map[string]time.Time{},
+		received:    map[string]int64{},
+		needsPurge:  true,
+		disk:        disk{hook: cfg.Disk, log: cfg.Log, slots: make(chan struct{}, cfg.Fills+readSlots)},
 	}
 	c.entries, c.requests.seed, c.limit, c.maxFiles = map[string]*entry{}, maphash.MakeSeed(), cfg.Size, maxEntries
 	c.arrivals, c.plainLRU = map[*entry]string{}, cfg.LRU
@@ -205,7 +211,7 @@ func isLostAtSource(ctx context.Context, layer blobs.Layer) bool {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	size, err := layer.Stat(ctx)
-	return errors.Is(err, blobs.ErrNotFound) || err == nil && size != layer.Size
+	return errors.Is(err, blobs.ErrNotFound) || (err == nil && size != layer.Size)
 }
 
 // Has reports whether the cache has or is filling a layer, and whether its file is complete.

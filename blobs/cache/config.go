@@ -88,7 +88,8 @@ func (c *Config) Validate() error {
 	case c.Dir == "":
 		return errors.New("cache: Dir is required")
 	case c.Size < 0 || c.Transit < 0 || c.Keep < 0 || c.Fills < 0:
-		return fmt.Errorf("cache: Size, Transit, Keep and Fills are %d, %d, %d and %d, expected 0 or more", c.Size, c.Transit, c.Keep, c.Fills)
+		return fmt.Errorf("cache: Size, Transit, Keep and Fills are %d, %d, %d and %d, expected 0 or more",
+			c.Size, c.Transit, c.Keep, c.Fills)
 	case c.Peers != nil && c.Find == nil:
 		return errors.New("cache: Find is required with Peers")
 	}

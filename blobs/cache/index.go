@@ -132,7 +132,7 @@ func (x *index) findVictims(l layout) (victims []*entry, ok bool) {
 		if isSmall && small <= 0 && bytes > 0 {
 			continue
 		}
-		if e.readers > 0 || !e.isComplete() && !e.paused || !x.plainLRU && x.requests.estimate(e.digest) > popularity {
+		if e.readers > 0 || (!e.isComplete() && !e.paused) || (!x.plainLRU && x.requests.estimate(e.digest) > popularity) {
 			skipped++
 			continue
 		}

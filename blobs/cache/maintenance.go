@@ -21,7 +21,10 @@ func (c *Cache) Tick(free int64, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.needsPurge, c.revision = c.needsPurge || revision != c.revision, revision
-	if !c.loaded || len(c.toRemove) > 0 && !time.Now().Before(c.nextSweep) || len(c.entries)+len(c.arrivals) > 0 && free < c.cfg.Keep || c.purgeDue() {
+	if !c.loaded ||
+		(len(c.toRemove) > 0 && !time.Now().Before(c.nextSweep)) ||
+		(len(c.entries)+len(c.arrivals) > 0 && free < c.cfg.Keep) ||
+		c.purgeDue() {
 		c.triggerMaintenance()
 	}
 }

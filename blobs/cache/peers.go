@@ -122,7 +122,7 @@ func (c *Cache) acquireForPeer(ctx context.Context, q Question) (_ *entry, accep
 			return nil, true
 		}
 	}
-	if e := c.entries[q.Digest]; fills && c.cfg.Find != nil && (e == nil && fillRequested || e != nil && e.paused && q.Fill) {
+	if e := c.entries[q.Digest]; fills && c.cfg.Find != nil && ((e == nil && fillRequested) || (e != nil && e.paused && q.Fill)) {
 		c.mu.Unlock()
 		layer, err := c.cfg.Find(ctx, q.Digest)
 		c.mu.Lock()
@@ -133,7 +133,7 @@ func (c *Cache) acquireForPeer(ctx context.Context, q Question) (_ *entry, accep
 		}
 	}
 	e := c.entries[q.Digest]
-	if e == nil || q.Offset < 0 || q.Offset >= e.size || !q.Fill && !e.isComplete() && (q.File != e.name || e.resumed) {
+	if e == nil || q.Offset < 0 || q.Offset >= e.size || (!q.Fill && !e.isComplete() && (q.File != e.name || e.resumed)) {
 		return nil, false
 	}
 	if q.Offset/blockSize > e.ready+catchUpBlocks { // the peer has resumed its fill far ahead of this one

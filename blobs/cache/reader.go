@@ -89,7 +89,8 @@ func (r *reader) fromFile() ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w: %w", r.layer.Digest, blobs.ErrUnavailable, err)
 	}
 	if err != nil {
-		r.c.cfg.Log.DebugContext(r.ctx, "serving a layer from the store instead of the cache", "digest", r.layer.Digest, "offset", r.pos, "why", err)
+		r.c.cfg.Log.DebugContext(r.ctx, "serving a layer from the store instead of the cache",
+			"digest", r.layer.Digest, "offset", r.pos, "why", err)
 		r.c.locked(func() { r.c.stats.Fallbacks++ })
 		r.file.close()
 		r.file = nil

@@ -57,11 +57,13 @@ func ParseRecipients(texts []string) (all []age.Recipient, err error) {
 	}
 	for i, text := range texts {
 		if strings.Contains(strings.ToUpper(text), secretPrefix) {
-			return nil, fmt.Errorf("entry %d is a secret key: list its public key, which starts with age1, and keep the secret key offline", i+1)
+			return nil, fmt.Errorf("entry %d is a secret key: list its public key, which starts with age1, and keep the secret key offline",
+				i+1)
 		}
 		parsed, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(text)))
 		if err != nil || len(parsed) != 1 {
-			return nil, fmt.Errorf("entry %d is not an age public key: expected the age1… that `pontoon snapshot keygen` or age-keygen prints; "+
+			return nil, fmt.Errorf("entry %d is not an age public key: "+
+				"expected the age1… that `pontoon snapshot keygen` or age-keygen prints; "+
 				"SSH keys and plugins are not supported", i+1)
 		}
 		all = append(all, parsed[0])

@@ -41,13 +41,15 @@ func (c Config) fetch(ctx context.Context, timeout time.Duration) (token, error)
 	defer cancel()
 	// Calls are hours apart, so connections are not kept.
 	client := awshttp.NewBuildableClient().WithTransportOptions(outbound.Configure, func(t *http.Transport) { t.DisableKeepAlives = true })
-	shared, err := config.LoadDefaultConfig(ctx, config.WithRegion(c.Region), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}))
+	shared, err := config.LoadDefaultConfig(ctx,
+		config.WithRegion(c.Region), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}))
 	if err != nil {
 		return token{}, explain("read the AWS configuration", remote.ErrDenied, err, aws.Credentials{})
 	}
 	keys, err := shared.Credentials.Retrieve(ctx)
 	if err != nil {
-		return token{}, explain("find AWS credentials in the environment, the shared files, or the role of the pod or instance", remote.ErrDenied, err, keys)
+		return token{}, explain("find AWS credentials in the environment, the shared files, or the role of the pod or instance",
+			remote.ErrDenied, err, keys)
 	}
 	_, fips := parseHost(c.URL)
 	if c.Role != "" {

@@ -13,7 +13,8 @@ var (
 	// hostPattern matches the IPv4, dual-stack and FIPS names of private registries in all partitions. See "Amazon ECR
 	// endpoints and quotas" in the AWS General Reference.
 	hostPattern = regexp.MustCompile(`^\d{12}\.dkr[.-]ecr(-fips)?\.([a-z0-9-]+)\.` +
-		`(amazonaws\.(com|com\.cn|eu)|on\.aws|on\.amazonwebservices\.com\.cn|c2s\.ic\.gov|sc2s\.sgov\.gov|csp\.hci\.ic\.gov|cloud\.adc-e\.uk)\.?$`)
+		`(amazonaws\.(com|com\.cn|eu)|on\.aws|on\.amazonwebservices\.com\.cn|` +
+		`c2s\.ic\.gov|sc2s\.sgov\.gov|csp\.hci\.ic\.gov|cloud\.adc-e\.uk)\.?$`)
 	// The region becomes part of the host names of AWS's APIs, so it must be a single label.
 	regionPattern = regexp.MustCompile(`^[a-z]{2,8}(-[a-z]{1,16}){1,3}-\d{1,2}$`)
 	rolePattern   = regexp.MustCompile(`^arn:aws[a-z-]*:iam::\d{12}:role/[!-~]{1,600}$`)
@@ -63,7 +64,8 @@ func (c Config) Resolve() (Config, error) {
 	case host == "public.ecr.aws", host == "ecr-public.aws.com":
 		err = errors.New("--ecr works only with private registries: pull from ECR Public without credentials")
 	case c.Region == "":
-		err = errors.New("the host name is not of the form ACCOUNT.dkr.ecr.REGION.amazonaws.com: correct it, or give the region with --aws-region")
+		err = errors.New("the host name is not of the form ACCOUNT.dkr.ecr.REGION.amazonaws.com: " +
+			"correct it, or give the region with --aws-region")
 	case !regionPattern.MatchString(c.Region):
 		err = fmt.Errorf("AWS region: got %.40q, expected a name such as eu-west-1", c.Region)
 	case inHost != "" && c.Region != inHost:

@@ -116,7 +116,7 @@ func (o *Old) walk(ctx context.Context, folder, prefix, after string, yield func
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case strings.HasSuffix(key, "/"):
-			if !mayContain(key, prefix) || key < after && !strings.HasPrefix(after, key) {
+			if !mayContain(key, prefix) || (key < after && !strings.HasPrefix(after, key)) {
 				continue
 			}
 			if more, err := o.walk(ctx, key, prefix, after, yield); err != nil || !more {
@@ -152,7 +152,8 @@ func (o *Old) children(folder, prefix string) (keys []string, err error) {
 		if e.Type()&iofs.ModeSymlink != 0 {
 			info, err := os.Stat(filepath.Join(o.root, key))
 			if err != nil { // a loop or an unmounted disk; skipping the link would hide its content
-				return nil, fmt.Errorf("follow the link %s: %w: %v", key, blobs.ErrUnavailable, err) //nolint:errorlint // must not match ErrNotExist
+				//nolint:errorlint // must not match ErrNotExist
+				return nil, fmt.Errorf("follow the link %s: %w: %v", key, blobs.ErrUnavailable, err)
 			}
 			isDir = info.IsDir()
 		}

@@ -66,7 +66,7 @@ func (c Config) Validate() error {
 	if c.Root == "" {
 		return errors.New("fs: root must be set to a directory")
 	}
-	if c.Perm != 0 && c.Perm&0o700 != 0o700 || c.Perm&^0o777 != 0 {
+	if (c.Perm != 0 && c.Perm&0o700 != 0o700) || c.Perm&^0o777 != 0 {
 		return fmt.Errorf("fs: perm %#o: must be within 0700 to 0777 and give the owner all permissions", c.Perm)
 	}
 	return nil

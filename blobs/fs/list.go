@@ -41,7 +41,7 @@ func (s *Store) walk(ctx context.Context, folder string, depth int, prefix, afte
 			if _, _, err := blobs.ParseKey(full + strings.Repeat("x/", 1-depth) + "x"); err != nil {
 				continue // _objects, or an unrelated directory
 			}
-			if !mayContain(full, prefix) || full < after && !strings.HasPrefix(after, full) {
+			if !mayContain(full, prefix) || (full < after && !strings.HasPrefix(after, full)) {
 				continue
 			}
 			more, err := s.walk(ctx, full, depth+1, prefix, after, yield)
@@ -57,7 +57,8 @@ func (s *Store) walk(ctx context.Context, folder string, depth int, prefix, afte
 			continue
 		}
 		info, err := s.dir().Lstat(full)
-		if errors.Is(err, iofs.ErrNotExist) || err == nil && info.IsDir() && !isLinked(full, info) { // the directory blobs.OldFolder parses as a key
+		// The directory blobs.OldFolder parses as a key.
+		if errors.Is(err, iofs.ErrNotExist) || (err == nil && info.IsDir() && !isLinked(full, info)) {
 			continue
 		}
 		if err != nil {

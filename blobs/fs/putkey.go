@@ -30,7 +30,11 @@ func (s *Store) AppendKey(ctx context.Context, segment blobs.Segment, r io.Reade
 	if _, _, err := blobs.ParseKey(segment.Key); err != nil {
 		return blobs.Progress{}, fmt.Errorf("put: %w", err)
 	}
-	p := blobs.Progress{Size: min(segment.From.Size+segment.Length, segment.Size), MultipartKey: segment.Key, MultipartID: segment.From.MultipartID}
+	p := blobs.Progress{
+		Size:         min(segment.From.Size+segment.Length, segment.Size),
+		MultipartKey: segment.Key,
+		MultipartID:  segment.From.MultipartID,
+	}
 	if p.MultipartID == "" {
 		p.MultipartID = rand.Text()
 	}

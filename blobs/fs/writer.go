@@ -277,7 +277,7 @@ func (w *writer) Close(context.Context) (blobs.Progress, error) {
 		return w.attempt.From, nil
 	}
 	// Finish seals a claimed file, because only the owner of a file can.
-	seal := !w.base.Incremental || w.attempt.Last && w.key == w.attempt.Key(0)
+	seal := !w.base.Incremental || (w.attempt.Last && w.key == w.attempt.Key(0))
 	err := w.buf.Flush()
 	if err == nil && seal {
 		err = w.f.Chmod(w.s.perm & 0o444) // FS-2

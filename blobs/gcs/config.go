@@ -62,13 +62,14 @@ func (c Config) Validate() error {
 		failed = append(failed, errors.New("gcs: keyfile and credentials: set only one of them"))
 	}
 	if u, err := url.Parse(c.endpoint()); err != nil || u.Host == "" || u.User != nil || u.Scheme+"://"+u.Host != c.endpoint() ||
-		u.Scheme != "http" && u.Scheme != "https" {
+		(u.Scheme != "http" && u.Scheme != "https") {
 		failed = append(failed, errors.New("gcs: endpoint: must be https://host or http://host:port, without a path"))
 	}
 	shared := c.forLayers()
 	shared.Bucket, shared.RegionEndpoint = "valid", defaultEndpoint
 	if err := shared.Validate(); err != nil {
-		failed = append(failed, errors.New(strings.NewReplacer("s3: maxcalls", "gcs: maxconcurrency", "s3: ", "gcs: ").Replace(err.Error())))
+		rename := strings.NewReplacer("s3: maxcalls", "gcs: maxconcurrency", "s3: ", "gcs: ")
+		failed = append(failed, errors.New(rename.Replace(err.Error())))
 	}
 	return errors.Join(failed...)
 }

@@ -94,7 +94,8 @@ func loadIdentity(c Config) (*identity, error) {
 }
 
 func parseIdentity(in io.Reader) (*identity, error) {
-	text, err := io.ReadAll(transform.NewReader(io.LimitReader(in, maxCredentials), unicode.BOMOverride(transform.Nop))) // PowerShell's > writes UTF-16
+	// PowerShell's > writes UTF-16.
+	text, err := io.ReadAll(transform.NewReader(io.LimitReader(in, maxCredentials), unicode.BOMOverride(transform.Nop)))
 	if err != nil {
 		return nil, err
 	}
@@ -145,8 +146,15 @@ func (f credentialsFile) keyIdentity() (*identity, error) {
 
 func (f credentialsFile) federatedIdentity() (*identity, error) {
 	config := externalaccount.Config{
-		Audience: f.Audience, SubjectTokenType: f.SubjectTokenType, TokenURL: f.TokenURL, ServiceAccountImpersonationURL: f.ImpersonationURL,
-		CredentialSource: f.Source, WorkforcePoolUserProject: f.UserProject, ClientID: f.ClientID, ClientSecret: f.ClientSecret, Scopes: []string{scope},
+		Audience:                       f.Audience,
+		SubjectTokenType:               f.SubjectTokenType,
+		TokenURL:                       f.TokenURL,
+		ServiceAccountImpersonationURL: f.ImpersonationURL,
+		CredentialSource:               f.Source,
+		WorkforcePoolUserProject:       f.UserProject,
+		ClientID:                       f.ClientID,
+		ClientSecret:                   f.ClientSecret,
+		Scopes:                         []string{scope},
 	}
 	if _, err := externalaccount.NewTokenSource(context.Background(), config); err != nil {
 		return nil, err
@@ -186,7 +194,8 @@ func metadataIdentity(host, iam string) *identity {
 
 // readMetadata reads an entry of the default service account, with the client that ctx holds for package oauth2.
 func readMetadata(ctx context.Context, host, entry string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+host+"/computeMetadata/v1/instance/service-accounts/default/"+entry, nil)
+	address := "http://" + host + "/computeMetadata/v1/instance/service-accounts/default/" + entry
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
 	}

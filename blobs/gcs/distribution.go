@@ -59,7 +59,8 @@ func (s *Store) rewrite(ctx context.Context, from *Store, key string, size int64
 	if err := to.Validate(); err != nil {
 		return err
 	}
-	url := fmt.Sprintf("%s/rewriteTo/b/%s/o/%s?maxBytesRewrittenPerCall=%d", from.objectURL(key), s.config.Bucket, escape(s.config.prefix()+to.Key(0)), rewriteStep)
+	url := fmt.Sprintf("%s/rewriteTo/b/%s/o/%s?maxBytesRewrittenPerCall=%d",
+		from.objectURL(key), s.config.Bucket, escape(s.config.prefix()+to.Key(0)), rewriteStep)
 	resume := ""
 	for range size/rewriteStep + spareRewrites {
 		resp, err := s.do(ctx, request{method: http.MethodPost, url: url + resume, extraTime: rewriteTime})

@@ -137,18 +137,24 @@ func printable(text string) string {
 // https://cloud.google.com/storage/docs/xml-api/reference-status.
 func parseError(r *http.Request, status int, body []byte) *apiError {
 	code, message, fromGoogle := parseErrorBody(body)
-	e := &apiError{status: status, text: fmt.Sprintf("%s responded with %s: %s", r.URL.Host, strings.TrimSpace(fmt.Sprint(status, " ", code)),
-		cmp.Or(message, http.StatusText(status)))}
+	e := &apiError{
+		status: status,
+		text: fmt.Sprintf("%s responded with %s: %s", r.URL.Host, strings.TrimSpace(fmt.Sprint(status, " ", code)),
+			cmp.Or(message, http.StatusText(status))),
+	}
 	switch lower := strings.ToLower(code + " " + message); {
-	case status == http.StatusRequestTimeout || status == http.StatusConflict || status == http.StatusTooManyRequests || status >= http.StatusInternalServerError:
+	case status == http.StatusRequestTimeout || status == http.StatusConflict ||
+		status == http.StatusTooManyRequests || status >= http.StatusInternalServerError:
 		e.kind = blobs.ErrUnavailable
 	case status == http.StatusNotFound && !fromGoogle: // a proxy's 404 must not cause a blob to be marked lost (BLOB-7)
 		e.kind = blobs.ErrUnavailable
-	case status == http.StatusNotFound && (code == "NoSuchBucket" || strings.Contains(lower, "bucket does not exist") || objectsOfBucket.MatchString(r.URL.Path)):
+	case status == http.StatusNotFound &&
+		(code == "NoSuchBucket" || strings.Contains(lower, "bucket does not exist") || objectsOfBucket.MatchString(r.URL.Path)):
 		e.kind, e.text, e.advice = s3.ErrNoBucket, r.URL.Host+" responded with 404", adviceNoBucket
 	case status == http.StatusNotFound:
 		e.kind = blobs.ErrNotFound
-	case status == http.StatusUnauthorized || slices.Contains([]string{"ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidAuthentication"}, code):
+	case status == http.StatusUnauthorized ||
+		slices.Contains([]string{"ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidAuthentication"}, code):
 		e.status = http.StatusUnauthorized
 		e.advice = "the credentials were rejected: check keyfile or credentials, or the workload identity"
 	case status == http.StatusForbidden:

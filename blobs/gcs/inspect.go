@@ -77,17 +77,28 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) (found []s3.
 	update := "`gcloud storage buckets update gs://" + s.config.Bucket
 	versionsExpire := slices.ContainsFunc(b.Lifecycle.Rule, func(r lifecycleRule) bool { return r.expiresVersions(s.config.prefix()) })
 	if b.Versioning.Enabled && !versionsExpire && !s.replica.Load() {
-		found = append(found, s3.Finding{Name: "versioning", Text: "the bucket has Object Versioning, so deleting objects frees no space. Add a lifecycle " +
-			"rule that deletes noncurrent objects, or run " + update + " --no-versioning`"})
+		found = append(found, s3.Finding{
+			Name: "versioning",
+			Text: "the bucket has Object Versioning, so deleting objects frees no space. " +
+				"Add a lifecycle rule that deletes noncurrent objects, or run " + update + " --no-versioning`",
+		})
 	}
 	if kept := time.Duration(b.SoftDeletePolicy.Seconds) * time.Second; kept > defaultSoftDelete && !s.replica.Load() {
-		found = append(found, s3.Finding{Name: "softdelete", Text: fmt.Sprintf("soft delete keeps and bills deleted layers and temporary objects for %d days. "+
-			"To shorten that, run %s --soft-delete-duration=7d`", kept/day, update)})
+		found = append(found, s3.Finding{
+			Name: "softdelete",
+			Text: fmt.Sprintf("soft delete keeps and bills deleted layers and temporary objects for %d days. "+
+				"To shorten that, run %s --soft-delete-duration=7d`", kept/day, update),
+		})
 	}
 	if b.locksObjects() {
-		found = append(found, s3.Finding{Name: "objectlock", Grave: !b.Versioning.Enabled, Text: "the bucket has a retention policy or a default hold: deleting " +
-			"objects frees no space, and without versioning the ownership marker cannot be updated, which stops garbage collection and backups. Run " +
-			update + " --clear-retention-period --no-default-event-based-hold`"})
+		found = append(found, s3.Finding{
+			Name:  "objectlock",
+			Grave: !b.Versioning.Enabled,
+			Text: "the bucket has a retention policy or a default hold: " +
+				"deleting objects frees no space, and without versioning the ownership marker cannot be updated, " +
+				"which stops garbage collection and backups. Run " +
+				update + " --clear-retention-period --no-default-event-based-hold`",
+		})
 	}
 	for n, rule := range b.Lifecycle.Rule {
 		if f, ok := s.checkRule(rule, uploads); ok {
@@ -101,7 +112,7 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) (found []s3.
 // onlyNoncurrent reports whether the rule matches no live object.
 func (r lifecycleRule) onlyNoncurrent() bool {
 	c := r.Condition
-	return c.IsLive != nil && !*c.IsLive || c.NumNewerVersions > 0 || c.DaysSinceNoncurrentTime != nil || c.NoncurrentTimeBefore != ""
+	return (c.IsLive != nil && !*c.IsLive) || c.NumNewerVersions > 0 || c.DaysSinceNoncurrentTime != nil || c.NoncurrentTimeBefore != ""
 }
 
 // expiresVersions reports whether the rule deletes the noncurrent versions of all objects under root. A deleted layer has
@@ -123,8 +134,8 @@ func (r lifecycleRule) reach(root string) (layers, backups bool) {
 	for _, prefix := range c.MatchesPrefix {
 		below, inside := strings.CutPrefix(prefix, root)
 		first, _, _ := strings.Cut(below, "/")
-		layers = layers || strings.HasPrefix(root, prefix) || inside && strings.Trim(first, "abcdefghijklmnopqrstuvwxyz0123456789") == ""
-		backups = backups || inside && (strings.HasPrefix(below, auxiliaryPrefix) || first+"/" == objectsPrefix)
+		layers = layers || strings.HasPrefix(root, prefix) || (inside && strings.Trim(first, "abcdefghijklmnopqrstuvwxyz0123456789") == "")
+		backups = backups || (inside && (strings.HasPrefix(below, auxiliaryPrefix) || first+"/" == objectsPrefix))
 	}
 	return layers, backups
 }
@@ -133,17 +144,33 @@ func (s *Store) checkRule(r lifecycleRule, uploads time.Duration) (s3.Finding, b
 	layers, backups := r.reach(s.config.prefix())
 	switch action := r.Action.Type; {
 	case action == "Delete" && layers:
-		return s3.Finding{Name: "expiration", Grave: true, Text: fmt.Sprintf("deletes live objects: layers that are in use will be LOST. Remove it, or "+
-			"limit it with matchesPrefix to names outside of the registry's %q", s.config.prefix())}, true
+		return s3.Finding{
+			Name:  "expiration",
+			Grave: true,
+			Text: fmt.Sprintf("deletes live objects: layers that are in use will be LOST. "+
+				"Remove it, or limit it with matchesPrefix to names outside of the registry's %q", s.config.prefix()),
+		}, true
 	case action == "Delete" && backups:
-		return s3.Finding{Name: "backups", Grave: true, Text: "deletes backups or the ownership marker while the registry still relies on them. Remove the " +
-			"rule: backup.keep and backup.keepfor already limit backups"}, true
+		return s3.Finding{
+			Name:  "backups",
+			Grave: true,
+			Text: "deletes backups or the ownership marker while the registry still relies on them. " +
+				"Remove the rule: backup.keep and backup.keepfor already limit backups",
+		}, true
 	case action == "AbortIncompleteMultipartUpload" && layers && time.Duration(r.Condition.Age)*day <= uploads:
-		return s3.Finding{Name: "uploads", Grave: true, Text: fmt.Sprintf("aborts uploads %d days after they began, but an upload may be idle for %v "+
-			"(gc.uploads) and then resume: such pushes fail. Set the rule to 7 days, or remove it", r.Condition.Age, uploads)}, true
-	case action == "SetStorageClass" && layers && !s.replica.Load() && slices.Contains([]string{"NEARLINE", "COLDLINE", "ARCHIVE"}, r.Action.StorageClass):
-		return s3.Finding{Name: "transition", Text: "moves layers to " + r.Action.StorageClass + ", where every read has a retrieval fee. Remove the rule " +
-			"unless old images are rarely pulled"}, true
+		return s3.Finding{
+			Name:  "uploads",
+			Grave: true,
+			Text: fmt.Sprintf("aborts uploads %d days after they began, but an upload may be idle for %v "+
+				"(gc.uploads) and then resume: such pushes fail. Set the rule to 7 days, or remove it", r.Condition.Age, uploads),
+		}, true
+	case action == "SetStorageClass" && layers && !s.replica.Load() &&
+		slices.Contains([]string{"NEARLINE", "COLDLINE", "ARCHIVE"}, r.Action.StorageClass):
+		return s3.Finding{
+			Name: "transition",
+			Text: "moves layers to " + r.Action.StorageClass + ", where every read has a retrieval fee. " +
+				"Remove the rule unless old images are rarely pulled",
+		}, true
 	}
 	return s3.Finding{}, false
 }

@@ -92,7 +92,8 @@ func (s *Store) DeleteObject(ctx context.Context, name string) error {
 	}
 	generation, err := s.generation(ctx, objectsPrefix+name)
 	if err == nil {
-		_, err = s.do(ctx, request{method: http.MethodDelete, url: s.objectURL(objectsPrefix+name) + "?ifGenerationMatch=" + escape(generation)})
+		address := s.objectURL(objectsPrefix+name) + "?ifGenerationMatch=" + escape(generation)
+		_, err = s.do(ctx, request{method: http.MethodDelete, url: address})
 	}
 	if err != nil && !errors.Is(err, blobs.ErrNotFound) {
 		return fmt.Errorf("delete %s: %w", name, err)
@@ -180,10 +181,12 @@ func (s *Store) upload(ctx context.Context, key string, body []byte, generation 
 		return "", err
 	}
 	boundary := rand.Text()
-	head := fmt.Appendf(nil, "--%s\r\nContent-Type: application/json; charset=UTF-8\r\n\r\n%s\r\n--%[1]s\r\nContent-Type: application/octet-stream\r\n\r\n", boundary, metadata)
+	head := fmt.Appendf(nil, "--%s\r\nContent-Type: application/json; charset=UTF-8\r\n\r\n%s\r\n"+
+		"--%[1]s\r\nContent-Type: application/octet-stream\r\n\r\n", boundary, metadata)
 	resp, err := s.do(ctx, request{
 		method: http.MethodPost, contentType: "multipart/related; boundary=" + boundary,
-		url:  fmt.Sprintf("%s/upload/storage/v1/b/%s/o?uploadType=multipart&ifGenerationMatch=%d", s.config.endpoint(), s.config.Bucket, generation),
+		url: fmt.Sprintf("%s/upload/storage/v1/b/%s/o?uploadType=multipart&ifGenerationMatch=%d",
+			s.config.endpoint(), s.config.Bucket, generation),
 		body: bytes.Join([][]byte{head, body, []byte("\r\n--" + boundary + "--\r\n")}, nil),
 	})
 	switch failed := statusOf(err) == http.StatusPreconditionFailed; {

@@ -113,7 +113,8 @@ func (t *trial) upload(ctx context.Context) {
 		return
 	}
 	object := t.s.config.endpoint() + t.s.xmlPath(t.folder+"upload")
-	if _, err := t.s.do(ctx, request{method: http.MethodDelete, url: object + "?uploadId=none"}); Denied(err) { // other errors concern the ID
+	// Errors other than a denial concern the upload ID.
+	if _, err := t.s.do(ctx, request{method: http.MethodDelete, url: object + "?uploadId=none"}); Denied(err) {
 		t.try("aborting multipart uploads", err)
 		t.skip("multipart uploads, because they could not be aborted")
 		return

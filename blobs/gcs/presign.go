@@ -119,7 +119,10 @@ func (s *Store) sign(ctx context.Context, id *identity, email, text string) ([]b
 		return nil, err
 	}
 	resp, err := s.send(ctx, request{
-		method: http.MethodPost, url: id.iam + "/v1/projects/-/serviceAccounts/" + url.PathEscape(email) + ":signBlob", contentType: "application/json", body: body,
+		method:      http.MethodPost,
+		url:         id.iam + "/v1/projects/-/serviceAccounts/" + url.PathEscape(email) + ":signBlob",
+		contentType: "application/json",
+		body:        body,
 	})
 	if err != nil {
 		return nil, err

@@ -92,7 +92,7 @@ func (id *identity) cached() (token string, due bool, err error) {
 	defer id.mu.Unlock()
 	now := time.Now()
 	due = !now.Before(id.nextFetch)
-	if now.Before(id.current.Expiry) || id.fetchErr == nil && !due {
+	if now.Before(id.current.Expiry) || (id.fetchErr == nil && !due) {
 		return id.current.AccessToken, due, nil
 	}
 	return "", due, id.fetchErr

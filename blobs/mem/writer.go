@@ -176,7 +176,8 @@ func (s *Store) Finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 		return blobs.Finished{}, fmt.Errorf("finish %s: %w", attempt.Key(0), err)
 	}
 	if size != p.Size {
-		return blobs.Finished{}, fmt.Errorf("finish %s: %s has %d bytes, the metadata records %d: %w", attempt.Key(0), f.Key, size, p.Size, blobs.ErrCorrupt)
+		return blobs.Finished{}, fmt.Errorf("finish %s: %s has %d bytes, the metadata records %d: %w",
+			attempt.Key(0), f.Key, size, p.Size, blobs.ErrCorrupt)
 	}
 	return f, nil
 }

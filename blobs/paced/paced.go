@@ -133,7 +133,7 @@ type stream struct {
 
 func (s *stream) Read(p []byte) (int, error) {
 	n, err := s.read(p)
-	s.failed = s.failed || err != nil && !errors.Is(err, io.EOF)
+	s.failed = s.failed || (err != nil && !errors.Is(err, io.EOF))
 	return n, err
 }
 

@@ -85,7 +85,9 @@ func (r *Reader) save(ctx context.Context, name string, s *stream, stored blobs.
 	}
 	state, err := marshaler.MarshalBinary()
 	var value bytes.Buffer
-	return err == nil && gob.NewEncoder(&value).Encode(checkpoint{stored, state, time.Now()}) == nil && r.checkpoints.Save(ctx, name, value.Bytes()) == nil
+	return err == nil &&
+		gob.NewEncoder(&value).Encode(checkpoint{stored, state, time.Now()}) == nil &&
+		r.checkpoints.Save(ctx, name, value.Bytes()) == nil
 }
 
 // forget deletes a checkpoint.

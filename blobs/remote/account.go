@@ -137,7 +137,7 @@ func (a *Account) claim(scope, refused string) (Token, <-chan struct{}) {
 func (a *Account) Offer(_ context.Context, scope string, t Token) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if cached := a.tokens[scope]; t.Life > 0 || cached != nil && cached.done != nil {
+	if cached := a.tokens[scope]; t.Life > 0 || (cached != nil && cached.done != nil) {
 		a.storeToken(scope, &cachedToken{Token: t, expires: time.Now().Add(t.Life)})
 	}
 }
@@ -160,7 +160,7 @@ func (a *Account) storeToken(scope string, cached *cachedToken) {
 	// Evict expired tokens, and arbitrary others down to half the limit. An evicted token costs only a login.
 	now := time.Now()
 	maps.DeleteFunc(a.tokens, func(s string, other *cachedToken) bool {
-		evict := other != cached && (!other.expires.After(now) || other.done == nil && a.size > maxTokenBytes/2)
+		evict := other != cached && (!other.expires.After(now) || (other.done == nil && a.size > maxTokenBytes/2))
 		if evict {
 			a.size -= other.size(s)
 		}

@@ -60,7 +60,7 @@ func (c *Client) StatBlob(ctx context.Context, repository string, d digest.Diges
 			if empty || resp.ContentLength > 0 {
 				return resp.ContentLength, nil
 			}
-		} else if empty || !isInconclusiveHead(err) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnsupported) {
+		} else if empty || (!isInconclusiveHead(err) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnsupported)) {
 			return 0, err
 		}
 	}
@@ -124,7 +124,7 @@ func (resp *response) seek(body io.Reader, offset int64) (size int64, err error)
 	var first, last int64
 	contentRange := resp.Header.Get("Content-Range")
 	size = -1 // remains -1 if the size is "*"
-	if n, _ := fmt.Sscanf(contentRange, "bytes %d-%d/%d", &first, &last, &size); n < 2 || first != offset || n == 3 && size <= first {
+	if n, _ := fmt.Sscanf(contentRange, "bytes %d-%d/%d", &first, &last, &size); n < 2 || first != offset || (n == 3 && size <= first) {
 		return 0, newError(ErrUnavailable, "asked for the bytes from %d, got the range %q", offset, contentRange)
 	}
 	return size, nil
@@ -202,7 +202,11 @@ func (c *Client) PushBlob(ctx context.Context, repository string, d digest.Diges
 	}
 	body := &upload{r: c.throttle(ctx, r), size: size}
 	_, err = c.doWrite(ctx, &request{
-		method: http.MethodPut, url: withDigest(to, d), scope: start.scope, header: http.Header{"Content-Type": {"application/octet-stream"}}, stream: body,
+		method: http.MethodPut,
+		url:    withDigest(to, d),
+		scope:  start.scope,
+		header: http.Header{"Content-Type": {"application/octet-stream"}},
+		stream: body,
 	})
 	if err == nil {
 		return nil
@@ -236,7 +240,8 @@ func withDigest(location *url.URL, d digest.Digest) *url.URL {
 func (c *Client) cancelUpload(ctx context.Context, location *url.URL, scope string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
-	_, _ = c.doWrite(ctx, &request{method: http.MethodDelete, url: location, scope: scope}) // best effort; registries expire abandoned uploads
+	// Best effort; registries expire abandoned uploads.
+	_, _ = c.doWrite(ctx, &request{method: http.MethodDelete, url: location, scope: scope})
 }
 
 // MountBlob mounts a blob into repository from the repository from of the same registry. If from is empty, the registry
@@ -298,7 +303,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	switch {
 	case err != nil && err != io.EOF:
 		u.err = err
-	case u.size >= 0 && (u.sent > u.size || err == io.EOF && u.sent < u.size):
+	case u.size >= 0 && (u.sent > u.size || (err == io.EOF && u.sent < u.size)):
 		u.err = newError(ErrCorrupt, "the blob does not have the %d bytes that were announced", u.size)
 	}
 	if err == io.EOF || u.sent == u.size {

@@ -77,7 +77,8 @@ func (e *Error) Error() string {
 
 // Is reports whether target is the error's Kind, or is ErrChanged and a precondition failed.
 func (e *Error) Is(target error) bool {
-	return target == e.Kind || target == ErrChanged && e.Status == http.StatusPreconditionFailed && e.Kind == ErrRejected && !e.unconditional
+	return target == e.Kind ||
+		(target == ErrChanged && e.Status == http.StatusPreconditionFailed && e.Kind == ErrRejected && !e.unconditional)
 }
 
 // Quote returns the text of the response body, shortened and safe to show, or "" if there was none. Unlike Message, it
@@ -120,7 +121,8 @@ func kindOf(status int, code, message string) error {
 	// with 403.
 	case status == http.StatusInsufficientStorage, status == http.StatusRequestEntityTooLarge,
 		status >= 500 && (strings.Contains(message, "no space left") || strings.Contains(message, `"err":28`)),
-		status == http.StatusForbidden && (strings.Contains(message, "quota") || strings.Contains(message, "exceed the configured upper limit")):
+		status == http.StatusForbidden &&
+			(strings.Contains(message, "quota") || strings.Contains(message, "exceed the configured upper limit")):
 		return ErrNoRoom
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		return ErrDenied

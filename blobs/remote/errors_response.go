@@ -51,7 +51,11 @@ func (resp *response) htmlError() *Error {
 }
 
 func (resp *response) pageError(body []byte) *Error {
-	e := &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: "the response is a web page, not a registry response: " + proxyAdvice}
+	e := &Error{
+		Kind:    ErrUnavailable,
+		Status:  resp.StatusCode,
+		Message: "the response is a web page, not a registry response: " + proxyAdvice,
+	}
 	e.quote = resp.quote(body)
 	if e.quote != "" {
 		e.Message += "; the page says: " + e.quote
@@ -84,7 +88,8 @@ func (resp *response) quote(body []byte) string {
 func (resp *response) redact(text string) string {
 	secrets := slices.Clone(resp.secrets)
 	for pair := range strings.SplitSeq(resp.from.RawQuery, "&") {
-		if name, value, _ := strings.Cut(pair, "="); len(value) >= minSignature && !slices.Contains([]string{"scope", "service", "digest"}, name) {
+		name, value, _ := strings.Cut(pair, "=")
+		if len(value) >= minSignature && !slices.Contains([]string{"scope", "service", "digest"}, name) {
 			decoded, _ := url.QueryUnescape(value) // empty if the value is malformed
 			secrets = append(secrets, value, decoded)
 		}
@@ -149,7 +154,7 @@ func (resp *response) readError() *Error {
 		return e
 	}
 	e.Message = resp.pageError(body).Message
-	if errors.Is(e.Kind, ErrRejected) || errors.Is(e.Kind, ErrUnsupported) && resp.method != http.MethodHead {
+	if errors.Is(e.Kind, ErrRejected) || (errors.Is(e.Kind, ErrUnsupported) && resp.method != http.MethodHead) {
 		e.Kind = ErrUnavailable
 	}
 	return e

@@ -100,7 +100,9 @@ func (c *Client) Catalog(ctx context.Context) iter.Seq2[string, error] {
 
 // listNames yields the names in a paginated listing. It skips names that do not match grammar, because they could not be
 // requested and must not reach a terminal. header, if not nil, is called for each page.
-func (c *Client) listNames(ctx context.Context, r *request, field string, grammar *regexp.Regexp, header func(http.Header), yield func(string) bool) error {
+func (c *Client) listNames(
+	ctx context.Context, r *request, field string, grammar *regexp.Regexp, header func(http.Header), yield func(string) bool,
+) error {
 	r.list = true
 	list := &nameList{field: field, grammar: grammar, header: header, yield: yield, first: map[string]bool{}}
 	get := func(query url.Values) error {
@@ -116,7 +118,8 @@ func (c *Client) listNames(ctx context.Context, r *request, field string, gramma
 		count, last := list.count, list.last
 		err = get(url.Values{"n": n, "last": {last}})
 		ignored := err == nil && list.last == last && list.lastPageSize > 0
-		if ignored || list.count == count && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) { // ECR accepts only its own cursor
+		// ECR accepts only its own cursor.
+		if ignored || (list.count == count && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported))) {
 			err = get(nil)
 			break
 		}

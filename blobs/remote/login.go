@@ -20,7 +20,7 @@ func (c *Client) Ping(ctx context.Context) (err error) {
 	switch {
 	case errors.Is(err, ErrNotFound):
 		return c.noRegistryError(e)
-	case errors.Is(err, ErrDenied) && (e.redirected || chal != nil && chal.scheme != "" && c.isAnonymous(ctx)):
+	case errors.Is(err, ErrDenied) && (e.redirected || (chal != nil && chal.scheme != "" && c.isAnonymous(ctx))):
 		_, err = c.probe(ctx)
 		return err
 	case err != nil:

@@ -22,10 +22,11 @@ const MaxManifest = 4 << 20
 const (
 	// acceptedManifestTypes lists every type, because Distribution converts manifests of types that a client omits
 	// (REMOTE-4).
-	acceptedManifestTypes = v1.MediaTypeImageIndex + ", " + v1.MediaTypeImageManifest + ", " + dockerManifestList + ", " + dockerManifest + ", */*"
-	dockerManifestList    = "application/vnd.docker.distribution.manifest.list.v2+json"
-	dockerManifest        = "application/vnd.docker.distribution.manifest.v2+json"
-	schema1               = "application/vnd.docker.distribution.manifest.v1+"
+	acceptedManifestTypes = v1.MediaTypeImageIndex + ", " + v1.MediaTypeImageManifest + ", " +
+		dockerManifestList + ", " + dockerManifest + ", */*"
+	dockerManifestList = "application/vnd.docker.distribution.manifest.list.v2+json"
+	dockerManifest     = "application/vnd.docker.distribution.manifest.v2+json"
+	schema1            = "application/vnd.docker.distribution.manifest.v1+"
 )
 
 // Manifest is a manifest exactly as the registry stores it.
@@ -178,7 +179,8 @@ func (c *Client) GetManifest(ctx context.Context, repository, ref string) (_ Man
 	defer c.wrapError(&err, "get %s", imageName(repository, ref))
 	m, err := c.getManifest(ctx, repository, ref)
 	e, ok := errors.AsType[*Error](err)
-	if tag, _ := c.tagOf.get([2]string{repository, ref}); tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
+	tag, _ := c.tagOf.get([2]string{repository, ref})
+	if tag != "" && ok && (errors.Is(e.Kind, ErrNotFound) || e.Status == http.StatusInternalServerError) {
 		if tagged, err := c.getManifest(ctx, repository, tag); err == nil && tagged.Digest.String() == ref {
 			return tagged, nil
 		}
@@ -204,7 +206,7 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 	switch {
 	case fields.SchemaVersion == 1:
 		return Manifest{}, schema1Error()
-	case !isManifest && (m.Digest == "" || len(m.Body) == 0 || isMarkup(m.Body) || got != m.Digest && json.Valid(m.Body)):
+	case !isManifest && (m.Digest == "" || len(m.Body) == 0 || isMarkup(m.Body) || (got != m.Digest && json.Valid(m.Body))):
 		return Manifest{}, resp.unexpected("a manifest", m.Body)
 	case m.Digest != "" && got != m.Digest:
 		return Manifest{}, newError(ErrCorrupt, "the manifest has the digest %s, expected %s", got, m.Digest)
@@ -240,7 +242,7 @@ func (c *Client) checkPrecondition(ctx context.Context, repository, ref string, 
 		e.unconditional = false
 	case expected != "" || c.header.Get("If-None-Match") != "":
 		now, lookupErr := c.withoutHeaders().HeadManifest(ctx, repository, ref)
-		e.unconditional = lookupErr != nil && !errors.Is(lookupErr, ErrNotFound) || now.Digest.String() == expected
+		e.unconditional = (lookupErr != nil && !errors.Is(lookupErr, ErrNotFound)) || now.Digest.String() == expected
 	}
 	return err
 }
@@ -258,7 +260,8 @@ func (c *Client) PutTag(ctx context.Context, repository, tag string, m Manifest,
 
 func (c *Client) putManifest(ctx context.Context, repository, ref string, m Manifest) (*response, error) {
 	var tag url.Values
-	if !isDigest(ref) && m.Digest.Validate() == nil && m.Digest.Algorithm() != digest.Canonical { // a push by tag would assign a SHA-256 digest
+	// A push by tag would assign a SHA-256 digest.
+	if !isDigest(ref) && m.Digest.Validate() == nil && m.Digest.Algorithm() != digest.Canonical {
 		tag, ref = url.Values{"tag": {ref}}, m.Digest.String()
 	}
 	r, err := c.newRequest(http.MethodPut, repository, "manifests", ref)

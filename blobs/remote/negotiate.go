@@ -79,7 +79,9 @@ func (n *negotiation) attempt(ctx context.Context) (_ *response, again bool, err
 	case errors.Is(e.Kind, ErrNotFound):
 		return nil, false, n.confirmNotFound(ctx, resp, e)
 	case !n.adapt(ctx, resp, e, creds):
-		e.needsScope = slices.ContainsFunc(strings.Fields(n.chal.scope), func(scope string) bool { return !strings.HasSuffix(scope, ":pull") })
+		e.needsScope = slices.ContainsFunc(strings.Fields(n.chal.scope), func(scope string) bool {
+			return !strings.HasSuffix(scope, ":pull")
+		})
 		return nil, false, e
 	case n.r.stream != nil: // prepare the credentials for the caller's retry
 		if _, err := n.authenticate(ctx, n.chal, n.refused); err != nil {
@@ -222,7 +224,7 @@ func (c *Client) answerRedirectTarget(ctx context.Context, r *request, resp *res
 	var creds credentials
 	for range 2 { // the first token may come from the cache and have expired
 		chal, code := parseChallenge(resp.Header)
-		if e.Status != http.StatusUnauthorized || chal.scheme != bearer || !r.isRead() || code == insufficientScope && creds.token != "" {
+		if e.Status != http.StatusUnauthorized || chal.scheme != bearer || !r.isRead() || (code == insufficientScope && creds.token != "") {
 			break
 		}
 		redirected := *r

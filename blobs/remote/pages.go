@@ -49,7 +49,8 @@ func (c *Client) forEachPage(ctx context.Context, r request, continued bool, rea
 	links, bodies := map[[sha256.Size]byte]bool{}, map[[sha256.Size]byte]bool{}
 	for len(links) < maxPages {
 		resp, body, err := c.getPage(ctx, &r, continued)
-		if r.url.Path != own.Path && own.RawQuery != "" && ctx.Err() == nil && !errors.Is(err, ErrLimited) && (err != nil || isMarkup(body)) {
+		if r.url.Path != own.Path && own.RawQuery != "" && ctx.Err() == nil &&
+			!errors.Is(err, ErrLimited) && (err != nil || isMarkup(body)) {
 			r.url = &own // the link's path does not work, but its query may
 			resp, body, err = c.getPage(ctx, &r, continued)
 		}
@@ -106,7 +107,8 @@ func (c *Client) getPage(ctx context.Context, r *request, retry bool) (resp *res
 			body, err = resp.read(maxPage)
 		}
 		wait := max(RetryAfter(err), firstPageDelay<<min(retries, maxPageRetries))
-		transient := errors.Is(err, ErrLimited) && retries < 2*maxPageRetries || errors.Is(err, ErrUnavailable) && retries < maxPageRetries
+		transient := (errors.Is(err, ErrLimited) && retries < 2*maxPageRetries) ||
+			(errors.Is(err, ErrUnavailable) && retries < maxPageRetries)
 		if !retry || !transient || time.Until(end) < wait {
 			return resp, body, err
 		}

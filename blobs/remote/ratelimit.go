@@ -39,7 +39,13 @@ func (c *Client) waitForLimits(ctx context.Context, cost Cost) error {
 			c.updateBudget(turn.Budget)
 		}
 		if turn.Refused {
-			return &Error{Kind: ErrLimited, Wait: turn.Wait, unsent: true, Message: "request not sent: the request rate limit is exhausted for " + (turn.Wait + time.Second - 1).Truncate(time.Second).String()}
+			rounded := (turn.Wait + time.Second - 1).Truncate(time.Second).String()
+			return &Error{
+				Kind:    ErrLimited,
+				Wait:    turn.Wait,
+				unsent:  true,
+				Message: "request not sent: the request rate limit is exhausted for " + rounded,
+			}
 		}
 		if turn.Wait > 0 {
 			select {
@@ -70,7 +76,7 @@ func (c *Client) recordRateLimit(ctx context.Context, res *http.Response, r *req
 	}
 	// The pull limit does not affect HEAD requests or blobs. Neither does a limit on lists, which Quay reports without
 	// Retry-After. If that limit applies to all requests after all, the next request gets 429 too.
-	limitsOneKind := r.pull && exhausted || r.list && wait == 0
+	limitsOneKind := (r.pull && exhausted) || (r.list && wait == 0)
 	if res.StatusCode == http.StatusTooManyRequests && !limitsOneKind {
 		b.Until = now.Add(cmp.Or(wait, defaultRetryAfter))
 	}
@@ -113,7 +119,7 @@ type throttledReader struct {
 func (r *throttledReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p[:min(int64(len(p)), r.portion-r.uncharged)])
 	r.uncharged += int64(n)
-	if r.uncharged == r.portion || r.uncharged > 0 && err != nil {
+	if r.uncharged == r.portion || (r.uncharged > 0 && err != nil) {
 		err, r.uncharged = cmp.Or(r.charge(r.uncharged), err), 0
 	}
 	return n, err

@@ -69,7 +69,7 @@ func (c *Client) requestReferrers(ctx context.Context, repository string, d dige
 			return tooManyValuesError()
 		}
 		var page v1.Index
-		if json.Unmarshal(trimBOM(body), &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
+		if json.Unmarshal(trimBOM(body), &page) != nil || (page.SchemaVersion == 0 && page.Manifests == nil) {
 			return resp.unexpected("an index", body)
 		}
 		size += len(body)
@@ -80,7 +80,7 @@ func (c *Client) requestReferrers(ctx context.Context, repository string, d dige
 		found = append(found, page.Manifests...)
 		return nil
 	})
-	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (errors.Is(e.Kind, ErrNotFound) || r.optional && isUnknownRoute(e)) {
+	if e, ok := errors.AsType[*Error](err); ok && size == 0 && (errors.Is(e.Kind, ErrNotFound) || (r.optional && isUnknownRoute(e))) {
 		if e.Status == http.StatusUnauthorized {
 			c.referrersDenied.Store(true)
 		}
@@ -95,10 +95,11 @@ func isUnknownRoute(e *Error) bool {
 	if e.fromTokenServer || e.needsScope {
 		return false
 	}
-	return e.foreign || slices.Contains([]int{
+	statuses := []int{
 		http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
 		http.StatusNotAcceptable, http.StatusGone, http.StatusUnprocessableEntity, http.StatusNotImplemented,
-	}, e.Status) && !errors.Is(e.Kind, ErrLimited)
+	}
+	return e.foreign || (slices.Contains(statuses, e.Status) && !errors.Is(e.Kind, ErrLimited))
 }
 
 // servesPageForAnyRoute reports whether the server responds with a web page to a route that no registry has, as a web

@@ -72,7 +72,8 @@ type response struct {
 // permissions, unless it is a 404 or a denial from another registry for the same request: registry.k8s.io redirects all
 // requests.
 func (resp *response) redirectedError(e *Error, requested *url.URL) *Error {
-	fromRegistry := strings.Contains(resp.from.Path, "/v2/") && path.Base(resp.from.Path) == path.Base(requested.Path) && resp.isFromRegistry(e)
+	fromRegistry := strings.Contains(resp.from.Path, "/v2/") &&
+		path.Base(resp.from.Path) == path.Base(requested.Path) && resp.isFromRegistry(e)
 	denied := errors.Is(e.Kind, ErrDenied) && resp.isRegistryChallenge()
 	e.redirected, e.foreign = true, !fromRegistry && !denied && !e.fromTokenServer && e.Status < http.StatusInternalServerError
 	if !denied && !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !fromRegistry) {
@@ -125,7 +126,8 @@ func (c *Client) follow(ctx context.Context, r *request, creds credentials) (*re
 	to, origin := r.url, cmp.Or(creds.origin, c.root)
 	for hop := range maxRedirects {
 		if to.Scheme != "https" && to.Scheme != c.root.Scheme {
-			return nil, newError(ErrUnavailable, "the registry redirects to %s://%s, which is not HTTPS: if it is behind a proxy, configure its public URL", to.Scheme, to.Host)
+			return nil, newError(ErrUnavailable, "the registry redirects to %s://%s, which is not HTTPS: "+
+				"if it is behind a proxy, configure its public URL", to.Scheme, to.Host)
 		}
 		if !sameOrigin(to, origin) {
 			creds.header = ""
@@ -148,7 +150,12 @@ func (c *Client) follow(ctx context.Context, r *request, creds credentials) (*re
 			return nil, err
 		}
 		if resp.StatusCode == http.StatusSeeOther && r.leavesForWebsite(to) { // GHCR's redirect to github.com, which a firewall may block
-			return nil, &Error{Kind: ErrUnavailable, Status: resp.StatusCode, Message: sanitize("redirected to a page at " + to.Host), foreign: true}
+			return nil, &Error{
+				Kind:    ErrUnavailable,
+				Status:  resp.StatusCode,
+				Message: sanitize("redirected to a page at " + to.Host),
+				foreign: true,
+			}
 		}
 	}
 	return nil, newError(ErrUnavailable, "redirected %d times", maxRedirects)
@@ -157,7 +164,8 @@ func (c *Client) follow(ctx context.Context, r *request, creds credentials) (*re
 // leavesForWebsite reports whether a redirect of an optional route leads to something other than that route.
 func (r *request) leavesForWebsite(to *url.URL) bool {
 	route := "/" + path.Base(path.Dir(r.url.Path)) + "/" + path.Base(r.url.Path)
-	return r.optional && !sameOrigin(to, r.url) && (!strings.HasSuffix(to.Path, route) || strings.Contains(strings.ToUpper(to.RawPath), "%2F"))
+	return r.optional && !sameOrigin(to, r.url) &&
+		(!strings.HasSuffix(to.Path, route) || strings.Contains(strings.ToUpper(to.RawPath), "%2F"))
 }
 
 func (r *request) canRedirect(status int) bool {
@@ -248,7 +256,8 @@ func (resp *response) location() (*url.URL, error) {
 func isMisaddressedUpload(location, from *url.URL) bool {
 	lostTLS := location.Scheme == "http" && from.Scheme == "https"
 	lostPort := location.Scheme == from.Scheme && location.Port() == ""
-	return (lostTLS || lostPort) && strings.EqualFold(location.Hostname(), from.Hostname()) && strings.Contains(location.Path, "/blobs/uploads/")
+	return (lostTLS || lostPort) && strings.EqualFold(location.Hostname(), from.Hostname()) &&
+		strings.Contains(location.Path, "/blobs/uploads/")
 }
 
 // read returns the body and closes it. If the body has more than limit bytes, it returns the first ones and an error.

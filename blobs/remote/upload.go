@@ -65,7 +65,7 @@ type UploadSession struct {
 // if the registry rejects or mishandles chunks. After a transient error, a later call can continue the saved session.
 func (u *Uploader) Upload(ctx context.Context, blob Upload) error {
 	c := u.client
-	if blob.Size <= minChunk || u.noChunks.Load() && blob.Session.Location == "" {
+	if blob.Size <= minChunk || (u.noChunks.Load() && blob.Session.Location == "") {
 		return c.pushWhole(ctx, blob)
 	}
 	start, err := c.newUploadRequest(blob.Repository, blob.Digest)
@@ -135,7 +135,8 @@ func isOutage(err error) bool {
 	switch statusOf(err) {
 	case 0:
 		return err != nil && !errors.Is(err, ErrCorrupt)
-	case http.StatusUnauthorized, http.StatusRequestTimeout, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+	case http.StatusUnauthorized, http.StatusRequestTimeout,
+		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
 	}
 	return errors.Is(err, ErrLimited)
@@ -342,7 +343,13 @@ func (s *chunkedUpload) sendChunk(ctx context.Context, length int64, last bool) 
 		return nil, err
 	}
 	body := &upload{r: s.client.throttle(ctx, io.LimitReader(content, length)), size: length}
-	r := &request{method: http.MethodPatch, url: s.location, scope: s.start.scope, header: http.Header{"Content-Type": {"application/octet-stream"}}, stream: body}
+	r := &request{
+		method: http.MethodPatch,
+		url:    s.location,
+		scope:  s.start.scope,
+		header: http.Header{"Content-Type": {"application/octet-stream"}},
+		stream: body,
+	}
 	if length > 0 {
 		r.header.Set("Content-Range", fmt.Sprintf("%d-%d", s.offset, s.offset+length-1))
 	}

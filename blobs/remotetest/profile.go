@@ -84,7 +84,7 @@ func (c *call) downloadID() string { return hex.EncodeToString([]byte(c.name + "
 // fails if a client sends them there.
 func (c *call) serveDownload() http.HandlerFunc {
 	id, err := hex.DecodeString(path.Base(c.req.URL.Path))
-	if err != nil || c.req.Host == "storage.test" && c.req.Header.Get("Authorization") != "" {
+	if err != nil || (c.req.Host == "storage.test" && c.req.Header.Get("Authorization") != "") {
 		return reply(http.StatusBadRequest, "application/xml", []byte("<Error><Code>InvalidArgument</Code></Error>"))
 	}
 	c.name, c.ref, _ = strings.Cut(string(id), "@")

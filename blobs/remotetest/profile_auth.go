@@ -75,7 +75,7 @@ func (c *call) issueToken() http.HandlerFunc {
 		}
 	}
 	grants := slices.DeleteFunc(splitScopes(scopes), func(scope string) bool {
-		return !isUser && !c.anonymousMay(scope) || scope == catalogScope && rules.noCatalogScope
+		return (!isUser && !c.anonymousMay(scope)) || (scope == catalogScope && rules.noCatalogScope)
 	})
 	if isUser {
 		grants = append(grants, userGrant)
@@ -122,7 +122,7 @@ func (c *call) neededScopes() (scopes []string) {
 // authorize returns the challenge for a request to a profile, or nil if the request may proceed.
 func (c *call) authorize() http.HandlerFunc {
 	rules := c.options.Profile.auth
-	if c.kind == "" || rules.acceptsBasic && c.isUser() {
+	if c.kind == "" || (rules.acceptsBasic && c.isUser()) {
 		return nil
 	}
 	needed := c.neededScopes()

@@ -30,7 +30,8 @@ var DockerHub = &Profile{
 		switch {
 		case c.deletesTag():
 			return unsupported()
-		case c.is(http.MethodDelete, kindManifest) && slices.Contains(slices.Collect(maps.Values(c.find(c.name).tags)), digest.Digest(c.ref)):
+		case c.is(http.MethodDelete, kindManifest) &&
+			slices.Contains(slices.Collect(maps.Values(c.find(c.name).tags)), digest.Digest(c.ref)):
 			return errorHandler(http.StatusForbidden, "DENIED")
 		case c.kind == kindManifest && c.isRead() && exists && strings.HasPrefix(c.name, "verified/"):
 			return c.sendManifest(m)
@@ -115,12 +116,14 @@ var ECR = &Profile{
 	serve: func(c *call) http.HandlerFunc {
 		switch {
 		case c.name != "" && c.repositories[c.name] == nil:
-			return errorHandlerWithMessage(http.StatusNotFound, "NAME_UNKNOWN", fmt.Sprintf("The repository with name '%s' does not exist in the registry", c.name))
+			return errorHandlerWithMessage(http.StatusNotFound, "NAME_UNKNOWN",
+				fmt.Sprintf("The repository with name '%s' does not exist in the registry", c.name))
 		case c.isListing():
 			return ecrListing(c)
 		case c.overwritesImmutableTag():
 			return errorHandlerWithMessage(http.StatusBadRequest, "TAG_INVALID",
-				fmt.Sprintf("The image tag '%s' already exists in the '%s' repository and cannot be overwritten because the repository is immutable.", c.ref, c.name))
+				fmt.Sprintf("The image tag '%s' already exists in the '%s' repository "+
+					"and cannot be overwritten because the repository is immutable.", c.ref, c.name))
 		case c.session() != nil:
 			return ecrUpload(c, c.session())
 		}
@@ -130,7 +133,8 @@ var ECR = &Profile{
 
 func ecrListing(c *call) http.HandlerFunc {
 	if n, err := strconv.Atoi(c.req.URL.Query().Get("n")); err == nil && n > 1000 {
-		return errorHandlerWithMessage(http.StatusMethodNotAllowed, "UNSUPPORTED", "Invalid parameter at 'maxResults': must be less than or equal to 1000")
+		return errorHandlerWithMessage(http.StatusMethodNotAllowed, "UNSUPPORTED",
+			"Invalid parameter at 'maxResults': must be less than or equal to 1000")
 	}
 	listing := c.opaquePage("last")
 	return func(w http.ResponseWriter, req *http.Request) { listing(plainText{w}, req) }
@@ -158,7 +162,8 @@ func ecrUpload(c *call, u *upload) http.HandlerFunc {
 			allButLast = u.chunks[:len(u.chunks)-1]
 		}
 		if slices.ContainsFunc(allButLast, func(size int) bool { return size < 5<<20 }) {
-			return errorHandlerWithMessage(http.StatusBadRequest, "BLOB_UPLOAD_INVALID", "All layer parts except the last part should be at least 5MB")
+			return errorHandlerWithMessage(http.StatusBadRequest, "BLOB_UPLOAD_INVALID",
+				"All layer parts except the last part should be at least 5MB")
 		}
 	}
 	return nil
@@ -214,7 +219,7 @@ var ArtifactRegistry = &Profile{
 			c.kind, c.name, c.ref = kindUpload, u.repository, path.Base(c.req.URL.Path)
 		}
 		switch u := c.session(); {
-		case u != nil && (c.isRead() || len(u.chunks) > 0 && len(c.body) > 0):
+		case u != nil && (c.isRead() || (len(u.chunks) > 0 && len(c.body) > 0)):
 			return reply(http.StatusMethodNotAllowed, "", nil)
 		case c.kind == kindUpload:
 			response := c.serve()

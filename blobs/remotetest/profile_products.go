@@ -33,7 +33,8 @@ var Quay = &Profile{
 		tokenPath: "/v2/auth",
 		rejectToken: func(scopes []string, isUser bool) http.HandlerFunc {
 			if i := slices.IndexFunc(scopes, func(scope string) bool { return !quayScope.MatchString(scope) }); i >= 0 {
-				return errorHandlerWithMessage(http.StatusBadRequest, "INVALID_REQUEST", "Unable to decode repository and actions: "+scopes[i])
+				return errorHandlerWithMessage(http.StatusBadRequest, "INVALID_REQUEST",
+					"Unable to decode repository and actions: "+scopes[i])
 			}
 			return rejectAnonymousLogin(scopes, isUser)
 		},
@@ -170,9 +171,11 @@ func serveHarbor(c *call) http.HandlerFunc {
 	case c.deletesTag():
 		return errorHandlerWithMessage(http.StatusBadRequest, "UNSUPPORTED", "unsupported digest "+c.ref)
 	case c.overwritesImmutableTag():
-		return errorHandlerWithMessage(http.StatusPreconditionFailed, "PRECONDITION", fmt.Sprintf("'%s:%s' configured as immutable", c.name, c.ref))
+		return errorHandlerWithMessage(http.StatusPreconditionFailed, "PRECONDITION",
+			fmt.Sprintf("'%s:%s' configured as immutable", c.name, c.ref))
 	case c.kind == kindManifest && c.isRead() && c.blocked[m.Digest]:
-		return errorHandlerWithMessage(http.StatusPreconditionFailed, "PROJECTPOLICYVIOLATION", "current image cannot be pulled due to configured policy")
+		return errorHandlerWithMessage(http.StatusPreconditionFailed, "PROJECTPOLICYVIOLATION",
+			"current image cannot be pulled due to configured policy")
 	}
 	return nil
 }

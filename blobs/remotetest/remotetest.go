@@ -161,7 +161,11 @@ func (r *Registry) addImageManifest(repo, tag string, m v1.Manifest) Image {
 }
 
 func encodeIndex(children []v1.Descriptor) []byte {
-	return encode(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: append([]v1.Descriptor{}, children...)})
+	return encode(v1.Index{
+		Versioned: specs.Versioned{SchemaVersion: 2},
+		MediaType: v1.MediaTypeImageIndex,
+		Manifests: append([]v1.Descriptor{}, children...),
+	})
 }
 
 // AddIndex stores an index without checking that its children exist.
@@ -175,7 +179,12 @@ func (r *Registry) AddIndex(repo, tag string, children ...v1.Descriptor) Image {
 func (r *Registry) AddReferrer(repo string, subject v1.Descriptor, artifactType string, payload []byte) Image {
 	config := r.AddBlob(repo, []byte("{}"))
 	config.MediaType = v1.MediaTypeEmptyJSON
-	image := r.addImageManifest(repo, "", v1.Manifest{ArtifactType: artifactType, Config: config, Layers: []v1.Descriptor{r.AddBlob(repo, payload)}, Subject: &subject})
+	image := r.addImageManifest(repo, "", v1.Manifest{
+		ArtifactType: artifactType,
+		Config:       config,
+		Layers:       []v1.Descriptor{r.AddBlob(repo, payload)},
+		Subject:      &subject,
+	})
 	defer r.lock()()
 	if p := r.findOrCreate(repo); r.options.NoReferrers {
 		body := encodeIndex(p.referrers(subject.Digest))

@@ -121,14 +121,14 @@ func (r *Registry) admit(req *http.Request) (Fault, http.HandlerFunc) {
 
 func (r *Registry) hasValidPassword(req *http.Request) bool {
 	user, password, _ := req.BasicAuth()
-	return r.options.User == "" || user == r.options.User && password == r.options.Password
+	return r.options.User == "" || (user == r.options.User && password == r.options.Password)
 }
 
 func (r *Registry) challenge(req *http.Request) http.HandlerFunc {
 	if r.options.Profile != nil {
 		return r.parse(req).authorize()
 	}
-	if req.URL.Path == "/token" || !r.options.Tokens && r.hasValidPassword(req) {
+	if req.URL.Path == "/token" || (!r.options.Tokens && r.hasValidPassword(req)) {
 		return nil
 	}
 	challenge := `Basic realm="remotetest"`

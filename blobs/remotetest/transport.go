@@ -31,7 +31,12 @@ func (t handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	pipeReader, pipeWriter := io.Pipe()
 	context.AfterFunc(ctx, func() { pipeWriter.CloseWithError(ctx.Err()) })
-	w := &pipeResponseWriter{header: http.Header{}, body: pipeWriter, head: req.Method == http.MethodHead, response: make(chan *http.Response, 1)}
+	w := &pipeResponseWriter{
+		header:   http.Header{},
+		body:     pipeWriter,
+		head:     req.Method == http.MethodHead,
+		response: make(chan *http.Response, 1),
+	}
 	go w.serve(t.handler, in)
 	select {
 	case res := <-w.response:
@@ -95,7 +100,14 @@ func (w *pipeResponseWriter) WriteHeader(status int) {
 	if err != nil {
 		length = -1
 	}
-	w.response <- &http.Response{StatusCode: status, Status: http.StatusText(status), Header: w.header.Clone(), ContentLength: length, ProtoMajor: 1, ProtoMinor: 1}
+	w.response <- &http.Response{
+		StatusCode:    status,
+		Status:        http.StatusText(status),
+		Header:        w.header.Clone(),
+		ContentLength: length,
+		ProtoMajor:    1,
+		ProtoMinor:    1,
+	}
 }
 
 func (w *pipeResponseWriter) Write(p []byte) (int, error) {

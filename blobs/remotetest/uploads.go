@@ -69,7 +69,7 @@ func (c *call) continues(u *upload) bool {
 		return false
 	}
 	start, end, ok := c.contentRange()
-	return c.req.Header.Get("Content-Range") == "" || ok && start == len(u.data) && end-start+1 == len(c.body)
+	return c.req.Header.Get("Content-Range") == "" || (ok && start == len(u.data) && end-start+1 == len(c.body))
 }
 
 func (c *call) locationHasState() bool {

@@ -89,7 +89,7 @@ func (b *bucket) detectAddressing(ctx context.Context) {
 	// If neither style works, choose the one that gives the caller the more useful error: virtual-hosted style if that
 	// host responded, and path style otherwise.
 	_, status := codeOf(err)
-	a.inPath.Store(!inHost && (inPath || err != nil && (status == 0 || status >= http.StatusInternalServerError)))
+	a.inPath.Store(!inHost && (inPath || (err != nil && (status == 0 || status >= http.StatusInternalServerError))))
 	a.detected.Store(inHost || inPath)
 	a.nextProbe = time.Now().Add(addressingRetryInterval)
 }

@@ -80,7 +80,8 @@ func (b *bucket) list(ctx context.Context, prefix, after string, valid func(stri
 			}
 			for _, o := range page.Contents {
 				key, ok := b.relativeKey(o.Key, valid)
-				if ok && strings.HasPrefix(key, prefix) && !yield(blobs.Object{Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified)}, nil) {
+				if ok && strings.HasPrefix(key, prefix) &&
+					!yield(blobs.Object{Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified)}, nil) {
 					return
 				}
 			}

@@ -72,7 +72,7 @@ func translateError(ctx context.Context, err error) error {
 	if kind := sentinelFor(code, status); kind != nil {
 		return fmt.Errorf("%w: %w", kind, err)
 	}
-	if code == "" && (status == 0 || status < http.StatusMultipleChoices && !isMalformedResponse(err)) {
+	if code == "" && (status == 0 || (status < http.StatusMultipleChoices && !isMalformedResponse(err))) {
 		return fmt.Errorf("%w: %w%s", blobs.ErrUnavailable, err, connectionHint(err)) // no connection, no response or a truncated response
 	}
 	return err
@@ -130,7 +130,8 @@ func sentinelFor(code string, status int) error {
 		return blobs.ErrUnsupported
 	}
 	switch {
-	case status == http.StatusNotFound && (code == "" || code == "NotFound" || code == "UnknownError"): // the SDK substitutes these for a missing code
+	case status == http.StatusNotFound && (code == "" || code == "NotFound" || code == "UnknownError"):
+		// The SDK substitutes these for a missing code.
 		return errForeign404
 	case status == http.StatusInsufficientStorage:
 		return blobs.ErrNoRoom

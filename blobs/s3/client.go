@@ -58,7 +58,11 @@ func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) 
 			so.MaxAttempts = c.MaxAttempts
 			so.MaxBackoff = 3 * time.Second
 			so.Retryables = append(so.Retryables, retry.RetryableErrorCode{Codes: map[string]struct{}{"IncompleteBody": {}}})
-			so.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(skipPermanentErrors), retry.IsErrorRetryableFunc(retryForbiddenHead)}, so.Retryables...)
+			checks := []retry.IsErrorRetryable{
+				retry.IsErrorRetryableFunc(skipPermanentErrors),
+				retry.IsErrorRetryableFunc(retryForbiddenHead),
+			}
+			so.Retryables = append(checks, so.Retryables...)
 		}), onRetry: c.Repeated}
 		o.DisableLogOutputChecksumValidationSkipped = true
 		if c.Checksums == "required" {

@@ -55,7 +55,8 @@ func addCompatMiddleware(stack *middleware.Stack) error {
 			return fmt.Errorf("frame %s: %w", stack.ID(), err)
 		}
 	}
-	if err := stack.Finalize.Add(middleware.FinalizeMiddlewareFunc("AskBeforeABodyIsSentAgain", awaitContinueOnRetry), middleware.After); err != nil {
+	awaitContinue := middleware.FinalizeMiddlewareFunc("AskBeforeABodyIsSentAgain", awaitContinueOnRetry)
+	if err := stack.Finalize.Add(awaitContinue, middleware.After); err != nil {
 		return fmt.Errorf("frame %s: %w", stack.ID(), err)
 	}
 	if stack.ID() == "CompleteMultipartUpload" { // the only request body for which the API defines no checksum
@@ -68,7 +69,9 @@ func addCompatMiddleware(stack *middleware.Stack) error {
 // rejects a request because of its headers may close the connection during the body, and its response is then lost. The
 // SDK sends "Expect: 100-continue" but sets no protocol version, and http.Transport waits only for HTTP/1.1 requests.
 // First tries do not wait, because that would add a round trip to every part.
-func awaitContinueOnRetry(ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler) (middleware.FinalizeOutput, middleware.Metadata, error) {
+func awaitContinueOnRetry(
+	ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler,
+) (middleware.FinalizeOutput, middleware.Metadata, error) {
 	if req, ok := in.Request.(*smithyhttp.Request); ok {
 		if try := req.Header.Get("Amz-Sdk-Request"); try != "" && !strings.HasPrefix(try, "attempt=1;") {
 			req.ProtoMajor, req.ProtoMinor = 1, 1
@@ -78,7 +81,9 @@ func awaitContinueOnRetry(ctx context.Context, in middleware.FinalizeInput, next
 }
 
 // addContentMD5 adds a Content-MD5 header if the request has a body and no other checksum.
-func addContentMD5(ctx context.Context, in middleware.BuildInput, next middleware.BuildHandler) (middleware.BuildOutput, middleware.Metadata, error) {
+func addContentMD5(
+	ctx context.Context, in middleware.BuildInput, next middleware.BuildHandler,
+) (middleware.BuildOutput, middleware.Metadata, error) {
 	req, ok := in.Request.(*smithyhttp.Request)
 	if !ok || req.Header.Get("X-Amz-Checksum-Crc32c") != "" || req.GetStream() == nil {
 		return next.HandleBuild(ctx, in)
@@ -120,7 +125,8 @@ func (b *bucket) withChecksumFallback(call func(withChecksum bool) error) error 
 func (b *bucket) disableChecksums(rejection error) {
 	if b.noChecksums.CompareAndSwap(false, true) {
 		code, status := codeOf(rejection)
-		log.Printf("bucket %s rejects CRC-32C checksums (%d %q), so uploads use Content-MD5; set checksums: required to skip this detection",
+		log.Printf("bucket %s rejects CRC-32C checksums (%d %q), so uploads use Content-MD5; "+
+			"set checksums: required to skip this detection",
 			b.config.Bucket, status, code)
 	}
 }
@@ -129,7 +135,7 @@ func (b *bucket) disableChecksums(rejection error) {
 func mayRejectChecksums(err error) bool {
 	code, status := codeOf(err)
 	return status == http.StatusNotImplemented || code == "SignatureDoesNotMatch" ||
-		status == http.StatusBadRequest && sentinelFor(code, status) == nil && errorHints[code] == ""
+		(status == http.StatusBadRequest && sentinelFor(code, status) == nil && errorHints[code] == "")
 }
 
 // messageOf returns the server's error message in lower case, for distinguishing errors that share a code.

@@ -45,7 +45,7 @@ func (b *bucket) putIf(ctx context.Context, in *s3.PutObjectInput, body []byte, 
 		if isOverwriteForbidden(err) {
 			return "", cond.errFailed
 		}
-		if round == maxConditionalTries || !hasStatus(err, http.StatusConflict) && (!isThrottled(err) || !pauseBeforeRewrite(ctx)) {
+		if round == maxConditionalTries || (!hasStatus(err, http.StatusConflict) && (!isThrottled(err) || !pauseBeforeRewrite(ctx))) {
 			break
 		}
 	}

@@ -128,7 +128,8 @@ func (c Config) Validate() error {
 	rejectIf(c.SessionToken != "" && c.AccessKey == "", "sessiontoken: needs accesskey and secretkey")
 	rejectIf(c.KeyID != "" && !c.Encrypt, "keyid: needs encrypt: true")
 	rejectIf(c.Checksums != "supported" && c.Checksums != "required", "checksums %q: must be supported or required", c.Checksums)
-	rejectIf(c.Memory < objstore.MinMemory || c.Memory > 1<<40, "memory %d: must be %d (8 MiB) to 1 TiB, in bytes", c.Memory, int64(objstore.MinMemory))
+	rejectIf(c.Memory < objstore.MinMemory || c.Memory > 1<<40,
+		"memory %d: must be %d (8 MiB) to 1 TiB, in bytes", c.Memory, int64(objstore.MinMemory))
 	rejectIf(c.MaxCalls < 1 || c.MaxCalls > 10_000, "maxcalls %d: must be 1 to 10000", c.MaxCalls)
 	rejectIf(c.MaxAttempts < 1 || c.MaxAttempts > 20, "maxattempts %d: must be 1 to 20", c.MaxAttempts)
 	rejectIf(isTimeoutOutOfRange(c.CallTimeout), "calltimeout %v: must be 1s to 10m", c.CallTimeout)
@@ -160,7 +161,7 @@ func checkURL(field, value string) error {
 		return nil
 	}
 	u, err := url.Parse(value)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return fmt.Errorf("s3: %s: must be http://host:port or https://host:port", field) // omit the value, which may contain a password
 	}
 	return nil

@@ -71,7 +71,10 @@ func (k *Keys) signerFor(c aws.Credentials) *signer {
 }
 
 // SignHTTP implements s3.HTTPSignerV4.
-func (k *Keys) SignHTTP(ctx context.Context, c aws.Credentials, r *http.Request, payload, service, region string, at time.Time, options ...func(*v4.SignerOptions)) error {
+func (k *Keys) SignHTTP(
+	ctx context.Context, c aws.Credentials, r *http.Request, payload, service, region string,
+	at time.Time, options ...func(*v4.SignerOptions),
+) error {
 	return k.signerFor(c).SignHTTP(ctx, c, r, payload, service, region, at, options...)
 }
 

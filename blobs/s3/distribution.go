@@ -142,7 +142,12 @@ func (s *Store) copyRanges(ctx context.Context, source *string, ranges []byteRan
 	for _, r := range ranges {
 		p := blobs.Part{Number: int32(len(parts) + 1), Size: r.size}
 		in := &s3.UploadPartCopyInput{
-			Bucket: &s.config.Bucket, Key: full, UploadId: &id, PartNumber: &p.Number, CopySource: source, CopySourceRange: rangeOf(r.offset, p.Size),
+			Bucket:          &s.config.Bucket,
+			Key:             full,
+			UploadId:        &id,
+			PartNumber:      &p.Number,
+			CopySource:      source,
+			CopySourceRange: rangeOf(r.offset, p.Size),
 		}
 		err := s.call(ctx, p.Size/16, func(ctx context.Context) error {
 			out, err := s.client.UploadPartCopy(ctx, in)

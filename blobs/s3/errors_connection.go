@@ -16,7 +16,7 @@ import (
 // the host name does not exist. It is false for a slow server or a network outage.
 func Unreachable(err error) bool {
 	var dnsErr *net.DNSError
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, http.ErrSchemeMismatch) || errors.As(err, &dnsErr) && dnsErr.IsNotFound
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, http.ErrSchemeMismatch) || (errors.As(err, &dnsErr) && dnsErr.IsNotFound)
 }
 
 // connectionHint returns advice, starting with a semicolon, on the settings that fix a connection error. It returns "" if

@@ -32,7 +32,8 @@ var errorHints = map[string]string{
 	"InvalidBucketName":     "the bucket name is invalid: check bucket",
 	"InvalidStorageClass":   "the storage class is not supported: check storageclass",
 	"KMS.DisabledException": "the KMS key is disabled: check keyid",
-	"BadRequest":            "the store could not parse the request: if it uses HTTPS, begin regionendpoint with https://", // a 400 without an S3 error code
+	// A 400 without an S3 error code.
+	"BadRequest": "the store could not parse the request: if it uses HTTPS, begin regionendpoint with https://",
 
 	"SecondLevelDomainForbidden": hintNoPathStyle, // Alibaba
 	"PathStyleDomainForbidden":   hintNoPathStyle, // Tencent

@@ -48,25 +48,34 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 		case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
 			return nil, fmt.Errorf("inspect bucket %s: %s: %w", s.config.Bucket, check.setting, err)
 		case hasStatus(err, http.StatusForbidden) && s.replica.Load():
-			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s", check.setting, check.action)})
+			all = append(all, Finding{
+				Name: "unread",
+				Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s", check.setting, check.action),
+			})
 		case hasStatus(err, http.StatusForbidden):
-			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s, or check manually that "+
-				"the bucket is not versioned and does not expire objects or uploads", check.setting, check.action)})
+			all = append(all, Finding{
+				Name: "unread",
+				Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s, or check manually that "+
+					"the bucket is not versioned and does not expire objects or uploads", check.setting, check.action),
+			})
 		default:
 			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read: %v", check.setting, err)})
 		}
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool {
-		return f.Name == "versioning" && (in.versionsExpire || s.replica.Load()) || f.Name == "objectlock" && s.replica.Load()
+		return (f.Name == "versioning" && (in.versionsExpire || s.replica.Load())) || (f.Name == "objectlock" && s.replica.Load())
 	}), nil
 }
 
 // isSettingAbsent reports whether err means that the setting is not configured or not supported.
 func isSettingAbsent(err error) bool {
 	code, status := codeOf(err)
-	return slices.Contains([]string{"NoSuchLifecycleConfiguration", "ObjectLockConfigurationNotFoundError", "NotImplemented", "MethodNotAllowed",
-		"UnsupportedOperation", "XNotImplemented"}, code) || status == http.StatusNotImplemented || status == http.StatusMethodNotAllowed ||
-		status == http.StatusNotFound && errorHints[code] == ""
+	absentCodes := []string{
+		"NoSuchLifecycleConfiguration", "ObjectLockConfigurationNotFoundError",
+		"NotImplemented", "MethodNotAllowed", "UnsupportedOperation", "XNotImplemented",
+	}
+	return slices.Contains(absentCodes, code) || status == http.StatusNotImplemented || status == http.StatusMethodNotAllowed ||
+		(status == http.StatusNotFound && errorHints[code] == "")
 }
 
 // inspector checks the settings of a bucket.
@@ -86,11 +95,17 @@ func (in *inspector) checkVersioning(ctx context.Context) (found []Finding, err 
 		}
 		switch out.Status {
 		case types.BucketVersioningStatusEnabled:
-			found = []Finding{{Name: "versioning", Text: "the bucket has versioning enabled, so deleting objects frees no space. Suspend versioning, or add a " +
-				"lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker"}}
+			found = []Finding{{
+				Name: "versioning",
+				Text: "the bucket has versioning enabled, so deleting objects frees no space. " +
+					"Suspend versioning, or add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker",
+			}}
 		case types.BucketVersioningStatusSuspended:
-			found = []Finding{{Name: "versioning", Text: "the bucket had versioning enabled in the past, so deleting objects from that time frees no space. Add " +
-				"a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker"}}
+			found = []Finding{{
+				Name: "versioning",
+				Text: "the bucket had versioning enabled in the past, so deleting objects from that time frees no space. " +
+					"Add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker",
+			}}
 		}
 		return nil
 	})
@@ -110,8 +125,9 @@ func (in *inspector) checkObjectLock(ctx context.Context) (found []Finding, err 
 		text := "the bucket has object lock: locked objects use space until their retention ends. Use a bucket without object lock"
 		if lock.Rule != nil && lock.Rule.DefaultRetention != nil {
 			r := lock.Rule.DefaultRetention
-			text = fmt.Sprintf("the bucket locks every object (%s, %d days, %d years): deleting an object frees no space during that time. Remove the default "+
-				"retention, or use a bucket without object lock", r.Mode, aws.ToInt32(r.Days), aws.ToInt32(r.Years))
+			text = fmt.Sprintf("the bucket locks every object (%s, %d days, %d years): "+
+				"deleting an object frees no space during that time. "+
+				"Remove the default retention, or use a bucket without object lock", r.Mode, aws.ToInt32(r.Days), aws.ToInt32(r.Years))
 		}
 		found = []Finding{{Name: "objectlock", Text: text}}
 		return nil
@@ -139,7 +155,7 @@ func (in *inspector) checkLifecycle(ctx context.Context) (found []Finding, err e
 func (in *inspector) expiresVersions(rule types.LifecycleRule) bool {
 	prefix, tagged := ruleScope(rule)
 	f, expiry := rule.Filter, rule.NoncurrentVersionExpiration
-	filtered := tagged || f != nil && (f.And != nil || f.ObjectSizeLessThan != nil || f.ObjectSizeGreaterThan != nil)
+	filtered := tagged || (f != nil && (f.And != nil || f.ObjectSizeLessThan != nil || f.ObjectSizeGreaterThan != nil))
 	return rule.Status == types.ExpirationStatusEnabled && !filtered && strings.HasPrefix(in.prefix, prefix) &&
 		expiry != nil && aws.ToInt32(expiry.NewerNoncurrentVersions) == 0
 }
@@ -158,21 +174,26 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 		found = append(found, Finding{Name: finding, Grave: true, Text: name + " " + fmt.Sprintf(format, args...)})
 	}
 	if in.replica.Load() && !tagged && rule.NoncurrentVersionExpiration != nil && in.mayBeLayers(prefix) {
-		found = append(found, Finding{Name: "noncurrent", Text: name + " deletes noncurrent versions, so a delete marker destroys a layer that is not " +
-			"locked. Remove the rule: the registry deletes old versions from the replica itself"})
+		found = append(found, Finding{
+			Name: "noncurrent",
+			Text: name + " deletes noncurrent versions, so a delete marker destroys a layer that is not " +
+				"locked. Remove the rule: the registry deletes old versions from the replica itself",
+		})
 	}
 	expires := !tagged && rule.Expiration != nil && (rule.Expiration.Days != nil || rule.Expiration.Date != nil)
 	if below := strings.TrimPrefix(prefix, in.prefix); !in.mayBeLayers(prefix) {
 		if expires && strings.HasPrefix(below, auxiliaryPrefix) {
-			addGrave("backups", "deletes backups by age while the registry still relies on them: a restore may find them missing or incomplete. Remove the rule: "+
-				"backup.keep and backup.keepfor already limit backups")
+			addGrave("backups", "deletes backups by age while the registry still relies on them: "+
+				"a restore may find them missing or incomplete. "+
+				"Remove the rule: backup.keep and backup.keepfor already limit backups")
 		}
 		return found
 	}
 	if a := rule.AbortIncompleteMultipartUpload; a != nil { // applies to the whole prefix, because uploads have no tags
 		if days := aws.ToInt32(a.DaysAfterInitiation); time.Duration(days)*24*time.Hour <= in.uploadTTL {
-			addGrave("uploads", "aborts uploads %d days after they began, but an upload may be idle for %v (gc.uploads) and then resume: such pushes fail. Set the "+
-				"rule to 7 days, or remove it: the registry aborts expired uploads itself", days, in.uploadTTL)
+			addGrave("uploads", "aborts uploads %d days after they began, "+
+				"but an upload may be idle for %v (gc.uploads) and then resume: such pushes fail. "+
+				"Set the rule to 7 days, or remove it: the registry aborts expired uploads itself", days, in.uploadTTL)
 		}
 	}
 	if tagged {

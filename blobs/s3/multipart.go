@@ -75,7 +75,8 @@ func (s *Store) uploadPart(ctx context.Context, key, id string, number int32, c 
 		})
 	})
 	if hasCode(err, "InvalidArgument") && strings.Contains(messageOf(err), "part number must be") {
-		err = fmt.Errorf("%w: the server must allow 10000 parts (in Swift, set max_upload_part_num and max_manifest_segments): %w", blobs.ErrNoRoom, err)
+		err = fmt.Errorf("%w: the server must allow 10000 parts (in Swift, set max_upload_part_num and max_manifest_segments): %w",
+			blobs.ErrNoRoom, err)
 	}
 	if err != nil {
 		return blobs.Part{}, fmt.Errorf("upload part %d of %s: %w", number, key, err)
@@ -126,7 +127,8 @@ func (b *bucket) sendCompletion(ctx context.Context, key, id string, parts []blo
 			list[n].ChecksumCRC32C = &sum
 		}
 	}
-	return b.call(ctx, objstore.PartsSize(parts)/16, func(ctx context.Context) error { // allow extra time, because some servers copy the data
+	// Allow extra time, because some servers copy the data.
+	return b.call(ctx, objstore.PartsSize(parts)/16, func(ctx context.Context) error {
 		_, err := b.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 			Bucket: &b.config.Bucket, Key: full, UploadId: &id,
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: list},

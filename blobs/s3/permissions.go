@@ -140,7 +140,7 @@ func (t *trial) read(ctx context.Context) {
 // canDelete reports whether objects can be deleted without a trace. In a versioned bucket, even deleting a missing key
 // leaves a delete marker.
 func (t *trial) canDelete(ctx context.Context) bool {
-	if versions, err := (&inspector{bucket: &t.s.bucket}).checkVersioning(ctx); len(versions) > 0 || err != nil && !isSettingAbsent(err) {
+	if versions, err := (&inspector{bucket: &t.s.bucket}).checkVersioning(ctx); len(versions) > 0 || (err != nil && !isSettingAbsent(err)) {
 		t.skip("PutObject, CompleteMultipartUpload and DeleteObjects, because the bucket may keep versions of the test objects")
 		return false
 	}
@@ -212,7 +212,8 @@ func (t *trial) upload(ctx context.Context, complete bool) {
 		return
 	}
 	id, part, ok := t.startUpload(ctx, trialCompleted)
-	if ok && t.try("CompleteMultipartUpload", "s3:PutObject", func() error { return t.s.completeMultipart(ctx, trialCompleted, id, []blobs.Part{part}) }) {
+	completeUpload := func() error { return t.s.completeMultipart(ctx, trialCompleted, id, []blobs.Part{part}) }
+	if ok && t.try("CompleteMultipartUpload", "s3:PutObject", completeUpload) {
 		delete(t.uploads, trialCompleted)
 	}
 }

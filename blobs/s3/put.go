@@ -36,7 +36,9 @@ func (b *bucket) encryption() (types.ServerSideEncryption, *string) {
 
 // put stores body in one request and fills in the bucket, checksum and encryption fields. It uploads all objects that are
 // not multipart.
-func (b *bucket) put(ctx context.Context, in *s3.PutObjectInput, body io.ReadSeeker, crc uint32, options ...func(*s3.Options)) (etag string, err error) {
+func (b *bucket) put(
+	ctx context.Context, in *s3.PutObjectInput, body io.ReadSeeker, crc uint32, options ...func(*s3.Options),
+) (etag string, err error) {
 	in.Bucket, in.Metadata = &b.config.Bucket, checksumMetadata(crc)
 	in.ServerSideEncryption, in.SSEKMSKeyId = b.encryption()
 	err = b.withChecksumFallback(func(withChecksum bool) error {

@@ -124,7 +124,8 @@ func (s *Store) checkBucket(ctx context.Context) error {
 	err := s.call(ctx, 0, func(ctx context.Context) error {
 		_, sdkErr = s.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &s.config.Bucket}, recordFirstError(&first))
 		if isAmbiguousHeadError(sdkErr) {
-			_, sdkErr = s.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &s.config.Bucket, Prefix: &s.prefix, MaxKeys: aws.Int32(1)})
+			in := &s3.ListObjectsV2Input{Bucket: &s.config.Bucket, Prefix: &s.prefix, MaxKeys: aws.Int32(1)}
+			_, sdkErr = s.client.ListObjectsV2(ctx, in)
 		}
 		return sdkErr
 	})

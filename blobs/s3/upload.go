@@ -10,9 +10,16 @@ import (
 
 func (s *Store) uploader() *objstore.Uploader {
 	return &objstore.Uploader{
-		Store: objstore.Resuming(s, s.config.Repeated), Pool: s.pool, Layout: s.layout, Gapless: s.gapless, EvenParts: s.needsEvenParts.Load,
-		TailTimeout: s.config.CallTimeout + s.config.ReadTimeout, TranslateError: translateError,
-		CreateMultipart: s.createMultipart, UploadPart: s.uploadPart, PutPiece: s.putPiece,
+		Store:           objstore.Resuming(s, s.config.Repeated),
+		Pool:            s.pool,
+		Layout:          s.layout,
+		Gapless:         s.gapless,
+		EvenParts:       s.needsEvenParts.Load,
+		TailTimeout:     s.config.CallTimeout + s.config.ReadTimeout,
+		TranslateError:  translateError,
+		CreateMultipart: s.createMultipart,
+		UploadPart:      s.uploadPart,
+		PutPiece:        s.putPiece,
 	}
 }
 

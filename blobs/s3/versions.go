@@ -64,7 +64,9 @@ func withPermission(err error, permission string) error {
 
 // listVersions returns one page of versions, and the input for the next page or nil. The page is sorted by key. The
 // versions of a key start with the latest, and those that are not delete markers are sorted from new to old.
-func (b *bucket) listVersions(ctx context.Context, in s3.ListObjectVersionsInput) (page []version, next *s3.ListObjectVersionsInput, err error) {
+func (b *bucket) listVersions(
+	ctx context.Context, in s3.ListObjectVersionsInput,
+) (page []version, next *s3.ListObjectVersionsInput, err error) {
 	var out *s3.ListObjectVersionsOutput
 	in.Bucket, in.MaxKeys = &b.config.Bucket, aws.Int32(cmp.Or(b.versionsPerPage, versionPage))
 	err = b.call(ctx, 0, func(ctx context.Context) (err error) {
@@ -75,7 +77,12 @@ func (b *bucket) listVersions(ctx context.Context, in s3.ListObjectVersionsInput
 		return nil, nil, fmt.Errorf("list versions: %w", withPermission(err, "s3:ListBucketVersions"))
 	}
 	for _, m := range out.DeleteMarkers {
-		page = append(page, version{key: aws.ToString(m.Key), id: aws.ToString(m.VersionId), isLatest: aws.ToBool(m.IsLatest), isMarker: true})
+		page = append(page, version{
+			key:      aws.ToString(m.Key),
+			id:       aws.ToString(m.VersionId),
+			isLatest: aws.ToBool(m.IsLatest),
+			isMarker: true,
+		})
 	}
 	for _, v := range out.Versions {
 		page = append(page, version{
@@ -248,7 +255,7 @@ func (b *bucket) deleteVersion(ctx context.Context, v version) error {
 		_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.config.Bucket, Key: &v.key, VersionId: &v.id})
 		return err
 	})
-	if err == nil || isVersionGone(err) || !v.isMarker && b.isLocked(ctx, v, err) {
+	if err == nil || isVersionGone(err) || (!v.isMarker && b.isLocked(ctx, v, err)) {
 		return nil
 	}
 	return fmt.Errorf("delete a version of %q: %w", v.key, withPermission(err, "s3:DeleteObjectVersion"))

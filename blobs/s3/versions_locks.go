@@ -106,7 +106,12 @@ func (b *bucket) extendLock(ctx context.Context, v version, r defaultRetention) 
 		}
 		lock := &types.ObjectLockRetention{Mode: mode, RetainUntilDate: aws.Time(time.Now().Add(r.period).Truncate(time.Second))}
 		err = withPermission(b.call(ctx, 0, func(ctx context.Context) error {
-			_, err := b.client.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{Bucket: &b.config.Bucket, Key: &v.key, VersionId: &v.id, Retention: lock})
+			_, err := b.client.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{
+				Bucket:    &b.config.Bucket,
+				Key:       &v.key,
+				VersionId: &v.id,
+				Retention: lock,
+			})
 			return err
 		}), "s3:PutObjectRetention")
 	}

@@ -404,7 +404,8 @@ func (w *writer) flushPending() (tail *blobs.Piece, err error) {
 // so an incremental upload allows it only in its first and last attempts.
 func (w *writer) needsEvenParts() bool {
 	a := w.attempt
-	return a.Chunk || a.From.Incremental && a.From.Size > 0 && !a.Last || w.u.EvenParts != nil && w.u.EvenParts()
+	resumesIncremental := a.From.Incremental && a.From.Size > 0 && !a.Last
+	return a.Chunk || resumesIncremental || (w.u.EvenParts != nil && w.u.EvenParts())
 }
 
 // Abandon implements blobs.Writer.
