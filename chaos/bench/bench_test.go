@@ -39,7 +39,7 @@ func expectTable(t *testing.T, l Load, rows ...string) *Report {
 	return r
 }
 
-func TestARatioIsTheMedianOfTheRoundsRatios(t *testing.T) {
+func TestRatioIsMedianOfPerRoundRatios(t *testing.T) {
 	// Both sides have the same median.
 	r := expectTable(t, Load{Figures: []Figure{Rate(), Tail()}, Sides: []Side{scripted(Pontoon, 1000, 2000, 3000), scripted(Zot, 4000, 500, 2000)}},
 		"| load (a second) | 2,000 |  |  | 2,000 | 1.50 (0.25 to 4) |  |  |",
@@ -51,11 +51,11 @@ func TestARatioIsTheMedianOfTheRoundsRatios(t *testing.T) {
 	content, _ := os.ReadFile(file)
 	var saved Report
 	if err := json.Unmarshal(content, &saved); err != nil || saved.Markdown() != r.Markdown() || saved.Results[0].Sides[1].Turns[1].Operations != 500 {
-		t.Errorf("%v: saved was\n%s", err, content)
+		t.Errorf("%v: the saved report is\n%s", err, content)
 	}
 }
 
-func TestEachRoundBeginsWithAnotherSide(t *testing.T) {
+func TestStartingSideRotatesEachRound(t *testing.T) {
 	var order string
 	var l Load
 	for _, name := range []string{"a", "b", "c"} {
@@ -66,7 +66,7 @@ func TestEachRoundBeginsWithAnotherSide(t *testing.T) {
 	}
 }
 
-func TestASideWithoutAWholeResultHasNoRatio(t *testing.T) {
+func TestIncompleteResultHasNoRatio(t *testing.T) {
 	doing := func(do Operation) Side {
 		return Side{Name: Distribution, Turn: func(ctx context.Context) Work { return For(ctx, 1, time.Second, do) }}
 	}
@@ -96,19 +96,19 @@ func TestASideWithoutAWholeResultHasNoRatio(t *testing.T) {
 	}
 }
 
-func TestOurOwnFailuresLeaveNoRatio(t *testing.T) {
+func TestNoRatioIfPontoonFails(t *testing.T) {
 	ours := Side{Name: Pontoon, Turn: func(context.Context) Work { return Work{Operations: 9, Failed: 1, Took: time.Second} }}
 	expectTable(t, Load{Figures: []Figure{Rate()}, Sides: []Side{ours, scripted(Zot, 3, 3, 3)}}, "| load (a second) | 9 (3 failed in all) |  |  | 3 | none |  |  |")
 }
 
-func TestAWrongAnswerIsAFailure(t *testing.T) {
+func TestWrongResponseIsFailure(t *testing.T) {
 	l, err := NewLayer(2*blockSize + 100)
 	if err != nil {
 		t.Fatal(err)
 	}
 	content, _ := io.ReadAll(l.Reader())
 	if other, _ := l.Another(); digestOf(content) != l.Digest || other.Digest == l.Digest {
-		t.Fatalf("a layer called %s has digest %s, another %s", l.Digest, digestOf(content), other.Digest)
+		t.Fatalf("layer %s has content with the digest %s; a second layer has the digest %s", l.Digest, digestOf(content), other.Digest)
 	}
 	flipped := slices.Clone(content)
 	flipped[blockSize+7] ^= 1
@@ -157,7 +157,7 @@ func TestAWrongAnswerIsAFailure(t *testing.T) {
 	}
 }
 
-func TestRequestsAreCountedForOneBucketFromAnOffsetOn(t *testing.T) {
+func TestCountRequestsFiltersByBucketAndOffset(t *testing.T) {
 	line := func(bucket, key string) string {
 		return "owner " + bucket + " [1/May/2026:10:00:00 +0000] 127.0.0.1 user ID s3_GetObject " + key + " /uri 200\n"
 	}
@@ -171,7 +171,7 @@ func TestRequestsAreCountedForOneBucketFromAnOffsetOn(t *testing.T) {
 	}
 }
 
-func TestAnswersAreReadToTheirEnd(t *testing.T) {
+func TestResponsesAreReadFully(t *testing.T) {
 	const answers = "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabc" + "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nA: b\r\n\r\n"
 	in := bufio.NewReader(strings.NewReader(answers))
 	var got []string

@@ -89,7 +89,7 @@ func (l *Layer) check(from io.Reader, offset, length int64, buffers *sync.Pool) 
 			want := l.at(offset)
 			same := min(len(want), len(got))
 			if same == 0 || !bytes.Equal(want[:same], got[:same]) {
-				return fmt.Errorf("read %s: other bytes after %d", l.Digest, offset)
+				return fmt.Errorf("read %s: wrong content after offset %d", l.Digest, offset)
 			}
 			got, offset = got[same:], offset+int64(same)
 		}

@@ -87,7 +87,7 @@ func (c *Client) Mix(pulled Image, like *Layer) Operation {
 		}
 		manifest, _, err := d.get(ctx, pulled.Path())
 		if err == nil && !bytes.Equal(manifest, pulled.Manifest) {
-			err = fmt.Errorf("GET %s: another manifest came", pulled.Path())
+			err = fmt.Errorf("GET %s: got the wrong manifest", pulled.Path())
 		}
 		if err != nil {
 			return Done{}, err

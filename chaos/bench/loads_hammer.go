@@ -104,7 +104,7 @@ func ReadAnswer(in *bufio.Reader) (status int, body []byte, err error) {
 		}
 	}
 	if length < 0 {
-		return 0, nil, errors.New("answer without a content length")
+		return 0, nil, errors.New("response without a content length")
 	}
 	if body, err = in.Peek(length); err != nil {
 		return 0, nil, err

@@ -118,7 +118,7 @@ func (l *List) check(pages [][]byte) error {
 		}
 	}
 	if slices.Sort(names); !slices.Equal(names, l.names) {
-		return fmt.Errorf("GET %s: its %d names are not the %d that there are", l.path, len(names), len(l.names))
+		return fmt.Errorf("GET %s: the %d listed names differ from the %d expected names", l.path, len(names), len(l.names))
 	}
 	return nil
 }

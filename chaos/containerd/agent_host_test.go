@@ -172,7 +172,7 @@ func (h *agentHost) expectPull(name string, direct, resumed int32, interrupt fun
 		harness.Eventually(h.t, time.Minute, "containerd to have a part of the layer", func() error {
 			out, err := h.ctr.Exec(h.t.Context(), "content", "active")
 			if err == nil && !strings.Contains(out, "MB") {
-				err = fmt.Errorf("it has: %s", out)
+				err = fmt.Errorf("got: %s", out)
 			}
 			return err
 		})
@@ -191,7 +191,7 @@ func (h *agentHost) pontoon(args ...string) ([]byte, error) {
 	return cmd.Output()
 }
 
-// expectDoctor checks the verdict of `pontoon doctor`, and that its only finding has the words.
+// expectDoctor checks the result of `pontoon doctor`, and that its only problem contains the words.
 func (h *agentHost) expectDoctor(verdict, words string) {
 	h.t.Helper()
 	harness.Eventually(h.t, 30*time.Second, "the doctor to report "+words, func() error {

@@ -87,7 +87,7 @@ func TestAgentKeepsTLSSettingsOfContainerd(t *testing.T) {
 	}
 }
 
-func TestDoctorNoticesHostThatDoesNotUseItsAgent(t *testing.T) {
+func TestDoctorDetectsHostThatBypassesItsAgent(t *testing.T) {
 	h := newAgentHost(t)
 	h.installCertificates(h.registry)
 	h.startAgent(nil)

@@ -52,8 +52,8 @@ func startCache(t *testing.T) cacheOfDistribution {
 	return c
 }
 
-// switchOff kills the upstream and restarts the nodes, so that they remember nothing that is not stored.
-func (c cacheOfDistribution) switchOff() {
+// killUpstream kills the upstream and restarts the nodes, which clears their in-memory state.
+func (c cacheOfDistribution) killUpstream() {
 	c.up.Kill()
 	c.RollingRestart(func(*harness.Node) {})
 }
@@ -107,7 +107,7 @@ func TestRuntimesPullOfflineIntoAnEmptyStore(t *testing.T) {
 			harness.WaitCached(t, c.Nodes[0], "hub/"+image.repository, layer.Digest)
 		}
 	}
-	c.switchOff()
+	c.killUpstream()
 	for name, newHost := range runtimes {
 		for i, image := range images {
 			t.Run(name+" pulls "+image.repository, func(t *testing.T) {
@@ -145,11 +145,11 @@ func TestHelmPullsOfflineIntoAnEmptyHome(t *testing.T) {
 	pull(c.Nodes[0], "1.2.0")
 	harness.Eventually(t, time.Minute, "the cache to read the tag list", func() error {
 		if c.up.BytesSent("/tags/list") == 0 {
-			return errors.New("the upstream has not sent it")
+			return errors.New("the upstream has not sent the tag list")
 		}
 		return nil
 	})
-	c.switchOff()
+	c.killUpstream()
 	for _, n := range c.Nodes {
 		for _, version := range []string{"1.2.0", "^1.0", ""} {
 			pull(n, version)

@@ -30,7 +30,7 @@ func TestContainerdPullsThroughByNamespace(t *testing.T) {
 		return clienttools.Ctr{Program: clienttools.NewProgram(t, "ctr"), Daemons: daemons, Registry: named, Flags: []string{"--hosts-dir", hosts, "--user", name + ":" + harness.User(name).Password}}
 	}
 	if err := as("bob").Pull(t.Context(), "library/app:v1", clienttools.NewLayout(t)); err == nil || !strings.Contains(err.Error(), "403") || up.Requests("", "") > 0 {
-		t.Errorf("a viewer of the name without its prefix: %v, and %d requests upstream", err, up.Requests("", ""))
+		t.Errorf("pull by a viewer of the unprefixed name: got %v and %d upstream requests, want 403 and none", err, up.Requests("", ""))
 	}
 	clienttools.ExpectPull(t, as("ann"), "library/app:v1", image)
 	up.Kill()
@@ -38,7 +38,7 @@ func TestContainerdPullsThroughByNamespace(t *testing.T) {
 	harness.Eventually(t, time.Minute, "the audit trail to name the repository that was read", func() error {
 		out, err := n.CLI("audit", "--action", "manifest.pull", "--who", "ann")
 		if err == nil && !strings.Contains(out, "hub/library/app") {
-			err = fmt.Errorf("it has: %s", out)
+			err = fmt.Errorf("got: %s", out)
 		}
 		return err
 	})

@@ -53,7 +53,7 @@ func bootDebian(t *testing.T, s *testnet.Network, logs, name string, last int) *
 		}
 		h.pid = strings.TrimSpace(string(child))
 		if is := harness.Tail("/proc/"+h.pid+"/comm", 1); is != "systemd" { // until then, its root is the real machine's
-			return fmt.Errorf("its first process is %s", is)
+			return fmt.Errorf("PID 1 is %s", is)
 		}
 		_, err = h.try("systemctl is-system-running --wait || systemctl is-active multi-user.target")
 		return err

@@ -31,7 +31,7 @@ func TestInstallsOnThreeBareHosts(t *testing.T) {
 	hosts := bareHosts(t)
 	hosts[0].receive(first, "*.deb")
 	hosts[0].run("mv *.deb pontoon.deb")
-	pushed := typeTheStart(t, hosts[0])
+	pushed := runTutorial(t, hosts[0])
 	pull := func() {
 		t.Helper()
 		hosts[0].prints("rm -rf back; skopeo copy -q "+pushed+" dir:back; tar -xzOf back/$(ls -S back | sed -n 1p) hello | cmp - hello", "")
@@ -53,7 +53,7 @@ func TestInstallsOnThreeBareHosts(t *testing.T) {
 	hosts[1].run(docpage.BlockUnder(t, docpage.SecretsPage, "systemd credentials"))
 	hosts[1].run(nodeIsBack + "; ! runuser -u pontoon -- test -r /etc/credstore/pontoon.secret")
 
-	purgeAndReturn(t, hosts[2], next)
+	purgeAndReinstall(t, hosts[2], next)
 	hosts[0].run("systemctl stop pontoon") // the two modified hosts now form the quorum
 	hosts[2].run("pontoon status --wait 5m")
 	pull()
@@ -82,9 +82,9 @@ func bareHosts(t *testing.T) (hosts []*debianHost) {
 	return hosts
 }
 
-// typeTheStart runs the tutorial's commands and returns the destination of the final push. It adds the store's address
+// runTutorial runs the tutorial's commands and returns the destination of the final push. It adds the store's address
 // and keys, and supplies the password.
-func typeTheStart(t *testing.T, h *debianHost) string {
+func runTutorial(t *testing.T, h *debianHost) string {
 	commands := docpage.Read(t, harness.RepoPath("deploy/docs/tutorials/production-cluster.md")).Commands
 	if len(commands) > 10 {
 		t.Errorf("the page has %d commands, want ten at most", len(commands))
@@ -104,9 +104,9 @@ func typeTheStart(t *testing.T, h *debianHost) string {
 	return regexp.MustCompile(`docker://\S+`).FindString(commands[len(commands)-1])
 }
 
-// purgeAndReturn verifies that purging the package removes its own files and nothing else, and then reinstalls the node
+// purgeAndReinstall verifies that purging the package removes its own files and nothing else, and then reinstalls the node
 // from the archive.
-func purgeAndReturn(t *testing.T, h *debianHost, dist string) {
+func purgeAndReinstall(t *testing.T, h *debianHost, dist string) {
 	const kept = "find /etc/pontoon /var/lib/pontoon -type f -printf '%u:%g %m ' -exec cksum {} ';' | sort"
 	purge := docpage.BlockUnder(t, releasecheck.InstallPage, "Remove the package")
 	h.run(purge + "; test ! -e /proc/" + h.run(nodePID))

@@ -34,7 +34,7 @@ func TestInstallsOfAWholeRelease(t *testing.T) {
 	}
 	releasecheck.Bash(t, other, env, `chmod -R go= .; umask 077; make release; diff -r dist "$1/dist"`, one)
 	dist := filepath.Join(one, "dist")
-	t.Log("both clones give\n" + releasecheck.Bash(t, dist, nil, "cat SHA256SUMS; ls -l"))
+	t.Log("both clones produce\n" + releasecheck.Bash(t, dist, nil, "cat SHA256SUMS; ls -l"))
 
 	for _, system := range []string{"linux_amd64", "linux_arm64", "darwin_amd64", "darwin_arm64"} {
 		dir := t.TempDir()
@@ -71,7 +71,7 @@ func TestInstallsWithGoFromAGitURL(t *testing.T) {
 	}, `git config --global "url.file://$1.insteadOf" https://github.com/pontoon-registry/pontoon; `+docpage.BlockUnder(t, releasecheck.InstallPage, "With Go"), repository)
 	version := releasecheck.Bash(t, home, nil, "./pontoon version")
 	if want := releasecheck.Bash(t, repository, nil, "git describe --tags --exact-match --match 'v*' || git rev-parse --short=12 HEAD"); !strings.Contains(version, want) {
-		t.Errorf("it says %q, want %s", version, want)
+		t.Errorf("pontoon version printed %q, want %s", version, want)
 	}
 	releasecheck.ExpectPushAndPull(t, filepath.Join(home, "pontoon"))
 }

@@ -58,7 +58,7 @@ func TestOneValueAddsAgentsWithFewPrivileges(t *testing.T) {
 		"no Secret": len(ofKind[*core.Secret](r)) == 0,
 	} {
 		if !holds {
-			t.Errorf("it does not hold: %s", claim)
+			t.Errorf("check failed: %s", claim)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestTheProgramAcceptsTheAgentsFlagsAndSettings(t *testing.T) {
 	}
 }
 
-func TestAgentValuesReachTheirObjects(t *testing.T) {
+func TestAgentValuesAreRendered(t *testing.T) {
 	t.Parallel()
 	r := render(t, bucket, agents, "--values=testdata/agent.yaml")
 	pod, monitor := r.agentPod(), ofKind[*monitoring.PodMonitor](r)[0]
@@ -103,7 +103,7 @@ func TestAgentValuesReachTheirObjects(t *testing.T) {
 			own.LivenessProbe.HTTPGet.Host == "" && own.LivenessProbe.HTTPGet.Port.IntVal == 6004,
 	} {
 		if !holds {
-			t.Errorf("it does not hold: %s", claim)
+			t.Errorf("check failed: %s", claim)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func TestAgentsHaveTheSameDefaultsWithReusedValues(t *testing.T) {
 	must(t, unless(got == want, "got\n%s\nwant\n%s", got, want))
 }
 
-func TestAgentsFindTheRegistrysHostOrNameTheMissingValue(t *testing.T) {
+func TestAgentsDeriveRegistryHostOrReportMissingValue(t *testing.T) {
 	t.Parallel()
 	const named = "configData.http.tls.names={a.test},"
 	for values, want := range map[string]string{

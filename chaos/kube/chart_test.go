@@ -78,7 +78,7 @@ func TestDecodingIsStrict(t *testing.T) {
 	}
 }
 
-func TestTheDefaultsKeepPodsApartAndRestricted(t *testing.T) {
+func TestDefaultsSpreadAndRestrictPods(t *testing.T) {
 	t.Parallel()
 	r := render(t, bucket)
 	set := r.set().Spec
@@ -97,12 +97,12 @@ func TestTheDefaultsKeepPodsApartAndRestricted(t *testing.T) {
 		"a setting rolls them":   !reflect.DeepEqual(set.Template, render(t, bucket, "--set=configData.gc.delay=48h").set().Spec.Template),
 	} {
 		if !holds {
-			t.Errorf("it does not hold: %s", claim)
+			t.Errorf("check failed: %s", claim)
 		}
 	}
 }
 
-func TestTheAlertsAreThoseOfOneRelease(t *testing.T) {
+func TestAlertsAreScopedToOneRelease(t *testing.T) {
 	t.Parallel()
 	r := render(t, everything, "--set-file=metrics.rules="+chart+"/../prometheus/alerts.yml,metrics.dashboard="+chart+"/../prometheus/dashboard.json")
 	own := `{job="` + r.set().Spec.ServiceName + `", namespace="` + namespace + `"`
@@ -111,14 +111,15 @@ func TestTheAlertsAreThoseOfOneRelease(t *testing.T) {
 	for _, group := range groups {
 		for _, rule := range group.Rules {
 			expr := rule.Expr.String()
-			must(t, unless(strings.Count(expr, own) == max(1, strings.Count(expr, "{")), "%s looks beyond %s: %s", rule.Alert, own, expr))
+			must(t, unless(strings.Count(expr, own) == max(1, strings.Count(expr, "{")), "%s is not limited to %s: %s",
+				rule.Alert, own, expr))
 		}
 	}
 	dashboard := named[*core.ConfigMap](t, r, r.set().Name+"-dashboard").Data["pontoon.json"]
 	must(t, unless(strings.Contains(dashboard, `"panels"`), "the dashboard is %q", dashboard))
 }
 
-func TestTheMonitorAndTheIngressFindTheirPorts(t *testing.T) {
+func TestMonitorAndIngressUseServicePorts(t *testing.T) {
 	t.Parallel()
 	r := render(t, everything)
 	monitor := all[*monitoring.ServiceMonitor](r)[0].Spec
@@ -134,11 +135,11 @@ func TestTheMonitorAndTheIngressFindTheirPorts(t *testing.T) {
 			}
 		}
 	}
-	must(t, unless(slices.Equal(scraped, []int32{9090}), "scraped are the ports %v", scraped))
+	must(t, unless(slices.Equal(scraped, []int32{9090}), "the scraped ports are %v", scraped))
 	backend := all[*networking.Ingress](r)[0].Spec.Rules[0].HTTP.Paths[0].Backend.Service
-	must(t, unless(named[*core.Service](t, r, backend.Name).Spec.Ports[0].Port == backend.Port.Number, "the ingress leads to %v", backend))
+	must(t, unless(named[*core.Service](t, r, backend.Name).Spec.Ports[0].Port == backend.Port.Number, "the ingress routes to %v", backend))
 	notes := all[*networking.Ingress](r)[0].Annotations
-	must(t, unless(notes["nginx.ingress.kubernetes.io/proxy-body-size"] == "0", "layers do not pass nginx with %v", notes))
+	must(t, unless(notes["nginx.ingress.kubernetes.io/proxy-body-size"] == "0", "nginx limits the body size with %v", notes))
 }
 
 func TestRenderingIsRepeatableAndAJobCreatesTheSecrets(t *testing.T) {
@@ -159,7 +160,7 @@ func TestRenderingIsRepeatableAndAJobCreatesTheSecrets(t *testing.T) {
 	}
 }
 
-func TestValuesReachTheirObjects(t *testing.T) {
+func TestValuesAreRendered(t *testing.T) {
 	t.Parallel()
 	r := render(t, everything)
 	set, pod := r.set().Spec, r.set().Spec.Template.Spec
@@ -188,7 +189,7 @@ func TestValuesReachTheirObjects(t *testing.T) {
 			ownKeys[3].Secret.Items[0].Key == "s3AccessKey" && ownKeys[3].Secret.Items[1].Key == "KEY",
 	} {
 		if !holds {
-			t.Errorf("it does not hold: %s", claim)
+			t.Errorf("check failed: %s", claim)
 		}
 	}
 }
@@ -213,7 +214,7 @@ func TestOnlyTheGeneratedUserBecomesAnAdministrator(t *testing.T) {
 	}
 }
 
-func TestANameThatNoServiceCanHaveIsRejected(t *testing.T) {
+func TestInvalidServiceNameIsRejected(t *testing.T) {
 	t.Parallel()
 	_, err := helm(t, "template", "1st", chart, bucket, "--kube-version=1.34.3")
 	must(t, unless(strings.Contains(fmt.Sprint(err), "must start with a letter"), "got %v", err))
@@ -221,7 +222,7 @@ func TestANameThatNoServiceCanHaveIsRejected(t *testing.T) {
 	must(t, err)
 }
 
-func TestValuesThatCannotWorkAreRefusedByName(t *testing.T) {
+func TestInvalidValuesAreRejectedByName(t *testing.T) {
 	t.Parallel()
 	for arg, want := range map[string]string{
 		"--is-upgrade":                          "an upgrade makes no new cluster secret",
@@ -271,7 +272,7 @@ const manifestsHead = `# Pontoon without Helm. First create the Secret: see "Wit
 `
 
 //test:manifests
-func TestThePlainManifestsAreCurrentAndCarryNoSecret(t *testing.T) {
+func TestPlainManifestsAreCurrentAndContainNoSecret(t *testing.T) {
 	t.Parallel()
 	const file = "../../deploy/kubernetes.yaml"
 	text, err := template(t, bucket, "--set=secrets.haSharedSecretRef=pontoon,secrets.htpasswdRef=pontoon,secrets.s3.secretRef=pontoon")

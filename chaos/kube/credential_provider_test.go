@@ -27,13 +27,13 @@ func ofKubelet[T runtime.Object](t *testing.T, text []byte) T {
 	return object.(T)
 }
 
-func TestTheCredentialProviderSpeaksTheKubeletsTypes(t *testing.T) {
+func TestCredentialProviderMatchesKubeletTypes(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/access/kubelet-provider.yaml")
 	must(t, err)
 	p := ofKubelet[*kubeletconfig.CredentialProviderConfig](t, text).Providers[0]
 	token := p.TokenAttributes
 	if p.DefaultCacheDuration == nil || token.RequireServiceAccount == nil || token.CacheType != kubeletconfig.TokenServiceAccountTokenCacheType {
-		t.Errorf("a kubelet would refuse %+v with %+v", p, token)
+		t.Errorf("a kubelet would reject %+v with %+v", p, token)
 	}
 
 	text, err = os.ReadFile("../../deploy/access/kubelet-audience.yaml")
@@ -44,7 +44,7 @@ func TestTheCredentialProviderSpeaksTheKubeletsTypes(t *testing.T) {
 	rule := rbac.PolicyRule{APIGroups: []string{""}, Resources: []string{token.ServiceAccountTokenAudience}, Verbs: []string{"request-serviceaccounts-token-audience"}}
 	if !reflect.DeepEqual(role.Rules, []rbac.PolicyRule{rule}) || binding.RoleRef.Name != role.Name ||
 		!slices.Equal(binding.Subjects, []rbac.Subject{{APIGroup: rbac.GroupName, Kind: rbac.GroupKind, Name: "system:nodes"}}) {
-		t.Errorf("nodes get %v by %v", role, binding)
+		t.Errorf("unexpected role %v or binding %v for the nodes", role, binding)
 	}
 
 	request := provider.CredentialProviderRequest{Image: p.MatchImages[0] + "/app", ServiceAccountToken: "token",

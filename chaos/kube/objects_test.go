@@ -71,7 +71,7 @@ func TestAJobAppliesTheObjects(t *testing.T) {
 		"no Job during a recovery":       render(t, bucket, someObjects, "--set=startOnly=1").objectsJob() == nil,
 	} {
 		if !holds {
-			t.Errorf("it does not hold: %s", claim)
+			t.Errorf("check failed: %s", claim)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	rbac "k8s.io/api/rbac/v1"
 )
 
-func TestTheJobThatPinsMayOnlyListPodsAndHasItsLogin(t *testing.T) {
+func TestPinJobCanOnlyListPodsAndMountsCredentials(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/kubernetes-pins.yaml")
 	must(t, err)
 	r, err := decode(string(text))
@@ -24,12 +24,12 @@ func TestTheJobThatPinsMayOnlyListPodsAndHasItsLogin(t *testing.T) {
 	role, binding, c := r[1].(*rbac.ClusterRole), r[2].(*rbac.ClusterRoleBinding), spec.Containers[0]
 	if !reflect.DeepEqual(role.Rules, []rbac.PolicyRule{{APIGroups: []string{""}, Resources: []string{"pods"}, Verbs: []string{"list"}}}) ||
 		binding.RoleRef.Name != role.Name || !slices.Equal(binding.Subjects, []rbac.Subject{{Kind: "ServiceAccount", Name: account.Name, Namespace: namespace}}) {
-		t.Errorf("the account gets %v by %v", role, binding)
+		t.Errorf("unexpected role %v or binding %v for the service account", role, binding)
 	}
 	mount, volume := c.VolumeMounts[0], spec.Volumes[0]
 	if c.Env[0] != (core.EnvVar{Name: "DOCKER_CONFIG", Value: mount.MountPath}) || mount.Name != volume.Name ||
 		volume.Secret.Items[0] != (core.KeyToPath{Key: core.DockerConfigJsonKey, Path: "config.json"}) {
-		t.Errorf("%v does not find %v", c.Env, volume)
+		t.Errorf("the environment %v does not point to the credentials in %v", c.Env, volume)
 	}
 
 	// Run the program with the job's arguments and a pod list built from the Kubernetes types. A dry run contacts no

@@ -21,7 +21,7 @@ func TestTheSecretsJobRunsBeforeArgoCDPrunes(t *testing.T) {
 	account := named[*core.ServiceAccount](t, r, pod.ServiceAccountName)
 	role := named[*rbac.Role](t, r, account.Name)
 	for _, o := range (release{job, configMap, account, role, named[*rbac.RoleBinding](t, r, account.Name)}) {
-		must(t, unless(o.GetAnnotations()[argoHook] == "PreSync", "the %T is no PreSync hook", o))
+		must(t, unless(o.GetAnnotations()[argoHook] == "PreSync", "the %T is not a PreSync hook", o))
 	}
 	must(t, unless(job.Spec.ActiveDeadlineSeconds != nil, "a wrong image would block all later syncs"))
 	must(t, unless(configMap.Data == nil, "applying the chart would overwrite the Job's record"))
@@ -30,7 +30,7 @@ func TestTheSecretsJobRunsBeforeArgoCDPrunes(t *testing.T) {
 	}
 }
 
-func TestTheSecretsJobIsNoHookIfItUsesThePodsAccount(t *testing.T) {
+func TestSecretsJobIsNotAHookWithPodServiceAccount(t *testing.T) {
 	t.Parallel()
 	job := all[*batch.Job](render(t, bucket, "--set=rbac.create=false"))[0]
 	must(t, unless(job.Annotations[argoHook] == "", "the Job would run before its account exists"))

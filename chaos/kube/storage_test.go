@@ -75,7 +75,7 @@ func TestPodsThatUseTheStoreRequestTheAzureWorkloadIdentity(t *testing.T) {
 	}
 }
 
-func TestCredentialsThatCannotWorkAreRejected(t *testing.T) {
+func TestInvalidCredentialsAreRejected(t *testing.T) {
 	t.Parallel()
 	const azure = "--set=storage=azure,azure.accountName=acme,azure.container=layers"
 	for values, want := range map[string]string{

@@ -66,16 +66,18 @@ func (h *comparison) pushing(size int64) func(*contender) bench.Side {
 	}
 }
 
-// pulling returns a side that reads a layer in each turn: a new one if anew is set, and otherwise an existing one of that
+// pulling returns a side that reads a layer in each turn: a new one if fresh is set, and otherwise an existing one of that
 // size.
-func (h *comparison) pulling(size int64, anew bool, turn func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work) func(*contender) bench.Side {
+func (h *comparison) pulling(
+	size int64, fresh bool, turn func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work,
+) func(*contender) bench.Side {
 	return func(e *contender) bench.Side {
 		var path string
 		prepare := func(ctx context.Context) (err error) {
-			if path != "" && !anew {
+			if path != "" && !fresh {
 				return nil
 			}
-			if anew || e.layers[size] == nil {
+			if fresh || e.layers[size] == nil {
 				if w := h.push(ctx, e, h.layer(size)); w.Err != nil {
 					return w.Err
 				}
@@ -83,7 +85,7 @@ func (h *comparison) pulling(size int64, anew bool, turn func(ctx context.Contex
 			if path = bench.BlobPath(layersRepo, e.layers[size]); e == h.s3Alone {
 				path, err = bench.PlainS3{Client: h.store.Client, Bucket: e.bucket}.Path(ctx, e.layers[size])
 			}
-			if err != nil || anew {
+			if err != nil || fresh {
 				return err
 			}
 			return bench.Once(ctx, 1, e.client.Pull(path, e.layers[size])).Err // warm the page cache
@@ -115,7 +117,7 @@ func (h *comparison) largePushes(size, small int64) func() bench.Load {
 
 // pullForASecond pulls a layer repeatedly with one client.
 func pullForASecond(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
-	return bench.For(ctx, 1, turnOf(time.Second), e.client.Pull(path, l))
+	return bench.For(ctx, 1, turnDuration(time.Second), e.client.Pull(path, l))
 }
 
 func (h *comparison) layerPulls(size int64) func() bench.Load {
@@ -200,7 +202,7 @@ func (h *comparison) ranged(title string, way func(*contender) *bench.Client) be
 	}
 	return bench.Load{Title: "pull ranges of 256 KiB, 16 at once" + title, Figures: []bench.Figure{bench.Rate()},
 		Sides: h.each(h.pulling(layerSize(32*harness.MiB), false, func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
-			return bench.For(ctx, clients, turnOf(time.Second), ways[e].Ranges(path, l, length))
+			return bench.For(ctx, clients, turnDuration(time.Second), ways[e].Ranges(path, l, length))
 		}))}
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// turnOf scales the duration of a timed turn.
-func turnOf(full time.Duration) time.Duration { return scaled(full, 100*time.Millisecond) }
+// turnDuration scales the duration of a timed turn.
+func turnDuration(full time.Duration) time.Duration { return scaled(full, 100*time.Millisecond) }
 
 // each returns a side for every registry.
 func (h *comparison) each(side func(*contender) bench.Side) (sides []bench.Side) {
@@ -55,14 +55,20 @@ func (h *comparison) smallPushes(clients int) func() bench.Load {
 		return bench.Load{Title: fmt.Sprintf("push small images, %d at once", clients), Figures: []bench.Figure{bench.Rate()},
 			Sides: h.each(func(e *contender) bench.Side {
 				return h.side(e, nil, func(ctx context.Context) bench.Work {
-					return bench.For(ctx, clients, turnOf(1500*time.Millisecond), e.client.SmallPushes(h.layer(smallLayer)))
+					return bench.For(ctx, clients, turnDuration(1500*time.Millisecond), e.client.SmallPushes(h.layer(smallLayer)))
 				})
 			})}
 	}
 }
 
 func hammerOf(image bench.Image, during time.Duration) bench.Hammer {
-	return bench.Hammer{Path: image.Path(), Headers: []string{"Accept: " + harness.MediaManifest}, Want: image.Manifest, Connections: 64, During: turnOf(during)}
+	return bench.Hammer{
+		Path:        image.Path(),
+		Headers:     []string{"Accept: " + harness.MediaManifest},
+		Want:        image.Manifest,
+		Connections: 64,
+		During:      turnDuration(during),
+	}
 }
 
 func (h *comparison) manifests() bench.Load {
@@ -77,8 +83,8 @@ func (h *comparison) manifests() bench.Load {
 	return l
 }
 
-// manifestsOfOne compares one node with a server that sends the same bytes from a file.
-func (h *comparison) manifestsOfOne(role string, which func() *harness.Node) func() bench.Load {
+// singleNodeManifests compares one node with a server that sends the same bytes from a file.
+func (h *comparison) singleNodeManifests(role string, which func() *harness.Node) func() bench.Load {
 	return func() bench.Load {
 		image, ours := bench.NewImage("bench/reads", "latest", h.layer(smallLayer)), h.registries[0]
 		plain, byTag := h.startFileServer("manifest", image.Manifest), hammerOf(image, 2*time.Second)
@@ -107,7 +113,7 @@ func (h *comparison) lists(title string, count int, list func(int) *bench.List) 
 					return l.Push(ctx, e.client)
 				}
 				return h.side(e, once(fill), func(ctx context.Context) bench.Work {
-					return bench.For(ctx, 1, turnOf(500*time.Millisecond), l.Read(e.client))
+					return bench.For(ctx, 1, turnDuration(500*time.Millisecond), l.Read(e.client))
 				})
 			})}
 	}
@@ -143,7 +149,7 @@ func (h *comparison) mixing(meanwhile func(*contender)) []bench.Side {
 
 func (h *comparison) mix() bench.Load {
 	return bench.Load{Title: mixTitle, Figures: []bench.Figure{bench.Rate(), bench.Tail()},
-		Sides: h.mixing(func(*contender) { harness.Sleep(h.t.Context(), turnOf(1500*time.Millisecond)) })}
+		Sides: h.mixing(func(*contender) { harness.Sleep(h.t.Context(), turnDuration(1500*time.Millisecond)) })}
 }
 
 // mixWithRestarts runs one round and reports no ratios. The turns are not comparable: each lasts as long as its restarts,
@@ -155,8 +161,8 @@ func (h *comparison) mixWithRestarts() bench.Load {
 	}
 	return bench.Load{Title: mixTitle + ", while each process is restarted once", Figures: figures, Rounds: 1,
 		Sides: h.mixing(func(e *contender) {
-			harness.Sleep(h.t.Context(), turnOf(500*time.Millisecond))
+			harness.Sleep(h.t.Context(), turnDuration(500*time.Millisecond))
 			e.restart()
-			harness.Sleep(h.t.Context(), turnOf(time.Second))
+			harness.Sleep(h.t.Context(), turnDuration(time.Second))
 		})}
 }

@@ -123,7 +123,7 @@ func (h *comparison) start() {
 func (h *comparison) warmUp(e *contender) {
 	for i := 0; i < 6 && e.absent == ""; i++ {
 		if w := bench.Once(h.t.Context(), 1, e.client.SmallPushes(h.layer(smallLayer))); w.Err != nil {
-			h.t.Fatalf("a first push to %s: %v", e.name, w.Err)
+			h.t.Fatalf("first push to %s: %v", e.name, w.Err)
 		}
 	}
 	if h.login && e.absent == "" {
@@ -273,7 +273,7 @@ func (h *comparison) run(e *contender, path string, launch func() *harness.Proce
 	var all []*harness.Process
 	up := func() {
 		all = append(all, launch())
-		harness.Eventually(h.t, 30*time.Second, e.name+" to answer", func() error {
+		harness.Eventually(h.t, 30*time.Second, e.name+" to respond", func() error {
 			ctx, cancel := context.WithTimeout(h.t.Context(), 2*time.Second)
 			defer cancel()
 			return e.client.Answers(ctx, path)
@@ -301,14 +301,14 @@ func (h *comparison) meter(e *contender) func() bench.Cost {
 			p.ResetPeakMemory()
 		}
 	}
-	before, logged, starts := h.spentSoFar(e), int64(0), len(e.processes())
+	before, logged, starts := h.resourceUsage(e), int64(0), len(e.processes())
 	if h.s3 {
 		info, err := os.Stat(h.accessLog)
 		harness.Must(h.t, err)
 		logged = info.Size()
 	}
 	return func() bench.Cost {
-		now := h.spentSoFar(e)
+		now := h.resourceUsage(e)
 		c := bench.Cost{CPU: now.CPU - before.CPU, Memory: now.Memory, ProcessMemory: now.ProcessMemory, S3CPU: now.S3CPU - before.S3CPU}
 		if len(e.processes()) == starts { // a restart resets the counters
 			c.Proposals = now.Proposals - before.Proposals
@@ -324,8 +324,8 @@ func (h *comparison) meter(e *contender) func() bench.Cost {
 	}
 }
 
-// spentSoFar returns the resource use since the processes started, and the peak memory since its last reset.
-func (h *comparison) spentSoFar(e *contender) (c bench.Cost) {
+// resourceUsage returns the resource use since the processes started, and the peak memory since its last reset.
+func (h *comparison) resourceUsage(e *contender) (c bench.Cost) {
 	for _, p := range e.processes() {
 		if isOver(p) {
 			c.CPU += (p.Cmd.ProcessState.UserTime() + p.Cmd.ProcessState.SystemTime()).Seconds()

@@ -23,7 +23,7 @@ var (
 	benchOnly   = flag.String("perf.only", "", "regular expression that selects the loads of TestCompareWithOtherRegistries and, by name, the other tests; empty: all")
 	benchRounds = flag.Int("perf.rounds", 3, "how many turns each side has under each load")
 	benchScale  = flag.Float64("perf.scale", 1, "a factor for the sizes, counts and times of the loads")
-	benchJSON   = flag.String("perf.json", "", "the file that gets every turn, after each load; empty: none")
+	benchJSON   = flag.String("perf.json", "", "file to which all results are written after each load; empty: none")
 	peerNginx   = harness.PeerProgram("PEER_NGINX")
 	peerS3      = harness.PeerProgram("PEER_S3")
 )
@@ -62,8 +62,8 @@ func TestCompareWithOtherRegistries(t *testing.T) {
 		h.compare("push/1GiB", h.largePushes(gib, 10*harness.MiB))
 	}
 	on("s3", comparisonSetup{what: "S3", s3: true}, func(h *comparison) {
-		h.compare("manifest/leader", h.manifestsOfOne("the leader", h.leader))
-		h.compare("manifest/follower", h.manifestsOfOne("a follower", h.follower))
+		h.compare("manifest/leader", h.singleNodeManifests("the leader", h.leader))
+		h.compare("manifest/follower", h.singleNodeManifests("a follower", h.follower))
 		both(h)
 		h.compare("pull/1GiB", h.layerPulls(gib))
 		h.compare("ranges", h.distantClients)
@@ -162,7 +162,7 @@ var versionNumber = regexp.MustCompile(`(?i)(?:\bv|version[ :]+|nginx/)(\d+\.\d+
 func versionOf(t *testing.T, name, program, flag string) string {
 	out, err := exec.CommandContext(t.Context(), program, flag).CombinedOutput()
 	if err != nil {
-		t.Fatalf("ask %s for its version: %v: %s", name, err, out)
+		t.Fatalf("get the version of %s: %v: %s", name, err, out)
 	}
 	if found := versionNumber.FindSubmatch(out); found != nil {
 		return fmt.Sprintf("%s %s%s", name, found[1], found[2])

@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-var adoptedTags = flag.Int("perf.adopted", 20_000, "how many tags TestMeasureImportInPlace adopts; a multiple of 100")
+var importedTags = flag.Int("perf.adopted", 20_000, "number of tags that TestMeasureImportInPlace imports; a multiple of 100")
 
 // TestMeasureImportInPlace measures two import passes over 100 repositories, in which each tag has an image of three
 // blobs. One percent of the tags move between the passes. Clients push manifests during the first pass.
@@ -23,7 +23,7 @@ func TestMeasureImportInPlace(t *testing.T) {
 	for _, kind := range []string{"directory", "s3"} {
 		t.Run(kind, func(t *testing.T) {
 			place, images, moved := peerregistry.NewOldStore(t, kind == "s3"), peerregistry.Images{}, peerregistry.Images{}
-			for i := range *adoptedTags {
+			for i := range *importedTags {
 				place.WriteImage(t, images, fmt.Sprint("team/r", i%100), fmt.Sprint("v", i), fmt.Sprint(i), time.Now().Add(-time.Duration(i+1)*time.Hour))
 			}
 			d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, DrainDelay: "0s", NoAccessLog: true, ExtraYAML: place.Config()})
@@ -35,13 +35,16 @@ func TestMeasureImportInPlace(t *testing.T) {
 				if err != nil || !strings.Contains(out, want) {
 					t.Fatalf("got %v, expected %q in:\n%s", err, want, out)
 				}
-				t.Logf("%s: %v; the node has had at most %d MiB\n%s", what, time.Since(began).Round(10*time.Millisecond), n.Proc.PeakMemory()/harness.MiB,
+				t.Logf("%s: %v; the node's peak memory is %d MiB\n%s",
+					what, time.Since(began).Round(10*time.Millisecond), n.Proc.PeakMemory()/harness.MiB,
 					out[strings.LastIndex(out, "\nlisted")+1:])
 			}
 			quiet := loadgen.WithProbe(t, n, "quiet", func(*loadgen.Probe) { harness.Sleep(t.Context(), 3*time.Second) })
-			busy := loadgen.WithProbe(t, n, "busy", func(*loadgen.Probe) { timed("first pass", fmt.Sprintf("tags: %d new", *adoptedTags)) })
-			t.Logf("pushes before it: %s; meanwhile: %s", quiet, busy)
-			for i := range *adoptedTags / 100 {
+			busy := loadgen.WithProbe(t, n, "busy", func(*loadgen.Probe) {
+				timed("first pass", fmt.Sprintf("tags: %d new", *importedTags))
+			})
+			t.Logf("pushes before the import: %s; during the import: %s", quiet, busy)
+			for i := range *importedTags / 100 {
 				place.WriteImage(t, moved, fmt.Sprint("team/r", i%100), fmt.Sprint("v", i), fmt.Sprint("later", i), time.Now())
 			}
 			timed("second pass", fmt.Sprintf("0 new, %d moved", len(moved)))

@@ -74,13 +74,13 @@ func TestMeasureHundredLargePushes(t *testing.T) {
 	t.Logf("%d pushes of %d MiB at once through %s, to %v: %v, %.0f MB/s; %d MiB came as parts, %d MiB as plain objects",
 		pushes, *pushSize, door.Name, s, took.Round(time.Second), rate(pushes*size, took), s.discarded/harness.MiB, s.kept/harness.MiB)
 	if s.discarded+s.kept < pushes*size {
-		t.Errorf("the store has had %d of %d bytes", s.discarded+s.kept, pushes*size)
+		t.Errorf("the store received %d of %d bytes", s.discarded+s.kept, pushes*size)
 	}
 	for _, n := range d.Nodes {
 		peak := n.Proc.PeakMemory()
 		t.Logf("%s: peak resident memory %d MiB", n.Name, peak/harness.MiB)
 		if peak > bound {
-			t.Errorf("%s took more than %d MiB", n.Name, bound/harness.MiB)
+			t.Errorf("%s used more than %d MiB", n.Name, bound/harness.MiB)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func oneClient(t *testing.T, d *harness.Cluster) {
 		}
 		answered := time.Now()
 		if _, err := doors[(push+1)%len(doors)].Resolve(t.Context(), "bench/beside", tag); err != nil {
-			t.Fatalf("the next node does not know of a push that was answered: %v", err)
+			t.Fatalf("an acknowledged push is not visible on the next node: %v", err)
 		}
 		pushed, seen = append(pushed, answered.Sub(began)), append(seen, time.Since(answered))
 	}

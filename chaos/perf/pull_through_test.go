@@ -25,19 +25,19 @@ var peerZotSync = harness.PeerProgram("PEER_ZOTSYNC")
 // The simulated link to the upstream: the delay of each response, and the total bandwidth in bytes per second.
 const farDelay, farRate = 20 * time.Millisecond, 125_000_000
 
-// farLine enforces the link's bandwidth.
-type farLine struct {
+// upstreamLink enforces the link's bandwidth.
+type upstreamLink struct {
 	mu sync.Mutex
 	// free is when all data sent so far will have been transmitted.
 	free time.Time
 }
 
-type farBody struct {
+type throttledBody struct {
 	io.ReadCloser
-	line *farLine
+	line *upstreamLink
 }
 
-func (b farBody) Read(p []byte) (int, error) {
+func (b throttledBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.line.mu.Lock()
 	if since := time.Now().Add(-5 * time.Millisecond); b.line.free.Before(since) { // compensate for oversleeping
@@ -51,10 +51,14 @@ func (b farBody) Read(p []byte) (int, error) {
 }
 
 func farAway(t *testing.T, addr string) (url string) {
-	line := &farLine{}
+	line := &upstreamLink{}
 	server := httptest.NewServer(&httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", addr }, FlushInterval: -1,
-		ModifyResponse: func(res *http.Response) error { time.Sleep(farDelay); res.Body = farBody{res.Body, line}; return nil },
+		ModifyResponse: func(res *http.Response) error {
+			time.Sleep(farDelay)
+			res.Body = throttledBody{res.Body, line}
+			return nil
+		},
 	})
 	t.Cleanup(server.Close)
 	return server.URL
@@ -69,7 +73,7 @@ func peerAsProxy(t *testing.T, program string, configure func(bench.Peer) ([]str
 	harness.Must(t, err)
 	harness.Must(t, os.WriteFile(args[len(args)-1], []byte(edit.Replace(string(config))), 0o600))
 	harness.StartProcess(t, peer.Dir, "proxy", bench.Environment(), program, args...)
-	harness.Eventually(t, time.Minute, program+" to answer", func() error {
+	harness.Eventually(t, time.Minute, program+" to respond", func() error {
 		return harness.NewClient("http://"+peer.Addr).Check(t.Context(), http.StatusOK, http.MethodGet, "/v2/")
 	})
 	return []string{"http://" + peer.Addr}

@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-var plannedTags = flag.Int("perf.tags", 100_000, "how many tags TestMeasureRetention plans over; a multiple of 1,000")
+var plannedTags = flag.Int("perf.tags", 100_000, "number of tags in TestMeasureRetention; a multiple of 1,000")
 
 // plannedRounds is high because pushes are slow for about two seconds in every twenty, with or without a plan. With few
 // rounds, the p99 would only show which round was hit.
@@ -78,7 +78,7 @@ func TestMeasureRetention(t *testing.T) {
 	slices.Sort(ratios)
 	t.Logf("%d plans (%s): median %v, longest %v; the goal is 10s", len(plans), summary, harness.Percentile(plans, 50), harness.Percentile(plans, 100))
 	t.Logf("pushes during plans: %v; in between: %v", allBusy, allQuiet)
-	t.Logf("p99 %.2f times that in between (%d rounds from %.2f to %.2f, median %.2f); the goal is 1.2",
+	t.Logf("p99 %.2f times that of the quiet rounds (%d rounds from %.2f to %.2f, median %.2f); the goal is 1.2",
 		ratio(allBusy, allQuiet), len(ratios), ratios[0], ratios[len(ratios)-1], ratios[len(ratios)/2])
 	t.Logf("the noise: the p99 of every second quiet round is %.2f times that of the others", ratio(&halves[0], &halves[1]))
 }

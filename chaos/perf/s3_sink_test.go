@@ -67,7 +67,7 @@ func (s *s3Sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	size, err := io.CopyBuffer(into, r.Body, make([]byte, 128<<10))
 	said := r.Header.Get("X-Amz-Checksum-Crc32c")
 	if err != nil || r.Method == http.MethodPut && said != base64.StdEncoding.EncodeToString(sum.Sum(nil)) {
-		sinkRefuses(w, http.StatusBadRequest, "BadDigest")
+		writeSinkError(w, http.StatusBadRequest, "BadDigest")
 		return
 	}
 	if key != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
@@ -96,12 +96,12 @@ func (s *s3Sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case key == "" && (query.Has("list-type") || query.Has("uploads") || r.Method == http.MethodHead):
 		fmt.Fprint(w, "<Result><IsTruncated>false</IsTruncated></Result>")
 	case key == "":
-		sinkRefuses(w, http.StatusNotImplemented, "NotImplemented")
+		writeSinkError(w, http.StatusNotImplemented, "NotImplemented")
 	case query.Has("uploads"):
 		s.uploads[strconv.Itoa(s.tags)] = map[string]int64{}
 		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%d</UploadId></InitiateMultipartUploadResult>", s.tags)
 	case query.Has("uploadId") && !open:
-		sinkRefuses(w, http.StatusNotFound, "NoSuchUpload")
+		writeSinkError(w, http.StatusNotFound, "NoSuchUpload")
 	case open && r.Method == http.MethodPut:
 		parts[etag], s.discarded = size, s.discarded+size
 		w.Header().Set("ETag", etag)
@@ -118,9 +118,9 @@ func (s *s3Sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodDelete:
 		delete(s.objects, key)
 	case r.Header.Get("If-Match") != "" && !there:
-		sinkRefuses(w, http.StatusNotFound, "NoSuchKey")
+		writeSinkError(w, http.StatusNotFound, "NoSuchKey")
 	case r.Header.Get("If-None-Match") != "" && there, r.Header.Get("If-Match") != "" && r.Header.Get("If-Match") != old.etag:
-		sinkRefuses(w, http.StatusPreconditionFailed, "PreconditionFailed")
+		writeSinkError(w, http.StatusPreconditionFailed, "PreconditionFailed")
 	default:
 		s.objects[key], s.kept = sinkObject{size, body.Bytes(), etag, r.Header.Get(sinkSum)}, s.kept+size
 		w.Header().Set("ETag", etag)
@@ -133,11 +133,11 @@ func (s *s3Sink) send(w http.ResponseWriter, r *http.Request, key string) {
 	s.mu.Unlock()
 	switch {
 	case !there:
-		sinkRefuses(w, http.StatusNotFound, "NoSuchKey")
+		writeSinkError(w, http.StatusNotFound, "NoSuchKey")
 	case r.Method == http.MethodHead:
 		w.Header().Set("Content-Length", strconv.FormatInt(object.size, 10))
 	case object.size != int64(len(object.content)):
-		sinkRefuses(w, http.StatusNotImplemented, "NotImplemented")
+		writeSinkError(w, http.StatusNotImplemented, "NotImplemented")
 	default:
 		w.Header().Set("ETag", object.etag)
 		w.Header().Set(sinkSum, object.sum)
@@ -145,7 +145,7 @@ func (s *s3Sink) send(w http.ResponseWriter, r *http.Request, key string) {
 	}
 }
 
-func sinkRefuses(w http.ResponseWriter, status int, code string) {
+func writeSinkError(w http.ResponseWriter, status int, code string) {
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>says a stand-in for S3</Message></Error>", code)
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-var examinedImages = flag.Int("perf.images", 1500, "how many signed images TestMeasureSignatureVerification has examined anew in each round")
+var verifiedImages = flag.Int("perf.images", 1500, "number of images that TestMeasureSignatureVerification verifies in each round")
 
 // The rounds are many and short for the same reason as plannedRounds.
-const examinedRounds, examinedRound = 16, 2 * time.Second
+const verifyRounds, verifyRound = 16, 2 * time.Second
 
 // TestMeasureSignatureVerification measures manifest pushes and pulls on the leader while signatures are verified. Before
 // each busy round a signer gets a new key, so that all signatures are read and verified again. The quiet rounds have no
@@ -31,7 +31,7 @@ func TestMeasureSignatureVerification(t *testing.T) {
 	}
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{DrainDelay: "0s", NoAccessLog: true})
 	n, q := d.Leader(time.Minute), harness.NewSigner(t)
-	fillSigned(t, n, q, *examinedImages)
+	fillSigned(t, n, q, *verifiedImages)
 	harness.Must(t, harness.NewClient(n.URL()).PushBlob(t.Context(), loadgen.ProbeRepo, []byte("{}")))
 	d.WaitConverged()
 	examined := func() float64 {
@@ -45,21 +45,21 @@ func TestMeasureSignatureVerification(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		var pullers sync.WaitGroup
 		for c := range 4 {
-			pullers.Go(func() { pulls[kind].Pull(ctx, n, c, *examinedImages) })
+			pullers.Go(func() { pulls[kind].Pull(ctx, n, c, *verifiedImages) })
 		}
-		pushes[kind].Merge(loadgen.WithProbe(t, n, name, func(*loadgen.Probe) { harness.Sleep(ctx, examinedRound) }))
+		pushes[kind].Merge(loadgen.WithProbe(t, n, name, func(*loadgen.Probe) { harness.Sleep(ctx, verifyRound) }))
 		stop()
 		pullers.Wait()
 		harness.Must(t, pulls[kind].Err)
 	}
 	loadgen.WithProbe(t, n, "warm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 5*time.Second) })
 	var counts []float64
-	for i := range examinedRounds {
+	for i := range verifyRounds {
 		// The rule covers only one tag, because the preview verifies every tag that it covers.
 		signers := fmt.Sprintf("signers: [{name: release, key: [%q, %q]}]\n", q.PublicKeyFile, harness.NewSigner(t).PublicKeyFile)
 		n.ApplyPolicy(signers + fmt.Sprintf("require: [{name: signed, repositories: [%s, %s], tags: prod-0, signed_by: release}]\n", loadgen.SignedRepo, loadgen.ProbeRepo))
 		before := examined()
-		harness.Eventually(t, time.Minute, "examinations to begin", func() error {
+		harness.Eventually(t, time.Minute, "verification to start", func() error {
 			if harness.Sleep(t.Context(), 50*time.Millisecond); examined() == before {
 				return fmt.Errorf("none since %v", before)
 			}
@@ -68,7 +68,7 @@ func TestMeasureSignatureVerification(t *testing.T) {
 		round(fmt.Sprint("busy", i), 0)
 		counts = append(counts, examined()-before)
 		n.ApplyPolicy("require: []\n")
-		harness.Eventually(t, time.Minute, "examinations to end", func() error {
+		harness.Eventually(t, time.Minute, "verification to finish", func() error {
 			before := examined()
 			if harness.Sleep(t.Context(), 500*time.Millisecond); examined() > before {
 				return fmt.Errorf("more than %v", before)
@@ -77,10 +77,11 @@ func TestMeasureSignatureVerification(t *testing.T) {
 		})
 		round(fmt.Sprint("quiet", i), 1+i%2)
 	}
-	if slices.Sort(counts); counts[0] < 2 || counts[len(counts)-1] >= float64(*examinedImages) {
-		t.Errorf("examinations did not run all through the busy rounds: %v of %d images", counts, *examinedImages)
+	if slices.Sort(counts); counts[0] < 2 || counts[len(counts)-1] >= float64(*verifiedImages) {
+		t.Errorf("verification did not run throughout the busy rounds: %v of %d images", counts, *verifiedImages)
 	}
-	t.Logf("%d rounds of %v, with %v to %v examinations in each, median %v", examinedRounds, examinedRound, counts[0], counts[len(counts)-1], counts[len(counts)/2])
+	t.Logf("%d rounds of %v, with %v to %v verifications in each, median %v",
+		verifyRounds, verifyRound, counts[0], counts[len(counts)-1], counts[len(counts)/2])
 	for name, by := range map[string]*[3]loadgen.Probe{"pushes": &pushes, "pulls": &pulls} {
 		at := func(p int, kinds ...int) float64 {
 			var took []time.Duration
@@ -89,8 +90,10 @@ func TestMeasureSignatureVerification(t *testing.T) {
 			}
 			return harness.Percentile(took, p).Seconds() * 1000
 		}
-		t.Logf("%d %s during examinations: p50 %.2f ms, p99 %.2f ms; in between: p50 %.2f ms, p99 %.2f ms", len(by[0].Done), name, at(50, 0), at(99, 0), at(50, 1, 2), at(99, 1, 2))
-		t.Logf("%s: p99 %.2f times that in between; the goal is 1.1, and the noise between quiet rounds %.2f", name, at(99, 0)/at(99, 1, 2), at(99, 1)/at(99, 2))
+		t.Logf("%d %s during verification: p50 %.2f ms, p99 %.2f ms; in quiet rounds: p50 %.2f ms, p99 %.2f ms",
+			len(by[0].Done), name, at(50, 0), at(99, 0), at(50, 1, 2), at(99, 1, 2))
+		t.Logf("%s: p99 %.2f times that of the quiet rounds; the goal is 1.1, and the noise between quiet rounds is %.2f",
+			name, at(99, 0)/at(99, 1, 2), at(99, 1)/at(99, 2))
 	}
 }
 

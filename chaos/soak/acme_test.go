@@ -63,7 +63,7 @@ func killLeaderDuringValidation(s *runbook.ACMESite, former *x509.Certificate) *
 	leader.MustRun("pontoon certificate renew")
 	s.Eventually("a second validation", func() error {
 		if countLogged(s, "Pulled a task") < 2 {
-			return errors.New("none has begun")
+			return errors.New("no validation has started")
 		}
 		return nil
 	})
@@ -84,7 +84,7 @@ func killAllNodes(s *runbook.ACMESite, stored *x509.Certificate) *x509.Certifica
 	}
 	for _, h := range s.Hosts {
 		if h.MustRun("systemctl start pontoon"); !s.WaitForCertificate(nil, h).Equal(stored) {
-			s.T.Fatalf("%s is back at an earlier certificate", h.Name)
+			s.T.Fatalf("%s reverted to an earlier certificate", h.Name)
 		}
 		h.Crash()
 	}
@@ -107,7 +107,7 @@ func restoreWithAnotherName(s *runbook.ACMESite, stored *x509.Certificate) {
 	harness.Sleep(s.T.Context(), 15*time.Second) // three of the leader's renewal checks
 	expectOrders(s, 2)
 	if !s.WaitForCertificate(nil, first).Equal(stored) {
-		s.T.Error("it does not show the stored certificate")
+		s.T.Error("the restored node does not serve the stored certificate")
 	}
 	first.MustRun("pontoon certificate renew")
 	s.Must(s.WaitForCertificate(stored, first).VerifyHostname("drill.test"))

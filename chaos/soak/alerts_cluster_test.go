@@ -57,7 +57,7 @@ type monitored struct {
 func newMonitored(t *testing.T) *monitored {
 	t.Helper()
 	if !harness.CanMount(t) {
-		t.Fatal("this test fills disks of its own: it needs root, and the right to mount")
+		t.Fatal("this test fills its own file systems: it requires root and permission to mount")
 	}
 	w := &monitored{Prometheus: &promtest.Prometheus{T: t}, bucket: harness.NewBucket(t), files: t.TempDir(), syslog: harness.FreeAddr(t),
 		directory: slapd.Start(t, slapd.Person("ann")), issuer: fakes.NewIssuers(t)}
@@ -93,13 +93,13 @@ func (w *monitored) makeAuthority() {
 	w.ca = &harness.CA{T: w.T, Dir: w.files}
 	w.ca.Cert, w.ca.Key = w.ca.Sign("ca", &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "operator"},
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().AddDate(1, 0, 0)})
-	w.certify(90, "public", "node1", "node2", "node3")
+	w.writeCertificates(90, "public", "node1", "node2", "node3")
 	w.transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: x509.NewCertPool()}, MaxIdleConnsPerHost: 16}
 	w.transport.TLSClientConfig.RootCAs.AddCert(w.ca.Cert)
 }
 
-// certify writes certificates that expire in the given number of days, and makes the nodes reload them.
-func (w *monitored) certify(days int, names ...string) {
+// writeCertificates writes certificates that expire in the given number of days, and makes the nodes reload them.
+func (w *monitored) writeCertificates(days int, names ...string) {
 	for _, name := range names {
 		w.ca.Sign(name, &x509.Certificate{SerialNumber: big.NewInt(time.Now().UnixNano()), NotAfter: time.Now().AddDate(0, 0, days),
 			DNSNames: []string{name + ".pontoon.test"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},

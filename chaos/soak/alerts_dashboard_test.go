@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/promtest"
 )
 
-var screenshot = flag.String("screenshot", "", "absolute path of a PNG file that gets the picture of the dashboard")
+var screenshot = flag.String("screenshot", "", "absolute path of a PNG file for a screenshot of the dashboard")
 
 // checkDashboard checks the text of the rendered panels. A legend line has a series' name, maximum and last value.
 func (w *monitored) checkDashboard() {

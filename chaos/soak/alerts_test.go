@@ -21,27 +21,27 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/slapd"
 )
 
-// TestEveryAlertFiresByItsCauseAndClears triggers the cause of each alert, and verifies that the alert fires, clears and
+// TestAlertsFireAndClear triggers the cause of each alert, and verifies that the alert fires, clears and
 // shows on the dashboard. Independent causes overlap.
-func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
+func TestAlertsFireAndClear(t *testing.T) {
 	t.Parallel()
 	w := newMonitored(t)
 	w.checkLargeLayersFireNoAlert()
-	w.recordsAreLost()
+	w.causeRecordLoss()
 	w.causeUpstreamRateLimit()
-	mendWebhooks, mendFeeds := w.webhooksFail(), w.feedsStall()
+	mendWebhooks, mendFeeds := w.causeWebhookFailures(), w.stallFeeds()
 	w.causeSpaceAndLoginAlerts()
 	w.causeStoreAlerts()
 	mendFeeds()
 	mendWebhooks()
 	w.WaitCleared() // before a restart could clear an alert
-	w.nodesFail()
+	w.causeNodeFailures()
 	w.WaitCleared()
 	for _, r := range promtest.ShippedAlerts(t) {
 		if name := promtest.AlertName(r.Alert, r.Labels["severity"]); untriggeredAlerts[r.Alert] {
-			t.Logf("NOT RUN: no cause for %s is built here; only promtool tries its rule", name)
+			t.Logf("NOT RUN: this test does not trigger %s; only promtool tests its rule", name)
 		} else if !w.Fired[name] && !promtest.IsPolicyAlert(r) {
-			t.Errorf("this test has no cause for %s", name)
+			t.Errorf("this test does not trigger %s", name)
 		}
 	}
 	w.checkDashboard()
@@ -64,9 +64,9 @@ func (w *monitored) checkLargeLayersFireNoAlert() {
 	})
 }
 
-// webhooksFail makes webhooks fail for later pushes: one receiver is down, one rejects a tag, and the creator of a third
+// causeWebhookFailures makes webhooks fail for later pushes: one receiver is down, one rejects a tag, and the creator of a third
 // is disabled.
-func (w *monitored) webhooksFail() (repair func()) {
+func (w *monitored) causeWebhookFailures() (repair func()) {
 	var mended atomic.Bool
 	receiver := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		switch body, _ := io.ReadAll(r.Body); {
@@ -89,7 +89,7 @@ func (w *monitored) webhooksFail() (repair func()) {
 		harness.Must(w.T, err)
 	}
 	asMaker("webhook", "create", "web/orphan", receiver.URL)
-	mendMirrors := w.mirrorsFail(asMaker)
+	mendMirrors := w.causeMirrorFailures(asMaker)
 
 	w.Expect("WebhookLags", "EventsSetAside", "WebhookHalted")
 	resume := w.ExpectLater()
@@ -104,9 +104,9 @@ func (w *monitored) webhooksFail() (repair func()) {
 	}
 }
 
-// feedsStall stalls backups and syslog, which must last over a minute to alert. The returned function waits for the
+// stallFeeds stalls backups and syslog, which must last over a minute to alert. The returned function waits for the
 // alerts and then repairs both.
-func (w *monitored) feedsStall() (repair func()) {
+func (w *monitored) stallFeeds() (repair func()) {
 	w.Expect("BackupLogLags", "BackupOverdue!", "AuditLags")
 	resume := w.ExpectLater()
 	w.Expect("BackupFails")
@@ -138,7 +138,7 @@ func (w *monitored) causeSpaceAndLoginAlerts() {
 	w.directory.Kill()
 	harness.ReplaceFile(w.T, w.file("keys"), "half a file")
 	first.MustCLI("robot", "create", "ci", "--role", "viewer", "--repositories", "team/**", "--expires", "6d")
-	w.certify(6, "public", "node2")
+	w.writeCertificates(6, "public", "node2")
 	for range 5 {
 		w.logIn(harness.Account{Name: "ben", Password: "a former one"})
 	}
@@ -148,7 +148,7 @@ func (w *monitored) causeSpaceAndLoginAlerts() {
 	harness.MustFillDisk(w.T, disk, monitoredDisk*harness.MiB*10/100)
 	w.push("team/app", "dev-2", harness.MiB)
 	if w.olga().PushBlob(w.T.Context(), "team/app", harness.RandomBytes("too much", 11*harness.MiB)) == nil {
-		w.T.Error("the quota took more than it has")
+		w.T.Error("a push that exceeds the quota succeeded")
 	}
 	for i := range 11 {
 		w.client(first, harness.Account{Name: "ben", Password: fmt.Sprint("wrong", i)}).Do(w.T.Context(), http.MethodGet, "/v2/", nil, nil)
@@ -160,7 +160,7 @@ func (w *monitored) causeSpaceAndLoginAlerts() {
 	first.MustCLI("robot", "rotate", "ci", "--expires", "90d")
 	w.directory.Serve(slapd.Person("ann"))
 	w.publishKeys()
-	w.certify(90, "public", "node2")
+	w.writeCertificates(90, "public", "node2")
 	w.WaitForResult("max(pontoon_logins_failed_in_a_row) == 0", w.transport.CloseIdleConnections, func() { w.logIn(harness.User("ben")) })
 }
 
@@ -169,8 +169,8 @@ func (w *monitored) follower() *harness.Node {
 	return w.cluster.Others(w.cluster.Leader(time.Minute))[1]
 }
 
-// recordsAreLost prevents a busy node from writing its audit trail and its log.
-func (w *monitored) recordsAreLost() {
+// causeRecordLoss prevents a busy node from writing its audit trail and its log.
+func (w *monitored) causeRecordLoss() {
 	n := w.nodes[0]
 	w.Expect("AuditFails", "AuditLost!", "LogDropped", "JobFails")
 	harness.MustFillDisk(w.T, w.file("audit-"+n.Name), 0)
@@ -217,7 +217,7 @@ func (w *monitored) causeStoreAlerts() {
 	w.Eventually("the store", func() error { return w.olga().PullBlob(w.T.Context(), "web/site", digest) })
 }
 
-func (w *monitored) nodesFail() {
+func (w *monitored) causeNodeFailures() {
 	w.Expect("LeaderUnstable")
 	w.WaitFired(func() {
 		w.cluster.WaitVoters()
@@ -263,9 +263,9 @@ var untriggeredAlerts = map[string]bool{
 	"PontoonStandbyBehind": true, "PontoonStandbyFails": true,
 }
 
-// mirrorsFail makes mirrors fail for later pushes: one target is unavailable, one rejects all images, and the creator of
+// causeMirrorFailures makes mirrors fail for later pushes: one target is unavailable, one rejects all images, and the creator of
 // a third will be disabled.
-func (w *monitored) mirrorsFail(asMaker func(args ...string)) (repair func()) {
+func (w *monitored) causeMirrorFailures(asMaker func(args ...string)) (repair func()) {
 	picky := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v2/" {
 			rw.WriteHeader(http.StatusBadRequest)

@@ -14,20 +14,20 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-var coldSize = flag.Int64("coldsize", 4, "MiB of each layer in TestTwoHundredClientsHaveS3SendEachColdLayerOnce, below 32")
+var coldSize = flag.Int64("coldsize", 4, "MiB of each layer in TestConcurrentPullsReadColdLayersFromS3Once, below 32")
 
-func TestTwoHundredClientsHaveS3SendEachColdLayerOnce(t *testing.T) {
+func TestConcurrentPullsReadColdLayersFromS3Once(t *testing.T) {
 	c := harness.NewCachedCluster(t, harness.Options{})
 	layers, began := c.PushLayers("cold", 20, *coldSize*harness.MiB), time.Now()
 	c.ExpectOneReadPerLayer(200, layers)
-	t.Logf("%v; of all nodes together %v hits, %v joins, %v fallbacks, %.0f MiB of memory", time.Since(began).Round(time.Millisecond),
+	t.Logf("%v; total for all nodes: %v hits, %v joins, %v fallbacks, %.0f MiB of memory", time.Since(began).Round(time.Millisecond),
 		c.SumMetric("pontoon_cache_hits_total", c.Nodes...), c.SumMetric("pontoon_cache_joins_total", c.Nodes...),
 		c.SumMetric("pontoon_cache_fallbacks_total", c.Nodes...), c.SumMetric("process_resident_memory_bytes", c.Nodes...)/harness.MiB)
 }
 
-// TestCachesFailNoPullAndForgetWhatIsCollected verifies that pulls survive restarts, corrupt cache files, a paused peer
+// TestCachesSurviveFaultsAndEvictDeletedLayers verifies that pulls survive restarts, corrupt cache files, a paused peer
 // and a full disk, and that collected layers leave the caches. Unlike TestChaos, it uses layers that span many blocks.
-func TestCachesFailNoPullAndForgetWhatIsCollected(t *testing.T) {
+func TestCachesSurviveFaultsAndEvictDeletedLayers(t *testing.T) {
 	c := harness.NewCachedCluster(t, harness.Options{VolumeMiB: 256, ClusterYAML: []string{"log: {size: 1MiB}", "disk: {minfree: 32MiB, ballast: 16MiB}"},
 		ExtraYAML: "gc: {unsafeshort: true, grace: 10m, delay: 1s, schedule: never}\ntrash: {keep: 0}\n"})
 	layers := c.PushLayers("hot", 6, 8*harness.MiB)
@@ -50,7 +50,7 @@ func TestCachesFailNoPullAndForgetWhatIsCollected(t *testing.T) {
 	}
 	c.PullConcurrently(9, layers, c.Nodes...)
 	if damaged := c.SumMetric("pontoon_cache_damaged_total", c.Nodes...); damaged != 18 {
-		t.Errorf("%v of 18 damaged files were found", damaged)
+		t.Errorf("%v of 18 corrupt files were detected", damaged)
 	}
 
 	cold := c.PushLayers("cold", 6, harness.MiB)
@@ -76,7 +76,7 @@ func TestCachesFailNoPullAndForgetWhatIsCollected(t *testing.T) {
 	harness.Eventually(t, 70*time.Second, "collected layers to leave the caches", func() (err error) {
 		for digest := range layers {
 			if files, _ := filepath.Glob(filepath.Join(c.DataDir, "*", "cache", strings.Replace(digest, ":", "-", 1)+"*")); len(files) > 0 {
-				err = errors.Join(err, fmt.Errorf("there are %q", files))
+				err = errors.Join(err, fmt.Errorf("remaining files: %q", files))
 			}
 		}
 		return err
@@ -89,7 +89,7 @@ func checkCacheYieldsSpace(c *harness.CachedCluster, n *harness.Node, layers map
 	t := c.T
 	t.Helper()
 	harness.MustFillDisk(t, n.Volume.Path, 40*harness.MiB)
-	harness.Eventually(t, 5*time.Second, "the cache to give way", func() error {
+	harness.Eventually(t, 5*time.Second, "the cache to free disk space", func() error {
 		if free := c.SumMetric("pontoon_disk_free_bytes", n); free < 72*harness.MiB || free > 100*harness.MiB {
 			return fmt.Errorf("%v MiB are free", free/harness.MiB)
 		}
@@ -102,7 +102,7 @@ func checkCacheYieldsSpace(c *harness.CachedCluster, n *harness.Node, layers map
 	harness.Eventually(t, 30*time.Second, "the cache to fill again", func() error {
 		c.PullConcurrently(1, layers, n)
 		if held := c.SumMetric("pontoon_cache_bytes", n); held < 48*harness.MiB {
-			return fmt.Errorf("it has %v MiB", held/harness.MiB)
+			return fmt.Errorf("the cache holds %v MiB", held/harness.MiB)
 		}
 		return nil
 	})

@@ -9,9 +9,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestDoctorEndsInTimeWhateverHangs verifies that doctor finishes within 30 seconds when the store and a node hang, even
+// TestDoctorFinishesDespiteHangs verifies that doctor finishes within 30 seconds when the store and a node hang, even
 // if it runs on that node.
-func TestDoctorEndsInTimeWhateverHangs(t *testing.T) {
+func TestDoctorFinishesDespiteHangs(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
 	d := harness.NewCluster(t, b, harness.Options{})
@@ -24,7 +24,7 @@ func TestDoctorEndsInTimeWhateverHangs(t *testing.T) {
 		t.Logf("on %s, after %v:\n%s", n.Name, took, said)
 		if took > 30*time.Second || strings.Contains(said, "to node2") ||
 			!regexp.MustCompile("(?s)problem node node2 does not respond.*problem store "+n.Name).MatchString(said) {
-			t.Error("expected the node and the store within 30s, and no port blamed for a frozen process")
+			t.Error("want the node and the store reported within 30s, and no port problem reported for a paused process")
 		}
 	}
 }

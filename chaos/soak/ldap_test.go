@@ -14,9 +14,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/slapd"
 )
 
-// TestPeopleOfADirectoryLogInAsThePagesSay runs the LDAP and group guides, and verifies that a directory outage does not
+// TestLDAPUsersLogInAsDocumented runs the LDAP and group guides, and verifies that a directory outage does not
 // disable users.
-func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
+func TestLDAPUsersLogInAsDocumented(t *testing.T) {
 	t.Parallel()
 	ann := slapd.Person("ann", "entryUUID: 00000000-0000-4000-8000-000000000001")
 	staff := slapd.Person("ben") + slapd.Person("guest") + slapd.Group("backend", "uid=ann", "cn=staff-of-backend") +
@@ -94,7 +94,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 		shows(page.Block("pontoon status"), outage.cause)
 		shows("pontoon doctor", "users cannot log in with their LDAP password")
 		if failing, err := first.Metric("pontoon_ldap_servers_failing"); failing != 2 {
-			t.Errorf("%s: %v servers fail (%v)", outage.cause, failing, err)
+			t.Errorf("%s: %v servers are failing, want 2 (%v)", outage.cause, failing, err)
 		}
 		for _, n := range g.Nodes {
 			harness.Must(t, n.Ready())

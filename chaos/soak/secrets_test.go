@@ -28,9 +28,9 @@ var secretLayouts = map[string]string{
 		for f in *; do install -p -m 0400 $f $D/.tmp && setfacl -m u:pontoon:r $D/.tmp && mv $D/.tmp $D/$f; done`,
 }
 
-// TestSecretsAreFollowedWhereTheyLive verifies that a node that is not root and gets no signal reloads secret files with
+// TestSecretFilesAreReloaded verifies that a node that is not root and gets no signal reloads secret files with
 // an unchanged size and modification time, and keeps its secrets while the files are empty.
-func TestSecretsAreFollowedWhereTheyLive(t *testing.T) {
+func TestSecretFilesAreReloaded(t *testing.T) {
 	t.Parallel()
 	for name, delivery := range secretLayouts {
 		runbook.RunAtSite(t, name, func(s *runbook.Site) {
@@ -49,7 +49,7 @@ func TestSecretsAreFollowedWhereTheyLive(t *testing.T) {
 			s.RunOnAll("systemctl start pontoon")
 			s.ExpectServing(1, h)
 			if out := h.MustRun("pontoon config check"); strings.Contains(out, "be read by") || strings.Contains(out, "not readable by") {
-				s.T.Errorf("the modes are misjudged: %s", out)
+				s.T.Errorf("config check wrongly reports the file permissions: %s", out)
 			}
 
 			other := strings.Repeat("x", len(harness.SecretKey))

@@ -25,9 +25,9 @@ const sameNotifications = `notifications:
     - {name: none, url: "URL/all", disabled: true}
 `
 
-// TestNotificationsAreThoseOfDistribution gives Pontoon and distribution the same notifications section and requests, and
+// TestNotificationsMatchDistribution gives Pontoon and distribution the same notifications section and requests, and
 // compares their notifications. Only IDs, times, ports and order may differ.
-func TestNotificationsAreThoseOfDistribution(t *testing.T) {
+func TestNotificationsMatchDistribution(t *testing.T) {
 	for _, relative := range []string{"false", "true"} {
 		t.Run("relativeurls="+relative, func(t *testing.T) { compareNotifications(t, "REGISTRY_HTTP_RELATIVEURLS="+relative) })
 	}
@@ -61,10 +61,11 @@ storage: {delete: {enabled: true}, filesystem: {rootdirectory: %q}}
 		maps.Copy(both, theirs)
 		for _, e := range slices.Sorted(maps.Keys(both)) {
 			if ours[e] != theirs[e] {
-				t.Errorf("%s: ours %d times, theirs %d: %s", path, ours[e], theirs[e], e)
+				t.Errorf("%s: sent %d times by Pontoon and %d times by distribution: %s", path, ours[e], theirs[e], e)
 			}
 		}
-		t.Logf("%s: %d envelopes of ours, %d of theirs", path, len(in.Deliveries("/ours"+path)), len(in.Deliveries("/theirs"+path)))
+		t.Logf("%s: %d envelopes from Pontoon, %d from distribution",
+			path, len(in.Deliveries("/ours"+path)), len(in.Deliveries("/theirs"+path)))
 	}
 }
 

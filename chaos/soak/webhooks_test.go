@@ -30,7 +30,7 @@ func expectAllDelivered(t *testing.T, in *fakes.Receiver, path string, want []st
 			continue
 		}
 		if bodies[id] = cmp.Or(bodies[id], l.Body); bodies[id] != l.Body {
-			t.Errorf("%s: event %s came as\n%s\nand as\n%s", path, id, bodies[id], l.Body)
+			t.Errorf("%s: event %s was delivered as\n%s\nand as\n%s", path, id, bodies[id], l.Body)
 		}
 		switch {
 		case l.Status != http.StatusOK:
@@ -44,13 +44,13 @@ func expectAllDelivered(t *testing.T, in *fakes.Receiver, path string, want []st
 	if !slices.Equal(first, want) {
 		t.Errorf("%s took\n%v\nwant\n%v", path, first, want)
 	}
-	t.Logf("%s: %d of %d events, %d repetitions, %d failed requests", path, len(first), len(want), repeated, failed)
+	t.Logf("%s: %d of %d events, %d duplicates, %d failed requests", path, len(first), len(want), repeated, failed)
 }
 
-// TestWebhooksLoseNothingWhileLeadersDie verifies that no event is lost while leaders are killed and the receiver flaps.
+// TestWebhooksSurviveLeaderKills verifies that no event is lost while leaders are killed and the receiver flaps.
 // notifications.patience is so short that each outage looks like an undeliverable event. The test runs the guide's
 // commands and follows the event feed through the balancer.
-func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
+func TestWebhooksSurviveLeaderKills(t *testing.T) {
 	const kills = 6
 	var flapping atomic.Bool
 	in := fakes.NewReceiver(t, func(path string) int {
@@ -106,9 +106,9 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 		in.WaitFor(t, path, `"tag":"last"`)
 		expectAllDelivered(t, in, path, want)
 	}
-	harness.Eventually(t, time.Minute, "the follower to have each event once, in order", func() error {
+	harness.Eventually(t, time.Minute, "the event consumer to receive each event once, in order", func() error {
 		if text, _ := os.ReadFile(filepath.Join(g.LogDir, "feed.log")); !slices.Equal(harness.ParseEvents(string(text)), truth) {
-			return fmt.Errorf("it has %d of %d", len(harness.ParseEvents(string(text))), len(truth))
+			return fmt.Errorf("got %d of %d events", len(harness.ParseEvents(string(text))), len(truth))
 		}
 		return nil
 	})

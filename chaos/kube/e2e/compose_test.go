@@ -9,7 +9,7 @@ import (
 )
 
 //test:compose
-func TestTheComposeFileKeepsImagesOverARestart(t *testing.T) {
+func TestComposeFileKeepsImagesAcrossRestart(t *testing.T) {
 	host := os.Getenv("E2E_DOCKER_HOST")
 	if host == "" {
 		t.Fatal("E2E_DOCKER_HOST is not set: run make e2e-compose")

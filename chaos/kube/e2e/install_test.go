@@ -36,7 +36,7 @@ func TestPodsPullWithASecretAndWithTheCredentialProvider(t *testing.T) {
 
 	k.pushHello(k.newImage())
 
-	t.Log("the user admin administers")
+	t.Log("the user admin is an administrator")
 	k.run("pontoon robot create by-admin --role viewer --repositories '**' --registry localhost:5000 --registry-ca certs/ca.crt")
 
 	t.Log("a pull secret")

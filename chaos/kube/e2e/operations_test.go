@@ -61,7 +61,7 @@ func TestDrainReplaceAVolumeAndChangeTheSize(t *testing.T) {
 		k.awaitVoters(3)
 	})
 	if k.run(memberIDs) == members {
-		t.Error("the pod with an empty volume is the old member")
+		t.Error("the pod with an empty volume kept its member ID")
 	}
 	pods := k.run(podIDs)
 	k.withoutFailures("change state.size", func() {

@@ -35,7 +35,7 @@ func TestMeasureGCAndBackups(t *testing.T) {
 		d.Stop(n)
 		d.Restart(n)
 		f.during("a snapshot that is written and verified", 1, f.firstSnapshot)
-		rowsOf(t, backups)
+		logSnapshotRows(t, backups)
 		harness.Eventually(t, time.Minute, "the log to be archived", f.archived)
 		n.Proc.Kill()
 		measureRestore(t, d.Sibling("restored", d.Options.ExtraYAML))
@@ -73,16 +73,17 @@ func (f *gcMeasurement) during(what string, count int, do func() interval) {
 			meanwhile, after := p.LatenciesDuring(work.from, work.until), p.LatenciesDuring(began, ended)
 			busy, quiet = append(busy, meanwhile...), append(quiet, after...)
 			early, late = append(early, p.LatenciesDuring(began, half)...), append(late, p.LatenciesDuring(half, ended)...)
-			rounds = append(rounds, fmt.Sprintf("%.2f", timesAsLong(meanwhile, after, 99)))
+			rounds = append(rounds, fmt.Sprintf("%.2f", latencyRatio(meanwhile, after, 99)))
 		}
 	})
 	f.Logf("%s: the pushes' p99 is %.2f times that of quiet spells (%v of %d, %v of %d), p50 %.2f times; single rounds %v; quiet against quiet %.2f; %v",
-		what, timesAsLong(busy, quiet, 99), harness.Percentile(busy, 99), len(busy), harness.Percentile(quiet, 99), len(quiet), timesAsLong(busy, quiet, 50),
-		rounds, timesAsLong(early, late, 99), memory.TakePeaks())
+		what, latencyRatio(busy, quiet, 99), harness.Percentile(busy, 99), len(busy), harness.Percentile(quiet, 99), len(quiet),
+		latencyRatio(busy, quiet, 50),
+		rounds, latencyRatio(early, late, 99), memory.TakePeaks())
 }
 
-// timesAsLong returns the ratio between the p-th percentiles of two sets of latencies.
-func timesAsLong(these, those []time.Duration, p int) float64 {
+// latencyRatio returns the ratio between the p-th percentiles of two sets of latencies.
+func latencyRatio(these, those []time.Duration, p int) float64 {
 	return float64(harness.Percentile(these, p)) / float64(harness.Percentile(those, p))
 }
 
@@ -121,18 +122,18 @@ func (f *gcMeasurement) firstSnapshot() interval {
 // leave the CPU to the pushes.
 func (f *gcMeasurement) await(message string, seen int, into any) {
 	f.Helper()
-	harness.Eventually(f, time.Hour, "the log to say: "+message, func() error {
+	harness.Eventually(f, time.Hour, "the log message: "+message, func() error {
 		lines := logLines(f, f.node, message)
 		if len(lines) <= seen {
 			harness.Sleep(f.Context(), time.Second/4)
-			return fmt.Errorf("%s has said it %d times", f.node.Name, len(lines))
+			return fmt.Errorf("%s has logged the message %d times", f.node.Name, len(lines))
 		}
 		return json.Unmarshal([]byte(lines[seen]), into)
 	})
 }
 
-// rowsOf logs the size and row counts of the snapshots in a directory.
-func rowsOf(t *testing.T, backups string) {
+// logSnapshotRows logs the size and row counts of the snapshots in a directory.
+func logSnapshotRows(t *testing.T, backups string) {
 	t.Helper()
 	harness.Must(t, filepath.WalkDir(backups, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.Name() != "manifest.json" {
@@ -183,7 +184,7 @@ func measureRestore(t *testing.T, o *harness.Cluster) {
 		_, err := harness.NewClient(o.Nodes[0].URL()).PullImage(t.Context(), loadgen.ProbeRepo, "pulled")
 		return err
 	})
-	t.Logf("the first pull %v after the begin of the restore", time.Since(began).Round(time.Millisecond))
+	t.Logf("first pull %v after the start of the restore", time.Since(began).Round(time.Millisecond))
 	logSizes(o, "restored")
 	t.Logf("restored: %v", memory.TakePeaks())
 	for _, i := range []int{0, *million / 2, *million - 1} {

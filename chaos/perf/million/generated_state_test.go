@@ -24,11 +24,11 @@ func filled(t *testing.T, o harness.Options) *harness.Cluster {
 	o.DrainDelay, o.InitialNodes, o.NoAccessLog, o.BeforeStart = "0s", 1, true, func(d *harness.Cluster) { prefilled(d, over) }
 	d := harness.NewCluster(t, over, o)
 	n := d.Nodes[0]
-	harness.Eventually(t, 10*time.Minute, "the compactions that the filling has left to end", func() error {
+	harness.Eventually(t, 10*time.Minute, "the pending compactions to finish", func() error {
 		before := n.CPUTime()
 		harness.Sleep(t.Context(), time.Second)
 		if ran := n.CPUTime() - before; ran > 50*time.Millisecond {
-			return fmt.Errorf("it computed for %v of a second", ran)
+			return fmt.Errorf("the node used %v of CPU time in one second", ran)
 		}
 		return nil
 	})

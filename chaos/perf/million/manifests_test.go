@@ -36,8 +36,8 @@ func TestMeasureManyManifests(t *testing.T) {
 	logSizes(d, "after reads and pushes")
 	idleMemory(t, leader)
 
-	newcomer(t, d)
-	caughtUp(d, d.Join(), leader)
+	measureJoin(t, d)
+	waitCaughtUp(d, d.Join(), leader)
 	d.WaitVoters()
 	restarts(t, d)
 	compaction(t, d)
@@ -92,7 +92,7 @@ func restarts(t *testing.T, d *harness.Cluster) {
 	for _, way := range []string{"stopped", "killed"} {
 		if way == "stopped" {
 			if err := n.Proc.Terminate(90 * time.Second); err != nil {
-				t.Errorf("%s ended with %v", n.Name, err)
+				t.Errorf("%s exited with %v", n.Name, err)
 			}
 		} else {
 			n.Proc.Kill()
@@ -123,7 +123,7 @@ func compaction(t *testing.T, d *harness.Cluster) {
 		t.Logf("the leader compacted: %s", c)
 	}
 	if len(all) == seen {
-		t.Errorf("the leader did not compact its log while %d manifests more were pushed", next)
+		t.Errorf("the leader did not compact its log while %d more manifests were pushed", next)
 		return
 	}
 	if err := json.Unmarshal([]byte(all[len(all)-1]), &last); err != nil {
@@ -156,26 +156,26 @@ func logLines(t testing.TB, n *harness.Node, message string) (lines []string) {
 	return lines
 }
 
-// newcomer joins an empty node, and measures the leader's write latency before and during the join.
-func newcomer(t *testing.T, d *harness.Cluster) {
+// measureJoin joins an empty node, and measures the leader's write latency before and during the join.
+func measureJoin(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	leader := d.Leader(20 * time.Second)
 	calm := loadgen.WithProbe(t, leader, "calm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 4*time.Second) })
-	t.Logf("the leader's writes before: %v", calm)
+	t.Logf("the leader's writes before the join: %v", calm)
 	busy := loadgen.WithProbe(t, leader, "joining", func(*loadgen.Probe) {
 		began := time.Now()
 		n := d.Join()
 		ready := time.Since(began)
-		caughtUp(d, n, leader)
+		waitCaughtUp(d, n, leader)
 		t.Logf("a new node: ready after %v, caught up after %v", ready.Round(10*time.Millisecond), time.Since(began).Round(10*time.Millisecond))
 	})
 	before, meanwhile := calm.LatenciesDuring(time.Time{}, time.Now()), busy.LatenciesDuring(time.Time{}, time.Now())
-	t.Logf("the leader's writes meanwhile: %v; p99 %.2f times that before", busy,
+	t.Logf("the leader's writes during the join: %v; p99 %.2f times the baseline", busy,
 		float64(harness.Percentile(meanwhile, 99))/float64(harness.Percentile(before, 99)))
 }
 
-// caughtUp waits until a node is within 100 entries of the leader.
-func caughtUp(d *harness.Cluster, n, leader *harness.Node) {
+// waitCaughtUp waits until a node is within 100 entries of the leader.
+func waitCaughtUp(d *harness.Cluster, n, leader *harness.Node) {
 	d.T.Helper()
 	harness.Eventually(d.T, 10*time.Minute, n.Name+" to have caught up", func() error {
 		own, err := n.State()

@@ -22,11 +22,11 @@ func TestMeasureManyNodes(t *testing.T) {
 			d.Join()
 			joins = append(joins, time.Since(began))
 		}
-		harness.Eventually(t, 2*time.Minute, "all votes to be given", func() error {
+		harness.Eventually(t, 2*time.Minute, "all voters to be promoted", func() error {
 			m, err := d.Nodes[0].Members()
 			if err == nil && (len(m.Members) != size || m.Cluster.Voters != d.ExpectedVoters(size)) {
 				harness.Sleep(t.Context(), time.Second)
-				err = fmt.Errorf("%d members, %d of them vote", len(m.Members), m.Cluster.Voters)
+				err = fmt.Errorf("%d members, %d voters", len(m.Members), m.Cluster.Voters)
 			}
 			return err
 		})
@@ -62,5 +62,6 @@ func idleCost(t *testing.T, d *harness.Cluster, leader *harness.Node) {
 	percent := func(ran time.Duration) float64 { return 100 * ran.Seconds() / time.Since(began).Seconds() }
 	memory, err := harness.MemoryStat(leader.Proc, "VmRSS:")
 	harness.Must(t, err)
-	t.Logf("idle: the leader takes %.1f %% of a core and %d MiB, another node %.1f %%", percent(leader.CPUTime()-led), memory/harness.MiB, percent(others()-followed))
+	t.Logf("idle: the leader uses %.1f %% of a core and %d MiB, another node %.1f %%",
+		percent(leader.CPUTime()-led), memory/harness.MiB, percent(others()-followed))
 }

@@ -46,7 +46,7 @@ func TestClusterChurnsUnderLoad(t *testing.T) {
 			given = rand.Uint64()
 		}
 	}
-	t.Logf("seed %d: -seed=%d -cycles=%d runs the same again", given, given, rounds)
+	t.Logf("seed %d: repeat this run with -seed=%d -cycles=%d", given, given, rounds)
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{DrainDelay: "2s", MaxNodes: mostNodes})
 	c := &churn{t: t, d: d, chance: rand.New(rand.NewPCG(given, 0)), watch: &loadgen.ToleranceWatch{},
 		traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: 250 * time.Millisecond, PullInterval: 100 * time.Millisecond}}
@@ -161,7 +161,7 @@ func (c *churn) cycle(i int) {
 	least := c.watch.Lowest
 	c.watch.Mu.Unlock()
 	c.watch.Expect(what+", done", (c.d.ExpectedVoters(len(c.d.Nodes))-1)/2, c.d.Nodes)
-	c.t.Logf("%s: whole after %v with %d nodes; longest time without an acknowledged push %v; at least %d more might have failed",
+	c.t.Logf("%s: healthy after %v with %d nodes; longest time without an acknowledged push %v; lowest failure tolerance %d",
 		what, end.Sub(began).Round(100*time.Millisecond), len(c.d.Nodes), gap.Round(time.Millisecond), least)
 }
 
@@ -169,15 +169,15 @@ func (c *churn) cycle(i int) {
 func (c *churn) report() {
 	t, f := c.t, c.traffic
 	t.Helper()
-	t.Logf("%d pushes acknowledged, the longest took %v; %d attempts failed, of %d pushes, each repeated at most %d times; %d pulls, %d cut and repeated",
+	t.Logf("%d pushes acknowledged, longest %v; %d failed attempts in %d pushes, at most %d retries each; %d pulls, %d retried",
 		len(f.Images), f.LongestPush.Round(time.Millisecond), len(f.PushFailures), len(f.Retries), slices.Max(append(f.Retries, 0)), f.Pulls, f.CutPulls)
-	t.Logf("longest time without an acknowledged push: p50 %v, longest %v; failure tolerance asked %d times",
+	t.Logf("longest time without an acknowledged push: p50 %v, longest %v; failure tolerance polled %d times",
 		harness.Percentile(c.gaps, 50), harness.Percentile(c.gaps, 100), c.watch.Polls)
 	for _, failure := range f.PushFailures[:min(10, len(f.PushFailures))] {
 		t.Logf("repeated: %.300s", failure)
 	}
 	if c.watch.Polls == 0 || f.Pulls == 0 {
-		t.Error("nothing was asked or pulled: the test shows nothing")
+		t.Error("no status polls or no pulls ran: the test is inconclusive")
 	}
 	for _, problem := range slices.Concat(f.Violations, c.watch.Drops)[:min(20, len(f.Violations)+len(c.watch.Drops))] {
 		t.Error(problem)

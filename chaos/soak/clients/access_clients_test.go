@@ -33,11 +33,11 @@ protect:
 `
 }
 
-// TestClientsLogInAndAreRefusedAsRulesSay tests access control with skopeo, crane and podman, and with LONG=1 also
+// TestClientsLogInAndAccessRulesApply tests access control with skopeo, crane and podman, and with LONG=1 also
 // docker, regctl, oras, helm and containerd. Each client pushes and pulls as a robot through the shipped balancer and as
 // a user through the splitter, and also pulls anonymously. None may be denied while the cluster secret is rotated and the
 // leader changes. Finally, the test provokes every kind of denial and checks and logs each client's error message.
-func TestClientsLogInAndAreRefusedAsRulesSay(t *testing.T) {
+func TestClientsLogInAndAccessRulesApply(t *testing.T) {
 	t.Parallel()
 	names := []string{"skopeo", "crane", "podman"}
 	var daemons *clienttools.Daemons
@@ -92,9 +92,9 @@ func disruptCluster(t *testing.T, s *harness.TLSCluster, all []*clientUnderTest)
 			in[c] = c.rounds.Load()
 		}
 		for _, c := range all {
-			harness.Eventually(t, 5*time.Minute, c.name+" to go on", func() error {
+			harness.Eventually(t, 5*time.Minute, c.name+" to make progress", func() error {
 				if c.rounds.Load() == in[c] && !t.Failed() {
-					return fmt.Errorf("it is in round %d", in[c])
+					return fmt.Errorf("the client is still in round %d", in[c])
 				}
 				return nil
 			})
@@ -183,7 +183,7 @@ func (c *clientUnderTest) expectTokenUsedOnOtherNode() {
 		given, _ := countServed(c.venue.Nodes[0], "user:"+c.name)
 		own, used := countServed(c.venue.Nodes[2], "user:"+c.name)
 		if given == 0 || own != 0 || used == 0 {
-			return fmt.Errorf("node1 gave %d tokens; node3 gave %d and served %d requests", given, own, used)
+			return fmt.Errorf("node1 issued %d tokens; node3 issued %d and served %d requests", given, own, used)
 		}
 		return nil
 	})
@@ -218,7 +218,7 @@ func (c *clientUnderTest) expectDenied(hidden harness.TinyImage) {
 		c.t.Logf("%s, %s: %v", c.name, r.what, err)
 		instead, terse := clientErrorTexts[c.name][r.what]
 		if said := fmt.Sprint(err); !strings.Contains(said, r.reason) && (!terse || !strings.Contains(said, instead)) {
-			c.t.Errorf("%s, %s: want a refusal that says %q %s", c.name, r.what, r.reason, instead)
+			c.t.Errorf("%s, %s: want an error that contains %q %s", c.name, r.what, r.reason, instead)
 		}
 	}
 	if now := c.succeeds(c.known.pull, own+":1.0.0"); now != release {

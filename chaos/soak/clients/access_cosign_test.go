@@ -19,10 +19,10 @@ protect:
   - {name: releases, repositories: ["**"], tags: [v*], move: nobody, delete: nobody}
 `
 
-// TestClientsSignWhatTheyMayTag verifies that access to cosign's sha256-….sig tag follows the image's tags. A robot
+// TestSigningNeedsTagPermission verifies that access to cosign's sha256-….sig tag follows the image's tags. A robot
 // limited to dev-* can sign its builds but not a release. Signatures can be added to an image with an immutable tag, but
 // not deleted.
-func TestClientsSignWhatTheyMayTag(t *testing.T) {
+func TestSigningNeedsTagPermission(t *testing.T) {
 	t.Parallel()
 	s, ctx := harness.NewTLSCluster(t, signingRules, "ann"), t.Context()
 	signer := func(who harness.Account) clienttools.Cosign {
@@ -45,7 +45,7 @@ func TestClientsSignWhatTheyMayTag(t *testing.T) {
 		err := c.Sign(ctx, name(image), false)
 		t.Logf("signing %s: %v", image.Tag, err)
 		if !strings.Contains(fmt.Sprint(err), reason) || c.Verify(ctx, name(image), c.PublicKeyFile, false) == nil {
-			t.Errorf("signing %s: want no signature, and a refusal that says %q", image.Tag, reason)
+			t.Errorf("signing %s: want no signature, and an error that contains %q", image.Tag, reason)
 		}
 	}
 	ci, client := s.Nodes[0].RotateRobot("ci"), s.Client.WithAuth(harness.User("ann").BasicAuth())

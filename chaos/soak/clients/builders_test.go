@@ -28,7 +28,7 @@ func (m podman) podman(ctx context.Context, args ...string) (string, error) {
 
 func (m podman) roundTrip(ctx context.Context, y *clienttools.Tally, from *clienttools.Layout, reference string) {
 	if _, err := m.podman(ctx, "pull", "--quiet", "oci:"+from.Dir+":v1"); err != nil {
-		y.T.Errorf("podman reads the layout: %v", err)
+		y.T.Errorf("podman failed to read the layout: %v", err)
 		return
 	}
 	images, err := m.podman(ctx, "images", "--quiet", "--no-trunc")

@@ -11,11 +11,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestClientsPushAndPullWhileTheLeaderDies pushes and pulls real images through the balancer while the leader is
+// TestClientsPushAndPullDuringLeaderKills pushes and pulls real images through the balancer while the leader is
 // repeatedly killed and restarted. It uses skopeo, crane and podman, and with LONG=1 also regctl, ctr, docker, buildah,
 // helm and cosign. Every digest is verified. A push may fail, and a pull may fail only if its own connection is cut. Both
 // must succeed when retried.
-func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
+func TestClientsPushAndPullDuringLeaderKills(t *testing.T) {
 	t.Parallel()
 	p := newTestImages(t)
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
@@ -48,11 +48,11 @@ func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
 	d.WaitConverged()
 	t.Logf("leader killed %d times", killed)
 	for name, y := range c.tallies {
-		t.Logf("%-9s %3d rounds: %d pushes and %d pulls; cut and repeated: %d pushes, %d pulls",
+		t.Logf("%-9s %3d rounds: %d pushes and %d pulls; interrupted and retried: %d pushes, %d pulls",
 			name, y.Rounds, y.Pushes, y.Pulls, y.PushFailures, y.PullFailures)
 	}
 	if killed < 2 {
-		t.Errorf("the leader was killed only %d times: the test shows little", killed)
+		t.Errorf("the leader was killed only %d times: the test is inconclusive", killed)
 	}
 }
 

@@ -16,10 +16,10 @@ import (
 
 var offeredPull = regexp.MustCompile(`data-copy="(\w+ (?:images )?pull [^"]*)"`)
 
-// TestPullCommandsOfTheConsoleRun runs each pull command that the console shows for an image, against a registry without
+// TestConsolePullCommandsWork runs each pull command that the console shows for an image, against a registry without
 // TLS. It uses crane, podman and oras, and with LONG=1 also docker, containerd and helm. It adds only the flags for each
 // program's state directory.
-func TestPullCommandsOfTheConsoleRun(t *testing.T) {
+func TestConsolePullCommandsWork(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	n := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, InitialNodes: 1, DrainDelay: "0s", ExtraYAML: "console: {enabled: true}\n"}).Nodes[0]

@@ -12,9 +12,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/runbook"
 )
 
-// TestClientsTellOfAFreeze verifies that crane and podman, and with LONG=1 docker, show the reason and the end of a
+// TestClientsReportFreeze verifies that crane and podman, and with LONG=1 docker, show the reason and the end of a
 // freeze when a push is denied. Logins and pulls must keep working.
-func TestClientsTellOfAFreeze(t *testing.T) {
+func TestClientsReportFreeze(t *testing.T) {
 	t.Parallel()
 	names := []string{"crane", "podman"}
 	var daemons *clienttools.Daemons
@@ -32,7 +32,7 @@ func TestClientsTellOfAFreeze(t *testing.T) {
 		harness.Must(t, d.login(s.BalancerAddr, harness.User("owner")))
 		_, err := d.push(remote)
 		if t.Logf("%s: %v", name, err); !runbook.FrozenPattern.MatchString(fmt.Sprint(err)) {
-			t.Errorf("%s does not say why and until when", name)
+			t.Errorf("%s does not print the reason and the end of the freeze", name)
 		}
 		_, err = d.pull(remote)
 		harness.Must(t, err)
@@ -40,7 +40,7 @@ func TestClientsTellOfAFreeze(t *testing.T) {
 	for _, n := range s.Nodes {
 		n.WaitForOutput("the audit", "freeze", "list")
 		if got, err := n.Metric("pontoon_freezes"); got != 1 {
-			t.Errorf("%s counts %v freezes: %v", n.Name, got, err)
+			t.Errorf("%s reports %v freezes, want 1: %v", n.Name, got, err)
 		}
 	}
 	s.Nodes[1].VerifyStoreAndAudit("freeze.set")
@@ -64,7 +64,7 @@ func TestAPromotionNeedsNoStore(t *testing.T) {
 	t.Log(d.Nodes[1].MustCLI("promote", harness.TeamRepo+":rc7", "prod/app:v7"))
 	b.Restart()
 	n.MustCLI("repo", "delete", harness.TeamRepo, "--permanent", "--yes")
-	harness.Eventually(t, time.Minute, "the store to be back", func() error {
+	harness.Eventually(t, time.Minute, "the store to recover", func() error {
 		return harness.NewClient(n.URL()).Check(t.Context(), http.StatusOK, http.MethodGet, "/v2/prod/app/manifests/"+large.Digest)
 	})
 	image.Repo, image.Tag, image.Parts[0].Reference = "prod/app", "v7", ":v7"

@@ -151,7 +151,7 @@ func copyEntries(w io.Writer, in *tar.Reader, limit int64) error {
 	return nil
 }
 
-func TestLayoutsOfRealImagesHoldWhatTheyName(t *testing.T) {
+func TestRealImageLayoutsAreComplete(t *testing.T) {
 	t.Parallel()
 	p := newTestImages(t)
 	for name, l := range map[string]*clienttools.Layout{"debian": p.debian, "multi": p.multi} {
@@ -160,7 +160,7 @@ func TestLayoutsOfRealImagesHoldWhatTheyName(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if len(contents) < 5 {
-			t.Errorf("%s names only %d things", name, len(contents))
+			t.Errorf("%s references only %d blobs and manifests", name, len(contents))
 		}
 	}
 	root, err := p.debian.Root()
@@ -171,6 +171,6 @@ func TestLayoutsOfRealImagesHoldWhatTheyName(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := p.debian.Contents(); err == nil {
-		t.Error("a changed manifest was not noticed")
+		t.Error("a modified manifest was not detected")
 	}
 }

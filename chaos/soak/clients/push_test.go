@@ -20,10 +20,10 @@ type chunking struct {
 	chunk int
 }
 
-// TestPushSpreadOverTheNodes verifies uploads whose requests go to different nodes. It covers three cases: no faults, a
+// TestPushAcrossNodes verifies uploads whose requests go to different nodes. It covers three cases: no faults, a
 // node that is paused in the middle of a chunk and resumed after the commit, and a kill of the node that handled the last
 // chunk.
-func TestPushSpreadOverTheNodes(t *testing.T) {
+func TestPushAcrossNodes(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
 	cuts := []chunking{
@@ -63,12 +63,12 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 			p := newMultiNodeUpload(t, d, fmt.Sprintf("spread/killed%d", i), cut, "killed")
 			p.next()
 			victim := p.next()
-			answered := p.offset
+			acked := p.offset
 			victim.Proc.Kill()
 			p.without(victim)
 			p.resume()
-			if p.offset < answered {
-				t.Errorf("%d bytes were answered, %d are left after the kill of %s", answered, p.offset, victim.Name)
+			if p.offset < acked {
+				t.Errorf("%d bytes were acknowledged, but only %d remain after %s was killed", acked, p.offset, victim.Name)
 			}
 			for p.offset < cut.size {
 				p.next()
@@ -156,18 +156,18 @@ func (p *multiNodeUpload) resume() {
 // nodes. It then resumes the victim and sends the rest of the chunk, which must not be accepted.
 func (p *multiNodeUpload) sendThroughPausedNode(victim *harness.Node) {
 	p.t.Helper()
-	piece, answered, location := p.piece(), p.offset, p.location
+	piece, acked, location := p.piece(), p.offset, p.location
 	body, feed := io.Pipe()
 	late := make(chan error, 1)
 	client := harness.NewClient(victim.URL())
 	go func() {
 		header := http.Header{
 			"Content-Type":  {"application/octet-stream"},
-			"Content-Range": {fmt.Sprintf("%d-%d", answered, answered+len(piece)-1)},
+			"Content-Range": {fmt.Sprintf("%d-%d", acked, acked+len(piece)-1)},
 		}
 		a, err := client.Do(p.ctx, http.MethodPatch, location, header, body)
 		if err == nil && a.Status == http.StatusAccepted {
-			err = errors.New("the late writer was told that its chunk is saved")
+			err = errors.New("the late chunk was acknowledged")
 		} else {
 			err = nil
 		}
@@ -189,16 +189,17 @@ func (p *multiNodeUpload) sendThroughPausedNode(victim *harness.Node) {
 	p.without(victim)
 	paused := time.Now()
 	p.resume()
-	p.t.Logf("%s paused at %d; after %v the others have %d", victim.Name, answered, time.Since(paused).Round(time.Millisecond), p.offset)
-	if p.offset < answered || p.offset > answered+half {
-		p.t.Errorf("saved are %d bytes; %d were answered and %d more sent", p.offset, answered, half)
+	p.t.Logf("%s paused at offset %d; after %v the other nodes report offset %d",
+		victim.Name, acked, time.Since(paused).Round(time.Millisecond), p.offset)
+	if p.offset < acked || p.offset > acked+half {
+		p.t.Errorf("%d bytes are stored; %d were acknowledged and %d more were sent", p.offset, acked, half)
 	}
 	for p.offset < len(p.content) {
 		p.next()
 	}
 	p.finish()
 
-	p.t.Logf("committed through the others after %v", time.Since(paused).Round(time.Millisecond))
+	p.t.Logf("committed through the other nodes after %v", time.Since(paused).Round(time.Millisecond))
 	awake = true
 	victim.Proc.Resume()
 	_, _ = feed.Write(piece[half:]) // the victim may have closed the connection already
@@ -209,9 +210,9 @@ func (p *multiNodeUpload) sendThroughPausedNode(victim *harness.Node) {
 			p.t.Error(err)
 		}
 	case <-time.After(time.Minute):
-		p.t.Errorf("%s did not answer its late chunk within a minute", victim.Name)
+		p.t.Errorf("%s did not respond to the late chunk within a minute", victim.Name)
 	}
-	p.t.Logf("the late writer was refused after %v", time.Since(paused).Round(time.Millisecond))
+	p.t.Logf("the late chunk was rejected after %v", time.Since(paused).Round(time.Millisecond))
 	victim.WaitReady()
 	p.readFrom(p.d.Nodes)
 	p.nodes = p.d.Nodes

@@ -23,7 +23,7 @@ import (
 // waitForVerification waits until no tag has a pending verification.
 func waitForVerification(n *harness.Node) {
 	n.T.Helper()
-	harness.Eventually(n.T, 2*time.Minute, "all to be examined", func() error {
+	harness.Eventually(n.T, 2*time.Minute, "all images to be verified", func() error {
 		out, err := n.CLI("verdict", "list")
 		if err == nil && strings.Contains(out, "pending") {
 			harness.Sleep(n.T.Context(), 300*time.Millisecond)
@@ -120,9 +120,9 @@ func (l *policyImages) moved(r *harness.Client, way, repo string, back bool) {
 	}
 }
 
-// TestImagesMeetThePolicyOnEachWayToMoveATag verifies that every operation that can move a tag enforces the signature
+// TestSignaturePolicyAppliesToEveryTagUpdate verifies that every operation that can move a tag enforces the signature
 // policy. The leader is killed before each operation.
-func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
+func TestSignaturePolicyAppliesToEveryTagUpdate(t *testing.T) {
 	t.Parallel()
 	if !harness.Long {
 		t.Log("NOT RUN with cosign: make e2e installs it")
@@ -140,7 +140,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 		harness.Must(t, err)
 	}
 	if out := n.ApplyPolicy(l.policy); !strings.Contains(out, "applies to 36 existing tags, of which 16 would not pass\n") {
-		t.Errorf("the preview: %s", out)
+		t.Errorf("unexpected policy preview: %s", out)
 	}
 	waitForVerification(n)
 	n.MustCLI("verdict", "revoke", "**", "--image", l.suspects[6].digest, "--reason", "a bad commit")
@@ -181,7 +181,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 	all := func(args ...string) {
 		out, _, err := n.MeasureCLI(args...)
 		if t.Logf("%v: %v\n%.300s", args, err, out); !strings.Contains(fmt.Sprint(out, err), "revoked") {
-			t.Errorf("%v does not say that something is revoked", args)
+			t.Errorf("%v does not report a revocation", args)
 		}
 	}
 	each := func(args func(policyImage) []string) func() {
@@ -211,9 +211,9 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 		}},
 		{"an adoption", "stage/app", nil, func() { // it does not wait for verification, so a second pass imports the allowed tags
 			if out, _, _ := n.MeasureCLI("import", "adopt", "old"); strings.Count(out, "it has no signature") != 1 {
-				t.Errorf("only the unsigned image may be called so: %s", out)
+				t.Errorf("want exactly one image reported as unsigned: %s", out)
 			}
-			harness.Eventually(t, time.Minute, "the adopted signatures to be examined", func() error {
+			harness.Eventually(t, time.Minute, "the imported signatures to be verified", func() error {
 				for _, s := range l.suspects {
 					if out, _, _ := n.MeasureCLI("verdict", "explain", "stage/app@"+s.digest); strings.Contains(out, "pending") {
 						return errors.New(out)

@@ -66,10 +66,10 @@ func cosignTool(t *testing.T, n *harness.Node, name, release string, flags ...st
 	}}
 }
 
-// TestClientsSignaturesOfEachKindStayWithTheirImage signs an index with each tool, and takes it through retention,
+// TestAllSignatureFormatsAreCopiedWithTheImage signs an index with each tool, and takes it through retention,
 // garbage collection, a promotion, push and pull mirrors, and an import. At each destination, a tag that requires all the
 // signatures must be allowed to point to it.
-func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
+func TestAllSignatureFormatsAreCopiedWithTheImage(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
 	d := harness.NewCluster(t, b, harness.Options{NoAccessLog: true, DrainDelay: "0s", ExtraYAML: harness.LoopbackEgressConfig + strings.Replace(harness.ShortTrashConfig, "gc:\n", "gc:\n  untagged: true\n", 1)})
@@ -98,7 +98,7 @@ func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
 	for i, tool := range tools { // each promotion directly follows a signature, so it must wait for verification
 		lacking := "a signature by " + strings.Join(names[i:], " and ") + ","
 		if _, err := n.CLI("promote", harness.TeamRepo+":dev-1", harness.TeamRepo+":prod-1"); !strings.Contains(fmt.Sprint(err), lacking) {
-			t.Fatalf("got %v, want a refusal with %q", err, lacking)
+			t.Fatalf("got %v, want an error that contains %q", err, lacking)
 		}
 		tool.sign(image)
 	}

@@ -26,10 +26,10 @@ rules:
   - {name: ci, who: ["robot:ci"], role: developer, repositories: [shop/**]}
 `
 
-// TestClientsPushForLongerThanTheirIDTokenLives tests pushes that outlast their ID token, with skopeo, crane and podman,
+// TestClientsPushPastIDTokenExpiry tests pushes that outlast their ID token, with skopeo, crane and podman,
 // and with LONG=1 also docker and regctl. Each client pushes once with the token as its password and once after
 // exchanging it. The layers are held back until all nodes reject the token.
-func TestClientsPushForLongerThanTheirIDTokenLives(t *testing.T) {
+func TestClientsPushPastIDTokenExpiry(t *testing.T) {
 	t.Parallel()
 	t.Run("within a registry token", func(t *testing.T) { checkLongJobs(t, false) })
 	t.Run("beyond a registry token", func(t *testing.T) { checkLongJobs(t, true) })
@@ -64,7 +64,7 @@ func checkLongJobs(t *testing.T, beyond bool) {
 			t.Errorf("%s: the push ended with %v, and a pull with %v; want success: %v", j.repo, err, missing, want)
 		}
 		if err := j.push("v2"); (err == nil) != traded {
-			t.Errorf("%s: a push that began after the expiry ended with %v", j.repo, err)
+			t.Errorf("%s: a push that started after the token expired returned %v", j.repo, err)
 		}
 	}
 	s.WaitConverged()
@@ -73,7 +73,7 @@ func checkLongJobs(t *testing.T, beyond bool) {
 func awaitExpiry(t *testing.T, s *harness.TLSCluster, authorization string) {
 	for _, n := range s.Nodes {
 		r := &harness.Client{BaseURL: "https://" + n.Addr, HTTP: s.Client.HTTP}
-		harness.Eventually(t, 5*time.Minute, n.Name+" to refuse a token", func() error {
+		harness.Eventually(t, 5*time.Minute, n.Name+" to reject a token", func() error {
 			harness.Sleep(t.Context(), 250*time.Millisecond)
 			return r.WithAuth(authorization).Check(t.Context(), http.StatusUnauthorized, http.MethodGet, "/v2/", "expired")
 		})

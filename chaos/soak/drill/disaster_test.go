@@ -45,7 +45,7 @@ func restoreLostCluster(t *testing.T, store harness.Store, during time.Duration)
 	alone.StartFirst()
 	l.expectStateAt(alone.Nodes[0], point)
 	if _, err := harness.NewClient(alone.Nodes[0].URL()).PullImage(t.Context(), deleted.Repo, deleted.Tag); err != nil {
-		t.Errorf("what was deleted after the moment to go back to: %v", err)
+		t.Errorf("pull an image that was deleted after the restore point: %v", err)
 	}
 	alone.Nodes[0].Proc.Kill()
 
@@ -62,7 +62,8 @@ func restoreLostCluster(t *testing.T, store harness.Store, during time.Duration)
 		_, err := harness.NewClient(n.URL()).PullImage(t.Context(), first.Repo, first.Tag)
 		return err
 	})
-	t.Logf("restored in %v, the first pull %v after the begin", restored.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+	t.Logf("restored in %v; first pull %v after the start of the restore",
+		restored.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 	for _, n := range d.Nodes[1:] { // their disks are empty
 		n.Start()
 	}
@@ -70,12 +71,12 @@ func restoreLostCluster(t *testing.T, store harness.Store, during time.Duration)
 		n.WaitReady()
 	}
 	d.WaitVoters()
-	t.Logf("three nodes again %v after the begin", time.Since(began).Round(time.Millisecond))
+	t.Logf("three nodes are running %v after the start of the restore", time.Since(began).Round(time.Millisecond))
 	for _, n := range d.Nodes {
 		l.expectStateAt(n, l.end)
 	}
 	if _, err := harness.NewClient(n.URL()).Expect(t.Context(), http.StatusNotFound, http.MethodHead, "/v2/"+deleted.Repo+"/manifests/"+deleted.Tag, nil, nil); err != nil {
-		t.Errorf("what was deleted before the loss: %v", err)
+		t.Errorf("want 404 for an image that was deleted before the loss: %v", err)
 	}
 	l.continueAfterRestore()
 	d.WaitConverged()
@@ -138,7 +139,7 @@ func (l *lostCluster) load(during time.Duration) (deleted loadgen.PushedImage, p
 			l.images, l.acks = append(l.images, image), append(l.acks, l.traffic.Acks[i])
 		}
 	}
-	l.t.Logf("%d images were acknowledged until the disks were destroyed, the last %v before", len(l.images),
+	l.t.Logf("%d images were acknowledged, the last one %v before the disks were destroyed", len(l.images),
 		l.end.Sub(l.acks[len(l.acks)-1]).Round(time.Millisecond))
 	return deleted, point
 }
@@ -166,19 +167,21 @@ func (l *lostCluster) expectStateAt(n *harness.Node, moment time.Time) {
 			}
 			continue
 		case a.Status == http.StatusNotFound:
-			l.t.Errorf("%s:%s was acknowledged %v before the moment and is not on %s", image.Repo, image.Tag, moment.Sub(l.acks[i]), n.Name)
+			l.t.Errorf("%s:%s was acknowledged %v before the restore point but is missing on %s",
+				image.Repo, image.Tag, moment.Sub(l.acks[i]), n.Name)
 			continue
 		case allowed == 0 && l.acks[i].After(moment.Add(rpo)):
-			l.t.Errorf("%s:%s was acknowledged %v after the moment and is on %s", image.Repo, image.Tag, l.acks[i].Sub(moment), n.Name)
+			l.t.Errorf("%s:%s was acknowledged %v after the restore point but exists on %s",
+				image.Repo, image.Tag, l.acks[i].Sub(moment), n.Name)
 		}
 		if digest, err := r.PullImage(l.t.Context(), image.Repo, image.Tag); err != nil || digest != image.Digest {
-			l.t.Errorf("%s:%s on %s is %q, pushed was %s: %v", image.Repo, image.Tag, n.Name, digest, image.Digest, err)
+			l.t.Errorf("%s:%s on %s is %q, want %s: %v", image.Repo, image.Tag, n.Name, digest, image.Digest, err)
 			continue
 		}
 		pulled++
 	}
 	if pulled == 0 {
-		l.t.Errorf("nothing could be pulled from %s: the test shows nothing", n.Name)
+		l.t.Errorf("no image could be pulled from %s: the test is inconclusive", n.Name)
 	}
 	l.t.Logf("%s: %d images pulled byte for byte; %d lost, the oldest acknowledged %v before", n.Name, pulled, lost, worst.Round(time.Millisecond))
 }
@@ -192,12 +195,12 @@ func (l *lostCluster) continueAfterRestore() {
 		l.t.Error(err)
 	}
 	out, err := n.CLI("gc", "run", "--wait")
-	l.t.Logf("a cycle before adoption: %v\n%s", err, out)
+	l.t.Logf("GC cycle before taking ownership: %v\n%s", err, out)
 	if _, err := n.TakeOwnership(); err != nil {
 		l.t.Fatal(err)
 	}
 	if _, err := n.CLI("gc", "run", "--wait"); err != nil {
-		l.t.Errorf("a cycle after adoption: %v", err)
+		l.t.Errorf("GC cycle after taking ownership: %v", err)
 	}
 	for _, n := range l.d.Nodes {
 		l.expectStateAt(n, l.end)
@@ -210,11 +213,11 @@ func (l *lostCluster) continueAfterRestore() {
 	}
 }
 
-// TestADrillBesideTheClusterCostsItNothing verifies that a recovery drill on the same bucket cannot harm the live
+// TestRecoveryDrillDoesNotHarmLiveCluster verifies that a recovery drill on the same bucket cannot harm the live
 // cluster, which stays under load and collects garbage. The drill gets pushes, deletes its images and runs garbage
 // collection. Finally it takes ownership of the bucket, as if the live cluster were gone, and collects again. From then
 // on the live cluster must delete nothing and lose nothing.
-func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
+func TestRecoveryDrillDoesNotHarmLiveCluster(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
 	d := harness.NewCluster(t, b, harness.Options{ExtraYAML: archived + "  keep: 1\n  keepfor: 2s\n", DrainDelay: "1s"})
@@ -229,9 +232,9 @@ func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
 	drill.Restore("latest")
 	drill.StartFirst()
 	held := deleteAllImages(drill, m)
-	t.Logf("the drill held %d images of the cluster, and deleted them", held)
+	t.Logf("the drill cluster deleted its %d restored images", held)
 	if held == 0 {
-		t.Error("the drill held nothing: the test shows nothing")
+		t.Error("the drill cluster had no images: the test is inconclusive")
 	}
 	for i := range 4 {
 		if _, err := loadgen.PushImage(t.Context(), harness.NewClient(drill.Nodes[0].URL()), "drill/app", fmt.Sprint("t1", i)); err != nil {
@@ -244,11 +247,11 @@ func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
 	}
 	halt()
 	if c.deleted() < 20 {
-		t.Errorf("the cluster deleted only %d keys beside the drill: the test shows nothing", c.deleted())
+		t.Errorf("the live cluster deleted only %d keys during the drill: the test is inconclusive", c.deleted())
 	}
 	for _, n := range d.Nodes {
 		if err := m.pullAll(n); err != nil {
-			t.Errorf("beside the drill: %v", err)
+			t.Errorf("during the drill: %v", err)
 		}
 	}
 	expectNeededBlobs(t, b, m)
@@ -263,30 +266,30 @@ func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
 	}
 	out, err := drill.Nodes[0].TakeOwnership()
 	if err != nil {
-		t.Fatalf("the drill takes the bucket: %v", err)
+		t.Fatalf("the drill cluster failed to take ownership of the bucket: %v", err)
 	}
-	t.Logf("the drill took the bucket: %s", out)
+	t.Logf("the drill cluster took ownership of the bucket: %s", out)
 	if _, err := harness.NewClient(d.URL()).Expect(t.Context(), http.StatusAccepted, http.MethodDelete, "/v2/late/deleted/manifests/"+victim, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	for range 4 { // for longer than gc.grace plus gc.delay
 		runGCCycle(drill, "which owns the bucket now")
 		out, err := d.Nodes[0].CLI("gc", "run", "--wait")
-		t.Logf("the cluster that owned it collects: %v\n%s", err, out)
+		t.Logf("GC cycle on the previous owner: %v\n%s", err, out)
 		harness.Sleep(t.Context(), drillGrace)
 	}
 	halt()
 	for _, n := range d.Nodes {
 		for _, images := range []*gcLoad{m, late} {
 			if err := images.pullAll(n); err != nil {
-				t.Errorf("beside an adopter: %v", err)
+				t.Errorf("pull after the drill cluster took ownership: %v", err)
 			}
 		}
 	}
 	expectNeededBlobs(t, b, m)
 	expectNeededBlobs(t, b, late)
 	if held, err := harness.Digests(t.Context(), b); err != nil || held[harness.DigestOf(harness.RandomBytes("late/deletedt1", 32<<10))] == 0 {
-		t.Errorf("a cluster that had lost the bucket deleted from it, or: %v", err)
+		t.Errorf("the previous owner deleted from the bucket, or listing the bucket failed: %v", err)
 	}
 }
 
@@ -311,7 +314,7 @@ func startGCLoad(d *harness.Cluster, m *gcLoad) (c *gcDriver, halt func()) {
 	halt = sync.OnceFunc(func() {
 		stop()
 		group.Wait()
-		d.T.Logf("the load on %s: %v; %d cycles, %d keys deleted; %d cycles left something undone", m.name, m.count, c.cycles, c.keys, len(c.failed))
+		d.T.Logf("load on %s: %v; %d cycles, %d keys deleted; %d incomplete cycles", m.name, m.count, c.cycles, c.keys, len(c.failed))
 		for _, problem := range harness.FirstN(m.violations, 20) {
 			d.T.Error(problem)
 		}
@@ -343,7 +346,7 @@ func deleteAllImages(d *harness.Cluster, m *gcLoad) (held int) {
 func runGCCycle(d *harness.Cluster, who string) {
 	d.T.Helper()
 	out, err := d.Nodes[0].CLI("gc", "run", "--wait")
-	d.T.Logf("%s, %s, collects: %v\n%s", d.Nodes[0].Name, who, err, out)
+	d.T.Logf("%s, %s, ran a GC cycle: %v\n%s", d.Nodes[0].Name, who, err, out)
 }
 
 // expectNeededBlobs fails the test unless the bucket holds all blobs of the load's images.
@@ -355,7 +358,7 @@ func expectNeededBlobs(t *testing.T, b *harness.Bucket, m *gcLoad) {
 	}
 	for digest := range m.needed() {
 		if held[digest] == 0 {
-			t.Errorf("%s is needed and not in the bucket", digest)
+			t.Errorf("%s is referenced but missing from the bucket", digest)
 		}
 	}
 }

@@ -89,7 +89,7 @@ func TestAnEmptiedBucketIsServedAndRefilledFromTheReplica(t *testing.T) {
 		t.Errorf("%d failures, such as %v", len(before.Violations), harness.FirstN(before.Violations, 5))
 	}
 
-	// The scrub may report only late layers, and pushing them again heals everything.
+	// The scrub may report only late layers, and pushing them again repairs all images.
 	out, _, _ := n.MeasureCLI("storage", "scrub", "--wait")
 	if slices.ContainsFunc(before.Images, func(i loadgen.PushedImage) bool { return strings.Contains(out, i.Repo) }) {
 		t.Errorf("the scrub reports replicated images:\n%s", out)

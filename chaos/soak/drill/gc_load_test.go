@@ -331,7 +331,7 @@ func (m *gcLoad) puller(ctx context.Context, id int) {
 			for attempt := 0; ; attempt++ {
 				digest, err := r.PullImage(context.Background(), image.repo, image.tag)
 				if err == nil && digest != image.digest {
-					err = fmt.Errorf("it is %s, pushed was %s", digest, image.digest)
+					err = fmt.Errorf("got digest %s, want %s", digest, image.digest)
 				}
 				if m.pulled(image, turn, attempt, err) {
 					break
@@ -400,7 +400,7 @@ func (m *gcLoad) pullAll(n *harness.Node) error {
 			for i := p; i < len(images); i += parallel {
 				digest, err := r.PullImage(context.Background(), images[i].repo, images[i].tag)
 				if err == nil && digest != images[i].digest {
-					err = fmt.Errorf("it is %s, pushed was %s", digest, images[i].digest)
+					err = fmt.Errorf("got digest %s, want %s", digest, images[i].digest)
 				}
 				if err != nil {
 					errs[p] = fmt.Errorf("%s:%s from %s: %w", images[i].repo, images[i].tag, n.Name, err)

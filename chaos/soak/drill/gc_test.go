@@ -23,9 +23,9 @@ func TestGarbageIsCollectedUnderLoad(t *testing.T) {
 		BackupYAML: []string{"  enabled: false"}})
 }
 
-// TestGarbageIsCollectedUnderLoadBesideBackups runs the same test while backups are taken and retired. A blob that a
+// TestGarbageIsCollectedUnderLoadWithBackups runs the same test while backups are taken and retired. A blob that a
 // backup may need must stay until the backup is retired, and no longer. The trash is disabled, as in an upgraded cluster.
-func TestGarbageIsCollectedUnderLoadBesideBackups(t *testing.T) {
+func TestGarbageIsCollectedUnderLoadWithBackups(t *testing.T) {
 	t.Parallel()
 	collectUnderLoad(t, harness.NewBucket(t), harness.GCConfig{Duration: 30 * time.Second, Grace: 5 * time.Second, Delay: 3 * time.Second,
 		BackupYAML: []string{"  enabled: true", `  schedule: "@every 10s"`, "  keep: 1", "  keepfor: 20s"}})
@@ -68,7 +68,7 @@ func collectUnderLoad(t *testing.T, b harness.Inventory, g harness.GCConfig) {
 	}
 	d.WaitVoters()
 	t.Logf("%v with grace %v and delay %v: %v", g.Duration, g.Grace, g.Delay, m.count)
-	t.Logf("%d leaders killed, %d cycles awaited meanwhile, which deleted %d keys and %d MiB; %d requests cut with their node",
+	t.Logf("%d leaders killed; %d cycles deleted %d keys and %d MiB; %d requests interrupted by a kill",
 		len(c.killed), c.cycles, c.keys, c.bytes/harness.MiB, len(c.cut))
 	for _, line := range slices.Concat(harness.FirstN(m.repeated, 5), harness.FirstN(m.late, 5), harness.FirstN(c.cut, 3)) {
 		t.Logf("repeated: %.400s", line)
@@ -77,7 +77,7 @@ func collectUnderLoad(t *testing.T, b harness.Inventory, g harness.GCConfig) {
 		t.Error(problem)
 	}
 	if !c.sawEveryOperation(m) {
-		t.Error("some of the load was not there: the test shows nothing")
+		t.Error("the load did not include every kind of operation: the test is inconclusive")
 	}
 	for _, n := range d.Nodes {
 		if err := m.pullAll(n); err != nil {
@@ -174,19 +174,19 @@ func (c *gcDriver) cleanUp(b harness.Inventory, m *gcLoad) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	began, rounds, n := time.Now(), 0, c.d.Nodes[0]
-	harness.Eventually(c.t, 2*time.Minute, "the bucket to hold only what is needed", func() error {
+	harness.Eventually(c.t, 2*time.Minute, "the bucket to hold only referenced blobs", func() error {
 		rounds++
 		_, err := n.CLI("gc", "run", "--wait")
 		return errors.Join(err, harness.CheckContents(ctx, b, m.needed()))
 	})
-	c.t.Logf("%d live images need %d blobs, and the bucket holds just these %v after the load, %d cycles later",
+	c.t.Logf("%d live images reference %d blobs; the bucket holds only these blobs %v and %d cycles after the load",
 		len(m.live()), len(m.needed()), time.Since(began).Round(100*time.Millisecond), rounds)
 	if out, err := n.CLI("gc", "verify"); err != nil {
 		c.t.Errorf("%v\n%s", err, out)
 	}
 	for _, n := range c.d.Nodes {
 		if err := m.pullAll(n); err != nil {
-			c.t.Errorf("after all was collected: %v", err)
+			c.t.Errorf("pull after garbage collection: %v", err)
 		}
 	}
 }

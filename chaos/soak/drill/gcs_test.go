@@ -117,7 +117,7 @@ func TestGCSClusterSwitchesFromTheS3DriverNodeByNode(t *testing.T) {
 }
 
 // Earlier releases test write conditions only before they delete, so the bucket may hold no trace of ignored conditions.
-func TestGCSSwitchAwaitsTheOperatorWithoutATrace(t *testing.T) {
+func TestUndetectedGCSSwitchNeedsConfirmation(t *testing.T) {
 	t.Parallel()
 	g := blobstest.StartGCS(t)
 	d, n := singleNode(t, hmacSection(g), eagerGC)
@@ -131,7 +131,7 @@ func TestGCSSwitchAwaitsTheOperatorWithoutATrace(t *testing.T) {
 	n.WaitForOutput("owned by this cluster", "gc", "status")
 }
 
-func TestGCSNodeLoadsARotatedKeyAndNamesAMissingPermission(t *testing.T) {
+func TestGCSNodeLoadsRotatedKeyAndReportsMissingPermission(t *testing.T) {
 	t.Parallel()
 	g, images := blobstest.StartGCS(t), peerregistry.Images{}
 	_, n := singleNode(t, gcsSection(g.GCSServer, g.KeyFile), "")
@@ -161,7 +161,7 @@ func TestGCSNodeWithWorkloadIdentityRedirectsOnlyIfItMaySign(t *testing.T) {
 		_, n := singleNode(t, section, "", "REGISTRY_STORAGE_REDIRECT_DISABLE=false", "GOOGLE_APPLICATION_CREDENTIALS=",
 			"GCE_METADATA_HOST="+strings.TrimPrefix(g.Endpoint, "http://"))
 		if to := redirectOf(t, n, pushLayer(t, n, images, "v1", 1000)); strings.Contains(to, "X-Goog-Signature=") != maySign {
-			t.Errorf("may sign: %v, but a pull is redirected to %q", maySign, to)
+			t.Errorf("signing permitted: %v, but a pull is redirected to %q", maySign, to)
 		}
 		images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
 		n.Proc.Kill()

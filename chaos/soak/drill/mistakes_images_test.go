@@ -20,7 +20,7 @@ import (
 
 const mistakesRepo = "team/app"
 
-// ackedImage is an image whose push was acknowledged. The test keeps this account by reading the volumes, without asking Pontoon.
+// ackedImage is an image whose push was acknowledged. The test keeps this record by reading the volumes, without asking Pontoon.
 type ackedImage struct {
 	tag   string
 	acked time.Time
@@ -106,7 +106,7 @@ func (r *pairRun) mustPushImages(count int) {
 	}
 }
 
-// countCopies updates the account, and calls gone for each copy that has disappeared since the last count.
+// countCopies updates the records, and calls gone for each copy that has disappeared since the last count.
 func (r *pairRun) countCopies(gone func(*ackedImage, volume)) {
 	for _, v := range r.volumes {
 		tree := v.read(r.t)
@@ -210,7 +210,7 @@ func (r *pairRun) checkLostImagesNamed() {
 	for _, image := range r.images {
 		named := slices.Contains(status.Protection.LostImages, image.String())
 		if named != image.destroyed && !image.untraceable && !image.stranded {
-			r.t.Errorf("M3: %s is named as lost: %t, but its copies are %v", image, named, image.copies)
+			r.t.Errorf("M3: %s is reported as lost: %t, but its copies are %v", image, named, image.copies)
 		}
 	}
 }

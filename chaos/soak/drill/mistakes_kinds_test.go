@@ -163,7 +163,7 @@ func (r *pairRun) failOverAndReturn() {
 	old.start()
 	r.pushImages(old, 2)
 	r.startStandby("second-standby")
-	if r.lastMistake.IsZero() { // The next mistake needs a complete site with a past.
+	if r.lastMistake.IsZero() { // The next mistake needs a complete site with existing data.
 		harness.Must(r.t, retry(time.Minute, func() error { _, err := runCLI(r.active.nodes[0], "status --tolerance 1"); return err }))
 		r.active.nodes[0].MustCLI("storage", "status", "--wait", "100s")
 		r.yesterday = r.active.capture()

@@ -88,12 +88,12 @@ func TestConsecutiveSeedsCoverEveryPair(t *testing.T) {
 }
 
 //test:mistakes
-func TestTheRecordNamesEachMistake(t *testing.T) {
+func TestRecordListsEveryMistake(t *testing.T) {
 	record, err := os.ReadFile(harness.RepoPath("chaos/RECORD.md"))
 	harness.Must(t, err)
 	for name := range mistakes {
 		if !strings.Contains(string(record), "`"+name+"`") {
-			t.Errorf("RECORD.md does not name %s", name)
+			t.Errorf("RECORD.md does not list %s", name)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func runPair(t *testing.T, seed uint64, pair string) {
 	r.checkNothingDeleted()
 }
 
-// verifyAfterDamage stands in for the scheduled verification. The operator learns its result only from the status.
+// verifyAfterDamage simulates the scheduled verification. The operator learns its result only from the status.
 func (r *pairRun) verifyAfterDamage() {
 	if strings.Contains(r.pair, "-damaged") {
 		_, _ = r.command(r.active.nodes[0], "storage verify")

@@ -14,10 +14,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// volume is a directory that stands for a file system.
+// volume is a directory that simulates a file system.
 type volume string
 
-// fillerFile is the file of harness.FillDisk. It stands for the data of another program, which only a remedy deletes.
+// fillerFile is the file of harness.FillDisk. It simulates the data of another program, which only a remedy deletes.
 const fillerFile = "filler"
 
 func (r *pairRun) newVolume() volume {

@@ -124,7 +124,7 @@ func (l *siteLoad) expectKept(n *harness.Node, loss time.Time, stalled time.Dura
 		if client.Check(l.t.Context(), http.StatusNotFound, http.MethodHead, "/v2/"+image.Repo+"/manifests/"+image.Tag) == nil {
 			lost, worst = lost+1, max(worst, loss.Sub(l.acks[i]))
 		} else if digest, err := client.PullImage(l.t.Context(), image.Repo, image.Tag); err != nil || digest != image.Digest {
-			l.t.Errorf("%s:%s on %s is %q, pushed was %s: %v", image.Repo, image.Tag, n.Name, digest, image.Digest, err)
+			l.t.Errorf("%s:%s on %s is %q, want %s: %v", image.Repo, image.Tag, n.Name, digest, image.Digest, err)
 		}
 	}
 	l.t.Logf("%s: %d of %d images are lost, the oldest acknowledged %v before the loss", n.Name, lost, len(l.images), worst.Round(time.Millisecond))

@@ -82,7 +82,7 @@ func startsOrIsRejected(t *testing.T, n *harness.Node) bool {
 		return true
 	}
 	if log, err := n.LogSince(0); err != nil || !strings.Contains(log, "belongs to") && !strings.Contains(log, "marker") {
-		t.Fatalf("%s exited for another reason than the store's owner: %v\n%s", n.Name, err, log)
+		t.Fatalf("%s exited for a reason other than store ownership: %v\n%s", n.Name, err, log)
 	}
 	return false
 }
@@ -114,10 +114,10 @@ func expectNoDeletion(t *testing.T, s *stores.Store, n *harness.Node, images pee
 	n.Proc.Kill()
 }
 
-// TestEveryStoreIsAReplica moves a registry from a directory, with a standby site and with redirects.
+// TestEveryStoreAsReplica moves a registry from a directory, with a standby site and with redirects.
 //
 //test:stores
-func TestEveryStoreIsAReplica(t *testing.T) {
+func TestEveryStoreAsReplica(t *testing.T) {
 	t.Parallel()
 	stores.Each(t, func(t *testing.T, s *stores.Store) {
 		directory, images := harness.NewDirectory(t), peerregistry.Images{}

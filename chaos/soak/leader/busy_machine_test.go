@@ -15,9 +15,9 @@ import (
 // busyLoad is the number of busy-looping processes per CPU.
 const busyLoad = 10
 
-// TestLeadersStayOnABusyMachine verifies that leadership stays stable while clients push and ten processes per CPU
+// TestLeaderIsStableOnBusyHost verifies that leadership stays stable while clients push and ten processes per CPU
 // compete at the same priority. It runs for one minute, or ten with LONG=1.
-func TestLeadersStayOnABusyMachine(t *testing.T) {
+func TestLeaderIsStableOnBusyHost(t *testing.T) {
 	during := time.Minute
 	if harness.Long {
 		during = 10 * time.Minute
@@ -62,7 +62,7 @@ func TestLeadersStayOnABusyMachine(t *testing.T) {
 	}
 	slices.Sort(took)
 	elections := electionsWon(t, d) - before
-	t.Logf("%v beside %d busy processes: %.0f elections; %d pushes, %d attempts failed and were retried; p50 %v, p99 %v, longest %v",
+	t.Logf("%v with %d busy processes: %.0f elections; %d pushes, %d attempts failed and were retried; p50 %v, p99 %v, longest %v",
 		during, len(busy), elections, len(took), retried, harness.Percentile(took, 50), harness.Percentile(took, 99), harness.Percentile(took, 100))
 	if elections > 1 {
 		t.Errorf("%.0f elections, want at most 1", elections)

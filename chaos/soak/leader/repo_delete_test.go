@@ -12,10 +12,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheNextLeaderEndsARemovalThatWasCut crashes the leader after the first step of a repository deletion, and verifies
+// TestNewLeaderResumesRepositoryDeletion crashes the leader after the first step of a repository deletion, and verifies
 // that the next leader completes it. There are no later writes, so the idle cluster's clock must detect that the deletion
 // is overdue.
-func TestTheNextLeaderEndsARemovalThatWasCut(t *testing.T) {
+func TestNewLeaderResumesRepositoryDeletion(t *testing.T) {
 	t.Parallel()
 	const pushes, tagsEach = 150, 10 // one step deletes 1,000 rows
 	b := newInterrupter(t, "")
@@ -34,10 +34,10 @@ func TestTheNextLeaderEndsARemovalThatWasCut(t *testing.T) {
 	other := pullAllImages(b.n, "team/other")
 
 	if b.interruptAt("DeleteRepository", 0, "repo", "remove", harness.TeamRepo, "--yes") == nil {
-		t.Fatal("a removal whose node ended has succeeded")
+		t.Fatal("the deletion succeeded although its node exited")
 	}
 	r.HTTP.CloseIdleConnections()
-	harness.Eventually(t, 5*time.Minute, "the removal to end", func() error {
+	harness.Eventually(t, 5*time.Minute, "the deletion to finish", func() error {
 		harness.Sleep(t.Context(), 5*time.Second)
 		_, err := b.n.CLI("repo", "restore", harness.TeamRepo, "--dry-run") // a dry run writes nothing
 		return err
@@ -48,7 +48,7 @@ func TestTheNextLeaderEndsARemovalThatWasCut(t *testing.T) {
 	}
 	b.n.WaitForOutput(fmt.Sprintf(`"%d"`, pushes*tagsEach+1), "repo", "list", "-o", "json")
 	if _, err := r.PullImage(t.Context(), harness.TeamRepo, "v1"); err != nil || !slices.Equal(pullAllImages(b.n, "team/other"), other) {
-		t.Errorf("the image that is back: %v; or the other repository has changed", err)
+		t.Errorf("the restored image cannot be pulled (%v), or the other repository changed", err)
 	}
 	b.d.WaitConverged()
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestLeadersEndInTheMiddleOfRetention crashes the leader during a retention run, its undo, and a scheduled run. Each
+// TestRetentionSurvivesLeaderCrashes crashes the leader during a retention run, its undo, and a scheduled run. Each
 // time, all listed images must be intact, the run must count exactly what it deleted, and one undo must restore
 // everything.
-func TestLeadersEndInTheMiddleOfRetention(t *testing.T) {
+func TestRetentionSurvivesLeaderCrashes(t *testing.T) {
 	t.Parallel()
 	const tags = 200
 	b := newInterrupter(t, "")
@@ -29,23 +29,23 @@ func TestLeadersEndInTheMiddleOfRetention(t *testing.T) {
 		b.n.MustCLI("retention", "undo", run, "--yes")
 		for _, n := range b.d.Nodes {
 			if got := pullAllImages(n, harness.TeamRepo); !slices.Equal(got, all) {
-				t.Fatalf("after the undo of run %s, %s has %d of %d images, or others", run, n.Name, len(got), len(all))
+				t.Fatalf("after undoing run %s, the images on %s differ: got %d, want %d", run, n.Name, len(got), len(all))
 			}
 		}
 	}
 
 	if err := b.interruptAt("ExpireTags", 9, "retention", "apply", "--yes"); !strings.Contains(fmt.Sprint(err), "was interrupted") {
-		t.Fatalf("an apply whose node ended: %v", err)
+		t.Fatalf("retention apply on a node that exited: got %v, want an interruption error", err)
 	}
 	left, run := len(pullAllImages(b.n, harness.TeamRepo)), removingRuns(b.n)[0]
 	if left == 0 || left+run.Removed != tags {
-		t.Fatalf("%d of %d tags are left of a run that was cut: %+v", left, tags, run)
+		t.Fatalf("%d of %d tags remain after an interrupted run: %+v", left, tags, run)
 	}
 	if err := b.interruptAt("RestoreContent", 2, "retention", "undo", run.Begun.Index, "--yes"); err == nil {
-		t.Fatal("an undo whose node ended has succeeded")
+		t.Fatal("the undo succeeded although its node exited")
 	}
 	if now := len(pullAllImages(b.n, harness.TeamRepo)); now <= left || now == tags {
-		t.Fatalf("half an undo made %d tags of %d", now, left)
+		t.Fatalf("want a partial undo, got %d tags after it and %d before it", now, left)
 	}
 	isUndone(run.Begun.Index)
 
@@ -119,7 +119,7 @@ func removingRuns(n *harness.Node) []retentionRun {
 	n.DecodeCLI(&list, "retention", "runs")
 	runs := slices.DeleteFunc(list.Runs, func(r retentionRun) bool { return r.Removed == 0 })
 	if len(runs) == 0 {
-		n.T.Fatal("no run has removed anything")
+		n.T.Fatal("no retention run deleted a tag")
 	}
 	return runs
 }

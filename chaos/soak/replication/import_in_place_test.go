@@ -75,9 +75,9 @@ func importInPlace(n *harness.Node, flags string, words ...string) {
 	}
 }
 
-// TestWhatDistributionWroteIsAdopted follows deploy/docs/admin/import-in-place.md with a real distribution. With
+// TestImportInPlaceFromDistribution follows deploy/docs/admin/import-in-place.md with a real distribution. With
 // distribution 3, the cluster stores its own layers in the same location.
-func TestWhatDistributionWroteIsAdopted(t *testing.T) {
+func TestImportInPlaceFromDistribution(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		t.Run("directory", func(t *testing.T) { checkInPlaceImport(t, kind, peerregistry.NewOldStore(t, false)) })
@@ -151,9 +151,9 @@ func checkInPlaceImport(t *testing.T, kind peerregistry.Kind, place peerregistry
 
 	n.MustCLI("repo", "remove", "short/lived", "--yes")
 	delete(here, "short/lived:v1")
-	harness.Eventually(t, time.Minute, "the layer of a removed image to be condemned", func() error {
+	harness.Eventually(t, time.Minute, "the layer of a deleted image to be marked for deletion", func() error {
 		if out := n.MustCLI("gc", "run", "--wait", "-o", "json"); !markedBlobsPattern.MatchString(out) {
-			return fmt.Errorf("a cycle says %s", out)
+			return fmt.Errorf("the GC cycle reports %s", out)
 		}
 		return nil
 	})
@@ -162,16 +162,16 @@ func checkInPlaceImport(t *testing.T, kind peerregistry.Kind, place peerregistry
 	n.VerifyStoreAndAudit("store.adopt")
 	here.ExpectAll(t, "after garbage collection", harness.NewClient(n.URL()))
 	if after := fingerprint(t, place); !maps.Equal(before, after) {
-		t.Errorf("the old registry had %v, and has %v", before, after)
+		t.Errorf("the old registry's files changed from %v to %v", before, after)
 	}
 	old.Kill()
 	old.Start()
 	images.ExpectAll(t, "the old registry", old.DirectClient())
 }
 
-// TestWhatOthersLeftBehindIsExplained verifies that an in-place import explains two failures: an index whose platforms
+// TestImportInPlaceExplainsFailures verifies that an in-place import explains two failures: an index whose platforms
 // were deleted by the garbage collection of distribution 2.8, and a directory written by zot.
-func TestWhatOthersLeftBehindIsExplained(t *testing.T) {
+func TestImportInPlaceExplainsFailures(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		place := peerregistry.NewOldStore(t, false)
@@ -198,9 +198,9 @@ func TestWhatOthersLeftBehindIsExplained(t *testing.T) {
 	}, peerregistry.Distribution2, peerregistry.Zot2)
 }
 
-// TestAnAdoptionGoesOnAfterKills verifies that an in-place import completes after kills of the importing node and of the
+// TestImportInPlaceSurvivesKills verifies that an in-place import completes after kills of the importing node and of the
 // leader. A proxy stalls each pass at one tag, which holds up that tag's repository.
-func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
+func TestImportInPlaceSurvivesKills(t *testing.T) {
 	t.Parallel()
 	place, images := peerregistry.NewOldStore(t, true), peerregistry.Images{}
 	for i := range 120 {
@@ -236,9 +236,9 @@ func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { _, err = runner.CLI("import", "adopt", "old") })
 		leader.WaitForOutput("sha256:", "tag", "list", "team/r0")
-		harness.Eventually(t, time.Minute, "the pass to be held up", func() error {
+		harness.Eventually(t, time.Minute, "the import pass to stall", func() error {
 			if !reached.Load() {
-				return fmt.Errorf("nobody has asked for %s", stopAt)
+				return fmt.Errorf("%s has not been requested", stopAt)
 			}
 			return nil
 		})
@@ -251,7 +251,7 @@ func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 		return err
 	}
 	if cut(func(runner, _ *harness.Node) *harness.Node { return runner }) == nil {
-		t.Error("a pass whose node was killed has ended well")
+		t.Error("the import pass succeeded although its node was killed")
 	}
 	harness.Must(t, cut(func(_, leader *harness.Node) *harness.Node { return leader }))
 	importInPlace(d.Nodes[0], "", "imported 0 manifests", "120 unchanged")
@@ -260,9 +260,9 @@ func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 	d.WaitConverged()
 }
 
-// TestTagsComeFromHarborsAPI verifies that an in-place import reads tags from a simulated Harbor API through a remote.
+// TestImportReadsHarborTags verifies that an in-place import reads tags from a simulated Harbor API through a remote.
 // Distribution writes the store by digest only, as it does behind Harbor 2.15.
-func TestTagsComeFromHarborsAPI(t *testing.T) {
+func TestImportReadsHarborTags(t *testing.T) {
 	t.Parallel()
 	place := peerregistry.NewOldStore(t, false)
 	there := peerregistry.Start(t, peerregistry.Distribution2, peerregistry.Options{Root: place.Root}).DirectClient()
@@ -280,7 +280,7 @@ func TestTagsComeFromHarborsAPI(t *testing.T) {
 	t.Cleanup(harbor.Close)
 	n := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, InitialNodes: 1, DrainDelay: "0s", ExtraYAML: place.Config() + "egress: {allow: [127.0.0.1/32]}\n"}).Nodes[0]
 	if _, err := n.CLI("import", "adopt", "old"); !strings.Contains(fmt.Sprint(err), "--harbor") {
-		t.Errorf("without its API: got %v", err)
+		t.Errorf("import without Harbor's API: got %v, want an error that suggests --harbor", err)
 	}
 	password := filepath.Join(t.TempDir(), "password")
 	harness.Must(t, os.WriteFile(password, []byte("Harbor12345\n"), 0o600))

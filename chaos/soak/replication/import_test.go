@@ -60,7 +60,7 @@ func refersTo(t testing.TB, r *harness.Client, repo string, subject, referrer ha
 	harness.Must(t, r.Check(t.Context(), http.StatusOK, http.MethodGet, "/v2/"+repo+"/referrers/"+subject.Digest, referrer.Digest))
 }
 
-func TestImportFetchesAllOfARegistryOnce(t *testing.T) {
+func TestImportFetchesEachBlobOnce(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		d, o := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true}), peerregistry.Start(t, kind, peerregistry.Options{})
@@ -69,11 +69,12 @@ func TestImportFetchesAllOfARegistryOnce(t *testing.T) {
 
 		dry := peerregistry.StartImportOn(n, "registry", o.Addr, "--dry-run").Wait()
 		if left := n.MustCLI("repo", "list"); dry.ExitCode != 0 || dry.Bytes != s.Bytes || o.Requests("", "/blobs/") > 0 || strings.Contains(left, "team/app") {
-			t.Errorf("a dry run of %d bytes: %+v, %d requests for blobs, and here:\n%s", s.Bytes, dry, o.Requests("", "/blobs/"), left)
+			t.Errorf("dry run for %d bytes: got %+v, %d blob requests and the repositories:\n%s",
+				s.Bytes, dry, o.Requests("", "/blobs/"), left)
 		}
 		o.ResetCounts()
 		if got := peerregistry.StartImportOn(n, "registry", o.Addr).MustComplete(); got.Bytes != s.Bytes || got.Mounted != 2 {
-			t.Errorf("the source has %d bytes, and a layer in three repositories: %+v", s.Bytes, got)
+			t.Errorf("want %d bytes and two mounts, got %+v", s.Bytes, got)
 		}
 		expectFetchedOnce(s, o)
 		s.ExpectCopied(harness.NewClient(n.URL()), "")
@@ -81,19 +82,19 @@ func TestImportFetchesAllOfARegistryOnce(t *testing.T) {
 
 		o.ResetCounts()
 		if got := peerregistry.StartImportOn(n, "registry", o.Addr).MustComplete(); got.Copied != 0 {
-			t.Errorf("a second run: %+v", got)
+			t.Errorf("second import: got %+v", got)
 		}
 		peerregistry.StartImportOn(n, "registry", o.Addr, "--prefix", "again").MustComplete()
 		if blobs := o.Requests("", "/blobs/"); blobs > 0 {
-			t.Errorf("a second run, and one under other names, asked for %d blobs", blobs)
+			t.Errorf("a second import and an import under other names requested %d blobs", blobs)
 		}
 		s.ExpectCopied(harness.NewClient(n.URL()), "again/")
 	})
 }
 
-// TestImportGoesOnUnderKills kills the source, the leader, the importing node and the importer, each in the middle of a
+// TestImportSurvivesKills kills the source, the leader, the importing node and the importer, each in the middle of a
 // layer. Only a failure on Pontoon's side may cause that layer to be fetched again from the start.
-func TestImportGoesOnUnderKills(t *testing.T) {
+func TestImportSurvivesKills(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		d, o := harness.NewCluster(t, harness.NewBucket(t), harness.Options{}), peerregistry.Start(t, kind, peerregistry.Options{})
 		const size = 24 << 20 // more than the socket buffers between the source and its proxy hold
@@ -112,7 +113,7 @@ func TestImportGoesOnUnderKills(t *testing.T) {
 			select {
 			case <-reached[victim]:
 			case <-time.After(2 * time.Minute):
-				t.Fatalf("the import did not come to the layer of the %s", victim)
+				t.Fatalf("the import did not reach the layer at which the %s is killed", victim)
 			}
 			kill()
 			release[victim]()
@@ -133,7 +134,8 @@ func TestImportGoesOnUnderKills(t *testing.T) {
 		peerregistry.StartImport(t, nil, append(args, "--registry", d.BalancerAddr)...).MustComplete()
 		expectFetchedOnce(s, o, layers["source"], layers["leader"], layers["node"], layers["importer"])
 		if d := layers["source"]; o.BytesSent(d) != size || o.Requests(http.MethodGet, d) < 2 {
-			t.Errorf("of a layer of %d bytes that broke off, %d were sent in %d requests", size, o.BytesSent(d), o.Requests(http.MethodGet, d))
+			t.Errorf("interrupted layer of %d bytes: the source sent %d bytes in %d requests",
+				size, o.BytesSent(d), o.Requests(http.MethodGet, d))
 		}
 		for _, n := range d.Nodes {
 			n.WaitReady()
@@ -151,9 +153,9 @@ protect:
   - {name: releases, repositories: ["**"], tags: [v*], move: nobody, delete: nobody}
 `
 
-// TestImportHasTheRightsOfItsCaller verifies that an import is subject to the caller's permissions and to tag protection.
+// TestImportUsesCallerPermissions verifies that an import is subject to the caller's permissions and to tag protection.
 // The source also requires a login.
-func TestImportHasTheRightsOfItsCaller(t *testing.T) {
+func TestImportUsesCallerPermissions(t *testing.T) {
 	t.Parallel()
 	g, users, old := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1}, "ann"), filepath.Join(t.TempDir(), "users"), harness.User("old")
 	g.MustApplyRules(importRules)
@@ -166,20 +168,20 @@ func TestImportHasTheRightsOfItsCaller(t *testing.T) {
 	both, remotely := map[string]harness.Account{o.Addr: old, g.BalancerAddr: harness.User("ann")}, []string{"registry", o.Addr, "--registry", g.BalancerAddr}
 
 	if got := peerregistry.StartImport(t, nil, remotely...).Wait(); got.ExitCode != 1 || !strings.Contains(got.Stderr, "docker login "+o.Addr) {
-		t.Errorf("without a login at the source: %+v", got)
+		t.Errorf("import without credentials for the source: got %+v", got)
 	}
 	got := peerregistry.StartImport(t, both, remotely...).Wait()
 	if got.ExitCode != 1 || got.Equal != 2 || got.Mounted != 2 || len(got.Problems) != 1 || got.Problems[0].Image != "secret/app:v1" {
-		t.Errorf("as one who may push to team/** only: %+v", got)
+		t.Errorf("import with push permission for team/** only: got %+v", got)
 	}
 	pending := func() error { // the file exists for a second after each counted pull
 		_, err := os.Stat(filepath.Join(g.DataDir, n.Name, "pulls-pending"))
 		return err
 	}
 	if pending() == nil {
-		t.Error("the import counts as a pull")
+		t.Error("the import was recorded as a pull")
 	}
-	harness.Eventually(t, time.Minute, "a client's look at a tag to count", func() error {
+	harness.Eventually(t, time.Minute, "a client's tag request to be recorded as a pull", func() error {
 		_, err := harness.NewClient(g.URL()).WithAuth(harness.User("ann").BasicAuth()).Resolve(t.Context(), "team/app", "v1")
 		return cmp.Or(err, pending())
 	})
@@ -191,22 +193,22 @@ func TestImportHasTheRightsOfItsCaller(t *testing.T) {
 		return nil
 	})
 	if err := harness.NewClient(g.URL()).Check(t.Context(), http.StatusUnauthorized, http.MethodGet, "/v2/secret/app/manifests/v1"); err != nil {
-		t.Errorf("the public port without a login: %v", err)
+		t.Errorf("anonymous request to the public port: %v", err)
 	}
 
 	s.PushImage("team/app", "v1", harness.RandomBytes("moved", 10_000))
 	if got := peerregistry.StartImport(t, both, "registry", o.Addr, "--config", n.ConfigFile).Wait(); got.ExitCode != 4 {
-		t.Errorf("a tag that differs: %+v", got)
+		t.Errorf("import of a conflicting tag: got %+v, want exit code 4", got)
 	}
 	got = peerregistry.StartImport(t, both, "registry", o.Addr, "--config", n.ConfigFile, "--overwrite").Wait()
 	if got.ExitCode != 1 || len(got.Problems) != 1 || !strings.Contains(got.Problems[0].Message, "releases") {
-		t.Errorf("a protected tag, by the socket and with --overwrite: %+v", got)
+		t.Errorf("local import of a protected tag with --overwrite: got %+v", got)
 	}
 }
 
-// TestImportReadsWhatToolsWrite verifies that import reads, or explains why it rejects, the layouts and archives of each
+// TestImportLayoutsAndArchives verifies that import reads, or explains why it rejects, the layouts and archives of each
 // tool.
-func TestImportReadsWhatToolsWrite(t *testing.T) {
+func TestImportLayoutsAndArchives(t *testing.T) {
 	t.Parallel()
 	n, o := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true}).Nodes[0], peerregistry.Start(t, peerregistry.Distribution2, peerregistry.Options{})
 	s, here := peerregistry.NewSource(t, o.DirectClient()), harness.NewClient(n.URL())
@@ -244,7 +246,7 @@ func TestImportReadsWhatToolsWrite(t *testing.T) {
 			run := peerregistry.StartImport(t, nil, append([]string{"layout", out, "--prefix", name, "--config", n.ConfigFile}, strings.Fields(c.flags)...)...)
 			if c.says != "" {
 				if got := run.Wait(); got.ExitCode == 0 || !strings.Contains(got.Stderr, c.says) {
-					t.Errorf("got %+v, want a refusal with %q", got, c.says)
+					t.Errorf("got %+v, want an error that contains %q", got, c.says)
 				}
 				return
 			}

@@ -17,8 +17,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// adoptedStatus is one store in the output of `pontoon import status -o json`.
-type adoptedStatus struct {
+// importedStoreStatus is one store in the output of `pontoon import status -o json`.
+type importedStoreStatus struct {
 	Served, Unverified, Settled, Lost, Unused struct {
 		Layers int `json:"layers,string"`
 	}
@@ -26,9 +26,9 @@ type adoptedStatus struct {
 	NeededByBackup string
 }
 
-func importStatus(n *harness.Node) (s adoptedStatus, err error) {
+func importStatus(n *harness.Node) (s importedStoreStatus, err error) {
 	out, err := n.CLI("import", "status", "-o", "json")
-	var all struct{ Stores []adoptedStatus }
+	var all struct{ Stores []importedStoreStatus }
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &all)
 	}
@@ -52,10 +52,10 @@ func oldFiles(t *testing.T, root string) map[string]string {
 	return files
 }
 
-// TestSettlingSurvivesKills imports and migrates a real distribution's store while leaders are killed and a client pulls.
+// TestMigrateSurvivesKills imports and migrates a real distribution's store while leaders are killed and a client pulls.
 // It covers the cluster's own bucket, where the copy is server-side, and a directory, where the data passes through the
 // leader.
-func TestSettlingSurvivesKills(t *testing.T) {
+func TestMigrateSurvivesKills(t *testing.T) {
 	for _, where := range []string{"bucket", "directory"} {
 		t.Run(where, func(t *testing.T) { migrateUnderKills(t, where == "directory") })
 	}
@@ -132,7 +132,7 @@ func migrateUnderKills(t *testing.T, inDirectory bool) {
 	says("migrating", "import", "settle", "old", "--yes")
 
 	for kills, left := 0, layers; kills < 2; kills++ {
-		harness.Eventually(t, 2*time.Minute, "a batch to be settled", func() error {
+		harness.Eventually(t, 2*time.Minute, "a batch to be migrated", func() error {
 			s, err := importStatus(d.Leader(time.Minute))
 			if err == nil && s.Served.Layers == left && left > 0 {
 				return errors.Join(fmt.Errorf("%+v", s), pulls(d.Nodes[kills], kills))
@@ -142,7 +142,7 @@ func migrateUnderKills(t *testing.T, inDirectory bool) {
 			}
 			return err
 		})
-		t.Logf("the leader is killed with %d layers left", left)
+		t.Logf("killing the leader with %d layers left", left)
 		harness.Must(t, pulls(d.RestartLeader(), kills+2))
 	}
 	says("still needs it", "import", "settle", "old", "--yes", "--wait")
@@ -153,12 +153,12 @@ func migrateUnderKills(t *testing.T, inDirectory bool) {
 	time.Sleep(2 * time.Second) // wait out gc.delay, so that an incorrect deletion would happen now
 	says("", "gc", "run", "--wait")
 	if !maps.Equal(before, oldFiles(t, opt.Root)) {
-		t.Fatal("the old store has changed before it was given up")
+		t.Fatal("the old store changed before it was decommissioned")
 	}
 
 	says("deletes 155 unused objects", "import", "give-up", "old", "--dry-run")
 	says("decommissioned", "import", "give-up", "old", "--yes")
-	harness.Eventually(t, time.Minute, "the adopted objects to be deleted", func() error {
+	harness.Eventually(t, time.Minute, "the imported objects to be deleted", func() error {
 		_, err := d.Leader(time.Minute).CLI("gc", "run", "--wait")
 		if left := len(oldFiles(t, opt.Root)); left != len(before)-layers {
 			return errors.Join(err, fmt.Errorf("%d files of %d are left", left, len(before)))

@@ -50,7 +50,7 @@ func expectMirrored(m *harness.ImageSet, r *harness.Client, rename *strings.Repl
 		harness.Eventually(m.T, 2*time.Minute, name+" to arrive", func() error {
 			if got, err := r.PullImage(ctx, repo, tag); got != want {
 				harness.Sleep(ctx, 200*time.Millisecond)
-				return fmt.Errorf("it is %q: %w", got, err)
+				return fmt.Errorf("got %q: %w", got, err)
 			}
 			return nil
 		})
@@ -81,16 +81,17 @@ func expectCopiedOnce(m *harness.ImageSet, bytesOf func(digest string) int64, cu
 			most *= 2
 		}
 		if all += n; n < harness.ImageSetLayerSize || n > most {
-			m.T.Errorf("%d bytes of layer %s have travelled, which has %d", n, d, harness.ImageSetLayerSize)
+			m.T.Errorf("transferred %d bytes for layer %s of size %d", n, d, harness.ImageSetLayerSize)
 		}
 	}
-	m.T.Logf("%d tags, %d layers of %d bytes, %d of them cut: %d bytes have travelled", len(m.Digests), len(m.Layers)+1, harness.ImageSetLayerSize, len(cut), all)
+	m.T.Logf("%d tags, %d layers of %d bytes, %d of them interrupted: %d bytes transferred",
+		len(m.Digests), len(m.Layers)+1, harness.ImageSetLayerSize, len(cut), all)
 }
 
 // waitMirrorIdle waits until a mirror is idle.
 func waitMirrorIdle(n *harness.Node, name string) {
 	n.T.Helper()
-	harness.Eventually(n.T, 2*time.Minute, "mirror "+name+" to rest", func() error {
+	harness.Eventually(n.T, 2*time.Minute, "mirror "+name+" to become idle", func() error {
 		var list struct {
 			Mirrors []struct {
 				State, Lag       string
@@ -104,7 +105,7 @@ func waitMirrorIdle(n *harness.Node, name string) {
 		}
 		if m := list.Mirrors[0]; m.State != "active" || m.Lag != "0s" || m.Failed > 0 || m.Running != nil || m.LastRun == nil {
 			harness.Sleep(n.T.Context(), 500*time.Millisecond)
-			return fmt.Errorf("it is %s", out)
+			return fmt.Errorf("got %s", out)
 		}
 		return nil
 	})
@@ -123,7 +124,7 @@ func awaitSignal(t *testing.T, what string, c <-chan struct{}) {
 	select {
 	case <-c:
 	case <-time.After(2 * time.Minute):
-		t.Fatalf("%s did not come", what)
+		t.Fatalf("timed out waiting for %s", what)
 	}
 }
 
@@ -147,9 +148,9 @@ func holdUpload(o *peerregistry.Registry, layer string) (reached <-chan struct{}
 	return there, sync.OnceFunc(func() { close(released) })
 }
 
-// TestAMirrorPushesUnderKills runs the documented push mirror commands, and kills leaders and the target in the middle of
+// TestPushMirrorDuringKills runs the documented push mirror commands, and kills leaders and the target in the middle of
 // layers. Everything must arrive without needless transfers.
-func TestAMirrorPushesUnderKills(t *testing.T) {
+func TestPushMirrorDuringKills(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		mounts := strings.NewReplacer(`"dedupe": false`, `"dedupe": true`) // without dedupe, zot needs a layer uploaded again for each repository
 		o, m := peerregistry.Start(t, kind, peerregistry.Options{Edit: mounts.Replace}), harness.NewImageSet(t)
@@ -196,7 +197,7 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 		t.Log(typed(3))
 		expectCopiedOnce(m, func(layer string) int64 { return o.BytesReceived(layer[len("sha256:"):]) }, cut...)
 		if n := o.Requests("", overtaken[len("sha256:"):]); n > 0 {
-			t.Errorf("%d requests for a layer whose tag had moved on", n)
+			t.Errorf("%d requests for a layer that the tag no longer references", n)
 		}
 
 		m.Digests["team/app:twin"] = m.Digests["team/app:v0"]
@@ -219,9 +220,9 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 	})
 }
 
-// TestAMirrorPullsUnderKills verifies that a pull mirror completes when the leader or the source is killed in the middle
+// TestPullMirrorDuringKills verifies that a pull mirror completes when the leader or the source is killed in the middle
 // of a layer.
-func TestAMirrorPullsUnderKills(t *testing.T) {
+func TestPullMirrorDuringKills(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		o, m := peerregistry.Start(t, kind, peerregistry.Options{}), harness.NewImageSet(t)
 		d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: harness.LoopbackEgressConfig})
@@ -259,15 +260,15 @@ func TestAMirrorPullsUnderKills(t *testing.T) {
 		expectCopiedOnce(m, func(layer string) int64 { return o.BytesSent("/blobs/" + layer) }, cut...)
 		o.ResetCounts()
 		if out, n := run(), o.Requests(http.MethodGet, "/manifests/sha256:")+o.Requests("", "/blobs/"); n > 0 {
-			t.Errorf("a run with nothing to do has fetched %d manifests and layers: %s", n, out)
+			t.Errorf("a run without changes fetched %d manifests and layers: %s", n, out)
 		}
 		d.WaitConverged()
 	})
 }
 
-// TestTwoWayMirrorsComeToRest verifies that two clusters that mirror each other converge and stop writing, after both
+// TestTwoWayMirrorsConverge verifies that two clusters that mirror each other converge and stop writing, after both
 // moved the same tags concurrently and lost their leaders.
-func TestTwoWayMirrorsComeToRest(t *testing.T) {
+func TestTwoWayMirrorsConverge(t *testing.T) {
 	var both []*harness.Cluster
 	for range 2 {
 		both = append(both, harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: harness.LoopbackEgressConfig}))
@@ -299,8 +300,8 @@ func TestTwoWayMirrorsComeToRest(t *testing.T) {
 		return n
 	}
 	if before, after := writes(), writes(); after != before {
-		t.Errorf("%d writes of tags, and after a further run on each side %d", before, after)
+		t.Errorf("%d tag writes, and %d after another run on each side", before, after)
 	} else {
-		t.Logf("%d writes of tags in all for %d pushes", after, 6*2*len(tags))
+		t.Logf("%d tag writes in total for %d pushes", after, 6*2*len(tags))
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// TestOutsidersAreCountedAndComeBack verifies the counters, stalls and restarts of package peerregistry, on which other
+// TestPeerRegistryCountersAndRestart verifies the counters, stalls and restarts of package peerregistry, on which other
 // tests rely.
-func TestOutsidersAreCountedAndComeBack(t *testing.T) {
+func TestPeerRegistryCountersAndRestart(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		o, layer, ctx := peerregistry.Start(t, kind, peerregistry.Options{}), harness.RandomBytes("layer", 100_000), t.Context()
@@ -18,7 +18,7 @@ func TestOutsidersAreCountedAndComeBack(t *testing.T) {
 		harness.Must(t, front.PushBlob(ctx, "team/app", layer))
 		o.Kill()
 		if front.PullBlob(ctx, "team/app", d) == nil {
-			t.Error("a dead registry answered")
+			t.Error("a killed registry responded")
 		}
 		o.Start()
 		reached, release := o.StallAt(d, 1000)
@@ -33,7 +33,8 @@ func TestOutsidersAreCountedAndComeBack(t *testing.T) {
 		release()
 		harness.Must(t, <-pulled)
 		if in, out := o.BytesReceived("/uploads/"), o.BytesSent(d); stalled != 1000 || in != 100_000 || out != 100_000 || o.Requests(http.MethodPut, "") != 1 {
-			t.Errorf("%d bytes in by %d PUTs, %d out, %d of them before the stall", in, o.Requests(http.MethodPut, ""), out, stalled)
+			t.Errorf("received %d bytes in %d PUTs; sent %d bytes, %d of them before the stall",
+				in, o.Requests(http.MethodPut, ""), out, stalled)
 		}
 	})
 }

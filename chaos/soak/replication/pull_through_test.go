@@ -52,7 +52,7 @@ func (h *stalledLayer) follow(n *harness.Node) (end func() error) {
 			return err
 		}
 		if !bytes.Equal(got, h.content) {
-			h.T.Errorf("%s has sent other bytes", n.Name)
+			h.T.Errorf("%s sent the wrong content", n.Name)
 		}
 		return nil
 	}
@@ -61,7 +61,7 @@ func (h *stalledLayer) follow(n *harness.Node) (end func() error) {
 func (h *stalledLayer) fetchedOnce(what string, on *harness.Node) {
 	harness.WaitCached(h.T, on, "hub/team/app", h.digest)
 	if sent := h.up.BytesSent(h.digest); sent != stalledLayerSize {
-		h.T.Errorf("%s: the upstream has sent %d bytes of a layer of %d", what, sent, stalledLayerSize)
+		h.T.Errorf("%s: the upstream sent %d bytes for a layer of size %d", what, sent, stalledLayerSize)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestAProxyFetchesOnce(t *testing.T) {
 			harness.Must(t, client.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/hub/team/app/manifests/v2"))
 		}
 		if list := c.Nodes[0].MustCLI("proxy", "list"); !strings.Contains(list, "hub/**: its upstream has failed") {
-			t.Errorf("the list does not say what is wrong:\n%s", list)
+			t.Errorf("the list does not report the problem:\n%s", list)
 		}
 		c.Nodes[0].MustCLI("gc", "verify")
 		c.WaitConverged()

@@ -13,9 +13,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// TestRemotesShareABudgetAndOutlastLeadersAndSecrets runs the remotes guide against each other registry. It verifies that
+// TestRemotesShareRateLimitAndSurviveSecretRotation runs the remotes guide against each other registry. It verifies that
 // a rate limit applies to all nodes and survives the leader, and that credentials survive a secret rotation.
-func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
+func TestRemotesShareRateLimitAndSurviveSecretRotation(t *testing.T) {
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, NoBalancer: true, ExtraYAML: "egress:\n  allow: [127.0.0.1/32]\n"})
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		o := peerregistry.Start(t, kind, peerregistry.Options{})
@@ -35,7 +35,7 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 		says := func(n *harness.Node, image, words string) {
 			t.Helper()
 			if got := check(n, image); !strings.Contains(got, words) {
-				t.Errorf("%s, of %s: got %s, want %s", n.Name, image, got, words)
+				t.Errorf("%s, image %s: got %s, want %s", n.Name, image, got, words)
 			}
 		}
 		says(d.Nodes[1], "alpine:absent", "not found (404")
@@ -57,9 +57,9 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 		leader := d.Leader(time.Minute)
 		says(d.Others(leader)[0], "alpine:3", "too many requests (429")
 		for _, n := range d.Nodes {
-			harness.Eventually(t, time.Minute, n.Name+" to keep to the pause", func() error {
+			harness.Eventually(t, time.Minute, n.Name+" to honor Retry-After", func() error {
 				if got := check(n, "alpine:3"); !strings.Contains(got, "request not sent") {
-					return fmt.Errorf("it says %s", got)
+					return fmt.Errorf("got %s", got)
 				}
 				return nil
 			})
@@ -71,7 +71,7 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 			says(n, "alpine:3", "request not sent")
 		}
 		if n := o.Requests("", ""); n > 0 {
-			t.Errorf("%d requests within the pause", n)
+			t.Errorf("%d requests during the Retry-After period", n)
 		}
 		leader.Start()
 		leader.WaitReady()
@@ -84,7 +84,7 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 	}
 	for _, n := range d.Nodes {
 		if list := n.MustCLI("remote", "list"); strings.Contains(list, "warning") {
-			t.Errorf("after a rotation of the secret %s says\n%s", n.Name, list)
+			t.Errorf("after the secret rotation, %s prints\n%s", n.Name, list)
 		}
 	}
 	d.WaitConverged()

@@ -21,7 +21,7 @@ func TestTheRunbookExplainsEachSymptom(t *testing.T) {
 			h := s.Hosts[0]
 			m.Setup(s)
 			if out, said := h.Prints(command, words); said && !m.MayOccurWithoutCause {
-				s.T.Fatalf("`%s` says %q while nothing is wrong:\n%s", command, words, out)
+				s.T.Fatalf("`%s` prints %q on a healthy cluster:\n%s", command, words, out)
 			}
 			m.Cause(s, h)
 			s.Hosts[0].WaitForOutput(command, words)
@@ -29,6 +29,6 @@ func TestTheRunbookExplainsEachSymptom(t *testing.T) {
 	}
 }
 
-func TestTheRunbookDoesPlannedWork(t *testing.T) { runbook.PlannedTasks().Run(t) }
+func TestRunbookPlannedMaintenance(t *testing.T) { runbook.PlannedTasks().Run(t) }
 
 func TestTheRunbookHasAProcedureForEachLoss(t *testing.T) { runbook.RunLosses(t) }

@@ -29,7 +29,7 @@ func waitForScans(d *harness.Cluster, outcome string, want float64) {
 	harness.Eventually(d.T, 90*time.Second, fmt.Sprintf("%v scans to be %s", want, outcome), func() error {
 		got, err := d.Leader(time.Minute).MetricWith("pontoon_scans_total", `outcome="`+outcome+`"`)
 		if got < want {
-			return errors.Join(err, fmt.Errorf("there are %v", got))
+			return errors.Join(err, fmt.Errorf("got %v", got))
 		}
 		return nil
 	})
@@ -54,9 +54,9 @@ func waitForVulnerabilities(t testing.TB, n *harness.Node, digest string, ids ..
 	})
 }
 
-// TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage verifies that a scan survives the loss of the leader, and that the
+// TestScanSurvivesLeaderLossAndTokenIsScopedToImage verifies that a scan survives the loss of the leader, and that the
 // scanner's token can read only the scanned image. It uses the real govulncheck behind a fake adapter.
-func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
+func TestScanSurvivesLeaderLossAndTokenIsScopedToImage(t *testing.T) {
 	s := fakes.NewScanner(t, testVulnerability())
 	g := harness.NewAuthCluster(t, harness.NewBucket(t), harness.Options{ExtraYAML: s.Config(), Env: []string{"REGISTRY_ADMIN_ALLOW=127.0.0.0/8"}}, "ann")
 	g.MustApplyRules(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`)
@@ -67,9 +67,9 @@ func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
 		image, err = harness.PushLayers(t.Context(), client, "team/app", "v1", "", layer)
 		return err
 	})
-	harness.Eventually(t, time.Minute, "the scanner to be asked", func() error {
+	harness.Eventually(t, time.Minute, "a scan request", func() error {
 		if len(s.ScansOf(image)) == 0 {
-			return errors.New("it was not")
+			return errors.New("the scanner has received no request")
 		}
 		return nil
 	})
@@ -157,8 +157,8 @@ func trivyDatabase(t *testing.T) []byte {
 	return layer.Bytes()
 }
 
-// TestTrivyScansWithADatabaseThatLiesInPontoon runs the documented setup for air-gapped sites with the real Trivy.
-func TestTrivyScansWithADatabaseThatLiesInPontoon(t *testing.T) {
+// TestTrivyScansWithDatabaseStoredInPontoon runs the documented setup for air-gapped sites with the real Trivy.
+func TestTrivyScansWithDatabaseStoredInPontoon(t *testing.T) {
 	harness.RequireProgram(t, "trivy")
 	t.Run("plain", func(t *testing.T) { trivyScans(t, false) })
 	t.Run("tls", func(t *testing.T) { trivyScans(t, true) })
@@ -192,7 +192,7 @@ func trivyScans(t *testing.T, secure bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, time.Minute, "Trivy to lack its database", func() error {
+	harness.Eventually(t, time.Minute, "Trivy to report its missing database", func() error {
 		if log := harness.Tail(filepath.Join(g.LogDir, n.Name+".log"), 200); !strings.Contains(log, "it has no database") {
 			return errors.New(log)
 		}
@@ -215,9 +215,9 @@ func trivyScans(t *testing.T, secure bool) {
 	}
 }
 
-// TestAttestationsAreListedAndHonouredVEXCounts verifies that attestations are listed and that only trusted VEX
+// TestAttestationsAreListedAndTrustedVEXApplies verifies that attestations are listed and that only trusted VEX
 // statements suppress vulnerabilities. It uses the documented adapter and a scanner program that pulls with crane.
-func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
+func TestAttestationsAreListedAndTrustedVEXApplies(t *testing.T) {
 	s, in, ctx := fakes.NewScanner(t, testVulnerability()), fakes.NewReceiver(t, func(string) int { return http.StatusOK }), t.Context()
 	m := docpage.ReadGuide(t, "admin/vulnerability-scanning", "https://scanner.example.com:8443", s.URL, "10.96.4.0/24", "127.0.0.1", `"prod/**"`, `"**"`,
 		"  registry: https://registry.example.com\n", "")
@@ -269,7 +269,7 @@ func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
 	in.WaitFor(t, "/pulls", "the last")
 	for _, l := range in.Deliveries("/pulls") {
 		if strings.Contains(l.Body, "scanner:") {
-			t.Errorf("a scan is told as a pull: %s", l.Body)
+			t.Errorf("a scan was reported as a pull: %s", l.Body)
 		}
 	}
 }

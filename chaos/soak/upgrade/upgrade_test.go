@@ -35,7 +35,7 @@ func upgradeUnderLoad(t *testing.T, release string) {
 	if seed == 0 {
 		seed = rand.Uint64N(1 << 32)
 	}
-	t.Logf("-seed=%d does the same in the same order", seed)
+	t.Logf("repeat this run with -seed=%d", seed)
 	chance := rand.New(rand.NewPCG(seed, 0))
 	u := &harness.Upgrade{T: t, Release: release, IsOld: map[*harness.Node]bool{}}
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{DrainDelay: "1s", BeforeStart: func(d *harness.Cluster) {

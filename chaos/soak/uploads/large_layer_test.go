@@ -127,7 +127,7 @@ func (p *layerPush) killDuring(node int, chunk []byte) {
 	harness.Eventually(p.t, time.Minute, "the node to write half of the chunk", func() error {
 		now, err := n.MetricWith(metric, received)
 		if err == nil && now-before < float64(len(chunk)/2) {
-			return fmt.Errorf("it has written %.0f bytes", now-before)
+			return fmt.Errorf("the node has written %.0f bytes", now-before)
 		}
 		return err
 	})
