@@ -1,6 +1,7 @@
 // Package access builds the commands for access control, and reads and writes the file of access rules.
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/accessfile and cmd/internal/cli.
+// This package remains for compatibility.
 package access
 
 import (

@@ -1,6 +1,6 @@
 // Package browse builds the commands that list projects, repositories and tags, and show an image.
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli. This package remains for compatibility.
 package browse
 
 import (

@@ -1,6 +1,6 @@
 // Package caching connects a node's layer cache to its cluster.
 //
-// Deprecated: The code is now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/server. This package remains for compatibility.
 package caching
 
 import (

@@ -1,6 +1,7 @@
 // Package doctor builds the command "doctor" and the service that runs its checks on a node.
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli and cmd/internal/doctor.
+// This package remains for compatibility.
 package doctor
 
 import (

@@ -1,6 +1,6 @@
 // Package due reports which scheduled tasks are overdue.
 //
-// Deprecated: The code is now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/server. This package remains for compatibility.
 package due
 
 import (

@@ -1,6 +1,7 @@
 // Package importer builds the commands "import registry" and "import layout".
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli and cmd/internal/importer.
+// This package remains for compatibility.
 package importer
 
 import (

@@ -1,6 +1,6 @@
 // Package lifecycle builds the commands for history, restores, the trash, retention, quotas, pins, freezes and usage.
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli. This package remains for compatibility.
 package lifecycle
 
 import (

@@ -1,6 +1,7 @@
 // Package login builds the commands "login", "logout" and "credential-provider". Their parent must have a flag --registry-ca.
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli and cmd/internal/login.
+// This package remains for compatibility.
 package login
 
 import (

@@ -1,6 +1,7 @@
 // Package pod builds the command "cluster prestop", and lists the images that Kubernetes pods use.
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli and cmd/internal/pod.
+// This package remains for compatibility.
 package pod
 
 import (

@@ -1,6 +1,6 @@
 // Package remotes builds the commands "remote" and "cluster resume".
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli. This package remains for compatibility.
 package remotes
 
 import (

@@ -1,6 +1,7 @@
 // Package setup builds the command "setup".
 //
-// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/cli and cmd/internal/setup.
+// This package remains for compatibility.
 package setup
 
 import (

@@ -1,7 +1,8 @@
 // Package stores opens the buckets and directories of earlier registries that the stores setting lists, and provides the
 // commands that manage them.
 //
-// Deprecated: The code is now internal to the pontoon program. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/bucket, cmd/internal/cli and cmd/internal/server.
+// This package remains for compatibility.
 package stores
 
 import (
