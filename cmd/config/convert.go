@@ -58,13 +58,21 @@ func (c *Config) ForCluster(secrets []string, m *metrics.Registry, log *slog.Log
 // ForAuth returns the configuration of package auth. The caller adds the metadata store, the node ID and the token keys.
 func (c *Config) ForAuth(m *metrics.Registry, log *slog.Logger) auth.Config {
 	return auth.Config{
-		Mode: cmp.Or(c.Auth.Kind, auth.ModeNone), Realm: c.Auth.Realm, Path: c.Auth.Path,
-		Host: c.HTTP.Host, TokenLifetime: c.Access.TokenLifetime, SessionLifetime: c.Access.SessionLifetime, ClientAddress: api.ClientAddress,
-		RequestsPerMinute: int(c.Access.RequestsPerMinute), RequestBurst: int(c.Access.RequestBurst),
-		OnLogin:    m.Login,
-		OnIdentity: api.NoteIdentity, OnFailure: api.NoteFailedLogin, OnRefusal: api.NoteError,
-		Timing: api.Spent,
-		Log:    log,
+		Mode:              cmp.Or(c.Auth.Kind, auth.ModeNone),
+		Realm:             c.Auth.Realm,
+		Path:              c.Auth.Path,
+		Host:              c.HTTP.Host,
+		TokenLifetime:     c.Access.TokenLifetime,
+		SessionLifetime:   c.Access.SessionLifetime,
+		ClientAddress:     api.ClientAddress,
+		RequestsPerMinute: int(c.Access.RequestsPerMinute),
+		RequestBurst:      int(c.Access.RequestBurst),
+		OnLogin:           m.Login,
+		OnIdentity:        api.NoteIdentity,
+		OnFailure:         api.NoteFailedLogin,
+		OnRefusal:         api.NoteError,
+		Timing:            api.Spent,
+		Log:               log,
 	}
 }
 
@@ -106,12 +114,26 @@ func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *metrics.Registry, log *
 		return api.Config{}, err
 	}
 	return api.Config{
-		Addr: c.HTTP.Addr, Network: c.HTTP.Net, DebugAddr: c.HTTP.DebugAddr, MetricsPath: c.HTTP.metricsPath(), H2C: c.HTTP.H2C, Metrics: m, Log: log,
-		AccessLogOff: c.Log.AccessLogDisabled, SlowRequest: c.Log.SlowRequest,
-		TLS: tls, Headers: c.HTTP.Headers, Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs,
-		ProxyTrusted: trusted, ForwardedTrusted: proxies,
-		IdleBody: c.HTTP.IdleBody, MaxConnections: int(c.HTTP.MaxConnections), HTTP2Memory: c.Limits.windows,
-		DrainDelay: orNone(c.HTTP.DrainDelay), DrainTimeout: c.HTTP.DrainTimeout,
+		Addr:             c.HTTP.Addr,
+		Network:          c.HTTP.Net,
+		DebugAddr:        c.HTTP.DebugAddr,
+		MetricsPath:      c.HTTP.metricsPath(),
+		H2C:              c.HTTP.H2C,
+		Metrics:          m,
+		Log:              log,
+		AccessLogOff:     c.Log.AccessLogDisabled,
+		SlowRequest:      c.Log.SlowRequest,
+		TLS:              tls,
+		Headers:          c.HTTP.Headers,
+		Host:             c.HTTP.Host,
+		RelativeURLs:     c.HTTP.RelativeURLs,
+		ProxyTrusted:     trusted,
+		ForwardedTrusted: proxies,
+		IdleBody:         c.HTTP.IdleBody,
+		MaxConnections:   int(c.HTTP.MaxConnections),
+		HTTP2Memory:      c.Limits.windows,
+		DrainDelay:       orNone(c.HTTP.DrainDelay),
+		DrainTimeout:     c.HTTP.DrainTimeout,
 	}, nil
 }
 
@@ -254,5 +276,6 @@ func (c *Config) ReadOnly() error {
 	if !c.Storage.ReadOnly {
 		return nil
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE, "this node is read-only, because storage.maintenance.readonly is enabled")
+	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE,
+		"this node is read-only, because storage.maintenance.readonly is enabled")
 }

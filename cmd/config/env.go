@@ -23,7 +23,8 @@ const EnvPrefix = "REGISTRY_"
 
 // serviceVariable matches the variables that Kubernetes injects into pods for a Service whose name starts with
 // "registry". See "Accessing the Service" on kubernetes.io.
-var serviceVariable = regexp.MustCompile(`^REGISTRY(_[A-Z0-9_]+)?_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)
+var serviceVariable = regexp.MustCompile(`^REGISTRY(_[A-Z0-9_]+)?_` +
+	`(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)
 
 // variable is an environment variable that overrides a setting.
 type variable struct {
@@ -63,7 +64,7 @@ func (p *parser) readEnv(env []string) {
 // unquote removes the quotes that Compose leaves in a value (- NAME="value"). Distribution removes them by parsing values
 // as YAML.
 func unquote(s string) string {
-	if len(s) < 2 || s[0] != s[len(s)-1] || s[0] != '"' && s[0] != '\'' {
+	if len(s) < 2 || s[0] != s[len(s)-1] || (s[0] != '"' && s[0] != '\'') {
 		return s
 	}
 	var text string
@@ -112,7 +113,11 @@ func (p *parser) applyEmpty(v variable) {
 		key.unsupported.add(rest, "")
 	case key.class != supported || p.sections[key.path]:
 	case strings.HasPrefix(key.path, "auth.ldap.") && !key.secret && key.def == "" && p.source[key.path] != "":
-		p.problems = append(p.problems, Problem{Where: "$" + v.name, Key: key.path, Text: "is empty, which would clear this login setting of the configuration file: unset the variable"})
+		p.problems = append(p.problems, Problem{
+			Where: "$" + v.name,
+			Key:   key.path,
+			Text:  "is empty, which would clear this login setting of the configuration file: unset the variable",
+		})
 	case len(rest) == 0 && !key.restricts:
 		p.put(key.path, scalar(""), "$"+v.name)
 	}
@@ -130,13 +135,14 @@ func comparePart(a, b string) int {
 // override applies one variable.
 func (p *parser) override(v variable, set map[string]bool) {
 	where := "$" + v.name
-	header := strings.HasPrefix(dotted(v.path), endpointsPath) && strings.HasSuffix(v.name, "_FILE") // a map would treat _FILE as part of a name
+	// A map would treat _FILE as part of a name.
+	header := strings.HasPrefix(dotted(v.path), endpointsPath) && strings.HasSuffix(v.name, "_FILE")
 	if !header && p.putPath(v.path, v.value, where) {
 		return
 	}
 	last := len(v.path) - 1
 	base := strings.TrimSuffix(v.name, "_FILE")
-	if v.path[last] != "FILE" || last == 0 || !p.knows(v.path[:last]) && !p.hasSection(dotted(v.path[:last]), v.value) {
+	if v.path[last] != "FILE" || last == 0 || (!p.knows(v.path[:last]) && !p.hasSection(dotted(v.path[:last]), v.value)) {
 		p.ignore(v)
 		return
 	}
@@ -194,7 +200,7 @@ func readValue(path string) ([]byte, error) {
 // isSection reports whether s is intended as YAML for the named section, even if it is malformed. Other tools keep
 // arbitrary tokens in REGISTRY_AUTH_TOKEN, so for that section s must also mention one of its keys.
 func (p *parser) isSection(name, s string) bool {
-	if !p.sections[name] || p.byPath[name] != nil || parseStructured(s).Kind != yaml.MappingNode && !strings.HasPrefix(s, "{") {
+	if !p.sections[name] || p.byPath[name] != nil || (parseStructured(s).Kind != yaml.MappingNode && !strings.HasPrefix(s, "{")) {
 		return false
 	}
 	bare := strings.NewReplacer(`"`, "", "'", "", " ", "").Replace(strings.ToLower(s))

@@ -40,7 +40,11 @@ func acmeKeys(c *Config) []key {
 	return []key{
 		{path: acmePath + ".enabled", into: flag{&a.Enabled}, def: "false",
 			doc: "Obtains the TLS certificate through ACME, for example from Let's Encrypt, and accepts the CA's terms of service."},
-		{path: acmePath + ".cachefile", into: text{&a.cacheFile, nil}, doc: "Any value turns on ACME, as in distribution. The file is not used."},
+		{
+			path: acmePath + ".cachefile",
+			into: text{&a.cacheFile, nil},
+			doc:  "Any value turns on ACME, as in distribution. The file is not used.",
+		},
 		{path: acmePath + ".hosts", into: list{at: &a.Hosts},
 			doc: "DNS names in the certificate. Port 443 of each name must reach the nodes. Default: the host of http.host."},
 		{path: acmePath + ".email", into: text{&a.Email, nil}, doc: "Contact address for a new ACME account."},
@@ -48,7 +52,11 @@ func acmeKeys(c *Config) []key {
 			doc: "Directory URL of the ACME server."},
 		{path: acmePath + ".cafile", into: text{&a.CAFile, nil}, file: fileCA,
 			doc: "PEM file with the CA certificate that verifies the ACME server. Default: the system's CAs."},
-		{path: acmePath + ".eab.keyid", into: text{&a.KeyID, nil}, doc: "Key ID for external account binding (EAB), if the CA requires it."},
+		{
+			path: acmePath + ".eab.keyid",
+			into: text{&a.KeyID, nil},
+			doc:  "Key ID for external account binding (EAB), if the CA requires it.",
+		},
 		{path: hmacPath, into: text{&a.HMACKey, nil}, secret: true, doc: "HMAC key for external account binding, in base64url."},
 	}
 }
@@ -130,7 +138,8 @@ func (c *Config) ForACME(log *slog.Logger) (acme.Config, error) {
 
 func (v *validator) checkACME() {
 	if a := v.HTTP.TLS.ACME; len(a.Hosts) > 0 && !a.Enabled && !v.keys.named(acmePath+".enabled") {
-		v.notice(acmePath, "has hosts but is not enabled, so no certificate is ordered: set `enabled: true`, or `enabled: false` to confirm this")
+		v.notice(acmePath,
+			"has hosts but is not enabled, so no certificate is ordered: set `enabled: true`, or `enabled: false` to confirm this")
 	}
 	if !v.skipFiles(acmePath) {
 		_, err := v.ForACME(v.log)

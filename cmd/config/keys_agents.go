@@ -34,8 +34,12 @@ func agentsKeys(c *AgentsConfig) []key {
 	return []key{
 		{path: "agents.enabled", into: flag{&c.Enabled}, def: "false",
 			doc: "Accepts agents, and redirects the pulls of hosts that have one."},
-		{path: "agents.enroll", into: list{&c.Enroll, checkEnrollingSubject},
-			doc: "Accounts that agents may log in with, as robot:NAME, or as system:serviceaccount:NAMESPACE:NAME if the nodes run in the same Kubernetes cluster. They need no role. Not needed if the registry has no logins."},
+		{
+			path: "agents.enroll",
+			into: list{&c.Enroll, checkEnrollingSubject},
+			doc: "Accounts that agents may log in with, as robot:NAME, or as system:serviceaccount:NAMESPACE:NAME if the nodes run " +
+				"in the same Kubernetes cluster. They need no role. Not needed if the registry has no logins.",
+		},
 		{path: "agents.minsize", into: byteSize{&c.MinSize, 1, 1 << 50}, def: "4MiB",
 			doc: "Size from which a layer is pulled through the host's agent. Nodes serve smaller layers themselves."},
 		{path: "agents.preheat", into: list{&c.Preheat, checkSubject},
@@ -59,9 +63,16 @@ func (r *PreheatRule) keys(section string) []key {
 		return err
 	}
 	return keysBelow(section, []key{
-		{path: "repositories", into: list{&r.Repositories, expect(policy.CheckPattern, "a repository or a pattern, such as shop/app or shop/**")},
-			doc: "Repositories or patterns, such as shop/**. Required."},
-		{path: "tags", into: list{&r.Tags, expect(policy.CheckTagPattern, "a tag or a pattern, such as v*")}, doc: "Tags or patterns, such as v*. Required."},
+		{
+			path: "repositories",
+			into: list{&r.Repositories, expect(policy.CheckPattern, "a repository or a pattern, such as shop/app or shop/**")},
+			doc:  "Repositories or patterns, such as shop/**. Required.",
+		},
+		{
+			path: "tags",
+			into: list{&r.Tags, expect(policy.CheckTagPattern, "a tag or a pattern, such as v*")},
+			doc:  "Tags or patterns, such as v*. Required.",
+		},
 		{path: "hosts", into: text{&r.Hosts, expect(checkSelector, "a host selector, such as name=gpu-*,zone=a|b")},
 			doc: "Selector of the hosts to preheat, as in `pontoon preheat --hosts`. The default is all hosts."},
 	})

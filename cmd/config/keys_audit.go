@@ -33,8 +33,13 @@ func auditKeys(c *Config) []key {
 			doc: "Which pulls are recorded: manifests, all (also layers) or none."},
 		{path: "audit.rotate", into: duration{&a.Rotate, time.Second, day}, def: "1h",
 			doc: "How often an audit log file is closed, compressed and copied to the backups."},
-		{path: "audit.maxsize", into: byteSize{&a.MaxSize, 0, 1 << 40}, def: "0",
-			doc: "Maximum size of the audit log on disk. 0 means a tenth of the file system, at most 10GiB. To set how long records are kept, use `pontoon audit retention`."},
+		{
+			path: "audit.maxsize",
+			into: byteSize{&a.MaxSize, 0, 1 << 40},
+			def:  "0",
+			doc: "Maximum size of the audit log on disk. 0 means a tenth of the file system, at most 10GiB. " +
+				"To set how long records are kept, use `pontoon audit retention`.",
+		},
 		{path: "audit.stdout", into: flag{&a.Stdout}, def: "false", doc: "Also writes each audit record to standard output."},
 		{path: "audit.syslog.address", into: text{&a.Syslog, optional(syslogAddress)},
 			doc: "Syslog server that also receives each audit record: udp://, tcp:// or tls://HOST:PORT, or unix:///dev/log."},

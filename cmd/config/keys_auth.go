@@ -68,7 +68,8 @@ func (c *Config) checkAuth(p *parser) {
 		c.issuerList(p).read(p)
 	}
 	if i := slices.IndexFunc(c.Auth.OIDC, func(e oidc.Entry) bool { return e.ClientCA != "" }); i >= 0 && c.HTTP.TLS.Mode == "none" {
-		p.addKeyedErrors(fmt.Errorf("auth.oidc.%d.clientca: requires TLS on this node: set http.tls.certificate and http.tls.key, and pass TLS through the load balancer", i))
+		p.addKeyedErrors(fmt.Errorf("auth.oidc.%d.clientca: requires TLS on this node: "+
+			"set http.tls.certificate and http.tls.key, and pass TLS through the load balancer", i))
 	}
 }
 

@@ -67,7 +67,10 @@ func (c *Config) BackupLocation() StorageConfig {
 			return s
 		}
 	}
-	return StorageConfig{Driver: "filesystem", Filesystem: FilesystemConfig{RootDirectory: cmp.Or(c.Backup.Directory, c.Storage.Filesystem.RootDirectory)}}
+	return StorageConfig{
+		Driver:     "filesystem",
+		Filesystem: FilesystemConfig{RootDirectory: cmp.Or(c.Backup.Directory, c.Storage.Filesystem.RootDirectory)},
+	}
 }
 
 func backupKeys(c *Config) []key {
@@ -75,42 +78,99 @@ func backupKeys(c *Config) []key {
 	s3 := &b.S3
 	inherited := " Default: the value in storage.s3."
 	keys := []key{
-		{path: "backup.enabled", into: flag{&b.Enabled},
-			doc: "Takes automatic backups of the metadata. Default: true if the storage is an object store, or a backup location or a replica is set."},
+		{
+			path: "backup.enabled",
+			into: flag{&b.Enabled},
+			doc: "Takes automatic backups of the metadata. " +
+				"Default: true if the storage is an object store, or a backup location or a replica is set.",
+		},
 		{path: "backup.schedule", into: text{&b.Schedule, backupSchedule}, def: backup.DefaultSchedule, blank: true,
 			doc: "When full snapshots are taken: a cron expression with five fields, @daily, or @every and a duration."},
 		{path: "backup.log", into: flag{&b.Log}, def: "true",
 			doc: "Archives the Raft log every 2s. If false, losing the cluster loses all changes since the last full snapshot."},
-		{path: "backup.keep", into: number{&b.Keep, 1, 1000}, def: "7",
-			doc: "Number of full snapshots that are kept regardless of age. Layers that were deleted after the oldest snapshot stay in storage."},
-		{path: "backup.keepfor", into: duration{&b.KeepFor, 0, 3650 * day}, def: "168h",
-			doc: "How long every full snapshot is kept, regardless of their number. The layers of a snapshot that was saved to a file are kept equally long."},
+		{
+			path: "backup.keep",
+			into: number{&b.Keep, 1, 1000},
+			def:  "7",
+			doc: "Number of full snapshots that are kept regardless of age. " +
+				"Layers that were deleted after the oldest snapshot stay in storage.",
+		},
+		{
+			path: "backup.keepfor",
+			into: duration{&b.KeepFor, 0, 3650 * day},
+			def:  "168h",
+			doc: "How long every full snapshot is kept, regardless of their number. " +
+				"The layers of a snapshot that was saved to a file are kept equally long.",
+		},
 		{path: "backup.directory", into: text{&b.Directory, nil},
 			doc: "Directory for backups. Every node must mount it. Default: backups are stored with the layers."},
 
-		{path: "backup.verify.enabled", into: flag{&b.Verify.Enabled}, def: "true",
-			doc: "Regularly restores the latest backup of each location into a scratch state, and reads a sample of the layers in each store."},
+		{
+			path: "backup.verify.enabled",
+			into: flag{&b.Verify.Enabled},
+			def:  "true",
+			doc: "Regularly restores the latest backup of each location into a scratch state, " +
+				"and reads a sample of the layers in each store.",
+		},
 		{path: "backup.verify.interval", into: duration{&b.Verify.Interval, time.Second, 365 * day}, def: "24h",
 			doc: "Time between two verifications. After twice this time, `pontoon status` no longer relies on a result."},
 		{path: "backup.verify.layers", into: number{&b.Verify.Layers, 2, 100_000}, def: "256",
 			doc: "Number of layers that a verification checks in each store. Up to half of them are recent."},
-		{path: "backup.verify.bytes", into: byteSize{&b.Verify.Bytes, 0, 1 << 40}, def: "256MiB",
-			doc: "Maximum size of the layers that a verification reads from each store. Of the other sampled layers, it checks only the size."},
+		{
+			path: "backup.verify.bytes",
+			into: byteSize{&b.Verify.Bytes, 0, 1 << 40},
+			def:  "256MiB",
+			doc: "Maximum size of the layers that a verification reads from each store. " +
+				"Of the other sampled layers, it checks only the size.",
+		},
 
 		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "Separate bucket for backups." + inherited},
 		{path: "backup.s3.region", into: text{&s3.Region, nil}, doc: "Region of the backup bucket." + inherited},
 		{path: "backup.s3.regionendpoint", into: text{&s3.RegionEndpoint, nil},
 			doc: "URL or host:port of the S3-compatible service for backups." + inherited},
-		{path: "backup.s3.accesskey", into: text{&s3.AccessKey, nil}, secret: true, doc: "Access key ID for the backup bucket." + inherited},
-		{path: "backup.s3.secretkey", into: text{&s3.SecretKey, nil}, secret: true, doc: "Secret access key for the backup bucket." + inherited},
-		{path: "backup.s3.sessiontoken", into: text{&s3.SessionToken, nil}, secret: true, doc: "Session token for the backup bucket." + inherited},
-		{path: "backup.s3.forcepathstyle", into: flag{&s3.ForcePathStyle}, doc: "Always puts the name of the backup bucket in the URL path." + inherited},
-		{path: "backup.s3.rootdirectory", into: text{&s3.RootDirectory, nil}, doc: "Prefix of all object keys in the backup bucket." + inherited},
+		{
+			path:   "backup.s3.accesskey",
+			into:   text{&s3.AccessKey, nil},
+			secret: true,
+			doc:    "Access key ID for the backup bucket." + inherited,
+		},
+		{
+			path:   "backup.s3.secretkey",
+			into:   text{&s3.SecretKey, nil},
+			secret: true,
+			doc:    "Secret access key for the backup bucket." + inherited,
+		},
+		{
+			path:   "backup.s3.sessiontoken",
+			into:   text{&s3.SessionToken, nil},
+			secret: true,
+			doc:    "Session token for the backup bucket." + inherited,
+		},
+		{
+			path: "backup.s3.forcepathstyle",
+			into: flag{&s3.ForcePathStyle},
+			doc:  "Always puts the name of the backup bucket in the URL path." + inherited,
+		},
+		{
+			path: "backup.s3.rootdirectory",
+			into: text{&s3.RootDirectory, nil},
+			doc:  "Prefix of all object keys in the backup bucket." + inherited,
+		},
 		{path: "backup.s3.secure", into: flag{&s3.Secure}, doc: "Uses TLS if the backup endpoint has no scheme." + inherited},
 		{path: "backup.s3.skipverify", into: flag{&s3.SkipVerify},
 			doc: "Skips verification of the backup endpoint's TLS certificate. Warning: this is insecure." + inherited},
-		{path: "backup.s3.cafile", into: text{&s3.CAFile, nil}, file: fileCA, doc: "PEM file with the CA certificate of the backup endpoint." + inherited},
-		{path: "backup.s3.proxy", into: text{&s3.Proxy, nil}, secret: true, doc: "URL of an HTTP proxy for requests to the backup bucket." + inherited},
+		{
+			path: "backup.s3.cafile",
+			into: text{&s3.CAFile, nil},
+			file: fileCA,
+			doc:  "PEM file with the CA certificate of the backup endpoint." + inherited,
+		},
+		{
+			path:   "backup.s3.proxy",
+			into:   text{&s3.Proxy, nil},
+			secret: true,
+			doc:    "URL of an HTTP proxy for requests to the backup bucket." + inherited,
+		},
 		{path: "backup.s3.encrypt", into: flag{&s3.Encrypt}, doc: "Requests server-side encryption of backups." + inherited},
 		{path: "backup.s3.keyid", into: text{&s3.KeyID, nil}, doc: "ID of the KMS key that encrypts backups." + inherited},
 		{path: "backup.s3.storageclass", into: text{&s3.StorageClass, nil}, doc: "S3 storage class of backups." + inherited},
@@ -127,7 +187,7 @@ func backupKeys(c *Config) []key {
 	}
 	for i, key := range keys { // "" overrides a value inherited from storage
 		driver := driverOf("backup", key.path)
-		keys[i].blank = key.blank || driver != "" && key.path != b.Bucket(driver).nameKey("backup")
+		keys[i].blank = key.blank || (driver != "" && key.path != b.Bucket(driver).nameKey("backup"))
 	}
 	return append(keys, backupEncryptionKeys(&c.BackupEncryption)...)
 }
@@ -159,7 +219,7 @@ func (c *Config) resolveBackup(p *parser) {
 		p.problem("backup", "both %s and %s are set, expected one", named[0], named[1])
 	}
 	for _, key := range p.keys {
-		if driverOf("backup", key.path) != driver || b.ownBucket && (p.named(key.path) || !c.backupInherits(p, key.path)) {
+		if driverOf("backup", key.path) != driver || (b.ownBucket && (p.named(key.path) || !c.backupInherits(p, key.path))) {
 			continue
 		}
 		from := p.byPath["storage"+strings.TrimPrefix(key.path, "backup")].into.plain()
@@ -169,9 +229,15 @@ func (c *Config) resolveBackup(p *parser) {
 	}
 	const memory = 8 << 20 // backups need no upload buffers
 	from, to := c.Storage.S3, &b.S3
-	to.Memory, to.MaxCalls, to.MaxAttempts, to.CallTimeout, to.ReadTimeout = memory, from.MaxCalls, from.MaxAttempts, from.CallTimeout, from.ReadTimeout
-	for to, from := range map[*ClientConfig]ClientConfig{&b.Azure.ClientConfig: c.Storage.Azure.ClientConfig, &b.GCS.ClientConfig: c.Storage.GCS.ClientConfig} {
-		to.Memory, to.MaxCalls, to.MaxAttempts, to.CallTimeout, to.ReadTimeout = memory, from.MaxCalls, from.MaxAttempts, from.CallTimeout, from.ReadTimeout
+	to.Memory, to.MaxCalls, to.MaxAttempts = memory, from.MaxCalls, from.MaxAttempts
+	to.CallTimeout, to.ReadTimeout = from.CallTimeout, from.ReadTimeout
+	clients := map[*ClientConfig]ClientConfig{
+		&b.Azure.ClientConfig: c.Storage.Azure.ClientConfig,
+		&b.GCS.ClientConfig:   c.Storage.GCS.ClientConfig,
+	}
+	for to, from := range clients {
+		to.Memory, to.MaxCalls, to.MaxAttempts = memory, from.MaxCalls, from.MaxAttempts
+		to.CallTimeout, to.ReadTimeout = from.CallTimeout, from.ReadTimeout
 	}
 	if !p.named("backup.enabled") {
 		b.Enabled = c.Storage.IsBucket() || b.Directory != "" || b.ownBucket || c.Replica.Configured()
@@ -182,7 +248,7 @@ func (c *Config) resolveBackup(p *parser) {
 // backupInherits reports whether an unset key of the backup section takes its value from storage. Two kinds of credentials are
 // not mixed, and the key and URL of an Azure account do not apply to another account.
 func (c *Config) backupInherits(p *parser, path string) bool {
-	ownAzureLogin := p.named("backup.azure.accountkey") || p.hasValues("backup.azure.credentials") && c.Storage.Azure.AccountKey != ""
+	ownAzureLogin := p.named("backup.azure.accountkey") || (p.hasValues("backup.azure.credentials") && c.Storage.Azure.AccountKey != "")
 	otherAccount := p.named("backup.azure.accountname") && c.Backup.Azure.AccountName != c.Storage.Azure.AccountName
 	switch {
 	case path == "backup.azure.accountkey":

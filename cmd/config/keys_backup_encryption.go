@@ -19,12 +19,20 @@ type BackupEncryptionConfig struct {
 
 func backupEncryptionKeys(e *BackupEncryptionConfig) []key {
 	return []key{
-		{path: backupIdentityPath, into: text{&e.IdentityFile, nil},
+		{
+			path: backupIdentityPath,
+			into: text{&e.IdentityFile, nil},
 			file: "copy it from another node, or create it once with `pontoon snapshot keygen FILE`",
-			doc:  "File with the age key that encrypts snapshots, the archived log and the archived audit log. It must be the same on all nodes. The first key encrypts, and all keys decrypt."},
+			doc: "File with the age key that encrypts snapshots, the archived log and the archived audit log. " +
+				"It must be the same on all nodes. The first key encrypts, and all keys decrypt.",
+		},
 		// The entries are validated in check, whose messages do not repeat a secret key that was pasted by mistake.
-		{path: backupRecipientsPath, into: list{&e.Recipients, nil},
-			doc: "Public age keys (age1…) that can also decrypt backups. Encryption requires at least one whose secret key is kept offline."},
+		{
+			path: backupRecipientsPath,
+			into: list{&e.Recipients, nil},
+			doc: "Public age keys (age1…) that can also decrypt backups. " +
+				"Encryption requires at least one whose secret key is kept offline.",
+		},
 	}
 }
 
@@ -37,13 +45,15 @@ func (e BackupEncryptionConfig) check(p *parser) {
 		p.problem(backupRecipientsPath, "is missing: without an offline key, losing the nodes would lose the backups; "+
 			"create one with `pontoon snapshot keygen FILE`, and list its public key")
 	case e.IdentityFile == "" && len(e.Recipients) > 0:
-		p.problem(backupIdentityPath, "is missing: the nodes need a key to verify their backups; create one with `pontoon snapshot keygen FILE`")
+		p.problem(backupIdentityPath,
+			"is missing: the nodes need a key to verify their backups; create one with `pontoon snapshot keygen FILE`")
 	}
 }
 
 // Keys reads the keys with which a node writes and reads backups. Without encryption, they read only plain backups.
 func (e BackupEncryptionConfig) Keys() (crypt.Keys, error) {
-	const advice = "give this node the same backup.encryption and identity file as the other nodes; if that key is lost, use a new backup location"
+	const advice = "give this node the same backup.encryption and identity file as the other nodes; " +
+		"if that key is lost, use a new backup location"
 	if e.IdentityFile == "" {
 		return crypt.Keys{Advice: advice}, nil
 	}

@@ -17,10 +17,19 @@ type BootstrapConfig struct {
 
 func bootstrapKeys(c *BootstrapConfig) []key {
 	return []key{
-		{path: "bootstrap.admins", into: list{&c.Admins, nil},
-			doc: "First registry-wide admins, as NAME, user:NAME or group:NAME. A new cluster gets the access rule `admins` for them. The setting has no effect on an existing or restored cluster."},
-		{path: "bootstrap.keepinitial", into: flag{&c.KeepInitial}, def: "true",
-			doc: "Gives a new cluster the access rule `initial`, which makes every htpasswd user a maintainer of all repositories. false requires bootstrap.admins."},
+		{
+			path: "bootstrap.admins",
+			into: list{&c.Admins, nil},
+			doc: "First registry-wide admins, as NAME, user:NAME or group:NAME. A new cluster gets the access rule `admins` for them. " +
+				"The setting has no effect on an existing or restored cluster.",
+		},
+		{
+			path: "bootstrap.keepinitial",
+			into: flag{&c.KeepInitial},
+			def:  "true",
+			doc: "Gives a new cluster the access rule `initial`, which makes every htpasswd user a maintainer of all repositories. " +
+				"false requires bootstrap.admins.",
+		},
 	}
 }
 

@@ -18,11 +18,25 @@ func cacheKeys(c *Config) []key {
 	return []key{
 		{path: "cache.size", into: byteSize{&c.Cache.Size, 0, 1 << 50}, def: "0",
 			doc: "Maximum size of the layer cache on this node's disk. 0 turns the cache off."},
-		{path: "cache.transit", into: byteSize{&c.Cache.Transit, 0, 1 << 50}, def: "16GiB",
-			doc: "Additional disk space for layers that a pull-through cache is fetching. With 0, clients wait until such a layer is in the object store."},
-		{path: "cache.directory", into: text{&c.Cache.Directory, nil}, doc: "Directory of the layer cache. Default: cache in cluster.datadir."},
-		{path: "cache.minfree", into: byteSize{&c.Cache.MinFree, 0, 1 << 50}, def: "1GiB",
-			doc: "Space that the layer cache leaves free on its file system. It leaves at least twice cluster.disk.minfree plus cluster.disk.ballast."},
+		{
+			path: "cache.transit",
+			into: byteSize{&c.Cache.Transit, 0, 1 << 50},
+			def:  "16GiB",
+			doc: "Additional disk space for layers that a pull-through cache is fetching. " +
+				"With 0, clients wait until such a layer is in the object store.",
+		},
+		{
+			path: "cache.directory",
+			into: text{&c.Cache.Directory, nil},
+			doc:  "Directory of the layer cache. Default: cache in cluster.datadir.",
+		},
+		{
+			path: "cache.minfree",
+			into: byteSize{&c.Cache.MinFree, 0, 1 << 50},
+			def:  "1GiB",
+			doc: "Space that the layer cache leaves free on its file system. " +
+				"It leaves at least twice cluster.disk.minfree plus cluster.disk.ballast.",
+		},
 	}
 }
 

@@ -42,14 +42,26 @@ func azureKeys(c *AzureConfig) []key {
 	return keysBelow("storage.azure", append([]key{
 		{path: "accountname", into: text{&c.AccountName, nil}, doc: "Name of the storage account. Required for Azure storage."},
 		{path: "accountkey", into: text{&c.AccountKey, nil}, secret: true, doc: "Access key of the storage account, in Base64."},
-		{path: "container", into: text{&c.Container, nil}, doc: "Name of the container that stores the layers. Required for Azure storage."},
+		{
+			path: "container",
+			into: text{&c.Container, nil},
+			doc:  "Name of the container that stores the layers. Required for Azure storage.",
+		},
 		{path: "rootdirectory", into: text{&c.RootDirectory, nil}, doc: "Prefix of all blob names in the container."},
 		{path: "realm", into: text{&c.Realm, nil}, def: "core.windows.net",
 			doc: "Domain suffix of the cloud, such as core.chinacloudapi.cn or core.usgovcloudapi.net."},
 		{path: "serviceurl", into: text{&c.ServiceURL, nil}, doc: "URL of the Blob service. Default: https://ACCOUNTNAME.blob.REALM."},
-		{path: "credentials.type", into: text{&c.Credentials.Type, nil},
-			doc: "How the node authenticates: shared_key, client_secret, managed_identity, workload_identity or default_credentials. Default: shared_key if accountkey is set, and client_secret if credentials.secret is set."},
-		{path: "credentials.clientid", into: text{&c.Credentials.ClientID, nil}, doc: "Client ID of the service principal or of the managed identity."},
+		{
+			path: "credentials.type",
+			into: text{&c.Credentials.Type, nil},
+			doc: "How the node authenticates: shared_key, client_secret, managed_identity, workload_identity or default_credentials. " +
+				"Default: shared_key if accountkey is set, and client_secret if credentials.secret is set.",
+		},
+		{
+			path: "credentials.clientid",
+			into: text{&c.Credentials.ClientID, nil},
+			doc:  "Client ID of the service principal or of the managed identity.",
+		},
 		{path: "credentials.tenantid", into: text{&c.Credentials.TenantID, nil}, doc: "Microsoft Entra tenant of the service principal."},
 		{path: "credentials.secret", into: text{&c.Credentials.Secret, nil}, secret: true, doc: "Client secret of the service principal."},
 	}, c.keys("maxcalls")...))
@@ -59,17 +71,36 @@ func gcsKeys(c *GCSConfig) []key {
 	return keysBelow("storage.gcs", append([]key{
 		{path: "bucket", into: text{&c.Bucket, nil}, doc: "Name of the bucket that stores the layers. Required for Google Cloud Storage."},
 		{path: "rootdirectory", into: text{&c.RootDirectory, nil}, doc: "Prefix of all object names in the bucket."},
-		{path: "keyfile", into: text{&c.KeyFile, nil}, file: "put the service account's JSON key there, or correct the path",
-			doc: "JSON file with the key of a service account. Default: the file in GOOGLE_APPLICATION_CREDENTIALS, or else the workload identity from the metadata server."},
-		{path: "credentials", into: secretJSON{&c.Credentials}, secret: true, doc: "The content of a key file, as a map or as JSON text. It is ignored if keyfile is set."},
-		{path: "endpoint", into: text{&c.Endpoint, nil}, doc: "URL of a private or regional endpoint. Default: https://storage.googleapis.com."},
+		{
+			path: "keyfile",
+			into: text{&c.KeyFile, nil},
+			file: "put the service account's JSON key there, or correct the path",
+			doc: "JSON file with the key of a service account. " +
+				"Default: the file in GOOGLE_APPLICATION_CREDENTIALS, or else the workload identity from the metadata server.",
+		},
+		{
+			path:   "credentials",
+			into:   secretJSON{&c.Credentials},
+			secret: true,
+			doc:    "The content of a key file, as a map or as JSON text. It is ignored if keyfile is set.",
+		},
+		{
+			path: "endpoint",
+			into: text{&c.Endpoint, nil},
+			doc:  "URL of a private or regional endpoint. Default: https://storage.googleapis.com.",
+		},
 	}, c.keys("maxconcurrency")...))
 }
 
 // keys returns the keys of the connection settings and limits, without a section. callsKey is the driver's name for MaxCalls.
 func (c *ClientConfig) keys(callsKey string) []key {
 	return append([]key{
-		{path: "skipverify", into: flag{&c.SkipVerify}, def: "false", doc: "Skips verification of the endpoint's TLS certificate. Warning: this is insecure."},
+		{
+			path: "skipverify",
+			into: flag{&c.SkipVerify},
+			def:  "false",
+			doc:  "Skips verification of the endpoint's TLS certificate. Warning: this is insecure.",
+		},
 		{path: "cafile", into: text{&c.CAFile, nil}, file: fileCA, doc: "PEM file with the CA certificate of a private endpoint."},
 		{path: "proxy", into: text{&c.Proxy, nil}, secret: true,
 			doc: "URL of an HTTP proxy for requests to the object store. Default: the HTTPS_PROXY environment variable."},
@@ -81,9 +112,19 @@ func limitKeys(callsKey string, memory, maxCalls, maxAttempts *int64, callTimeou
 	return []key{
 		{path: "memory", into: byteSize{memory, 8 << 20, 1 << 40}, def: "256MiB",
 			doc: "Total memory for upload buffers. Pulls from an object store with high latency can use up to a quarter of it."},
-		{path: callsKey, into: number{maxCalls, 1, 10_000}, def: "256",
-			doc: "Maximum number of concurrent requests to the object store. 16 times as many can wait; further layer requests get status 503."},
-		{path: "maxattempts", into: number{maxAttempts, 1, 20}, def: "4", doc: "Maximum number of attempts for a request that can be retried."},
+		{
+			path: callsKey,
+			into: number{maxCalls, 1, 10_000},
+			def:  "256",
+			doc: "Maximum number of concurrent requests to the object store. " +
+				"16 times as many can wait; further layer requests get status 503.",
+		},
+		{
+			path: "maxattempts",
+			into: number{maxAttempts, 1, 20},
+			def:  "4",
+			doc:  "Maximum number of attempts for a request that can be retried.",
+		},
 		{path: "calltimeout", into: duration{callTimeout, time.Second, 10 * time.Minute}, def: "15s",
 			doc: "Timeout for a request to the object store, including retries. It grows by 1s for every 256KiB transferred."},
 		{path: "readtimeout", into: duration{readTimeout, time.Second, 10 * time.Minute}, def: "1m",
@@ -93,10 +134,21 @@ func limitKeys(callsKey string, memory, maxCalls, maxAttempts *int64, callTimeou
 
 func (c AzureConfig) forDriver() azure.Config {
 	return azure.Config{
-		AccountName: c.AccountName, AccountKey: c.AccountKey, Container: c.Container, RootDirectory: c.RootDirectory,
-		Realm: c.Realm, ServiceURL: c.ServiceURL, Credentials: c.Credentials,
-		SkipVerify: c.SkipVerify, CAFile: c.CAFile, Proxy: c.Proxy,
-		Memory: c.Memory, MaxCalls: int(c.MaxCalls), MaxAttempts: int(c.MaxAttempts), CallTimeout: c.CallTimeout, ReadTimeout: c.ReadTimeout,
+		AccountName:   c.AccountName,
+		AccountKey:    c.AccountKey,
+		Container:     c.Container,
+		RootDirectory: c.RootDirectory,
+		Realm:         c.Realm,
+		ServiceURL:    c.ServiceURL,
+		Credentials:   c.Credentials,
+		SkipVerify:    c.SkipVerify,
+		CAFile:        c.CAFile,
+		Proxy:         c.Proxy,
+		Memory:        c.Memory,
+		MaxCalls:      int(c.MaxCalls),
+		MaxAttempts:   int(c.MaxAttempts),
+		CallTimeout:   c.CallTimeout,
+		ReadTimeout:   c.ReadTimeout,
 	}
 }
 
@@ -105,9 +157,19 @@ func (c GCSConfig) forDriver() gcs.Config {
 		c.Credentials = ""
 	}
 	return gcs.Config{
-		Bucket: c.Bucket, RootDirectory: c.RootDirectory, KeyFile: c.KeyFile, Credentials: c.Credentials, Endpoint: c.Endpoint,
-		SkipVerify: c.SkipVerify, CAFile: c.CAFile, Proxy: c.Proxy,
-		Memory: c.Memory, MaxCalls: int(c.MaxCalls), MaxAttempts: int(c.MaxAttempts), CallTimeout: c.CallTimeout, ReadTimeout: c.ReadTimeout,
+		Bucket:        c.Bucket,
+		RootDirectory: c.RootDirectory,
+		KeyFile:       c.KeyFile,
+		Credentials:   c.Credentials,
+		Endpoint:      c.Endpoint,
+		SkipVerify:    c.SkipVerify,
+		CAFile:        c.CAFile,
+		Proxy:         c.Proxy,
+		Memory:        c.Memory,
+		MaxCalls:      int(c.MaxCalls),
+		MaxAttempts:   int(c.MaxAttempts),
+		CallTimeout:   c.CallTimeout,
+		ReadTimeout:   c.ReadTimeout,
 	}
 }
 
@@ -115,7 +177,7 @@ func (c GCSConfig) forDriver() gcs.Config {
 type secretJSON struct{ at *string }
 
 func (s secretJSON) set(n *yaml.Node) error {
-	if n.Kind == yaml.ScalarNode && (n.Value == "" || strings.HasPrefix(n.Value, "{") && json.Valid([]byte(n.Value))) {
+	if n.Kind == yaml.ScalarNode && (n.Value == "" || (strings.HasPrefix(n.Value, "{") && json.Valid([]byte(n.Value)))) {
 		*s.at = n.Value
 		return nil
 	}

@@ -9,8 +9,9 @@ func (c *Config) checkProxies(p *parser) {
 	proxies, _ := prefixes("", c.HTTP.Forwarded)
 	for _, proxy := range proxies {
 		if i := slices.IndexFunc(balancers, proxy.Overlaps); i >= 0 {
-			p.notice(p.source[key], key, "%s overlaps %s of http.proxyprotocol.trusted: an address in both is treated as a TCP load balancer, "+
-				"so its X-Forwarded-For header is ignored", proxy, balancers[i])
+			p.notice(p.source[key], key,
+				"%s overlaps %s of http.proxyprotocol.trusted: an address in both is treated as a TCP load balancer, "+
+					"so its X-Forwarded-For header is ignored", proxy, balancers[i])
 		}
 	}
 }

@@ -17,22 +17,43 @@ func gcKeys(c *Config) []key {
 	g := &c.GC
 	return []key{
 		{path: "gc.enabled", into: flag{&g.Enabled}, def: "true", doc: "Runs garbage collection while this node is the leader."},
-		{path: "gc.schedule", into: text{&g.Schedule, gcSchedule}, def: "@every 6h", blank: true,
-			doc: "When garbage collection runs: a cron expression with five fields, @daily, @every and a duration, or never (only on request)."},
+		{
+			path:  "gc.schedule",
+			into:  text{&g.Schedule, gcSchedule},
+			def:   "@every 6h",
+			blank: true,
+			doc: "When garbage collection runs: " +
+				"a cron expression with five fields, @daily, @every and a duration, or never (only on request).",
+		},
 		{path: "gc.grace", into: duration{&g.Grace, minUnsafe, 30 * day}, def: "1h",
 			doc: "How long pushed content is kept while no manifest refers to it. At least 1m, unless gc.unsafeshort is set."},
-		{path: "gc.delay", into: duration{&g.Delay, minUnsafe, 90 * day}, def: "24h",
-			doc: "How long unreferenced layers stay in storage before they are deleted. Backups keep them longer. At least 1h20m, unless gc.unsafeshort is set."},
+		{
+			path: "gc.delay",
+			into: duration{&g.Delay, minUnsafe, 90 * day},
+			def:  "24h",
+			doc: "How long unreferenced layers stay in storage before they are deleted. Backups keep them longer. " +
+				"At least 1h20m, unless gc.unsafeshort is set.",
+		},
 		{path: "gc.uploads", into: duration{&g.Uploads, minUnsafe, 30 * day}, def: "24h",
 			doc: "How long an unfinished upload is kept after its last request. At least 1h, unless gc.unsafeshort is set."},
 		{path: "gc.orphans", into: duration{&g.Orphans, minUnsafe, 365 * day}, def: "24h",
 			doc: "Minimum age at which an object that belongs to no known upload is deleted. At least 24h, unless gc.unsafeshort is set."},
-		{path: "gc.untagged", into: flag{&g.Untagged}, def: "false",
-			doc: "Deletes manifests that have no tag, belong to no index and are not attached to an existing image. Warning: this deletes images that are pulled only by digest."},
+		{
+			path: "gc.untagged",
+			into: flag{&g.Untagged},
+			def:  "false",
+			doc: "Deletes manifests that have no tag, belong to no index and are not attached to an existing image. " +
+				"Warning: this deletes images that are pulled only by digest.",
+		},
 		{path: "gc.deletespersecond", into: number{&g.DeletesPerSecond, 1, 100_000}, def: "500",
 			doc: "Maximum number of layers marked for deletion, and of objects deleted from storage, per second."},
-		{path: "gc.unsafeshort", into: flag{&g.UnsafeShort}, def: "false",
-			doc: "Allows gc.grace, gc.delay, gc.uploads and gc.orphans to be as short as 1s. Warning: for tests only, because layers in use can be deleted."},
+		{
+			path: "gc.unsafeshort",
+			into: flag{&g.UnsafeShort},
+			def:  "false",
+			doc: "Allows gc.grace, gc.delay, gc.uploads and gc.orphans to be as short as 1s. " +
+				"Warning: for tests only, because layers in use can be deleted.",
+		},
 	}
 }
 
@@ -48,8 +69,9 @@ func gcSchedule(s string) string {
 func (c *Config) checkGC(p *parser) {
 	g := c.GC
 	if g.UnsafeShort {
-		p.notice(p.source["gc.unsafeshort"], "gc.unsafeshort", "DANGER: grace %v, delay %v, uploads %v and orphans %v are not checked against their minimums: "+
-			"layers can be deleted while clients push or pull them. Use this only for tests",
+		p.notice(p.source["gc.unsafeshort"], "gc.unsafeshort",
+			"DANGER: grace %v, delay %v, uploads %v and orphans %v are not checked against their minimums: "+
+				"layers can be deleted while clients push or pull them. Use this only for tests",
 			shortDuration(g.Grace), shortDuration(g.Delay), shortDuration(g.Uploads), shortDuration(g.Orphans))
 		return
 	}
@@ -61,7 +83,8 @@ func (c *Config) checkGC(p *parser) {
 		{"gc.uploads", g.Uploads, minUploadAge}, {"gc.orphans", g.Orphans, minOrphanAge},
 	} {
 		if limit.got < limit.want {
-			p.problem(limit.path, "got %s, must be at least %s, unless gc.unsafeshort is set (for tests only)", shortDuration(limit.got), shortDuration(limit.want))
+			p.problem(limit.path, "got %s, must be at least %s, unless gc.unsafeshort is set (for tests only)",
+				shortDuration(limit.got), shortDuration(limit.want))
 		}
 	}
 }

@@ -26,9 +26,22 @@ var jiraProjectKey = regexp.MustCompile(`^[A-Z][A-Z0-9_]{0,254}$`)
 
 func jiraKeys(c *JiraConfig) []key {
 	return []key{
-		{path: "jira.url", into: text{&c.URL, nil}, doc: "Base URL of Jira, such as https://example.atlassian.net. If set, vulnerabilities get Jira issues."},
-		{path: "jira.deployment", into: text{&c.Deployment, oneOf("cloud", "datacenter")}, def: "cloud", doc: "Kind of Jira: cloud or datacenter."},
-		{path: "jira.user", into: text{&c.User, nil}, doc: "Email address of the account in Jira Cloud. Omit it for a personal access token of Data Center."},
+		{
+			path: "jira.url",
+			into: text{&c.URL, nil},
+			doc:  "Base URL of Jira, such as https://example.atlassian.net. If set, vulnerabilities get Jira issues.",
+		},
+		{
+			path: "jira.deployment",
+			into: text{&c.Deployment, oneOf("cloud", "datacenter")},
+			def:  "cloud",
+			doc:  "Kind of Jira: cloud or datacenter.",
+		},
+		{
+			path: "jira.user",
+			into: text{&c.User, nil},
+			doc:  "Email address of the account in Jira Cloud. Omit it for a personal access token of Data Center.",
+		},
 		{path: "jira.token", into: text{&c.Token, nil}, secret: true, doc: "API token or personal access token."},
 		{path: "jira.tokenfile", into: text{&c.TokenFile, nil}, file: "put the Jira token there",
 			doc: "File with the token, instead of jira.token. A change needs no restart."},
@@ -36,12 +49,30 @@ func jiraKeys(c *JiraConfig) []key {
 		{path: "jira.issuetype", into: text{&c.IssueType, nil}, def: "Task", doc: "Name of the issue type of new issues."},
 		{path: "jira.label", into: text{&c.Label, label}, def: "pontoon",
 			doc: "Label of all issues, and prefix of each issue's unique label. Registries that share a Jira site need different labels."},
-		{path: "jira.fields", into: text{&c.Fields, nil}, doc: "More fields for new issues, as a JSON object in a string. Use it for the fields that the project requires."},
+		{
+			path: "jira.fields",
+			into: text{&c.Fields, nil},
+			doc:  "More fields for new issues, as a JSON object in a string. Use it for the fields that the project requires.",
+		},
 		{path: "jira.severity", into: text{&c.Severity, oneOf("critical", "high", "medium", "low")}, def: "critical",
 			doc: "Lowest severity that gets an issue: critical, high, medium or low."},
-		{path: "jira.repositories", into: list{&c.Repositories, repositoryPattern}, doc: "Patterns of the repositories that get issues. Default: all."},
-		{path: "jira.perhour", into: number{&c.PerHour, 1, meta.MaxTicketsPerHour}, def: "20", doc: "Maximum number of new issues in an hour, including failed attempts."},
-		{path: "jira.interval", into: duration{&c.Interval, time.Second, day}, def: "5m", doc: "Time between two comparisons of the scan results with the issues."},
+		{
+			path: "jira.repositories",
+			into: list{&c.Repositories, repositoryPattern},
+			doc:  "Patterns of the repositories that get issues. Default: all.",
+		},
+		{
+			path: "jira.perhour",
+			into: number{&c.PerHour, 1, meta.MaxTicketsPerHour},
+			def:  "20",
+			doc:  "Maximum number of new issues in an hour, including failed attempts.",
+		},
+		{
+			path: "jira.interval",
+			into: duration{&c.Interval, time.Second, day},
+			def:  "5m",
+			doc:  "Time between two comparisons of the scan results with the issues.",
+		},
 	}
 }
 
@@ -53,7 +84,8 @@ func (c *JiraConfig) check(p *parser) {
 		return
 	}
 	u, err := url.Parse(c.URL)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.ContainsAny(c.URL, "@?#") || strings.Contains(u.Path, "/rest/api") {
+	isHTTP := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
+	if !isHTTP || strings.ContainsAny(c.URL, "@?#") || strings.Contains(u.Path, "/rest/api") {
 		p.problem("jira.url", "expected the base URL without credentials, a query or /rest/api, such as https://example.atlassian.net")
 	}
 	if !jiraProjectKey.MatchString(strings.ToUpper(c.Project)) {

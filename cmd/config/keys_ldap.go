@@ -37,23 +37,52 @@ func ldapKeys(c *Config) []key {
 			doc: "LDAP filter that a user must match to log in. The default depends on the profile."},
 		{path: "auth.ldap.users.attribute", into: text{&u.Attribute, nil},
 			doc: "Attribute that holds the user name. Default: uid, or sAMAccountName for Active Directory."},
-		{path: "auth.ldap.groups.base", into: text{&g.Base, nil}, doc: "Base DN of the search for groups. If empty, users have no LDAP groups."},
+		{
+			path: "auth.ldap.groups.base",
+			into: text{&g.Base, nil},
+			doc:  "Base DN of the search for groups. If empty, users have no LDAP groups.",
+		},
 		{path: "auth.ldap.groups.filter", into: text{&g.Filter, nil}, restricts: true,
 			doc: "LDAP filter that a group must match to be used. The default depends on the profile."},
 		{path: "auth.ldap.groups.attribute", into: text{&g.Attribute, nil},
 			doc: "Attribute that holds the group name. Default: cn, or sAMAccountName for Active Directory."},
-		{path: "auth.ldap.groups.nested", into: text{&g.Nested, oneOf(ldap.NestedOff, ldap.NestedWalk, ldap.ActiveDirectory)}, def: ldap.NestedOff,
-			doc: "How nested groups are resolved: off, walk (searches level by level) or activedirectory (follows chains of security groups)."},
+		{
+			path: "auth.ldap.groups.nested",
+			into: text{&g.Nested, oneOf(ldap.NestedOff, ldap.NestedWalk, ldap.ActiveDirectory)},
+			def:  ldap.NestedOff,
+			doc: "How nested groups are resolved: " +
+				"off, walk (searches level by level) or activedirectory (follows chains of security groups).",
+		},
 		{path: "auth.ldap.groups.prefix", into: text{&g.Prefix, nil}, restricts: true, doc: "Prefix that is added to each group name."},
-		{path: "auth.ldap.groups.require", into: text{&g.Require, nil}, restricts: true, doc: "DN of a group. If set, only its members can log in."},
+		{
+			path:      "auth.ldap.groups.require",
+			into:      text{&g.Require, nil},
+			restricts: true,
+			doc:       "DN of a group. If set, only its members can log in.",
+		},
 		{path: "auth.ldap.timeout", into: duration{&l.Timeout, time.Second, time.Minute}, def: "5s",
 			doc: "Timeout for one login, across all LDAP servers."},
-		{path: "auth.ldap.recheck", into: duration{&l.Recheck, time.Second, day}, def: "10m",
-			doc: "How often the leader looks up every user who has logged in. Their tokens then get the current groups, or stop working if the user has left."},
-		{path: "auth.ldap.maxfailures", into: number{&l.MaxFailures, 0, 100}, def: "4",
-			doc: "Maximum number of consecutive failed binds for one account, across the cluster. Keep it below the directory's lockout threshold. 0 means no limit."},
-		{path: "auth.ldap.failurewindow", into: duration{&l.FailureWindow, time.Second, day}, def: "30m",
-			doc: "Time after the last failed bind at which the failure count resets. It should be at least as long as the directory's own reset time."},
+		{
+			path: "auth.ldap.recheck",
+			into: duration{&l.Recheck, time.Second, day},
+			def:  "10m",
+			doc: "How often the leader looks up every user who has logged in. " +
+				"Their tokens then get the current groups, or stop working if the user has left.",
+		},
+		{
+			path: "auth.ldap.maxfailures",
+			into: number{&l.MaxFailures, 0, 100},
+			def:  "4",
+			doc: "Maximum number of consecutive failed binds for one account, across the cluster. " +
+				"Keep it below the directory's lockout threshold. 0 means no limit.",
+		},
+		{
+			path: "auth.ldap.failurewindow",
+			into: duration{&l.FailureWindow, time.Second, day},
+			def:  "30m",
+			doc: "Time after the last failed bind at which the failure count resets. " +
+				"It should be at least as long as the directory's own reset time.",
+		},
 	}
 }
 

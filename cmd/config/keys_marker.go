@@ -11,12 +11,17 @@ var markerSections = [2]string{"storage.marker", "replica.marker"}
 // markerKeys returns the keys of the marker locations. The driver keys are those of the storage section, except those for layers.
 func markerKeys(c *Config) (keys []key) {
 	for i, section := range markerSections {
-		keys = append(keys, key{path: section, into: text{&c.markers[i].Driver, driverName},
-			doc: "Storage driver of the location that keeps the ownership marker if the " + parentOf(section) + " has no conditional writes: filesystem, s3, azure or gcs. " +
-				"Default: the driver whose section is configured, otherwise the marker is kept with the layers."})
+		keys = append(keys, key{
+			path: section,
+			into: text{&c.markers[i].Driver, driverName},
+			doc: "Storage driver of the location that keeps the ownership marker if the " + parentOf(section) +
+				" has no conditional writes: filesystem, s3, azure or gcs. " +
+				"Default: the driver whose section is configured, otherwise the marker is kept with the layers.",
+		})
 		for _, k := range driverKeys(section, &c.markers[i]) {
 			name := strings.TrimPrefix(k.path, section+".")
-			if slices.Contains([]string{"memory", "equalparts", "storageclass", "maxcalls", "maxconcurrency", "readtimeout"}, lastOf(name)) {
+			tuningKeys := []string{"memory", "equalparts", "storageclass", "maxcalls", "maxconcurrency", "readtimeout"}
+			if slices.Contains(tuningKeys, lastOf(name)) {
 				continue
 			}
 			k.doc = "The same as storage." + name + ", for the marker location."
@@ -46,7 +51,8 @@ func (c *Config) checkMarkers(p *parser) {
 		switch {
 		case store.Marker == nil:
 			if p.named(section) {
-				p.problem(section, "names no bucket or directory: set %s.s3 or %[1]s.filesystem.rootdirectory, or remove the section", section)
+				p.problem(section, "names no bucket or directory: set %s.s3 or %[1]s.filesystem.rootdirectory, or remove the section",
+					section)
 			}
 			continue
 		case location.IsBucket():
@@ -59,7 +65,8 @@ func (c *Config) checkMarkers(p *parser) {
 				"or set %[2]s.filesystem.shared: true if every node mounts the same directory", location.Filesystem.RootDirectory, section)
 		}
 		if location.overlaps(store) {
-			p.problem(section, "is %s, which overlaps the store whose marker it keeps: choose a bucket with conditional writes, or a directory", location.Place())
+			p.problem(section, "is %s, which overlaps the store whose marker it keeps: "+
+				"choose a bucket with conditional writes, or a directory", location.Place())
 		}
 	}
 }

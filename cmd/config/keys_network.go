@@ -21,6 +21,7 @@ func (c *Config) resolveNetwork(p *parser) {
 	if err != nil || c.HTTP.Net == "tcp" || ip.Unmap().Is4() == (c.HTTP.Net == "tcp4") {
 		return
 	}
-	p.notice(p.source["http.net"], "http.net", "%s is ignored, because http.addr %s has the other IP version: change one of them", c.HTTP.Net, c.HTTP.Addr)
+	p.notice(p.source["http.net"], "http.net", "%s is ignored, because http.addr %s has the other IP version: change one of them",
+		c.HTTP.Net, c.HTTP.Addr)
 	c.HTTP.Net = "tcp"
 }

@@ -14,12 +14,17 @@ type ProjectsConfig struct {
 
 func projectsKeys(c *Config) []key {
 	return []key{
-		{path: "projects.creators", into: list{&c.Projects.Creators, func(s string) string {
-			if policy.CheckCreator(s) != nil {
-				return "everybody, user:NAME, group:NAME or login:SOURCE"
-			}
-			return ""
-		}}, doc: "Users who may create projects in addition to registry-wide admins: everybody, group:NAME, user:NAME or login:SOURCE. The creator becomes the project's admin."},
+		{
+			path: "projects.creators",
+			into: list{&c.Projects.Creators, func(s string) string {
+				if policy.CheckCreator(s) != nil {
+					return "everybody, user:NAME, group:NAME or login:SOURCE"
+				}
+				return ""
+			}},
+			doc: "Users who may create projects in addition to registry-wide admins: everybody, group:NAME, user:NAME or login:SOURCE. " +
+				"The creator becomes the project's admin.",
+		},
 		{path: "projects.personal", into: flag{&c.Projects.Personal}, def: "false",
 			doc: "Gives each user a private project, named after the user, at their next login."},
 		{path: "projects.forbidpublic", into: flag{&c.Projects.ForbidPublic}, def: "false",

@@ -31,15 +31,25 @@ func proxyKeys(c *Config) []key {
 	const longest = time.Duration(meta.MaxProxyTime)
 	p := &c.Proxy
 	return []key{
-		{path: "proxy.remoteurl", into: text{&p.RemoteURL, nil}, secret: true,
-			doc: "URL of the upstream registry of a pull-through cache, as in distribution. To create more caches, use `pontoon proxy create`."},
+		{
+			path:   "proxy.remoteurl",
+			into:   text{&p.RemoteURL, nil},
+			secret: true,
+			doc: "URL of the upstream registry of a pull-through cache, as in distribution. " +
+				"To create more caches, use `pontoon proxy create`.",
+		},
 		{path: "proxy.username", into: text{&p.Username, nil}, doc: "User name for the upstream registry."},
 		{path: "proxy.password", into: text{&p.Password, nil}, secret: true, doc: "Password for the upstream registry."},
 		{path: "proxy.exec.command", into: text{&p.Command, nil},
 			doc: "Docker credential helper that supplies the upstream credentials, instead of username and password."},
 		{path: "proxy.exec.lifetime", into: duration{&p.Lifetime, -longest, longest},
 			doc: "How long the credentials from the helper are reused. 0 means for one login, and a negative value means forever."},
-		{path: "proxy.ttl", into: duration{&p.ttl, 0, longest}, def: "168h", doc: "How long a cached image is kept after its last pull. 0 means forever."},
+		{
+			path: "proxy.ttl",
+			into: duration{&p.ttl, 0, longest},
+			def:  "168h",
+			doc:  "How long a cached image is kept after its last pull. 0 means forever.",
+		},
 		{path: "proxy.repositories", into: text{&p.repositories, nil}, def: policy.Everything,
 			doc: "Local repositories that belong to the cache and reject pushes: all, or those under a prefix, such as `hub/**`."},
 		{path: "proxy.allow", into: list{&p.allow, nil}, restricts: true,
@@ -48,13 +58,24 @@ func proxyKeys(c *Config) []key {
 			doc: "Registries for which containerd uses this cache as a mirror, such as docker.io."},
 		{path: "proxy.tagttl", formerly: "proxy.fresh", into: duration{&p.fresh, 0, longest}, def: "0s",
 			doc: "How long a cached tag is served before it is checked against the upstream again."},
-		{path: "proxy.maxstale", formerly: "proxy.stale", into: duration{&p.stale, 0, longest}, def: "0s",
-			doc: "How long after its last successful check a cached tag is served while the upstream fails. 0 means as long as it is cached."},
+		{
+			path:     "proxy.maxstale",
+			formerly: "proxy.stale",
+			into:     duration{&p.stale, 0, longest},
+			def:      "0s",
+			doc: "How long after its last successful check a cached tag is served while the upstream fails. " +
+				"0 means as long as it is cached.",
+		},
 		{path: "proxy.size", into: byteSize{&p.size, 0, 1 << 60}, def: "0",
 			doc: "Total size of cached layers above which images are evicted. 0 means no limit."},
 		{path: "proxy.minage", into: duration{&p.minAge, 0, longest}, def: "0s",
 			doc: "How long a new upstream image must have been known here before it is served. 0 means no wait."},
-		{path: "proxy.keepremovedtags", into: flag{&p.keepRemovedTags}, def: "false", doc: "Keep serving a cached tag after the upstream has removed it."},
+		{
+			path: "proxy.keepremovedtags",
+			into: flag{&p.keepRemovedTags},
+			def:  "false",
+			doc:  "Keep serving a cached tag after the upstream has removed it.",
+		},
 	}
 }
 
@@ -92,7 +113,8 @@ func (c *Config) checkProxy(p *parser) {
 		p.problem("proxy.password", "expected both username and password, or neither")
 	}
 	if cmp.Or(proxy.Command, proxy.Username) != "" && len(proxy.allow) == 0 {
-		p.notice(p.source["proxy.remoteurl"], "proxy.allow", "is not set, so anyone who can pull from the cache can read everything that its upstream credentials can read: "+
-			"list the allowed repositories, or set ['**'] to allow all")
+		p.notice(p.source["proxy.remoteurl"], "proxy.allow",
+			"is not set, so anyone who can pull from the cache can read everything that its upstream credentials can read: "+
+				"list the allowed repositories, or set ['**'] to allow all")
 	}
 }

@@ -14,12 +14,17 @@ type PullsConfig struct {
 
 func pullsKeys(c *Config) []key {
 	return []key{
-		{path: "pulls.ignore", into: list{&c.Pulls.Ignore, func(s string) string {
-			if oci.CheckIgnored(s) != nil {
-				return "scanners, user:NAME, robot:NAME, or a user agent pattern such as agent:trivy*"
-			}
-			return ""
-		}}, def: oci.Scanners,
-			doc: "Clients whose pulls do not count as use in retention rules, such as robot:mirror, user:ann or `agent:trivy*`. The entry scanners matches well-known scanners and regsync."},
+		{
+			path: "pulls.ignore",
+			into: list{&c.Pulls.Ignore, func(s string) string {
+				if oci.CheckIgnored(s) != nil {
+					return "scanners, user:NAME, robot:NAME, or a user agent pattern such as agent:trivy*"
+				}
+				return ""
+			}},
+			def: oci.Scanners,
+			doc: "Clients whose pulls do not count as use in retention rules, such as robot:mirror, user:ann or `agent:trivy*`. " +
+				"The entry scanners matches well-known scanners and regsync.",
+		},
 	}
 }

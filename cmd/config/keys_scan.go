@@ -41,10 +41,19 @@ func scanKeys(c *ScanConfig) []key {
 			doc: "Directory for the databases and layers of scanner programs. Default: scan in cluster.datadir."},
 		{path: "scan.inuse", into: duration{&c.InUse, time.Hour, 3650 * day}, def: "720h",
 			doc: "How long after its last push or pull an image is still rescanned."},
-		{path: "scan.trustvex", formerly: "scan.honourvex", into: list{&c.HonourVEX, repositoryPattern},
-			doc: "Repositories in which VEX statements are trusted. Warning: anyone who can push to them can exclude vulnerabilities from vulnerability policies."},
-		{path: "scan.trustcopiedvex", into: list{&c.HonourCopiedVEX, repositoryPattern},
-			doc: "Repositories of scan.trustvex in which VEX statements are also trusted if replication, an import or a pull-through cache copied them. Warning: this trusts everyone who can push to the source."},
+		{
+			path:     "scan.trustvex",
+			formerly: "scan.honourvex",
+			into:     list{&c.HonourVEX, repositoryPattern},
+			doc: "Repositories in which VEX statements are trusted. " +
+				"Warning: anyone who can push to them can exclude vulnerabilities from vulnerability policies.",
+		},
+		{
+			path: "scan.trustcopiedvex",
+			into: list{&c.HonourCopiedVEX, repositoryPattern},
+			doc: "Repositories of scan.trustvex in which VEX statements are also trusted if replication, " +
+				"an import or a pull-through cache copied them. Warning: this trusts everyone who can push to the source.",
+		},
 	}
 }
 
@@ -57,7 +66,8 @@ func repositoryPattern(s string) string {
 
 func origin(s string) string {
 	u, err := url.Parse(s)
-	if s != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.TrimSuffix(s, "/") != u.Scheme+"://"+u.Host) {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
+	if s != "" && (!isHTTP || strings.TrimSuffix(s, "/") != u.Scheme+"://"+u.Host) {
 		return "a URL without a path, such as https://registry.example.com"
 	}
 	return ""
@@ -71,10 +81,19 @@ type scanner struct {
 
 func (s *scanner) keys(section string) []key {
 	return keysBelow(section, []key{
-		{path: "name", into: text{&s.Name, nil},
-			doc: "Name of the scanner in scan reports: up to 32 lowercase letters, digits and hyphens. After a rename, all images are scanned again."},
+		{
+			path: "name",
+			into: text{&s.Name, nil},
+			doc: "Name of the scanner in scan reports: up to 32 lowercase letters, digits and hyphens. " +
+				"After a rename, all images are scanned again.",
+		},
 		{path: "url", into: text{&s.URL, nil}, secret: true, doc: "URL of a Harbor scanner adapter, with or without /api/v1."},
-		{path: "headers", into: stringMap{&s.Headers}, secret: true, doc: "HTTP headers for each request to the adapter, such as Authorization."},
+		{
+			path:   "headers",
+			into:   stringMap{&s.Headers},
+			secret: true,
+			doc:    "HTTP headers for each request to the adapter, such as Authorization.",
+		},
 		{path: "cafile", into: text{&s.CAFile, nil}, file: fileCA,
 			doc: "PEM file with the CA certificate that verifies the adapter. Default: the system's CAs."},
 		{path: "trivy", into: text{&s.Trivy, nil}, doc: "Trivy executable: an absolute path, or a name on the PATH."},
@@ -124,7 +143,8 @@ func (s *scanner) resolve(p *parser, section string) {
 	}
 	switch {
 	case (s.URL == "") == (program == ""), s.Trivy != "" && len(s.Command) > 0:
-		p.problem(section, "expected exactly one of url (an adapter), trivy (the path of that program) and command (a list: another program and its arguments)")
+		p.problem(section, "expected exactly one of url (an adapter), trivy (the path of that program) "+
+			"and command (a list: another program and its arguments)")
 	case s.URL != "" && len(s.env) > 0, s.URL == "" && (len(s.Headers) > 0 || s.CAFile != ""):
 		p.problem(section, "headers and cafile apply only to url, and env only to trivy or command: remove the keys that do not apply")
 	case s.URL != "":
@@ -134,7 +154,8 @@ func (s *scanner) resolve(p *parser, section string) {
 			p.problem(join(section, "url"), "must not contain credentials or a query: set Authorization in headers instead")
 		}
 	case !filepath.IsAbs(program) && strings.ContainsAny(program, "/ "):
-		p.problem(section, "expected an absolute path or a program name on the PATH, with each argument as a separate list entry: the command is not run through a shell")
+		p.problem(section, "expected an absolute path or a program name on the PATH, with each argument as a separate list entry: "+
+			"the command is not run through a shell")
 	}
 	s.Env = map[string]string{}
 	for name, values := range s.env {

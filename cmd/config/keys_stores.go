@@ -28,8 +28,10 @@ func (c OldStoreConfig) Place() string { return c.Storage.Place() }
 
 func storesKeys() []key {
 	return []key{{
-		path: storesPath, into: &sections{noun: "stores", blank: func(s string) []key { return new(OldStoreConfig).keys(s) }},
-		doc: "Buckets or directories of previous registries, for `pontoon import in-place`. An entry without a driver's section refers to the location in storage.",
+		path: storesPath,
+		into: &sections{noun: "stores", blank: func(s string) []key { return new(OldStoreConfig).keys(s) }},
+		doc: "Buckets or directories of previous registries, for `pontoon import in-place`. " +
+			"An entry without a driver's section refers to the location in storage.",
 	}}
 }
 
@@ -97,6 +99,7 @@ func (c *OldStoreConfig) resolve(p *parser, section string, mainStorage StorageC
 	case c.Storage.IsBucket():
 		c.Storage.checkBucket(p, section, "layers")
 	case c.Storage.Filesystem.RootDirectory == "":
-		p.problem(join(section, "filesystem.rootdirectory"), "is missing: set it to the directory that contains docker/registry; distribution's default is /var/lib/registry")
+		p.problem(join(section, "filesystem.rootdirectory"),
+			"is missing: set it to the directory that contains docker/registry; distribution's default is /var/lib/registry")
 	}
 }

@@ -22,8 +22,13 @@ func tokenKeys(c *Config) []key {
 			doc: "JWKS file with the keys that sign the tokens. It is reloaded when it changes."},
 		{path: "auth.token.signingalgorithms", into: list{&t.SigningAlgorithms, nil},
 			doc: "Accepted signature algorithms. Default: all RSA, ECDSA and EdDSA algorithms. HS256 is not supported."},
-		{path: "auth.token.autoredirect", into: flag{&t.AutoRedirect}, def: "false",
-			doc: "Sends clients to autoredirectpath at the registry's own address instead of to realm. A reverse proxy must forward that path to the token server."},
+		{
+			path: "auth.token.autoredirect",
+			into: flag{&t.AutoRedirect},
+			def:  "false",
+			doc: "Sends clients to autoredirectpath at the registry's own address instead of to realm. " +
+				"A reverse proxy must forward that path to the token server.",
+		},
 		{path: "auth.token.autoredirectpath", into: text{&t.AutoRedirectPath, nil}, def: auth.TokenPath,
 			doc: "Path of the token endpoint if autoredirect is set."},
 		{path: "auth.token.repositories", into: list{&t.Repositories, nil}, restricts: true, def: "**",
@@ -48,7 +53,8 @@ func (v *validator) checkTokenServer() {
 		_, err := tokenserver.Load(t, v.log)
 		v.reject("auth.token", err)
 	}
-	v.notice("auth.token", "clients send every login to the token server, so docker cannot use Pontoon's users, robots, personal tokens or ID tokens at this address")
+	v.notice("auth.token", "clients send every login to the token server, so docker cannot use Pontoon's users, robots, "+
+		"personal tokens or ID tokens at this address")
 	if u, err := url.Parse(t.Realm); t.AutoRedirect {
 		v.notice("auth.token.autoredirect", "a reverse proxy must forward %s to the token server", t.AutoRedirectPath)
 	} else if err == nil && u.Scheme == "http" && !api.Loopback(net.JoinHostPort(u.Hostname(), "0")) {

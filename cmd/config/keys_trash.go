@@ -21,20 +21,28 @@ type TrashConfig struct {
 
 func trashKeys(c *Config) []key {
 	return []key{
-		{path: "trash.keep", into: text{&c.Trash.Keep, func(s string) string {
-			if _, ok := windowOf(policy.Everything + "=" + s); !ok && s != "" {
-				return "a duration up to 3650d, such as 14d or 36h, or 0"
-			}
-			return ""
-		}},
-			doc: "How long deleted and overwritten images can be restored, up to 3650d. They use storage for that time. Default: 14d, or 0 in a cluster that was upgraded from a release without a trash."},
-		{path: "trash.patterns", into: list{&c.Trash.Patterns, func(s string) string {
-			if _, ok := windowOf(s); !ok {
-				return "REPOSITORIES[:TAGS]=DURATION, such as ci/**=2d or team/app:latest=12h"
-			}
-			return ""
-		}},
-			doc: "Overrides of trash.keep, each REPOSITORIES=DURATION or REPOSITORIES:TAGS=DURATION, such as `ci/**:latest=1d`. The first match applies."},
+		{
+			path: "trash.keep",
+			into: text{&c.Trash.Keep, func(s string) string {
+				if _, ok := windowOf(policy.Everything + "=" + s); !ok && s != "" {
+					return "a duration up to 3650d, such as 14d or 36h, or 0"
+				}
+				return ""
+			}},
+			doc: "How long deleted and overwritten images can be restored, up to 3650d. They use storage for that time. " +
+				"Default: 14d, or 0 in a cluster that was upgraded from a release without a trash.",
+		},
+		{
+			path: "trash.patterns",
+			into: list{&c.Trash.Patterns, func(s string) string {
+				if _, ok := windowOf(s); !ok {
+					return "REPOSITORIES[:TAGS]=DURATION, such as ci/**=2d or team/app:latest=12h"
+				}
+				return ""
+			}},
+			doc: "Overrides of trash.keep, each REPOSITORIES=DURATION or REPOSITORIES:TAGS=DURATION, such as `ci/**:latest=1d`. " +
+				"The first match applies.",
+		},
 	}
 }
 
@@ -43,7 +51,8 @@ func windowOf(s string) (*metav1.Window, bool) {
 	repositories, tags, tagged := strings.Cut(strings.TrimSpace(names), ":")
 	keep, err := ParseDuration(duration)
 	return &metav1.Window{Repositories: repositories, Tags: tags, Keep: int64(keep)},
-		err == nil && keep >= 0 && keep <= maxTrashWindow && policy.CheckPattern(repositories) == nil && (!tagged || policy.CheckTagPattern(tags) == nil)
+		err == nil && keep >= 0 && keep <= maxTrashWindow &&
+			policy.CheckPattern(repositories) == nil && (!tagged || policy.CheckTagPattern(tags) == nil)
 }
 
 // settings converts the values, which trashKeys has already validated.

@@ -44,8 +44,9 @@ func ignoredKeys() map[string]string {
 		"storage.s3.multipartcopythresholdsize":  noCopy,
 		"storage.s3.useragent":                   "the user agent of the AWS SDK is sent",
 		"storage.s3.loglevel":                    "use log.level",
-		"health.storagedriver":                   "storage is always monitored; a node stays ready during a storage outage because it can still serve metadata",
-		"compatibility":                          "Docker schema 1 is not supported",
+		"health.storagedriver": "storage is always monitored; " +
+			"a node stays ready during a storage outage because it can still serve metadata",
+		"compatibility": "Docker schema 1 is not supported",
 
 		"storage.azure.max_retries":                retries,
 		"storage.azure.retry_delay":                retries,
@@ -70,13 +71,15 @@ func unsupportedKeys() map[string]unsupportedKey {
 	)
 	byPresence := unsupportedValue{byPresence: true}
 	return map[string]unsupportedKey{
-		"audit.keep":                  {"set the retention for the whole cluster with `pontoon audit retention 400d`, which is itself audited", byPresence},
-		"log.hooks":                   {"use a log collector to send mail", unsupportedValue{requires: "type"}},
-		"middleware":                  {"Pontoon has no middleware or plugins; remove the key", unsupportedValue{}},
-		"reporting.bugsnag":           {reporting, unsupportedValue{requires: "apikey"}},
-		"reporting.newrelic":          {reporting, unsupportedValue{requires: "licensekey"}},
-		"policy":                      {notImplemented, unsupportedValue{}},
-		"http.prefix":                 {"the registry is always served at /v2/: use a separate host name instead of a prefix", unsupportedValue{def: "/"}},
+		"audit.keep": {"set the retention for the whole cluster with `pontoon audit retention 400d`, " +
+			"which is itself audited", byPresence},
+		"log.hooks":          {"use a log collector to send mail", unsupportedValue{requires: "type"}},
+		"middleware":         {"Pontoon has no middleware or plugins; remove the key", unsupportedValue{}},
+		"reporting.bugsnag":  {reporting, unsupportedValue{requires: "apikey"}},
+		"reporting.newrelic": {reporting, unsupportedValue{requires: "licensekey"}},
+		"policy":             {notImplemented, unsupportedValue{}},
+		"http.prefix": {"the registry is always served at /v2/: use a separate host name instead of a prefix",
+			unsupportedValue{def: "/"}},
 		"auth.silly":                  {"use htpasswd, or set auth: none", byPresence},
 		"storage.inmemory":            {"pushed layers must survive a restart: use storage.filesystem or an object store", byPresence},
 		"storage.oss":                 {removedDrivers["oss"], byPresence},

@@ -33,12 +33,25 @@ func webhookKeys(c *Config) []key {
 			doc: "Endpoints that receive all events, as in distribution. Each needs a name and a url."},
 		{path: "notifications.events.includereferences", into: flag{&c.Notifications.references}, def: "false",
 			doc: "Includes the layers and manifests that a manifest refers to in the events for these endpoints."},
-		{path: "notifications.retrytimeout", formerly: "notifications.patience", into: duration{&c.Notifications.Patience, time.Second, 30 * day}, def: "10m",
-			doc: "How long any webhook retries a failing event before the event can be dead-lettered."},
-		{path: "egress.allow", into: list{&c.Egress.Allow, prefix},
-			doc: "IP ranges that webhooks, remote registries, scans and the Jira job can connect to. The most specific range in egress.allow and egress.deny applies."},
-		{path: "egress.deny", into: list{&c.Egress.Deny, prefix},
-			doc: "IP ranges that webhooks, remote registries, scans and the Jira job cannot connect to, in addition to loopback, link-local and the cluster's own addresses."},
+		{
+			path:     "notifications.retrytimeout",
+			formerly: "notifications.patience",
+			into:     duration{&c.Notifications.Patience, time.Second, 30 * day},
+			def:      "10m",
+			doc:      "How long any webhook retries a failing event before the event can be dead-lettered.",
+		},
+		{
+			path: "egress.allow",
+			into: list{&c.Egress.Allow, prefix},
+			doc: "IP ranges that webhooks, remote registries, scans and the Jira job can connect to. " +
+				"The most specific range in egress.allow and egress.deny applies.",
+		},
+		{
+			path: "egress.deny",
+			into: list{&c.Egress.Deny, prefix},
+			doc: "IP ranges that webhooks, remote registries, scans and the Jira job cannot connect to, in addition to loopback, " +
+				"link-local and the cluster's own addresses.",
+		},
 	}
 }
 
@@ -59,7 +72,11 @@ type endpoint struct {
 
 func (e *endpoint) keys(section string) []key {
 	return keysBelow(section, []key{
-		{path: "name", into: text{&e.Name, nil}, doc: "Unique name of the endpoint. Its position in the event stream is stored under this name."},
+		{
+			path: "name",
+			into: text{&e.Name, nil},
+			doc:  "Unique name of the endpoint. Its position in the event stream is stored under this name.",
+		},
 		{path: "disabled", into: flag{&e.disabled}, doc: "Turns the endpoint off."},
 		{path: "url", into: text{&e.URL, nil}, secret: true, doc: "URL to which events are sent."},
 		{path: "headers", into: stringMap{&e.Headers}, secret: true, doc: "HTTP headers for each request, such as Authorization."},
@@ -70,7 +87,11 @@ func (e *endpoint) keys(section string) []key {
 			doc: "Time between retries after threshold is reached."},
 		{path: "ignoredmediatypes", into: list{&e.ignored, nil}, doc: "The same as ignore.mediatypes. Both lists apply."},
 		{path: "ignore.mediatypes", into: list{&e.IgnoreMediaTypes, nil}, doc: "Events for these media types are not sent."},
-		{path: "ignore.actions", into: list{&e.IgnoreActions, nil}, doc: "Events with these actions of distribution, such as pull, are not sent."},
+		{
+			path: "ignore.actions",
+			into: list{&e.IgnoreActions, nil},
+			doc:  "Events with these actions of distribution, such as pull, are not sent.",
+		},
 	})
 }
 
@@ -84,7 +105,7 @@ func (c *NotificationsConfig) read(p *parser, h HTTPConfig) {
 				item.problems[j].Text = "expected header names and values, such as Authorization: [Bearer TOKEN]"
 			}
 		}
-		if e.disabled || e.URL == "" && len(item.problems) == 0 { // a disabled endpoint is not validated
+		if e.disabled || (e.URL == "" && len(item.problems) == 0) { // a disabled endpoint is not validated
 			continue
 		}
 		if err := notify.CheckTarget(e.URL, e.Headers); err != nil {
@@ -99,9 +120,12 @@ func (c *NotificationsConfig) read(p *parser, h HTTPConfig) {
 			p.notice(item.source[section], section, "has no unique name and is called %s: set its name before you reorder the list", e.Name)
 		}
 		// Many receivers parse only one of the two media types, and respond with 200 to the other.
-		if !slices.ContainsFunc(slices.Collect(maps.Keys(e.Headers)), func(name string) bool { return strings.EqualFold(name, "Content-Type") }) {
-			p.notice(item.source[section], section, "receives events with the media type of distribution 3, which a receiver for distribution 2 may silently ignore: "+
-				"for such a receiver, add `Content-Type: [application/vnd.docker.distribution.events.v1+json]` to headers; otherwise add it with v2")
+		isContentType := func(name string) bool { return strings.EqualFold(name, "Content-Type") }
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(e.Headers)), isContentType) {
+			p.notice(item.source[section], section,
+				"receives events with the media type of distribution 3, which a receiver for distribution 2 may silently ignore: "+
+					"for such a receiver, add `Content-Type: [application/vnd.docker.distribution.events.v1+json]` to headers; "+
+					"otherwise add it with v2")
 		}
 		all.merge(p, section, item)
 		e.IgnoreMediaTypes, e.References = append(e.IgnoreMediaTypes, e.ignored...), c.references

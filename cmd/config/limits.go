@@ -58,7 +58,8 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 			if setting.at == &c.HTTP.MaxConnections && *setting.at == defaultMaxConnections && c.Limits.fewFiles == nil {
 				level = slog.LevelInfo
 			}
-			log.Log(context.Background(), level, "setting lowered to fit the resource limits of this process", "key", setting.key, "configured", *setting.at, "now", setting.limit,
+			log.Log(context.Background(), level, "setting lowered to fit the resource limits of this process",
+				"key", setting.key, "configured", *setting.at, "now", setting.limit,
 				"files", g.files, "memory", mebibytes(g.memory))
 			*setting.at = setting.limit
 		}

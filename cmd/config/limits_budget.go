@@ -156,7 +156,8 @@ const moreFiles = "raise the limit (ulimit -n; LimitNOFILE of a service; --ulimi
 // checkFileLimit returns an error if the file descriptor limit allows fewer connections than http.maxconnections.
 func checkFileLimit(g Given, c *Config) error {
 	if b := newBudget(Given{files: g.files}, c); b.clients < c.HTTP.MaxConnections {
-		return fmt.Errorf("the open file limit is %d, enough for %d client connections, but http.maxconnections is %d: %s, or lower the setting",
+		return fmt.Errorf("the open file limit is %d, enough for %d client connections, but http.maxconnections is %d: "+
+			"%s, or lower the setting",
 			g.files, b.clients, c.HTTP.MaxConnections, moreFiles)
 	}
 	return nil

@@ -35,7 +35,9 @@ func ReadGiven(log *slog.Logger) Given {
 		switch {
 		case err == nil:
 			least(int64(min(bytes, math.MaxInt64)))
-		case !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported):
+		case !errors.Is(err, memlimit.ErrNoLimit) &&
+			!errors.Is(err, memlimit.ErrNoCgroup) &&
+			!errors.Is(err, memlimit.ErrCgroupsNotSupported):
 			log.Warn("cannot read the memory limit of this process: if it has one, set GOMEMLIMIT", "error", err)
 		}
 	}

@@ -55,10 +55,10 @@ func (key *key) selectsDefault(n *yaml.Node) bool {
 	if _, isList := key.into.(list); isList && key.def != "" && n.Kind == yaml.SequenceNode {
 		return false // [] overrides the default with an empty list
 	}
-	if _, named := key.into.(presenceFlag); named || key.blank && n.Tag == "!!str" {
+	if _, named := key.into.(presenceFlag); named || (key.blank && n.Tag == "!!str") {
 		return false
 	}
-	return empty(n) || key.zero && slices.Contains([]string{"0", "0s", "-1"}, n.Value)
+	return empty(n) || (key.zero && slices.Contains([]string{"0", "0s", "-1"}, n.Value))
 }
 
 // parser reads values into a key table and records their sources, problems and notices.
@@ -87,7 +87,13 @@ type parser struct {
 
 // newParser returns a parser with all defaults applied. It panics if a default is invalid; a test covers the table.
 func newParser(keys []key) *parser {
-	p := &parser{keys: keys, byPath: map[string]*key{}, sections: map[string]bool{}, source: map[string]string{}, overridden: map[string]bool{}}
+	p := &parser{
+		keys:       keys,
+		byPath:     map[string]*key{},
+		sections:   map[string]bool{},
+		source:     map[string]string{},
+		overridden: map[string]bool{},
+	}
 	p.valueFiles, p.emptyFiles = map[string]string{}, map[string]error{}
 	for i := range keys {
 		key := &keys[i]
@@ -159,7 +165,11 @@ func (p *parser) put(path string, n *yaml.Node, where string) {
 		p.problems = append(p.problems, Problem{Where: where, Key: path,
 			Text: fmt.Sprintf("got %s, expected a section with keys such as %s", notASection(n), p.example(path))})
 	case key.restricts && key.selectsDefault(trimmed(n)):
-		p.problems = append(p.problems, Problem{Where: where, Key: path, Text: "is empty, which could allow more access than intended: set a value, or remove the key"})
+		p.problems = append(p.problems, Problem{
+			Where: where,
+			Key:   path,
+			Text:  "is empty, which could allow more access than intended: set a value, or remove the key",
+		})
 	case key.selectsDefault(n):
 		p.unset(key)
 	default:

@@ -25,7 +25,11 @@ func (l *Loaded) Settings() []Setting {
 		if k.class != supported || !l.relevant(k.path) {
 			continue
 		}
-		s := Setting{Key: k.path, Value: printable(k.into.plain()), Source: cmp.Or(strings.TrimPrefix(l.keys.source[k.path], "$"), "default")}
+		s := Setting{
+			Key:    k.path,
+			Value:  printable(k.into.plain()),
+			Source: cmp.Or(strings.TrimPrefix(l.keys.source[k.path], "$"), "default"),
+		}
 		if !l.keys.named(k.path) && isZero(s.Value) {
 			continue
 		}

@@ -43,7 +43,9 @@ var ErrMisplaced = errors.New("the file does not exist: expected the path of a f
 func looksGenerated(s string) bool {
 	for _, run := range tokenRun.FindAllString(s, -1) {
 		upper, lower := strings.ContainsFunc(run, unicode.IsUpper), strings.ContainsFunc(run, unicode.IsLower)
-		if upper && lower || (upper || lower) && strings.ContainsFunc(run, unicode.IsDigit) && !strings.ContainsAny(run, "-/") {
+		mixedCase := upper && lower
+		lettersAndDigits := (upper || lower) && strings.ContainsFunc(run, unicode.IsDigit) && !strings.ContainsAny(run, "-/")
+		if mixedCase || lettersAndDigits {
 			return true
 		}
 	}
@@ -116,7 +118,8 @@ func (p *parser) redactMisplaced() {
 		case lastOf(key.path) == "regionendpoint":
 			if bare, had := withoutLogin(*t.at); had {
 				*t.at = bare
-				p.notice(p.source[key.path], key.path, "its user and password are ignored: requests are signed with accesskey and secretkey")
+				p.notice(p.source[key.path], key.path,
+					"its user and password are ignored: requests are signed with accesskey and secretkey")
 			}
 		}
 	}

@@ -39,7 +39,8 @@ func (s *Reread) Files() []string {
 	if s.Read == nil {
 		return nil
 	}
-	files := []string{s.First.File, cmp.Or(s.Host.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(s.Host.Getenv("HOME"), ".aws", "credentials"))}
+	awsCredentials := cmp.Or(s.Host.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(s.Host.Getenv("HOME"), ".aws", "credentials"))
+	files := []string{s.First.File, awsCredentials}
 	for _, kv := range s.Host.Env {
 		if name, path, _ := strings.Cut(kv, "="); strings.HasPrefix(name, EnvPrefix) && strings.HasSuffix(name, "_FILE") {
 			files = append(files, s.First.keys.expandPath(unquote(path)))
@@ -70,7 +71,7 @@ func (s *Reread) Once() string {
 // finished, and without keys the node would fall back to the SDK's credential chain.
 func (s *Reread) Emptied(current *Loaded) error {
 	for _, path := range slices.Sorted(maps.Keys(current.keys.emptyFiles)) {
-		needed := isReloadable(path) && lastOf(path) != "sessiontoken" || strings.HasPrefix(path, endpointsPath)
+		needed := (isReloadable(path) && lastOf(path) != "sessiontoken") || strings.HasPrefix(path, endpointsPath)
 		if needed && s.First.keys.emptyFiles[path] == nil {
 			return fmt.Errorf("%s: %w", path, current.keys.emptyFiles[path])
 		}
@@ -91,7 +92,8 @@ func (s *Reread) News(current *Loaded) []string {
 // NeedRestart returns the settings that have changed since startup and that a running node cannot reload.
 func (s *Reread) NeedRestart(current *Loaded) (names []string) {
 	for i, k := range s.First.keys.keys {
-		if k.class != supported || isReloadable(k.path) || s.First.valueFiles[k.path] != "" && (k.path == ldapPassword || k.path == hmacPath) {
+		secretFromFile := s.First.valueFiles[k.path] != "" && (k.path == ldapPassword || k.path == hmacPath)
+		if k.class != supported || isReloadable(k.path) || secretFromFile {
 			continue
 		}
 		if fmt.Sprint(k.into.plain()) != fmt.Sprint(current.keys.keys[i].into.plain()) {
@@ -147,7 +149,8 @@ func isReloadable(path string) bool {
 // leader. It includes no secrets.
 func (l *Loaded) Shared() map[string]string {
 	shared := []string{
-		"gc", "trash", "pulls", "projects", "validation", "access", "audit.pulls", "anomaly", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
+		"gc", "trash", "pulls", "projects", "validation", "access", "audit.pulls", "anomaly", "storage.delete",
+		"cluster.voters", "cluster.dead", "cluster.upgrade",
 		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
 		"notifications", "egress", "scan.scanners", "scan.inuse", "scan.trustvex", "scan.trustcopiedvex",
 	}
@@ -171,14 +174,16 @@ func (l *Loaded) Shared() map[string]string {
 		shared = append(shared, acmePath+".hosts", acmePath+".directoryurl")
 	}
 	if l.Auth.Has("ldap") {
-		shared = append(shared, "auth.ldap.profile", "auth.ldap.users", "auth.ldap.groups", "auth.ldap.recheck", "auth.ldap.maxfailures", "auth.ldap.failurewindow")
+		shared = append(shared, "auth.ldap.profile", "auth.ldap.users", "auth.ldap.groups",
+			"auth.ldap.recheck", "auth.ldap.maxfailures", "auth.ldap.failurewindow")
 	}
 	if l.Auth.Has("token") {
 		shared = append(shared, "auth.token.service", "auth.token.issuer", "auth.token.signingalgorithms", "auth.token.repositories")
 	}
 	out := map[string]string{"auth": cmp.Or(strings.Join(l.Auth.methods, ", "), "none"), "http.tls": l.HTTP.TLS.Mode}
 	for _, k := range l.keys.keys {
-		if k.class == supported && !k.secret && slices.ContainsFunc(shared, func(s string) bool { return strings.HasPrefix(k.path+".", s+".") }) {
+		containsKey := func(s string) bool { return strings.HasPrefix(k.path+".", s+".") }
+		if k.class == supported && !k.secret && slices.ContainsFunc(shared, containsKey) {
 			out[k.path] = fmt.Sprint(k.into.plain())
 		}
 	}

@@ -57,7 +57,7 @@ func (v *ValidationConfig) resolve(p *parser) {
 	if urls := p.byPath["validation.manifests.urls"].unsupported; !v.on() || allowsAll(urls.node) {
 		urls.node = nil
 	}
-	if !v.on() || v.Platforms == "none" || v.Platforms == "list" && len(v.PlatformList) > 0 {
+	if !v.on() || v.Platforms == "none" || (v.Platforms == "list" && len(v.PlatformList) > 0) {
 		v.SparseIndexes = true
 	}
 }
@@ -171,7 +171,8 @@ func (c *Config) checkStorage(p *parser) {
 		c.Storage.checkBucket(p, "storage", "layers")
 	}
 	if (c.Storage.Driver == "azure" || c.Replica.Storage.Driver == "azure") && c.GC.Uploads >= azure.BlockLifetime {
-		p.problem("gc.uploads", "is %s, but Azure discards the blocks of an unfinished upload after 7d: set a shorter time, such as 1d", shortDuration(c.GC.Uploads))
+		p.problem("gc.uploads", "is %s, but Azure discards the blocks of an unfinished upload after 7d: set a shorter time, such as 1d",
+			shortDuration(c.GC.Uploads))
 	}
 	c.readStores(p)
 	c.Scan.read(p)
@@ -234,13 +235,15 @@ func (c *Config) checkCluster(p *parser) {
 		p.problem("cluster.join", "is missing: cluster.expect is %d, so list the nodes to join", n.Expect)
 	}
 	if n.Expect > maxBootstrapNodes {
-		p.problem("cluster.join", "has %d addresses, but at most %d nodes can bootstrap a cluster: set cluster.expect, for example to 3", n.Expect, maxBootstrapNodes)
+		p.problem("cluster.join", "has %d addresses, but at most %d nodes can bootstrap a cluster: set cluster.expect, for example to 3",
+			n.Expect, maxBootstrapNodes)
 	}
 	if n.Expect == 1 {
 		p.problem("cluster.expect", "is 1, but cluster.join is set: set it to the number of nodes that bootstrap the cluster, such as 3")
 	}
 	if c.Storage.Driver == "filesystem" && !c.Storage.Filesystem.Shared {
-		p.problem("storage", "%s", fmt.Sprintf("a local directory (%s) cannot hold the layers of a cluster: use storage.s3, storage.azure or storage.gcs, "+
+		p.problem("storage", "%s", fmt.Sprintf("a local directory (%s) cannot hold the layers of a cluster: "+
+			"use storage.s3, storage.azure or storage.gcs, "+
 			"or set storage.filesystem.shared: true if every node mounts the same directory", c.Storage.Filesystem.RootDirectory))
 	}
 }

@@ -39,7 +39,8 @@ func (c *Config) SecretAtRisk() string {
 	if !exists(path) {
 		remedy = "create one outside that directory with `pontoon cluster secret FILE`, and set cluster.secretfile to it"
 	}
-	return fmt.Sprintf("the cluster secret %s is inside cluster.datadir, and backups do not include it. A restore without it loses webhooks, "+
+	return fmt.Sprintf("the cluster secret %s is inside cluster.datadir, and backups do not include it. "+
+		"A restore without it loses webhooks, "+
 		"passwords of remotes, ACME keys and the cluster's certificate authority: %s", path, remedy)
 }
 
@@ -77,7 +78,8 @@ func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 // withSecretRemedy adds a remedy to an error about the secret file, such as an empty file.
 func (c *Config) withSecretRemedy(err error) error {
 	if c.Cluster.SecretFile == "" {
-		return fmt.Errorf("%w: delete the file, and the next start creates a new secret; clients that trust the certificate from `pontoon cluster ca` then need the new certificate", err)
+		return fmt.Errorf("%w: delete the file, and the next start creates a new secret; "+
+			"clients that trust the certificate from `pontoon cluster ca` then need the new certificate", err)
 	}
 	return fmt.Errorf("%w: copy the file from another node, or create one for a new cluster with `pontoon cluster secret`", err)
 }
@@ -91,7 +93,8 @@ func permissionMessage(path string) string {
 	if g, err := user.LookupGroupId(group); err == nil {
 		group = g.Name
 	}
-	return fmt.Sprintf("%s is not readable by %s, who runs this node: run `chgrp %s %s && chmod 640 %s`, and give that group access to the parent directories",
+	return fmt.Sprintf("%s is not readable by %s, who runs this node: "+
+		"run `chgrp %s %s && chmod 640 %s`, and give that group access to the parent directories",
 		path, owner, group, path, path)
 }
 

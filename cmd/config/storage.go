@@ -39,7 +39,10 @@ func (c *StorageConfig) fields() bucketFields {
 	switch c.Driver {
 	case "azure":
 		a := &c.Azure
-		return bucketFields{"container", "accountname, serviceurl and rootdirectory", "maxcalls", &a.Container, &a.RootDirectory, &a.MaxCalls, &a.Memory}
+		return bucketFields{
+			"container", "accountname, serviceurl and rootdirectory", "maxcalls",
+			&a.Container, &a.RootDirectory, &a.MaxCalls, &a.Memory,
+		}
 	case "gcs":
 		g := &c.GCS
 		return bucketFields{"bucket", "endpoint and rootdirectory", "maxconcurrency", &g.Bucket, &g.RootDirectory, &g.MaxCalls, &g.Memory}
@@ -189,10 +192,13 @@ func driverName(s string) string {
 
 // removedDrivers holds the replacements for the drivers that distribution no longer has.
 var removedDrivers = map[string]string{
-	"swift": "use Swift's S3 API: in storage.s3, set regionendpoint to the URL of the proxy server, bucket to the container, rootdirectory to the prefix " +
+	"swift": "use Swift's S3 API: in storage.s3, set regionendpoint to the URL of the proxy server, bucket to the container, " +
+		"rootdirectory to the prefix " +
 		"followed by /files, forcepathstyle to true, and accesskey and secretkey to the output of `openstack ec2 credentials create`",
-	"oss": "use the S3 API of OSS: in storage.s3, set regionendpoint to https://REGION.aliyuncs.com (such as oss-cn-hangzhou), accesskey to accesskeyid, " +
+	"oss": "use the S3 API of OSS: " +
+		"in storage.s3, set regionendpoint to https://REGION.aliyuncs.com (such as oss-cn-hangzhou), accesskey to accesskeyid, " +
 		"secretkey to accesskeysecret and checksums to required, and keep region, bucket and rootdirectory",
-	"rados": "use the Ceph Object Gateway: in storage.s3, set regionendpoint to its URL, bucket to a new bucket, forcepathstyle to true, and accesskey and " +
+	"rados": "use the Ceph Object Gateway: " +
+		"in storage.s3, set regionendpoint to its URL, bucket to a new bucket, forcepathstyle to true, and accesskey and " +
 		"secretkey to the output of `radosgw-admin user create`; then copy the images with `pontoon import registry`",
 }

@@ -10,8 +10,9 @@ import (
 // Each notice names a setting, and setting it to any value silences the notice.
 func (v *validator) checkDistributionDefaults() {
 	if v.HTTP.TLS.Mode == "issued" && !v.keys.hasValues("http.tls") {
-		v.notice("http.tls", "is not set, so %s serves HTTPS with a certificate that the cluster issues, and rejects plain HTTP with status 400: "+
-			"set `http.tls: none` if a proxy terminates TLS, or set http.tls.certificate and http.tls.key", v.HTTP.Addr)
+		v.notice("http.tls",
+			"is not set, so %s serves HTTPS with a certificate that the cluster issues, and rejects plain HTTP with status 400: "+
+				"set `http.tls: none` if a proxy terminates TLS, or set http.tls.certificate and http.tls.key", v.HTTP.Addr)
 	}
 	if v.fromDistribution() && !v.keys.named("storage.delete") {
 		v.notice("storage.delete", "is not set, so clients can delete images, unlike in distribution: "+
@@ -32,7 +33,8 @@ func (v *validator) fromDistribution() bool {
 func (v *validator) checkDurability() {
 	data, layers := v.Cluster.DataDir, v.Storage.Filesystem.RootDirectory
 	if v.Storage.Driver == "filesystem" && v.Storage.Filesystem.Shared && within(layers, data) {
-		v.notice("storage.filesystem.rootdirectory", "%s is inside cluster.datadir: emptying that directory to replace this node would delete the layers of all nodes; mount it outside cluster.datadir", layers)
+		v.notice("storage.filesystem.rootdirectory", "%s is inside cluster.datadir: "+
+			"emptying that directory to replace this node would delete the layers of all nodes; mount it outside cluster.datadir", layers)
 	}
 	if v.keys.named("cluster.datadir") || !v.Cluster.Alone() || v.hasProblem("cluster.datadir") {
 		return // set explicitly, replicated on other nodes, or already reported
@@ -44,10 +46,12 @@ func (v *validator) checkDurability() {
 		if ephemeral {
 			also = ", but is deleted with this container"
 		}
-		v.notice("cluster.datadir", "%s holds tags and manifests and must be as durable as the layers in %s%s: mount and back up both, and set `cluster.datadir: %s`",
+		v.notice("cluster.datadir", "%s holds tags and manifests and must be as durable as the layers in %s%s: "+
+			"mount and back up both, and set `cluster.datadir: %s`",
 			data, layers, also, data)
 	case ephemeral && (v.Storage.IsBucket() || !v.host.Passing(distributionRoot)):
-		v.notice("cluster.datadir", "%s holds tags and manifests and is deleted with this container: mount a volume there, and set `cluster.datadir: %s`", data, data)
+		v.notice("cluster.datadir", "%s holds tags and manifests and is deleted with this container: "+
+			"mount a volume there, and set `cluster.datadir: %s`", data, data)
 	}
 }
 

@@ -51,7 +51,8 @@ func (v *validator) warnOfDamagedCertificates(key, path string) {
 	}
 	file, _ := os.ReadFile(path) // the setting's own check reports a file that cannot be read
 	if all, damaged := pemfile.Certificates(file); damaged > 0 && len(all) > 0 {
-		v.notice(key, "%s: %d of %d certificates are truncated or damaged, and are ignored: copy the file again", path, damaged, damaged+len(all))
+		v.notice(key, "%s: %d of %d certificates are truncated or damaged, and are ignored: copy the file again",
+			path, damaged, damaged+len(all))
 		v.Warnings = append(v.Warnings, v.keys.notices[len(v.keys.notices)-1])
 	}
 }
@@ -258,7 +259,8 @@ func (v *validator) checkAdvertise(ctx context.Context, c cluster.Config) {
 		if c.Advertise != "" {
 			unknown = "is " + c.Advertise + ", but this node's gossip address"
 		}
-		v.notice("cluster.advertise", "%s cannot be determined now; at startup the node waits for it, and exits if it stays unknown: %s", unknown, oneLine(err.Error()))
+		v.notice("cluster.advertise", "%s cannot be determined now; at startup the node waits for it, and exits if it stays unknown: %s",
+			unknown, oneLine(err.Error()))
 	default:
 		v.reject("cluster.advertise", err)
 	}
@@ -270,15 +272,18 @@ func (v *validator) checkJoin() {
 	seen := map[string]bool{}
 	for _, addr := range v.Cluster.Join {
 		host, _, err := net.SplitHostPort(addr)
-		if _, parseErr := netip.ParseAddr(host); err != nil || host == "" || parseErr != nil && strings.ContainsRune(host, ':') {
-			v.notice("cluster.join", "%q is not a valid node address: use a host name or an IP address, with a port if it is not 7946", addr)
+		if _, parseErr := netip.ParseAddr(host); err != nil || host == "" || (parseErr != nil && strings.ContainsRune(host, ':')) {
+			v.notice("cluster.join", "%q is not a valid node address: use a host name or an IP address, with a port if it is not 7946",
+				addr)
 		}
 		if seen[addr] && !v.keys.named("cluster.expect") {
-			v.notice("cluster.join", "lists %s twice, so a new cluster waits for %d nodes: remove the duplicate, or set cluster.expect", addr, v.Cluster.Expect)
+			v.notice("cluster.join", "lists %s twice, so a new cluster waits for %d nodes: remove the duplicate, or set cluster.expect",
+				addr, v.Cluster.Expect)
 		}
 		seen[addr] = true
 		if key := v.nonGossipKey(portOf(addr)); key != "" {
-			v.notice("cluster.join", "%q uses the port of %s: use the port of cluster.gossip.addr, %s", addr, key, portOf(v.Cluster.GossipAddr))
+			v.notice("cluster.join", "%q uses the port of %s: use the port of cluster.gossip.addr, %s",
+				addr, key, portOf(v.Cluster.GossipAddr))
 		}
 	}
 }

@@ -138,7 +138,8 @@ func checkBindable(ctx context.Context, addr string) error {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%s is not an address of this host: use one of its addresses, or :%s for all interfaces", host, portOf(addr))
 	case errors.Is(err, syscall.EACCES):
-		return fmt.Errorf("port %s is privileged, and this user (%d) cannot bind it: use port %d or higher, or give the process CAP_NET_BIND_SERVICE", port, os.Geteuid(), privileged)
+		return fmt.Errorf("port %s is privileged, and this user (%d) cannot bind it: "+
+			"use port %d or higher, or give the process CAP_NET_BIND_SERVICE", port, os.Geteuid(), privileged)
 	}
 	return nil
 }

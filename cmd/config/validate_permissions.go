@@ -28,13 +28,15 @@ func (v *validator) checkOwnerAccess() {
 		}
 		for _, path := range textsOf(k.into) {
 			if denied := owner.firstDenied(path, 4); denied != "" {
-				v.notice(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s", path, owner.name, owner.remedy(denied))
+				v.notice(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s",
+					path, owner.name, owner.remedy(denied))
 			}
 		}
 	}
 	if root := v.Storage.Filesystem.RootDirectory; v.Storage.Driver == "filesystem" && exists(root) {
 		if denied := owner.firstDenied(root, 2); denied != "" {
-			v.notice("storage.filesystem.rootdirectory", "%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
+			v.notice("storage.filesystem.rootdirectory",
+				"%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
 				root, owner.name, owner.name, denied)
 		}
 	}

@@ -115,7 +115,8 @@ func (v *validator) probeBucket(ctx context.Context, s *bucket.Bucket) bool {
 	case s3.Unreachable(err) && !v.isMember():
 		v.reject(section, fmt.Errorf("open %s: %w", section, err))
 	case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
-		v.notice(section, "the bucket did not respond within %v and was not checked; a node needs it for its first start: %s", bucketTimeout, oneLine(err.Error()))
+		v.notice(section, "the bucket did not respond within %v and was not checked; a node needs it for its first start: %s",
+			bucketTimeout, oneLine(err.Error()))
 	default:
 		v.reject(section, fmt.Errorf("open %s: %w", section, err))
 	}
@@ -133,6 +134,8 @@ func (v *validator) isMember() bool {
 
 func (v *validator) noticeDistributionImages(key, where string) {
 	v.notice(key, "%s contains images of distribution in %s. They are not served until you import them with `pontoon import in-place`. "+
-		"Alternatively, run the old registry on another port, copy them with `pontoon import registry OLD-HOST:PORT`, and only then delete that directory. "+
-		"After an import in place, do not delete it until `pontoon import status` shows that it is no longer needed", where, distributionPrefix)
+		"Alternatively, run the old registry on another port, copy them with `pontoon import registry OLD-HOST:PORT`, "+
+		"and only then delete that directory. "+
+		"After an import in place, do not delete it until `pontoon import status` shows that it is no longer needed",
+		where, distributionPrefix)
 }

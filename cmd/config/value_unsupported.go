@@ -95,7 +95,10 @@ func hasEnabledValue(n *yaml.Node, subpath []string, seen map[*yaml.Node]bool) b
 		return false
 	}
 	for i := 0; i+1 < len(all); i += 2 {
-		if len(subpath) == 0 && hasEnabledValue(all[i+1], nil, seen) || len(subpath) > 0 && all[i].Value == subpath[0] && hasEnabledValue(all[i+1], subpath[1:], seen) {
+		if len(subpath) == 0 && hasEnabledValue(all[i+1], nil, seen) {
+			return true
+		}
+		if len(subpath) > 0 && all[i].Value == subpath[0] && hasEnabledValue(all[i+1], subpath[1:], seen) {
 			return true
 		}
 	}
@@ -106,7 +109,8 @@ func hasEnabledValue(n *yaml.Node, subpath []string, seen map[*yaml.Node]bool) b
 func switchedOff(section []*yaml.Node) bool {
 	for i := 0; i+1 < len(section); i += 2 {
 		on, known := parseBool(Resolve(section[i+1]).Value)
-		if known && (section[i].Value == "enabled" && !on || section[i].Value == "disabled" && on) {
+		turnsOff := (section[i].Value == "enabled" && !on) || (section[i].Value == "disabled" && on)
+		if known && turnsOff {
 			return true
 		}
 	}

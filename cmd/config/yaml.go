@@ -123,7 +123,8 @@ func explainSyntaxError(body []byte, err error) (line int, reason string) {
 	case strings.HasSuffix(err.Error(), "did not find expected alphabetic or numeric character"):
 		return line, unquoted
 	case strings.HasSuffix(err.Error(), "mapping values are not allowed in this context"):
-		return line, "has an unexpected colon: check the indentation, and put quotes around a value that ends with a colon or has a space after one"
+		return line,
+			"has an unexpected colon: check the indentation, and put quotes around a value that ends with a colon or has a space after one"
 	case strings.HasSuffix(err.Error(), "found incompatible YAML document"):
 		return line, "has a %YAML directive for a version other than 1.1: remove the directive"
 	case !strings.HasSuffix(err.Error(), "found character that cannot start any token"):
