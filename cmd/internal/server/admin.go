@@ -22,9 +22,23 @@ func (r *registry) imageConfigOpener() anatomy.Open {
 // extra paths of the registry's listener.
 func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, error) {
 	c := admin.Config{
-		Ledger: r.ledger, Members: r, Membership: r, Trust: r, Collector: r.gc, Backups: r.backup, Holds: r.gc.holds, NoRules: r.cfg.NoTokens(),
-		NoDelete: !r.cfg.Storage.Delete, ReadOnly: r.cfg.ReadOnly(),
-		Doctor: r.doctor, Audit: r.audit, Lifecycle: adminLifecycle(r.cfg), Draining: r.draining, Notifier: r.notifier, Fetcher: r.proxy, Images: r.proxy,
+		Ledger:     r.ledger,
+		Members:    r,
+		Membership: r,
+		Trust:      r,
+		Collector:  r.gc,
+		Backups:    r.backup,
+		Holds:      r.gc.holds,
+		NoRules:    r.cfg.NoTokens(),
+		NoDelete:   !r.cfg.Storage.Delete,
+		ReadOnly:   r.cfg.ReadOnly(),
+		Doctor:     r.doctor,
+		Audit:      r.audit,
+		Lifecycle:  adminLifecycle(r.cfg),
+		Draining:   r.draining,
+		Notifier:   r.notifier,
+		Fetcher:    r.proxy,
+		Images:     r.proxy,
 	}
 	c.Remotes, c.Store = r.remotes, r.imageConfigOpener()
 	c.Denials, c.Fingerprint = r.denials, r.trust.Fingerprint

@@ -109,7 +109,13 @@ func (r *registry) grantSecrets() (secrets [][]byte) {
 // openLayerForAgent reads a layer from offset to its end, through the node's cache. A fill from another node would halve the
 // rate of the whole swarm, because that node's link would carry the layer to this node as well as a stripe to an agent.
 func (r *registry) openLayerForAgent(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
-	layer, err := CacheLayers{Ledger: r.ledger, Store: r.clientStore, StoreName: r.store.name, Other: importedStores{r}.Source}.find(ctx, digest)
+	layers := CacheLayers{
+		Ledger:    r.ledger,
+		Store:     r.clientStore,
+		StoreName: r.store.name,
+		Other:     importedStores{r}.Source,
+	}
+	layer, err := layers.find(ctx, digest)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil, fmt.Errorf("%w: %w", blobs.ErrNotFound, err)
 	}

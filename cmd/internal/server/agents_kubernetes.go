@@ -34,7 +34,8 @@ func (r *registry) agentLogin() func(*http.Request) (policy.Identity, error) {
 			r.log.WarnContext(req.Context(), "cannot verify the service account token of an agent", "error", err)
 			return policy.Identity{}, err
 		case !config.IsServiceAccount(user):
-			return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, "the token is not a service account's")
+			return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
+				"the token is not a service account's")
 		}
 		return policy.Identity{Subject: user}, nil
 	}

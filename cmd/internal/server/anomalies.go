@@ -26,7 +26,8 @@ func (r *registry) openAnomalies(context.Context) error {
 
 func (r *registry) anomalyStats() metrics.AnomalyStats {
 	var state *metav1.AnomalyState
-	_ = r.ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) { // Without a state, detection is behind.
+	// Without a state, detection is behind.
+	_ = r.ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) {
 		state, err = v.AnomalyState()
 		return err
 	})

@@ -19,7 +19,8 @@ func (r *registry) openAudit(context.Context) error {
 	}
 	c.NodeID, c.Ledger, c.Ending = r.node.ID(), r.ledger, r.node.Ending()
 	c.NodeName, c.AdminActions = r.cfg.Cluster.NodeName, admin.AuditActions()
-	c.Archive, c.Owns = r.backup.decrypted(r.backup.archive), r.gc.checkOwner // names are unique per node, so conditional writes are not needed
+	// Names are unique per node, so conditional writes are not needed.
+	c.Archive, c.Owns = r.backup.decrypted(r.backup.archive), r.gc.checkOwner
 	if c.Archive == nil || !backupsFollowLayers(r.cfg) {
 		c.Inherited = r.backup.decrypted(r.store.archive)
 	}

@@ -41,7 +41,8 @@ func (r *registry) openAccountUpdates(context.Context) error {
 func (r *registry) checkTokens(ctx context.Context) (problem error) {
 	_ = r.localState().View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // other checks report an unreadable state
 		if !v.Access().Rules().OnlyInitial() {
-			problem = fmt.Errorf("%w. Until then, the node uses Basic authentication: access rules apply, but most clients cannot pull anonymously", r.cfg.NoTokens())
+			problem = fmt.Errorf("%w. Until then, the node uses Basic authentication: "+
+				"access rules apply, but most clients cannot pull anonymously", r.cfg.NoTokens())
 		}
 		return nil
 	})

@@ -67,9 +67,11 @@ func (r *registry) openBackups(ctx context.Context) error {
 		Release: r.process.Release, Logger: r.log, Metrics: r.metrics, Now: r.faults.Now(),
 	}
 	if location.archive != nil {
-		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log))), r.gc.checkOwner
+		probed := withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log)
+		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(probed)), r.gc.checkOwner
 		c.Archive = r.guardBackups(c.Archive)
-		r.log.Info("backups are written to "+location.description, "schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())
+		r.log.Info("backups are written to "+location.description,
+			"schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())
 		r.addNodeJob(untilShutdown, "backup-key", r.backup.watchKey)
 		if backupConfig.Log {
 			c.Log = r.node
@@ -116,7 +118,9 @@ func (b *backups) checkKey(ctx context.Context) error {
 
 // Read implements admin.Backups. The client may lack the key of an encrypted file, so the reported size and checksum are then
 // those of the whole file.
-func (b *backups) Read(ctx context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer) (*adminv1.WrittenSnapshot, error) {
+func (b *backups) Read(
+	ctx context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer,
+) (*adminv1.WrittenSnapshot, error) {
 	if !b.keys.Encrypts() {
 		return b.readPlain(ctx, by, hold, opened, w)
 	}
@@ -152,7 +156,9 @@ func (s *summingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *backups) readPlain(ctx context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer) (*adminv1.WrittenSnapshot, error) {
+func (b *backups) readPlain(
+	ctx context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer,
+) (*adminv1.WrittenSnapshot, error) {
 	id, out, err := b.job.SaveFile(ctx, by, hold, opened, w)
 	if err != nil {
 		return nil, err

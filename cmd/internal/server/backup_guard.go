@@ -30,7 +30,8 @@ type probedArchive struct {
 }
 
 // errNoConditionalWrites reports that the backup location does not support conditional writes.
-var errNoConditionalWrites = errors.New("the backup location does not support conditional writes, so only the owner of the layer store may write to it")
+var errNoConditionalWrites = errors.New("the backup location does not support conditional writes, " +
+	"so only the owner of the layer store may write to it")
 
 func withWriteProbe(archive blobs.Archive, owns func(context.Context) error, log *slog.Logger) blobs.Archive {
 	return &probedArchive{Archive: archive, owns: owns, log: log}
@@ -72,7 +73,8 @@ func (p *probedArchive) ensureAccepted(ctx context.Context, name string) (overwr
 		case err != nil:
 			return false, fmt.Errorf("look for earlier backups: %w", err)
 		case !earlier:
-			return false, fmt.Errorf("%w; set backup.s3 or backup.directory to another location, or solve this: %w", errNoConditionalWrites, notOwner)
+			return false, fmt.Errorf("%w; set backup.s3 or backup.directory to another location, or solve this: %w",
+				errNoConditionalWrites, notOwner)
 		}
 		p.log.Warn("the backup location ignores conditional writes: backups continue, but another cluster could overwrite them, "+
 			"and old backups are deleted only while this cluster owns the layer store", "why", notOwner)

@@ -25,7 +25,9 @@ type backupLocation struct {
 // openBackupLocation opens the configured backup location. A location that does not respond does not prevent the start:
 // the backup job reports its failures. If member is true, the node already belongs to a cluster, so a missing layer
 // directory is assumed to be unmounted and is not created.
-func openBackupLocation(ctx context.Context, c *config.Config, w blobs.Watcher, identity *owner.Watch, member bool) (backupLocation, error) {
+func openBackupLocation(
+	ctx context.Context, c *config.Config, w blobs.Watcher, identity *owner.Watch, member bool,
+) (backupLocation, error) {
 	where := c.BackupLocation()
 	switch {
 	case !c.Backup.Enabled:

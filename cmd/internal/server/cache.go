@@ -21,7 +21,12 @@ import (
 func (r *registry) openCache(ociConfig *oci.Config) (err error) {
 	c := r.cfg.ForCache(r.log)
 	c.Disk = r.faults.CacheDisk()
-	r.cache, err = NewCache(c, r.node, CacheLayers{Ledger: ociConfig.Ledger, Store: ociConfig.Store, StoreName: ociConfig.StoreName, Other: importedStores{r}.Source})
+	r.cache, err = NewCache(c, r.node, CacheLayers{
+		Ledger:    ociConfig.Ledger,
+		Store:     ociConfig.Store,
+		StoreName: ociConfig.StoreName,
+		Other:     importedStores{r}.Source,
+	})
 	if err != nil || c.Size == 0 {
 		return err
 	}

@@ -68,7 +68,11 @@ func serveCache(registrar grpc.ServiceRegistrar, c *cache.Cache) {
 		if interceptor == nil {
 			return read(ctx, request)
 		}
-		return interceptor(ctx, request, &grpc.UnaryServerInfo{FullMethod: cacheMethodPath}, read) // rejects callers from outside the cluster
+		// The interceptor rejects callers from outside the cluster.
+		return interceptor(ctx, request, &grpc.UnaryServerInfo{FullMethod: cacheMethodPath}, read)
 	}
-	registrar.RegisterService(&grpc.ServiceDesc{ServiceName: cacheService, Methods: []grpc.MethodDesc{{MethodName: cacheMethod, Handler: handler}}}, nil)
+	registrar.RegisterService(&grpc.ServiceDesc{
+		ServiceName: cacheService,
+		Methods:     []grpc.MethodDesc{{MethodName: cacheMethod, Handler: handler}},
+	}, nil)
 }

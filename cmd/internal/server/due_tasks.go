@@ -46,7 +46,8 @@ func DueTasks(c *config.Config, ledger meta.Ledger, now time.Time) map[string]bo
 // lastBackup returns when the newest snapshot in the backup location was completed, or nil if there is none.
 func lastBackup(rows []meta.BackupItem) (last *metav1.Stamp) {
 	for _, b := range rows {
-		if b.GetPlace() == backup.PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && b.GetCompleted().GetIndex() > last.GetIndex() {
+		archived := b.GetPlace() == backup.PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
+		if archived && b.GetCompleted().GetIndex() > last.GetIndex() {
 			last = b.GetCompleted()
 		}
 	}

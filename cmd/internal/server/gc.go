@@ -76,7 +76,8 @@ func (r *registry) openGC(context.Context) (err error) {
 	if r.gc, err = newGarbageCollection(r.cfg, r.ledger, r.store, r.faults, r.metrics, r.log); err != nil {
 		return err
 	}
-	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, func() string { return r.roles.state.Load().problem }, r.log)
+	roleProblem := func() string { return r.roles.state.Load().problem }
+	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, roleProblem, r.log)
 	r.gc.storeIdentity, r.gc.pause = r.storeIdentity, r.pause()
 	for _, s := range r.roles.stores {
 		if s != nil {
@@ -93,7 +94,9 @@ func (r *registry) openGC(context.Context) (err error) {
 }
 
 // newGarbageCollection creates the collector and the ownership marker, and registers their metrics.
-func newGarbageCollection(c *config.Config, ledger meta.Ledger, s *store, injector *faults.Faults, m *metrics.Registry, log *slog.Logger) (*garbageCollection, error) {
+func newGarbageCollection(
+	c *config.Config, ledger meta.Ledger, s *store, injector *faults.Faults, m *metrics.Registry, log *slog.Logger,
+) (*garbageCollection, error) {
 	g := &garbageCollection{cfg: c.GC, ledger: ledger, store: s, scratch: filepath.Join(c.Cluster.DataDir, scratchDirName), log: log}
 	g.observed.Store(&gcObservation{})
 	if err := resetDir(g.scratch); err != nil {
@@ -102,8 +105,19 @@ func newGarbageCollection(c *config.Config, ledger meta.Ledger, s *store, inject
 	g.mark = owner.NewHeldMark(s.objects, g.ownership, log)
 	var err error
 	g.collector, err = gc.New(gc.Config{
-		Ledger: ledger, Store: injector.Store("gc", s.blobs), StoreName: s.name, Adopted: s.adopted, Mark: g, Schedule: c.GC.Schedule, Untagged: c.GC.Untagged,
-		DeletesPerSecond: int(c.GC.DeletesPerSecond), OrphanAge: c.GC.Orphans, UnsafeShort: c.GC.UnsafeShort, Watcher: gcMetrics{m}, Log: log, Now: injector.Now(),
+		Ledger:           ledger,
+		Store:            injector.Store("gc", s.blobs),
+		StoreName:        s.name,
+		Adopted:          s.adopted,
+		Mark:             g,
+		Schedule:         c.GC.Schedule,
+		Untagged:         c.GC.Untagged,
+		DeletesPerSecond: int(c.GC.DeletesPerSecond),
+		OrphanAge:        c.GC.Orphans,
+		UnsafeShort:      c.GC.UnsafeShort,
+		Watcher:          gcMetrics{m},
+		Log:              log,
+		Now:              injector.Now(),
 	})
 	if err != nil {
 		return nil, err
@@ -252,7 +266,10 @@ func (g *garbageCollection) Settings(ctx context.Context, into *adminv1.GetColle
 	}
 	findings, err := g.store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
-		findings = append(g.observed.Load().findings, s3.Finding{Name: "unread", Text: fmt.Sprintf("the bucket settings could not be read: %v", err)})
+		findings = append(g.observed.Load().findings, s3.Finding{
+			Name: "unread",
+			Text: fmt.Sprintf("the bucket settings could not be read: %v", err),
+		})
 	}
 	into.Findings = findingsToProto(findings)
 }

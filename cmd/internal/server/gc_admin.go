@@ -26,7 +26,13 @@ func (g *garbageCollection) Plan(ctx context.Context, forgetEpochs []string, yie
 		total.Count++
 		total.Bytes += i.Bytes
 		return yield(&adminv1.PlanCycleResponse{Kind: &adminv1.PlanCycleResponse_Item{Item: &adminv1.PlanItem{
-			Action: string(i.What), Digest: i.Digest.String(), Repository: i.Repository, Key: i.Key, Multipart: i.MultipartID, Bytes: i.Bytes, Reason: i.Reason,
+			Action:     string(i.What),
+			Digest:     i.Digest.String(),
+			Repository: i.Repository,
+			Key:        i.Key,
+			Multipart:  i.MultipartID,
+			Bytes:      i.Bytes,
+			Reason:     i.Reason,
 		}}})
 	})
 	if err != nil {
@@ -44,7 +50,9 @@ func (g *garbageCollection) Plan(ctx context.Context, forgetEpochs []string, yie
 }
 
 // Verify implements admin.Collector.
-func (g *garbageCollection) Verify(ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
+func (g *garbageCollection) Verify(
+	ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error,
+) error {
 	if err := g.requireClusterStore(ctx, "verify"); err != nil { // in the wrong store, every layer would be reported missing
 		return err
 	}
@@ -78,7 +86,8 @@ func (g *garbageCollection) requireClusterStore(ctx context.Context, operation s
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
 	if err := g.storeIdentity.Look(ctx); err != nil {
-		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "%s: cannot check that this node uses the cluster's store: %s", operation, err)
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+			"%s: cannot check that this node uses the cluster's store: %s", operation, err)
 	}
 	if reason := g.wrongStoreReason(); reason != "" {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "%s: %s", operation, reason)
@@ -92,7 +101,9 @@ type verifyResult struct {
 	missing int64
 }
 
-func (g *garbageCollection) verify(ctx context.Context, markLost bool, yield func(*adminv1.VerifyStoreResponse) error) (out verifyResult, err error) {
+func (g *garbageCollection) verify(
+	ctx context.Context, markLost bool, yield func(*adminv1.VerifyStoreResponse) error,
+) (out verifyResult, err error) {
 	err = yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Progress{Progress: &adminv1.VerifyProgress{
 		Step: "recomputing references and listing the store"}}})
 	if err != nil {
@@ -103,14 +114,21 @@ func (g *garbageCollection) verify(ctx context.Context, markLost bool, yield fun
 			out.missing++
 		}
 		return yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Difference{Difference: &adminv1.Difference{
-			Kind: string(d.Kind), Repository: d.Repository, Manifest: d.Manifest.String(), Blob: d.Blob.String(), Key: d.Key, Text: d.Detail,
+			Kind:       string(d.Kind),
+			Repository: d.Repository,
+			Manifest:   d.Manifest.String(),
+			Blob:       d.Blob.String(),
+			Key:        d.Key,
+			Text:       d.Detail,
 		}}})
 	})
 	return out, err
 }
 
 // Adopt implements admin.Collector. It takes ownership of the store; owner.Adoption describes the steps.
-func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
+func (g *garbageCollection) Adopt(
+	ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error,
+) (*adminv1.Adoption, error) {
 	canRefill, err := g.canRefill(ctx)
 	if err != nil {
 		return nil, err
@@ -146,7 +164,7 @@ func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRe
 			return nil, err
 		}
 	}
-	if refill || req.GetNewStore() && !adoption.Needless {
+	if refill || (req.GetNewStore() && !adoption.Needless) {
 		return out, g.restock(ctx, by, refill)
 	}
 	return out, nil
@@ -156,7 +174,8 @@ func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRe
 func (g *garbageCollection) takeOwnership(ctx context.Context, adoption owner.Adoption, acceptMissing, canRefill bool, by *metav1.Envelope,
 	out *adminv1.Adoption, yield func(*adminv1.VerifyStoreResponse) error,
 ) error {
-	g.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", adoption.From, "search", out.GetSearch())
+	g.log.Warn("an operator is taking ownership of the store",
+		"by", by.GetActor().GetName(), "from", adoption.From, "search", out.GetSearch())
 	if out.GetSearch() {
 		sum, err := g.verify(ctx, acceptMissing, yield)
 		if err != nil {
@@ -167,8 +186,9 @@ func (g *garbageCollection) takeOwnership(ctx context.Context, adoption owner.Ad
 			if canRefill {
 				effect = "copy them from the replica"
 			}
-			return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BLOB, "take ownership: %d layers that this cluster needs are not in the store; "+
-				"if this is the right store, use --accept-missing to %s", sum.missing, effect)
+			return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BLOB,
+				"take ownership: %d layers that this cluster needs are not in the store; "+
+					"if this is the right store, use --accept-missing to %s", sum.missing, effect)
 		}
 		out.Lost = sum.MarkedLost
 	}

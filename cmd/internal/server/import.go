@@ -17,7 +17,12 @@ import (
 // is only needed once layers are copied.
 func (r *registry) openLegacyStores(context.Context) error {
 	r.legacyStores = JoinLegacyStores(adopted.Config{
-		Ledger: r.ledger, Stores: r.store.legacy.Stores, Own: r.store.blobs, OwnName: r.store.name, Node: r.cfg.Cluster.NodeName, Log: r.log,
+		Ledger:  r.ledger,
+		Stores:  r.store.legacy.Stores,
+		Own:     r.store.blobs,
+		OwnName: r.store.name,
+		Node:    r.cfg.Cluster.NodeName,
+		Log:     r.log,
 		Admit:   func(ctx context.Context) error { return r.storeIdentity.Admit(ctx) },
 		OwnKeys: func() blobs.KeyWriter { return r.store.current().keys },
 	}, r.node)
@@ -28,7 +33,13 @@ func (r *registry) openLegacyStores(context.Context) error {
 // newAdopter returns the importer behind the admin API's import in place. It retries a step for longer than an election
 // takes.
 func (r *registry) newAdopter() *adopt.Adopter {
-	return &adopt.Adopter{Ledger: r.ledger, Stores: r.legacyStores, Remote: r.remotes.Client, Untagged: r.cfg.GC.Untagged, Patience: time.Minute}
+	return &adopt.Adopter{
+		Ledger:   r.ledger,
+		Stores:   r.legacyStores,
+		Remote:   r.remotes.Client,
+		Untagged: r.cfg.GC.Untagged,
+		Patience: time.Minute,
+	}
 }
 
 // JoinLegacyStores connects a node's legacy stores to those of the other nodes and registers their leader job. Call it

@@ -40,10 +40,18 @@ type LegacyStores struct {
 // OpenLegacyStores opens each store read-only, with a concurrency limit like that of the cluster's own store (BLOB-5). It
 // calls watch once for each store. It sends no request to a store and creates nothing, so a node can start while a store
 // is unavailable.
-func OpenLegacyStores(ctx context.Context, all []config.OldStoreConfig, own OwnDriver, watch func(name string) StoreWatcher) (*LegacyStores, error) {
+func OpenLegacyStores(
+	ctx context.Context, all []config.OldStoreConfig, own OwnDriver, watch func(name string) StoreWatcher,
+) (*LegacyStores, error) {
 	l := &LegacyStores{}
 	for _, c := range all {
-		s := adopted.Store{Name: c.Name, Place: c.Place(), Normalize: config.NormalizePlace, Redirect: !c.Storage.RedirectDisable, BytesPerSecond: c.Bandwidth}
+		s := adopted.Store{
+			Name:           c.Name,
+			Place:          c.Place(),
+			Normalize:      config.NormalizePlace,
+			Redirect:       !c.Storage.RedirectDisable,
+			BytesPerSecond: c.Bandwidth,
+		}
 		if !c.Storage.IsBucket() {
 			openLegacyDirectory(&s, c, own, watch(c.Name))
 		} else if err := l.openBucket(ctx, &s, c, own, watch(c.Name)); err != nil {
@@ -57,7 +65,8 @@ func OpenLegacyStores(ctx context.Context, all []config.OldStoreConfig, own OwnD
 func openLegacyDirectory(s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) {
 	old := fs.OpenOld(c.Storage.Filesystem.RootDirectory)
 	s.Glance = old.Glance
-	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), maxDirectoryCalls, storeQueueTimeout, w) // retries cannot fix an unmounted directory
+	// Retries cannot fix an unmounted directory.
+	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), maxDirectoryCalls, storeQueueTimeout, w)
 	if own.Directory != nil {
 		s.Copy = func(ctx context.Context, key string, size int64, to blobs.Name) (string, error) {
 			return own.Directory.Link(ctx, old, key, size, to)
@@ -65,7 +74,9 @@ func openLegacyDirectory(s *adopted.Store, c config.OldStoreConfig, own OwnDrive
 	}
 }
 
-func (l *LegacyStores) openBucket(ctx context.Context, s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) (err error) {
+func (l *LegacyStores) openBucket(
+	ctx context.Context, s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher,
+) (err error) {
 	b := own.Bucket // sharing the driver also shares renewed credentials
 	if !c.Own {
 		settings := c.Storage.ForBucket()
@@ -102,11 +113,15 @@ func (l *LegacyStores) Close() (err error) {
 // Each calls fn for each legacy store from which the state in v serves layers. It is for commands that run without a
 // cluster. If a store is not configured or is not the expected one, all its layers would appear to be missing, so Each
 // calls unavailable with the reason instead of fn.
-func (l *LegacyStores) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error) error {
+func (l *LegacyStores) Each(
+	ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error,
+) error {
 	return l.each(ctx, v, fn, func(_ string, reason error) error { return unavailable(reason) })
 }
 
-func (l *LegacyStores) each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(name string, reason error) error) error {
+func (l *LegacyStores) each(
+	ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(name string, reason error) error,
+) error {
 	rows, err := v.AdoptedStores()
 	if err != nil {
 		return err
@@ -121,7 +136,8 @@ func (l *LegacyStores) each(ctx context.Context, v *meta.View, fn func(name stri
 			reason = l.Stores[i].Right(ctx, v)
 		}
 		if reason != nil {
-			err = unavailable(row.Name, fmt.Errorf("%d layers of this state are in the imported store %s, and were not checked: %w", row.GetServed().GetBlobs(), row.Name, reason))
+			err = unavailable(row.Name, fmt.Errorf("%d layers of this state are in the imported store %s, and were not checked: %w",
+				row.GetServed().GetBlobs(), row.Name, reason))
 		} else {
 			err = fn(row.Name, blobs.ReadOnly(l.Stores[i].Blobs))
 		}

@@ -84,7 +84,12 @@ func (r *registry) onListen(addr, debug net.Addr) {
 	}
 	u := r.cfg.HTTP.TLS.Scheme() + "://" + shown
 	r.url.Store(&u)
-	args := []any{"registry", addr.String(), "tls", r.cfg.HTTP.TLS.Mode, "auth", cmp.Or(r.cfg.Auth.Kind, "none"), "store", r.store.current().description}
+	args := []any{
+		"registry", addr.String(),
+		"tls", r.cfg.HTTP.TLS.Mode,
+		"auth", cmp.Or(r.cfg.Auth.Kind, "none"),
+		"store", r.store.current().description,
+	}
 	if debug != nil {
 		args = append(args, "debug", debug.String())
 	}

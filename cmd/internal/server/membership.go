@@ -36,7 +36,13 @@ type leaveRequest struct {
 }
 
 func newDeparture() departure {
-	return departure{once: new(sync.Once), requested: make(chan struct{}), done: make(chan struct{}), request: &leaveRequest{}, result: new(error)}
+	return departure{
+		once:      new(sync.Once),
+		requested: make(chan struct{}),
+		done:      make(chan struct{}),
+		request:   &leaveRequest{},
+		result:    new(error),
+	}
 }
 
 // start begins the departure, unless it has already begun, and waits for its result.
@@ -92,7 +98,8 @@ func (r *registry) Finalize(ctx context.Context, by *metav1.Envelope) (before, v
 func (r *registry) leaveIfRequested(ctx context.Context) error {
 	d := r.departure
 	d.once.Do(func() { // there was no request, so reject later ones
-		*d.result = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is shutting down and remains a member: start it again, then run `pontoon cluster leave`")
+		*d.result = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
+			"this node is shutting down and remains a member: start it again, then run `pontoon cluster leave`")
 		close(d.done)
 	})
 	select {

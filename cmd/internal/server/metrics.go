@@ -26,7 +26,10 @@ func (r *registry) registerMetrics(context.Context) error {
 		r.process.tracing.RegisterMetrics(m),
 		m.WatchAccess(r.localState(), r.auth.FailedInARow),
 		m.WatchStore(func() metrics.StoreStats {
-			return metrics.StoreStats{Refusing: r.store.current().health.problem() != "", Other: r.isMember() && r.storeIdentity.Problem() != ""}
+			return metrics.StoreStats{
+				Refusing: r.store.current().health.problem() != "",
+				Other:    r.isMember() && r.storeIdentity.Problem() != "",
+			}
 		}),
 	)
 }
@@ -59,9 +62,18 @@ func (r *registry) nodeStats() metrics.NodeStats {
 	defer cancel()
 	s := r.node.Status(ctx)
 	stats := metrics.NodeStats{
-		Leader: s.LeaderID == s.NodeID, LeaderKnown: s.LeaderID != "", Term: s.Term, Applied: s.Applied, Committed: s.Committed, Last: s.LastLog,
-		QueueBytes: s.QueueBytes, Panics: s.Panics, LeaderSilence: r.node.Silence(),
-		Voters: countVoters(s), FailureTolerance: s.FailureTolerance, PublicCertificate: r.server.CertificateExpiry(),
+		Leader:            s.LeaderID == s.NodeID,
+		LeaderKnown:       s.LeaderID != "",
+		Term:              s.Term,
+		Applied:           s.Applied,
+		Committed:         s.Committed,
+		Last:              s.LastLog,
+		QueueBytes:        s.QueueBytes,
+		Panics:            s.Panics,
+		LeaderSilence:     r.node.Silence(),
+		Voters:            countVoters(s),
+		FailureTolerance:  s.FailureTolerance,
+		PublicCertificate: r.server.CertificateExpiry(),
 	}
 	if t := r.node.Trust(); t != nil {
 		if expires, err := t.Expires(); err == nil { // on error, the metric is omitted

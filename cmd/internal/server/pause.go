@@ -16,7 +16,13 @@ import (
 
 // openPause puts the guard against an outdated state in front of the ledger and of the leader jobs that are added later.
 func (r *registry) openPause(ctx context.Context) {
-	guard := outdated.New(ctx, outdated.Config{Node: r.node, Ledger: r.ledger, Locations: r.locations, MaxAge: r.cfg.Standby.MaxAge, Log: r.log})
+	guard := outdated.New(ctx, outdated.Config{
+		Node:      r.node,
+		Ledger:    r.ledger,
+		Locations: r.locations,
+		MaxAge:    r.cfg.Standby.MaxAge,
+		Log:       r.log,
+	})
 	r.ledger = guard
 	addLeaderJob(r.node, "pause", func(ctx context.Context) error {
 		var archived func() backup.Archived

@@ -42,7 +42,13 @@ func (r *registry) openProxy(ociConfig *oci.Config) (err error) {
 func (r *registry) upstreamClients() (_ func(context.Context, string) (*remote.Client, error), err error) {
 	var configured *remote.Client
 	if p := r.cfg.Proxy; p.RemoteURL != "" {
-		configured, err = r.remotes.FromSettings(remotes.Settings{URL: p.RemoteURL, User: p.Username, Password: p.Password, Command: p.Command, Lifetime: p.Lifetime})
+		configured, err = r.remotes.FromSettings(remotes.Settings{
+			URL:      p.RemoteURL,
+			User:     p.Username,
+			Password: p.Password,
+			Command:  p.Command,
+			Lifetime: p.Lifetime,
+		})
 		if err != nil {
 			return nil, fmt.Errorf("open proxy.remoteurl: %w", err)
 		}

@@ -87,7 +87,8 @@ func (r *registry) checkFiles(context.Context) error {
 		errs = append(errs, d.Unread())
 	}
 	if err := errors.Join(errs...); err != nil {
-		return errors.New("the previous values remain in use, and a restart may fail: " + redact.Text(strings.ReplaceAll(err.Error(), "\n", "; ")))
+		problems := redact.Text(strings.ReplaceAll(err.Error(), "\n", "; "))
+		return errors.New("the previous values remain in use, and a restart may fail: " + problems)
 	}
 	return nil
 }
@@ -151,7 +152,8 @@ func (r *registry) reloadStore(ctx context.Context) error {
 		return nil
 	}
 	if path := s.Once(); path != "" {
-		r.log.Warn("the storage credentials cannot be reloaded, because the configuration cannot be read again: restart the node to change them", "from", path)
+		r.log.Warn("the storage credentials cannot be reloaded, because the configuration cannot be read again: "+
+			"restart the node to change them", "from", path)
 		return nil
 	}
 	c, err := s.Read()

@@ -29,7 +29,13 @@ func (r *registry) currentReplica() *replica.Replica {
 func (r *registry) openReplica(context.Context) error {
 	c := r.cfg.Replica
 	if !r.hasReplica() {
-		none := replica.New(replica.Config{Ledger: r.ledger, Primary: r.store.forReplica(), PrimaryName: r.store.name, Owns: r.gc.checkOwner, Log: r.log})
+		none := replica.New(replica.Config{
+			Ledger:      r.ledger,
+			Primary:     r.store.forReplica(),
+			PrimaryName: r.store.name,
+			Owns:        r.gc.checkOwner,
+			Log:         r.log,
+		})
 		addLeaderJob(r.node, "replica", r.roles.restarting(func(ctx context.Context, a roleAssignment) error {
 			if a.requested {
 				return none.BeginSwap(ctx)
@@ -42,13 +48,24 @@ func (r *registry) openReplica(context.Context) error {
 		primary, second := s.forReplica(), r.roles.stores[1-i].forReplica()
 		primary.Archive, second.Blobs = r.backup.archive, r.faults.Store("replica", second.Blobs)
 		r.replicas[i] = replica.New(replica.Config{
-			Ledger: r.ledger, Primary: primary, Replica: second, PrimaryName: r.store.name, Imported: r.legacyStores.Source,
-			Admit: r.storeIdentity.Admit, Owns: r.gc.checkOwner, MayBeLost: r.checkMayBeLost, Archived: r.backup.job.Archived, BackupKeys: r.backup.keys,
-			SecretID:       func() string { return r.trust.SecretIDs()[0] },
-			OnlyTicksAfter: r.backup.job.OnlyTicksAfter,
-			NotNewer:       r.checkReplicaNotNewer,
-			StandbyMaxAge:  r.cfg.Standby.MaxAge,
-			BytesPerSecond: c.Bandwidth, KeepFor: c.KeepFor, MaxDeletePercent: c.MaxDeletePercent, Log: r.log,
+			Ledger:           r.ledger,
+			Primary:          primary,
+			Replica:          second,
+			PrimaryName:      r.store.name,
+			Imported:         r.legacyStores.Source,
+			Admit:            r.storeIdentity.Admit,
+			Owns:             r.gc.checkOwner,
+			MayBeLost:        r.checkMayBeLost,
+			Archived:         r.backup.job.Archived,
+			BackupKeys:       r.backup.keys,
+			SecretID:         func() string { return r.trust.SecretIDs()[0] },
+			OnlyTicksAfter:   r.backup.job.OnlyTicksAfter,
+			NotNewer:         r.checkReplicaNotNewer,
+			StandbyMaxAge:    r.cfg.Standby.MaxAge,
+			BytesPerSecond:   c.Bandwidth,
+			KeepFor:          c.KeepFor,
+			MaxDeletePercent: c.MaxDeletePercent,
+			Log:              r.log,
 		})
 	}
 	addLeaderJob(r.node, "replica", r.roles.restarting(r.leadReplica))
@@ -77,7 +94,14 @@ func (r *registry) runReplica(ctx context.Context, a roleAssignment) error {
 
 // forReplica adapts s to package replica.
 func (s *store) forReplica() replica.Store {
-	adapter := replica.Store{Location: s.location, Blobs: s.blobs, Keys: s.keys, Objects: s.objects, DeleteObject: s.deleteObject, Archive: s.archive}
+	adapter := replica.Store{
+		Location:     s.location,
+		Blobs:        s.blobs,
+		Keys:         s.keys,
+		Objects:      s.objects,
+		DeleteObject: s.deleteObject,
+		Archive:      s.archive,
+	}
 	if s.bucket != nil && s.bucket.Versioned != nil {
 		adapter.Versions = s.bucket.Versioned
 	}

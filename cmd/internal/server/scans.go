@@ -17,7 +17,8 @@ func (r *registry) openScans(context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.Ledger, c.Log, c.Transport, c.Open, c.Scanned = r.ledger, r.log, r.egress.Transport, r.blobReader(r.clientStore), r.metrics.ScanCounter()
+	c.Ledger, c.Log, c.Transport = r.ledger, r.log, r.egress.Transport
+	c.Open, c.Scanned = r.blobReader(r.clientStore), r.metrics.ScanCounter()
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
 	c.Cache = r.proxy
 	if r.cfg.ScansNeedCertificate() {

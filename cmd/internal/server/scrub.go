@@ -46,7 +46,11 @@ func (r *registry) runScrub(ctx context.Context, a roleAssignment) error {
 	}
 	if second != nil {
 		c.Replica = &scrub.Replica{
-			Blobs: second.blobs, Verify: r.cfg.Scrub.Replica, Probe: second.probeAsReplica, Repair: r.replicas[a.primary].Repair, PrimaryKeys: primary.keys,
+			Blobs:       second.blobs,
+			Verify:      r.cfg.Scrub.Replica,
+			Probe:       second.probeAsReplica,
+			Repair:      r.replicas[a.primary].Repair,
+			PrimaryKeys: primary.keys,
 		}
 	}
 	return scrub.New(c).Run(ctx)

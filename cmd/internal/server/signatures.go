@@ -34,5 +34,6 @@ func (r *registry) adminSignatures() *admin.Signatures {
 func (r *registry) openComplianceStats(context.Context) error {
 	c := &census.Census{Ledger: r.ledger}
 	addLeaderJob(r.node, "compliance", c.Lead)
-	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(func() metrics.SignatureStats { return r.verifier.Figures() }))
+	signatureStats := func() metrics.SignatureStats { return r.verifier.Figures() }
+	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(signatureStats))
 }

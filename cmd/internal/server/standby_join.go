@@ -57,7 +57,8 @@ func (r *registry) ownClusterRuns(ctx context.Context) (bool, error) {
 		return found, err
 	}
 	return false, health.Advise(fmt.Errorf("cluster.join lists %s, which is not a standby node", member),
-		"on a standby, list only standby nodes in cluster.join. To join that node's cluster instead, copy its storage and replica sections. "+
+		"on a standby, list only standby nodes in cluster.join. "+
+			"To join that node's cluster instead, copy its storage and replica sections. "+
 			"Then restart this node")
 }
 

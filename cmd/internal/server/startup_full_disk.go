@@ -100,7 +100,8 @@ func (n *diskFullNode) run(ctx context.Context, p Process) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return server.Run(ctx) })
 	g.Go(func() error {
-		if err := adminServer.Serve(api.Bound(adminServer, adminListener, adminSocketMaxConns, nil)); !errors.Is(err, http.ErrServerClosed) {
+		limited := api.Bound(adminServer, adminListener, adminSocketMaxConns, nil)
+		if err := adminServer.Serve(limited); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("admin socket: %w", err)
 		}
 		return nil

@@ -24,9 +24,17 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 func (r *registry) nodeStatus(ctx context.Context) *adminv1.GetStatusResponse {
 	s, report := r.node.Status(ctx), r.health.Report(ctx)
 	node := &adminv1.NodeStatus{
-		Id: s.NodeID, Name: r.cfg.Cluster.NodeName, Release: r.process.Release, Started: timestamppb.New(r.started),
-		Ready: report.Ready && r.registryURL() != "", AppliedIndex: s.Applied, RegistryUrl: r.registryURL(),
-		Store: r.store.current().description, DataDirectory: r.cfg.Cluster.DataDir, Phase: s.Phase, Due: DueTasks(r.cfg, r.node, time.Now()),
+		Id:            s.NodeID,
+		Name:          r.cfg.Cluster.NodeName,
+		Release:       r.process.Release,
+		Started:       timestamppb.New(r.started),
+		Ready:         report.Ready && r.registryURL() != "",
+		AppliedIndex:  s.Applied,
+		RegistryUrl:   r.registryURL(),
+		Store:         r.store.current().description,
+		DataDirectory: r.cfg.Cluster.DataDir,
+		Phase:         s.Phase,
+		Due:           DueTasks(r.cfg, r.node, time.Now()),
 	}
 	if s.Fresh >= 0 {
 		node.Fresh = durationpb.New(s.Fresh)

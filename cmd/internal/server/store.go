@@ -86,7 +86,9 @@ func (r *registry) openStore(ctx context.Context) (err error) {
 
 // openConfiguredStore opens the layer store and the legacy stores. If existing is true, it does not create a missing
 // directory.
-func openConfiguredStore(ctx context.Context, c *config.Config, m *metrics.Registry, existing bool, log *slog.Logger) (s *store, err error) {
+func openConfiguredStore(
+	ctx context.Context, c *config.Config, m *metrics.Registry, existing bool, log *slog.Logger,
+) (s *store, err error) {
 	label := "fs"
 	if c.Storage.IsBucket() {
 		label = c.Storage.Driver
@@ -102,7 +104,9 @@ func openConfiguredStore(ctx context.Context, c *config.Config, m *metrics.Regis
 }
 
 // openDriver opens the bucket or directory that the named section of the configuration describes.
-func openDriver(ctx context.Context, c config.StorageConfig, section string, watch storageMetrics, existing bool, log *slog.Logger) (s *store, err error) {
+func openDriver(
+	ctx context.Context, c config.StorageConfig, section string, watch storageMetrics, existing bool, log *slog.Logger,
+) (s *store, err error) {
 	if c.IsBucket() {
 		s, err = openBucket(ctx, c, watch, log)
 	} else {
@@ -167,11 +171,12 @@ func (r *registry) checkStore(ctx context.Context) error {
 	}
 	err = fmt.Errorf("open storage.%s: %w", r.cfg.Storage.Driver, err)
 	reason := r.store.explain(err)
-	if r.node.ClusterID() == "" || reason == "" && !errors.Is(err, blobs.ErrUnavailable) {
+	if r.node.ClusterID() == "" || (reason == "" && !errors.Is(err, blobs.ErrUnavailable)) {
 		return err
 	}
 	if reason != "" {
-		r.log.Warn("the store rejects this node's requests; starting anyway: manifests and tags are served, and layers once the problem is fixed",
+		r.log.Warn("the store rejects this node's requests; starting anyway: "+
+			"manifests and tags are served, and layers once the problem is fixed",
 			"store", r.store.current().location, "why", reason)
 		return nil
 	}

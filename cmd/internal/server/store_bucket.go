@@ -27,10 +27,21 @@ func openBucket(ctx context.Context, c config.StorageConfig, watch storageMetric
 	breaker := blobs.NewBreaker(limited, b.Probe, watch)
 	readAhead := ahead.New(blobs.Retry(breaker, watch), b, memory/4) // the rest of the memory is reserved for uploads
 	return &store{
-		blobs: readAhead, objects: b.Driver, deleteObject: b.DeleteObject, keys: b, archive: blobs.RetryArchive(b.Archive, watch),
-		location: c.Place(), hint: "is its bucket the right one?",
-		alive: breaker.Check, check: b.Check, close: b.Close, inspect: b.Inspect,
-		probeWrite: func(ctx context.Context, _ string) error { return owner.TryToWrite(ctx, b.Driver) }, explain: b.Refusal, health: health,
-		unsuitable: settings.Unfit(), bucket: b,
+		blobs:        readAhead,
+		objects:      b.Driver,
+		deleteObject: b.DeleteObject,
+		keys:         b,
+		archive:      blobs.RetryArchive(b.Archive, watch),
+		location:     c.Place(),
+		hint:         "is its bucket the right one?",
+		alive:        breaker.Check,
+		check:        b.Check,
+		close:        b.Close,
+		inspect:      b.Inspect,
+		probeWrite:   func(ctx context.Context, _ string) error { return owner.TryToWrite(ctx, b.Driver) },
+		explain:      b.Refusal,
+		health:       health,
+		unsuitable:   settings.Unfit(),
+		bucket:       b,
 	}, nil
 }

@@ -59,7 +59,13 @@ const (
 )
 
 func newStoreHealth(explain func(error) string, log *slog.Logger) *storeHealth {
-	return &storeHealth{explain: explain, log: log, wake: make(chan struct{}, 1), writes: accessHealth{name: "writes"}, reads: accessHealth{name: "reads"}}
+	return &storeHealth{
+		explain: explain,
+		log:     log,
+		wake:    make(chan struct{}, 1),
+		writes:  accessHealth{name: "writes"},
+		reads:   accessHealth{name: "reads"},
+	}
 }
 
 // Observe implements blobs.Observer.

@@ -25,7 +25,9 @@ const peerStoreTimeout = 3 * time.Second
 
 // newStoreIdentity returns the watch that checks whether s is the store that holds the cluster's layers. It detects, for
 // example, an unmounted directory or a mistyped bucket name. Call it before the node runs.
-func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, moved func() string, log *slog.Logger) *owner.Watch {
+func newStoreIdentity(
+	s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, moved func() string, log *slog.Logger,
+) *owner.Watch {
 	c := owner.Cluster{
 		Ours: func() ([]string, error) { return owner.Ours(n) },
 		Layers: func(ctx context.Context) ([]owner.Layer, error) {
@@ -140,7 +142,8 @@ func (m bootstrapMark) Claim(ctx context.Context, clusterID, epoch string) error
 	// A claim would stop the replication of the cluster that owns the replica, and prevent a failover.
 	_, _, err := m.store.current().driverObjects.Get(ctx, replica.MarkerName)
 	if err == nil {
-		return fmt.Errorf("the store is the replica of another cluster (according to %s): set standby.enabled to run a standby, or use another bucket or directory",
+		return fmt.Errorf("the store is the replica of another cluster (according to %s): "+
+			"set standby.enabled to run a standby, or use another bucket or directory",
 			replica.MarkerName)
 	}
 	if errors.Is(err, blobs.ErrNotFound) {

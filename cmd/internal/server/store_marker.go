@@ -46,7 +46,11 @@ func openMarkerLocation(ctx context.Context, c *config.StorageConfig, section st
 		}
 		return blobs.ErrNotFound
 	}
-	return markerLocation{&owner.Location{Name: c.Place(), Markers: newMarkers(dir, dir.Archive(), "", nil), Prepare: prepare}, nil, dir.Close}, nil
+	return markerLocation{&owner.Location{
+		Name:    c.Place(),
+		Markers: newMarkers(dir, dir.Archive(), "", nil),
+		Prepare: prepare,
+	}, nil, dir.Close}, nil
 }
 
 // closingAlso returns a function that calls closeStore, and closes the location.

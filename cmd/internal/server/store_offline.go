@@ -64,7 +64,9 @@ func (s *OfflineStore) Own() backup.LayerStore {
 func (s *OfflineStore) Location() string { return s.store.location }
 
 // Each calls fn for the cluster's own store, and then for the legacy stores as [LegacyStores.Each] does.
-func (s *OfflineStore) Each(ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error) error {
+func (s *OfflineStore) Each(
+	ctx context.Context, v *meta.View, fn func(name string, store blobs.Store) error, unavailable func(error) error,
+) error {
 	if err := fn(s.store.name, s.store.blobs); err != nil {
 		return err
 	}
@@ -76,7 +78,8 @@ func (s *OfflineStore) Each(ctx context.Context, v *meta.View, fn func(name stri
 func (s *OfflineStore) EachSource(ctx context.Context, v *meta.View, fn func(name string, from backup.LayerSources) error) (err error) {
 	var copies blobs.Source
 	if s.replica.Driver != "" {
-		second, openErr := openDriver(ctx, s.replica, "replica", storageMetrics{metrics.New(), "replica"}, true, slog.New(slog.DiscardHandler))
+		discard := slog.New(slog.DiscardHandler)
+		second, openErr := openDriver(ctx, s.replica, "replica", storageMetrics{metrics.New(), "replica"}, true, discard)
 		if openErr != nil {
 			return openErr
 		}
@@ -103,7 +106,7 @@ func (s *OfflineStore) IsReplicaOf(ctx context.Context, cluster string) (bool, e
 	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
 		return false, nil
 	}
-	if err != nil || m.Source().Cluster != cluster && !m.HasPredecessor(cluster) {
+	if err != nil || (m.Source().Cluster != cluster && !m.HasPredecessor(cluster)) {
 		return false, err
 	}
 	holder, _, err := s.OwnerMark(slog.New(slog.DiscardHandler)).Owner(ctx)

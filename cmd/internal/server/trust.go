@@ -56,7 +56,13 @@ func trustToProto(m cluster.MemberTrust) *adminv1.NodeTrust {
 func trustedKeysToProto(keys []*clusterv1.Trusted) []*adminv1.TrustedKey {
 	var out []*adminv1.TrustedKey
 	for _, k := range keys {
-		out = append(out, &adminv1.TrustedKey{Id: k.GetId(), Signs: k.GetSigns(), Connections: k.GetConnections(), Tokens: tokenNeedToProto(k.GetTokens()), Sealed: k.GetSealed()})
+		out = append(out, &adminv1.TrustedKey{
+			Id:          k.GetId(),
+			Signs:       k.GetSigns(),
+			Connections: k.GetConnections(),
+			Tokens:      tokenNeedToProto(k.GetTokens()),
+			Sealed:      k.GetSealed(),
+		})
 	}
 	return out
 }
