@@ -41,7 +41,8 @@ func (c *Client) Push(ctx context.Context, bases []string, name, tag string, i *
 			return fmt.Errorf("push blob of %d bytes: %w", len(blob), err)
 		}
 	}
-	_, err := c.do(ctx, http.MethodPut, base()+"/v2/"+name+"/manifests/"+tag, i.manifest, ocispec.MediaTypeImageManifest, http.StatusCreated)
+	target := base() + "/v2/" + name + "/manifests/" + tag
+	_, err := c.do(ctx, http.MethodPut, target, i.manifest, ocispec.MediaTypeImageManifest, http.StatusCreated)
 	if err != nil {
 		return fmt.Errorf("push manifest: %w", err)
 	}

@@ -93,12 +93,28 @@ func call[Req, Res any](ctx context.Context, s *sample, method func(context.Cont
 func (d *demo) addSample(ctx context.Context) error {
 	s, admin, lead := &sample{url: "http://" + d.addr}, d.logins[0].client(), d.logins[1].client()
 	asAdmin, asLead := adminv1connect.NewProjectServiceClient(admin.HTTP, s.url), adminv1connect.NewProjectServiceClient(lead.HTTP, s.url)
-	call(ctx, s, asAdmin.UpdateProject, &adminv1.UpdateProjectRequest{Project: "demo", Description: new("The images of the failover demonstration"), Visibility: new("public")})
-	call(ctx, s, asLead.CreateProject, &adminv1.CreateProjectRequest{Project: "platform", Description: "Base images and charts for all teams", Visibility: "public"})
+	call(ctx, s, asAdmin.UpdateProject, &adminv1.UpdateProjectRequest{
+		Project:     "demo",
+		Description: new("The images of the failover demonstration"),
+		Visibility:  new("public"),
+	})
+	call(ctx, s, asLead.CreateProject, &adminv1.CreateProjectRequest{
+		Project:     "platform",
+		Description: "Base images and charts for all teams",
+		Visibility:  "public",
+	})
 	call(ctx, s, asLead.CreateProject, &adminv1.CreateProjectRequest{Project: "shop", Description: "The services of a sample web shop"})
-	call(ctx, s, asLead.SetProjectMember, &adminv1.SetProjectMemberRequest{Project: "shop", Subject: "user:" + developerUser, Role: "developer"})
-	call(ctx, s, asLead.SetProjectRobot, &adminv1.SetProjectRobotRequest{Project: "shop", Robot: &metav1.ProjectRobot{Name: "ci", Description: "Pushes releases", Role: "developer"}})
-	rotated := call(ctx, s, adminv1connect.NewAccessServiceClient(lead.HTTP, s.url).RotateRobot, &adminv1.RotateRobotRequest{Name: "shop/ci"})
+	call(ctx, s, asLead.SetProjectMember, &adminv1.SetProjectMemberRequest{
+		Project: "shop",
+		Subject: "user:" + developerUser,
+		Role:    "developer",
+	})
+	call(ctx, s, asLead.SetProjectRobot, &adminv1.SetProjectRobotRequest{
+		Project: "shop",
+		Robot:   &metav1.ProjectRobot{Name: "ci", Description: "Pushes releases", Role: "developer"},
+	})
+	accessClient := adminv1connect.NewAccessServiceClient(lead.HTTP, s.url)
+	rotated := call(ctx, s, accessClient.RotateRobot, &adminv1.RotateRobotRequest{Name: "shop/ci"})
 	robot := login{"shop/ci", rotated.GetIssued().GetSecret(), "is the robot account of shop"}
 	d.logins = append(d.logins, robot)
 
@@ -108,17 +124,32 @@ func (d *demo) addSample(ctx context.Context) error {
 	}
 	s.pushContent(ctx, lead, d.logins[2].client(), robot.client(), signer)
 	describe := adminv1connect.NewDescriptionServiceClient(lead.HTTP, s.url).SetDescription
-	call(ctx, s, describe, &adminv1.SetDescriptionRequest{Repository: "shop/api", Description: new("The shop's backend"), Readme: new(sampleReadme)})
+	call(ctx, s, describe, &adminv1.SetDescriptionRequest{
+		Repository:  "shop/api",
+		Description: new("The shop's backend"),
+		Readme:      new(sampleReadme),
+	})
 	call(ctx, s, describe, &adminv1.SetDescriptionRequest{Repository: "shop/web", Description: new("The shop's frontend")})
 	call(ctx, s, describe, &adminv1.SetDescriptionRequest{Repository: "platform/base", Description: new("The base image of all services")})
 	call(ctx, s, describe, &adminv1.SetDescriptionRequest{Repository: "platform/charts/service", Description: new("A Helm chart")})
 	call(ctx, s, asLead.SetProjectProtection, &adminv1.SetProjectProtectionRequest{Project: "shop", Protection: &metav1.Protection{
 		Name: "releases", Tags: []string{"v*"}, Move: []string{"nobody"}, Delete: []string{"nobody"},
 	}})
-	call(ctx, s, adminv1connect.NewProjectPolicyServiceClient(lead.HTTP, s.url).SetProjectPolicy, &adminv1.SetProjectPolicyRequest{Project: "shop", Policy: &metav1.VerdictPolicy{
-		Signers:      []*metav1.Signer{{Name: "release", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: string(signer.publicPEM)}}}},
-		Requirements: []*metav1.Requirement{{Name: "signed", Repositories: []string{"shop/**"}, Tags: []string{"v*"}, Signers: []string{"release"}}},
-	}})
+	call(ctx, s, adminv1connect.NewProjectPolicyServiceClient(lead.HTTP, s.url).SetProjectPolicy, &adminv1.SetProjectPolicyRequest{
+		Project: "shop",
+		Policy: &metav1.VerdictPolicy{
+			Signers: []*metav1.Signer{{
+				Name: "release",
+				Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: string(signer.publicPEM)}},
+			}},
+			Requirements: []*metav1.Requirement{{
+				Name:         "signed",
+				Repositories: []string{"shop/**"},
+				Tags:         []string{"v*"},
+				Signers:      []string{"release"},
+			}},
+		},
+	})
 	if s.err != nil {
 		return fmt.Errorf("add the sample projects: %w", s.err)
 	}
@@ -155,5 +186,6 @@ Try in another terminal:
   cosign verify --key %[4]s --insecure-ignore-tlog %[1]s/shop/api:v1.2.0
   %[5]s status --config %[6]s
   kill -9 %[7]d                                # %[8]s; then push again`,
-		d.addr, d.logins[2].Password, d.logins[2].Name, d.publicKeyFile(), os.Args[0], d.nodes[0].config, d.nodes[0].cmd.Process.Pid, d.nodes[0].name)
+		d.addr, d.logins[2].Password, d.logins[2].Name, d.publicKeyFile(),
+		os.Args[0], d.nodes[0].config, d.nodes[0].cmd.Process.Pid, d.nodes[0].name)
 }

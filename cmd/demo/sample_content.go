@@ -79,8 +79,15 @@ func (s *sample) pushManifest(ctx context.Context, c *Client, name, mediaType st
 }
 
 // pushArtifact pushes an OCI manifest whose blobs have been pushed.
-func (s *sample) pushArtifact(ctx context.Context, c *Client, name string, config ocispec.Descriptor, layers []ocispec.Descriptor, tags ...string) ocispec.Descriptor {
-	manifest := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest, Config: config, Layers: layers}
+func (s *sample) pushArtifact(
+	ctx context.Context, c *Client, name string, config ocispec.Descriptor, layers []ocispec.Descriptor, tags ...string,
+) ocispec.Descriptor {
+	manifest := ocispec.Manifest{
+		Versioned: specs.Versioned{SchemaVersion: 2},
+		MediaType: ocispec.MediaTypeImageManifest,
+		Config:    config,
+		Layers:    layers,
+	}
 	return s.pushManifest(ctx, c, name, manifest.MediaType, encode(s, manifest), tags...)
 }
 
@@ -95,7 +102,8 @@ func (s *sample) pushIndex(ctx context.Context, c *Client, name string, bases ma
 			History: []ocispec.History{{CreatedBy: "ADD base.tar /"}, {CreatedBy: "COPY hello.txt noise /"}},
 		}))
 		image := s.pushArtifact(ctx, c, name, config, []ocispec.Descriptor{
-			s.pushBlob(ctx, c, name, ocispec.MediaTypeImageLayerGzip, base.content), s.pushBlob(ctx, c, name, ocispec.MediaTypeImageLayerGzip, top.content),
+			s.pushBlob(ctx, c, name, ocispec.MediaTypeImageLayerGzip, base.content),
+			s.pushBlob(ctx, c, name, ocispec.MediaTypeImageLayerGzip, top.content),
 		})
 		image.Platform = &platform
 		index.Manifests = append(index.Manifests, image)
@@ -105,7 +113,8 @@ func (s *sample) pushIndex(ctx context.Context, c *Client, name string, bases ma
 
 // pushChart pushes a Helm chart without templates (https://helm.sh/docs/topics/registries/).
 func (s *sample) pushChart(ctx context.Context, c *Client, name, chart, version string) {
-	metadata := fmt.Appendf(nil, `{"apiVersion":"v2","name":%q,"version":%q,"description":"A sample chart"}`, chart, version) // also valid YAML
+	// The JSON is also valid YAML.
+	metadata := fmt.Appendf(nil, `{"apiVersion":"v2","name":%q,"version":%q,"description":"A sample chart"}`, chart, version)
 	var packed bytes.Buffer
 	zw := gzip.NewWriter(&packed)
 	tw := tar.NewWriter(zw)
@@ -133,13 +142,17 @@ func newSigner() (*signer, error) {
 
 // pushSignature signs an image in cosign's tag format (https://github.com/sigstore/cosign/blob/main/specs/SIGNATURE_SPEC.md).
 func (s *sample) pushSignature(ctx context.Context, c *Client, name string, image digest.Digest, by *signer) {
-	payload := fmt.Appendf(nil, `{"critical":{"identity":{"docker-reference":%q},"image":{"docker-manifest-digest":%q},"type":"cosign container image signature"},"optional":null}`,
+	payload := fmt.Appendf(nil, `{"critical":{"identity":{"docker-reference":%q},"image":{"docker-manifest-digest":%q},`+
+		`"type":"cosign container image signature"},"optional":null}`,
 		strings.TrimPrefix(s.url, "http://")+"/"+name, image)
 	sum := sha256.Sum256(payload)
 	signature, err := ecdsa.SignASN1(rand.Reader, by.key, sum[:])
 	s.err = errors.Join(s.err, err)
 	signed := s.pushBlob(ctx, c, name, "application/vnd.dev.cosign.simplesigning.v1+json", payload)
 	signed.Annotations = map[string]string{"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}
-	config := s.pushBlob(ctx, c, name, ocispec.MediaTypeImageConfig, encode(s, ocispec.Image{RootFS: ocispec.RootFS{Type: "layers", DiffIDs: []digest.Digest{signed.Digest}}}))
+	config := s.pushBlob(ctx, c, name, ocispec.MediaTypeImageConfig, encode(s, ocispec.Image{RootFS: ocispec.RootFS{
+		Type:    "layers",
+		DiffIDs: []digest.Digest{signed.Digest},
+	}}))
 	s.pushArtifact(ctx, c, name, config, []ocispec.Descriptor{signed}, strings.Replace(image.String(), ":", "-", 1)+".sig")
 }

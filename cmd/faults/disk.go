@@ -118,7 +118,8 @@ func (l faultyLog) StoreLogs(entries []*raft.Log) error {
 }
 
 func (l faultyLog) DeleteRange(low, high uint64) error {
-	return l.write("log.delete", func() string { return fmt.Sprintf("%d to %d", low, high) }, func() error { return l.LogDisk.DeleteRange(low, high) })
+	detail := func() string { return fmt.Sprintf("%d to %d", low, high) }
+	return l.write("log.delete", detail, func() error { return l.LogDisk.DeleteRange(low, high) })
 }
 
 func (l faultyLog) Set(key, value []byte) error {
@@ -126,7 +127,8 @@ func (l faultyLog) Set(key, value []byte) error {
 }
 
 func (l faultyLog) SetUint64(key []byte, value uint64) error {
-	return l.write("log.set", func() string { return fmt.Sprintf("%s=%d", key, value) }, func() error { return l.LogDisk.SetUint64(key, value) })
+	detail := func() string { return fmt.Sprintf("%s=%d", key, value) }
+	return l.write("log.set", detail, func() error { return l.LogDisk.SetUint64(key, value) })
 }
 
 // stateDisk is the hook for a disk operation of the state. The caller calls done when the operation ends.

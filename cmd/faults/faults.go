@@ -51,7 +51,8 @@ func Open(ctx context.Context, getenv func(string) string, log *slog.Logger) (*F
 	}
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil || !net.ParseIP(host).IsLoopback() {
-		return nil, fmt.Errorf("PONTOON_FAULTS is %q, must be a loopback address with a port: %w", addr, cmp.Or(err, errors.New("anyone who can reach it can break this node")))
+		return nil, fmt.Errorf("PONTOON_FAULTS is %q, must be a loopback address with a port: %w",
+			addr, cmp.Or(err, errors.New("anyone who can reach it can break this node")))
 	}
 	f := &Faults{log: log, conns: map[*routedConn]struct{}{}, done: make(chan error, 1)}
 	f.rules.exit = f.exit

@@ -187,7 +187,10 @@ func (o *faultyObjects) PutIfAbsent(ctx context.Context, name string, body []byt
 }
 
 func (o *faultyObjects) PutIfMatch(ctx context.Context, name string, body []byte, version string) (next string, err error) {
-	err = o.f.aroundStore("mark.put", name+" "+version, func() error { next, err = o.Protector.PutIfMatch(ctx, name, body, version); return err })
+	err = o.f.aroundStore("mark.put", name+" "+version, func() error {
+		next, err = o.Protector.PutIfMatch(ctx, name, body, version)
+		return err
+	})
 	return next, err
 }
 

@@ -96,7 +96,8 @@ func spool(ctx context.Context, in io.Reader) (_ files, err error) {
 	a, room, used := &archive{File: f}, int64(disk.Bavail)*int64(disk.Bsize)/10*9, int64(0)
 	err = a.scan(ctx, tar.NewReader(plain), func(h *tar.Header, body io.Reader) (int64, error) {
 		if h.Size > room-used {
-			return 0, fmt.Errorf("the archive needs more than the %s available in %s: set TMPDIR to a larger disk, or use an uncompressed tar",
+			return 0, fmt.Errorf("the archive needs more than the %s available in %s: "+
+				"set TMPDIR to a larger disk, or use an uncompressed tar",
 				units.Bytes(room), os.TempDir())
 		}
 		used += h.Size
@@ -134,7 +135,8 @@ func decompress(in *bufio.Reader) (io.ReadCloser, error) {
 	case isTar(head):
 	case begins("\x1f\x8b"):
 		return gzip.NewReader(in)
-	case begins("\x28\xb5\x2f\xfd"), len(head) > 4 && head[0]&0xf0 == 0x50 && string(head[1:4]) == "\x2a\x4d\x18": // pzstd begins with a skippable frame
+	case begins("\x28\xb5\x2f\xfd"), len(head) > 4 && head[0]&0xf0 == 0x50 && string(head[1:4]) == "\x2a\x4d\x18":
+		// pzstd begins with a skippable frame.
 		d, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 		if err != nil {
 			return nil, err
@@ -147,7 +149,8 @@ func decompress(in *bufio.Reader) (io.ReadCloser, error) {
 	case begins("PK\x03\x04"):
 		return nil, errors.New("expected a tar, got a zip file: unpack it, and import the directory or tar inside")
 	case begins("\xff\xfe"):
-		return nil, errors.New("expected a tar, got UTF-16: PowerShell's > operator corrupted the file. Create it again with `docker save -o FILE`")
+		return nil, errors.New("expected a tar, got UTF-16: PowerShell's > operator corrupted the file. " +
+			"Create it again with `docker save -o FILE`")
 	case begins("{"):
 		return nil, errors.New("expected a tar, got JSON: specify the layout's directory, not its index.json")
 	}
@@ -181,7 +184,8 @@ func (a *archive) scan(ctx context.Context, in *tar.Reader, place func(*tar.Head
 		}
 		names += len(h.Name) + len(h.Linkname)
 		if entries >= maxEntries || names > maxNames {
-			return fmt.Errorf("the archive has more than %d entries, or %s of names: unpack it, and import the folder", maxEntries, units.Bytes(maxNames))
+			return fmt.Errorf("the archive has more than %d entries, or %s of names: unpack it, and import the folder",
+				maxEntries, units.Bytes(maxNames))
 		}
 		name, m := cleanName(h.Name), member{kind: h.Typeflag, size: h.Size}
 		switch {

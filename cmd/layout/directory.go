@@ -43,7 +43,8 @@ func (f folder) open(name string) (*content, error) {
 
 func (f folder) explain(name string, err error) error {
 	if info, lerr := f.Lstat(name); lerr == nil && info.Mode()&fs.ModeSymlink != 0 && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: links that point outside the folder are not followed. If you trust them, run `tar -chC FOLDER . | pontoon import layout -`", err)
+		return fmt.Errorf("%w: links that point outside the folder are not followed. "+
+			"If you trust them, run `tar -chC FOLDER . | pontoon import layout -`", err)
 	}
 	return err
 }

@@ -46,7 +46,8 @@ func (l *Layout) load(ctx context.Context, c Config) (err error) {
 			return fmt.Errorf("%q: %w", path.Join(folder, ocispec.ImageIndexFile), err)
 		}
 		if c.Tag != "" && (len(entries) != 1 || len(l.folders) > 1) {
-			return fmt.Errorf("a tag can be specified only for a layout with one image, but %q lists %d: specify only the repository", folder, len(entries))
+			return fmt.Errorf("a tag can be specified only for a layout with one image, but %q lists %d: specify only the repository",
+				folder, len(entries))
 		}
 		if err := l.addEntries(c, folder, entries); err != nil {
 			return err
@@ -79,8 +80,10 @@ func (l *Layout) findLayouts(ctx context.Context) ([]string, error) {
 	case l.has("manifest.json") && l.has("version"):
 		return nil, fmt.Errorf("this is skopeo's dir format"+noDigest, "--all dir:FOLDER")
 	case l.has("manifest.json"), l.has("repositories") && !l.isFolder("repositories"):
-		return nil, fmt.Errorf("this is the archive format of docker save before Docker 25, and the default of podman save and crane pull"+noDigest+
-			", or create it again with `podman save --format oci-archive` or `crane pull --format oci --annotate-ref`", "docker-archive:FILE")
+		return nil, fmt.Errorf("this is the archive format of docker save before Docker 25, "+
+			"and the default of podman save and crane pull"+noDigest+
+			", or create it again with `podman save --format oci-archive` or `crane pull --format oci --annotate-ref`",
+			"docker-archive:FILE")
 	case l.isFolder("docker/registry/v2"):
 		return nil, errors.New("this is a distribution storage directory, not an OCI layout: use `pontoon import in-place`")
 	}
@@ -109,7 +112,8 @@ func (l *Layout) entries(folder string) (all []entry, err error) {
 	if f.Size() > maxIndex {
 		return nil, fmt.Errorf("got %d bytes, expected at most %d", f.Size(), maxIndex)
 	}
-	text, err := io.ReadAll(transform.NewReader(f, unicode.BOMOverride(transform.Nop))) // an editor may have added a BOM: no digest covers the file
+	// An editor may have added a BOM: no digest covers the file.
+	text, err := io.ReadAll(transform.NewReader(f, unicode.BOMOverride(transform.Nop)))
 	if err != nil {
 		return nil, err
 	}

@@ -142,7 +142,8 @@ func (l *Layout) Resolve(_ context.Context, repository, tag string) (meta.Digest
 		return "", remote.ErrNotFound
 	}
 	if all := r.tags[tag]; len(all) > 1 {
-		return "", fmt.Errorf("the layout uses this name for %d images, such as %s and %s: import each by its digest", len(all), all[0], all[1])
+		return "", fmt.Errorf("the layout uses this name for %d images, such as %s and %s: import each by its digest",
+			len(all), all[0], all[1])
 	}
 	return r.tags[tag][0], nil
 }

@@ -118,7 +118,12 @@ func (p typePrinter) print(t types.Type) string {
 	case *types.Map:
 		return "map[" + p.print(t.Key()) + "]" + p.print(t.Elem())
 	case *types.Chan:
-		return map[types.ChanDir]string{types.SendRecv: "chan ", types.SendOnly: "chan<- ", types.RecvOnly: "<-chan "}[t.Dir()] + p.print(t.Elem())
+		prefixes := map[types.ChanDir]string{
+			types.SendRecv: "chan ",
+			types.SendOnly: "chan<- ",
+			types.RecvOnly: "<-chan ",
+		}
+		return prefixes[t.Dir()] + p.print(t.Elem())
 	case *types.Signature:
 		for param := range t.TypeParams().TypeParams() {
 			parts = append(parts, "["+p.print(param.Constraint())+"]")

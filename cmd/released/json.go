@@ -33,7 +33,7 @@ func compareJSON(released, current *source) result {
 		missing := was.fields
 		for _, c := range candidates {
 			lacks := slices.DeleteFunc(slices.Clone(was.fields), func(f string) bool { return slices.Contains(c.fields, f) })
-			if len(lacks) == 0 || c.owner == was.owner && len(lacks) < len(missing) {
+			if len(lacks) == 0 || (c.owner == was.owner && len(lacks) < len(missing)) {
 				missing = lacks
 			}
 		}

@@ -56,7 +56,9 @@ func run(ctx context.Context, tree, bin string, releases io.Reader, out io.Write
 		if err != nil {
 			return err
 		}
-		results, err := compare(ctx, build{released, binary(filepath.Join(bin, "pontoon-"+name))}, build{current, binary(filepath.Join(bin, "pontoon"))})
+		currentBuild := build{current, binary(filepath.Join(bin, "pontoon"))}
+		releasedBuild := build{released, binary(filepath.Join(bin, "pontoon-"+name))}
+		results, err := compare(ctx, releasedBuild, currentBuild)
 		if err != nil {
 			return fmt.Errorf("compare with release %s: %w", name, err)
 		}
@@ -70,7 +72,8 @@ func run(ctx context.Context, tree, bin string, releases io.Reader, out io.Write
 	case checked == 0:
 		return errors.New("no release was checked: pipe the output of .ci/releases into this command")
 	case broken > 0:
-		return fmt.Errorf("%d released names are missing or changed: restore them or add aliases (see Compatibility in CONTRIBUTING.md)", broken)
+		return fmt.Errorf("%d released names are missing or changed: restore them or add aliases (see Compatibility in CONTRIBUTING.md)",
+			broken)
 	}
 	return nil
 }

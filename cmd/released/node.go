@@ -105,7 +105,8 @@ func (b binary) serve(ctx context.Context, use func(node) error) error {
 	if err != nil {
 		return err
 	}
-	config := fmt.Sprintf("version: 0.1\nlog: {level: error, accesslog: {disabled: true}}\nhttp: {addr: %q, debug: {addr: %q}}\ncluster: {datadir: %q}\n",
+	config := fmt.Sprintf("version: 0.1\nlog: {level: error, accesslog: {disabled: true}}\nhttp: {addr: %q, debug: {addr: %q}}\n"+
+		"cluster: {datadir: %q}\n",
 		addrs[registryListener], addrs[debugListener], filepath.Join(dir, "data"))
 	if settings["console.enabled"] == honoured {
 		config += "console: {enabled: true}\n"

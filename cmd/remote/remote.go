@@ -105,7 +105,9 @@ func parse(registry string) (*url.URL, error) {
 	}
 	u, err := url.Parse(strings.TrimSuffix(registry, "/"))
 	switch {
-	case err != nil, u.Hostname() == "", *u != url.URL{Scheme: u.Scheme, Host: u.Host}, !slices.Contains([]string{"", "http", "https"}, u.Scheme):
+	case err != nil, u.Hostname() == "",
+		*u != url.URL{Scheme: u.Scheme, Host: u.Host},
+		!slices.Contains([]string{"", "http", "https"}, u.Scheme):
 		return nil, errors.New("expected HOST or HOST:PORT, as docker login takes it") // do not quote a possible password
 	case u.Scheme == "http" && !Loopback(u):
 		return nil, errPlain
@@ -113,7 +115,8 @@ func parse(registry string) (*url.URL, error) {
 	return u, nil
 }
 
-var errPlain = errors.New("passwords are sent over plain HTTP only to loopback addresses: use the registry's https address, or a node's admin socket")
+var errPlain = errors.New("passwords are sent over plain HTTP only to loopback addresses: " +
+	"use the registry's https address, or a node's admin socket")
 
 // Loopback reports whether the host of u is localhost or a loopback address.
 func Loopback(u *url.URL) bool {
@@ -184,7 +187,8 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	res, err := c.Send(r)
 	if err == nil && res.StatusCode == http.StatusNotFound && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/json") {
 		return nil, errors.Join(fmt.Errorf("%s does not offer the admin API to you: admin.allow on its nodes must include your address, "+
-			"a load balancer must forward that address with the PROXY protocol, and the nodes' release must support this command", c.base.Host), res.Body.Close())
+			"a load balancer must forward that address with the PROXY protocol, and the nodes' release must support this command",
+			c.base.Host), res.Body.Close())
 	}
 	return res, err
 }
@@ -201,7 +205,8 @@ func (c *Client) Send(r *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case res.StatusCode/100 == 3:
-		err = fmt.Errorf("%s redirects to %.200q, but credentials are not sent to another host: specify that host directly", c.base.Host, res.Header.Get("Location"))
+		err = fmt.Errorf("%s redirects to %.200q, but credentials are not sent to another host: specify that host directly",
+			c.base.Host, res.Header.Get("Location"))
 	default:
 		return res, nil
 	}

@@ -102,7 +102,8 @@ func (c versionChecker) probe(r *http.Request, options []compat.Option) error {
 		return probeError(res)
 	}
 	if names := unsupported(res, options); names != "" {
-		return connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("the node's release does not support %s: %s", names, upgradeAdvice))
+		return connect.NewError(connect.CodeFailedPrecondition,
+			fmt.Errorf("the node's release does not support %s: %s", names, upgradeAdvice))
 	}
 	return nil
 }

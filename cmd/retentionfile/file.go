@@ -130,7 +130,8 @@ func (r *reader) add(n *yaml.Node, rule *metav1.RetentionRule) {
 
 // rule parses a rule. It skips the keys in extra.
 func (r *reader) rule(n *yaml.Node, extra ...string) *metav1.RetentionRule {
-	s := r.Section("rules", n, append([]string{"name", "repositories", "except_repositories", "tags", "except_tags", "keep", "delete", "delete_replaced"}, extra...)...)
+	knownKeys := []string{"name", "repositories", "except_repositories", "tags", "except_tags", "keep", "delete", "delete_replaced"}
+	s := r.Section("rules", n, append(knownKeys, extra...)...)
 	rule := &metav1.RetentionRule{
 		Name:               r.Word(s, "name"),
 		Repositories:       r.Patterns(s, "repositories", policy.CheckPattern),

@@ -60,7 +60,8 @@ func fieldsOf(r *metav1.RetentionRule) (f fields) {
 	f.add(r != nil && r.DeleteAfter != nil && r.GetDeleteAfter() == 0, "delete", yamlfile.Word("now"))
 	f.add(r.GetDeleteAfter() > 0, "delete", fields{yamlfile.Word("after"), yamlfile.Duration(r.GetDeleteAfter())}.node(yaml.FlowStyle))
 	f.add(r != nil && r.DeleteReplaced != nil && r.GetDeleteReplaced() == 0, "delete_replaced", yamlfile.Word("now"))
-	f.add(r.GetDeleteReplaced() > 0, "delete_replaced", fields{yamlfile.Word("after"), yamlfile.Duration(r.GetDeleteReplaced())}.node(yaml.FlowStyle))
+	replaced := fields{yamlfile.Word("after"), yamlfile.Duration(r.GetDeleteReplaced())}.node(yaml.FlowStyle)
+	f.add(r.GetDeleteReplaced() > 0, "delete_replaced", replaced)
 	return f
 }
 

@@ -47,7 +47,11 @@ func (f *File) Onto(current *metav1.RetentionPolicy, maySchedule bool) (*metav1.
 		m := importedName.FindStringSubmatch(r.GetName())
 		return m != nil && m[1] == f.Project
 	})
-	next := &metav1.RetentionPolicy{Schedule: current.GetSchedule(), ApproveAbove: current.GetApproveAbove(), Rules: slices.Concat(others, f.Policy.GetRules())}
+	next := &metav1.RetentionPolicy{
+		Schedule:     current.GetSchedule(),
+		ApproveAbove: current.GetApproveAbove(),
+		Rules:        slices.Concat(others, f.Policy.GetRules()),
+	}
 	if maySchedule && len(others) == 0 {
 		next.Schedule = cmp.Or(current.GetSchedule(), f.Policy.GetSchedule())
 	}
@@ -57,7 +61,8 @@ func (f *File) Onto(current *metav1.RetentionPolicy, maySchedule bool) (*metav1.
 			cmp.Or(next.GetSchedule(), "none"), cmp.Or(f.Policy.GetSchedule(), "none")))
 	}
 	for _, r := range others {
-		if r.DeleteAfter != nil && slices.ContainsFunc(r.GetRepositories(), func(p string) bool { return p == policy.Everything || strings.HasPrefix(p, f.Project+"/") }) {
+		coversProject := func(p string) bool { return p == policy.Everything || strings.HasPrefix(p, f.Project+"/") }
+		if r.DeleteAfter != nil && slices.ContainsFunc(r.GetRepositories(), coversProject) {
 			warnings = append(warnings, fmt.Sprintf("rule %s is kept, and may delete tags in %s that Harbor keeps", r.GetName(), f.Project))
 		}
 	}
@@ -110,10 +115,16 @@ func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 		r.warn("Harbor's rule %d applies to other projects and was skipped", number)
 		return
 	}
-	rest := &metav1.RetentionRule{Name: fmt.Sprintf("harbor.%s.rest-%d", r.Project, number), Tags: []string{"*"}, DeleteAfter: new(int64(0))}
+	rest := &metav1.RetentionRule{
+		Name:        fmt.Sprintf("harbor.%s.rest-%d", r.Project, number),
+		Tags:        []string{"*"},
+		DeleteAfter: new(int64(0)),
+	}
 	rest.Repositories, rest.ExceptRepositories = r.repositories(scope)
 	keep := &metav1.RetentionRule{
-		Name: fmt.Sprintf("harbor.%s.%d", r.Project, number), Repositories: rest.GetRepositories(), ExceptRepositories: rest.GetExceptRepositories(),
+		Name:               fmt.Sprintf("harbor.%s.%d", r.Project, number),
+		Repositories:       rest.GetRepositories(),
+		ExceptRepositories: rest.GetExceptRepositories(),
 	}
 	keep.Tags, keep.ExceptTags = r.tags(n, s)
 	if r.template(n, s, keep) {
@@ -122,7 +133,9 @@ func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 		r.warn("Harbor's rule %d retains nothing: all tags in its repositories are deleted unless another rule keeps them", number)
 	}
 	if !slices.ContainsFunc(r.Policy.GetRules(), func(o *metav1.RetentionRule) bool {
-		return o.DeleteAfter != nil && slices.Equal(o.GetRepositories(), rest.GetRepositories()) && slices.Equal(o.GetExceptRepositories(), rest.GetExceptRepositories())
+		return o.DeleteAfter != nil &&
+			slices.Equal(o.GetRepositories(), rest.GetRepositories()) &&
+			slices.Equal(o.GetExceptRepositories(), rest.GetExceptRepositories())
 	}) {
 		r.add(n, rest)
 	}
@@ -182,10 +195,14 @@ func (r *reader) warnOfDifferences() {
 	deletes := func(k *metav1.RetentionRule) bool { return k.DeleteAfter != nil }
 	warnIf(func(k *metav1.RetentionRule) bool {
 		return !slices.Contains(k.GetTags(), "*") || len(k.GetExceptTags()) > 0 || k.GetKeepPushed() > 0 || k.GetKeepPulled() > 0
-	}, "may delete more than Harbor: in Harbor, one retained tag keeps all tags of its image; Pontoon keeps the image, but deletes tags that no rule keeps")
+	}, "may delete more than Harbor: in Harbor, one retained tag keeps all tags of its image; "+
+		"Pontoon keeps the image, but deletes tags that no rule keeps")
 	warnIf((*metav1.RetentionRule).GetCountImages,
-		"may delete different images than Harbor: Pontoon dates an image by its newest tag, and orders images copied from other registries by their build date")
+		"may delete different images than Harbor: "+
+			"Pontoon dates an image by its newest tag, and orders images copied from other registries by their build date")
 	warnIf(retention.AsksPulls, "may delete different images than Harbor: only pulls from Pontoon are counted, and a push counts as a pull")
-	warnIf(deletes, "Harbor's immutable tags are not in this file, and are deleted like other tags unless a tag protection has `delete: nobody`")
-	warnIf(deletes, "these rules do not apply to untagged images, regardless of Harbor's policy: use delete_replaced or the gc.untagged setting")
+	warnIf(deletes,
+		"Harbor's immutable tags are not in this file, and are deleted like other tags unless a tag protection has `delete: nobody`")
+	warnIf(deletes,
+		"these rules do not apply to untagged images, regardless of Harbor's policy: use delete_replaced or the gc.untagged setting")
 }

@@ -32,7 +32,7 @@ func ParseTime(text string, zone *time.Location) (time.Time, bool) {
 
 // ParseTimeOrAge parses a time as ParseTime does, a duration before now such as 3d, or the word "now".
 func ParseTimeOrAge(text string, now time.Time, zone *time.Location) (time.Time, bool) {
-	if age, ok := units.ParseDuration(text); ok && age >= 0 || text == "now" {
+	if age, ok := units.ParseDuration(text); (ok && age >= 0) || text == "now" {
 		return now.Add(-time.Duration(age)), true
 	}
 	return ParseTime(text, zone)

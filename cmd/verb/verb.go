@@ -91,7 +91,9 @@ const streamIdleTimeout = 3 * time.Minute
 
 // Receive opens a server stream with call, and passes each message to handle. It fails if the node sends nothing for
 // three minutes.
-func Receive[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, handle func(*Res) error) error {
+func Receive[Req, Res any](
+	ctx context.Context, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, handle func(*Res) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	idle := time.AfterFunc(streamIdleTimeout, cancel)

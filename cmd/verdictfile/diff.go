@@ -56,7 +56,8 @@ func entries(p *metav1.VerdictPolicy) map[string][]string {
 		if kind := m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")); kind != nil {
 			add(entry, true, string(kind.Name()), fmt.Sprintf("content %.6x", meta.SignerID(s)))
 		}
-		subject := cmp.Or(s.GetKeyless().GetSubject(), s.GetKeyless().GetSubjectPattern(), s.GetCertificate().GetSubject(), s.GetCertificate().GetSubjectPattern())
+		subject := cmp.Or(s.GetKeyless().GetSubject(), s.GetKeyless().GetSubjectPattern(),
+			s.GetCertificate().GetSubject(), s.GetCertificate().GetSubjectPattern())
 		add(entry, subject != "", "subject", meta.Line(subject, 300))
 		add(entry, true, "repositories", s.GetRepositories()...)
 		add(entry, true, "except", s.GetExcept()...)

@@ -164,14 +164,16 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 		case !known:
 			r.Fail(s[key].Line, key, "got %.80q, expected the name of one of the signers", signer)
 		case q.GetAll() && len(names) > 1:
-			r.Fail(s[key].Line, key, "%s has several trust policy statements, which would all have to pass: select one with the signer's statement key", signer)
+			r.Fail(s[key].Line, key,
+				"%s has several trust policy statements, which would all have to pass: select one with the signer's statement key", signer)
 		}
 	}
 	return q
 }
 
 func (r *reader) gate(n *yaml.Node) *metav1.Gate {
-	s, name := r.entry("gates", n, "repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned", "project_exemptions")
+	s, name := r.entry("gates", n,
+		"repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned", "project_exemptions")
 	repositories := r.repositories(n, s)
 	r.requireKeys(n, s, "severity")
 	g := &metav1.Gate{

@@ -85,7 +85,9 @@ func formatSigner(m mapping, s *metav1.Signer) {
 		m.set("keyless", fields.Node)
 	case *metav1.Signer_Notation:
 		fields.word("statement", kind.Notation.GetStatement())
-		fields.set("trust_stores", sequence(kind.Notation.GetStores(), func(m mapping, store *metav1.TrustStore) { m.text("certificates", store.GetPem()) }))
+		fields.set("trust_stores", sequence(kind.Notation.GetStores(), func(m mapping, store *metav1.TrustStore) {
+			m.text("certificates", store.GetPem())
+		}))
 		m.set("notation", fields.Node)
 	}
 }

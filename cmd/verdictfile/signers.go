@@ -30,7 +30,9 @@ func (r *reader) signer(n *yaml.Node) []*metav1.Signer {
 	kinds := []string{"key", "certificate", "keyless", "notation"}
 	s, name := r.entry("signers", n, append(kinds, "repositories", "except_repositories")...)
 	all := []*metav1.Signer{{
-		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Except: r.Patterns(s, "except_repositories", policy.CheckPattern),
+		Name:         name,
+		Repositories: r.Patterns(s, "repositories", policy.CheckPattern),
+		Except:       r.Patterns(s, "except_repositories", policy.CheckPattern),
 	}}
 	switch kind := r.oneOf(n, s, kinds...); kind {
 	case "key":
@@ -43,7 +45,10 @@ func (r *reader) signer(n *yaml.Node) []*metav1.Signer {
 	case "keyless":
 		c := r.identity(kind, s[kind], "trusted_root", "issuer")
 		all[0].Kind = &metav1.Signer_Keyless{Keyless: &metav1.KeylessSigner{
-			TrustedRoot: r.contents(c, "trusted_root"), Issuer: r.Word(c, "issuer"), Subject: r.Word(c, "subject"), SubjectPattern: r.Word(c, "subject_pattern"),
+			TrustedRoot:    r.contents(c, "trusted_root"),
+			Issuer:         r.Word(c, "issuer"),
+			Subject:        r.Word(c, "subject"),
+			SubjectPattern: r.Word(c, "subject_pattern"),
 		}}
 	case "notation":
 		c := r.Section(kind, s[kind], "trust_policy", "trust_store", "statement", "trust_stores")
@@ -141,8 +146,11 @@ func (r *reader) notation(name string, s yamlfile.Section) []*metav1.Signer {
 	}
 	if s["statement"] == nil {
 		r.warnings = append(r.warnings, notes...)
-	} else if all = slices.DeleteFunc(all, func(signer *metav1.Signer) bool { return signer.GetName() != r.Word(s, "statement") }); len(all) == 0 {
-		r.Unexpected(s["statement"], "statement", "the name of a trust policy statement that verifies signatures")
+	} else {
+		all = slices.DeleteFunc(all, func(signer *metav1.Signer) bool { return signer.GetName() != r.Word(s, "statement") })
+		if len(all) == 0 {
+			r.Unexpected(s["statement"], "statement", "the name of a trust policy statement that verifies signatures")
+		}
 	}
 	for _, signer := range all {
 		statement := strings.Trim(invalidNameChars.ReplaceAllString(strings.ToLower(signer.GetName()), "-"), "-")

@@ -25,8 +25,10 @@ func ParseDocuments(path string, body []byte, kinds ...Kind) (*Reader, []*yaml.N
 	body = bytes.ReplaceAll(body, []byte("\n\ufeff"), []byte("\n")) // each of several concatenated files may have a byte order mark
 	body = joinSurrogates(body)
 	for _, k := range kinds {
-		if at := bytes.LastIndex(append([]byte("\n"), body...), []byte("\n"+k.begin())); at >= 0 && !bytes.Contains(body[at:], []byte(k.end())) {
-			r.Fail(1+bytes.Count(body, []byte("\n")), "", truncatedMessage+". If you have split the file, remove both comments", k.begin(), k.end())
+		at := bytes.LastIndex(append([]byte("\n"), body...), []byte("\n"+k.begin()))
+		if at >= 0 && !bytes.Contains(body[at:], []byte(k.end())) {
+			r.Fail(1+bytes.Count(body, []byte("\n")), "", truncatedMessage+". If you have split the file, remove both comments",
+				k.begin(), k.end())
 			return r, nil
 		}
 	}

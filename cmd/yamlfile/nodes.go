@@ -37,7 +37,8 @@ func (r *Reader) checkMapping(where string, n *yaml.Node) bool {
 			r.Unexpected(key, where, "a name")
 		case first[key.Value] != 0:
 			r.Fail(key.Line, where, "%.80q is a duplicate, first used in line %d", key.Value, first[key.Value])
-		case key.ShortTag() != "!!merge", !slices.ContainsFunc(from, func(m *yaml.Node) bool { return !r.checkMapping("<<", config.Resolve(m)) }):
+		case key.ShortTag() != "!!merge",
+			!slices.ContainsFunc(from, func(m *yaml.Node) bool { return !r.checkMapping("<<", config.Resolve(m)) }):
 			first[key.Value] = key.Line
 			continue
 		}

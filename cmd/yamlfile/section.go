@@ -20,8 +20,10 @@ func (r *Reader) Section(where string, n *yaml.Node, known ...string) Section {
 		case slices.Contains(known, key.Value):
 			out[key.Value] = value
 		case n == r.Root && strings.HasPrefix(key.Value, "x-"):
-		case n.Style == yaml.FlowStyle && Null(value) && value.Value == "" && len(out) > 0 && !strings.Contains(key.Value, ":") && config.Nearest(key.Value, known) == "":
-			r.Unexpected(key, "unknown key", "a key with a value: between { and }, put quotes around a text that contains a comma, and [ ] around a list")
+		case n.Style == yaml.FlowStyle && Null(value) && value.Value == "" && len(out) > 0 &&
+			!strings.Contains(key.Value, ":") && config.Nearest(key.Value, known) == "":
+			r.Unexpected(key, "unknown key",
+				"a key with a value: between { and }, put quotes around a text that contains a comma, and [ ] around a list")
 		default:
 			r.UnknownKey(key, "unknown key", known...)
 		}
@@ -67,7 +69,7 @@ func (r *Reader) Patterns(s Section, key string, check func(string) error) []str
 	if n == nil {
 		return nil
 	}
-	if Null(n) || n.Value == "" && len(n.Content) == 0 {
+	if Null(n) || (n.Value == "" && len(n.Content) == 0) {
 		r.Fail(n.Line, key, "is empty, which is ambiguous: list at least one value")
 		return nil
 	}

@@ -60,7 +60,8 @@ func ruleFields(r *metav1.Rule) []field {
 
 func protectionFields(p *metav1.Protection) []field {
 	return []field{
-		{"name", &p.Name}, {"repositories", &p.Repositories}, {"tags", &p.Tags}, {"except_tags", &p.ExceptTags}, {"move", &p.Move}, {"delete", &p.Delete},
+		{"name", &p.Name}, {"repositories", &p.Repositories}, {"tags", &p.Tags}, {"except_tags", &p.ExceptTags},
+		{"move", &p.Move}, {"delete", &p.Delete},
 	}
 }
 
@@ -70,7 +71,11 @@ func robotFields(r *metav1.Robot) []field {
 
 // Parse parses body. path is used only in messages. The error is a *config.Error with the line of each problem.
 func Parse(path string, body []byte) (*File, error) {
-	p := &parser{File: File{Policy: &metav1.Policy{}}, Reader: Kind.Parse(path, body, expectedSections), lines: map[string][]map[string]int{}}
+	p := &parser{
+		File:   File{Policy: &metav1.Policy{}},
+		Reader: Kind.Parse(path, body, expectedSections),
+		lines:  map[string][]map[string]int{},
+	}
 	if p.Root != nil {
 		p.Pairs("", p.Root, p.parseSection)
 	}
@@ -106,7 +111,8 @@ func (p *parser) parseSection(key, value *yaml.Node) {
 	case !slices.Contains([]string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots}, name):
 		p.Unexpected(key, "unknown key", expectedSections)
 	case yamlfile.Null(value):
-		p.Fail(key.Line, name, "is empty, so the file may be truncated. Omit the section to keep its current entries, or write `%s: []` to remove them all", name)
+		p.Fail(key.Line, name, "is empty, so the file may be truncated. "+
+			"Omit the section to keep its current entries, or write `%s: []` to remove them all", name)
 	case value.Kind != yaml.ScalarNode && len(value.Content) == 0:
 	case name == policy.SectionGroups:
 		p.Pairs(name, value, p.parseGroup)

@@ -24,7 +24,10 @@ func (p *parser) parseTrusts(where string, n *yaml.Node) (out []*metav1.Trust) {
 				t.Issuer = p.Text(where+": issuer", value)
 			case "claims":
 				p.Pairs(where+": claims", value, func(key, value *yaml.Node) {
-					t.Claims = append(t.Claims, &metav1.Claim{Name: key.Value, Values: p.nonEmptyList(fmt.Sprintf("%s: claim %.80q", where, key.Value), key, value)})
+					t.Claims = append(t.Claims, &metav1.Claim{
+						Name:   key.Value,
+						Values: p.nonEmptyList(fmt.Sprintf("%s: claim %.80q", where, key.Value), key, value),
+					})
 				})
 			default:
 				p.UnknownKey(key, where+": unknown key", "issuer", "claims")

@@ -85,7 +85,7 @@ func (t *transfer) download(ctx context.Context, index int) error {
 				peerFailures = maxPeerFailures
 			}
 			t.recordPeerFailure(ctx, s, from, err)
-		case errors.Is(err, errDenied) || !failingSince.IsZero() && time.Since(failingSince) > giveUpAfter:
+		case errors.Is(err, errDenied) || (!failingSince.IsZero() && time.Since(failingSince) > giveUpAfter):
 			return fmt.Errorf("%w: from the registry: %w", blobs.ErrUnavailable, err)
 		default:
 			if failingSince.IsZero() {

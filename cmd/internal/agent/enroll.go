@@ -75,7 +75,12 @@ func (a *Agent) enroll(ctx context.Context) error {
 	}), a.cfg.Registry)
 	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
-	res, err := client.Enroll(ctx, &agentv1.EnrollRequest{Agent: &agentv1.Agent{Id: a.id, Name: a.cfg.Name, Address: a.cfg.Address, Zone: a.cfg.Zone}})
+	res, err := client.Enroll(ctx, &agentv1.EnrollRequest{Agent: &agentv1.Agent{
+		Id:      a.id,
+		Name:    a.cfg.Name,
+		Address: a.cfg.Address,
+		Zone:    a.cfg.Zone,
+	}})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
 		return fmt.Errorf("%s does not accept agents: set agents.enabled on all its nodes", a.cfg.Registry)
 	}

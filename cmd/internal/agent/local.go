@@ -61,7 +61,8 @@ func (a *Agent) serveLayer(w http.ResponseWriter, r *http.Request) {
 	if err == nil || r.Context().Err() != nil {
 		return
 	}
-	a.cfg.Log.WarnContext(r.Context(), "cannot serve a layer; containerd continues at the registry", "digest", layer.Digest, "offset", out.sent, "error", err)
+	a.cfg.Log.WarnContext(r.Context(), "cannot serve a layer; containerd continues at the registry",
+		"digest", layer.Digest, "offset", out.sent, "error", err)
 	if !out.started {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 	}

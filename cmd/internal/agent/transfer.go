@@ -43,9 +43,13 @@ type transfer struct {
 
 // source returns the layer of a ticket as the cache's source.
 func (a *Agent) source(layer grant.Layer, ticket string) blobs.Layer {
-	return blobs.Layer{Digest: layer.Digest, Size: layer.Size, Open: func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
-		return a.openReader(ctx, layer, ticket, offset, length)
-	}}
+	return blobs.Layer{
+		Digest: layer.Digest,
+		Size:   layer.Size,
+		Open: func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+			return a.openReader(ctx, layer, ticket, offset, length)
+		},
+	}
 }
 
 // openReader returns a reader of the layer's download, and starts the download if there is none.
@@ -59,7 +63,14 @@ func (a *Agent) openReader(ctx context.Context, layer grant.Layer, ticket string
 	}
 	isNew := t == nil
 	if isNew {
-		t = &transfer{a: a, layer: layer, ticket: ticket, window: newWindow(layer, first), closed: make(chan struct{}), announceNow: make(chan struct{}, 1)}
+		t = &transfer{
+			a:           a,
+			layer:       layer,
+			ticket:      ticket,
+			window:      newWindow(layer, first),
+			closed:      make(chan struct{}),
+			announceNow: make(chan struct{}, 1),
+		}
 		if cached, _ := a.cache.Has(layer.Digest); cached && first == 0 {
 			t.signatures = make([]byte, layer.Chunks()*grant.SignatureSize)
 		}

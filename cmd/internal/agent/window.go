@@ -163,7 +163,7 @@ func (w *window) needs(replaced, i int64) (needed, byLocal bool) {
 	for c := range w.cursors {
 		if c.at <= replaced && (c.local || c.at%grant.Stripes == i%grant.Stripes) {
 			needed = true
-			byLocal = byLocal || c.local && w.next[(i+1)%grant.Stripes] > replaced+w.size/2
+			byLocal = byLocal || (c.local && w.next[(i+1)%grant.Stripes] > replaced+w.size/2)
 		}
 	}
 	return needed, byLocal

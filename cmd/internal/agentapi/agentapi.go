@@ -72,7 +72,8 @@ type API struct {
 // New returns an API. It starts no goroutines.
 func New(cfg Config) *API {
 	a := &API{cfg: cfg, mux: http.NewServeMux(), trackers: newTrackers(cfg), streams: make(chan struct{}, maxStreams)}
-	_, service := agentv1connect.NewSwarmServiceHandler(swarmService{a}, connect.WithReadMaxBytes(maxRequestBytes), connect.WithCompressMinBytes(maxRequestBytes))
+	_, service := agentv1connect.NewSwarmServiceHandler(swarmService{a},
+		connect.WithReadMaxBytes(maxRequestBytes), connect.WithCompressMinBytes(maxRequestBytes))
 	a.mux.Handle(agentv1connect.SwarmServiceEnrollProcedure, a.requireLogin(service))
 	a.mux.Handle(agentv1connect.SwarmServiceAnnounceProcedure, a.RequireCredential(service))
 	path, holders := agentv1connect.NewHolderServiceHandler(holderService{a}, connect.WithReadMaxBytes(maxRenewBytes))
@@ -93,14 +94,21 @@ func (a *API) Ticket(agentID string, layer grant.Layer) (string, error) {
 }
 
 func (a *API) sign(kind grant.Kind, agentID string, layer grant.Layer) (string, error) {
-	return a.cfg.Signer.Sign(kind, &agentv1.Grant{Agent: &agentv1.Agent{Id: agentID}, Digest: layer.Digest, Size: layer.Size, Issued: time.Now().Unix()})
+	return a.cfg.Signer.Sign(kind, &agentv1.Grant{
+		Agent:  &agentv1.Agent{Id: agentID},
+		Digest: layer.Digest,
+		Size:   layer.Size,
+		Issued: time.Now().Unix(),
+	})
 }
 
 // Redirect returns the URL at which the sender of a blob request gets the layer from its agent, or "" if the node must serve
 // the layer itself. That includes ranges: a container runtime requests one after a transfer from its agent has failed.
 func (a *API) Redirect(r *http.Request, digest string, size int64) string {
 	id, local, ok := grant.ParseRedirectHeader(r.Header.Get(grant.RedirectHeader))
-	if ranges := r.Header.Get("Range"); !ok || size < max(a.cfg.MinSize, 1) || ranges != "" && ranges != "bytes=0-" || a.corrupt.has(digest) {
+	ranges := r.Header.Get("Range")
+	partial := ranges != "" && ranges != "bytes=0-"
+	if !ok || size < max(a.cfg.MinSize, 1) || partial || a.corrupt.has(digest) {
 		return ""
 	}
 	ticket, err := a.Ticket(id, grant.Layer{Digest: digest, Size: size})
@@ -163,7 +171,12 @@ func (s swarmService) Announce(ctx context.Context, req *agentv1.AnnounceRequest
 	if n := len(req.GetProgress().GetStripes()); n != grant.Stripes {
 		return nil, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("got %d stripes, expected %d", n, grant.Stripes))
 	}
-	res, err := s.trackers.track(ctx, &agentv1.TrackRequest{Agent: Caller(ctx), Digest: layer.Digest, Size: layer.Size, Progress: req.GetProgress()})
+	res, err := s.trackers.track(ctx, &agentv1.TrackRequest{
+		Agent:    Caller(ctx),
+		Digest:   layer.Digest,
+		Size:     layer.Size,
+		Progress: req.GetProgress(),
+	})
 	if err != nil {
 		return nil, connect.NewError(connect.CodeUnavailable, err)
 	}

@@ -37,7 +37,8 @@ func (a *API) requireLogin(next http.Handler) http.Handler {
 		case id.Scopes != nil:
 			writeError(w, r, connect.CodeUnauthenticated, errors.New("enrollment requires a secret or an ID token, not a registry token"))
 		case !slices.Contains(a.cfg.Enroll, id.Subject):
-			writeError(w, r, connect.CodePermissionDenied, fmt.Errorf("%s may not enroll agents: add it to the setting agents.enroll", id.Subject))
+			writeError(w, r, connect.CodePermissionDenied,
+				fmt.Errorf("%s may not enroll agents: add it to the setting agents.enroll", id.Subject))
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -65,7 +66,7 @@ func validateAgent(a *agentv1.Agent) error {
 		return errors.New("the agent's ID is malformed")
 	case a.GetName() == "" || !isText(a.GetName()) || !isText(a.GetZone()):
 		return fmt.Errorf("the agent needs a name, and its name and zone must be printable and at most %d bytes long", maxNameBytes)
-	case err != nil || address.Port() == 0 || ip.Zone() != "" || !ip.IsGlobalUnicast() && !ip.IsLoopback():
+	case err != nil || address.Port() == 0 || ip.Zone() != "" || (!ip.IsGlobalUnicast() && !ip.IsLoopback()):
 		return fmt.Errorf("got the address %.60q, expected an IP address and a port that other hosts can reach", a.GetAddress())
 	}
 	return nil

@@ -46,7 +46,8 @@ type holderService struct{ *API }
 func (s holderService) Renew(ctx context.Context, req *agentv1.RenewRequest) (*agentv1.RenewResponse, error) {
 	pending := req.GetLayers()
 	if len(pending) > maxRenewLayers {
-		return nil, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("got %d layers, expected at most %d", len(pending), maxRenewLayers))
+		return nil, connect.NewError(connect.CodeInvalidArgument,
+			fmt.Errorf("got %d layers, expected at most %d", len(pending), maxRenewLayers))
 	}
 	out := &agentv1.RenewResponse{}
 	self, others := s.cfg.Nodes(ctx)

@@ -97,7 +97,8 @@ func (h Host) readConfig() containerdConfig {
 func (h Host) isCertsDir(root string) bool {
 	a, errA := os.Stat(root)
 	b, errB := os.Stat(h.CertsDir)
-	return strings.HasSuffix(filepath.Clean(h.CertsDir), filepath.Clean(root)) || errA == nil && errB == nil && os.SameFile(a, b)
+	sameDirectory := errA == nil && errB == nil && os.SameFile(a, b)
+	return strings.HasSuffix(filepath.Clean(h.CertsDir), filepath.Clean(root)) || sameDirectory
 }
 
 // HasContainerd2 reports whether containerd's configuration has a version that containerd 1 rejects.

@@ -106,7 +106,7 @@ func (h Host) Install() error { return errors.Join(h.edit(true), h.editMirrors()
 
 func (h Host) edit(add bool) error {
 	f, err := h.activeFolder()
-	if err != nil || !add && !f.marked {
+	if err != nil || (!add && !f.marked) {
 		return err
 	}
 	return h.writeEntry(f)
@@ -159,7 +159,8 @@ func (h Host) CheckEntry() error {
 		}
 	}
 	if !slices.ContainsFunc(settings.hosts, h.isAgent) {
-		return fmt.Errorf("%s is missing or has no entry for this agent: restart the agent, and stop other programs from replacing the file", f.file())
+		return fmt.Errorf("%s is missing or has no entry for this agent: "+
+			"restart the agent, and stop other programs from replacing the file", f.file())
 	}
 	for _, e := range settings.hosts[:slices.IndexFunc(settings.hosts, h.isAgent)] {
 		if e.canPull() {

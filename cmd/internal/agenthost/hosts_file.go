@@ -119,7 +119,8 @@ func (f hostsFile) pullOrder() []endpoint {
 }
 
 func (e endpoint) canPull() bool {
-	return len(e.Capabilities) == 0 || slices.ContainsFunc(e.Capabilities, func(name string) bool { return strings.EqualFold(name, "pull") })
+	isPull := func(name string) bool { return strings.EqualFold(name, "pull") }
+	return len(e.Capabilities) == 0 || slices.ContainsFunc(e.Capabilities, isPull)
 }
 
 // addresses reports whether the URL of e has the given host and port.

@@ -69,7 +69,8 @@ func (h Host) CheckMirrors() (errs []error) {
 		case position > 0:
 			errs = append(errs, fmt.Errorf("%s lists another host before %s: change their order", f.file(), h.url().Host))
 		default:
-			errs = append(errs, fmt.Errorf("%s has no entry for this agent: wait %v, and then see the agent's log", f.file(), refreshInterval))
+			errs = append(errs, fmt.Errorf("%s has no entry for this agent: wait %v, and then see the agent's log",
+				f.file(), refreshInterval))
 		}
 	}
 	return errs

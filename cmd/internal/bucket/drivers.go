@@ -27,7 +27,15 @@ func openS3(ctx context.Context, c Config) (*Bucket, error) {
 
 // OfS3 returns the Bucket for a store that is already open. Its credentials cannot be renewed.
 func OfS3(s *s3.Store) *Bucket {
-	return &Bucket{Driver: s, Archive: s.Archive(), Old: s.Old(), Versioned: s, Copy: withinService(s.Copy), Refusal: s3.Refusal, Denied: s3.Denied}
+	return &Bucket{
+		Driver:    s,
+		Archive:   s.Archive(),
+		Old:       s.Old(),
+		Versioned: s,
+		Copy:      withinService(s.Copy),
+		Refusal:   s3.Refusal,
+		Denied:    s3.Denied,
+	}
 }
 
 func openAzure(ctx context.Context, c Config) (*Bucket, error) {
@@ -55,7 +63,9 @@ func openGCS(ctx context.Context, c Config) (*Bucket, error) {
 }
 
 // withinService adapts a driver's Copy method, which accepts only a source of the same driver.
-func withinService[T Old](copyFrom func(context.Context, T, string, int64, blobs.Name) (string, error)) func(context.Context, Old, string, int64, blobs.Name) (string, error) {
+func withinService[T Old](
+	copyFrom func(context.Context, T, string, int64, blobs.Name) (string, error),
+) func(context.Context, Old, string, int64, blobs.Name) (string, error) {
 	return func(ctx context.Context, from Old, key string, size int64, to blobs.Name) (string, error) {
 		source, ok := from.(T)
 		if !ok {

@@ -31,7 +31,12 @@ func (c Config) credentials() credentials {
 		}
 		return out
 	}
-	return credentials{accessKey: c.S3.AccessKey, secretKey: c.S3.SecretKey, sessionToken: c.S3.SessionToken, external: c.S3.AccessKey == ""}
+	return credentials{
+		accessKey:    c.S3.AccessKey,
+		secretKey:    c.S3.SecretKey,
+		sessionToken: c.S3.SessionToken,
+		external:     c.S3.AccessKey == "",
+	}
 }
 
 // withCredentials returns c with the credentials of from. Another path of the key file needs a restart, because only the first

@@ -140,7 +140,8 @@ func (l *Log) List(ctx context.Context, subject string) (*adminv1.ListDenialsRes
 	case l.lists <- struct{}{}:
 		defer func() { <-l.lists }()
 	default:
-		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is already listing denials for %d requests: try again", maxLists)
+		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
+			"this node is already listing denials for %d requests: try again", maxLists)
 	}
 	nodes, err := l.members(ctx)
 	if err != nil {

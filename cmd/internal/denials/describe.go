@@ -20,14 +20,17 @@ const causeOther = "other"
 
 // advice says what to do about each cause.
 var advice = map[string]string{
-	"login":      "Check the user name and the password or secret, and log in again. Replace a secret that has expired or was revoked.",
-	"permission": "Check the repository name. Ask an admin of the project for a role: viewer to pull, developer to push, maintainer to delete. If the reason names a token's limit, use another token.",
-	"immutable":  "The tag or image is protected. Push under a new tag, or ask an admin of the project to change the protection.",
-	"quota":      "Delete images that are no longer needed, or ask a registry admin to raise the project's quota.",
-	"policy":     "Follow the reason: sign the image with a trusted key, or fix its vulnerabilities. An admin of the project can tell you which policy applies.",
-	"pending":    "The image is still being verified or scanned. Try again in a moment.",
-	"frozen":     "The repository is frozen or the registry is read-only. Try again when that ends.",
-	"proxy":      "This repository is a pull-through cache. Push to another repository. For a pull, ask an admin which images the cache allows.",
+	"login": "Check the user name and the password or secret, and log in again. Replace a secret that has expired or was revoked.",
+	"permission": "Check the repository name. Ask an admin of the project for a role: " +
+		"viewer to pull, developer to push, maintainer to delete. If the reason names a token's limit, use another token.",
+	"immutable": "The tag or image is protected. Push under a new tag, or ask an admin of the project to change the protection.",
+	"quota":     "Delete images that are no longer needed, or ask a registry admin to raise the project's quota.",
+	"policy": "Follow the reason: sign the image with a trusted key, or fix its vulnerabilities. " +
+		"An admin of the project can tell you which policy applies.",
+	"pending": "The image is still being verified or scanned. Try again in a moment.",
+	"frozen":  "The repository is frozen or the registry is read-only. Try again when that ends.",
+	"proxy": "This repository is a pull-through cache. Push to another repository. " +
+		"For a pull, ask an admin which images the cache allows.",
 	"rate_limit": "Too many requests were sent. Wait a minute, and send fewer requests.",
 	causeOther:   "Correct the request as the reason says. If you need help, give the request ID to a registry admin.",
 }
@@ -44,7 +47,9 @@ func describe(r *auditv1.Record, failure *meta.Error) *auditv1.Denial {
 	}
 	cause, status := causeOf(operation, failure), int(r.GetStatus())
 	rejected := status == http.StatusForbidden || status == http.StatusMethodNotAllowed || status == http.StatusRequestEntityTooLarge
-	if status >= http.StatusInternalServerError && cause != "pending" || cause == causeOther && !rejected && (operation != "push" || noun == "blob") {
+	serverError := status >= http.StatusInternalServerError && cause != "pending"
+	routine := cause == causeOther && !rejected && (operation != "push" || noun == "blob")
+	if serverError || routine {
 		return nil
 	}
 	d := &auditv1.Denial{

@@ -37,7 +37,8 @@ func (d Diagnosis) checkAgent(ctx context.Context) findings {
 	}
 	out := ok("agent", "is enrolled at %s, and has served %d layers since its start", host.Registry, status.Served)
 	if !status.Enrolled {
-		out = warning("agent", "is not enrolled at %s, so this host pulls all layers from the registry: %s", host.Registry, status.EnrollError)
+		out = warning("agent", "is not enrolled at %s, so this host pulls all layers from the registry: %s",
+			host.Registry, status.EnrollError)
 	}
 	if status.CacheFailing {
 		out = append(out, warning("agent", "cannot use its cache in %s: its log shows why", d.AgentDataDir)...)

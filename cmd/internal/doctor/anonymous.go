@@ -40,11 +40,13 @@ func diagnoseAnonymous(c config.ProjectsConfig, requiresLogin bool, rules *polic
 	case !requiresLogin:
 		return nil
 	case rules.AnonymousLimit() < wanted:
-		return warning("access", "%s has no effect yet: restart every node with it, and finalize the upgrade if one is in progress", setting)
+		return warning("access", "%s has no effect yet: restart every node with it, and finalize the upgrade if one is in progress",
+			setting)
 	case rules.AnonymousLimit() != policy.AnonymousUnlimited:
 		return ok("access", "pushes require a login")
 	case len(open) > 0:
-		return warning("access", "access rules allow anonymous pushes to %s: %s", strings.Join(open[:min(len(open), maxOpenPatterns)], ", "), advice)
+		return warning("access", "access rules allow anonymous pushes to %s: %s",
+			strings.Join(open[:min(len(open), maxOpenPatterns)], ", "), advice)
 	case rules.OnlyInitial() && !c.Personal && len(c.Creators) == 0: // only the admin socket can add a rule
 		return note("access", "an access rule could allow anonymous pushes: %s", advice)
 	}

@@ -47,7 +47,8 @@ func diagnoseSkew(ahead, uncertainty time.Duration, reference string) findings {
 	if ahead < 0 {
 		direction = "behind"
 	}
-	return newFinding(level, "clock", "is %v %s the clock of %s: synchronize both with NTP (timedatectl set-ntp true)", ahead.Abs().Round(time.Second), direction, reference)
+	return newFinding(level, "clock", "is %v %s the clock of %s: synchronize both with NTP (timedatectl set-ntp true)",
+		ahead.Abs().Round(time.Second), direction, reference)
 }
 
 // diagnoseClocks compares each clock with the median clock, so the same outlier is reported on whichever node the command
@@ -60,7 +61,8 @@ func diagnoseClocks(all []clockOffset) findings {
 	median := all[len(all)/2]
 	out := ok("clock", "the clocks of %d nodes differ by %v", len(all), (all[len(all)-1].ahead - all[0].ahead).Round(time.Millisecond))
 	for _, offset := range all {
-		out = append(out, diagnoseSkew(offset.ahead-median.ahead, offset.uncertainty+median.uncertainty, median.node).forNode(offset.node)...)
+		skew := diagnoseSkew(offset.ahead-median.ahead, offset.uncertainty+median.uncertainty, median.node)
+		out = append(out, skew.forNode(offset.node)...)
 	}
 	return out
 }
@@ -76,5 +78,6 @@ func (t target) checkStoreClock(ctx context.Context) findings {
 	if err != nil {
 		return note("clock", "not compared: the object store did not report its time")
 	}
-	return append(ok("clock", "matches the object store's clock"), diagnoseSkew(-offset.ahead-time.Second, offset.uncertainty+time.Second, "the store")...)
+	skew := diagnoseSkew(-offset.ahead-time.Second, offset.uncertainty+time.Second, "the store")
+	return append(ok("clock", "matches the object store's clock"), skew...)
 }

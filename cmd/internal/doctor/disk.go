@@ -86,7 +86,7 @@ func timeSyncs(dir string) (took []time.Duration, err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	page := make([]byte, 4096)
-	for first := time.Now(); len(took) == 0 || len(took) < syncSamples && time.Since(first) < syncBudget; {
+	for first := time.Now(); len(took) == 0 || (len(took) < syncSamples && time.Since(first) < syncBudget); {
 		began := time.Now()
 		_, err := f.Write(page)
 		if err = errors.Join(err, f.Sync()); err != nil {

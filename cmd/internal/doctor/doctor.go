@@ -109,14 +109,17 @@ func (r nodeResult) findings() findings {
 	case errors.As(r.err, &configErr):
 		return warning("node", "was not contacted, because its socket path comes from the configuration: specify the path with --socket")
 	case r.dialFailed:
-		return problem("node", "%v. If it is a service, see why it stopped with `journalctl -u pontoon`, and start it with `systemctl start pontoon`. "+
-			"To check the other nodes, run this command on their hosts or with --registry", r.err)
+		return problem("node",
+			"%v. If it is a service, see why it stopped with `journalctl -u pontoon`, and start it with `systemctl start pontoon`. "+
+				"To check the other nodes, run this command on their hosts or with --registry", r.err)
 	case r.standby != nil:
 		return diagnoseStandby(r.standby)
 	case r.status == nil:
-		return problem("node", "does not respond on its admin socket (%v): the process is frozen or its disk is hung. Check its log, and restart it", r.err)
+		return problem("node",
+			"does not respond on its admin socket (%v): the process is frozen or its disk is hung. Check its log, and restart it", r.err)
 	case connect.CodeOf(r.err) == connect.CodeUnimplemented:
 		return append(diagnoseStatus(r.status), releaseTooOld(r.status.GetNode().GetRelease())...)
 	}
-	return append(diagnoseStatus(r.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", r.err)...)
+	return append(diagnoseStatus(r.status), warning("node",
+		"cannot run checks now; to check the other nodes, run this command on another host: %v", r.err)...)
 }

@@ -96,6 +96,7 @@ func (all findings) report() *adminv1.ExamineResponse {
 
 func (all findings) contradicts(f *adminv1.Diagnosis) bool {
 	return slices.ContainsFunc(all, func(other *adminv1.Diagnosis) bool {
-		return isWarningOrProblem(other) && other.GetCheck() == f.GetCheck() && (len(f.GetNodes()) == 0 || slices.Equal(other.GetNodes(), f.GetNodes()))
+		return isWarningOrProblem(other) && other.GetCheck() == f.GetCheck() &&
+			(len(f.GetNodes()) == 0 || slices.Equal(other.GetNodes(), f.GetNodes()))
 	})
 }

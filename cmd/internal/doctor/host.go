@@ -33,7 +33,8 @@ func (d Diagnosis) diagnoseHost(ctx context.Context, result nodeResult) findings
 	hostFindings, name, alone := result.findings(), d.Host.Name, false
 	switch {
 	case err != nil:
-		hostFindings = append(hostFindings, problem("config", "could not be read within %v: check for a hung disk or mount (dmesg)", loadTimeout)...)
+		hostFindings = append(hostFindings, problem("config", "could not be read within %v: check for a hung disk or mount (dmesg)",
+			loadTimeout)...)
 	case l.err != nil:
 		hostFindings = append(hostFindings, configProblems(l.err)...)
 	default:
@@ -101,7 +102,10 @@ func checkLimits(c *config.Config) findings {
 func checkOwnPorts(ctx context.Context, c *config.Config) findings {
 	type port struct{ key, addr string }
 	return slices.Concat(parallelMap([]port{
-		{"http.addr", c.HTTP.Addr}, {"http.debug.addr", c.HTTP.DebugAddr}, {"cluster.addr", c.Cluster.Addr}, {"cluster.gossip.addr", c.Cluster.GossipAddr},
+		{"http.addr", c.HTTP.Addr},
+		{"http.debug.addr", c.HTTP.DebugAddr},
+		{"cluster.addr", c.Cluster.Addr},
+		{"cluster.gossip.addr", c.Cluster.GossipAddr},
 	}, func(p port) findings {
 		if p.addr == "" || probeTCP(ctx, p.addr) != "" {
 			return nil
@@ -139,7 +143,7 @@ func resolvePeers(ctx context.Context, entry, listen string) (out []string) {
 	_, ownPort, _ := net.SplitHostPort(listen)
 	for _, ip := range ips {
 		addr := net.JoinHostPort(ip.String(), port)
-		if isSelf := addr == listen || port == ownPort && gossip.IsUnspecified(listen) && isLocalIP(ip); !isSelf {
+		if isSelf := addr == listen || (port == ownPort && gossip.IsUnspecified(listen) && isLocalIP(ip)); !isSelf {
 			out = append(out, addr)
 		}
 	}

@@ -83,7 +83,8 @@ func diagnoseProtection(s *adminv1.GetStatusResponse) (out findings) {
 		if s.GetStore().GetDamagedLayers() > 0 { // the scrub check has the warning
 			level = levelNote
 		}
-		out = append(out, newFinding(level, "protection", "images are lost (%d), including %s: push them again or delete them; see `pontoon status`",
+		out = append(out, newFinding(level, "protection",
+			"images are lost (%d), including %s: push them again or delete them; see `pontoon status`",
 			n, strings.Join(names, ", "))...)
 	}
 	return out

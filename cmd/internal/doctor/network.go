@@ -92,7 +92,8 @@ func (n *Node) checkLink(ctx context.Context, p peer) *checkupv1.Link {
 			return "UDP " + p.gossip.String() + " does not respond, or its responses are blocked"
 		})
 	}
-	l.Closed = slices.DeleteFunc(parallelMap(ports, func(try func() string) string { return try() }), func(s string) bool { return s == "" })
+	results := parallelMap(ports, func(try func() string) string { return try() })
+	l.Closed = slices.DeleteFunc(results, func(s string) bool { return s == "" })
 	if !p.member {
 		l.Answers = !replaced && len(l.Closed) < len(ports)
 	}
@@ -133,7 +134,8 @@ func diagnoseLinks(all []memberResult) (out findings) {
 			}
 			links++
 			for _, closed := range l.GetClosed() {
-				out = append(out, problem("network", "to %s: %s: open the port between these hosts, or correct that node's advertised address",
+				out = append(out, problem("network",
+					"to %s: %s: open the port between these hosts, or correct that node's advertised address",
 					l.GetName(), closed).forNode(memberName(result.member))...)
 			}
 			if len(l.GetClosed()) == 0 && !l.GetAnswers() {

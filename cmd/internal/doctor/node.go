@@ -105,7 +105,8 @@ func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
 	var wg sync.WaitGroup // timeouts are ignored: if these calls hang, so does a check, which reports it
 	wg.Go(func() { out.Shared, _ = runShared(ctx, &n.checker, "shared", n.sharedSettings) })
 	wg.Go(func() { out.Links, _ = runShared(ctx, &n.checker, "links", n.checkLinks) })
-	out.Findings = n.checker.run(ctx, append(t.checks(), check{"node", "the node's state", n.checkHealth}, check{"config", configFiles, n.checkConfig}))
+	checks := append(t.checks(), check{"node", "the node's state", n.checkHealth}, check{"config", configFiles, n.checkConfig})
+	out.Findings = n.checker.run(ctx, checks)
 	wg.Wait()
 	return out
 }
@@ -146,7 +147,8 @@ func (n *Node) checkConfig(ctx context.Context) findings {
 	}
 	var out findings
 	if needRestart := s.NeedRestart(current); len(needRestart) > 0 {
-		out = warning("config", "changed since the node started, and not applied yet: %s: restart the node, or undo the change", strings.Join(needRestart, ", "))
+		out = warning("config", "changed since the node started, and not applied yet: %s: restart the node, or undo the change",
+			strings.Join(needRestart, ", "))
 	}
 	return slices.Concat(out, diagnoseConfig(ctx, current, s.Host))
 }
@@ -158,7 +160,8 @@ func (n *Node) sharedSettings(context.Context) map[string]string {
 		out = first.Shared()
 	}
 	users := n.Users()
-	out["the list of users in auth.htpasswd.path"] = fmt.Sprintf("%d names (sum %.4x)", len(users), sha256.Sum256([]byte(strings.Join(users, ":"))))
+	usersSum := sha256.Sum256([]byte(strings.Join(users, ":")))
+	out["the list of users in auth.htpasswd.path"] = fmt.Sprintf("%d names (sum %.4x)", len(users), usersSum)
 	if t := n.Cluster.Trust(); t != nil {
 		out["cluster.secretfile (see `pontoon cluster trust`)"] = strings.Join(t.SecretIDs(), " and ")
 	}

@@ -11,10 +11,12 @@ import (
 )
 
 // statusWithRetry gets the status, and retries while a member is unreachable. It returns nil if the first request fails.
-func statusWithRetry(ctx context.Context, getStatus func(context.Context) (*adminv1.GetStatusResponse, error)) (s *adminv1.GetStatusResponse) {
+func statusWithRetry(
+	ctx context.Context, getStatus func(context.Context) (*adminv1.GetStatusResponse, error),
+) (s *adminv1.GetStatusResponse) {
 	for range attempts {
 		next, err := getStatus(ctx)
-		if err != nil || s != nil && ctx.Err() != nil { // an interrupted request reports all members as unreachable
+		if err != nil || (s != nil && ctx.Err() != nil) { // an interrupted request reports all members as unreachable
 			break
 		}
 		s = next
@@ -38,14 +40,16 @@ func diagnoseNode(s *adminv1.GetStatusResponse) (out findings) {
 	}
 	for _, c := range n.GetChecks() {
 		switch name := c.GetName(); {
-		case name == "store" && strings.HasPrefix(c.GetDetail(), "no response within"): // the store check has a longer timeout than readiness
+		case name == "store" && strings.HasPrefix(c.GetDetail(), "no response within"):
+			// The store check has a longer timeout than readiness.
 			out = append(out, warning(name, "is slow, %s: %s", c.GetDetail(), storeAdvice)...)
 		case name == "files": // the config check reads these files itself
 		case !c.GetOk():
 			level, check := classify(name)
 			out = append(out, newFinding(level, check, "%s", c.GetDetail())...)
 		case name == "certificate" && n.GetCertificateExpires() != nil:
-			out = append(out, ok(name, "no certificate expires soon; the certificate served to clients is valid until %s", n.GetCertificateExpires().AsTime().Format(time.DateOnly))...)
+			out = append(out, ok(name, "no certificate expires soon; the certificate served to clients is valid until %s",
+				n.GetCertificateExpires().AsTime().Format(time.DateOnly))...)
 		case name == "certificate":
 			out = append(out, ok(name, "no certificate expires soon")...)
 		}
@@ -58,7 +62,8 @@ func diagnoseNode(s *adminv1.GetStatusResponse) (out findings) {
 			"set scrub.enabled to true on all nodes. Once the upgrade is finalized, it then reads every layer in each scrub.interval")...)
 	}
 	if n := s.GetStore().GetDamagedLayers(); n > 0 {
-		out = append(out, warning("scrub", "layers are damaged (%d): see the affected tags with `pontoon storage status`, and push them again", n)...)
+		out = append(out, warning("scrub",
+			"layers are damaged (%d): see the affected tags with `pontoon storage status`, and push them again", n)...)
 	}
 	for _, text := range s.GetScanAdvice() {
 		out = append(out, warning("scan", "%s", text)...)
@@ -95,11 +100,13 @@ func diagnoseQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
 	case voters == 0:
 		return nil // not in a cluster yet; the node reports what it waits for
 	case tolerance < 0:
-		return problem("quorum", "%s cannot reach a majority of the %d voters, so it rejects writes: restart the other nodes, and do not empty any data directory. "+
+		return problem("quorum", "%s cannot reach a majority of the %d voters, so it rejects writes: "+
+			"restart the other nodes, and do not empty any data directory. "+
 			"Only if their disks are lost, see `pontoon cluster recover --help`", s.GetNode().GetName(), voters)
 	case c.GetLeader() == "":
-		return problem("quorum", "there is no leader, so writes are waiting: try again, because an election takes seconds. If this persists, "+
-			"fix the other reported problems")
+		return problem("quorum",
+			"there is no leader, so writes are waiting: try again, because an election takes seconds. If this persists, "+
+				"fix the other reported problems")
 	case voters == 1 && alone:
 		return note("quorum", "a single node tolerates no failure; three nodes tolerate one")
 	case voters < 3:
@@ -120,10 +127,13 @@ func memberDown(m *adminv1.Member, c *adminv1.ClusterStatus) findings {
 	if c.GetFailureTolerance() >= 0 && c.GetLeader() != "" {
 		remove = ". If it is permanently gone, run `pontoon cluster remove " + m.GetId() + "`"
 	}
-	return problem("node", "does not respond (%s): start it or open its ports. If it is running, it may have lost its data and started as a new, empty node "+
-		"at that address. For details, run `pontoon doctor` on its host%s", cmp.Or(m.GetProblem(), m.GetAddress()), remove).forNode(memberName(m))
+	return problem("node",
+		"does not respond (%s): start it or open its ports. If it is running, it may have lost its data and started as a new, empty node "+
+			"at that address. For details, run `pontoon doctor` on its host%s",
+		cmp.Or(m.GetProblem(), m.GetAddress()), remove).forNode(memberName(m))
 }
 
 func releaseTooOld(release string) findings {
-	return warning("node", "release %s cannot run these checks: upgrade and restart the node, or run this release's `pontoon doctor` on its host", release)
+	return warning("node",
+		"release %s cannot run these checks: upgrade and restart the node, or run this release's `pontoon doctor` on its host", release)
 }

@@ -136,7 +136,8 @@ func (t target) checkBackupRules(ctx context.Context) (out findings) {
 	settings, _ := t.inspect(ctx, t.backups) // probeBucket reports a bucket that does not respond
 	for _, f := range settings {
 		if f.Grave && f.Name != "uploads" {
-			out = append(out, problem("backup", "the backup bucket has a rule that affects backups as it would affect layers: %s", f.Text)...)
+			out = append(out, problem("backup", "the backup bucket has a rule that affects backups as it would affect layers: %s",
+				f.Text)...)
 		}
 	}
 	return out

@@ -10,7 +10,8 @@ import (
 // checkMarkerLocations checks that the marker locations can be reached. The status of a running node shows whether they have
 // the markers.
 func (t target) checkMarkerLocations(ctx context.Context) findings {
-	return append(t.checkMarkerLocation(ctx, "storage.marker", t.config.Storage.Marker), t.checkMarkerLocation(ctx, "replica.marker", t.config.Replica.Storage.Marker)...)
+	primary := t.checkMarkerLocation(ctx, "storage.marker", t.config.Storage.Marker)
+	return append(primary, t.checkMarkerLocation(ctx, "replica.marker", t.config.Replica.Storage.Marker)...)
 }
 
 func (t target) checkMarkerLocation(ctx context.Context, section string, c *config.StorageConfig) findings {

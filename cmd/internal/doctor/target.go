@@ -72,14 +72,16 @@ func (t target) checkDataDir(ctx context.Context) findings {
 	if err := cluster.HasState(c.DataDir); errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) {
 		return ok("data", "the data directory has the node's identity and log")
 	}
-	advice := "the node joins as a new member if a majority of the other nodes is running. Without a majority, see `pontoon cluster recover --help`. " +
+	advice := "the node joins as a new member if a majority of the other nodes is running. " +
+		"Without a majority, see `pontoon cluster recover --help`. " +
 		"If all disks are lost, see `pontoon snapshot restore --help`"
 	if c.Alone() {
 		advice = "see `pontoon snapshot restore --help`"
 	}
 	if id := t.storeOwner(ctx); id != "" {
-		return problem("data", "%s has no node data, but cluster %s has used the storage: unless this host is new, the data directory was lost. "+
-			"Mount or restore it. Otherwise, %s", c.DataDir, id, advice)
+		return problem("data",
+			"%s has no node data, but cluster %s has used the storage: unless this host is new, the data directory was lost. "+
+				"Mount or restore it. Otherwise, %s", c.DataDir, id, advice)
 	}
 	return warning("data", "%s has no data yet, which is normal until a new node has formed or joined its cluster. "+
 		"If this node has run before, check that its disk is mounted", c.DataDir)

@@ -39,7 +39,9 @@ type preheat struct {
 
 // Preheat downloads an image's large layers to the selected hosts, and passes the progress to send. Failed hosts are not an
 // error; the last message lists them. It authorizes the pull for caller, but not the use of the hosts.
-func (f *Fleet) Preheat(ctx context.Context, caller policy.Identity, req *adminv1.PreheatRequest, send func(*adminv1.PreheatResponse) error) error {
+func (f *Fleet) Preheat(
+	ctx context.Context, caller policy.Identity, req *adminv1.PreheatRequest, send func(*adminv1.PreheatResponse) error,
+) error {
 	if f.cfg.Allowed != nil {
 		if err := f.cfg.Allowed(); err != nil {
 			return err
@@ -84,7 +86,8 @@ func keepAlive(ctx context.Context, send func(*adminv1.PreheatResponse) error, w
 // prepare selects the hosts that match any of the selectors, and pulls the manifests of their platforms.
 func (p *preheat) prepare(ctx context.Context, selectors ...string) error {
 	if _, ok := parsePlatform(p.req.GetPlatform()); !ok && p.req.GetPlatform() != "" {
-		return meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, "platform: got %.80q, expected OS/ARCHITECTURE[/VARIANT], such as linux/amd64", p.req.GetPlatform())
+		return meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED,
+			"platform: got %.80q, expected OS/ARCHITECTURE[/VARIANT], such as linux/amd64", p.req.GetPlatform())
 	}
 	for _, hosts := range selectors {
 		if err := p.addHosts(ctx, hosts); err != nil {
@@ -118,7 +121,12 @@ func (p *preheat) addHosts(ctx context.Context, hosts string) error {
 			if p.byID[a.GetId()] != nil {
 				continue
 			}
-			h := &adminv1.PreheatHost{Id: a.GetId(), Name: a.GetName(), Platform: cmp.Or(p.req.GetPlatform(), a.GetPlatform()), State: StateOffline}
+			h := &adminv1.PreheatHost{
+				Id:       a.GetId(),
+				Name:     a.GetName(),
+				Platform: cmp.Or(p.req.GetPlatform(), a.GetPlatform()),
+				State:    StateOffline,
+			}
 			p.hosts, p.byID[h.GetId()] = append(p.hosts, h), h
 			if a.GetOnline() {
 				group := cmp.Or(p.groups[h.GetPlatform()], &agentv1.FillGroup{})

@@ -24,7 +24,9 @@ func (p *preheat) layersOf(ctx context.Context, image oci.Image, platform string
 		if !image.IsIndex {
 			return image.Layers, "", nil
 		}
-		i := slices.IndexFunc(image.Manifests, func(d ocispec.Descriptor) bool { return d.Platform != nil && normalizePlatform(*d.Platform) == wanted })
+		i := slices.IndexFunc(image.Manifests, func(d ocispec.Descriptor) bool {
+			return d.Platform != nil && normalizePlatform(*d.Platform) == wanted
+		})
 		if i < 0 { // containerd also accepts an entry without a platform
 			i = slices.IndexFunc(image.Manifests, func(d ocispec.Descriptor) bool { return d.Platform == nil })
 		}

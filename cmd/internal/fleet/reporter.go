@@ -56,14 +56,16 @@ type reporter struct {
 func RunReporter(ctx context.Context, cfg ReporterConfig) {
 	r := &reporter{ReporterConfig: cfg, taskFinished: make(chan struct{}, 1)}
 	defer r.running.Wait()
-	client := agentv1connect.NewFleetServiceClient(cfg.Agent.Client(), cfg.Agent.Status().Registry, connect.WithReadMaxBytes(maxReportBytes))
+	client := agentv1connect.NewFleetServiceClient(cfg.Agent.Client(), cfg.Agent.Status().Registry,
+		connect.WithReadMaxBytes(maxReportBytes))
 	for delay, warned := minReportDelay, false; ctx.Err() == nil; {
 		req := r.newReport()
 		callCtx, cancel := context.WithTimeout(ctx, pollTimeout+2*callTimeout)
 		res, err := client.Report(callCtx, req)
 		cancel()
 		if err != nil {
-			if delay == maxReportDelay && !warned && ctx.Err() == nil && cfg.Agent.Status().Enrolled { // the agent logs failed logins itself
+			// The agent logs failed logins itself.
+			if delay == maxReportDelay && !warned && ctx.Err() == nil && cfg.Agent.Status().Enrolled {
 				cfg.Log.WarnContext(ctx, "cannot report to the registry; retrying", "error", err)
 				warned = true
 			}
@@ -87,8 +89,12 @@ func (r *reporter) newReport() *agentv1.ReportRequest {
 	r.mu.Unlock()
 	s := r.Agent.Status() // after the tasks, so that it includes the bytes of the finished tasks
 	status := &adminv1.AgentStatus{
-		Platform: runtime.GOOS + "/" + runtime.GOARCH, Release: r.Version, Labels: r.Labels, CacheBytes: s.CacheBytes, CacheLimit: s.CacheLimit,
-		Traffic: &adminv1.AgentTraffic{FromPeers: s.FromPeers, FromRegistry: s.FromRegistry, FromCache: s.FromCache},
+		Platform:   runtime.GOOS + "/" + runtime.GOARCH,
+		Release:    r.Version,
+		Labels:     r.Labels,
+		CacheBytes: s.CacheBytes,
+		CacheLimit: s.CacheLimit,
+		Traffic:    &adminv1.AgentTraffic{FromPeers: s.FromPeers, FromRegistry: s.FromRegistry, FromCache: s.FromCache},
 	}
 	if r.Problem != nil {
 		status.Problem = r.Problem()
@@ -107,7 +113,9 @@ func (r *reporter) newReport() *agentv1.ReportRequest {
 func (r *reporter) updateTasks(ctx context.Context, reported, assigned []*agentv1.Task) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.tasks = slices.DeleteFunc(r.tasks, func(t *agentv1.Task) bool { return findTask(reported, t.GetPreheat(), t.GetDigest()).GetFinished() })
+	r.tasks = slices.DeleteFunc(r.tasks, func(t *agentv1.Task) bool {
+		return findTask(reported, t.GetPreheat(), t.GetDigest()).GetFinished()
+	})
 	for _, a := range assigned {
 		if len(r.tasks) < maxTasks && findTask(r.tasks, a.GetPreheat(), a.GetDigest()) == nil {
 			t := &agentv1.Task{Preheat: a.GetPreheat(), Digest: a.GetDigest()}

@@ -56,7 +56,8 @@ type polls struct {
 
 // Handler returns the path and the handler of FleetService. It must be placed behind agentapi.API.RequireCredential.
 func (f *Fleet) Handler() (string, http.Handler) {
-	return agentv1connect.NewFleetServiceHandler(fleetService{f}, connect.WithReadMaxBytes(maxReportBytes), connect.WithCompressMinBytes(maxReportBytes))
+	return agentv1connect.NewFleetServiceHandler(fleetService{f},
+		connect.WithReadMaxBytes(maxReportBytes), connect.WithCompressMinBytes(maxReportBytes))
 }
 
 // fleetService implements agentv1connect.FleetServiceHandler.
@@ -77,7 +78,8 @@ func (f *Fleet) report(ctx context.Context, caller *agentv1.Agent, req *agentv1.
 	select {
 	case res, ok := <-p.response:
 		if !ok {
-			return nil, connect.NewError(connect.CodeAborted, errors.New("a newer report has the same agent ID: hosts must not share a key"))
+			return nil, connect.NewError(connect.CodeAborted,
+				errors.New("a newer report has the same agent ID: hosts must not share a key"))
 		}
 		return res, nil
 	case <-time.After(pollTimeout):
@@ -86,7 +88,8 @@ func (f *Fleet) report(ctx context.Context, caller *agentv1.Agent, req *agentv1.
 	case <-ctx.Done():
 	}
 	if !f.polls.remove(p) {
-		return nil, connect.NewError(connect.CodeUnavailable, errors.New("the leader is unavailable, has agents disabled, or has too many agents"))
+		return nil, connect.NewError(connect.CodeUnavailable,
+			errors.New("the leader is unavailable, has agents disabled, or has too many agents"))
 	}
 	return &agentv1.ReportResponse{}, nil
 }
@@ -174,16 +177,25 @@ func cleanReport(req *agentv1.ReportRequest) *agentv1.ReportRequest {
 	count := func(n int64) int64 { return min(max(n, 0), maxCount) }
 	in, traffic := req.GetStatus(), req.GetStatus().GetTraffic()
 	s := &adminv1.AgentStatus{
-		Platform: cleanText(in.GetPlatform(), maxWordBytes), Release: cleanText(in.GetRelease(), maxWordBytes), Problem: cleanText(in.GetProblem(), maxTextBytes),
-		CacheBytes: count(in.GetCacheBytes()), CacheLimit: count(in.GetCacheLimit()), Labels: map[string]string{},
-		Traffic: &adminv1.AgentTraffic{FromPeers: count(traffic.GetFromPeers()), FromRegistry: count(traffic.GetFromRegistry()), FromCache: count(traffic.GetFromCache())},
+		Platform:   cleanText(in.GetPlatform(), maxWordBytes),
+		Release:    cleanText(in.GetRelease(), maxWordBytes),
+		Problem:    cleanText(in.GetProblem(), maxTextBytes),
+		CacheBytes: count(in.GetCacheBytes()),
+		CacheLimit: count(in.GetCacheLimit()),
+		Labels:     map[string]string{},
+		Traffic: &adminv1.AgentTraffic{
+			FromPeers:    count(traffic.GetFromPeers()),
+			FromRegistry: count(traffic.GetFromRegistry()),
+			FromCache:    count(traffic.GetFromCache()),
+		},
 	}
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(in.GetLabels())) {
 		value := in.GetLabels()[key]
 		size += len(key) + len(value)
 		if size > maxLabelBytes || len(s.GetLabels()) == maxLabels {
-			s.Problem = cmp.Or(s.GetProblem(), fmt.Sprintf("some labels are ignored: the limits are %d labels and %d bytes", maxLabels, maxLabelBytes))
+			s.Problem = cmp.Or(s.GetProblem(), fmt.Sprintf("some labels are ignored: the limits are %d labels and %d bytes",
+				maxLabels, maxLabelBytes))
 			break
 		}
 		s.Labels[cleanText(key, len(key))] = cleanText(value, len(value))
@@ -191,8 +203,12 @@ func cleanReport(req *agentv1.ReportRequest) *agentv1.ReportRequest {
 	out := &agentv1.ReportRequest{Status: s}
 	for _, t := range req.GetTasks()[:min(len(req.GetTasks()), maxTasks)] {
 		out.Tasks = append(out.Tasks, &agentv1.Task{
-			Preheat: cleanText(t.GetPreheat(), maxWordBytes), Digest: cleanText(t.GetDigest(), maxTextBytes), DoneBytes: count(t.GetDoneBytes()),
-			Finished: t.GetFinished(), Error: cleanText(t.GetError(), maxTextBytes), Permanent: t.GetPermanent(),
+			Preheat:   cleanText(t.GetPreheat(), maxWordBytes),
+			Digest:    cleanText(t.GetDigest(), maxTextBytes),
+			DoneBytes: count(t.GetDoneBytes()),
+			Finished:  t.GetFinished(),
+			Error:     cleanText(t.GetError(), maxTextBytes),
+			Permanent: t.GetPermanent(),
 		})
 	}
 	return out

@@ -113,7 +113,9 @@ func (r *roster) expire() {
 	}
 	maps.DeleteFunc(r.hosts, func(_ string, h *host) bool {
 		silence := now.Sub(h.seen)
-		return silence > forgetAfter || full && !h.isOnline(now) || silence > replacedAfter && reporting[h.report.GetStatus().GetName()]
+		evicted := full && !h.isOnline(now)
+		replaced := silence > replacedAfter && reporting[h.report.GetStatus().GetName()]
+		return silence > forgetAfter || evicted || replaced
 	})
 	r.fills = slices.DeleteFunc(r.fills, func(f *fill) bool { return now.Sub(f.renewed) > fillLease })
 }
@@ -235,7 +237,14 @@ func (f *Fleet) Stats() metrics.FleetStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return metrics.FleetStats{
-		Online: int(sum.GetOnline()), Offline: int(sum.GetOffline()), Problems: int(sum.GetProblems()), Preheating: len(r.fills),
-		FromPeers: r.fromPeers, FromRegistry: r.fromRegistry, FromCache: r.fromCache, Succeeded: f.succeeded.Load(), Failed: f.failed.Load(),
+		Online:       int(sum.GetOnline()),
+		Offline:      int(sum.GetOffline()),
+		Problems:     int(sum.GetProblems()),
+		Preheating:   len(r.fills),
+		FromPeers:    r.fromPeers,
+		FromRegistry: r.fromRegistry,
+		FromCache:    r.fromCache,
+		Succeeded:    f.succeeded.Load(),
+		Failed:       f.failed.Load(),
 	}
 }

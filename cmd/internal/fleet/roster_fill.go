@@ -90,7 +90,8 @@ func (r *roster) Fill(_ context.Context, req *agentv1.FillRequest) (*agentv1.Fil
 				f.hosts[id] = p
 			}
 			// A new leader waits for the agents that it does not have yet.
-			if lost := h != nil && !h.isOnline(now) || h == nil && now.Sub(f.started) > offlineAfter; lost && !p.isFinished() {
+			lost := (h != nil && !h.isOnline(now)) || (h == nil && now.Sub(f.started) > offlineAfter)
+			if lost && !p.isFinished() {
 				p.queued, p.active, p.problem = nil, nil, "the agent went offline"
 			}
 			if h != nil { // only one of the hosts that share a key gets each layer
@@ -114,7 +115,8 @@ func newHostFill(h *host, layers []*agentv1.FillLayer) *hostFill {
 		}
 	}
 	if size > limit {
-		return &hostFill{problem: fmt.Sprintf("the image needs %s, but the agent's cache holds %s: raise --cache-size or free disk space", units.Bytes(size), units.Bytes(limit))}
+		return &hostFill{problem: fmt.Sprintf("the image needs %s, but the agent's cache holds %s: raise --cache-size or free disk space",
+			units.Bytes(size), units.Bytes(limit))}
 	}
 	return &hostFill{queued: layers}
 }

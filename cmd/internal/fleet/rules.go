@@ -145,7 +145,8 @@ func cursorAt(v *meta.View, t time.Time) (_ meta.EventCursor, err error) {
 func (r *ruleRunner) enqueue(ctx context.Context, p push) {
 	r.queue = append(slices.DeleteFunc(r.queue, p.hasSameTag), p)
 	if len(r.queue) > maxQueuedPushes {
-		r.cfg.Log.WarnContext(ctx, "a rule did not preheat an image, because too many are waiting", "repository", r.queue[0].repository, "tag", r.queue[0].tag)
+		r.cfg.Log.WarnContext(ctx, "a rule did not preheat an image, because too many are waiting",
+			"repository", r.queue[0].repository, "tag", r.queue[0].tag)
 		r.failed.Add(1)
 		reportResult(ctx, r.queue[0], errors.New("too many images are waiting"))
 		r.queue = slices.Delete(r.queue, 0, 1)
@@ -159,7 +160,8 @@ func (f *Fleet) attempt(leading context.Context, tag push) *push {
 	caller := policy.Identity{Name: "system:preheat", Method: "system"}
 	p := f.newPreheat(caller, &adminv1.PreheatRequest{Repository: tag.repository, Tag: tag.tag})
 	err := p.prepare(ctx, tag.selectors...)
-	if leading.Err() != nil || meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && len(p.groups) > 0 && p.digest == "" { // the tag was deleted
+	tagDeleted := meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && len(p.groups) > 0 && p.digest == ""
+	if leading.Err() != nil || tagDeleted {
 		return nil
 	}
 	if age := time.Since(tag.pushed); err != nil && age < ruleWindow {
@@ -167,8 +169,14 @@ func (f *Fleet) attempt(leading context.Context, tag push) *push {
 		return &tag
 	}
 	record := &auditv1.Record{
-		Action: "image.preheat", Outcome: "accepted", User: caller.Name, Method: caller.Method,
-		Repository: tag.repository, Tags: []string{tag.tag}, Digest: p.digest, Subject: "agents.rules hosts: " + strings.Join(tag.selectors, " or "),
+		Action:     "image.preheat",
+		Outcome:    "accepted",
+		User:       caller.Name,
+		Method:     caller.Method,
+		Repository: tag.repository,
+		Tags:       []string{tag.tag},
+		Digest:     p.digest,
+		Subject:    "agents.rules hosts: " + strings.Join(tag.selectors, " or "),
 	}
 	if err != nil {
 		record.Outcome = "failed"

@@ -149,7 +149,9 @@ func (imp Importer) FromLayout(ctx context.Context, path, as string, stdin io.Re
 	}
 	c, tagged := layout.Config{Path: path, Stdin: stdin}, false
 	c.Repository, c.Tag, tagged = strings.Cut(as, ":")
-	if as != "" && meta.ParseRepository(c.Repository) != nil || tagged && meta.ParseTag(c.Tag) != nil {
+	invalidName := as != "" && meta.ParseRepository(c.Repository) != nil
+	invalidTag := tagged && meta.ParseTag(c.Tag) != nil
+	if invalidName || invalidTag {
 		return invalidf("--as: got %q, expected NAME or NAME:TAG, the name in lower case and without a registry", as)
 	}
 	target, err := imp.openTarget(ctx) // fail early: unpacking an archive may take long

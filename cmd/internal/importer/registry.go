@@ -58,7 +58,8 @@ func (r *registry) Ping(ctx context.Context) error { return r.client.Ping(ctx) }
 func (r *registry) Repositories(ctx context.Context) ([]string, error) {
 	all, err := sorted(r.client.Catalog(ctx))
 	if err = r.adviseLogin(ctx, err); err != nil && !transfer.Passing(err) {
-		err = fmt.Errorf("%w. Many registries have no catalog, or restrict it to admins: list the repositories by name, without patterns", err)
+		err = fmt.Errorf("%w. Many registries have no catalog, or restrict it to admins: list the repositories by name, without patterns",
+			err)
 	}
 	return all, err
 }
@@ -109,7 +110,8 @@ func (imp Importer) openSource(ctx context.Context, address, caFile string) (*re
 	}
 	hasScheme := strings.Contains(address, "://")
 	if !hasScheme && u.Path != "" && !strings.HasPrefix(u.Path, "/v2/") {
-		return nil, invalidf("SOURCE contains a path: pass images as separate arguments, as in `%s %s`, or add https:// if the registry is served under a path",
+		return nil, invalidf("SOURCE contains a path: "+
+			"pass images as separate arguments, as in `%s %s`, or add https:// if the registry is served under a path",
 			u.Host, u.Path[1:])
 	}
 	c := reach.Config{Registry: u.Host, CA: caFile, CertDirs: imp.Registry.CertDirs}
@@ -166,7 +168,9 @@ func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 		if err != nil {
 			return nil, invalidf("--registry: %w", err)
 		}
-		if r, err = newRegistry(remote.Config{URL: client.URL(), Login: storedLogin(client.Host())}, client.Transport(connections(imp.Parallel))); err != nil {
+		remoteConfig := remote.Config{URL: client.URL(), Login: storedLogin(client.Host())}
+		r, err = newRegistry(remoteConfig, client.Transport(connections(imp.Parallel)))
+		if err != nil {
 			return nil, err
 		}
 		return r, r.checkReachable(r.client.CheckLogin(ctx), "--registry-ca", "run this on a node, without --registry")
@@ -176,7 +180,11 @@ func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 		return nil, err
 	}
 	// Use HTTP/2 over one connection, because the socket allows few connections and other commands must still get one.
-	t := &http.Transport{Protocols: new(http.Protocols), MaxConnsPerHost: 1, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }}
+	t := &http.Transport{
+		Protocols:       new(http.Protocols),
+		MaxConnsPerHost: 1,
+		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+	}
 	t.Protocols.SetUnencryptedHTTP2(true)
 	if r, err = newRegistry(remote.Config{URL: "http://pontoon"}, t); err != nil {
 		return nil, err
@@ -184,7 +192,8 @@ func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 	if err := r.Ping(ctx); err != nil {
 		r.close()
 		return nil, connect.NewError(connect.CodeUnavailable,
-			fmt.Errorf("the node does not accept images on its admin socket: it is starting or stopping, or runs an earlier release that requires --registry (%w)", err))
+			fmt.Errorf("the node does not accept images on its admin socket: "+
+				"it is starting or stopping, or runs an earlier release that requires --registry (%w)", err))
 	}
 	return r, nil
 }
@@ -201,7 +210,8 @@ func (r *registry) checkReachable(err error, caFlag, noTLSAdvice string) error {
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("%s does not use TLS: %s", r.client.Host(), noTLSAdvice)
 	case errors.Is(err, remote.ErrDenied):
-		return fmt.Errorf("%w: the credentials are missing or wrong; run `docker login %s` as the user who runs this command", err, r.client.Host())
+		return fmt.Errorf("%w: the credentials are missing or wrong; run `docker login %s` as the user who runs this command",
+			err, r.client.Host())
 	case transfer.Passing(err):
 		return connect.NewError(connect.CodeUnavailable, err)
 	}

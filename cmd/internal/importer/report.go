@@ -72,11 +72,13 @@ type outcome struct {
 func outcomes() []outcome {
 	return []outcome{
 		{kindFailed, connect.CodeUnknown, "failed"},
-		{kindIncomplete, connect.CodeUnknown, "incomplete at the source (to accept an index with missing platforms, set validation.manifests.sparse.indexes; " +
-			"or export a complete image with `docker save --platform`)"},
+		{kindIncomplete, connect.CodeUnknown,
+			"incomplete at the source (to accept an index with missing platforms, set validation.manifests.sparse.indexes; " +
+				"or export a complete image with `docker save --platform`)"},
 		{kindUnavailable, connect.CodeUnavailable, "unavailable (run this again)"},
 		{kindMissing, connect.CodeNotFound, "not found at the source"},
-		{kindChanged, connect.CodeAborted, "changed during the import (run this again, with --overwrite for tags that were moved at the source)"},
+		{kindChanged, connect.CodeAborted,
+			"changed during the import (run this again, with --overwrite for tags that were moved at the source)"},
 		{kindDiffers, connect.CodeAborted, "left unchanged in this registry (use --overwrite to replace them)"},
 	}
 }
@@ -120,7 +122,15 @@ type report struct {
 }
 
 func newReport(imp Importer) *report {
-	r := &report{showJSON: imp.ShowJSON, out: imp.Stdout, err: imp.Stderr, show: imp.ShowProgress, clear: imp.ClearProgress, reported: map[string]bool{}, phase: "copying"}
+	r := &report{
+		showJSON: imp.ShowJSON,
+		out:      imp.Stdout,
+		err:      imp.Stderr,
+		show:     imp.ShowProgress,
+		clear:    imp.ClearProgress,
+		reported: map[string]bool{},
+		phase:    "copying",
+	}
 	r.summary = summary{DryRun: imp.DryRun, Problems: []issue{}, Notes: []issue{}}
 	if imp.ShowJSON != nil {
 		r.out, r.err = io.Discard, io.Discard
@@ -165,7 +175,10 @@ func (r *report) startRepository(n, of int) {
 func (r *report) copied(im transfer.Image, result transfer.Result, err error) {
 	r.update(func() {
 		r.Images++
-		r.Manifests, r.Blobs, r.Mounted, r.Bytes = r.Manifests+result.Manifests, r.Blobs+result.Blobs, r.Mounted+result.Mounted, r.Bytes+result.Bytes
+		r.Manifests += result.Manifests
+		r.Blobs += result.Blobs
+		r.Mounted += result.Mounted
+		r.Bytes += result.Bytes
 		if err != nil {
 			return
 		}
@@ -252,7 +265,8 @@ func (r *report) finalError(cause error) error {
 	case errors.Is(cause, context.Canceled):
 		return errors.New("the import was interrupted: run it again to continue")
 	case transfer.Passing(cause):
-		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s. Run the import again to continue; --retry-timeout sets how long it retries", sanitize(cause.Error())))
+		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s. Run the import again to continue; "+
+			"--retry-timeout sets how long it retries", sanitize(cause.Error())))
 	case cause != nil:
 		return errors.New(sanitize(cause.Error()))
 	}

@@ -188,7 +188,8 @@ func (r *run) repositories(ctx context.Context) (all []string, err error) {
 	}
 	slices.Sort(all)
 	return slices.DeleteFunc(slices.Compact(all), func(name string) bool {
-		return len(covering(r.wanted, name)) == 0 || slices.ContainsFunc(covering(r.excluded, name), func(s selector) bool { return s.tag == "" })
+		hasNoTag := func(s selector) bool { return s.tag == "" }
+		return len(covering(r.wanted, name)) == 0 || slices.ContainsFunc(covering(r.excluded, name), hasNoTag)
 	}), err
 }
 
@@ -208,7 +209,7 @@ func (r *run) images(ctx context.Context, repository string, matched map[string]
 	add := func(tag string, d meta.Digest) {
 		selected := false
 		for _, s := range wanted {
-			if s.matchesTag(tag) || d != "" && s.digest == d {
+			if s.matchesTag(tag) || (d != "" && s.digest == d) {
 				matched[s.text], selected = true, true
 			}
 		}

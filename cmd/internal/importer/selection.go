@@ -79,7 +79,7 @@ func (s selector) covers(repository string) bool { return policy.Covers([]string
 // matchesTag reports whether the selector matches a tag. A selector without a tag or digest matches every tag, and also
 // "", which stands for an untagged manifest.
 func (s selector) matchesTag(tag string) bool {
-	return s.digest == "" && (s.tag == "" || tag != "" && policy.MatchesTag([]string{s.tag}, tag))
+	return s.digest == "" && (s.tag == "" || (tag != "" && policy.MatchesTag([]string{s.tag}, tag)))
 }
 
 // nameMapping maps repository names at the source to names in the target.
@@ -100,8 +100,9 @@ func parseNameMapping(prefix string, renames []string) (n nameMapping, err error
 	for _, text := range renames {
 		old, next, ok := strings.Cut(text, "=")
 		old, next = bare(old), bare(next)
-		if !ok || old == "" || strings.Contains(old, "*") || next != "" && meta.ParseRepository(next) != nil {
-			return n, fmt.Errorf("--rename: got %q, expected OLD=NEW, where both are repository name prefixes; an empty NEW removes the prefix OLD", text)
+		if !ok || old == "" || strings.Contains(old, "*") || (next != "" && meta.ParseRepository(next) != nil) {
+			return n, fmt.Errorf("--rename: got %q, expected OLD=NEW, where both are repository name prefixes; "+
+				"an empty NEW removes the prefix OLD", text)
 		}
 		if slices.ContainsFunc(n.renames, func(r [2]string) bool { return r[0] == old }) {
 			return n, fmt.Errorf("--rename: got %q twice", old)

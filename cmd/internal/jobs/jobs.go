@@ -47,13 +47,21 @@ func describe(s health.Status, node string) *adminv1.JobHealth {
 	kind := table[s.Name]
 	advice := cmp.Or(kind.advice, readLog)
 	out := &adminv1.JobHealth{
-		Name: s.Name, Description: kind.description, Node: node, Leader: s.Leader, LastSuccess: timestamp(s.LastSuccess), Due: timestamp(s.Due),
+		Name:        s.Name,
+		Description: kind.description,
+		Node:        node,
+		Leader:      s.Leader,
+		LastSuccess: timestamp(s.LastSuccess),
+		Due:         timestamp(s.Due),
 	}
 	for _, p := range s.Problems[:min(len(s.Problems), maxProblems)] {
 		out.Problems = append(out.Problems, &adminv1.JobProblem{Message: oneLine(p.Message), Advice: oneLine(cmp.Or(p.Advice, advice))})
 	}
 	if more := len(s.Problems) - maxProblems; more > 0 {
-		out.Problems = append(out.Problems, &adminv1.JobProblem{Message: fmt.Sprintf("more problems are not listed (%d)", more), Advice: advice})
+		out.Problems = append(out.Problems, &adminv1.JobProblem{
+			Message: fmt.Sprintf("more problems are not listed (%d)", more),
+			Advice:  advice,
+		})
 	}
 	return out
 }

@@ -35,11 +35,12 @@ const (
 // table has a row for every job. A test compares it with the jobs that the server starts.
 var table = map[string]kind{
 	// The cluster.
-	collection:         {"Collects the health of jobs from other nodes", checkMembers, storage},
-	"address-book":     {"Removes former members from the address book", readLog, 0},
-	"clock":            {"Advances the cluster time while there are no writes", readLog, 0},
-	"pause":            {"Records the log position, and reports an outdated cluster", "see `pontoon cluster resume --help`", storage},
-	"reload":           {"Reloads changed secrets and credentials", "restore or correct the file; `pontoon config check` validates it", warns},
+	collection:     {"Collects the health of jobs from other nodes", checkMembers, storage},
+	"address-book": {"Removes former members from the address book", readLog, 0},
+	"clock":        {"Advances the cluster time while there are no writes", readLog, 0},
+	"pause":        {"Records the log position, and reports an outdated cluster", "see `pontoon cluster resume --help`", storage},
+	"reload": {"Reloads changed secrets and credentials",
+		"restore or correct the file; `pontoon config check` validates it", warns},
 	"expiry":           {"Deletes expired locks, uploads and events", readLog, 0},
 	"upgrade":          {"Finalizes upgrades", checkMembers, 0},
 	"voters":           {"Promotes and removes voters", checkMembers, 0},

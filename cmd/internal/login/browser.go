@@ -69,7 +69,8 @@ func browserFlow(ctx context.Context, c *oauth2.Config, port uint16, prompts io.
 		return tokens{}, err
 	}
 	if response.Get("code") == "" {
-		return tokens{}, fmt.Errorf("the identity provider denied the login: %s %s", response.Get("error"), response.Get("error_description"))
+		return tokens{}, fmt.Errorf("the identity provider denied the login: %s %s",
+			response.Get("error"), response.Get("error_description"))
 	}
 	granted, err := c.Exchange(ctx, response.Get("code"), oauth2.VerifierOption(verifier))
 	if err != nil {

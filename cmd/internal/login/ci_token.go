@@ -19,7 +19,8 @@ var compactJWT = regexp.MustCompile(`^e[wy][\w=-]{10,}\.[\w=-]{10,}\.[\w=-]*$`)
 // another secret.
 func readToken(in io.Reader, file string) (string, error) {
 	if compactJWT.MatchString(file) {
-		return "", errors.New("--id-token: expected a file, or - for standard input. Do not pass the token itself: other users can read it in the process list")
+		return "", errors.New("--id-token: expected a file, or - for standard input. " +
+			"Do not pass the token itself: other users can read it in the process list")
 	}
 	if file != "-" {
 		f, err := os.Open(file)
@@ -47,7 +48,8 @@ func readToken(in io.Reader, file string) (string, error) {
 func tokenFromGitHub(ctx context.Context, audience string) (string, error) {
 	address, bearer := os.Getenv("ACTIONS_ID_TOKEN_REQUEST_URL"), os.Getenv("ACTIONS_ID_TOKEN_REQUEST_TOKEN")
 	if address == "" || bearer == "" {
-		return "", errors.New("--audience requires a GitHub Actions job with the permission id-token: write; on other systems, use --id-token")
+		return "", errors.New("--audience requires a GitHub Actions job with the permission id-token: write; " +
+			"on other systems, use --id-token")
 	}
 	u, err := parseSecureURL(address, true)
 	if err != nil {

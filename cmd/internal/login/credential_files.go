@@ -72,7 +72,7 @@ func openCredentialFiles(host string) (files credentialFiles, _ error) {
 			hasOtherLogins = hasOtherLogins || name != host
 		}
 	}
-	if docker == "" || hasOtherLogins && isAbsent(docker) && os.Getenv("DOCKER_CONFIG") == "" {
+	if docker == "" || (hasOtherLogins && isAbsent(docker) && os.Getenv("DOCKER_CONFIG") == "") {
 		return files, nil
 	}
 	f, err := openCredentialFile(docker)

@@ -44,7 +44,7 @@ func (o Options) interactiveToken(ctx context.Context, r Registry, prompts io.Wr
 	c, err := discover(ctx, p, r.Local())
 	switch {
 	case err != nil:
-	case o.Device || o.Port == 0 && browserCommand() == nil && c.Endpoint.DeviceAuthURL != "":
+	case o.Device || (o.Port == 0 && browserCommand() == nil && c.Endpoint.DeviceAuthURL != ""):
 		token, err = deviceFlow(ctx, c, prompts)
 	default:
 		token, err = browserFlow(ctx, c, o.Port, prompts)
@@ -69,13 +69,14 @@ func hasClaims(idToken string, names []string) bool {
 func chooseProvider(providers []auth.Provider, name string) (auth.Provider, error) {
 	var names []string
 	for _, p := range providers {
-		if p.Name == name || name == "" && len(providers) == 1 {
+		if p.Name == name || (name == "" && len(providers) == 1) {
 			return p, nil
 		}
 		names = append(names, p.Name)
 	}
 	if names == nil {
-		return auth.Provider{}, errors.New("the registry has no issuer for interactive login: run `docker login`, or use --id-token in a CI job")
+		return auth.Provider{}, errors.New("the registry has no issuer for interactive login: " +
+			"run `docker login`, or use --id-token in a CI job")
 	}
 	return auth.Provider{}, fmt.Errorf("expected --provider with one of %.500s", Printable(strings.Join(names, ", ")))
 }
@@ -113,7 +114,8 @@ func discover(ctx context.Context, p auth.Provider, local bool) (*oauth2.Config,
 }
 
 func parseSecureURL(text string, local bool) (*url.URL, error) {
-	if u, err := url.Parse(text); err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http" && local && remote.Loopback(u)) {
+	u, err := url.Parse(text)
+	if err == nil && u.Host != "" && (u.Scheme == "https" || (u.Scheme == "http" && local && remote.Loopback(u))) {
 		return u, nil
 	}
 	return nil, fmt.Errorf("got %.200q, expected an https URL", text)
@@ -148,7 +150,8 @@ func getJSON(ctx context.Context, address string, header http.Header, response a
 // deviceFlow returns the tokens from the device authorization flow of RFC 8628.
 func deviceFlow(ctx context.Context, c *oauth2.Config, prompts io.Writer) (tokens, error) {
 	if c.Endpoint.DeviceAuthURL == "" {
-		return tokens{}, errors.New("the provider does not support the device flow: omit --device. Over SSH, forward a port and specify it with --port")
+		return tokens{}, errors.New("the provider does not support the device flow: omit --device. " +
+			"Over SSH, forward a port and specify it with --port")
 	}
 	verifier := oauth2.GenerateVerifier() // RFC 8628 has no PKCE, but Keycloak can require it, and others ignore it
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(verifier)}

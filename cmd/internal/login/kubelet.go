@@ -41,7 +41,8 @@ func RespondToKubelet(in io.Reader, host string) (KubeletResponse, error) {
 		return KubeletResponse{}, err
 	}
 	if r.APIVersion != kubeletAPI || r.Kind != "CredentialProviderRequest" {
-		return KubeletResponse{}, fmt.Errorf("got a %.80q of %.80q, expected a CredentialProviderRequest of %s", r.Kind, r.APIVersion, kubeletAPI)
+		return KubeletResponse{}, fmt.Errorf("got a %.80q of %.80q, expected a CredentialProviderRequest of %s",
+			r.Kind, r.APIVersion, kubeletAPI)
 	}
 	return r.response(host), nil
 }

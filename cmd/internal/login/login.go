@@ -75,7 +75,8 @@ func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts
 		return s, nil, err
 	}
 	if err := o.storeSession(ctx, r, files, s); err != nil {
-		_, _ = r.revoke(ctx, credential{s.Username, s.Password}) // the secret was not stored, so revoke it; if this fails, it expires unused
+		// The secret was not stored, so revoke it; if this fails, it expires unused.
+		_, _ = r.revoke(ctx, credential{s.Username, s.Password})
 		return s, nil, err
 	}
 	return s, files.names(), nil
@@ -101,7 +102,8 @@ func (o Options) storeSession(ctx context.Context, r Registry, files credentialF
 		return fmt.Errorf("--robot: %s does not trust this ID token, which belongs to %s", o.Robot, Printable(s.Subject))
 	}
 	var previous []credential
-	if !strings.HasPrefix(s.Subject, "robot:") { // keep a robot's previous secret valid: another job that shares the file may be pushing with it
+	// Keep a robot's previous secret valid: another job that shares the file may be pushing with it.
+	if !strings.HasPrefix(s.Subject, "robot:") {
 		previous, _ = files.erase(ctx, r.Host()) // if a file cannot be written, the call of store below reports it
 	}
 	err := files.store(ctx, r.Host(), credential{s.Username, s.Password})

@@ -88,7 +88,8 @@ func (r Registry) revoke(ctx context.Context, c credential) (bool, error) {
 		return false, nil
 	}
 	err := r.call(ctx, http.MethodDelete, nil, &c, &struct{}{})
-	if rejected, ok := errors.AsType[*statusError](err); ok && (rejected.status == http.StatusBadRequest || rejected.status == http.StatusUnauthorized) {
+	rejected, ok := errors.AsType[*statusError](err)
+	if ok && (rejected.status == http.StatusBadRequest || rejected.status == http.StatusUnauthorized) {
 		return false, nil
 	}
 	return err == nil, err

@@ -49,13 +49,16 @@ func (f *file) newDocument(root *yaml.Node) *document {
 	default:
 		d.sections = d.r.Section("", root, append(sectionKeys(), "$schema")...)
 		delete(d.sections, "$schema")
-		f.ImplyRobots = f.ImplyRobots || len(d.sections) > 0 && onlyHas(d.sections, policy.SectionGroups, policy.SectionRules, policy.SectionProtect)
+		onlyAccess := len(d.sections) > 0 && onlyHas(d.sections, policy.SectionGroups, policy.SectionRules, policy.SectionProtect)
+		f.ImplyRobots = f.ImplyRobots || onlyAccess
 	}
 	return d
 }
 
 func onlyHas(s yamlfile.Section, keys ...string) bool {
-	return !slices.ContainsFunc(slices.Collect(maps.Keys(s)), func(key string) bool { return !slices.Contains(keys, key) && !strings.HasPrefix(key, "x-") })
+	return !slices.ContainsFunc(slices.Collect(maps.Keys(s)), func(key string) bool {
+		return !slices.Contains(keys, key) && !strings.HasPrefix(key, "x-")
+	})
 }
 
 // isRetentionFile tells a file of retention rules from one of access rules. Both have the key rules.
@@ -63,7 +66,7 @@ func isRetentionFile(top yamlfile.Section) bool {
 	isAccessRule := func(n *yaml.Node) bool { return lineOfKey(n, "who") > 0 || lineOfKey(n, "role") > 0 }
 	rules := top["rules"]
 	return top["schedule"] != nil || top["approve_above"] != nil ||
-		rules != nil && onlyHas(top, "rules") && len(rules.Content) > 0 && !slices.ContainsFunc(rules.Content, isAccessRule)
+		(rules != nil && onlyHas(top, "rules") && len(rules.Content) > 0 && !slices.ContainsFunc(rules.Content, isAccessRule))
 }
 
 // parse parses either the section signers or all other sections.
@@ -80,7 +83,8 @@ func (d *document) parse(signers bool) {
 		case key == policy.SectionGroups:
 			d.r.Pairs(key, n, func(name, members *yaml.Node) {
 				d.add(name, func(e *entry) []*adminv1.Object {
-					return one(name.Value, &adminv1.Object{Spec: &adminv1.Object_Group{Group: accessfile.ParseGroup(e.Reader, name, members)}})
+					group := accessfile.ParseGroup(e.Reader, name, members)
+					return one(name.Value, &adminv1.Object{Spec: &adminv1.Object_Group{Group: group}})
 				})
 			})
 		case key == sectionRetention:
@@ -115,7 +119,8 @@ func (d *document) parseMembers(project, members *yaml.Node) {
 			if strings.Contains(project.Value, "/") {
 				e.Unexpected(project, sectionMembers, "the name of a project")
 			}
-			return one(project.Value+"/"+subject.Value, &adminv1.Object{Spec: &adminv1.Object_Member{Member: &adminv1.MemberSpec{Role: e.Text("role", role)}}})
+			member := &adminv1.MemberSpec{Role: e.Text("role", role)}
+			return one(project.Value+"/"+subject.Value, &adminv1.Object{Spec: &adminv1.Object_Member{Member: member}})
 		})
 	})
 }

@@ -41,7 +41,8 @@ func Export(objects []*adminv1.Object) (*Exported, error) {
 		byKind[kindOf(o)] = append(byKind[kindOf(o)], o)
 	}
 	if len(byKind[0]) > 0 {
-		return nil, errors.New("the registry has settings that this release of the pontoon command does not know: use the release of the nodes")
+		return nil, errors.New("the registry has settings that this release of the pontoon command does not know: " +
+			"use the release of the nodes")
 	}
 	root, out := newMapping(), &Exported{}
 	for _, k := range kinds {

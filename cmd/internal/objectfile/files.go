@@ -72,7 +72,8 @@ func (f *finder) walk(dir string) error {
 	}
 	f.visits += len(entries)
 	if f.visits > maxDirectoryEntries {
-		return fmt.Errorf("%s: found more than %d files: specify a directory that contains only the registry's configuration", dir, maxDirectoryEntries)
+		return fmt.Errorf("%s: found more than %d files: specify a directory that contains only the registry's configuration",
+			dir, maxDirectoryEntries)
 	}
 	origin := f.paths[len(f.paths)-1]
 	if dir != origin && !slices.ContainsFunc(entries, isContent) {

@@ -30,7 +30,10 @@ var kinds = []kind{
 	{metav1.ObjectKind_OBJECT_KIND_MEMBER, "member", sectionMembers, nil, formatMember, nil},
 	{metav1.ObjectKind_OBJECT_KIND_GROUP, "group", policy.SectionGroups, nil, formatGroup, nil},
 	{metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, "access rule", policy.SectionRules, parseAccessRule, formatAccessRule, nil},
-	{metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE, "removal of the access rule", sectionInitial, nil, func(mapping, *adminv1.Object) {}, map[string]string{"removed": sectionInitial}},
+	{
+		metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE, "removal of the access rule", sectionInitial, nil, func(mapping, *adminv1.Object) {},
+		map[string]string{"removed": sectionInitial},
+	},
 	{metav1.ObjectKind_OBJECT_KIND_ROBOT, "robot", policy.SectionRobots, parseRobot, formatRobot, nil},
 	{metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION, "tag protection", policy.SectionProtect, parseProtection, formatProtection, nil},
 	{metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS, "immutable tags", "immutable_tags", parseImmutableTags, formatImmutableTags, nil},
@@ -39,14 +42,24 @@ var kinds = []kind{
 		"keep_always": "keep", "keep_newest": "newest", "keep_last_pulled": "last_pulled", "count_images": "count",
 		"keep_pushed": "pushed", "keep_pulled": "pulled", "delete_after": "delete", "registry_file": "registry_wide",
 	}},
-	{metav1.ObjectKind_OBJECT_KIND_SIGNER, "signer", "signers", parseSigner, formatSigner, map[string]string{"except": "except_repositories"}},
+	{metav1.ObjectKind_OBJECT_KIND_SIGNER, "signer", "signers", parseSigner, formatSigner, map[string]string{
+		"except": "except_repositories",
+	}},
 	{metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE, "signature rule", "require", parseSignatureRule, formatSignatureRule, map[string]string{
 		"signers": "signed_by", "all": "signed_by_all", "refuse_pulls": "pulls",
 	}},
-	{metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE, "vulnerability rule", "gates", parseVulnerabilityRule, formatVulnerabilityRule, map[string]string{
-		"grace_days": "grace", "refuse_pulls": "pulls", "deny_unscanned": "unscanned", "deny_project_exemptions": "project_exemptions",
+	{metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE, "vulnerability rule", "gates",
+		parseVulnerabilityRule, formatVulnerabilityRule, map[string]string{
+			"grace_days":              "grace",
+			"refuse_pulls":            "pulls",
+			"deny_unscanned":          "unscanned",
+			"deny_project_exemptions": "project_exemptions",
+		}},
+	{metav1.ObjectKind_OBJECT_KIND_QUOTA, "quota", "quotas", parseQuota, formatQuota, map[string]string{
+		"name":    "project",
+		"held":    "trash",
+		"unnamed": "unreferenced",
 	}},
-	{metav1.ObjectKind_OBJECT_KIND_QUOTA, "quota", "quotas", parseQuota, formatQuota, map[string]string{"name": "project", "held": "trash", "unnamed": "unreferenced"}},
 	{metav1.ObjectKind_OBJECT_KIND_REMOTE, "remote", "remotes", parseRemote, formatRemote, map[string]string{
 		"requests_per_second": "requests", "bytes_per_second": "bandwidth", "client_certificate": "client_cert",
 	}},

@@ -84,7 +84,8 @@ func parseRobot(e *entry) []*adminv1.Object {
 	}
 	if secret := spec.GetSecret().GetValue(); secret != "" {
 		if owner, _, ok := policy.ParseSecret(secret); !ok || owner != policy.KindRobot {
-			e.Fail(e.keys["secret"].Line, "secret", "is not in the format of a robot's secret: create one with `pontoon robot generate-secret`")
+			e.Fail(e.keys["secret"].Line, "secret",
+				"is not in the format of a robot's secret: create one with `pontoon robot generate-secret`")
 		}
 	}
 	return one(robot.GetName(), &adminv1.Object{Owner: e.list("owner"), Spec: &adminv1.Object_Robot{Robot: spec}})
@@ -105,7 +106,12 @@ func (e *entry) timestamp(key string) *timestamppb.Timestamp {
 
 func formatRobot(m mapping, o *adminv1.Object) {
 	spec := o.GetRobot()
-	m.include(accessfile.FormatRobot(&metav1.Robot{Name: o.GetName(), Description: spec.GetDescription(), From: spec.GetFrom(), Trust: spec.GetTrust()}))
+	m.include(accessfile.FormatRobot(&metav1.Robot{
+		Name:        o.GetName(),
+		Description: spec.GetDescription(),
+		From:        spec.GetFrom(),
+		Trust:       spec.GetTrust(),
+	}))
 	m.word("role", spec.GetRole())
 	m.list("repositories", spec.GetRepositories())
 	m.list("tags", spec.GetTags())

@@ -18,10 +18,19 @@ func parseRemote(e *entry) []*adminv1.Object {
 		"ecr", "aws_region", "aws_role", "aws_external_id", "requests", "bandwidth", "shared")
 	e.require("name", "url")
 	spec := &adminv1.RemoteSpec{
-		Url: e.word("url"), User: e.word("user"), Password: e.secret("password", PlainText),
-		Ca: e.certificates("ca", CACertificates), ClientCertificate: e.certificates("client_cert", PEM), ClientKey: e.secret("client_key", PEM),
-		Ecr: e.flag("ecr"), AwsRegion: e.word("aws_region"), AwsRole: e.word("aws_role"), AwsExternalId: e.secret("aws_external_id", PlainText),
-		RequestsPerSecond: e.requests("requests"), BytesPerSecond: e.bandwidth("bandwidth"), Shared: e.flag("shared"),
+		Url:               e.word("url"),
+		User:              e.word("user"),
+		Password:          e.secret("password", PlainText),
+		Ca:                e.certificates("ca", CACertificates),
+		ClientCertificate: e.certificates("client_cert", PEM),
+		ClientKey:         e.secret("client_key", PEM),
+		Ecr:               e.flag("ecr"),
+		AwsRegion:         e.word("aws_region"),
+		AwsRole:           e.word("aws_role"),
+		AwsExternalId:     e.secret("aws_external_id", PlainText),
+		RequestsPerSecond: e.requests("requests"),
+		BytesPerSecond:    e.bandwidth("bandwidth"),
+		Shared:            e.flag("shared"),
 	}
 	if redact.Finds(spec.GetUrl()) {
 		e.Fail(e.keys["url"].Line, "url", "contains a login: use the keys user and password")
@@ -67,12 +76,13 @@ func CanMatchUpstream(allow []string, upstream string) bool {
 	prefix := upstream + "/"
 	return upstream == "" || slices.ContainsFunc(allow, func(pattern string) bool {
 		literal, _, open := strings.Cut(pattern, "*")
-		return strings.HasPrefix(literal, prefix) || open && strings.HasPrefix(prefix, literal)
+		return strings.HasPrefix(literal, prefix) || (open && strings.HasPrefix(prefix, literal))
 	})
 }
 
 func parseCache(e *entry) []*adminv1.Object {
-	e.expect("caches", "prefix", "remote", "upstream", "allow", "ns", "tag_ttl", "max_stale", "keep", "size", "min_age", "keep_removed_tags")
+	e.expect("caches", "prefix", "remote", "upstream", "allow", "ns",
+		"tag_ttl", "max_stale", "keep", "size", "min_age", "keep_removed_tags")
 	e.require("prefix", "remote", "allow")
 	spec := &adminv1.CacheSpec{
 		Remote: e.word("remote"), Upstream: strings.Trim(e.word("upstream"), "/"), Allow: e.list("allow"),
@@ -83,7 +93,8 @@ func parseCache(e *entry) []*adminv1.Object {
 		spec.Namespaces = append(spec.Namespaces, strings.ToLower(registry))
 	}
 	if len(spec.GetAllow()) > 0 && !CanMatchUpstream(spec.GetAllow(), spec.GetUpstream()) {
-		e.Fail(e.keys["allow"].Line, "allow", "matches no repository: use patterns of upstream names, which all start with %.80s/", spec.GetUpstream())
+		e.Fail(e.keys["allow"].Line, "allow", "matches no repository: use patterns of upstream names, which all start with %.80s/",
+			spec.GetUpstream())
 	}
 	if spec.GetSize() > 0 && spec.GetSize() < 1<<20 {
 		e.Unexpected(e.keys["size"], "size", "a size of at least 1MiB, such as 500GiB, or none")
@@ -142,7 +153,8 @@ func MirrorRoute(r *metav1.MirrorRule) (source, target string) {
 var routeKeys = strings.NewReplacer("SOURCE", "source", "TARGET", "target", "--tag", "the key tags")
 
 func parseMirror(e *entry) []*adminv1.Object {
-	e.expect("mirrors", "name", "source", "target", "tags", "except_tags", "schedule", "events", "overwrite", "delete", "bandwidth", "requests", "paused")
+	e.expect("mirrors", "name", "source", "target", "tags", "except_tags",
+		"schedule", "events", "overwrite", "delete", "bandwidth", "requests", "paused")
 	e.require("name", "source", "target")
 	rule := &metav1.MirrorRule{}
 	if source, target := e.word("source"), e.word("target"); e.Err() == nil {
@@ -151,10 +163,12 @@ func parseMirror(e *entry) []*adminv1.Object {
 		}
 	}
 	rule.Tags, rule.ExceptTags, rule.Schedule = e.list("tags"), e.list("except_tags"), e.word("schedule")
-	rule.Events = e.flag("events") || e.keys["events"] == nil && !rule.GetPull()
+	rule.Events = e.flag("events") || (e.keys["events"] == nil && !rule.GetPull())
 	rule.Overwrite, rule.Deletes = metav1.Overwrite(e.choice("overwrite", OverwriteModes...)), e.flag("delete")
 	rule.BytesPerSecond, rule.RequestsPerSecond = e.bandwidth("bandwidth"), e.requests("requests")
-	return one(e.word("name"), &adminv1.Object{Spec: &adminv1.Object_Mirror{Mirror: &adminv1.MirrorSpec{Rule: rule, Paused: e.optionalFlag("paused")}}})
+	return one(e.word("name"), &adminv1.Object{
+		Spec: &adminv1.Object_Mirror{Mirror: &adminv1.MirrorSpec{Rule: rule, Paused: e.optionalFlag("paused")}},
+	})
 }
 
 func formatMirror(m mapping, o *adminv1.Object) {

@@ -13,7 +13,8 @@ import (
 )
 
 func parseWebhook(e *entry) []*adminv1.Object {
-	e.expect("webhooks", "name", "url", "repositories", "actions", "format", "secret", "headers", "tags", "except_tags", "timeout", "all_pushes")
+	e.expect("webhooks", "name", "url", "repositories", "actions", "format", "secret", "headers",
+		"tags", "except_tags", "timeout", "all_pushes")
 	e.require("name", "url")
 	name := e.word("name")
 	spec := &adminv1.WebhookSpec{

@@ -125,7 +125,10 @@ func Load(paths []string, o Options) *Set {
 		f.loader = l
 		total += f.read()
 		if total > maxTotalBytes {
-			return &Set{Problems: []config.Problem{{Text: fmt.Sprintf("the files are longer than %d MiB together", maxTotalBytes>>20)}}, incomplete: true}
+			return &Set{
+				Problems:   []config.Problem{{Text: fmt.Sprintf("the files are longer than %d MiB together", maxTotalBytes>>20)}},
+				incomplete: true,
+			}
 		}
 	}
 	// A signature rule needs to know its signers, which may be in any file.
@@ -141,7 +144,8 @@ func Load(paths []string, o Options) *Set {
 	all := merge(files)
 	all.Empty = found.empty(files, l.referenced)
 	if len(all.Problems) == 0 && !slices.ContainsFunc(files, func(f *file) bool { return len(f.docs) > 0 }) {
-		all.Problems = []config.Problem{{Text: "the input is empty: expected sections such as projects, in files that end in .yml, .yaml or .json"}}
+		all.Problems = []config.Problem{{Text: "the input is empty: " +
+			"expected sections such as projects, in files that end in .yml, .yaml or .json"}}
 	}
 	return all
 }
@@ -160,7 +164,8 @@ func (f *file) read() int {
 	var roots []*yaml.Node
 	f.reader, roots = yamlfile.ParseDocuments(f.path, body, fileKind, accessfile.Kind, retentionfile.Kind, verdictfile.Kind)
 	if before, _, found := bytes.Cut(f.reader.Body, []byte("PRIVATE KEY-----")); found {
-		f.reader.Fail(1+bytes.Count(before, []byte("\n")), "", "contains a private key: a signer needs the public key, and a client_key is written as %s", referenceForms)
+		f.reader.Fail(1+bytes.Count(before, []byte("\n")), "",
+			"contains a private key: a signer needs the public key, and a client_key is written as %s", referenceForms)
 	}
 	if f.failAll(f.reader.Err()) {
 		return len(body)
@@ -256,7 +261,8 @@ func (s *Set) Locate(problems []*adminv1.ObjectProblem) (out []config.Problem) {
 		}
 		i := int(p.GetIndex())
 		inInput := p.Index != nil && i >= 0 && i < len(s.Objects)
-		if len(s.Problems) > 0 && (s.incomplete || !inInput || slices.ContainsFunc(s.invalid, func(name string) bool { return strings.Contains(p.GetMessage(), name) })) {
+		isMentioned := func(name string) bool { return strings.Contains(p.GetMessage(), name) }
+		if len(s.Problems) > 0 && (s.incomplete || !inInput || slices.ContainsFunc(s.invalid, isMentioned)) {
 			continue
 		}
 		if inInput {

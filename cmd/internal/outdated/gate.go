@@ -187,5 +187,6 @@ func (g *Guard) Expired() error {
 	if !s.expired {
 		return nil
 	}
-	return fmt.Errorf("this cluster has been outdated for longer than standby.maxage, and serves no clients: %s", cmp.Or(s.cause, newerMarker))
+	return fmt.Errorf("this cluster has been outdated for longer than standby.maxage, and serves no clients: %s",
+		cmp.Or(s.cause, newerMarker))
 }

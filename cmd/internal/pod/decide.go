@@ -90,7 +90,12 @@ func decide(s scale, status *adminv1.GetStatusResponse) step {
 		}
 		return step{action: stop, reason: "the node is not part of a quorum", uncertain: true}
 	case unreachable != nil:
-		return step{action: remove, member: unreachable.GetId(), reason: unreachable.GetName() + " is being scaled down and does not respond", uncertain: true}
+		return step{
+			action:    remove,
+			member:    unreachable.GetId(),
+			reason:    unreachable.GetName() + " is being scaled down and does not respond",
+			uncertain: true,
+		}
 	case leavesFirst != nil:
 		return step{reason: leavesFirst.GetName() + " is being scaled down and must leave first"}
 	case selfOrdinal > 0:

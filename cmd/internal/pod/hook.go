@@ -106,7 +106,9 @@ func forceLeave(ctx context.Context, node Node) error {
 	return err
 }
 
-func withTimeout[Req, Res any](ctx context.Context, timeout time.Duration, method func(context.Context, Req) (Res, error), req Req) (Res, error) {
+func withTimeout[Req, Res any](
+	ctx context.Context, timeout time.Duration, method func(context.Context, Req) (Res, error), req Req,
+) (Res, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return method(ctx, req)

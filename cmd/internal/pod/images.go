@@ -60,7 +60,8 @@ func (c *Census) listPods(ctx context.Context, api *apiServer) error {
 	next := ""
 	for range maxPages {
 		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
-		err := api.get(ctx, fmt.Sprintf("/api/v1/pods?limit=%d&continue=%s", podsPerPage, url.QueryEscape(next)), func(body io.Reader) (err error) {
+		pagePath := fmt.Sprintf("/api/v1/pods?limit=%d&continue=%s", podsPerPage, url.QueryEscape(next))
+		err := api.get(ctx, pagePath, func(body io.Reader) (err error) {
 			next, err = c.readPage(body)
 			return err
 		})

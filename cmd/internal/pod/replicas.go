@@ -34,7 +34,8 @@ func (s statefulSet) replicas(ctx context.Context) (int, error) {
 	}
 	path := fmt.Sprintf("/apis/apps/v1/namespaces/%s/statefulsets/%s/scale", url.PathEscape(api.namespace), url.PathEscape(s.name))
 	err = api.get(ctx, path, func(body io.Reader) error {
-		if json.NewDecoder(io.LimitReader(body, maxResponseSize)).Decode(&scale) != nil || scale.Kind != "Scale" || scale.Spec.Replicas < 0 {
+		decodeErr := json.NewDecoder(io.LimitReader(body, maxResponseSize)).Decode(&scale)
+		if decodeErr != nil || scale.Kind != "Scale" || scale.Spec.Replicas < 0 {
 			return errors.New("expected a Scale")
 		}
 		return nil

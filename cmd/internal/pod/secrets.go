@@ -102,7 +102,10 @@ func (s Secrets) create(ctx context.Context, api *apiServer) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("hash the password: %w", err)
 	}
-	missing, err := api.createSecret(ctx, s.Users, map[string]string{"htpasswd": "admin:" + string(hash) + "\n", "password": password}, false)
+	missing, err := api.createSecret(ctx, s.Users, map[string]string{
+		"htpasswd": "admin:" + string(hash) + "\n",
+		"password": password,
+	}, false)
 	if missing {
 		created = append(created, s.Users)
 	}

@@ -125,7 +125,7 @@ func checkNetwork(text string) error {
 
 func checkURL(text string) error {
 	u, err := url.Parse(text)
-	if err != nil || strings.TrimSuffix(text, "/") != "https://"+u.Host || checkName(u.Host) != nil && !isAddress(u.Hostname()) {
+	if err != nil || strings.TrimSuffix(text, "/") != "https://"+u.Host || (checkName(u.Host) != nil && !isAddress(u.Hostname())) {
 		return fmt.Errorf("got %q, expected https://HOST or https://HOST:PORT", text)
 	}
 	return nil
@@ -152,7 +152,11 @@ func (p *Plan) defaultURL() string {
 
 // loginFiles returns the CA certificates of the identity providers, and the password of the LDAP service account.
 func (p *Plan) loginFiles() (files []file, err error) {
-	for _, ca := range []struct{ flag, path, name string }{{"--ldap-ca", p.LDAP.CAFile, ldapCAFile}, {"--oidc-ca", p.OIDC.CAFile, oidcCAFile}} {
+	caFiles := []struct{ flag, path, name string }{
+		{"--ldap-ca", p.LDAP.CAFile, ldapCAFile},
+		{"--oidc-ca", p.OIDC.CAFile, oidcCAFile},
+	}
+	for _, ca := range caFiles {
 		if ca.path == "" {
 			continue
 		}

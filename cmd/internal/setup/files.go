@@ -41,7 +41,8 @@ type file struct {
 
 // files generates all files in memory.
 func (p *Plan) files() (all []file, err error) {
-	for _, part := range []func() ([]file, error){p.configuration, p.secret, p.login, p.userCertificate, p.storeFiles, p.loginFiles, p.balancerFile} {
+	parts := []func() ([]file, error){p.configuration, p.secret, p.login, p.userCertificate, p.storeFiles, p.loginFiles, p.balancerFile}
+	for _, part := range parts {
 		files, err := part()
 		if err != nil {
 			return nil, err

@@ -150,7 +150,8 @@ func (p *Plan) derivePort() error {
 		p.Port = nodePort
 	case p.Port == 0:
 		p.Port = httpsPort
-	case p.Port == nodePort && p.Balancer != none && slices.ContainsFunc(p.From, func(a string) bool { return slices.Contains(p.Hosts, a) }):
+	case p.Port == nodePort && p.Balancer != none &&
+		slices.ContainsFunc(p.From, func(a string) bool { return slices.Contains(p.Hosts, a) }):
 		return fmt.Errorf("the load balancer shares its host with a node that uses port %d: choose another port", nodePort)
 	}
 	return nil

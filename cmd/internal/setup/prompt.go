@@ -91,10 +91,12 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 
 // askAccess prompts for the first admin, the console, remote administration, the public URL and an identity provider.
 func (pr *prompter) askAccess(p *Plan) {
-	if !p.Standby && len(p.Admins) == 0 && pr.confirm("Make "+p.User+" the first admin, so that other users need a project or an access rule") {
+	if !p.Standby && len(p.Admins) == 0 &&
+		pr.confirm("Make "+p.User+" the first admin, so that other users need a project or an access rule") {
 		p.Admins = []string{p.User}
 	}
-	pr.askList(&p.ProjectCreators, "Who may create projects, such as everybody or group:NAME (empty: only admins)", "", optional(policy.CheckCreator))
+	pr.askList(&p.ProjectCreators,
+		"Who may create projects, such as everybody or group:NAME (empty: only admins)", "", optional(policy.CheckCreator))
 	p.Console = p.Console || len(p.ConsoleAllow) > 0 || pr.confirm("Serve the web console")
 	pr.askList(&p.AdminAllow, "Networks that may administer remotely (empty: commands work only on a node)", "", optional(checkNetwork))
 	if pr.err == nil && checkName(p.Names[0]) == nil {
@@ -127,17 +129,20 @@ func (pr *prompter) askAccess(p *Plan) {
 // confirm asks a question whose default reply is yes.
 func (pr *prompter) confirm(question string) bool {
 	var reply string
-	pr.askText(&reply, question+"? yes or no", "yes", func(reply string) error { return oneOf("yes", "y", "no", "n")(strings.ToLower(reply)) })
+	pr.askText(&reply, question+"? yes or no", "yes", func(reply string) error {
+		return oneOf("yes", "y", "no", "n")(strings.ToLower(reply))
+	})
 	return strings.HasPrefix(strings.ToLower(reply), "y")
 }
 
 func (pr *prompter) askStore(s StoreSection) {
 	of := map[string]string{"replica": "Replica: ", "marker": "Marker location: "}[s.Name]
 	if s.Mount == "" {
-		pr.askText(&s.Bucket, of+"S3 bucket for the layers, azure://CONTAINER or gs://BUCKET (empty: a shared mount)", "", optional(func(reply string) error {
-			_, name := splitBucket(reply)
-			return checkBucket(name)
-		}))
+		pr.askText(&s.Bucket, of+"S3 bucket for the layers, azure://CONTAINER or gs://BUCKET (empty: a shared mount)",
+			"", optional(func(reply string) error {
+				_, name := splitBucket(reply)
+				return checkBucket(name)
+			}))
 	}
 	if s.Bucket == "" {
 		pr.askText(&s.Mount, of+"Directory that every host mounts", "", checkPath)

@@ -88,7 +88,8 @@ func (p *Plan) startStep(names string, groupReadable bool) step {
 	}
 	if !p.usesSystemConfig() {
 		if mounts != "" {
-			s.Text = "The node's user needs the same uid on all hosts, and must own " + mounts + ". If you run the node with systemd, copy " +
+			s.Text = "The node's user needs the same uid on all hosts, and must own " + mounts +
+				". If you run the node with systemd, copy " +
 				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d. " + s.Text
 		}
 		s.Commands = []string{"pontoon serve " + shellWord(p.Path(configFile))}
@@ -102,7 +103,8 @@ func (p *Plan) startStep(names string, groupReadable bool) step {
 		for _, mount := range p.Mounts() {
 			s.Commands = append(s.Commands, "chown pontoon: "+shellWord(mount))
 		}
-		s.Commands = append(s.Commands, "install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
+		s.Commands = append(s.Commands,
+			"install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
 	}
 	s.Commands = append(s.Commands, "systemctl enable --now pontoon")
 	return s
@@ -134,7 +136,8 @@ func (p *Plan) consoleSteps() []step {
 	}
 	return []step{
 		{
-			"On a node, make " + p.User + " the first admin, which the console's robot account and cluster pages require. Other users then need an access rule",
+			"On a node, make " + p.User + " the first admin, which the console's robot account and cluster pages require. " +
+				"Other users then need an access rule",
 			[]string{"echo " + shellWord(rules) + " | pontoon access apply - --yes --remove-rule initial" + p.configFlag()},
 		},
 		{visit, []string{}},
@@ -173,8 +176,10 @@ func (p *Plan) balancerSteps(b balancer) []step {
 		names = strings.Join([]string{b.file, certificateFile, keyFile, authorityFile}, " ")
 	}
 	return []step{
-		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to every other load balancer HOST", []string{p.copyCommand(names)}},
-		{"On each load balancer host, replace the configuration", []string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", shellWord(p.Path(b.file)), b.installPath, b.unit)}},
+		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to every other load balancer HOST",
+			[]string{p.copyCommand(names)}},
+		{"On each load balancer host, replace the configuration",
+			[]string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", shellWord(p.Path(b.file)), b.installPath, b.unit)}},
 	}
 }
 

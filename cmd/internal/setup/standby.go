@@ -16,7 +16,8 @@ var bcryptEntry = regexp.MustCompile(`:\s*\$+2`)
 func (p *Plan) checkStandby() error {
 	switch {
 	case p.Standby && p.User+p.PasswordFile != "":
-		return errors.New("--user and --password-file cannot be used with --standby: a standby has the users of the primary site, from --htpasswd-file")
+		return errors.New("--user and --password-file cannot be used with --standby: " +
+			"a standby has the users of the primary site, from --htpasswd-file")
 	case !p.Standby && p.ClusterSecretFile+p.HtpasswdFile != "":
 		return errors.New("--cluster-secret-file and --htpasswd-file require --standby: a new cluster gets a new secret and a first user")
 	}

@@ -115,7 +115,8 @@ func (s StoreSection) check() error {
 	case s.Driver+s.Bucket+s.Region+s.Endpoint+s.EndpointCA+s.AccessKey != "":
 		return errors.New(s.flags("--mount cannot be used with the bucket flags: choose one location"))
 	case strings.HasPrefix(filepath.Clean(s.Mount)+"/", "/var/lib/pontoon/"):
-		return errors.New(s.flags("--mount is inside the data directory, which is emptied when a node is replaced: choose another location, such as /srv/pontoon"))
+		return errors.New(s.flags("--mount is inside the data directory, which is emptied when a node is replaced: " +
+			"choose another location, such as /srv/pontoon"))
 	}
 	return flagError(s.flags("--mount"), checkPath(s.Mount))
 }

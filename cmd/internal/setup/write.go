@@ -35,7 +35,8 @@ func checkAbsent(dir string, names ...string) error {
 		}
 	}
 	if len(existing) > 0 {
-		return fmt.Errorf("%s already contains %s: %w. Move away the files that no cluster uses, or choose another --dir", dir, strings.Join(existing, ", "), ErrExists)
+		return fmt.Errorf("%s already contains %s: %w. Move away the files that no cluster uses, or choose another --dir",
+			dir, strings.Join(existing, ", "), ErrExists)
 	}
 	return nil
 }

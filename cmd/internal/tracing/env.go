@@ -58,11 +58,12 @@ func targetFromEnv(getenv func(string) string) (*target, error) {
 		return nil, fmt.Errorf("%s: expected http/protobuf or grpc", protocolVariable)
 	}
 	u, err := url.Parse(endpoint)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
 		return nil, fmt.Errorf("%s: expected a URL that begins with http:// or https://, such as http://collector:4318", variable)
 	}
 	if u.User != nil || u.RawQuery != "" {
-		return nil, fmt.Errorf("%s: a login or query in the URL is not supported; put credentials into OTEL_EXPORTER_OTLP_HEADERS", variable)
+		return nil, fmt.Errorf("%s: a login or query in the URL is not supported; put credentials into OTEL_EXPORTER_OTLP_HEADERS",
+			variable)
 	}
 	for _, name := range []string{"OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "OTEL_BSP_SCHEDULE_DELAY"} {
 		// The SDK panics on a negative size, and polls without a pause if the delay is not positive.

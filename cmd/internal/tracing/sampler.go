@@ -24,7 +24,8 @@ const (
 func samplerFromEnv(getenv func(string) string) (*limitedSampler, error) {
 	name, arg := strings.ToLower(strings.TrimSpace(getenv("OTEL_TRACES_SAMPLER"))), strings.TrimSpace(getenv("OTEL_TRACES_SAMPLER_ARG"))
 	if name == "" && arg != "" {
-		return nil, errors.New("OTEL_TRACES_SAMPLER_ARG has no effect without a sampler; also set OTEL_TRACES_SAMPLER=parentbased_traceidratio")
+		return nil, errors.New("OTEL_TRACES_SAMPLER_ARG has no effect without a sampler; " +
+			"also set OTEL_TRACES_SAMPLER=parentbased_traceidratio")
 	}
 	root, parentBased := strings.CutPrefix(cmp.Or(name, "parentbased_always_on"), "parentbased_")
 	s := &limitedSampler{}
@@ -39,7 +40,8 @@ func samplerFromEnv(getenv func(string) string) (*limitedSampler, error) {
 			return nil, errors.New("OTEL_TRACES_SAMPLER_ARG: expected a number from 0 to 1, such as 0.05")
 		}
 	default:
-		return nil, errors.New("OTEL_TRACES_SAMPLER: expected traceidratio, always_on or always_off, with or without the prefix parentbased_")
+		return nil, errors.New("OTEL_TRACES_SAMPLER: " +
+			"expected traceidratio, always_on or always_off, with or without the prefix parentbased_")
 	}
 	s.Sampler = sdktrace.TraceIDRatioBased(s.ratio)
 	if parentBased {

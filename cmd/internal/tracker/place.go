@@ -86,7 +86,7 @@ func (s *swarm) place(m *member, stripe int, now time.Time) {
 		rank[2], connected = s.depth(peer, stripe, m)
 		// Of equal complete copies, the latest is the least likely to have been lost by an eviction or a restart.
 		order := slices.Compare(rank[:], bestRank[:])
-		if connected && (order < 0 || order == 0 && peer.isComplete() && best.isComplete()) {
+		if connected && (order < 0 || (order == 0 && peer.isComplete() && best.isComplete())) {
 			best, bestRank = peer, rank
 		}
 	}

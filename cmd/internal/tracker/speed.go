@@ -49,7 +49,8 @@ func (s *swarm) checkSpeed(m *member, reports []*agentv1.Stripe) {
 	}
 	for stripe := range m.feeds {
 		f := &m.feeds[stripe]
-		if f.slowReports < slowReports || m.slow || f.parent != nil && f.parent.slow || s.slow > s.active/slowShare {
+		slowParent := f.parent != nil && f.parent.slow
+		if f.slowReports < slowReports || m.slow || slowParent || s.slow > s.active/slowShare {
 			continue
 		}
 		s.slow++
@@ -66,7 +67,7 @@ func (s *swarm) checkSpeed(m *member, reports []*agentv1.Stripe) {
 
 // isParentSlow reports whether the parent is the likely cause of the slow feed f. other is the member's second feed.
 func (s *swarm) isParentSlow(f, other *feed) bool {
-	if f.parent == nil || f.member.accused != nil || other.slowReports > 0 && other.parent != f.parent {
+	if f.parent == nil || f.member.accused != nil || (other.slowReports > 0 && other.parent != f.parent) {
 		return false
 	}
 	return !slices.ContainsFunc(f.parent.children, func(sibling *feed) bool { return sibling.speed > 0 && !s.isSlow(sibling.speed) })

@@ -132,7 +132,7 @@ func (s *swarm) recordStripe(m *member, stripe int, report *agentv1.Stripe, now 
 	}
 	var parent *member
 	source := report.GetSource()
-	if !f.complete && source != m.id && (s.byID[source] != nil || mayGrow && grant.IsAgentID(source)) {
+	if !f.complete && source != m.id && (s.byID[source] != nil || (mayGrow && grant.IsAgentID(source))) {
 		parent = s.member(source, now)
 	}
 	s.connect(f, stripe, parent, source == grant.Registry && !f.complete)
@@ -164,7 +164,7 @@ func (f *feed) needsSource() bool {
 	if f.parent == nil {
 		return !f.complete && !f.registry
 	}
-	return f.parent.corrupt || f.parent.slow || f.parent.uncached && f.member.slow
+	return f.parent.corrupt || f.parent.slow || (f.parent.uncached && f.member.slow)
 }
 
 // join adds a member that starts the layer to the batch.

@@ -84,7 +84,7 @@ func (t *Tracker) record(req *agentv1.TrackRequest) (*swarm, *member, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if since := now.Sub(t.swept); since > time.Minute || since > time.Second && t.members >= maxMembers {
+	if since := now.Sub(t.swept); since > time.Minute || (since > time.Second && t.members >= maxMembers) {
 		t.sweep(now)
 	}
 	layer := grant.Layer{Digest: req.GetDigest(), Size: req.GetSize()}
