@@ -27,7 +27,7 @@ const module = "github.com/pontoon-registry/pontoon"
 const maxLines = 500
 
 // maxDepth limits the folder depth of hand-written Go code; cluster/transport has depth two. Folders named internal, and
-// the groups of tests in chaos/soak, chaos/perf and cmd/internal/producttest, do not count.
+// the groups chaos/soak, chaos/perf, cmd/internal/p2p and cmd/internal/producttest, do not count.
 const maxDepth = 2
 
 // topLevel lists the names allowed in the root folder, in addition to names that start with a dot.
@@ -207,6 +207,10 @@ func (c *checker) checkFile(tree fs.FS, name string) error {
 	if lines := strings.Count(string(source), "\n"); !test && lines > maxLines {
 		c.add(name, "has %d lines; at most %d: split it by topic", lines, maxLines)
 	}
+	if !test && !strings.HasPrefix(name, "chaos/") {
+		c.checkStatements(set, file)
+		c.checkLineLengths(name, string(source), set, file)
+	}
 	c.docs[dir] = c.docs[dir] || (file.Doc != nil && len(strings.Fields(file.Doc.Text())) >= 5)
 	for _, decl := range file.Decls {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == "init" {
@@ -383,6 +387,12 @@ func TestThePlantedViolationIsFound(t *testing.T) {
 		{"logging", "meta/a.go", "package meta\n\nimport _ \"log/slog\"\n", "may not import log/slog"},
 		{"chance", "meta/a.go", "package meta\n\nimport _ \"math/rand/v2\"\n", "may not import math/rand/v2"},
 		{"goroutine", "meta/a.go", "package meta\n\nfunc f() { go f() }\n", "go statement"},
+		{"step in an if", "meta/a.go", "package meta\n\nfunc f(n int) { if n++; n > 1 {} }\n", "hides a step"},
+		{"step in a switch", "meta/a.go", "package meta\n\nfunc f(n int) { switch n = 2; n {} }\n", "hides a step"},
+		{"error in an if", "meta/a.go", "package meta\n\nfunc f() (err error) { if err = f(); err != nil {} }\n", ""},
+		{"mixed condition", "meta/a.go", "package meta\n\nvar _ = a || b && c\n", "mixes && and ||"},
+		{"long line", "meta/a.go", "package meta\n\n//" + strings.Repeat("x", maxColumns-1), "141 columns"},
+		{"long raw string", "meta/a.go", "package meta\n\nconst _ = `\n" + strings.Repeat("x", maxColumns) + "`\n", ""},
 		{"init", "api/oci/a.go", "package oci\n\nfunc init() {}\n", "init()"},
 		{"no doc", "api/a.go", "package api\n", "api: has no package doc"},
 		{"too deep", "blobs/s3/parts/a.go", "// Package parts is one folder too deep.\npackage parts\n", "folders below the root"},
