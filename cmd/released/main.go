@@ -6,6 +6,8 @@
 //
 // Each input line has a release's name and source folder. BIN holds pontoon and one pontoon-NAME for each release.
 //
+// It also rejects a new importable package, unless packages.go gives a reason for it.
+//
 // The check does not depend on file names or unexported names, and a hidden alias counts as present. It does not compare
 // behaviour, the values of constants, or which command prints which JSON object.
 package main
@@ -48,9 +50,10 @@ func run(ctx context.Context, tree, bin string, releases io.Reader, out io.Write
 	if err != nil {
 		return err
 	}
-	checked, broken := 0, 0
+	var latest *source
+	broken := 0
 	lines := bufio.NewScanner(releases)
-	for ; lines.Scan(); checked++ {
+	for lines.Scan() {
 		name, dir, _ := strings.Cut(lines.Text(), " ")
 		released, err := loadSource(ctx, dir)
 		if err != nil {
@@ -65,17 +68,18 @@ func run(ctx context.Context, tree, bin string, releases io.Reader, out io.Write
 		for _, r := range results {
 			broken += r.print(out, name, exceptions)
 		}
+		latest = released
 	}
 	switch {
 	case lines.Err() != nil:
 		return fmt.Errorf("read the list of releases: %w", lines.Err())
-	case checked == 0:
+	case latest == nil:
 		return errors.New("no release was checked: pipe the output of .ci/releases into this command")
 	case broken > 0:
 		return fmt.Errorf("%d released names are missing or changed: restore them or add aliases (see Compatibility in CONTRIBUTING.md)",
 			broken)
 	}
-	return nil
+	return checkNewPackages(latest, current, newPackages)
 }
 
 // result is the outcome of comparing one kind of name.
