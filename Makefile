@@ -32,16 +32,19 @@ export STEP = $@
 MEMORY   = export TMPDIR=$$(.ci/scratch);
 SCRATCH  = export GOTMPDIR=$${TMPDIR:-/tmp}; $(MEMORY)
 # UNIT lists the folders with tests of the product's packages. The slowest come first, so that they do not run alone at the end.
-# blobs/s3 belongs to test-services, and cmd/released to test-tools.
-SLOWEST  = ./cmd/internal/cli ./cluster ./cmd/internal/{producttest,server} ./meta ./cluster/{gc,backup,transport} ./api/console ./blobs/gcs
+# blobs/s3 belongs to test-services, and TOOLS to test-tools.
+TOOLS    = ./cmd/released ./cmd/internal/producttest/site ./meta/internal/replay
+SLOWEST  = ./cmd/internal/cli ./cluster ./cmd/internal/{producttest,server} ./meta ./cluster/{gc,backup,transport} ./api/console ./blobs/{gcs,fs} \
+	./cmd/internal/{protection,p2p/agent,p2p/tracker}
 UNIT     = $$(go list -find -f '{{if or .TestGoFiles .XTestGoFiles}}.{{slice .ImportPath (len .Module.Path)}}{{end}}' \
-	$(SLOWEST) ./{api,cluster,blobs,cmd,meta,proto,deploy}/... | grep -vx -e ./blobs/s3 -e ./cmd/released)
+	$(SLOWEST) ./{api,cluster,blobs,cmd,meta,proto,deploy}/... | grep -vx $(addprefix -e ,./blobs/s3 $(TOOLS)))
 TEST     = .ci/test -timeout 30m -parallel $(PARALLEL)
 # E2E runs one package at a time. Tests that start nodes mostly wait, so PARALLEL of them run at once.
 E2E      = go test -count=1 -vet=off -v -p 1
 PARALLEL := 4
 # make test compiles or tests this many packages at once.
-PACKAGES := 4
+PACKAGES := 5
+SERIAL   = $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),-toolexec $(CURDIR)/.ci/toolexec)
 MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS)
 
 TIMES  ?= 20
@@ -110,18 +113,18 @@ quick: ## run the tests that start no node, in about a minute; use after each ed
 
 test: ## test the product's packages, with real nodes (FRESH=1 ignores cached results; BRIEF= runs the slowest tests at full length)
 	@echo "Compiling, which takes a few minutes the first time."
-	@$(STEPS) -j2 install-unit build
+	@$(STEPS) install-unit
 	@$(STEPS) test-unit
 
 check: test ## run everything that CI runs: make test, S3, Azure, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser
-	@$(STEPS) -j2 tools previous faults
+	@$(STEPS) -j2 tools build previous faults
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint) \
 		test-system race-ci test-services test-stores test-mistakes terraform lint replay compatibility kube test-tools format proto-check mod-check
 
 # blobs/s3 and the tests marked //test:check need the S3 server, Azurite or root, or they test a test tool.
 # test-unit omits them, and test-services runs them.
 test-unit:
-	@unit=$(UNIT); skip=$$(.ci/marked check $$unit); $(MEMORY) GOGC=400 $(TEST) -p $(PACKAGES) -skip "$$skip" $$unit
+	@unit=$(UNIT); skip=$$(.ci/marked check $$unit); $(MEMORY) GOGC=400 $(TEST) $(SERIAL) -p $(PACKAGES) -skip "$$skip" $$unit
 	@echo "Passed. Left to make check: the tests that need an S3 server, Azurite or root, and the tests of the test tools."
 
 test-services: install-test ## as root: run the tests that make test omits: those with an S3 server, Azurite or mounts, and those of test tools
@@ -140,7 +143,7 @@ test-mistakes:
 	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(TEST) -count=1 -parallel 2 ./chaos/soak/drill -run "$$run" -mistakes.seed=1
 
 test-tools:
-	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... ./cmd/released
+	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... $(TOOLS)
 
 race: install-test build ## run all concurrent tests with the race detector
 	$(SCRATCH) .ci/race all -parallel $(PARALLEL)

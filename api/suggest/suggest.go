@@ -8,13 +8,17 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 var (
 	// command matches a command in backquotes, or else the leading words of a command in prose.
 	command = regexp.MustCompile("`pontoon [^`\n]+`|(?m:^|[ (])pontoon [a-z][a-z-]*( [a-z][a-z-]*)?")
 	// hostPort matches the hosts that are safe to repeat in a command. The client chooses the Host header.
-	hostPort = regexp.MustCompile(`^([0-9A-Za-z][0-9A-Za-z_.-]{0,252}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?$`)
+	// It is compiled on first use, because that would delay the start of every command.
+	hostPort = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^([0-9A-Za-z][0-9A-Za-z_.-]{0,252}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?$`)
+	})
 	// bareWord matches the words that a shell leaves unchanged.
 	bareWord = regexp.MustCompile(`^[0-9A-Za-z_@+:,./-]+$`)
 )
@@ -47,7 +51,7 @@ func AddFlags(text, flags string, applies func(words []string) bool) string {
 
 // ForHost completes the commands in a message to a registry client, which reached the registry at host.
 func ForHost(text, host string) string {
-	if !strings.Contains(text, "pontoon ") || !hostPort.MatchString(host) {
+	if !strings.Contains(text, "pontoon ") || !hostPort().MatchString(host) {
 		return text
 	}
 	host = ShellWord(host)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 )
@@ -17,7 +18,10 @@ var (
 		`c2s\.ic\.gov|sc2s\.sgov\.gov|csp\.hci\.ic\.gov|cloud\.adc-e\.uk)\.?$`)
 	// The region becomes part of the host names of AWS's APIs, so it must be a single label.
 	regionPattern = regexp.MustCompile(`^[a-z]{2,8}(-[a-z]{1,16}){1,3}-\d{1,2}$`)
-	rolePattern   = regexp.MustCompile(`^arn:aws[a-z-]*:iam::\d{12}:role/[!-~]{1,600}$`)
+	// rolePattern is compiled on first use, because that would delay the start of every command.
+	rolePattern = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^arn:aws[a-z-]*:iam::\d{12}:role/[!-~]{1,600}$`)
+	})
 	// externalIDPattern and maxExternalID come from AssumeRole in the STS API Reference.
 	externalIDPattern = regexp.MustCompile(`^[\w+=,.@:/-]{2,}$`)
 )
@@ -70,7 +74,7 @@ func (c Config) Resolve() (Config, error) {
 		err = fmt.Errorf("AWS region: got %.40q, expected a name such as eu-west-1", c.Region)
 	case inHost != "" && c.Region != inHost:
 		err = fmt.Errorf("--aws-region is %s, but the registry is in %s: omit --aws-region", c.Region, inHost)
-	case c.Role != "" && !rolePattern.MatchString(c.Role):
+	case c.Role != "" && !rolePattern().MatchString(c.Role):
 		err = errors.New("--aws-role: expected an ARN of the form arn:aws:iam::ACCOUNT:role/NAME")
 	case c.ExternalID != "" && c.Role == "":
 		err = errors.New("--aws-external-id requires --aws-role")

@@ -63,7 +63,10 @@ func newLayer(greeting string) ([]byte, digest.Digest, error) {
 	}
 	var packed bytes.Buffer
 	sum := digest.Canonical.Digester()
-	zw := gzip.NewWriter(&packed)
+	zw, err := gzip.NewWriterLevel(&packed, gzip.NoCompression) // random bytes do not compress
+	if err != nil {
+		return nil, "", err
+	}
 	tw := tar.NewWriter(io.MultiWriter(zw, sum.Hash()))
 	for name, body := range map[string][]byte{"hello.txt": []byte(greeting + "\n"), "noise": noise} {
 		if err := tw.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(body))}); err != nil {

@@ -69,6 +69,9 @@ func runScripts(t *testing.T, withS3OrMounts bool) {
 			// Scripts start over a thousand short processes, which would each collect garbage and wake idle threads.
 			env.Setenv("GOMAXPROCS", "1")
 			env.Setenv("GOGC", "400")
+			// No script needs the system's CA certificates, which are slow to load.
+			env.Setenv("SSL_CERT_FILE", os.DevNull)
+			env.Setenv("SSL_CERT_DIR", filepath.Join(env.WorkDir, "no-certificates"))
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
