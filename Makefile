@@ -310,7 +310,7 @@ bench-million: install-test build ## benchmark each manifest count in MILLION (1
 	for n in $(or $(MILLION),10000 100000 1000000); do $(E2E) -timeout 3h ./chaos/perf/million -million=$$n -prepared=$(abspath $(PREPARED)); done
 
 bench-agent: install-test build ## as root: simulate 1,000 agents, then distribute a layer to AGENTS (64) real ones, with and without faults; the last line is the result (MIB, MBIT, ONLY=regexp)
-	run=$$(.ci/marked agent-simulation cmd/internal/tracker); go test -count=1 -v ./cmd/internal/tracker -run "$$run"
+	run=$$(.ci/marked agent-simulation cmd/internal/p2p/tracker); go test -count=1 -v ./cmd/internal/p2p/tracker -run "$$run"
 	go test -c -o $(BIN)/agents.test ./chaos/perf/agents
 	@$(SCRATCH) exec $(BIN)/agents.test -test.v -test.timeout 2h -test.run '$(value ONLY)' $(if $(AGENTS),-agents=$(AGENTS)) $(if $(MIB),-mib=$(MIB)) $(if $(MBIT),-mbit=$(MBIT))
 

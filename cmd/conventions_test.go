@@ -330,7 +330,8 @@ func isSharedLeaf(dir, imported string) bool {
 
 // flatten removes the folders that do not count towards the depth of a package.
 var flatten = strings.NewReplacer(
-	"/internal/producttest/", "/", "/internal/", "/", "chaos/soak/", "chaos/", "chaos/perf/", "chaos/", "chaos/kube/", "chaos/",
+	"/internal/producttest/", "/", "/internal/p2p/", "/", "/internal/", "/",
+	"chaos/soak/", "chaos/", "chaos/perf/", "chaos/", "chaos/kube/", "chaos/",
 ).Replace
 
 func matches(patterns []string, pkg string) bool {

@@ -17,9 +17,9 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
-	"github.com/pontoon-registry/pontoon/cmd/internal/agent"
-	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
-	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agent"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agenthost"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )

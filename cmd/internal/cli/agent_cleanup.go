@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agenthost"
 )
 
 const certsDirFlag = "containerd-certs-dir"

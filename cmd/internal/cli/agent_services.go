@@ -16,9 +16,9 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
-	"github.com/pontoon-registry/pontoon/cmd/internal/agent"
-	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
-	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agent"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agenthost"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
 	"github.com/pontoon-registry/pontoon/cmd/internal/pod"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agenthost"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"

@@ -7,7 +7,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/agenthost"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agenthost"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 

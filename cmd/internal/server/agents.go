@@ -10,9 +10,9 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
-	"github.com/pontoon-registry/pontoon/cmd/internal/agentapi"
-	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
-	"github.com/pontoon-registry/pontoon/cmd/internal/grant"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agentapi"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )

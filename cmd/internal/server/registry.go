@@ -30,10 +30,10 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/scan"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
-	"github.com/pontoon-registry/pontoon/cmd/internal/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/denials"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
-	"github.com/pontoon-registry/pontoon/cmd/internal/fleet"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agentapi"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
