@@ -21,11 +21,11 @@ import (
 var (
 	chaosDuration = flag.Duration("chaos.duration", 0, "how long TestChaos does harm; 0: about 25 s with the few faults of make check")
 	chaosSeed     = flag.Uint64("chaos.seed", 0, "of the faults of TestChaos; 0: a new one, which is printed")
-	chaosDir      = flag.String("chaos.dir", "", "folder for what a run of TestChaos leaves; empty: one in the folder for temporary files, with the seed in its name")
+	chaosDir      = flag.String("chaos.dir", "", "output folder of TestChaos; empty: one in the folder for temporary files, with the seed in its name")
 	chaosFaults   = flag.String("chaos.faults", "", "only these faults, with commas between; empty: all that have a weight")
 	chaosBalanced = flag.Bool("chaos.balanced", false, "measure availability: no client of TestChaos asks a node itself, all go through HAProxy, and no two faults overlap")
 	chaosPauses   = flag.Int("chaos.pauses", 1, "factor for the pauses of the busiest clients and of polling; a higher one lowers the load")
-	chaosScale    = flag.Float64("chaos.scale", 2, "what the ten seconds are multiplied by in which a cluster is healthy after its faults: servers, clients and checkers share a machine")
+	chaosScale    = flag.Float64("chaos.scale", 2, "multiplier for the recovery limit of ten seconds: servers, clients and checkers share a machine")
 )
 
 const (
@@ -106,7 +106,8 @@ func newChaosRun(t *testing.T) *chaosRun {
 	}
 	verdict.ran, verdict.Verdict = true, check.Verdict{Seed: given, Void: []string{"it did not end"}}
 	dir := createRunDir(t, named, given)
-	t.Logf("seed %d: -chaos.seed=%d -chaos.duration=%v does the same faults again; all that the run leaves is in %s", given, given, r.duration, dir)
+	t.Logf("seed %d: -chaos.seed=%d -chaos.duration=%v repeats the same faults; the output of the run is in %s",
+		given, given, r.duration, dir)
 	kinds, err := selectFaults(faults(), names)
 	if err != nil {
 		t.Fatal(err)
@@ -162,7 +163,7 @@ func (r *chaosRun) start() {
 	r.watcher = newWatcher(r.workload, "/v2/fixed/manifests/"+harness.DigestOf(fixed))
 	first := newEpoch(1)
 	if !r.poll(harness.SettleTimeout, func(ctx context.Context) bool { return first.open(ctx, janitor) }) {
-		r.t.Fatal("the first season does not open")
+		r.t.Fatal("the first epoch did not start")
 	}
 	r.epochs = &epochRunner{workload: r.workload, ended: make(chan *epoch, maxUncheckedEpochs), checked: make(chan *epoch, maxUncheckedEpochs), janitor: janitor, current: first}
 	r.began = time.Now()

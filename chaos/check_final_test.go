@@ -52,12 +52,12 @@ func (r *chaosRun) finalChecks() {
 		t.Errorf("%s: %v", d.Nodes[0].Name, err)
 	}
 	if !slices.ContainsFunc(r.effects, func(e check.Effect) bool { return e.Kind == check.TagPut }) {
-		t.Error("the ledger's events tell of no tag that was written")
+		t.Error("the events contain no tag write")
 	}
 	r.checkAudit(audit, harness.DigestOf(last))
-	t.Logf("at the end %d images are there, whole on %d nodes", len(images), len(d.Nodes))
+	t.Logf("%d images remain, intact on %d nodes", len(images), len(d.Nodes))
 	if len(images) == 0 {
-		t.Error("no image is left: the end shows nothing")
+		t.Error("no image remains, so the final check proves nothing")
 	}
 	r.ended = true
 }
@@ -86,7 +86,7 @@ func (r *chaosRun) pullAll(n *harness.Node, images []*poolImage) {
 				r.workload.countCheck("I1")
 				digest, err := from.PullImage(context.Background(), m.repo, m.tag)
 				if err == nil && digest != m.digest {
-					err = fmt.Errorf("it is %s, pushed was %s", digest, m.digest)
+					err = fmt.Errorf("got the digest %s, want %s", digest, m.digest)
 				}
 				if err != nil {
 					r.workload.violation("I1", "at the end %s:%s from %s: %v", m.repo, m.tag, n.Name, err)
@@ -127,7 +127,8 @@ func (r *chaosRun) checkAudit(audit *check.Audit, last string) {
 		verified.Broken, verified.Violations = 1, []check.Violation{{Rule: verified.Rule, Where: "at the end", Text: err.Error()}}
 	}
 	r.workload.rules = check.JoinFindings(r.workload.rules, append(audit.Findings(r.testbed.requests.All(), r.effects, r.trimmed), verified))
-	r.t.Logf("the audit trails were judged in %v; the backups have those of %d nodes", time.Since(began).Round(time.Millisecond), len(audittrail.BackupDirs(r.testbed.bucket)))
+	r.t.Logf("checked the audit trails in %v; the backups contain the trails of %d nodes",
+		time.Since(began).Round(time.Millisecond), len(audittrail.BackupDirs(r.testbed.bucket)))
 }
 
 // checkBucket collects garbage until the bucket holds exactly the blobs that the images need (I2, I4).
@@ -154,7 +155,8 @@ func (r *chaosRun) checkBucket(ctx context.Context, images []*poolImage) {
 	}) {
 		r.workload.violation("I4", "the bucket does not come to hold just what is needed: %v", err)
 	}
-	r.t.Logf("%d images need %d blobs, and the bucket held just these %v after the run", len(images), len(needed), time.Since(began).Round(100*time.Millisecond))
+	r.t.Logf("%d images need %d blobs, and the bucket contained only these blobs %v after the run",
+		len(images), len(needed), time.Since(began).Round(100*time.Millisecond))
 	if out, err := r.testbed.cluster.Nodes[0].CLI("gc", "verify"); err != nil {
 		r.workload.violation("I2", "gc verify: %v\n%s", err, out)
 	}
@@ -172,7 +174,7 @@ func (r *chaosRun) checkLeaks() {
 		m := readMetrics(body)
 		for measure, most := range map[string]float64{"go_goroutines": 400, "process_open_fds": 300} {
 			if _, reported := m[measure]; !reported {
-				r.t.Errorf("%s does not tell %s", n.Name, measure)
+				r.t.Errorf("%s does not report %s", n.Name, measure)
 			}
 			r.workload.countCheck("I12")
 			if m[measure] > most {

@@ -114,7 +114,7 @@ func measureStarvation(nodes []*harness.Node) (stop func() time.Duration) {
 	}
 }
 
-func TestOnlyStarvationExcusesALateRecovery(t *testing.T) {
+func TestOnlyStarvationAllowsLateRecovery(t *testing.T) {
 	const took = 30 * time.Second
 	before := cpuWaits{"a": time.Hour}
 	for name, c := range map[string]struct {
@@ -183,7 +183,7 @@ func (r *chaosRun) checkTolerance() error {
 			return err
 		}
 		if readMetrics(body)["pontoon_failure_tolerance"] < 1 {
-			return fmt.Errorf("%s says that no node may fail", n.Name)
+			return fmt.Errorf("%s reports that no node may fail", n.Name)
 		}
 	}
 	return nil

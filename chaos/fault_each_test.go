@@ -26,7 +26,7 @@ func TestEachFaultIsSurvived(t *testing.T) {
 		t.Fatal(err)
 	}
 	seed := cmp.Or(*chaosSeed, rand.Uint64N(1<<32))
-	t.Logf("-chaos.seed=%d hits the same nodes again", seed)
+	t.Logf("-chaos.seed=%d selects the same nodes again", seed)
 	a := newTestbed(t, createRunDir(t, harness.LogDir(t), seed), seed, kinds)
 	l := loadgen.StartTagLoadWith(t, a.cluster, a.registryClient)
 	for i, f := range kinds {
@@ -69,7 +69,7 @@ func survive(t *testing.T, a *testbed, l *loadgen.TagLoad, f fault, rng *rand.Ra
 		t.Errorf("%s: %s: %v", f.name, detail, err)
 	}
 	a.cluster.WaitConverged()
-	t.Logf("%s: %s: injected in %v, held for %v, all well %v later; longest time without an acknowledged write %v", f.name, detail,
+	t.Logf("%s: %s: injected in %v, held for %v, healthy %v later; longest time without an acknowledged write %v", f.name, detail,
 		harmed.Sub(began).Round(time.Millisecond), healing.Sub(harmed).Round(time.Millisecond),
 		time.Since(healing).Round(time.Millisecond), l.LongestGap(began).Round(time.Millisecond))
 }

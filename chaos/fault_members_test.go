@@ -265,7 +265,7 @@ func clone(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context)
 			return twin.Proc.RecordBadExit("is a clone and ended as if nothing were wrong")
 		}
 		if log := harness.Tail(twin.Proc.Log.Name(), 20); !strings.Contains(log, "the data directory was copied") {
-			return fmt.Errorf("%s, a clone, does not say so: %s", twin.Name, log)
+			return fmt.Errorf("%s does not report that it is a clone: %s", twin.Name, log)
 		}
 		n.WaitReady()
 		return a.waitHealthy()

@@ -11,7 +11,7 @@ import (
 )
 
 // networkFaults returns the faults of the connections between nodes, and from a node to the store. Gossip does not pass through
-// the proxies; TestTheNetworkItself covers it. All are confined: a running node serves manifests by digest whatever it can reach.
+// the proxies; TestIPNetworkFaults covers it. All are confined: a running node serves manifests by digest whatever it can reach.
 func networkFaults() []fault {
 	long := [2]time.Duration{time.Second, 12 * time.Second}
 	return []fault{

@@ -48,7 +48,7 @@ func waitStopped(p *harness.Process, within time.Duration) error {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s was told to stop %v ago, and a thread does not: %s", p.Name, within, running)
+			return fmt.Errorf("%s was paused %v ago, but a thread still runs: %s", p.Name, within, running)
 		}
 	}
 }

@@ -193,7 +193,7 @@ func stallLogReader(ctx context.Context, a *testbed, rng *rand.Rand) (func(conte
 		defer cancel()
 		for _, n := range a.cluster.Nodes {
 			if err := a.checkWritable(ctx, n); err != nil {
-				return fmt.Errorf("while nobody reads the log of %s: %s takes no write: %w", leader.Name, n.Name, err)
+				return fmt.Errorf("while the log of %s is blocked: %s accepts no write: %w", leader.Name, n.Name, err)
 			}
 		}
 		return nil

@@ -128,16 +128,16 @@ func (s *absences) since(began time.Time) (reported []check.Absence) {
 	return reported
 }
 
-func TestAnAbsenceIsToldWhileItLastsAndAfter(t *testing.T) {
+func TestCurrentAndPastAbsencesAreReported(t *testing.T) {
 	var s absences
 	began := time.Now()
 	end := s.begin("n1")
 	s.begin("n2")
 	if reported := s.since(began); len(reported) != 2 || reported[0].Node != "n1" || reported[0].From <= 0 || reported[0].Until != 0 {
-		t.Errorf("while it lasts: %+v", reported)
+		t.Errorf("during the absence: %+v", reported)
 	}
 	end()
 	if reported := s.since(began); reported[0].Until < reported[0].From || reported[1].Until != 0 {
-		t.Errorf("after the first: %+v", reported)
+		t.Errorf("after the first absence: %+v", reported)
 	}
 }

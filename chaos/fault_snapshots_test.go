@@ -50,7 +50,7 @@ func snapshotStorm(ctx context.Context, a *testbed, rng *rand.Rand) (func(contex
 	for i, has := 0, false; i < kills && !has; i++ {
 		if has, err = a.killReceiver(ctx, n, rng.IntN(4)); err != nil {
 			// Delete the manifests anyway, so that the state does not grow with every storm.
-			return nil, "", errors.Join(fmt.Errorf("%s was not sent a state, the log held what it lacked: %w: %w", n.Name, err, errNoTarget), a.deleteManifests(ctx, digests))
+			return nil, "", errors.Join(fmt.Errorf("%s caught up from the log without a snapshot: %w: %w", n.Name, err, errNoTarget), a.deleteManifests(ctx, digests))
 		}
 	}
 	n.Start()

@@ -32,7 +32,7 @@ type fault struct {
 }
 
 // errNoTarget means that a fault has no target: there is no leader, or all nodes are under another fault.
-var errNoTarget = errors.New("nobody to harm")
+var errNoTarget = errors.New("the fault has no target")
 
 // faults returns all kinds of fault.
 func faults() []fault {

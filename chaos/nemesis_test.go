@@ -104,13 +104,13 @@ func TestAPlanIsAFunctionOfItsSeed(t *testing.T) {
 		}
 		for _, kind := range kinds {
 			if kind.weight > 0 && drawn[kind.name] == 0 {
-				t.Errorf("%s never came in %d storms", kind.name, storms)
+				t.Errorf("%s never occurred in %d storms", kind.name, storms)
 			}
 		}
 		return reported.String()
 	}
 	if one, again, other := tell(7), tell(7), tell(8); one != again || one == other {
-		t.Errorf("the same seed gave\n%s\nand\n%s\nanother\n%s", one, again, other)
+		t.Errorf("the same seed produced\n%s\nand\n%s\nanother seed produced\n%s", one, again, other)
 	}
 }
 
@@ -167,7 +167,7 @@ func healingOrder(there []*injected) []*injected {
 	return there
 }
 
-func TestWaysAreOpenedBeforeNodesAreStarted(t *testing.T) {
+func TestNetworkHealsBeforeNodesAreStarted(t *testing.T) {
 	kind := func(name string) fault {
 		all := faults()
 		return all[slices.IndexFunc(all, func(f fault) bool { return f.name == name })]

@@ -49,7 +49,7 @@ func (r *chaosRun) close() {
 	o.Findings = check.JoinFindings(o.Findings, r.workload.observed())
 	o.Findings = check.JoinFindings(o.Findings, r.workload.policies.findings())
 	o.Notes = []string{fmt.Sprintf("-chaos.seed=%d -chaos.duration=%v -chaos.faults=%s", r.nemesis.plan.seed, r.duration, *chaosFaults),
-		r.images.count.String(), fmt.Sprintf("faults: %v; found nobody to harm: %v", r.nemesis.kinds, r.nemesis.missed)}
+		r.images.count.String(), fmt.Sprintf("faults: %v; without a target: %v", r.nemesis.kinds, r.nemesis.missed)}
 	o.History = r.workload.history.Flush()
 	r.history.Close()
 	r.logStatistics(o)
@@ -129,9 +129,9 @@ const minFullRun = time.Minute
 // logStatistics logs the statistics of the run, and fails the test if the run exercised too little.
 func (r *chaosRun) logStatistics(o *check.Outcomes) {
 	r.t.Logf("%d requests in %v, %.0f a second; %v", len(o.Samples), r.took.Round(time.Second), float64(len(o.Samples))/r.took.Seconds(), r.images.count)
-	r.t.Logf("%d faults: %v; found nobody: %v; healthy again: p50 %v, longest %v", r.nemesis.done, r.nemesis.kinds, r.nemesis.missed,
+	r.t.Logf("%d faults: %v; without a target: %v; healthy again: p50 %v, longest %v", r.nemesis.done, r.nemesis.kinds, r.nemesis.missed,
 		harness.Percentile(r.healed, 50).Round(time.Millisecond), harness.Percentile(r.healed, 100).Round(time.Millisecond))
-	r.t.Logf("requests to the store: %v; met by its faults: %+v", r.testbed.s3.Requests(), r.testbed.s3.Counts())
+	r.t.Logf("requests to the store: %v; affected by faults: %+v", r.testbed.s3.Requests(), r.testbed.s3.Counts())
 	r.t.Logf("%d cycles of garbage collection deleted %d keys; failed: %v", r.gc.cycles, r.gc.keys, harness.FirstN(slices.Sorted(maps.Keys(r.gc.failed)), 5))
 	r.t.Log(&harness.Stalls)
 	for kind := range r.nemesis.kinds {
@@ -143,13 +143,14 @@ func (r *chaosRun) logStatistics(o *check.Outcomes) {
 		r.t.Logf("availability %-20s %-16s %7d requests %5d failed, p50 %v, p99 %v, longest until one succeeded %v", row.Window, row.Class, row.Attempts, row.Failed,
 			row.P50.Round(time.Millisecond), row.P99.Round(time.Millisecond), row.Longest.Round(time.Millisecond))
 	}
-	r.t.Logf("judged: %v in %v, %d not decided in time", r.workload.judgement.Models, r.workload.judgement.Took.Round(time.Millisecond), r.workload.judgement.Undecided())
+	r.t.Logf("checked: %v in %v, %d not decided in time",
+		r.workload.judgement.Models, r.workload.judgement.Took.Round(time.Millisecond), r.workload.judgement.Undecided())
 	for _, f := range o.Findings {
 		if f.Judged > 0 {
 			r.t.Logf("%s, %s: %d judged, %d broken", f.Rule, f.Text, f.Judged, f.Broken)
 		}
 	}
 	if !r.exercisedEnough() {
-		r.t.Error("some of the load, or all faults, were missing: the run shows nothing")
+		r.t.Error("part of the load or all faults were missing, so the run proves nothing")
 	}
 }

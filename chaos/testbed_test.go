@@ -157,7 +157,7 @@ func holdsEarlierRun(dir string) bool {
 	return err == nil && slices.ContainsFunc(there, func(e os.DirEntry) bool { return e.Name() == "data" || filepath.Ext(e.Name()) == ".log" })
 }
 
-func TestARunHasAFolderOfItsOwn(t *testing.T) {
+func TestEachRunHasItsOwnFolder(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	var given []string
 	for range 3 {

@@ -399,18 +399,18 @@ func (v *workloadClient) runLister(ctx context.Context, s *imagePool) {
 	}
 }
 
-// TestAnImageInDoubtIsLeftAlone checks that an unknown outcome blocks an image, even after later acknowledged requests.
-func TestAnImageInDoubtIsLeftAlone(t *testing.T) {
+// TestUncertainImageIsNotReused checks that an unknown outcome blocks an image, even after later acknowledged requests.
+func TestUncertainImageIsNotReused(t *testing.T) {
 	s := newImagePool()
 	m := s.images[0]
 	s.recordOutcome(m, check.Operation{Outcome: check.Done})
 	s.recordOutcome(m, check.Operation{Outcome: check.Refused})
 	if !s.isSettled(m) {
-		t.Error("in doubt, though all outcomes are known")
+		t.Error("the image is marked as uncertain although all outcomes are known")
 	}
 	s.recordOutcome(m, check.Operation{Outcome: check.Unknown})
 	s.recordOutcome(m, check.Operation{Outcome: check.Done}) // a later request does not resolve the doubt
 	if s.isSettled(m) || !s.isSettled(s.images[1]) {
-		t.Error("an unknown outcome leaves no doubt, or of another image")
+		t.Error("an unknown outcome marked no image as uncertain, or the wrong image")
 	}
 }

@@ -123,7 +123,7 @@ func (s *consoleCluster) mainPath(u *consoleUser, robot string, disrupt func(*co
 // killServingNode makes the node that the browser is connected to the leader and kills it, without waiting for an election. It
 // first restarts the previously killed node.
 func (s *consoleCluster) killServingNode(u *consoleUser) {
-	s.revive()
+	s.restartKilled()
 	asked := map[*harness.Node]int{}
 	pages := func(n *harness.Node) int {
 		log, err := n.LogSince(0)
@@ -134,7 +134,7 @@ func (s *consoleCluster) killServingNode(u *consoleUser) {
 		asked[n] = pages(n)
 	}
 	u.value(`(fetch("/ui/login"), "")`)
-	harness.Eventually(u.t, time.Minute, "a node to tell of the browser's request", func() error {
+	harness.Eventually(u.t, time.Minute, "a node to report the browser's request", func() error {
 		for _, n := range s.Nodes {
 			if pages(n) > asked[n] {
 				s.dead = n
@@ -147,11 +147,11 @@ func (s *consoleCluster) killServingNode(u *consoleUser) {
 		s.MustTransferLeadership(leader, s.dead)
 	}
 	s.dead.Proc.Kill()
-	u.t.Logf("%s led, and is killed", s.dead.Name)
-	u.t.Cleanup(s.revive)
+	u.t.Logf("killed the leader %s", s.dead.Name)
+	u.t.Cleanup(s.restartKilled)
 }
 
-func (s *consoleCluster) revive() {
+func (s *consoleCluster) restartKilled() {
 	if s.dead != nil {
 		s.Restart(s.dead)
 		s.WaitVoters()
@@ -241,7 +241,7 @@ func (s *consoleCluster) checkSessionIsolation(u *consoleUser) {
 	s.expectStatus(u, harness.User("ann"), http.StatusOK, http.MethodGet, shopRepo, "dev-41")
 
 	if status := u.value(`(await fetch("/v2/shop/checkout/tags/list")).status`); status != "401" {
-		u.t.Errorf("/v2/ answers the browser with %s", status)
+		u.t.Errorf("/v2/ responded to the browser with %s", status)
 	}
 	u.allowStatuses(http.StatusUnauthorized)
 }

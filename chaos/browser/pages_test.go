@@ -18,7 +18,7 @@ import (
 var (
 	axeFile      = flag.String("browser.axe", "bin/axe.min.js", "the script of axe-core, which .ci/axe fetches")
 	consoleShots = flag.String("browser.shots", "", "a folder that gets a picture of each page of the console in each appearance; empty: none")
-	consoleOnly  = flag.String("browser.only", "", "a regular expression: only pages of the console with such names are judged")
+	consoleOnly  = flag.String("browser.only", "", "a regular expression: only pages of the console with such names are checked")
 )
 
 // appearance is a color scheme and a window width.
@@ -87,7 +87,7 @@ func (u *consoleUser) checkPage(name string) {
 	}
 	harness.Must(u.t, u.devtools("Runtime.evaluate", fields{"expression": string(axe)}, nil))
 	if lang := u.value("document.documentElement.lang"); lang[:min(2, len(lang))] != u.language[:2] {
-		u.t.Errorf("%s is in %q for a reader of %q", name, lang, u.language)
+		u.t.Errorf("%s has the language %q for the locale %q", name, lang, u.language)
 	}
 	u.value(`document.querySelectorAll("details:not([name], .menu)").forEach(d => d.open = true)`) // axe checks only visible content
 	for _, a := range u.appearances {
@@ -179,7 +179,7 @@ func (u *consoleUser) checkLinkedPages(pages []consolePage, wanted func(route st
 	for ; len(pages) > 0; pages = pages[1:] {
 		p := pages[0]
 		if u.open(p.path); u.status() != max(p.status, http.StatusOK) {
-			u.t.Errorf("%s came with %d", p.path, u.status())
+			u.t.Errorf("%s responded with %d", p.path, u.status())
 		}
 		if strings.HasSuffix(p.name, "-odd") && !strings.Contains(u.text(), planted) {
 			u.t.Errorf("%s does not show %s as text", p.name, planted)

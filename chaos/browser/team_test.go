@@ -83,7 +83,7 @@ func (s *consoleCluster) setsUpAProject(u *consoleUser, m *team) {
 	if m.other != nil {
 		s.expectStatus(u, m.lead, http.StatusForbidden, http.MethodGet, m.other.project+"/api", "v1")
 		if u.open("/ui/projects/" + m.other.project + "/audit"); u.status() != http.StatusNotFound {
-			t.Errorf("the other team's audit log came with %d", u.status())
+			t.Errorf("the other team's audit log responded with %d", u.status())
 		}
 		u.allowStatuses(http.StatusNotFound)
 	}

@@ -50,7 +50,7 @@ func (c chromium) newUser(t *testing.T, base string, h browserProfile) *consoleU
 	u.setAppearance(appearance{})
 	t.Cleanup(func() {
 		if u.allowStatuses(); t.Failed() {
-			t.Logf("the browser is at %s, which says:\n%.1500s", u.location(), u.text())
+			t.Logf("the browser is at %s, which shows:\n%.1500s", u.location(), u.text())
 		}
 	})
 	return u
@@ -64,7 +64,7 @@ func (u *consoleUser) allowStatuses(statuses ...int) {
 	for _, c := range all {
 		is := func(status int) bool { return strings.Contains(c.Message, fmt.Sprintf("status of %d", status)) }
 		if c.Source != "network" || !slices.ContainsFunc(statuses, is) {
-			u.t.Errorf("the browser complains (%s): %s", c.Source, c.Message)
+			u.t.Errorf("the browser logged a problem (%s): %s", c.Source, c.Message)
 		}
 	}
 }
@@ -159,12 +159,12 @@ func (u *consoleUser) tabTo(e element) {
 	harness.Must(u.t, u.evaluate(nil, watchTabs, e))
 	for stops := 0; u.value("document.activeElement === arguments[0]", e) != "true"; stops += atOnce {
 		if stops >= mostStops {
-			u.t.Fatalf("%d times Tab do not lead to %s", stops, u.value("arguments[0].outerHTML", e))
+			u.t.Fatalf("pressing Tab %d times does not reach %s", stops, u.value("arguments[0].outerHTML", e))
 		}
 		harness.Must(u.t, u.sendKeys(strings.Repeat(keyTab, atOnce)))
 	}
 	if hidden := u.value("endTabs()"); hidden != "" {
-		u.t.Errorf("on %s nothing shows that the focus is at\n%s", u.location(), hidden)
+		u.t.Errorf("%s has no focus indicator for\n%s", u.location(), hidden)
 	}
 }
 
@@ -203,11 +203,11 @@ func (u *consoleUser) submitWithRetries(button string) {
 		if status != 0 && status != http.StatusServiceUnavailable && status != http.StatusGatewayTimeout { // 0: no node responded
 			return nil
 		}
-		u.t.Logf("it came with %d: %.300q", status, u.text())
+		u.t.Logf("got status %d: %.300q", status, u.text())
 		_, err := u.complaints()
 		harness.Must(u.t, err)
 		u.post("/refresh", fields{})
-		return fmt.Errorf("it came with %d", status)
+		return fmt.Errorf("got status %d", status)
 	})
 }
 
@@ -252,7 +252,7 @@ func (u *consoleUser) copyText(within string) string {
 		return shown
 	}
 	u.press(within + " button")
-	harness.Eventually(u.t, pageTimeout, "the clipboard to have what is shown", func() error {
+	harness.Eventually(u.t, pageTimeout, "the clipboard to contain the displayed text", func() error {
 		if copied, err := u.clipboard(); err != nil || copied != shown {
 			return errors.Join(err, fmt.Errorf("it has %q", copied))
 		}
@@ -282,6 +282,6 @@ func (u *consoleUser) submitForm(button string, typed ...string) {
 		u.fill("[name="+typed[0]+"]", typed[1])
 	}
 	if u.follow(button); u.status() != http.StatusOK {
-		u.t.Fatalf("the form of %s came back with %d", button, u.status())
+		u.t.Fatalf("submitting the form of %s returned status %d", button, u.status())
 	}
 }

@@ -74,7 +74,7 @@ func (r *auditedRun) drop(ask, step uint64) {
 	r.changes = slices.DeleteFunc(r.changes, func(c Change) bool { return c.Place == Place{ask + 1, step} })
 }
 
-func TestAnAuditTrailIsHeldAgainstClientsAndOtherNodes(t *testing.T) {
+func TestAuditTrailIsComparedWithClientsAndNodes(t *testing.T) {
 	one := func(mutate func(*Trail)) func(*auditedRun) { return func(r *auditedRun) { r.second = mutate } }
 	late := func(t *Trail) {
 		t.Changes = t.Changes[3:]

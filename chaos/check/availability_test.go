@@ -15,7 +15,7 @@ func sampleAt(class string, end time.Duration, outcome Outcome) Sample {
 	return Sample{Class: class, Outcome: outcome, Writes: class == WriteTag, Call: end - 100*ms, Return: end}
 }
 
-func TestAvailabilityIsToldByWindowAndClass(t *testing.T) {
+func TestAvailabilityByWindowAndClass(t *testing.T) {
 	var samples []Sample
 	for i := 1; i <= 100; i++ { // one per second; those from 11 s to 14 s fail
 		outcome := Done
@@ -59,7 +59,7 @@ func TestAvailabilityIsToldByWindowAndClass(t *testing.T) {
 		if name == All+" "+PullByTag {
 			row.P99 = got[name].P99 // with 96 responses, p99 is the slow request
 			if row.P99 != 1100*ms {
-				t.Errorf("p99 of 96 answers is %v", row.P99)
+				t.Errorf("p99 of 96 responses is %v", row.P99)
 			}
 		}
 		if name == Calm+" "+PullByTag {
@@ -74,7 +74,7 @@ func TestAvailabilityIsToldByWindowAndClass(t *testing.T) {
 	}
 }
 
-func TestWriteGapsAreThoseAroundTheFaults(t *testing.T) {
+func TestWriteGapsAreMeasuredAtFaults(t *testing.T) {
 	var samples []Sample
 	for at := 100 * ms; at < 100*second; at += 100 * ms {
 		switch {
@@ -149,7 +149,7 @@ func TestTheVerdictIsOneLine(t *testing.T) {
 			t.Errorf("%d violations are listed", listed)
 		}
 		if o.Verdict().Passed() != (o.Verdict().Word() == "PASS") {
-			t.Error("the exit code is not the word's")
+			t.Error("the exit code does not match the result")
 		}
 	}
 }

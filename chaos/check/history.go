@@ -11,7 +11,7 @@ import (
 )
 
 // ErrFull means that a history had no room for an operation. An incomplete history proves nothing.
-var ErrFull = errors.New("the history is full: take what is judged out of it more often, or make it larger")
+var ErrFull = errors.New("the history is full: remove checked operations more often, or increase its size")
 
 // maxError is the maximum length of a recorded error message, in bytes.
 const maxError = 512

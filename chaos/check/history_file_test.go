@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// historyOf rechecks a recorded run: go test ./chaos/check -run TestARunIsJudgedFromItsFile -history FILE [-report PAGE]
-var historyOf = flag.String("history", "", "judge the history in this file")
+// historyOf rechecks a recorded run: go test ./chaos/check -run TestCheckRunFromHistoryFile -history FILE [-report PAGE]
+var historyOf = flag.String("history", "", "check the history in this file")
 
 // checkFile runs the checks that need only the history file, which has no observations of the nodes or the bucket.
 func checkFile(name string, perPartition time.Duration) (*Outcomes, error) {
@@ -34,7 +34,7 @@ func checkFile(name string, perPartition time.Duration) (*Outcomes, error) {
 	return o, nil
 }
 
-func TestARunIsJudgedFromItsFile(t *testing.T) {
+func TestCheckRunFromHistoryFile(t *testing.T) {
 	name := *historyOf
 	if name == "" {
 		name = writeHistory(t, toyHistory(1, 100, ""))
@@ -60,7 +60,7 @@ func TestARunIsJudgedFromItsFile(t *testing.T) {
 	}
 }
 
-func TestABadRunIsJudgedFromItsFile(t *testing.T) {
+func TestCheckBadRunFromHistoryFile(t *testing.T) {
 	o, err := checkFile(writeHistory(t, toyHistory(1, 100, "stale read")), 30*time.Second)
 	if err != nil {
 		t.Fatal(err)

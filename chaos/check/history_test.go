@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestAHistoryIsReadAsItWasWritten(t *testing.T) {
+func TestHistoryRoundTrip(t *testing.T) {
 	var file bytes.Buffer
 	h := NewHistory(&file, 42, 1000)
 	var group sync.WaitGroup
@@ -40,7 +40,7 @@ func TestAHistoryIsReadAsItWasWritten(t *testing.T) {
 		t.Errorf("%d writes of tags, want 1", n)
 	}
 	if taken := h.Take(nil); !reflect.DeepEqual(taken, log.Operations) {
-		t.Fatal("what is read is not what was kept")
+		t.Fatal("the operations read differ from those recorded")
 	}
 	if !reflect.DeepEqual(h.Faults(), log.Faults) {
 		t.Fatalf("faults kept: %v, read: %v", h.Faults(), log.Faults)
@@ -50,7 +50,7 @@ func TestAHistoryIsReadAsItWasWritten(t *testing.T) {
 	}
 }
 
-func TestAFullHistorySaysSo(t *testing.T) {
+func TestFullHistoryError(t *testing.T) {
 	h := NewHistory(nil, 1, 2)
 	add := func(repo string) { h.Add(Operation{Kind: TagGet, Repo: repo, Outcome: Done}) }
 	add("a")
@@ -60,20 +60,20 @@ func TestAFullHistorySaysSo(t *testing.T) {
 	}
 	add("c")
 	if err := h.Err(); err != nil {
-		t.Fatalf("there was room: %v", err)
+		t.Fatalf("the history was not full: %v", err)
 	}
 	add("d")
 	if err := h.Flush(); !errors.Is(err, ErrFull) {
 		t.Fatalf("got %v, want ErrFull", err)
 	}
 	if left := h.Take(nil); len(left) != 2 || left[0].Repo != "a" || left[1].Repo != "c" {
-		t.Fatalf("left are %v, want a and c", left)
+		t.Fatalf("%v remain, want a and c", left)
 	}
 }
 
-// TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence verifies that an invalid operation is an error, because
+// TestInvalidOperationIsNotSilentlyIgnored verifies that an invalid operation is an error, because
 // dropping it would leave the history incomplete.
-func TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence(t *testing.T) {
+func TestInvalidOperationIsNotSilentlyIgnored(t *testing.T) {
 	for name, o := range map[string]Operation{
 		"no kind":            {Outcome: Done},
 		"no outcome":         {Kind: TagGet},
@@ -87,9 +87,9 @@ func TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence(t *testing.T) {
 	}
 }
 
-// TestWhatAsksForAChangeIsAWrite verifies which classes count as writes. Write pauses and the check of removed nodes
+// TestMutationsCountAsWrites verifies which classes count as writes. Write pauses and the check of removed nodes
 // (I10) depend on it.
-func TestWhatAsksForAChangeIsAWrite(t *testing.T) {
+func TestMutationsCountAsWrites(t *testing.T) {
 	for class, want := range map[string]bool{PutManifest: true, WriteTag: true, UploadBlob: true, Delete: true, Lock: true,
 		PullByDigest: false, PullByTag: false, List: false, "": false} {
 		if o := (Operation{Class: class, Kind: "x"}); o.isWrite() != want {
@@ -115,7 +115,7 @@ type brokenDisk struct{}
 
 func (brokenDisk) Write([]byte) (int, error) { return 0, errors.New("disk full") }
 
-func TestWhatALockProtectsIsNoRequest(t *testing.T) {
+func TestGuardedValueIsNotARequest(t *testing.T) {
 	h := NewHistory(nil, 1, 9)
 	h.Add(guard(0, 1, 5, "v", Done))
 	h.Add(guarded(2, 3, 5, "v"))
@@ -125,14 +125,14 @@ func TestWhatALockProtectsIsNoRequest(t *testing.T) {
 	}
 }
 
-func TestAHistoryThatCannotBeWrittenSaysSo(t *testing.T) {
+func TestHistoryReportsWriteErrors(t *testing.T) {
 	h := NewHistory(brokenDisk{}, 1, 10)
 	if err := h.Flush(); err == nil || !strings.Contains(err.Error(), "disk full") {
 		t.Fatalf("got %v", err)
 	}
 }
 
-func TestWhatNoRecorderWritesIsRefused(t *testing.T) {
+func TestMalformedHistoryIsRejected(t *testing.T) {
 	const run = `{"run":{"seed":1,"began":"2026-01-01T00:00:00Z"}}` + "\n"
 	const op = `{"op":{"client":1,"class":"list","kind":"tag-list","call":1,"return":2,"outcome":"done"}}` + "\n"
 	for name, file := range map[string]string{
@@ -157,7 +157,7 @@ func TestWhatNoRecorderWritesIsRefused(t *testing.T) {
 		t.Errorf("torn: %+v, %v", log, err)
 	}
 	if _, err := Read(io.MultiReader(strings.NewReader(run), errReader{})); err == nil {
-		t.Error("a disk error is no end")
+		t.Error("a disk error was treated as the end of the file")
 	}
 }
 
@@ -165,7 +165,7 @@ type errReader struct{}
 
 func (errReader) Read([]byte) (int, error) { return 0, errors.New("input/output error") }
 
-func TestOnlyWhatCertainlyHadNoEffectIsRefused(t *testing.T) {
+func TestRefusedOutcomeRequiresNoEffect(t *testing.T) {
 	for _, c := range []struct {
 		kind   Kind
 		status int
@@ -221,7 +221,7 @@ func FuzzRead(f *testing.F) {
 		}
 		second, err := Read(&again)
 		if err != nil {
-			t.Fatalf("cannot read what was written: %v", err)
+			t.Fatalf("read the written history: %v", err)
 		}
 		if len(second.Operations) != len(log.Operations) || !reflect.DeepEqual(second.Faults, log.Faults) {
 			t.Fatalf("got %+v, want %+v", second, log)

@@ -70,7 +70,7 @@ func removedWrite(outcome Outcome) Operation {
 	return o
 }
 
-func TestEachRuleFindsWhatBreaksItAndNothingElse(t *testing.T) {
+func TestEachRuleDetectsOnlyItsOwnViolations(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		spoil func(*Facts)
@@ -294,52 +294,52 @@ func TestEachRuleFindsWhatBreaksItAndNothingElse(t *testing.T) {
 				}
 			}
 			if got := strings.Join(objecting, " "); got != c.rules {
-				t.Errorf("objects: %q, want %q", got, c.rules)
+				t.Errorf("violated: %q, want %q", got, c.rules)
 			}
 		})
 	}
 }
 
-func TestEveryRuleHasSomethingToJudgeInAGoodRun(t *testing.T) {
+func TestValidRunExercisesEveryRule(t *testing.T) {
 	facts := good()
 	facts.Operations = append(facts.Operations, removedWrite(Refused))
 	facts.Writes = facts.Operations
 	for _, f := range CheckInvariants(facts) {
 		if f.Judged == 0 {
-			t.Errorf("%s judged nothing", f.Rule)
+			t.Errorf("%s checked nothing", f.Rule)
 		}
 	}
 	for _, f := range CheckInvariants(&Facts{}) {
 		if f.Judged != 0 || len(f.Violations) != 0 {
-			t.Errorf("%s judged %d of nothing", f.Rule, f.Judged)
+			t.Errorf("%s checked %d items of an empty run", f.Rule, f.Judged)
 		}
 	}
 }
 
-// TestOneNodeAloneAgreesWithNobody verifies that state hashes (I5) count as compared only when two nodes report an index,
+// TestStateComparisonNeedsTwoNodes verifies that state hashes (I5) count as compared only when two nodes report an index,
 // and that every report below a node's highest index is a violation.
-func TestOneNodeAloneAgreesWithNobody(t *testing.T) {
+func TestStateComparisonNeedsTwoNodes(t *testing.T) {
 	isolated := []State{{"n1", 1 * second, 9, "h9"}, {"n1", 2 * second, 9, "h9"}, {"n1", 3 * second, 8, "h8"}, {"n1", 4 * second, 8, "h8"}}
 	if f := checkStatesEqual(isolated); f.Judged != 0 {
-		t.Errorf("one node alone: %d judged", f.Judged)
+		t.Errorf("a single node: %d checked", f.Judged)
 	}
 	if f := checkNodeIndexes(isolated); f.Broken != 2 {
-		t.Errorf("two looks below 9: %d broken", f.Broken)
+		t.Errorf("two observations below 9: %d violations", f.Broken)
 	}
 }
 
-// TestOnlyWhatARemovedNodeAnswersIsJudged verifies that a request without a response does not count as a check of a
+// TestRemovedNodeCheckCountsOnlyResponses verifies that a request without a response does not count as a check of a
 // removed node (I10).
-func TestOnlyWhatARemovedNodeAnswersIsJudged(t *testing.T) {
+func TestRemovedNodeCheckCountsOnlyResponses(t *testing.T) {
 	answered, unheard := removedWrite(Unknown), removedWrite(Unknown)
 	answered.Status = 503
 	f := checkRemovedNodes([]Operation{answered, unheard}, []Absence{{"n4", 30 * second, 0}})
 	if f.Judged != 1 || f.Broken != 0 {
-		t.Errorf("of one that was answered and one that was not, %d were judged, %d broken", f.Judged, f.Broken)
+		t.Errorf("one request with a response and one without: %d checked, %d violations", f.Judged, f.Broken)
 	}
 }
 
-func TestFindingsOfPartsAreJoinedByRule(t *testing.T) {
+func TestPartialResultsAreMergedByRule(t *testing.T) {
 	bad, fine := good(), good()
 	bad.Leaders[1].Node = "n3"
 	var all []Finding
@@ -349,6 +349,6 @@ func TestFindingsOfPartsAreJoinedByRule(t *testing.T) {
 	all = JoinFindings(all, CheckInvariants(fine))
 	i := slices.IndexFunc(all, func(f Finding) bool { return f.Rule == "I8" })
 	if all[i].Broken != 150 || len(all[i].Violations) != maxViolations || all[i].Judged != 151*2 || len(all) != 15 {
-		t.Errorf("%d rules; I8 broken %d, kept %d, judged %d", len(all), all[i].Broken, len(all[i].Violations), all[i].Judged)
+		t.Errorf("%d rules; I8 has %d violations, %d kept, %d checked", len(all), all[i].Broken, len(all[i].Violations), all[i].Judged)
 	}
 }

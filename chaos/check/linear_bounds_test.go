@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestUnknownOutcomesAreBoundedByOtherAnswers checks the bounds directly, because losing them would change no decision
+// TestOtherResponsesBoundUnknownOutcomes checks the bounds directly, because losing them would change no decision
 // and only make searches extremely slow.
-func TestUnknownOutcomesAreBoundedByOtherAnswers(t *testing.T) {
+func TestOtherResponsesBoundUnknownOutcomes(t *testing.T) {
 	const open = -1
 	lockOps := []Operation{
 		lock(0, 1, LockAcquire, 5, Done), lock(2, 3, LockRelease, 5, Unknown), lock(20, 21, LockAcquire, 9, Done),

@@ -280,7 +280,7 @@ func (l *toyLock) guard(t *toy, o *Operation, refuse func(int, string)) {
 	l.guardToken, l.guardValue = o.Token, o.Input
 }
 
-func TestWhatASimpleRegistryDoesPasses(t *testing.T) {
+func TestCorrectRegistryIsLinearizable(t *testing.T) {
 	for seed := range uint64(80) {
 		ops := toyHistory(seed, 120, "")
 		j := CheckLinear(ops, 10*time.Second)
@@ -290,9 +290,9 @@ func TestWhatASimpleRegistryDoesPasses(t *testing.T) {
 	}
 }
 
-// TestSilenceIsDecided verifies that the search finishes when many concurrent writes have unknown outcomes, as they do
+// TestOutageIsDecided verifies that the search finishes when many concurrent writes have unknown outcomes, as they do
 // while there is no leader. This is its worst case.
-func TestSilenceIsDecided(t *testing.T) {
+func TestOutageIsDecided(t *testing.T) {
 	for seed := range uint64(3) {
 		ops := toyStorm(seed, 12, 100, 20*time.Millisecond, "")
 		unknown := 0
@@ -309,9 +309,9 @@ func TestSilenceIsDecided(t *testing.T) {
 	}
 }
 
-// TestWhatIsSettledChangesNoDecision verifies on short valid and invalid histories that the search optimizations do not
+// TestOptimizationsChangeNoDecision verifies on short valid and invalid histories that the search optimizations do not
 // change any decision.
-func TestWhatIsSettledChangesNoDecision(t *testing.T) {
+func TestOptimizationsChangeNoDecision(t *testing.T) {
 	plainly := func(ops []*Operation) []boundedOp { return rankOps(ops, func(*Operation) int { return rankRequired }) }
 	decisions := map[Decision]int{}
 	for seed := range uint64(400) {
@@ -324,17 +324,17 @@ func TestWhatIsSettledChangesNoDecision(t *testing.T) {
 			want := short.check(20 * time.Second).Decision
 			decisions[want]++
 			if got != want {
-				t.Errorf("seed %d, %q: %s is %s, plainly searched %s", seed, defect, p.name, got, want)
+				t.Errorf("seed %d, %q: %s is %s, but %s without optimizations", seed, defect, p.name, got, want)
 			}
 		}
 	}
 	t.Log(decisions)
 	if decisions[Undecided] > 0 || decisions[NotLinear] < 100 || decisions[Linear] < 1000 {
-		t.Errorf("the comparison is worth little: %v", decisions)
+		t.Errorf("too few cases for a meaningful comparison: %v", decisions)
 	}
 }
 
-func TestWhatABrokenRegistryDoesIsFound(t *testing.T) {
+func TestBrokenRegistryIsDetected(t *testing.T) {
 	for defect, model := range map[string]string{
 		"stale read":          "tags",
 		"lost write":          "tags",
@@ -370,7 +370,7 @@ func TestWhatABrokenRegistryDoesIsFound(t *testing.T) {
 				t.Errorf("found in %d of %d histories", found, runs)
 			}
 			if model != "tags" && others > 0 {
-				t.Errorf("%d partitions of other models object", others)
+				t.Errorf("%d partitions of other models have violations", others)
 			}
 		})
 	}

@@ -77,7 +77,7 @@ func guarded(from, to int, token uint64, value string) Operation {
 	return o
 }
 
-func TestModelsKnowGoodFromBad(t *testing.T) {
+func TestModelsFindViolations(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		ops  []Operation
@@ -193,22 +193,22 @@ func TestModelsKnowGoodFromBad(t *testing.T) {
 				bad = append(bad, p.Model)
 			}
 			if got := strings.Join(slices.Compact(bad), " "); got != c.bad {
-				t.Errorf("objects: %q, want %q: %v", got, c.bad, j.Violations())
+				t.Errorf("violated: %q, want %q: %v", got, c.bad, j.Violations())
 			}
 			checked := 0
 			for _, n := range j.Models {
 				checked += n.Operations
 			}
 			if checked == 0 && len(c.ops) > 1 {
-				t.Error("nothing was judged")
+				t.Error("nothing was checked")
 			}
 		})
 	}
 }
 
-// TestJudgementsOfPartsAreJoined verifies that merging results preserves the violations and undecided partitions of each
+// TestPartialResultsAreMerged verifies that merging results preserves the violations and undecided partitions of each
 // part.
-func TestJudgementsOfPartsAreJoined(t *testing.T) {
+func TestPartialResultsAreMerged(t *testing.T) {
 	fine := []Operation{put(0, 1, "a", "x", "", Done), get(2, 3, "a", "x")}
 	bad := []Operation{put(0, 1, "a", "x", "", Done), get(2, 3, "a", "")}
 	j := NewJudgement()
@@ -221,7 +221,7 @@ func TestJudgementsOfPartsAreJoined(t *testing.T) {
 		t.Errorf("%d violations, %d undecided", len(j.Violations()), j.Undecided())
 	}
 	if n := j.Models["tags"]; n != (Count{4, 6 + len(hardHistory(60))}) || j.Took < 20*time.Millisecond {
-		t.Errorf("judged %v in %v", j.Models, j.Took)
+		t.Errorf("checked %v in %v", j.Models, j.Took)
 	}
 }
 
@@ -235,13 +235,13 @@ func hardHistory(n int) []Operation {
 	return append(ops, get(1001, 1002, "a", "x0"), get(1003, 1004, "a", "x1"))
 }
 
-func TestATimeOutIsNoPass(t *testing.T) {
+func TestSearchTimeout(t *testing.T) {
 	j := CheckLinear(hardHistory(60), 20*time.Millisecond)
 	if j.Undecided() < 1 || len(j.Violations()) != 0 || j.Bad[0].Model != "tags" {
 		t.Fatalf("undecided %d, violations %v", j.Undecided(), j.Violations())
 	}
 	if took := j.Bad[0].Took; took < 20*time.Millisecond {
-		t.Errorf("gave up after %v, its time was 20 ms", took)
+		t.Errorf("stopped after %v with a timeout of 20 ms", took)
 	}
 	// A segment for which no time is left is also undecided.
 	p := partitions([]Operation{put(0, 1, "a", "x", "", Done), get(2, 3, "a", "x")})[0]
@@ -251,7 +251,7 @@ func TestATimeOutIsNoPass(t *testing.T) {
 	}
 }
 
-func TestAViolationNamesWhatFitsNowhere(t *testing.T) {
+func TestViolationNamesTheBadOperation(t *testing.T) {
 	j := CheckLinear([]Operation{put(0, 1, "a", "x", "", Done), put(2, 3, "a", "y", "", Done), get(4, 5, "a", "x")}, time.Second)
 	v := j.Violations()
 	if len(v) != 1 || v[0].Rule != "linearizable tags" || v[0].Where != "r:a" {
@@ -261,13 +261,13 @@ func TestAViolationNamesWhatFitsNowhere(t *testing.T) {
 		t.Errorf("evidence %q", v[0].Evidence)
 	}
 	if page := j.Bad[0].Visualization; !bytes.Contains(page, []byte("<html")) || !bytes.Contains(page, []byte("tag-get")) {
-		t.Error("there is no page to look at")
+		t.Error("the violation has no visualization")
 	}
 }
 
-// TestALongPartitionIsCutWhereNothingIsInDoubt verifies that a long history is split into segments without changing the
+// TestLongPartitionIsSplitWhereStateIsKnown verifies that a long history is split into segments without changing the
 // decision.
-func TestALongPartitionIsCutWhereNothingIsInDoubt(t *testing.T) {
+func TestLongPartitionIsSplitWhereStateIsKnown(t *testing.T) {
 	var ops []Operation
 	for i := range 500 {
 		at := 10 + 10*i
@@ -295,13 +295,13 @@ func TestALongPartitionIsCutWhereNothingIsInDoubt(t *testing.T) {
 	}
 	open := append(slices.Clone(ops), untag(5, 6, "a", "", Unknown))
 	if parts := partitions(open); len(parts[0].segments(parts[0].bound(parts[0].ops), rankAll)) != 1 {
-		t.Error("cut although a deletion may come at any time")
+		t.Error("the partition was split although a deletion is pending")
 	}
 }
 
-// TestAPieceKnowsWhatWasBefore verifies that a segment starts from the final state of the previous segment, not from the
+// TestSegmentKeepsEarlierState verifies that a segment starts from the final state of the previous segment, not from the
 // empty state.
-func TestAPieceKnowsWhatWasBefore(t *testing.T) {
+func TestSegmentKeepsEarlierState(t *testing.T) {
 	for model, kinds := range map[string][2]func(at int) Operation{
 		"tags": {
 			func(at int) Operation { return put(at, at+1, "a", "x", "", Done) },
@@ -318,14 +318,14 @@ func TestAPieceKnowsWhatWasBefore(t *testing.T) {
 		}
 		p := partitions(ops)[0]
 		if n := len(p.segments(p.bound(p.ops), rankAll)); n < 2 {
-			t.Errorf("%s: not cut", model)
+			t.Errorf("%s: not split", model)
 		}
 		if j := CheckLinear(ops, 10*time.Second); len(j.Bad) != 0 {
 			t.Errorf("%s: a good history: %v", model, j.Violations())
 		}
 		ops[longPartition*3/4].Output = ""
 		if j := CheckLinear(ops, 10*time.Second); len(j.Bad) == 0 || j.Bad[0].Model != model || j.Bad[0].Decision != NotLinear {
-			t.Errorf("%s: what was there before the cut is not there behind it: %v", model, j.Bad)
+			t.Errorf("%s: the state was lost at the split: %v", model, j.Bad)
 		}
 	}
 }

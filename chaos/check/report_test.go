@@ -50,7 +50,7 @@ func example(requests int) *Outcomes {
 	return o
 }
 
-func TestTheReportStandsByItselfAndTellsAll(t *testing.T) {
+func TestReportIsSelfContainedAndComplete(t *testing.T) {
 	var page bytes.Buffer
 	run := example(20_000)
 	if err := run.WriteReport(&page); err != nil {
@@ -69,7 +69,7 @@ func TestTheReportStandsByItselfAndTellsAll(t *testing.T) {
 		`<td>I9 requests</td><td>each request has one effect</td><td class="n">not observed</td><td class="n"></td>`, "Pauses of writes", "linearizable tags", "Histories that are not linearizable", "srcdoc=", "fits nowhere",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("the report does not say %q", want)
+			t.Errorf("the report does not contain %q", want)
 		}
 	}
 	for _, c := range regexp.MustCompile(`(?i)(src|href)="?(https?:|//)|@import|url\(|ZgotmplZ|<i>|<em>`).FindAllString(text, -1) {
@@ -84,15 +84,15 @@ func TestTheReportStandsByItselfAndTellsAll(t *testing.T) {
 	}
 }
 
-func TestFailuresAreDrawnApart(t *testing.T) {
+func TestChartShowsFailures(t *testing.T) {
 	c := draw([]Sample{{Class: Lock, Outcome: Done, Return: ms}, {Class: Lock, Outcome: Unknown, Call: 500 * ms, Return: second}}, nil)
 	if p := c.Panels[0]; p.Good == "" || p.Failed == "" || p.Good == p.Failed || strings.Count(p.Good, "M") != 1 || strings.Count(p.Failed, "M") != 1 {
 		t.Errorf("drawn %+v", p)
 	}
 }
 
-// TestALongRunMakesAReportThatABrowserOpens verifies that a report stays small because coinciding points are drawn once.
-func TestALongRunMakesAReportThatABrowserOpens(t *testing.T) {
+// TestReportSizeIsLimitedForLongRuns verifies that a report stays small because coinciding points are drawn once.
+func TestReportSizeIsLimitedForLongRuns(t *testing.T) {
 	var page bytes.Buffer
 	if err := example(200_000).WriteReport(&page); err != nil {
 		t.Fatal(err)
@@ -102,9 +102,9 @@ func TestALongRunMakesAReportThatABrowserOpens(t *testing.T) {
 	}
 }
 
-// TestTheReportSaysWhatTheLastLineSays verifies that the report shows the verdict, including the suite's own reasons for
+// TestReportMatchesTheSummaryLine verifies that the report shows the verdict, including the suite's own reasons for
 // a void run.
-func TestTheReportSaysWhatTheLastLineSays(t *testing.T) {
+func TestReportMatchesTheSummaryLine(t *testing.T) {
 	o := &Outcomes{Took: time.Second, Samples: make([]Sample, 10), Short: true, Void: []string{"it did not end"}}
 	var page bytes.Buffer
 	if err := o.WriteReport(&page); err != nil || !strings.Contains(page.String(), html.EscapeString(o.Verdict().String())) || o.Verdict().Word() != "VOID" {
@@ -112,7 +112,7 @@ func TestTheReportSaysWhatTheLastLineSays(t *testing.T) {
 	}
 }
 
-func TestAReportOfNothingIsWrittenToo(t *testing.T) {
+func TestReportOfEmptyRunIsWritten(t *testing.T) {
 	var page bytes.Buffer
 	if err := (&Outcomes{}).WriteReport(&page); err != nil || !strings.Contains(page.String(), "verdict: VOID") {
 		t.Errorf("%v: %.300s", err, page.String())

@@ -71,7 +71,7 @@ func TestConformance(t *testing.T) {
 
 func checkConformance(t *testing.T, over harness.Store) {
 	d, who := conformant(t, over)
-	dealt := dealer(t, d.URL())
+	proxyAddr := startPerRequestProxy(t, d.URL())
 	restarts := 0
 	working, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -83,7 +83,7 @@ func checkConformance(t *testing.T, over harness.Store) {
 	for i := range *times {
 		addr, how := d.BalancerAddr, "connections kept"
 		if i%2 == 1 {
-			addr, how = dealt, "a connection per request"
+			addr, how = proxyAddr, "a connection per request"
 		}
 		began := time.Now()
 		c, err := runSuite(t, *conformance, addr, who)
@@ -97,7 +97,7 @@ func checkConformance(t *testing.T, over harness.Store) {
 	restarter.Wait()
 	t.Logf("%d runs on %s: %v; %d restarts meanwhile", *times, over, sum, restarts)
 	if *restarting && restarts < *times {
-		t.Errorf("nodes were restarted only %d times in %d runs: the test shows little", restarts, *times)
+		t.Errorf("nodes were restarted only %d times in %d runs: too few for a meaningful test", restarts, *times)
 	}
 	d.WaitConverged()
 }
@@ -123,8 +123,8 @@ func conformant(t *testing.T, over harness.Store) (*harness.Cluster, harness.Acc
 	return g.Cluster, g.Nodes[0].RotateRobot("suite")
 }
 
-// dealer starts a proxy that opens a connection for each request, and returns its address.
-func dealer(t testing.TB, target string) string {
+// startPerRequestProxy starts a proxy that opens a connection for each request, and returns its address.
+func startPerRequestProxy(t testing.TB, target string) string {
 	t.Helper()
 	to, err := url.Parse(target)
 	if err != nil {

@@ -72,7 +72,7 @@ func TestEnvoyConfigConformsToAPI(t *testing.T) {
 		harness.Must(t, match.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
 		harness.Must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&tlsv3.UpstreamTlsContext{}))
 		if !proto.Equal(check.GetTransportSocketMatchCriteria(), match.GetMatch()) || check.GetHttpHealthCheck().GetPath() != "/readyz" {
-			t.Errorf("the check does not ask /readyz over TLS: %v", check)
+			t.Errorf("the check does not request /readyz over TLS: %v", check)
 		}
 	}
 	for right, wrong := range map[string]string{

@@ -60,7 +60,7 @@ func (d *dockerAuth) token(scopes ...string) string {
 	return text + "." + encode(signature)
 }
 
-func TestAForeignTokenServerDecidesAsThePageSays(t *testing.T) {
+func TestExternalTokenServerWorksAsDocumented(t *testing.T) {
 	t.Parallel()
 	old, next := newDockerAuth(t), newDockerAuth(t)
 	var signing atomic.Pointer[dockerAuth]

@@ -160,7 +160,7 @@ func (p pipeline) outages(t *testing.T) {
 	select {
 	case <-s.Hanging:
 	case err := <-waited:
-		t.Fatalf("the issuer was not asked: %v", err)
+		t.Fatalf("the issuer received no request: %v", err)
 	}
 	for _, name := range []string{"lies", "dies"} {
 		p.ExpectSymptom(checkPassword(t, node, s.Token(name)), "is unavailable")

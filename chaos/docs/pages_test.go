@@ -49,8 +49,8 @@ func pages(t *testing.T) map[string]string {
 	return all
 }
 
-// TestThePagesLinkToWhatIsThere verifies that linked files and headings exist, as do paths mentioned in inline code.
-func TestThePagesLinkToWhatIsThere(t *testing.T) {
+// TestPagesHaveNoBrokenLinks verifies that linked files and headings exist, as do paths mentioned in inline code.
+func TestPagesHaveNoBrokenLinks(t *testing.T) {
 	t.Parallel()
 	all := pages(t)
 	for page, text := range all {
@@ -102,9 +102,9 @@ var notSettings = []string{
 	"storage.buckets.get", "storage.multipartUploads.create", "storage.objects.create",
 }
 
-// TestThePagesNameWhatIsThere verifies that the commands, flags, settings, defaults and make targets in the documentation
+// TestPagesUseExistingNames verifies that the commands, flags, settings, defaults and make targets in the documentation
 // match the code.
-func TestThePagesNameWhatIsThere(t *testing.T) {
+func TestPagesUseExistingNames(t *testing.T) {
 	t.Parallel()
 	makefile, err := os.ReadFile(harness.RepoPath("Makefile"))
 	if err != nil {

@@ -39,7 +39,7 @@ func TestTheBlocksOfTheReadmeRun(t *testing.T) {
 		script += shellScript(string(text), addr)
 	}
 	if strings.Count(script, "\n") < 10 {
-		t.Fatalf("the pages have hardly any shell block:\n%s", script)
+		t.Fatalf("found too few shell blocks in the pages:\n%s", script)
 	}
 
 	dir := t.TempDir()
@@ -147,7 +147,7 @@ func acceptRules(t *testing.T, path, noun, verb string) {
 	t.Helper()
 	out, _ := exec.CommandContext(t.Context(), harness.Binary(t), noun, verb, path, "--dry-run", "--socket", path+".sock").CombinedOutput()
 	if !strings.Contains(string(out), path+".sock: ") {
-		t.Errorf("%s is refused:\n%s", path, out)
+		t.Errorf("%s is rejected:\n%s", path, out)
 	}
 }
 
@@ -159,6 +159,6 @@ func acceptConfig(t *testing.T, path string) {
 	defer cancel()
 	out, err := exec.CommandContext(ctx, binary, "config", "check", "--syntax-only", path).CombinedOutput()
 	if err != nil || strings.Contains(string(out), "notice") {
-		t.Errorf("%s is refused, or accepted with notices: %v\n%s", path, err, out)
+		t.Errorf("%s is rejected, or accepted with notices: %v\n%s", path, err, out)
 	}
 }

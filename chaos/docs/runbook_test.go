@@ -14,7 +14,7 @@ import (
 
 const runbookIndex = "README.md"
 
-func TestTheRunbookHelpsInAnEmergency(t *testing.T) { runbook.Emergencies().Run(t) }
+func TestRunbookEmergencyProcedures(t *testing.T) { runbook.Emergencies().Run(t) }
 
 // TestThePagesOfTheRunbookHaveScenarios verifies that each runbook page has a test scenario, one or two valid commands,
 // and a link in the index, and that each troubleshooting symptom has a scenario.

@@ -36,7 +36,7 @@ func TestTheShippedBalancerConfigIsValid(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		if out, err := exec.CommandContext(ctx, harness.RequireProgram(t, "haproxy"), "-c", "-f", file).CombinedOutput(); err != nil {
-			t.Errorf("%s config is refused: %v\n%s\n%s", name, err, out, config)
+			t.Errorf("%s config is rejected: %v\n%s\n%s", name, err, out, config)
 		}
 		if strings.Contains(config, "stick-table") || strings.Contains(config, "cookie") || !strings.Contains(config, "balance roundrobin") {
 			t.Errorf("%s config is sticky or not round robin:\n%s", name, config)
@@ -91,7 +91,7 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 		}
 	}
 	for _, m := range hosts {
-		harness.Eventually(t, 20*time.Second, m.Name+" to know where all are", func() error { return checkPeersKnown(m) })
+		harness.Eventually(t, 20*time.Second, m.Name+" to discover all peers", func() error { return checkPeersKnown(m) })
 	}
 
 	_, digest, _ := strings.Cut(client.crane("append", "-f", client.layer, "-t", testnet.Subnet+".11:5000/hello/world:v1"), "@")
@@ -99,7 +99,7 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 		image := filepath.Join(client.home, "image"+place)
 		client.crane("pull", "--format=oci", testnet.Subnet+place+":5000/hello/world:v1", image)
 		if index, err := os.ReadFile(filepath.Join(image, "index.json")); err != nil || digest == "" || !strings.Contains(string(index), strings.TrimSpace(digest)) {
-			t.Errorf("%s%s:5000 gave %s, %v; pushed was %s", testnet.Subnet, place, index, err, digest)
+			t.Errorf("%s%s:5000 returned %s, %v; want %s", testnet.Subnet, place, index, err, digest)
 		}
 	}
 	for _, count := range metadata {
@@ -130,7 +130,7 @@ func install(t *testing.T, hosts []*testnet.Host, u testnet.Unit, certificate ma
 	for _, m := range hosts {
 		m.MustShell(testnet.AddUserCommand) // after setup, so the files still belong to root
 		if out, err := m.Shell(testnet.ServiceScript(u, variables)); err == nil || !strings.Contains(out, "/etc/pontoon/secret") || !strings.Contains(out, "is not readable by") {
-			t.Errorf("%s, with a secret that %s may not read, ended with %v and said %s", m.Name, u.User, err, out)
+			t.Errorf("%s, with a secret that %s may not read, exited with %v and printed %s", m.Name, u.User, err, out)
 		}
 		m.MustShell(regexp.MustCompile(`chgrp .*`).FindString(string(config)))
 		m.MustShell(strings.Join(variables, " ") + " runuser -u pontoon -- pontoon config check")

@@ -15,13 +15,13 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestARevokedSecretOpensNoOtherNode verifies that a robot secret or personal token that is revoked on one node is
+// TestRevokedSecretFailsOnEveryNode verifies that a robot secret or personal token that is revoked on one node is
 // immediately rejected by the other two. Followers normally apply a revocation before the command returns. Every second
 // round therefore pauses a follower, which resumes with its old state and with requests waiting in its sockets.
 //
 // On a busy machine a node may lose contact with the leader for 3 s and behave as if it had no quorum: it responds with
 // 503, or serves digests from its old state with a warning. Such a round is repeated, but more than two fail the test.
-func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
+func TestRevokedSecretFailsOnEveryNode(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoAccessLog: true}, "ann", "ben")
 	g.MustApplyRules(harness.TeamRules)
@@ -51,7 +51,7 @@ func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 							stale := strings.Contains(r.path, "sha256:") && strings.Contains(fmt.Sprint(a.Header["Warning"]), "Stale")
 							if err != nil && (stale || a.Status == http.StatusServiceUnavailable) {
 								cutOff.Store(true)
-								t.Logf("round %d does not count: %s missed the leader: %v", round, n.Name, err)
+								t.Logf("ignoring round %d: %s lost contact with the leader: %v", round, n.Name, err)
 							} else if err != nil {
 								t.Errorf("round %d, revoked on %s: %v; %.6s on %s: %v", round, by.Name, revoked, authorization, n.Name, err)
 							}
@@ -74,7 +74,7 @@ func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 		requests.Wait()
 		if cutOff.Load() {
 			if void++; void > 2 {
-				t.Fatalf("nodes missed the leader in %d of %d rounds", void, round+1)
+				t.Fatalf("nodes lost contact with the leader in %d of %d rounds", void, round+1)
 			}
 		}
 	}
@@ -98,8 +98,8 @@ func usesOf(s harness.TinyImage, revoked bool) []route {
 	return routes
 }
 
-// TestLoginsHoldAcrossNodes runs several authentication checks on one cluster. The last one destroys its quorum.
-func TestLoginsHoldAcrossNodes(t *testing.T) {
+// TestLoginsWorkAcrossNodes runs several authentication checks on one cluster. The last one destroys its quorum.
+func TestLoginsWorkAcrossNodes(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{}, "ann", "ben", "stranger")
 	g.MustApplyRules(harness.TeamRules)
@@ -221,7 +221,7 @@ func checkLoginsWithoutQuorum(g *harness.AuthCluster, s harness.TinyImage) {
 // the leeway.
 func TestPushOutlastsItsToken(t *testing.T) {
 	if !harness.Long {
-		t.Log("NOT RUN: it waits two minutes; make e2e asks for it")
+		t.Log("NOT RUN: this test takes two minutes; make e2e runs it")
 		return
 	}
 	t.Parallel()

@@ -103,10 +103,10 @@ func routesOf(s harness.TinyImage, upload, spare string) []route {
 	}
 }
 
-// TestEveryRouteJudgesEveryIdentity checks the status, error code and challenge of every route for every identity. It
+// TestAccessByRouteAndIdentity checks the status, error code and challenge of every route for every identity. It
 // uses Basic authentication and a token from a third node, against the leader and a follower. It also fails if a route's
 // Allow header lists a method that the table lacks.
-func TestEveryRouteJudgesEveryIdentity(t *testing.T) {
+func TestAccessByRouteAndIdentity(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoAccessLog: true}, "owner", "viewer", "developer", "maintainer", "admin", "auditor", "pinner", "stranger", "disabled")
 	g.MustApplyRules(routeRules)
@@ -215,7 +215,7 @@ func (v routeChecker) checkRepositoryRoutes(s harness.TinyImage, sources []harne
 	v.checkRoutes(s.Repo, routes)
 	for path, there := range map[string]bool{s.TagPath(): !deletes, s.BlobPath(): !deletes, s.TagPath() + "-too": pushes && !deletes, upload: !pushes, spare: !pushes} {
 		if a, err := v.owner.Do(ctx, http.MethodGet, path, nil, nil); err != nil || (a.Status == http.StatusNotFound) == there {
-			v.t.Errorf("%s: afterwards %s answers its owner %d, %v; should it be there: %v", v.name, path, a.Status, err, there)
+			v.t.Errorf("%s: afterwards %s responds to its owner with %d, %v; should exist: %v", v.name, path, a.Status, err, there)
 		}
 	}
 }

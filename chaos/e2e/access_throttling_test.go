@@ -9,10 +9,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestBrakesAnswerAtEveryDoorAndMetricsTellOfThem verifies that throttling applies to the registry, token and admin
+// TestThrottlingCoversEveryEndpointAndHasMetrics verifies that throttling applies to the registry, token and admin
 // endpoints and shows in the metrics. Each request is repeated until it is throttled, because the limits refill over
 // time.
-func TestBrakesAnswerAtEveryDoorAndMetricsTellOfThem(t *testing.T) {
+func TestThrottlingCoversEveryEndpointAndHasMetrics(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{
 		Env: []string{"REGISTRY_ADMIN_ALLOW=[127.0.0.0/8]"}, ExtraYAML: "access:\n  requests: {perminute: 1, burst: 5}\n",
@@ -32,7 +32,7 @@ func TestBrakesAnswerAtEveryDoorAndMetricsTellOfThem(t *testing.T) {
 				return
 			}
 		}
-		t.Errorf("%s is never braked", path)
+		t.Errorf("%s is never throttled", path)
 	}
 	guess := func() *harness.Client {
 		guesses++
@@ -60,7 +60,7 @@ func TestBrakesAnswerAtEveryDoorAndMetricsTellOfThem(t *testing.T) {
 		}
 	}
 	if left, err := n.Metric("pontoon_robot_secret_expiry_seconds"); err != nil || left < 36*3600 || left > 60*3600 {
-		t.Errorf("a secret of two days ends in %v s: %v", left, err)
+		t.Errorf("a secret valid for two days expires in %v s: %v", left, err)
 	}
 	other.Bearer(t, harness.User("ann"))
 	harness.NewClientFrom(harness.UnlistedIP, "http://"+n.Addr).Bearer(t, harness.User("ann"))

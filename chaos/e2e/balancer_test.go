@@ -72,7 +72,7 @@ func (f *balancedHosts) checkLoggedClientAddress() {
 		all += f.logOf(m)
 	}
 	if !regexp.MustCompile(`"/auth/token.*status":200`).MatchString(all) || strings.Contains(all, `remoteaddr":"`+testnet.FrontAddr) {
-		f.t.Errorf("want a token, and no request in the balancer's name:\n%s", all)
+		f.t.Errorf("want a token, and no request attributed to the balancer:\n%s", all)
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheConsoleFollowsAClusterDownAndUp verifies that the console shows a logged-in user the loss of the leader, the
+// TestConsoleShowsOutageAndRecovery verifies that the console shows a logged-in user the loss of the leader, the
 // loss of the quorum, and the recovery.
-func TestTheConsoleFollowsAClusterDownAndUp(t *testing.T) {
+func TestConsoleShowsOutageAndRecovery(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, ExtraYAML: "console: {enabled: true}\n"}, "ann")
 	leader := g.Leader(time.Minute)

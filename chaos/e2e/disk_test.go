@@ -73,13 +73,13 @@ func startPushers(d *harness.Cluster, repo string, clients int) (stop func() int
 	})
 }
 
-// TestAFullDiskTakesItsNodeOutAndNothingElse verifies that a full disk affects only its own node, and that the node
+// TestFullDiskAffectsOnlyItsNode verifies that a full disk affects only its own node, and that the node
 // recovers when space is freed. It fills a real 192 MiB file system gradually, across a restart, and all at once. It
 // requires permission to mount.
-func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
+func TestFullDiskAffectsOnlyItsNode(t *testing.T) {
 	t.Parallel()
 	if !harness.CanMount(t) {
-		t.Log("NOT RUN: root may not mount here (CAP_SYS_ADMIN); the tests of cluster and cmd fill a disk in thought only")
+		t.Log("NOT RUN: cannot mount here (CAP_SYS_ADMIN); the tests of cluster and cmd only simulate a full disk")
 		return
 	}
 	var small string
@@ -93,18 +93,18 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 	victim := d.Nodes[0]
 	ballast := filepath.Join(small, "ballast")
 	if info, err := os.Stat(ballast); err != nil || info.Sys().(*syscall.Stat_t).Blocks*512 < 16*harness.MiB {
-		t.Fatalf("the ballast is no file of 16 MiB of blocks: %v", err)
+		t.Fatalf("the ballast file does not occupy 16 MiB: %v", err)
 	}
 
 	// Low on space: the node gives up leadership, the balancer stops using it, and no request fails.
 	stop := startPushers(d, "chaos/disk", 4)
 	leader := d.Leader(10 * time.Second)
-	t.Logf("the node with the small disk leads: %v", leader == victim)
+	t.Logf("the node with the small disk is the leader: %v", leader == victim)
 	harness.MustFillDisk(t, small, 20*harness.MiB)
 	waitNotReady(victim, 20*time.Second, "disk full: "+small+" has ")
 	harness.Eventually(t, 20*time.Second, "another node to lead", func() error {
 		if leads, err := victim.Metric("pontoon_raft_leader"); err != nil || leads != 0 {
-			return fmt.Errorf("the victim leads: %v, %w", leads, err)
+			return fmt.Errorf("the node is the leader: %v, %w", leads, err)
 		}
 		return nil
 	})
@@ -130,13 +130,13 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 	victim.Start()
 	waitNotReady(victim, 30*time.Second, "disk full: "+small+" has ")
 	if _, err := os.Stat(ballast); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the ballast is still there: %v", err)
+		t.Errorf("the ballast file still exists: %v", err)
 	}
 	if out := statusOutput(victim); !strings.Contains(out, "NOT READY") || !strings.Contains(out, "disk full: "+small) || !strings.Contains(out, "exit status 5") {
-		t.Errorf("pontoon status says %s", out)
+		t.Errorf("pontoon status printed %s", out)
 	}
 	if _, err := harness.HTTPGet(victim.URL()+"/livez", 2*time.Second); err != nil {
-		t.Errorf("it does not live: %v", err)
+		t.Errorf("the liveness check failed: %v", err)
 	}
 	for path, status := range map[string]int{"/readyz": http.StatusServiceUnavailable, "/v2/": http.StatusServiceUnavailable} {
 		if a, err := harness.NewClient(victim.URL()).Expect(t.Context(), status, http.MethodGet, path, nil, nil); err != nil {
@@ -152,9 +152,9 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 	harness.MustUnfillDisk(t, small)
 	victim.WaitReady()
 	if victim.Proc.Cmd.Process.Pid != pid {
-		t.Error("it is another process")
+		t.Error("the node's process was replaced")
 	}
-	harness.Eventually(t, 10*time.Second, "the ballast to be whole", func() error {
+	harness.Eventually(t, 10*time.Second, "the ballast file to be restored", func() error {
 		_, err := os.Stat(ballast)
 		return err
 	})
@@ -181,7 +181,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("the node ended by itself on the full disk: %v", restarted)
+	t.Logf("the node exited on the full disk: %v", restarted)
 	harness.MustUnfillDisk(t, small)
 	victim.WaitReady()
 	d.WaitConverged()

@@ -14,9 +14,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/testnet"
 )
 
-// TestDoctorFindsEachAilmentAndNothingElse verifies that doctor reports each injected problem and no other. Each step
+// TestDoctorReportsExactlyTheRealProblems verifies that doctor reports each injected problem and no other. Each step
 // also shows that the previous problem is no longer reported.
-func TestDoctorFindsEachAilmentAndNothingElse(t *testing.T) {
+func TestDoctorReportsExactlyTheRealProblems(t *testing.T) {
 	t.Parallel()
 	w := newDoctorCluster(t)
 	w.Nodes[0].ExpectDiagnosis()
@@ -124,15 +124,15 @@ func (w *doctorCluster) stoppedNodes() {
 	const lost = "problem data node3 .*the data directory was lost"
 	n.ExpectDiagnosis(stopped, lost, "problem network node3 TCP "+w.Nodes[1].GossipAddr+" refuses")
 	if made, err := os.ReadDir(w.dataOf(n)); err != nil || len(made) > 0 {
-		w.T.Errorf("doctor has made %v in the data directory: %v", made, err)
+		w.T.Errorf("doctor created %v in the data directory: %v", made, err)
 	}
 	n.Start() // it finds no majority to join
 	n.ExpectDiagnosis(lost, "problem node node3 not ready")
 }
 
-// TestDoctorBlamesNoPortForEmptiedNodes verifies that doctor reports no closed port for wiped nodes, whose old IDs gossip
+// TestDoctorFlagsNoPortOfWipedNodes verifies that doctor reports no closed port for wiped nodes, whose old IDs gossip
 // still lists at the same addresses.
-func TestDoctorBlamesNoPortForEmptiedNodes(t *testing.T) {
+func TestDoctorFlagsNoPortOfWipedNodes(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{})
 	left, emptied := d.Nodes[0], d.Nodes[1:]
@@ -148,14 +148,14 @@ func TestDoctorBlamesNoPortForEmptiedNodes(t *testing.T) {
 	for range 3 {
 		emptied[0].ExpectDiagnosis("problem node node2 not ready", `?\w+ (data|network)`)
 		if said := strings.Join(emptied[0].Doctor(), "\n"); strings.Contains(said, "to node2") {
-			t.Fatalf("no port is closed, but doctor says:\n%s", said)
+			t.Fatalf("no port is closed, but doctor reports:\n%s", said)
 		}
 	}
 	const silent = " does not respond.*new, empty node.*on its host$"
 	left.ExpectDiagnosis("problem node node2"+silent, "problem node node3"+silent, "problem quorum", "?problem node node1 not ready")
 	out, _ := exec.CommandContext(t.Context(), harness.Binary(t), "cluster", "recover", "--config", left.ConfigFile).CombinedOutput()
 	if !strings.Contains(string(out), "stop the node first") {
-		t.Errorf("recover on a node that runs: %s", out)
+		t.Errorf("recover on a running node: %s", out)
 	}
 }
 

@@ -18,8 +18,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestANodeBreaksAsItIsTold verifies every action and setting of the fault injection API.
-func TestANodeBreaksAsItIsTold(t *testing.T) {
+// TestInjectedFaultActions verifies every action and setting of the fault injection API.
+func TestInjectedFaultActions(t *testing.T) {
 	t.Parallel()
 	a := newFaultNode(t, "backup:\n  enabled: false\n")
 	for _, step := range []struct {
@@ -80,10 +80,10 @@ func (a *faultNode) fails(t *testing.T) {
 		got = append(got, status)
 	}
 	if fmt.Sprint(got) != "[201 503 503 201]" {
-		t.Errorf("skip 1, times 2: answers %v", got)
+		t.Errorf("skip 1, times 2: got the responses %v", got)
 	}
 	if seen, err := rule.Release(t.Context()); err != nil || seen.Hits != 4 || seen.Acted != 2 || seen.Held != 0 {
-		t.Errorf("the rule says %+v, %v", seen, err)
+		t.Errorf("the rule's status is %+v, %v", seen, err)
 	}
 }
 
@@ -92,10 +92,10 @@ func (a *faultNode) checkLostResponse(t *testing.T) {
 	a.arm(t, harness.FaultRule{Point: "ledger.propose.after", Match: "CommitUpload", Action: "fail", Times: 1})
 	status, err := a.status(t.Context(), content)
 	if err != nil || status < 500 {
-		t.Errorf("a push whose answer was lost: %d, %v", status, err)
+		t.Errorf("a push whose response was lost: %d, %v", status, err)
 	}
 	if _, err := a.registry().Expect(t.Context(), http.StatusOK, http.MethodHead, "/v2/"+faultRepo+"/blobs/"+harness.DigestOf(content), nil, nil); err != nil {
-		t.Errorf("it was done all the same: %v", err)
+		t.Errorf("the push should have been applied: %v", err)
 	}
 }
 
@@ -109,7 +109,7 @@ func (a *faultNode) matches(t *testing.T) {
 	}
 	seen, err := rule.Release(t.Context())
 	if err != nil || seen.Acted != seen.Hits || !strings.Contains(seen.At, "CommitUpload") || !strings.Contains(seen.At, harness.DigestOf(one)) {
-		t.Errorf("the rule says %+v, %v", seen, err)
+		t.Errorf("the rule's status is %+v, %v", seen, err)
 	}
 }
 
@@ -133,7 +133,7 @@ func (a *faultNode) checkInvalidRules(t *testing.T) {
 		t.Errorf("an unknown field: %v", err)
 	}
 	if err := a.p.SetDiskFaults(t.Context(), map[string]harness.DiskFault{"floppy": {}}); err == nil {
-		t.Error("an unknown disk was taken")
+		t.Error("an unknown disk was accepted")
 	}
 	for _, addr := range []string{"0.0.0.0:1", "192.0.2.1:1", "localhost:1", "127.0.0.1"} {
 		cmd := exec.CommandContext(t.Context(), harness.FaultsBinary(t), "serve", a.n.ConfigFile)
@@ -181,7 +181,7 @@ func (a *faultNode) clock(t *testing.T) {
 	}
 	isAhead := func(what string, at time.Time, err error) {
 		if off := time.Until(at); err != nil || off < ahead-time.Minute || off > ahead+time.Minute {
-			t.Errorf("%s is of %v: %v", what, at, err)
+			t.Errorf("%s has the time %v: %v", what, at, err)
 		}
 	}
 	signed, err := a.signedAt(t.Context(), harness.DigestOf(content))
@@ -201,13 +201,13 @@ func (a *faultNode) clock(t *testing.T) {
 	}
 	body := harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/points", Config: new(harness.Describe(harness.MediaConfig, content))}.Encode()
 	if err := a.registry().PutManifest(t.Context(), faultRepo, "clock", harness.MediaManifest, body); err != nil {
-		t.Errorf("a layer that was pushed before the jump is over: %v", err)
+		t.Errorf("a layer pushed before the clock jump has expired: %v", err)
 	}
 	if held, err := harness.Digests(t.Context(), a.bucket); err != nil || held[harness.DigestOf(content)] != 1 {
-		t.Errorf("it is in the bucket %d times: %v", held[harness.DigestOf(content)], err)
+		t.Errorf("the bucket has %d copies of the layer: %v", held[harness.DigestOf(content)], err)
 	}
 	if size, err := upload.UploadOffset(t.Context(), location); err != nil || size < 9<<20 {
-		t.Errorf("an upload that was begun before the jump has %d bytes: %v", size, err)
+		t.Errorf("an upload started before the clock jump has %d bytes: %v", size, err)
 	}
 }
 
@@ -255,7 +255,7 @@ func (a *faultNode) expectExitAndRestart(t *testing.T, code int) {
 	t.Helper()
 	var exit *exec.ExitError
 	if err := a.n.Proc.WaitExit(time.Minute); !errors.As(err, &exit) || exit.ExitCode() != code {
-		t.Errorf("it ended with %v, expected code %d", err, code)
+		t.Errorf("the node exited with %v, expected code %d", err, code)
 	}
 	a.n.Start()
 	a.n.WaitReady()
@@ -299,7 +299,7 @@ func (a *faultNode) checkShutdownWhileBlocked(t *testing.T) {
 		return errors.Join(errors.New("it is open"), conn.Close())
 	})
 	if a.n.Proc.Exited() {
-		t.Error("the node has ended although its state hangs: nothing is shown")
+		t.Error("the node exited while its state disk hung, so the test proves nothing")
 	}
 	if _, err := held.Release(t.Context()); err != nil {
 		t.Fatal(err)
@@ -313,11 +313,11 @@ func (a *faultNode) exits(t *testing.T) {
 	a.n.Proc.AllowExit()
 	a.arm(t, harness.FaultRule{Point: "log.store.after", Match: harness.DigestOf(content), Action: "exit"})
 	if status, err := a.status(t.Context(), content); err == nil {
-		t.Errorf("a push to a process that ended: %d", status)
+		t.Errorf("a push to a process that exited: %d", status)
 	}
 	a.expectExitAndRestart(t, 86)
 	if err := a.registry().PullBlob(t.Context(), faultRepo, harness.DigestOf(content)); err != nil {
-		t.Errorf("what was in the log when the process ended: %v", err)
+		t.Errorf("read the write that was in the log when the process exited: %v", err)
 	}
 }
 
@@ -335,7 +335,7 @@ func (a *faultNode) checkUnreadyUntilTermOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := harness.HTTPGet("http://"+a.n.DebugAddr+"/readyz", 5*time.Second); err == nil {
-		t.Error("it is ready although its term is not opened")
+		t.Error("the node is ready before its term is opened")
 	}
 	if _, err := held.Release(t.Context()); err != nil {
 		t.Fatal(err)

@@ -40,9 +40,9 @@ func (b *faultCluster) exitAtPoint(t *testing.T, n *harness.Node, point, match s
 	}
 }
 
-// TestProcessesEndAtTheSeams crashes nodes and pauses requests between the critical steps of the protocols, and verifies
+// TestCrashesAtFaultPoints crashes nodes and pauses requests between the critical steps of the protocols, and verifies
 // that the cluster recovers.
-func TestProcessesEndAtTheSeams(t *testing.T) {
+func TestCrashesAtFaultPoints(t *testing.T) {
 	t.Parallel()
 	b := newFaultyCluster(t, "gc:\n  unsafeshort: true\n  grace: 4s\n  delay: 1s\n  uploads: 4s\n  orphans: 2s\n  schedule: never\nbackup:\n  enabled: false\n")
 	for _, step := range []struct {
@@ -91,7 +91,7 @@ func (b *faultCluster) heldPush(t *testing.T) {
 			t.Fatalf("%+v, %v", seen, err)
 		}
 		got := <-p.status
-		t.Logf("%s: held for longer than grace, delay and the life of an upload: responded with %d", p.point, got)
+		t.Logf("%s: paused for longer than the grace period, delay and upload lifetime: responded with %d", p.point, got)
 		b.checkHeldPush(t, p, got)
 	}
 }
@@ -175,13 +175,13 @@ func (b *faultCluster) crashLeaderDuringWrite(t *testing.T, point string) {
 	header := http.Header{"Content-Type": {harness.MediaManifest}, "If-None-Match": {"*"}}
 	_, err := b.registry().Expect(t.Context(), http.StatusCreated, http.MethodPut, "/v2/"+faultRepo+"/manifests/"+tag, header, body)
 	if err != nil {
-		t.Errorf("a write that the leader's end must not double or lose: %v", err)
+		t.Errorf("a write must be applied exactly once despite the leader's crash: %v", err)
 	}
 	if err := harness.WaitFaultExit(leader); err != nil {
 		t.Error(err)
 	}
 	if found, err := b.registry().Resolve(t.Context(), faultRepo, tag); err != nil || found != harness.DigestOf(body) {
-		t.Errorf("it is %q: %v", found, err)
+		t.Errorf("got %q: %v", found, err)
 	}
 	b.d.Revive(leader)
 }
@@ -201,7 +201,7 @@ func (b *faultCluster) crashLeaderDuringGC(t *testing.T) {
 		go func() { ended <- harness.WaitFaultExit(leader) }()
 		for cycles := 0; len(ended) == 0; cycles++ {
 			if cycles == 20 {
-				t.Fatalf("%s: nobody came by in %d cycles", point.Point, cycles)
+				t.Fatalf("%s: not reached in %d cycles", point.Point, cycles)
 			}
 			_ = b.garbage(t.Context()) // the leader may exit meanwhile
 		}
@@ -244,7 +244,7 @@ func (b *faultCluster) reroutes(t *testing.T) {
 	harness.Eventually(t, 30*time.Second, "the leader to miss the node behind a black hole", func() error {
 		tolerance, err := leader.Metric("pontoon_failure_tolerance")
 		if err == nil && tolerance != 0 {
-			err = fmt.Errorf("it says that %v more may fail", tolerance)
+			err = fmt.Errorf("the node reports that %v more may fail", tolerance)
 		}
 		return err
 	})
@@ -289,7 +289,7 @@ func (b *faultCluster) pauseSnapshotTransfer(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := harness.HTTPGet("http://"+n.DebugAddr+"/readyz", time.Second); err == nil {
-			t.Error("it is ready without the state")
+			t.Error("the node is ready without the state")
 		}
 		if err := b.push(t.Context()); err != nil { // writes do not wait for the transfer
 			t.Error(err)
@@ -321,9 +321,9 @@ func (b *faultCluster) crashDuringSnapshotInstall(t *testing.T) {
 	}
 }
 
-// TestALeaderEndsInTheMiddleOfABackup crashes the leader before and after it uploads part of a backup, and verifies that
+// TestLeaderCrashesDuringBackup crashes the leader before and after it uploads part of a backup, and verifies that
 // the next leader completes a valid backup.
-func TestALeaderEndsInTheMiddleOfABackup(t *testing.T) {
+func TestLeaderCrashesDuringBackup(t *testing.T) {
 	t.Parallel()
 	b := newFaultyCluster(t, "backup:\n  enabled: true\n  schedule: \"@daily\"\n  keep: 3\n")
 	for range 3 {
@@ -337,7 +337,7 @@ func TestALeaderEndsInTheMiddleOfABackup(t *testing.T) {
 		b.selectNode(others[0])
 		out, err := b.n.CLI("snapshot", "save")
 		if err != nil {
-			t.Errorf("%s: a snapshot whose leader ended: %v", point, err)
+			t.Errorf("%s: snapshot transfer after the leader exited: %v", point, err)
 		}
 		t.Logf("%s: %s", point, strings.TrimSpace(out))
 		if err := harness.WaitFaultExit(leader); err != nil {

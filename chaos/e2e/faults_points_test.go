@@ -168,9 +168,9 @@ func (a *faultNode) snapshot(context.Context) error {
 	return err
 }
 
-// TestEveryPointHoldsWhoComesBy verifies for each fault point, before and after its call, that a pause rule blocks the
+// TestEveryFaultPointCanPause verifies for each fault point, before and after its call, that a pause rule blocks the
 // caller and that the operation succeeds once it is released.
-func TestEveryPointHoldsWhoComesBy(t *testing.T) {
+func TestEveryFaultPointCanPause(t *testing.T) {
 	t.Parallel()
 	a := newFaultNode(t, "gc:\n  unsafeshort: true\n  grace: 1s\n  delay: 1s\n  uploads: 1m\n  orphans: 2s\n  schedule: never\nbackup:\n  enabled: false\n") // a large upload takes seconds on a busy machine
 	despite := func(stimulus func(context.Context) error) func(context.Context) error {
@@ -205,9 +205,9 @@ func TestEveryPointHoldsWhoComesBy(t *testing.T) {
 	}
 }
 
-// TestEveryPointOfBackupsHoldsWhoComesBy verifies the backup fault points in the same way. It needs its own node, because
+// TestEveryBackupFaultPointCanPause verifies the backup fault points in the same way. It needs its own node, because
 // backups prevent garbage from being deleted.
-func TestEveryPointOfBackupsHoldsWhoComesBy(t *testing.T) {
+func TestEveryBackupFaultPointCanPause(t *testing.T) {
 	t.Parallel()
 	a := newFaultNode(t, "backup:\n  enabled: true\n  schedule: \"@daily\"\n  keep: 1\n  keepfor: 1s\n")
 	for _, r := range []faultPointCase{
@@ -253,11 +253,11 @@ func (a *faultNode) checkPausesAtPoint(t *testing.T, r faultPointCase) {
 		err := held.WaitTriggered(ctx, pointTimeout)
 		switch seen, lerr := held.Status(ctx); {
 		case err != nil && len(ended) > 0:
-			t.Fatalf("%v: what should bring somebody by failed: %v", err, <-ended)
+			t.Fatalf("%v: the trigger of the fault point failed: %v", err, <-ended)
 		case errors.Join(err, lerr) != nil || seen.Held < 1:
-			t.Fatalf("nobody is held: %+v, %v", seen, errors.Join(err, lerr))
+			t.Fatalf("no call is paused: %+v, %v", seen, errors.Join(err, lerr))
 		case len(ended) > 0 && !r.behind:
-			t.Fatalf("it ended, with %v, although somebody is held: %+v", <-ended, seen)
+			t.Fatalf("the operation returned %v while a call is paused: %+v", <-ended, seen)
 		}
 	}
 	isHeld(before)
@@ -274,9 +274,9 @@ func (a *faultNode) checkPausesAtPoint(t *testing.T, r faultPointCase) {
 	select {
 	case err := <-ended:
 		if err != nil {
-			t.Errorf("after it was let go: %v", err)
+			t.Errorf("after the pause: %v", err)
 		}
 	case <-ctx.Done():
-		t.Error("it did not go on when it was let go")
+		t.Error("the operation did not resume after the pause")
 	}
 }

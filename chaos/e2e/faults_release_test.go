@@ -25,13 +25,13 @@ func TestAReleaseHasNoFaults(t *testing.T) {
 		t.Errorf("the release has %d of %d names of fault code: %v", len(released), len(names), released)
 	}
 	if len(broken) < len(names)*3/4 { // some functions are always inlined
-		t.Errorf("the binary with the tag shows only %d of %d names: the look sees nothing", len(broken), len(names))
+		t.Errorf("found only %d of %d names in the binary with the tag: the search does not work", len(broken), len(names))
 	}
 	if tags := tagsOf(t, harness.Binary(t)); tags != "" {
 		t.Errorf("the release was built with the tags %q", tags)
 	}
 	if tags := tagsOf(t, harness.FaultsBinary(t)); tags != "faults" {
-		t.Errorf("the other was built with the tags %q", tags)
+		t.Errorf("the fault binary was built with the tags %q", tags)
 	}
 }
 
@@ -54,7 +54,7 @@ func faultNames(t *testing.T) []string {
 		first, _, _ := strings.Cut(string(source), "\n")
 		tagged, err := constraint.Parse(first)
 		if err != nil {
-			t.Fatalf("%s: its first line is no build constraint: %v", file, err)
+			t.Fatalf("%s: the first line is not a build constraint: %v", file, err)
 		}
 		parsed, err := parser.ParseFile(token.NewFileSet(), file, source, 0)
 		if err != nil {

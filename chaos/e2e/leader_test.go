@@ -99,12 +99,12 @@ func TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite(t *testing.T) {
 	for _, r := range watch {
 		t.Logf("%s: %d reads by digest, longest %v", r.node.Name, r.reads, r.longest.Round(time.Millisecond))
 		for _, failure := range r.failures {
-			t.Errorf("read by digest on %s, which lived: %s", r.node.Name, failure)
+			t.Errorf("read by digest on the surviving node %s: %s", r.node.Name, failure)
 		}
 		// Without a leader, reads by digest fall back to local state after 250 ms. A read that waited for a leader would
 		// take as long as a write.
 		if r.longest > time.Second && r.longest > slices.Min(gaps)*9/10 {
-			t.Errorf("a read by digest on %s, which lived, took %v", r.node.Name, r.longest)
+			t.Errorf("a read by digest on the surviving node %s took %v", r.node.Name, r.longest)
 		}
 	}
 	d.WaitConverged()

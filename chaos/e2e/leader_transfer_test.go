@@ -69,7 +69,7 @@ func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 			}
 		}
 		var at time.Time
-		harness.Eventually(t, 10*time.Second, leader.Name+" to say that it leads no longer", func() error {
+		harness.Eventually(t, 10*time.Second, leader.Name+" to report that it lost leadership", func() error {
 			if at = lastLedAt(leader); at.Before(began) {
 				return fmt.Errorf("it led until %v", at)
 			}
@@ -86,7 +86,7 @@ func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 		harness.Percentile(without, 50), harness.Percentile(without, 90), harness.Percentile(without, 100))
 	// An election takes about a second, but so can any request on a busy machine, so also compare with the baseline.
 	if half, usual := harness.Percentile(gaps, 50), harness.Percentile(without, 50); half > max(500*time.Millisecond, 4*usual) {
-		t.Errorf("half of the transfers paused writes for %v or longer, usual are %v: they were elections", half, usual)
+		t.Errorf("half of the transfers paused writes for %v or longer (normally %v), which indicates elections", half, usual)
 	}
 	d.WaitConverged()
 }

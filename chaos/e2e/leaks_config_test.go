@@ -53,7 +53,7 @@ func configMistakes() []configMistake {
 	}
 }
 
-func TestNoSecretLeaksByASlipInTheConfiguration(t *testing.T) {
+func TestNoSecretLeaksFromConfigurationMistakes(t *testing.T) {
 	t.Parallel()
 	d, dir, nowhere := newLeakDetector(t), t.TempDir(), harness.FreeAddr(t)
 	defer d.search()
@@ -68,7 +68,7 @@ func TestNoSecretLeaksByASlipInTheConfiguration(t *testing.T) {
 		env := append([]string{fill(s.env)}, own...)
 		printed, _ := d.command(env, "config", "print")
 		var err error
-		harness.Eventually(t, time.Minute, s.name+" to be told by "+s.says, func() error { // the store check may time out on a busy machine
+		harness.Eventually(t, time.Minute, s.name+" to be reported with "+s.says, func() error { // the store check may time out on a busy machine
 			var said string
 			if said, err = d.command(env, "config", "check", "-o", "json"); !strings.Contains(said+printed, s.says) {
 				return errors.New(said)

@@ -52,7 +52,7 @@ func (d *leakDetector) canary(name string) string {
 func (d *leakDetector) addSecret(name, secret string) {
 	d.t.Helper()
 	if len(secret) < minLeakLength {
-		d.t.Fatalf("%s is %q, too short to be looked for", name, secret)
+		d.t.Fatalf("%s is %q, too short to search for", name, secret)
 	}
 	d.secrets[name] = secret
 }
@@ -180,13 +180,13 @@ func (d *leakDetector) search() {
 	for _, content := range d.output {
 		size += len(content)
 	}
-	d.t.Logf("looked for %d secrets in %d places, %d KiB", len(d.secrets), len(d.output), size>>10)
+	d.t.Logf("searched for %d secrets in %d places, %d KiB", len(d.secrets), len(d.output), size>>10)
 	for _, leak := range d.leaks() {
 		d.t.Error(leak)
 	}
 }
 
-func TestASecretIsFoundHoweverItIsWritten(t *testing.T) {
+func TestSecretIsDetectedInEveryEncoding(t *testing.T) {
 	d := newLeakDetector(t)
 	secret := d.canary("it")
 	if d.addOutput("another", []byte(newLeakDetector(t).canary("it"))); len(d.leaks()) > 0 {

@@ -83,33 +83,33 @@ func pushes(t *testing.T, n *harness.Node, clients int, count int64, layer int64
 		})
 	}
 	all.Wait()
-	t.Logf("%d pushes were taken, %d refused for the moment", taken.Load(), refusals.Load())
+	t.Logf("%d pushes were accepted, %d temporarily rejected", taken.Load(), refusals.Load())
 	if taken.Load() < count {
-		t.Errorf("only %d of %d pushes were taken", taken.Load(), count)
+		t.Errorf("only %d of %d pushes were accepted", taken.Load(), count)
 	}
 }
 
-// TestANodeLivesWithItsFileDescriptors verifies that a node limited to 300 file descriptors keeps working while more
+// TestNodeRespectsFileDescriptorLimit verifies that a node limited to 300 file descriptors keeps working while more
 // clients than that hold connections to its listeners.
-func TestANodeLivesWithItsFileDescriptors(t *testing.T) {
+func TestNodeRespectsFileDescriptorLimit(t *testing.T) {
 	t.Parallel()
 	n := limitedNode(t, "ulimit -n 300")
 	idle := idleClients(t, "tcp", n.Addr, "/v2/", 400) + idleClients(t, "tcp", n.DebugAddr, "/livez", 100) +
 		idleClients(t, "unix", filepath.Join(n.LogDir, "data", "pontoon.sock"), "/", 100)
 	t.Logf("%d clients are idle", idle)
 	if idle <= 300 {
-		t.Errorf("%d idle clients take no more descriptors than there are", idle)
+		t.Errorf("%d idle clients do not exceed the descriptor limit", idle)
 	}
 	pushes(t, n, 8, 150, 64<<10)
 	n.WaitReady()
 	if log := harness.Tail(n.Proc.Log.Name(), 1000); !strings.Contains(log, "key=http.maxconnections configured=8192") || strings.Contains(log, "too many open files") {
-		t.Errorf("the node says\n%s", log)
+		t.Errorf("the node logged\n%s", log)
 	}
 }
 
-// TestANewNodeIsRefusedTooFewFileDescriptors verifies that a new node fails to start with too low an open file limit and
+// TestNewNodeRequiresEnoughFileDescriptors verifies that a new node fails to start with too low an open file limit and
 // names the limit, while a node with existing state starts and reports the problem.
-func TestANewNodeIsRefusedTooFewFileDescriptors(t *testing.T) {
+func TestNewNodeRequiresEnoughFileDescriptors(t *testing.T) {
 	t.Parallel()
 	dir := harness.LogDir(t)
 	env := []string{"REGISTRY_CLUSTER_DATADIR=" + filepath.Join(dir, "data"), "REGISTRY_HTTP_ADDR=" + harness.FreeAddr(t), "REGISTRY_HTTP_DEBUG_ADDR=none"}
@@ -120,7 +120,7 @@ func TestANewNodeIsRefusedTooFewFileDescriptors(t *testing.T) {
 		t.Fatal("a new node starts with 200 descriptors")
 	}
 	if log := harness.Tail(fresh.Log.Name(), 10); !strings.Contains(log, "open file limit is 200") || !strings.Contains(log, "ulimit -n") {
-		t.Errorf("it says\n%s", log)
+		t.Errorf("the node logged\n%s", log)
 	}
 	status := func() string {
 		out := harness.Launch(t, true, dir, "status", env, harness.Binary(t), "status", "--wait", "1m")
@@ -129,20 +129,20 @@ func TestANewNodeIsRefusedTooFewFileDescriptors(t *testing.T) {
 	}
 	once := harness.StartProcess(t, dir, "once", env, harness.Binary(t), "serve")
 	if said := status(); strings.Contains(said, "problem") {
-		t.Errorf("status says\n%s", said)
+		t.Errorf("status printed\n%s", said)
 	}
 	if err := once.Terminate(time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	harness.StartProcess(t, dir, "again", env, "sh", "-c", `ulimit -n 200 && exec "$0" serve`, harness.Binary(t))
 	if said := status(); !strings.Contains(said, "problem   limits: the open file limit is 200") {
-		t.Errorf("status says\n%s", said)
+		t.Errorf("status printed\n%s", said)
 	}
 }
 
-// TestANodeLivesWithItsMemory verifies that a node stays within a container's memory limit, with directory and S3
+// TestNodeRespectsMemoryLimit verifies that a node stays within a container's memory limit, with directory and S3
 // storage.
-func TestANodeLivesWithItsMemory(t *testing.T) {
+func TestNodeRespectsMemoryLimit(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		bound, layer, pushes int64
@@ -152,7 +152,7 @@ func TestANodeLivesWithItsMemory(t *testing.T) {
 		"s3":        {128 << 20, 4 << 20, 60, func() []string { return bucketEnv(harness.NewBucket(t)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := limitedNode(t, boundMemory(t, c.bound), c.env()...)
+			n := limitedNode(t, limitMemory(t, c.bound), c.env()...)
 			memory := loadgen.WatchMemory(t, n.Proc)
 			idleClients(t, "tcp", n.Addr, "/v2/", 100)
 			pushes(t, n, 32, c.pushes, c.layer)
@@ -160,9 +160,9 @@ func TestANodeLivesWithItsMemory(t *testing.T) {
 			memory.Mu.Lock()
 			defer memory.Mu.Unlock()
 			if memory.Anonymous == 0 || memory.Anonymous > c.bound {
-				t.Errorf("the node took %d MiB, a container would have ended it at %d", memory.Anonymous/harness.MiB, c.bound/harness.MiB)
+				t.Errorf("the node used %d MiB; a container would be killed at %d", memory.Anonymous/harness.MiB, c.bound/harness.MiB)
 			}
-			t.Logf("the node took %d MiB", memory.Anonymous/harness.MiB)
+			t.Logf("the node used %d MiB", memory.Anonymous/harness.MiB)
 		})
 	}
 }
@@ -174,9 +174,9 @@ func bucketEnv(b *harness.Bucket) []string {
 		s3 + "ACCESSKEY=" + harness.AccessKey, s3 + "SECRETKEY=" + harness.SecretKey, s3 + "FORCEPATHSTYLE=true"}
 }
 
-// boundMemory returns a shell command that makes a process see the given cgroup memory limit. It only bind-mounts a file
+// limitMemory returns a shell command that makes a process see the given cgroup memory limit. It only bind-mounts a file
 // in the process's namespace and does not change the cgroup.
-func boundMemory(t *testing.T, bound int64) string {
+func limitMemory(t *testing.T, bound int64) string {
 	t.Helper()
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -197,6 +197,6 @@ func boundMemory(t *testing.T, bound int64) string {
 			}
 		}
 	}
-	t.Log("THE KERNEL SHOWS NO CONTROL GROUP OF MEMORY HERE: the node is told its bound by GOMEMLIMIT")
+	t.Log("NO MEMORY CGROUP IS AVAILABLE: the node's limit is set with GOMEMLIMIT")
 	return fmt.Sprintf("export GOMEMLIMIT=%d", bound/100*85)
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestMembersBeyondTheVotersServe joins a fourth and a fifth node to a cluster with three voters. Both must serve pushes
+// TestNonVotersServeRequests joins a fourth and a fifth node to a cluster with three voters. Both must serve pushes
 // and pulls as non-voters, and one must be promoted when a voter leaves.
-func TestMembersBeyondTheVotersServe(t *testing.T) {
+func TestNonVotersServeRequests(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{ClusterYAML: []string{"voters: 3"}, DrainDelay: "0s"})
 	joined := []*harness.Node{d.Join(), d.Join()}
@@ -21,7 +21,7 @@ func TestMembersBeyondTheVotersServe(t *testing.T) {
 		}
 		for _, who := range m.Members {
 			if who.Name == n.Name && who.Voter {
-				t.Errorf("%s votes beside three others", n.Name)
+				t.Errorf("%s became a fourth voter", n.Name)
 			}
 		}
 		if err := harness.PushSmall(t.Context(), harness.NewClient(n.URL()), "chaos/beyond", n.Name); err != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// TestTheNetworkItself injects faults that a proxy cannot: lost gossip datagrams, dropped packets and changed IP
+// TestIPNetworkFaults injects faults that a proxy cannot: lost gossip datagrams, dropped packets and changed IP
 // addresses. It requires permission to create network namespaces.
-func TestTheNetworkItself(t *testing.T) {
+func TestIPNetworkFaults(t *testing.T) {
 	t.Parallel()
 	if !testnet.Supported(t) {
 		t.Log("NOT RUN: no network namespaces here, or no iptables in them (root and CAP_NET_ADMIN); loss of gossip and changed addresses are tried on loopback only, by proxies and other ports")
@@ -131,18 +131,18 @@ func (w *network) dropGossip() {
 		lost += heal()
 	}
 	if lost == 0 {
-		w.t.Error("no datagram to any node was lost: this shows nothing")
+		w.t.Error("no datagram to any node was lost, so the test proves nothing")
 	}
 	deaf := w.d.Others(leader)[0]
 	heal := w.s.DropIncoming(deaf.Name, "-p", "udp")
 	harness.Sleep(w.t.Context(), 4*time.Second)
 	w.expectWrites("with a node that hears no datagram")
 	if n := heal(); n == 0 {
-		w.t.Error("no datagram was lost: this shows nothing")
+		w.t.Error("no datagram was lost, so the test proves nothing")
 	}
 	w.waitHealthy()
 	if leads, err := leader.Metric("pontoon_raft_leader"); (err != nil || leads != 1) && !harness.Stalls.ExcusesElection(w.t, began, "the lead was lost") {
-		w.t.Errorf("%s lost the lead by lost datagrams: %v, %v", leader.Name, leads, err)
+		w.t.Errorf("%s lost leadership because of lost datagrams: %v, %v", leader.Name, leads, err)
 	}
 }
 
@@ -166,7 +166,7 @@ func (w *network) partitionLeader() {
 	w.expectWrites("with the leader cut off")
 	for _, heal := range heals {
 		if n := heal(); n == 0 {
-			w.t.Error("no packet was lost: this shows nothing")
+			w.t.Error("no packet was lost, so the test proves nothing")
 		}
 	}
 	w.waitHealthy()
@@ -182,7 +182,7 @@ func (w *network) moveANode() {
 	w.s.SetAddr(n.Name, 31)
 	w.configure()
 	if n.PeerAddr == was {
-		w.t.Fatalf("%s is where it was, at %s: this shows nothing", n.Name, was)
+		w.t.Fatalf("%s still has the address %s, so the test proves nothing", n.Name, was)
 	}
 	n.Start()
 	w.acked.setNodes(w.d.Nodes...)
@@ -211,7 +211,7 @@ func (w *network) swapTwoNodes() {
 	w.s.SetAddr(a.Name, lastB)
 	w.swapPorts(a, b)
 	if a.PeerAddr != ofB || b.PeerAddr != ofA {
-		w.t.Fatalf("%s is at %s and %s at %s, not where the other was, at %s and %s: this shows nothing", a.Name, a.PeerAddr, b.Name, b.PeerAddr, ofB, ofA)
+		w.t.Fatalf("%s is at %s and %s at %s, want the swapped addresses %s and %s", a.Name, a.PeerAddr, b.Name, b.PeerAddr, ofB, ofA)
 	}
 	a.Start()
 	b.Start()
@@ -250,7 +250,7 @@ func (w *network) end() {
 		}
 		r.HTTP.CloseIdleConnections()
 	}
-	w.t.Logf("%d writes were acknowledged and %d not; every node has all that were", len(tags), w.acked.failed.Load())
+	w.t.Logf("%d writes were acknowledged and %d were not; every node has all acknowledged writes", len(tags), w.acked.failed.Load())
 	if len(tags) == 0 {
 		w.t.Error("nothing was acknowledged")
 	}

@@ -23,9 +23,9 @@ func issueNodeCertificate(ca *harness.CA, serial int64, name, dns string) {
 	})
 }
 
-// TestNodesTrustEachOtherByAnOperatorsOwnAuthority verifies that a cluster forms and restarts with certificates from the
+// TestNodesAuthenticateWithAnOperatorsCA verifies that a cluster forms and restarts with certificates from the
 // operator's CA, configured as in deploy/docs/admin/tls-and-secrets.md.
-func TestNodesTrustEachOtherByAnOperatorsOwnAuthority(t *testing.T) {
+func TestNodesAuthenticateWithAnOperatorsCA(t *testing.T) {
 	t.Parallel()
 	ca := harness.NewCA(t)
 	for i := range 3 {

@@ -8,11 +8,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestAPowerCutTakesWhatWasNotSynced verifies that a simulated power cut discards unsynced data. Otherwise the tests that
+// TestPowerCutDiscardsUnsyncedData verifies that a simulated power cut discards unsynced data. Otherwise the tests that
 // use it would prove nothing.
-func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
+func TestPowerCutDiscardsUnsyncedData(t *testing.T) {
 	if err := harness.CheckVolumeSupport(t); err != nil {
-		t.Log("NOT RUN, and no power cut of a node is: ", err)
+		t.Log("NOT RUN, like all other power cut tests: ", err)
 		return
 	}
 	v, err := harness.NewVolume(t, filepath.Join(t.TempDir(), "disk"), 32)
@@ -43,9 +43,9 @@ func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if content, err := os.ReadFile(filepath.Join(v.Path, "synced")); err != nil || harness.DigestOf(content) != harness.DigestOf(harness.RandomBytes("synced", 100_000)) {
-		t.Errorf("what was synced came back as %d bytes, %v", len(content), err)
+		t.Errorf("the synced file has %d bytes, %v", len(content), err)
 	}
 	if content, err := os.ReadFile(filepath.Join(v.Path, "not synced")); err == nil && len(content) > 0 {
-		t.Errorf("what was not synced came back: %d bytes", len(content))
+		t.Errorf("unsynced data survived: %d bytes", len(content))
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestClusterComesBackUnderOtherAddresses verifies that a cluster recovers when all nodes are killed and restarted at new
+// TestClusterRestartsWithNewAddresses verifies that a cluster recovers when all nodes are killed and restarted at new
 // addresses.
-func TestClusterComesBackUnderOtherAddresses(t *testing.T) {
+func TestClusterRestartsWithNewAddresses(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{})
 	const repo = "chaos/moved"

@@ -11,11 +11,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// TestClientsGoOnWhereTheyWereCut pushes and pulls with real clients through a proxy that cuts the first large transfers.
+// TestClientsResumeTransfers pushes and pulls with real clients through a proxy that cuts the first large transfers.
 // Clients that support resuming must use range requests, and all must end up with the complete image.
 //
 //test:docker
-func TestClientsGoOnWhereTheyWereCut(t *testing.T) {
+func TestClientsResumeTransfers(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -30,13 +30,13 @@ func TestClientsGoOnWhereTheyWereCut(t *testing.T) {
 			roundTrip(y, line.Addr(), clienttools.RandomImage(t, name, 3, 12<<20)) // a unique image, so that no layer is mounted
 			partial = countResponses(t, d, "206") - partial
 			up, down := line.Counts().CutUp, line.Counts().CutDown
-			t.Logf("cut %d connections up and %d down; the client failed %d pushes and %d pulls, which were repeated; %.0f layers asked for in part",
+			t.Logf("cut %d uploads and %d downloads; %d pushes and %d pulls failed and were retried; %.0f partial layer requests",
 				up, down, y.PushFailures, y.PullFailures, partial)
 			if up == 0 || down == 0 {
-				t.Error("nothing was cut one way: the test shows nothing")
+				t.Error("no connection was cut in one of the directions, so the test proves nothing")
 			}
 			if resumes && partial == 0 {
-				t.Errorf("%s never asked for the rest of a layer", name)
+				t.Errorf("%s never requested the rest of a layer", name)
 			}
 		})
 	}

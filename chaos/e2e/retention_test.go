@@ -91,7 +91,7 @@ func checkRetentionApproval(n *harness.Node, due, oldPlan string) {
 	t := n.T
 	t.Helper()
 	if _, err := n.CLI("retention", "apply", "--plan", oldPlan, "--yes"); !strings.Contains(fmt.Sprint(err), "create a new plan") {
-		t.Errorf("a plan from before the restore: %v, want a refusal", err)
+		t.Errorf("a plan from before the restore: %v, want an error", err)
 	}
 	n.WaitForOutput("retention is paused until you run `pontoon cluster resume", "status")
 	n.ExpectGet(http.StatusOK, due)

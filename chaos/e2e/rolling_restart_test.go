@@ -122,11 +122,11 @@ func (r *rollingClient) read(ctx context.Context, _ int) error {
 		return err
 	}
 	if got := harness.DigestOf(a.Body); got != r.fixed {
-		return fmt.Errorf("tag fixed came as %s, want %s", got, r.fixed)
+		return fmt.Errorf("tag fixed has the digest %s, want %s", got, r.fixed)
 	}
 	a, err = r.caller.want(ctx, http.StatusOK, http.MethodGet, "/v2/"+r.repo+"/blobs/"+harness.DigestOf(r.layer), nil, nil)
 	if err == nil && harness.DigestOf(a.Body) != harness.DigestOf(r.layer) {
-		err = fmt.Errorf("layer came as %s (%d bytes)", harness.DigestOf(a.Body), len(a.Body))
+		err = fmt.Errorf("layer has the digest %s (%d bytes)", harness.DigestOf(a.Body), len(a.Body))
 	}
 	return err
 }

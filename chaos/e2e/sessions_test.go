@@ -18,9 +18,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestSessionsHoldAndEndOnEveryNode verifies that console sessions are valid, and are revoked, on all nodes. The nodes'
+// TestLoginAndLogoutAcrossNodes verifies that console sessions are valid, and are revoked, on all nodes. The nodes'
 // htpasswd files have different salts, and the leader is killed midway.
-func TestSessionsHoldAndEndOnEveryNode(t *testing.T) {
+func TestLoginAndLogoutAcrossNodes(t *testing.T) {
 	t.Parallel()
 	provider, err := mockoidc.Run()
 	harness.Must(t, err)
@@ -69,7 +69,7 @@ auth:
 	harness.Must(t, err)
 	blob, err := harness.NewClient(first.URL()).WithAuth(harness.User("ann").BasicAuth()).Expect(t.Context(), http.StatusOK, http.MethodGet, s.BlobPath(), nil, nil)
 	if h := blob.Header; err != nil || h.Get("X-Content-Type-Options") != "nosniff" || !strings.HasPrefix(h.Get("Content-Security-Policy"), "sandbox") {
-		t.Errorf("a layer comes with %v: %v", h, err)
+		t.Errorf("a layer response has the headers %v: %v", h, err)
 	}
 	for search, who := range map[string]string{
 		"--action session.open": "gil@example.com", "--action login --outcome accepted": "ben", "--action login --outcome refused": "ann",
@@ -121,7 +121,7 @@ auth:
 			return nil
 		}))
 		if !named {
-			t.Errorf("the search of %q finds not even a user's name", dir)
+			t.Errorf("the search of %q does not even find a user name", dir)
 		}
 	}
 }

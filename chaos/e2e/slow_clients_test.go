@@ -66,14 +66,14 @@ func TestSlowClientsDoNotStarveOthers(t *testing.T) {
 	}
 	fast.Wait()
 	if hanging.Err() != nil || t.Failed() {
-		t.Fatal("the slow clients did not hang on until the fast ones had ended")
+		t.Fatal("the slow clients did not stay connected until the fast clients finished")
 	}
 	t.Logf("peak memory of the node beside %d slow readers and %d slow writers: %d MiB", readers, writers, n.Proc.PeakMemory()>>20)
 }
 
-// TestASilentClientIsEndedAndASlowOneIsNot verifies that the idle timeout ends an upload that sends nothing, but not a
+// TestIdleClientTimesOutButSlowOneDoesNot verifies that the idle timeout ends an upload that sends nothing, but not a
 // slow upload that started earlier.
-func TestASilentClientIsEndedAndASlowOneIsNot(t *testing.T) {
+func TestIdleClientTimesOutButSlowOneDoesNot(t *testing.T) {
 	t.Parallel()
 	const repo = "chaos/silent"
 	n := harness.NewCluster(t, harness.NewBucket(t), harness.Options{IdleBody: "6s"}).Nodes[0]
@@ -98,14 +98,14 @@ func TestASilentClientIsEndedAndASlowOneIsNot(t *testing.T) {
 	fmt.Fprintf(conn, "PATCH %s HTTP/1.1\r\nHost: r\r\nContent-Length: 1000000\r\n\r\n%s", location, strings.Repeat("x", 5000))
 	answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		t.Fatalf("a client that fell silent: %v", err)
+		t.Fatalf("a client that stopped sending: %v", err)
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusRequestTimeout {
-		t.Errorf("a client that fell silent: %v", answer)
+		t.Errorf("a client that stopped sending: %v", answer)
 	}
 	if saved, err := silent.UploadOffset(t.Context(), location); err != nil || saved != 5000 {
-		t.Errorf("of what it sent %d bytes are saved, %v", saved, err)
+		t.Errorf("%d bytes of the upload are saved, %v", saved, err)
 	}
 }
 
@@ -141,7 +141,7 @@ func slowPull(ctx context.Context, t *testing.T, n *harness.Node, path string, s
 	for ctx.Err() == nil {
 		// The node sees progress only after much of the socket buffer is read, so http.idlebody must be long.
 		if _, err := io.CopyN(io.Discard, answer.Body, 32<<10); err != nil {
-			t.Errorf("slow reader was cut: %v", err)
+			t.Errorf("slow reader was disconnected: %v", err)
 			return
 		}
 		harness.Sleep(ctx, 500*time.Millisecond)
@@ -156,7 +156,7 @@ func slowPush(ctx context.Context, t *testing.T, n *harness.Node, location strin
 	started()
 	for ctx.Err() == nil {
 		if _, err := io.WriteString(conn, "1\r\nz\r\n"); err != nil {
-			t.Errorf("slow writer was cut: %v", err)
+			t.Errorf("slow writer was disconnected: %v", err)
 			return
 		}
 		harness.Sleep(ctx, 500*time.Millisecond)

@@ -101,7 +101,7 @@ func (o *outage) expectBreakerOpens(n *harness.Node, within time.Duration) {
 			for !open.Load() && ctx.Err() == nil {
 				a, took, err := o.get(n)
 				if err != nil || a.Status != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
-					o.t.Errorf("layer from a dead store: %d %v %v after %v", a.Status, a.Header, err, took)
+					o.t.Errorf("layer from an unavailable store: %d %v %v after %v", a.Status, a.Header, err, took)
 					return
 				}
 				if v, err := n.Metric("pontoon_storage_breaker_open"); err == nil && v == 1 {
@@ -131,7 +131,7 @@ func (o *outage) expectFailFast(n *harness.Node) {
 		}
 	}
 	if quick < 17 {
-		o.t.Errorf("%d of 20 refusals were quick", quick)
+		o.t.Errorf("%d of 20 requests failed fast", quick)
 	}
 	if v, err := n.Metric("pontoon_storage_refused_total"); err != nil || v < 1 {
 		o.t.Errorf("pontoon_storage_refused_total is %v, %v", v, err)
@@ -159,9 +159,9 @@ func (o *outage) waitRecovered(n *harness.Node) {
 	o.t.Logf("%s served layers %v after the store was back", n.Name, time.Since(began).Round(time.Millisecond))
 }
 
-// TestADeadStoreIsAQuick503ForLayersOnly verifies that when the store hangs or dies, layer requests fail quickly with
+// TestStoreOutageFailsFastForLayersOnly verifies that when the store hangs or dies, layer requests fail quickly with
 // 503, metadata requests keep working, and the nodes recover afterwards.
-func TestADeadStoreIsAQuick503ForLayersOnly(t *testing.T) {
+func TestStoreOutageFailsFastForLayersOnly(t *testing.T) {
 	t.Parallel()
 	o := newOutage(t, "    calltimeout: 3s")
 	r := harness.NewClient(o.d.Nodes[1].URL())
@@ -223,7 +223,7 @@ func (o *outage) expectPushesRejected(n *harness.Node) {
 			r := harness.NewClient(n.URL())
 			defer r.HTTP.CloseIdleConnections()
 			if err := r.PushBlob(o.t.Context(), o.repo, content); err == nil {
-				o.t.Error("a push without a store was answered as stored")
+				o.t.Error("a push was acknowledged while the store was unavailable")
 			}
 		})
 	}
@@ -240,9 +240,9 @@ func (o *outage) ready() error {
 	return errors.Join(errs...)
 }
 
-// TestASlowStoreIsUsedAllTheSame verifies that a slow store delays requests but neither fails them nor opens the circuit
+// TestSlowStoreIsStillUsed verifies that a slow store delays requests but neither fails them nor opens the circuit
 // breaker.
-func TestASlowStoreIsUsedAllTheSame(t *testing.T) {
+func TestSlowStoreIsStillUsed(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
 	line := harness.NewLine(t, strings.TrimPrefix(b.Endpoint, "http://"), proxy.Mode{Down: proxy.Flow{Delay: 700 * time.Millisecond}})
@@ -264,7 +264,7 @@ func TestASlowStoreIsUsedAllTheSame(t *testing.T) {
 	group.Wait()
 	for _, n := range d.Nodes {
 		if v, err := n.Metric("pontoon_storage_refused_total"); err == nil && v != 0 {
-			t.Errorf("%s refused %v calls to a store that answers", n.Name, v)
+			t.Errorf("%s rejected %v calls to an available store", n.Name, v)
 		}
 	}
 }
@@ -320,7 +320,7 @@ func TestALostLayerIsHealedByTheNextPush(t *testing.T) {
 			for _, n := range d.Nodes {
 				// Corruption is detected after the last byte is sent, so the response may end before the loss is
 				// recorded.
-				harness.Eventually(t, 10*time.Second, n.Name+" to say that the layer is not there", func() error {
+				harness.Eventually(t, 10*time.Second, n.Name+" to report the layer as missing", func() error {
 					_, err := harness.NewClient(n.URL()).Expect(t.Context(), http.StatusNotFound, http.MethodHead, "/v2/"+repo+"/blobs/"+digest, nil, nil)
 					return err
 				})
@@ -346,9 +346,9 @@ func TestALostLayerIsHealedByTheNextPush(t *testing.T) {
 	d.WaitConverged()
 }
 
-// TestAStoreThatCannotTellLosesNothing verifies that layers are not marked as lost when the store rejects the
+// TestUnusableStoreMarksNoLayerLost verifies that layers are not marked as lost when the store rejects the
 // credentials, or when the bucket is replaced with an empty one.
-func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
+func TestUnusableStoreMarksNoLayerLost(t *testing.T) {
 	t.Parallel()
 	o := newOutage(t, "")
 	logs, program := filepath.Dir(o.b.Server.Log.Name()), o.b.Server.Cmd.Path
@@ -367,7 +367,7 @@ func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
 		o.b.Server.Kill()
 		o.b.Server = harness.StartProcess(t, logs, "versitygw", nil, program, c.args...)
 		asked := 0
-		harness.Eventually(t, 30*time.Second, c.name+" to be told by five answers", func() error {
+		harness.Eventually(t, 30*time.Second, c.name+" to be reported in five responses", func() error {
 			a, _, err := o.get(o.node)
 			if err != nil || a.Status < 500 {
 				t.Errorf("%s: responded with %d, %v", c.name, a.Status, err)
@@ -377,7 +377,7 @@ func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
 				asked++
 			}
 			if asked < 5 {
-				return fmt.Errorf("last answer %d %s, %d as wanted", a.Status, a.Body, asked)
+				return fmt.Errorf("last response %d %s, %d as wanted", a.Status, a.Body, asked)
 			}
 			return nil
 		})

@@ -36,7 +36,7 @@ func TestEveryExhibitStillApplies(t *testing.T) {
 				names = append(names, string(m[1]))
 			}
 			if len(names) == 0 {
-				t.Fatal("it changes no file that is there")
+				t.Fatal("the patch changes no existing file")
 			}
 			if err := copied.copyFiles(root, names); err != nil {
 				t.Fatal(err)
@@ -48,21 +48,21 @@ func TestEveryExhibitStillApplies(t *testing.T) {
 				before, berr := os.ReadFile(filepath.Join(root, name))
 				after, aerr := os.ReadFile(filepath.Join(copied.dir, name))
 				if berr != nil || aerr != nil || bytes.Equal(before, after) {
-					t.Errorf("%s is as it was: %v", name, errors.Join(berr, aerr))
+					t.Errorf("%s is unchanged: %v", name, errors.Join(berr, aerr))
 				}
 			}
 			if e.timeout > 10*time.Minute || !strings.HasPrefix(e.run, "go test ") {
 				t.Errorf("%q within %v: an exhibit is caught by a test, in minutes", e.run, e.timeout)
 			}
 			if !bytes.Contains(readme, []byte("`"+e.name+"`")) {
-				t.Error("README.md does not name it")
+				t.Error("README.md does not list the exhibit")
 			}
 		})
 	}
 }
 
-// TestAHeaderIsReadOrRefusedByName verifies that a valid header is parsed and that errors name the invalid field.
-func TestAHeaderIsReadOrRefusedByName(t *testing.T) {
+// TestHeaderParsingAndErrors verifies that a valid header is parsed and that errors name the invalid field.
+func TestHeaderParsingAndErrors(t *testing.T) {
 	good := "Breaks: all\n  of it\nRule: C1\nRun: go test ./x\nFails: lost .* entries\nWithin: 2m\n\nWhy.\n\ndiff --git a/x b/x\n"
 	e, err := parse("x", []byte(good))
 	if err != nil || e.breaks != "all of it" || e.run != "go test ./x" || e.timeout != 2*time.Minute || !e.fails.MatchString("lost 3 entries") {
@@ -122,11 +122,11 @@ func change(from, to, run string) string {
 		"diff --git a/one.go b/one.go\n--- a/one.go\n+++ b/one.go\n" + at + before + "-" + from + "\n+" + to + "\n" + after
 }
 
-// TestOnlyADefectThatIsSeenByItsWordsIsCaught verifies that a defect counts as caught only if a test fails with the
+// TestDefectIsCaughtOnlyWithExpectedOutput verifies that a defect counts as caught only if a test fails with the
 // expected output.
-func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
+func TestDefectIsCaughtOnlyWithExpectedOutput(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds packages: make check has it")
+		t.Skip("builds packages: make check runs it")
 	}
 	const one, two, run = "func one() int { return 1 }", "func two() int { return 2 }", "go test . -count=1"
 	for name, c := range map[string]struct{ patch, want string }{
@@ -158,11 +158,11 @@ func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
 	})
 }
 
-// TestACommandEndsWithAllThatItStarted verifies that a timeout kills a command and its children, and does not count as
+// TestCommandIsKilledWithItsChildren verifies that a timeout kills a command and its children, and does not count as
 // catching the defect.
-func TestACommandEndsWithAllThatItStarted(t *testing.T) {
+func TestCommandIsKilledWithItsChildren(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs commands for seconds: make check has it")
+		t.Skip("runs commands for seconds: make check runs it")
 	}
 	here := &tree{dir: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(here.dir, "run"), []byte("#!/bin/sh\necho one is 3\nsleep 60\n"), 0o700); err != nil {
@@ -174,7 +174,7 @@ func TestACommandEndsWithAllThatItStarted(t *testing.T) {
 	}
 	e := &exhibit{fails: regexp.MustCompile("one is"), timeout: time.Second}
 	if problem := e.checkDetected(got); problem != "the command did not end within 1s" {
-		t.Errorf("judged %q", problem)
+		t.Errorf("got the result %q", problem)
 	}
 }
 

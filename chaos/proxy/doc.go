@@ -19,5 +19,5 @@
 //
 // A line is not a packet filter. The kernel acknowledges data that a line has queued but not delivered, so a sender
 // notices a black hole later than a real one, by at most the size of the queue. UDP is not proxied. Real packet loss
-// needs network namespaces (see TestTheNetworkItself in chaos/e2e).
+// needs network namespaces (see TestIPNetworkFaults in chaos/e2e).
 package proxy

@@ -120,7 +120,7 @@ func expectText(t *testing.T, c net.Conn, want string) {
 	}
 	got := make([]byte, len(want))
 	if n, err := io.ReadFull(c, got); err != nil || string(got) != want {
-		t.Fatalf("heard %.40q, %v; want %.40q", got[:n], err, want)
+		t.Fatalf("received %.40q, %v; want %.40q", got[:n], err, want)
 	}
 }
 
@@ -131,7 +131,7 @@ func expectSilence(t *testing.T, c net.Conn) {
 		t.Fatal(err)
 	}
 	if n, err := c.Read(make([]byte, 1)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("heard %d bytes, %v; want silence", n, err)
+		t.Fatalf("received %d bytes, %v; want no data", n, err)
 	}
 }
 
@@ -178,7 +178,7 @@ func reserveAddr(t *testing.T) string {
 	return fmt.Sprint("127.0.0.1:", name.(*unix.SockaddrInet4).Port)
 }
 
-func TestALineThatPassesChangesNothing(t *testing.T) {
+func TestPassModeForwardsUnchanged(t *testing.T) {
 	l := openLine(t, echo(t))
 	c := dial(t, l)
 	text := strings.Repeat("0123456789abcdef", 200_000) // far more than the queues hold
@@ -200,7 +200,7 @@ func TestALineThatPassesChangesNothing(t *testing.T) {
 	waitUntil(t, "the connection to be forgotten", func() bool { return l.Counts().Open == 0 })
 }
 
-func TestAResetGoesThrough(t *testing.T) {
+func TestResetIsForwarded(t *testing.T) {
 	ended := make(chan error, 1)
 	l := openLine(t, server(t, func(c *net.TCPConn) {
 		_, err := io.Copy(io.Discard, c)
@@ -211,11 +211,11 @@ func TestAResetGoesThrough(t *testing.T) {
 	waitUntil(t, "the bytes to pass", func() bool { return l.Counts().Up == 5 })
 	reset(c)
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the target saw %v, want a reset", err)
+		t.Errorf("the target got %v, want a reset", err)
 	}
 }
 
-func TestAHoleCarriesNothingAndClosesNothing(t *testing.T) {
+func TestBlackHoleNeitherForwardsNorCloses(t *testing.T) {
 	l := openLine(t, echo(t))
 	c := dial(t, l)
 	sendText(t, c, "before")
@@ -235,8 +235,8 @@ func TestAHoleCarriesNothingAndClosesNothing(t *testing.T) {
 	}
 }
 
-// TestAHoleHidesTheEnd verifies that a reset does not cross a black hole until the line heals.
-func TestAHoleHidesTheEnd(t *testing.T) {
+// TestHoleHidesAReset verifies that a reset does not cross a black hole until the line heals.
+func TestHoleHidesAReset(t *testing.T) {
 	ended := make(chan error, 1)
 	l := openLine(t, server(t, func(c *net.TCPConn) {
 		_, err := io.Copy(io.Discard, c)
@@ -248,16 +248,16 @@ func TestAHoleHidesTheEnd(t *testing.T) {
 	reset(c)
 	select {
 	case err := <-ended:
-		t.Fatalf("the target heard through a hole that the dialer had ended: %v", err)
+		t.Fatalf("the client's close reached the target through a black hole: %v", err)
 	case <-time.After(quietPeriod):
 	}
 	l.Set(Mode{})
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("after the hole the target saw %v, want a reset", err)
+		t.Errorf("after the black hole the target got %v, want a reset", err)
 	}
 }
 
-func TestWhoGaveUpInAHoleNeverReachesTheTarget(t *testing.T) {
+func TestDialAbortedInBlackHoleIsNotForwarded(t *testing.T) {
 	reached := make(chan struct{}, 10)
 	l := openLine(t, server(t, func(c *net.TCPConn) { reached <- struct{}{}; _, _ = io.Copy(c, c) }))
 	l.Set(Hole())
@@ -266,7 +266,7 @@ func TestWhoGaveUpInAHoleNeverReachesTheTarget(t *testing.T) {
 	if err := gaveUp.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	waitUntil(t, "the line's end of it to have heard", func() bool { return acknowledged(t, gaveUp) })
+	waitUntil(t, "the line to acknowledge the close", func() bool { return acknowledged(t, gaveUp) })
 	gaveUp.Close()
 	l.Set(Mode{})
 	sendText(t, stays, "still here")
@@ -291,7 +291,7 @@ func acknowledged(t *testing.T, c *net.TCPConn) bool {
 	return info.State == unix.BPF_TCP_FIN_WAIT2
 }
 
-func TestOneWayCarriesThatWay(t *testing.T) {
+func TestOneWayForwarding(t *testing.T) {
 	heard := make(chan string, 10)
 	l := openLine(t, server(t, func(c *net.TCPConn) {
 		buf := make([]byte, 100)
@@ -313,7 +313,7 @@ func TestOneWayCarriesThatWay(t *testing.T) {
 	l.Set(OneWay(Up)) // requests arrive, responses do not
 	sendText(t, c, "2")
 	if got := <-heard; got != "2" {
-		t.Errorf("the target heard %q", got)
+		t.Errorf("the target received %q", got)
 	}
 	expectSilence(t, c)
 	l.Set(OneWay(Down)) // responses arrive, requests do not
@@ -321,13 +321,13 @@ func TestOneWayCarriesThatWay(t *testing.T) {
 	sendText(t, c, "3")
 	expectSilence(t, c)
 	if len(heard) != 0 {
-		t.Errorf("the target heard %q through a hole", <-heard)
+		t.Errorf("the target received %q through a black hole", <-heard)
 	}
 	l.Set(Mode{})
 	expectText(t, c, "3")
 }
 
-func TestEveryByteIsDelayedAndNoneOvertakes(t *testing.T) {
+func TestDelayAppliesToAllBytesInOrder(t *testing.T) {
 	const delay, jitter = 60 * time.Millisecond, 40 * time.Millisecond
 	l := openLine(t, echo(t))
 	c := dial(t, l)
@@ -384,7 +384,7 @@ func TestALimitEndsWithItsMode(t *testing.T) {
 	expectText(t, c, strings.Repeat("x", 3*chunkSize))
 }
 
-func TestResetEndsWhatIsOpenAndWhatComes(t *testing.T) {
+func TestResetAbortsAllConnections(t *testing.T) {
 	ended := make(chan error, 1)
 	l := openLine(t, server(t, func(c *net.TCPConn) {
 		_, err := io.Copy(io.Discard, c)
@@ -396,7 +396,7 @@ func TestResetEndsWhatIsOpenAndWhatComes(t *testing.T) {
 	l.Set(Mode{Reset: true})
 	expectEnd(t, c, syscall.ECONNRESET)
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the target saw %v, want a reset", err)
+		t.Errorf("the target got %v, want a reset", err)
 	}
 	dialReset(t, l)
 	if got := l.Counts().Resets; got != 2 {
@@ -447,7 +447,7 @@ func TestTheFirstLargeConnectionsAreCut(t *testing.T) {
 	}
 }
 
-func TestATargetThatIsNotThereIsAReset(t *testing.T) {
+func TestUnreachableTargetCausesReset(t *testing.T) {
 	l := openLine(t, reserveAddr(t)) // nothing listens there
 	dialReset(t, l)
 	l.Aim(echo(t))
@@ -459,9 +459,9 @@ func TestATargetThatIsNotThereIsAReset(t *testing.T) {
 	}
 }
 
-// TestCloseEndsWhatIsUnderWay verifies that Close ends connections in every mode that can block. TestMain checks for
+// TestCloseAbortsConnections verifies that Close ends connections in every mode that can block. TestMain checks for
 // leaked goroutines.
-func TestCloseEndsWhatIsUnderWay(t *testing.T) {
+func TestCloseAbortsConnections(t *testing.T) {
 	for name, mode := range map[string]Mode{
 		"pass": {}, "hole": Hole(), "slow": Slow(time.Hour, 0), "narrow": Narrow(1), "half closed": HalfClose(Down),
 	} {
@@ -482,7 +482,7 @@ func TestCloseEndsWhatIsUnderWay(t *testing.T) {
 					t.Fatal(err)
 				}
 				if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
-					t.Error("a connection outlived its line")
+					t.Error("a connection stayed open after its line was closed")
 				}
 			}
 			if err := l.Close(); err != nil {

@@ -44,9 +44,9 @@ func canReach(t *testing.T, m *Mesh, from, to string, addrs map[string]string) b
 	return false
 }
 
-// TestPartitionsPartNobodyElse verifies on three nodes that each kind of partition disconnects exactly the expected
+// TestPartitionKeepsOtherLinks verifies on three nodes that each kind of partition disconnects exactly the expected
 // pairs.
-func TestPartitionsPartNobodyElse(t *testing.T) {
+func TestPartitionKeepsOtherLinks(t *testing.T) {
 	m, addrs := threeNodes(t)
 	for name, c := range map[string]struct {
 		pairs []Pair
@@ -70,7 +70,7 @@ func TestPartitionsPartNobodyElse(t *testing.T) {
 			}
 		}
 		if got := strings.Join(parted, " "); got != c.want {
-			t.Errorf("%s: parted %s, want %s", name, got, c.want)
+			t.Errorf("%s: partitioned %s, want %s", name, got, c.want)
 		}
 		heal()
 		if i := slices.IndexFunc(m.Pairs(), func(p Pair) bool { return m.Line(p.From, p.To).Mode() != (Mode{}) }); i >= 0 {
@@ -79,17 +79,17 @@ func TestPartitionsPartNobodyElse(t *testing.T) {
 	}
 }
 
-func TestALineThatIsNotTherePartsNobody(t *testing.T) {
+func TestUnknownLineCausesNoPartition(t *testing.T) {
 	m, _ := threeNodes(t)
 	if _, err := m.Set([]Pair{{"a", "b"}, {"a", "z"}}, Hole()); err == nil || !strings.Contains(err.Error(), "a→z") {
-		t.Errorf("a mode on a line that is not there: %v", err)
+		t.Errorf("set a mode on an unknown line: %v", err)
 	}
 	if m.Line("a", "b").Mode() != (Mode{}) {
-		t.Error("the other pair was parted")
+		t.Error("the other pair was partitioned")
 	}
 }
 
-func TestWhatHealsFirstLeavesTheRest(t *testing.T) {
+func TestHealingOneFaultKeepsOthers(t *testing.T) {
 	m, _ := threeNodes(t)
 	set := func(mode Mode, pairs ...Pair) func() {
 		heal, err := m.Set(pairs, mode)
@@ -117,14 +117,14 @@ func TestWhatHealsFirstLeavesTheRest(t *testing.T) {
 	expect("all have healed", Mode{}, Mode{})
 }
 
-func TestNodesMoveComeAndGo(t *testing.T) {
+func TestNodesMoveJoinLeave(t *testing.T) {
 	m, addrs := threeNodes(t)
 	store, err := m.Connect("a", "s3", echo(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if routes := m.Routes("a"); len(routes) != 2 {
-		t.Errorf("the dial table holds what is no node: %v", routes)
+		t.Errorf("the dial table has an entry that is not a node: %v", routes)
 	}
 	addrs["b"] = echo(t)
 	if err := m.Move("b", addrs["b"]); err != nil {

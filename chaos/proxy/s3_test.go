@@ -54,7 +54,7 @@ func gateway(t *testing.T) string {
 		_ = cmd.Process.Kill() // reaped below
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("versitygw said: %s", log.String())
+			t.Logf("versitygw output: %s", log.String())
 		}
 	})
 	waitUntil(t, "versitygw to listen", func() bool {
@@ -174,9 +174,9 @@ func (w *s3Fixture) expectCount(name string, want Count) {
 	}
 }
 
-// TestALayerWithoutRulesChangesNothing verifies that every signed call that a registry makes works through the proxy and
+// TestS3ProxyWithoutRulesIsTransparent verifies that every signed call that a registry makes works through the proxy and
 // is counted as the right operation.
-func TestALayerWithoutRulesChangesNothing(t *testing.T) {
+func TestS3ProxyWithoutRulesIsTransparent(t *testing.T) {
 	w := newS3Fixture(t)
 	c := w.client("a")
 	ctx := t.Context()
@@ -233,7 +233,7 @@ func TestALayerWithoutRulesChangesNothing(t *testing.T) {
 	must(nil, err)
 	_, err = c.PutObject(ctx, &s3.PutObjectInput{Bucket: aws.String(bucket), Key: aws.String("once"), Body: strings.NewReader("y"), IfNoneMatch: aws.String("*")})
 	if code(err) != "PreconditionFailed" {
-		t.Errorf("a condition that does not hold: %v", err)
+		t.Errorf("a failed precondition: %v", err)
 	}
 	want := map[Operation]int64{
 		HeadBucket: 1, PutObject: 3, HeadObject: 1, GetObject: 2, ListObjectsV2: 2, CreateMultipartUpload: 2, UploadPart: 1, ListParts: 1,
@@ -244,7 +244,7 @@ func TestALayerWithoutRulesChangesNothing(t *testing.T) {
 	}
 }
 
-func TestARefusalIsS3sOwn(t *testing.T) {
+func TestS3ErrorFormat(t *testing.T) {
 	w := newS3Fixture(t)
 	c := w.client("a")
 	lift := w.arm(Rule{Name: "slow down", Operations: []Operation{PutObject, HeadObject}, Effect: Effect{Do: Refuse}},
@@ -266,7 +266,7 @@ func TestARefusalIsS3sOwn(t *testing.T) {
 	w.expectCount("slow down", Count{Met: 2, Fired: 2})
 }
 
-func TestRulesChoose(t *testing.T) {
+func TestRuleFilters(t *testing.T) {
 	w := newS3Fixture(t)
 	a, b := w.client("a"), w.client("b")
 	lift := w.arm(Rule{Name: "chosen", Node: "a", Method: http.MethodPut, Keys: regexp.MustCompile(`^epoch/`), After: 1, Times: 2, Effect: Effect{Do: Refuse}})
@@ -283,7 +283,7 @@ func TestRulesChoose(t *testing.T) {
 		got = append(got, do() != nil)
 	}
 	if want := []bool{false, false, false, false, true, true, false}; !slices.Equal(got, want) {
-		t.Errorf("refused %v, want %v", got, want)
+		t.Errorf("rejected %v, want %v", got, want)
 	}
 	w.expectCount("chosen", Count{Met: 4, Fired: 2})
 	lift()
@@ -301,17 +301,17 @@ func TestRulesChoose(t *testing.T) {
 	}
 	first := chosen(7)
 	if n := len(slices.DeleteFunc(slices.Clone(first), func(yes bool) bool { return !yes })); n < 25 || n > 75 {
-		t.Errorf("of 100 requests %d were met by a chance of a half", n)
+		t.Errorf("%d of 100 requests matched with a probability of 0.5", n)
 	}
 	if !slices.Equal(first, chosen(7)) {
-		t.Error("the same seed gave another choice")
+		t.Error("the same seed selected different requests")
 	}
 	if slices.Equal(first, chosen(8)) {
-		t.Error("another seed gave the same choice")
+		t.Error("a different seed selected the same requests")
 	}
 }
 
-func TestAnAnswerIsLostAndTheEffectStays(t *testing.T) {
+func TestWriteWithLostResponseIsApplied(t *testing.T) {
 	w := newS3Fixture(t)
 	w.arm(Rule{Name: "lost", Method: http.MethodPut, Effect: Effect{Do: Lose}})
 	if err := w.put(w.client("a"), "k", "content"); !errors.Is(err, syscall.ECONNRESET) {
@@ -322,7 +322,7 @@ func TestAnAnswerIsLostAndTheEffectStays(t *testing.T) {
 	}
 }
 
-func TestAHangEndsWithTheClientWithItsTimeAndWithItsRule(t *testing.T) {
+func TestHangEndsOnCancelTimeoutOrRuleRemoval(t *testing.T) {
 	w := newS3Fixture(t)
 	c := w.client("a")
 	lift := w.arm(Rule{Name: "for ever", Keys: regexp.MustCompile("^ever"), Effect: Effect{Do: Hang}},
@@ -353,10 +353,10 @@ func TestAHangEndsWithTheClientWithItsTimeAndWithItsRule(t *testing.T) {
 	waitUntil(t, "the request", func() bool { return w.s.Counts()["for ever"].Fired == 2 })
 	lift()
 	if err := <-done; !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("a hang whose rule was taken back: %v", err)
+		t.Errorf("a hang whose rule was removed: %v", err)
 	}
 	if w.stored("ever") != "" || w.stored("while") != "" {
-		t.Error("what hung was done")
+		t.Error("the hung request was applied")
 	}
 }
 
@@ -372,9 +372,9 @@ func TestAWriteArrivesLate(t *testing.T) {
 	late := "late"
 	for err := error(nil); err == nil; { // retry if the response arrived before the client could disconnect
 		if late += "2"; len(late) > 20 {
-			t.Fatal("always answered before he could go away")
+			t.Fatal("the response always arrived before the client could disconnect")
 		}
-		waitUntil(t, "what was asked before", func() bool { return w.s.Pending() == 0 })
+		waitUntil(t, "the pending requests", func() bool { return w.s.Pending() == 0 })
 		ctx, cancel := context.WithCancel(t.Context())
 		gone := make(chan error, 1)
 		go func() {
@@ -393,7 +393,7 @@ func TestAWriteArrivesLate(t *testing.T) {
 	}
 	lift() // delayed requests are still delivered
 	if got := w.stored("lost"); got != "" && time.Since(began) < 3*quietPeriod {
-		t.Errorf("it was done at once: %q", got)
+		t.Errorf("the write was applied immediately: %q", got)
 	}
 	waitUntil(t, "all to arrive", func() bool { return w.s.Pending() == 0 })
 	for key, want := range map[string]string{"late": "patient", late: "impatient", "lost": "content"} {
@@ -432,8 +432,8 @@ func TestAWriteArrivesTwice(t *testing.T) {
 	w.expectCount("twice", Count{Met: times, Fired: times})
 }
 
-// TestWhatCannotBeKeptIsLetPass verifies that a request too large to buffer is forwarded unchanged and counted as TooBig.
-func TestWhatCannotBeKeptIsLetPass(t *testing.T) {
+// TestOversizedBodyIsForwarded verifies that a request too large to buffer is forwarded unchanged and counted as TooBig.
+func TestOversizedBodyIsForwarded(t *testing.T) {
 	w := newS3Fixture(t)
 	w.arm(Rule{Name: "late", Operations: Writes(), Effect: Effect{Do: LateLost, For: time.Hour}})
 	big := strings.Repeat("x", maxBody+1)
@@ -446,7 +446,7 @@ func TestWhatCannotBeKeptIsLetPass(t *testing.T) {
 	w.expectCount("late", Count{Met: 1, TooBig: 1})
 }
 
-func TestCloseDropsWhatIsLate(t *testing.T) {
+func TestCloseDropsLateWrites(t *testing.T) {
 	w := newS3Fixture(t)
 	w.arm(Rule{Name: "late", Effect: Effect{Do: LateLost, For: time.Hour}})
 	if err := w.put(w.client("a"), "k", "x"); !errors.Is(err, syscall.ECONNRESET) {
@@ -457,7 +457,7 @@ func TestCloseDropsWhatIsLate(t *testing.T) {
 	}
 	w.expectCount("late", Count{Met: 1, Fired: 1, Dropped: 1})
 	if _, err := w.s.Door("b"); err == nil {
-		t.Error("a closed layer opened a door")
+		t.Error("a closed proxy opened a listener")
 	}
 }
 
@@ -477,7 +477,7 @@ func TestABodyIsTruncatedOrCorrupted(t *testing.T) {
 		t.Errorf("got %d bytes of %d, %v", len(got), len(content), err)
 	}
 	if _, err := w.get(c, "bit"); err == nil || !strings.Contains(err.Error(), "checksum") {
-		t.Errorf("a wrong bit under a checksum: %v", err)
+		t.Errorf("a flipped bit with a checksum: %v", err)
 	}
 	got, err := w.get(c, "bare")
 	wrong := 0
@@ -490,7 +490,7 @@ func TestABodyIsTruncatedOrCorrupted(t *testing.T) {
 		t.Errorf("%d bytes of %d, %d wrong, %v", len(got), len(content), wrong, err)
 	}
 	if w.stored("cut") != content || w.stored("bit") != content || w.stored("bare") != content {
-		t.Error("the server's own was spoilt")
+		t.Error("the stored object was corrupted")
 	}
 }
 
@@ -511,7 +511,7 @@ func TestAListIsStale(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := w.list(w.client("b")); !slices.Equal(got, before) {
-		t.Errorf("listed %q, want what was: %q", got, before)
+		t.Errorf("listed %q, want the stale list %q", got, before)
 	}
 	// A list that was never requested before cannot be stale.
 	out, err := c.ListObjectsV2(t.Context(), &s3.ListObjectsV2Input{Bucket: aws.String(bucket), Prefix: aws.String("3")})
@@ -524,7 +524,7 @@ func TestAListIsStale(t *testing.T) {
 	}
 }
 
-func TestALagIsWaitedFor(t *testing.T) {
+func TestLagDelaysCalls(t *testing.T) {
 	w := newS3Fixture(t)
 	w.arm(Rule{Name: "lag", Effect: Effect{Do: Lag, For: quietPeriod}})
 	began := time.Now()
@@ -533,8 +533,8 @@ func TestALagIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestTheLayerStandsBehindALine verifies that signatures and faults work when a node reaches the S3 proxy through a line.
-func TestTheLayerStandsBehindALine(t *testing.T) {
+// TestS3ProxyWorksBehindALine verifies that signatures and faults work when a node reaches the S3 proxy through a line.
+func TestS3ProxyWorksBehindALine(t *testing.T) {
 	w := newS3Fixture(t)
 	door, err := w.s.Door("a")
 	if err != nil {

@@ -117,7 +117,7 @@ func (r *registry) newWorkspace(t *testing.T, user, config string) *workspace {
 	harness.Must(t, os.Mkdir(filepath.Join(home, ".terraform.d"), 0o755))
 	harness.Must(t, os.Symlink(plugins, filepath.Join(home, ".terraform.d/plugins")))
 	outside := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // clients bypass a proxy for loopback
-		t.Errorf("a program tried to leave this machine: %s %s", r.Method, r.Host)
+		t.Errorf("a program requested an external address: %s %s", r.Method, r.Host)
 		w.WriteHeader(http.StatusForbidden)
 	}))
 	t.Cleanup(outside.Close)

@@ -65,7 +65,8 @@ func TestAllFrontEndsShowTheSameConsequences(t *testing.T) {
 	}
 	r.run("policy apply --yes --project team " + r.file(signers+"require: []\n"))
 	form := url.Values{
-		"form": {"save-signature-rule"}, "preview": {"1"}, "seen": {seenOf(t, console, ui+"projects/team/policies/signature-rule")},
+		"form": {"save-signature-rule"}, "preview": {"1"},
+		"seen": {formFingerprint(t, console, ui+"projects/team/policies/signature-rule")},
 		"name": {"signed"}, "repositories": {"team/**"}, "signers": {"release"}, "deny_pulls": {"on"},
 	}
 	for _, text := range denied[:2] {
@@ -107,8 +108,8 @@ func TestAllFrontEndsShowTheSameConsequences(t *testing.T) {
 	expectText(t, w.plan(rest), deleted[:3]...)
 }
 
-// seenOf returns the fingerprint that a console form must be submitted with.
-func seenOf(t *testing.T, console harness.ConsoleClient, address string) string {
+// formFingerprint returns the fingerprint that a console form must be submitted with.
+func formFingerprint(t *testing.T, console harness.ConsoleClient, address string) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, address, nil)
 	harness.Must(t, err)

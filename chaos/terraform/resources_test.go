@@ -67,7 +67,7 @@ func TestEveryResourceIsCreatedRepairedImportedAndDestroyed(t *testing.T) {
 	exported := r.run("export")
 	expectText(t, exported, "bytes: 1GiB", "newest: 3", "pulled: 1d", "after: 90d", "grace: 7d", "timeout: 1m", "paused: true")
 
-	t.Log("other spellings are no change")
+	t.Log("equivalent spellings cause no change")
 	w.write("main.tf", replace(t, config,
 		`"1024MiB"`, `"1GiB"`, `"24h"`, `"1d", count = "tags"`, `"1w"`, `"168h"`, `"60s"`, `"1m"`, `"80Mbit/s"`, `"10MB"`, peer.URL+`/"`, peer.URL+`"`,
 		`["v*", "dev-*"]`, `["dev-*", "v*"]`, `except_tags = []`, `move = ["nobody"]`, `prefix = "hub"`, "prefix = \"hub/**\"\nns = []\nupstream = \"\"\nkeep = \"1w\"",

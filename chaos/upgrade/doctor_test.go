@@ -7,7 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-func TestDoctorCopesWithTheReleaseBefore(t *testing.T) {
+func TestDoctorSupportsPreviousRelease(t *testing.T) {
 	t.Parallel()
 	if harness.FirstRelease == "" {
 		t.Log("NOT RUN: it needs pontoon-first in PONTOON_TEST_BIN")

@@ -9,11 +9,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestAnUpgradeChangesNobodysRights upgrades a first-release cluster with htpasswd, rolls it back, and upgrades it again.
+// TestUpgradePreservesPermissions upgrades a first-release cluster with htpasswd, rolls it back, and upgrades it again.
 // In every mixture of versions, users must keep their permissions and get Basic challenges. Rules, secrets, restores,
 // retention, quotas and pins are rejected until the command version is finalized. A trash that was configured earlier
 // takes effect from then on.
-func TestAnUpgradeChangesNobodysRights(t *testing.T) {
+func TestUpgradePreservesPermissions(t *testing.T) {
 	if harness.FirstRelease == "" {
 		t.Log("NOT RUN: an upgrade needs pontoon-first in PONTOON_TEST_BIN, which make previous builds")
 		return
@@ -90,7 +90,7 @@ func expectRollbackPossible(g *harness.AuthCluster, n *harness.Node) {
 	}
 	for command, err := range refusals {
 		if !strings.Contains(fmt.Sprint(err), "finalize") {
-			g.T.Errorf("%s on %s, which may still go back: %v, want a refusal that says to finalize", command, n.Name, err)
+			g.T.Errorf("%s on %s, which can still be rolled back: %v, want an error that advises finalizing", command, n.Name, err)
 		}
 	}
 	r, repo := harness.NewClient(n.URL()), "gone/"+n.Name
@@ -99,7 +99,7 @@ func expectRollbackPossible(g *harness.AuthCluster, n *harness.Node) {
 	ann.PushTiny(g.T, repo, "v1")
 	image := repo + "@" + harness.DigestOf(ann.PushTiny(g.T, repo, "v2").Manifest)
 	if out := n.MustCLI("manifest", "remove", image, "--whole", "--yes"); !strings.Contains(out, "signatures are kept") {
-		g.T.Errorf("--whole on %s does not say that it does not count yet: %s", n.Name, out)
+		g.T.Errorf("--whole on %s does not report that it has no effect yet: %s", n.Name, out)
 	}
 	n.MustCLI("repo", "remove", repo, "--yes") // after finalization, this would write an event for each tag
 }

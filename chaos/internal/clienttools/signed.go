@@ -71,7 +71,7 @@ func (s *SignedImage) ExpectIntact(n *harness.Node) {
 		want, err := p.Contents()
 		harness.Must(t, err)
 		if got, err := to.Contents(); err != nil || !maps.Equal(got, want) {
-			t.Fatalf("%s%s from %s is %v, pushed was %v: %v", s.Repo, p.Reference, n.Name, got, want, err)
+			t.Fatalf("%s%s from %s is %v, want %v: %v", s.Repo, p.Reference, n.Name, got, want, err)
 		}
 	}
 	n.ExpectGet(http.StatusOK, "/v2/"+s.Repo+"/referrers/"+s.Index.Digest, s.referrer)

@@ -70,7 +70,7 @@ func NewTLSClusterWith(t *testing.T, extra, rules string, people ...string) *TLS
 	startHAProxy(t, LogDir(t), fmt.Sprintf(splitterConfig, s.SplitterAddr, files+".crt", s.Nodes[0].Addr, s.Nodes[1].Addr, s.Nodes[2].Addr), s.SplitterAddr)
 
 	outsideProxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // clients bypass this proxy for loopback
-		t.Errorf("a client tried to leave this machine: %s %s", r.Method, r.Host)
+		t.Errorf("a client requested an external address: %s %s", r.Method, r.Host)
 		w.WriteHeader(http.StatusForbidden)
 	}))
 	t.Cleanup(outsideProxy.Close)

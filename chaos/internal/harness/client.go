@@ -123,7 +123,7 @@ func (r *Client) Patch(ctx context.Context, location string, offset int, chunk [
 		return "", err
 	}
 	if got, want := a.Header.Get("Range"), fmt.Sprintf("0-%d", offset+len(chunk)-1); got != want {
-		return "", fmt.Errorf("PATCH at %d: answered range %q, want %q", offset, got, want)
+		return "", fmt.Errorf("PATCH at %d: got the range %q, want %q", offset, got, want)
 	}
 	return a.Header.Get("Location"), nil
 }
@@ -194,7 +194,7 @@ func (r *Client) PullBlob(ctx context.Context, repo, digest string) error {
 		return err
 	}
 	if got := DigestOf(a.Body); got != digest {
-		return fmt.Errorf("blob %s came as %s (%d bytes)", digest, got, len(a.Body))
+		return fmt.Errorf("blob %s has the digest %s (%d bytes)", digest, got, len(a.Body))
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (r *Client) BearerForScopes(t testing.TB, account Account, scopes ...string
 	a, err := r.WithAuth(account.BasicAuth()).Expect(t.Context(), http.StatusOK, http.MethodGet, TokenPath+"?"+query.Encode(), nil, nil)
 	var granted struct{ Token string }
 	if err != nil || json.Unmarshal(a.Body, &granted) != nil || granted.Token == "" {
-		t.Fatalf("%s gives %q no token: %v", r.BaseURL, account.Name, err)
+		t.Fatalf("%s issued no token to %q: %v", r.BaseURL, account.Name, err)
 	}
 	return "Bearer " + granted.Token
 }

@@ -54,7 +54,7 @@ func (c ConsoleClient) CheckPage(address string, form url.Values, text string) e
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if err == nil && !bytes.Contains(body, []byte(text)) {
-		return fmt.Errorf("%s answers %d without %q: %.4000s", res.Request.URL.Path, res.StatusCode, text, body)
+		return fmt.Errorf("%s responded with %d without %q: %.4000s", res.Request.URL.Path, res.StatusCode, text, body)
 	}
 	return err
 }

@@ -245,7 +245,7 @@ func (d *Cluster) Leader(within time.Duration) *Node {
 				return nil
 			}
 		}
-		return errors.New("no node says that it leads")
+		return errors.New("no node reports being the leader")
 	})
 	return leader
 }

@@ -129,7 +129,7 @@ func (c *CachedCluster) ExpectOneReadPerLayer(clients int, layers map[string][]b
 		c.T.Errorf("S3 had %d reads for %d layers", gets, len(layers))
 	}
 	if now := c.SumMetric("pontoon_raft_term", c.Nodes...); now != terms {
-		c.T.Errorf("the terms of the nodes were %v together, and are %v", terms, now)
+		c.T.Errorf("the sum of the nodes' terms changed from %v to %v", terms, now)
 	}
 }
 

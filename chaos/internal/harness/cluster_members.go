@@ -109,7 +109,7 @@ func (d *Cluster) checkHealthy() error {
 // WaitHealthy waits until every node lists exactly the running nodes as reachable members, with the expected voters.
 func (d *Cluster) WaitHealthy(within time.Duration) {
 	d.T.Helper()
-	Eventually(d.T, within, "the cluster to be whole", func() error {
+	Eventually(d.T, within, "the cluster to be healthy", func() error {
 		err := d.checkHealthy()
 		if err != nil {
 			time.Sleep(100 * time.Millisecond) // each check starts a process per node

@@ -42,7 +42,7 @@ func (u *Upgrade) SwitchRelease(n *Node, hard bool) {
 	n.Start()
 	n.WaitReady()
 	u.Cluster.WaitVoters() // asks every node, of either release
-	u.T.Logf("%s: previous release %v, killed %v, whole after %v", n.Name, u.IsOld[n], hard, time.Since(began).Round(time.Millisecond))
+	u.T.Logf("%s: previous release %v, killed %v, healthy after %v", n.Name, u.IsOld[n], hard, time.Since(began).Round(time.Millisecond))
 }
 
 // ExpectRollbackRejected checks that the earlier release no longer starts on the node, and that the binary under test
@@ -61,7 +61,7 @@ func (u *Upgrade) ExpectRollbackRejected(n *Node) {
 	// The wording depends on the release.
 	explained := strings.Contains(said, "not known to this release") || strings.Contains(said, "not supported by this release")
 	if err != nil || !explained {
-		u.T.Errorf("the previous release does not say why it does not start: %v\n%s", err, said)
+		u.T.Errorf("the previous release does not report why it cannot start: %v\n%s", err, said)
 	}
 	u.Install(n, false)
 	n.Start()

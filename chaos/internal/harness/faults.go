@@ -157,7 +157,7 @@ func (a *ArmedRule) WaitTriggered(ctx context.Context, within time.Duration) err
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return errors.Join(fmt.Errorf("nobody came by %+v within %v", s, within), err)
+			return errors.Join(fmt.Errorf("no call reached %+v within %v", s, within), err)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -187,13 +187,13 @@ func (p *FaultAPI) Call(ctx context.Context, method, path string, body, into any
 	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		return fmt.Errorf("tell a node what to break: %w", err)
+		return fmt.Errorf("call the fault API: %w", err)
 	}
 	defer response.Body.Close()
 	content, err := io.ReadAll(io.LimitReader(response.Body, 16<<20))
 	switch {
 	case err != nil:
-		return fmt.Errorf("tell a node what to break: %w", err)
+		return fmt.Errorf("call the fault API: %w", err)
 	case response.StatusCode != http.StatusOK:
 		return fmt.Errorf("%s %s: responded with %d: %s", method, path, response.StatusCode, strings.TrimSpace(string(content)))
 	case into == nil:

@@ -40,7 +40,7 @@ func attachLogPipe(t testing.TB, cmd *exec.Cmd, log *os.File) (k *LogPipe, start
 		go func() {
 			defer close(k.done)
 			if _, err := io.Copy(k.writerTo(log), r); err != nil {
-				t.Errorf("take the log of %s: %v", cmd.Path, err)
+				t.Errorf("capture the log of %s: %v", cmd.Path, err)
 			}
 		}()
 	}

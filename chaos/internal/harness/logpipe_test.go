@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestATakerThatStandsStillTakesNothing checks that a stalled pipe blocks the writer and loses no output.
-func TestATakerThatStandsStillTakesNothing(t *testing.T) {
+// TestStalledLogPipeBlocksTheWriter checks that a stalled pipe blocks the writer and loses no output.
+func TestStalledLogPipeBlocksTheWriter(t *testing.T) {
 	log, err := os.Create(t.TempDir() + "/log")
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestATakerThatStandsStillTakesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := syscall.Write(int(own.Fd()), []byte("x")); !errors.Is(err, syscall.EAGAIN) {
-			t.Errorf("the pipe took %d more, %v", n, err)
+			t.Errorf("the pipe accepted %d more bytes, %v", n, err)
 		}
 		own.Close()
 		resume()
@@ -49,6 +49,6 @@ func TestATakerThatStandsStillTakesNothing(t *testing.T) {
 	}
 	k.drain()
 	if told, err := os.ReadFile(log.Name()); err != nil || strings.Count(string(told), "line ") != 3 {
-		t.Errorf("%d bytes are in the log without all lines, %v", len(told), err)
+		t.Errorf("the log has %d bytes and is incomplete, %v", len(told), err)
 	}
 }

@@ -115,7 +115,7 @@ func (n *Node) SuperviseUntilReady(ctx context.Context, within time.Duration) er
 	return n.Supervise(ctx, within, func() error {
 		err := n.Ready()
 		if err == nil && !n.Proc.forbidExit() {
-			err = errors.New("it has ended meanwhile")
+			err = errors.New("the process has exited")
 		}
 		return err
 	})

@@ -92,7 +92,7 @@ func (n *Node) Doctor() (lines []string) {
 		}
 	}
 	if code := cmd.ProcessState.ExitCode(); report.Verdict != worst || code != map[string]int{"warning": 6, "problem": 1}[worst] {
-		n.T.Fatalf("doctor on %s ended with %d: %s", n.Name, code, out)
+		n.T.Fatalf("doctor on %s exited with %d: %s", n.Name, code, out)
 	}
 	return lines
 }

@@ -49,7 +49,7 @@ func FreeAddr(t testing.TB) string {
 			return addr
 		}
 		if !reservePorts() {
-			t.Fatalf("all ports from %d on have been given out, here or in other runs", LowestPort)
+			t.Fatalf("all ports from %d up are reserved by this run or other runs", LowestPort)
 		}
 	}
 }

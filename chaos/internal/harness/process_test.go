@@ -18,8 +18,8 @@ func (silentTB) Error(...any) {}
 
 func (silentTB) Errorf(string, ...any) {}
 
-// TestHowAProcessEndsIsJudged checks which exits count as bad, also for a process that may exit by itself.
-func TestHowAProcessEndsIsJudged(t *testing.T) {
+// TestProcessExitIsClassified checks which exits count as bad, also for a process that may exit by itself.
+func TestProcessExitIsClassified(t *testing.T) {
 	const up = "echo up; while :; do sleep 0.02; done" // the output shows that the traps are set
 	asked := func(p *Process) { _ = p.Terminate(time.Minute) }
 	for name, c := range map[string]struct {
@@ -53,15 +53,15 @@ func TestHowAProcessEndsIsJudged(t *testing.T) {
 			}
 			<-p.Done
 			if got := p.BadExit(); (c.wrong == "") != (got == "") || !strings.Contains(got, c.wrong) {
-				t.Errorf("it is said that %q, want %q", got, c.wrong)
+				t.Errorf("got the report %q, want %q", got, c.wrong)
 			}
 		})
 	}
 }
 
-// TestAFrailNodeMayEndUntilItHasRecovered checks that a node may exit until it is ready again, but not later. A full disk
+// TestFrailNodeMayExitUntilRecovered checks that a node may exit until it is ready again, but not later. A full disk
 // can end a node before space is freed.
-func TestAFrailNodeMayEndUntilItHasRecovered(t *testing.T) {
+func TestFrailNodeMayExitUntilRecovered(t *testing.T) {
 	dir := t.TempDir()
 	program, end := filepath.Join(dir, "frail"), filepath.Join(dir, "end")
 	// The script is run as "frail serve CONFIG", and exits with an error once the file CONFIG exists.
@@ -78,7 +78,7 @@ func TestAFrailNodeMayEndUntilItHasRecovered(t *testing.T) {
 	}
 	<-n.Proc.Done
 	if text := n.Proc.BadExit(); text != "" {
-		t.Fatalf("it ended while it might: %s", text)
+		t.Fatalf("an allowed exit was reported: %s", text)
 	}
 
 	if err := os.Remove(end); err != nil {
@@ -93,6 +93,6 @@ func TestAFrailNodeMayEndUntilItHasRecovered(t *testing.T) {
 	n.Proc.mu.Lock()
 	defer n.Proc.mu.Unlock()
 	if n.Proc.Exited() || n.Proc.mayExit {
-		t.Error("it has ended, or may end although it is ready")
+		t.Error("the node exited, or is still allowed to exit although it is ready")
 	}
 }

@@ -129,7 +129,7 @@ func (s *StallMonitor) ExcusesDelay(t testing.TB, from time.Time, bound time.Dur
 // logExcuse counts and logs an excused failure. The caller holds s.mu.
 func (s *StallMonitor) logExcuse(t testing.TB, lost time.Duration, description any) {
 	s.excused++
-	t.Logf("EXCUSED: the machine stood still for %v of the time: %.300v", lost.Round(time.Millisecond), description)
+	t.Logf("EXCUSED: the machine stalled for %v: %.300v", lost.Round(time.Millisecond), description)
 }
 
 func (s *StallMonitor) String() string {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestTimeInWhichNobodyRanIsTakenOff(t *testing.T) {
+func TestMachineStallTimeIsSubtracted(t *testing.T) {
 	began := time.Now()
 	at := func(ms int) time.Time { return began.Add(time.Duration(ms) * time.Millisecond) }
 	var s StallMonitor
@@ -24,8 +24,8 @@ func TestTimeInWhichNobodyRanIsTakenOff(t *testing.T) {
 	}
 }
 
-// TestOnlyALostLeaderIsExcused checks that a stall excuses neither wrong content nor an unrelated status.
-func TestOnlyALostLeaderIsExcused(t *testing.T) {
+// TestOnlyLeaderLossIsIgnored checks that a stall excuses neither wrong content nor an unrelated status.
+func TestOnlyLeaderLossIsIgnored(t *testing.T) {
 	began := time.Now()
 	s := StallMonitor{lastCheck: began.Add(-time.Second)}
 	s.observe(began) // a second late
@@ -46,7 +46,7 @@ func TestOnlyALostLeaderIsExcused(t *testing.T) {
 			busy.observe(began.Add(time.Duration(late) * time.Millisecond))
 		}
 		if busy.ExcusesError(t, began, c.err) {
-			t.Errorf("%v: excused by a machine that is only busy", c.err)
+			t.Errorf("%v: excused although the machine was busy and not stalled", c.err)
 		}
 	}
 }

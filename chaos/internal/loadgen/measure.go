@@ -39,7 +39,8 @@ func MeasureCost(t *testing.T, n *harness.Node, description string, clients int,
 	}
 	group.Wait()
 	harness.Must(t, failed)
-	t.Logf("%s, %d clients: %.0f/s, p50 %v, p99 %v, %v of the node's processor each", description, clients, float64(len(took))/time.Since(began).Seconds(),
+	t.Logf("%s, %d clients: %.0f/s, p50 %v, p99 %v, %v of the node's CPU time each",
+		description, clients, float64(len(took))/time.Since(began).Seconds(),
 		harness.Percentile(took, 50), harness.Percentile(took, 99), ((n.CPUTime() - ran) / time.Duration(len(took))).Round(time.Microsecond))
 }
 

@@ -73,7 +73,7 @@ func replaceTwoDisks(t *testing.T, d *harness.Cluster, before *Traffic) {
 	for began := time.Now(); time.Since(began) < 20*time.Second; time.Sleep(100 * time.Millisecond) {
 		for _, n := range lost {
 			if n.Ready() == nil {
-				t.Fatalf("%s is ready, and the last disk next to go", n.Name)
+				t.Fatalf("%s is ready, and the last disk would be replaced next", n.Name)
 			}
 		}
 	}

@@ -156,11 +156,12 @@ func (l *TagLoad) Verify(d *harness.Cluster) {
 			continue
 		}
 		if lost++; lost <= 10 {
-			l.t.Errorf("tag %s was acknowledged as %s at %s; now %s says %q, %v", w.tag, w.digest, w.at.Format("15:04:05.000"), n.Name, digest, err)
+			l.t.Errorf("tag %s was acknowledged as %s at %s; now %s returns %q, %v",
+				w.tag, w.digest, w.at.Format("15:04:05.000"), n.Name, digest, err)
 		}
 	}
 	l.t.Logf("%d acknowledged writes, %d lost", len(l.acks), lost)
 	if len(l.acks) == 0 {
-		l.t.Error("nothing was written: the test shows nothing")
+		l.t.Error("nothing was written, so the test proves nothing")
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-func TestADropIsNotedWhenANodeSaysItTwice(t *testing.T) {
+func TestToleranceDropNeedsTwoReports(t *testing.T) {
 	w, n, other := &ToleranceWatch{}, &harness.Node{Name: "node1"}, &harness.Node{Name: "node2"}
 	w.Expect("calm", 1, nil)
 	for _, said := range []struct {
@@ -16,11 +16,11 @@ func TestADropIsNotedWhenANodeSaysItTwice(t *testing.T) {
 		w.record(said.by, "calm", said.tolerance)
 	}
 	if len(w.Drops) != 0 {
-		t.Fatalf("noted without a second answer: %v", w.Drops)
+		t.Fatalf("recorded without a second response: %v", w.Drops)
 	}
 	w.record(n, "calm", 0)
 	w.record(n, "before", -1) // polled before the operation changed
 	if len(w.Drops) != 1 || w.Lowest != 0 {
-		t.Fatalf("noted %v, least %d", w.Drops, w.Lowest)
+		t.Fatalf("recorded %v, minimum %d", w.Drops, w.Lowest)
 	}
 }

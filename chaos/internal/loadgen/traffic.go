@@ -128,7 +128,7 @@ func (f *Traffic) RunPuller(ctx context.Context, id int) {
 		for attempt := 0; found; attempt++ {
 			digest, err := r.PullImage(context.WithoutCancel(ctx), image.Repo, image.Tag)
 			if err == nil && digest != image.Digest {
-				err = fmt.Errorf("it is %s, pushed was %s", digest, image.Digest)
+				err = fmt.Errorf("got the digest %s, want %s", digest, image.Digest)
 			}
 			if f.pullDone(image, err, attempt) {
 				break

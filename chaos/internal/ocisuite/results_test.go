@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestConformanceIsJudgedByItsResults(t *testing.T) {
+func TestConformanceResultsAreEvaluated(t *testing.T) {
 	const junit = `<testsuites tests="990" failures="%d" errors="%d" skipped="%d"></testsuites>`
 	const summary = "config:\n  apis:\n    blobs:\n      delete: %v\n  data:\n    sparse: true\napis:\n  Blob delete: %s\ndata:\n  Image: Pass\n"
 	for _, c := range []struct {

@@ -37,17 +37,17 @@ func checkImage(t *testing.T, dist, registry string) {
 		t.Fatal(err)
 	}
 	if _, exposed := image.Config.ExposedPorts["5000/tcp"]; !exposed || image.Config.User != "65532:65532" {
-		t.Errorf("the image asks for %+v", image.Config)
+		t.Errorf("the image has the configuration %+v", image.Config)
 	}
 	if programs := Bash(t, image.root, nil, "find . -type f -perm /111"); programs != "./usr/bin/pontoon" {
 		t.Errorf("the image has the programs %q", programs)
 	}
 	roots := Bash(t, image.root, nil, "cat etc/ssl/certs/ca-certificates.crt")
 	if n := strings.Count(roots, "BEGIN CERTIFICATE"); n < 50 || !x509.NewCertPool().AppendCertsFromPEM([]byte(roots)) {
-		t.Errorf("the image has %d authorities, or none that can be read", n)
+		t.Errorf("the image has %d CA certificates, or none is readable", n)
 	}
 	if !testnet.Supported(t) {
-		t.Log("NOT RUN: no namespaces here (root and CAP_NET_ADMIN): the image is only looked at")
+		t.Log("NOT RUN: no namespaces here (root and CAP_NET_ADMIN): the image is inspected but not started")
 		return
 	}
 	s := testnet.NewIsolated(t, "192.0.2")
@@ -77,7 +77,7 @@ func (p unpackedImage) checkRequiresAuthSetting(t *testing.T, s *testnet.Network
 	_, err := Output(t, "/", nil, append([]string{"timeout", "-s", "KILL", "1m"}, p.command(t, s, nil, p.Config.Cmd...)...)...)
 	for _, want := range []string{"exit status 2", "REGISTRY_AUTH_HTPASSWD_PATH=", "REGISTRY_AUTH=none"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("without settings the image ended with %v, want %s", err, want)
+			t.Errorf("without settings the image exited with %v, want %s", err, want)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func CheckSBOMAndLicenses(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	if h, sum := sbom.Metadata.Component.Hashes, Bash(t, dir, nil, "sha256sum pontoon"); len(h) != 1 || h[0].Content+"  pontoon" != sum {
-		t.Errorf("the bill is of %v, want %s", h, sum)
+		t.Errorf("the SBOM describes %v, want %s", h, sum)
 	}
 	info, err := buildinfo.ReadFile(filepath.Join(dir, "pontoon"))
 	if err != nil {
@@ -71,7 +71,7 @@ func CheckSBOMAndLicenses(t *testing.T, dir string) {
 		}
 	}
 	if !slices.Equal(sbom.Components, want) {
-		t.Errorf("the bill has %v, the program %v", sbom.Components, want)
+		t.Errorf("the SBOM has %v, the program %v", sbom.Components, want)
 	}
 }
 

@@ -32,7 +32,7 @@ func recoverALostQuorum(s *Site, p *docpage.Page) {
 	}
 	left.WaitForOutput("pontoon status", "LOST")
 	if out := left.MustRun(p.Command(1)); !strings.Contains(out, "last term") || !strings.Contains(out, "last index") {
-		s.T.Errorf("nothing to choose a node by:\n%s", out)
+		s.T.Errorf("the output lacks the information needed to choose a node:\n%s", out)
 	}
 	left.MustRun(p.Command(2))
 	s.ExpectServing(1, left)

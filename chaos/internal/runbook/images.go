@@ -19,11 +19,11 @@ func freezeAndLoseTheLeader(s *Site, p *docpage.Page) {
 	expectFrozen := func(hosts ...*Host) {
 		for _, h := range hosts {
 			r := s.client(h.Addr + ":5000")
-			s.Eventually("a push to what is not frozen", func() error { return harness.PushSmall(s.T.Context(), r, "free/app", h.Name) })
-			s.Eventually(h.Name+" to tell of the freeze", func() error {
+			s.Eventually("a push outside the freeze", func() error { return harness.PushSmall(s.T.Context(), r, "free/app", h.Name) })
+			s.Eventually(h.Name+" to report the freeze", func() error {
 				err := harness.PushSmall(s.T.Context(), r, Repo, "refused")
 				if err == nil {
-					s.T.Fatalf("%s took a push", h.Name)
+					s.T.Fatalf("%s accepted a push", h.Name)
 				}
 				if FrozenPattern.MatchString(err.Error()) {
 					return nil

@@ -21,7 +21,7 @@ func followEvents(s *Site, p *docpage.Page) {
 	h.AddUnit("follower", "exec "+p.Command(2, values...))
 	h.MustRun("systemctl start follower")
 	waitForEvent := func(tag string) {
-		s.Eventually("the follower to hear of "+tag, func() error {
+		s.Eventually("an event for "+tag, func() error {
 			s.Push(harness.TeamRepo, tag) // repeated, because the consumer may not have started yet
 			_, err := h.run("journalctl -u follower -n 100 | grep " + harness.TeamRepo + ":" + tag)
 			return err

@@ -37,7 +37,7 @@ func removeTheLeader(s *Site, p *docpage.Page) {
 	s.bootstrap()
 	leader, others := s.Leader()
 	if out, err := leader.run(p.Command(1)); err == nil || !strings.Contains(out, "--force") {
-		s.T.Fatalf("one of three was not refused: %v: %s", err, out)
+		s.T.Fatalf("one of three was not rejected: %v: %s", err, out)
 	}
 	fourth := s.addHost(14)
 	fourth.copyConfig()

@@ -226,7 +226,7 @@ func (s *Site) Leader() (*Host, []*Host) {
 	s.Eventually("a leader", func() error {
 		m, err := s.Hosts[0].membership()
 		if i = slices.IndexFunc(s.Hosts, func(h *Host) bool { return h.nodeID() == m.Cluster.Leader }); i < 0 {
-			return errors.Join(errors.New("none leads"), err)
+			return errors.Join(errors.New("no node is the leader"), err)
 		}
 		return nil
 	})
@@ -262,7 +262,7 @@ func (s *Site) expectImage(addr, repo, reference, digest string) {
 	s.Eventually(fmt.Sprintf("%s:%s from %s", repo, reference, addr), func() error {
 		got, err := s.client(addr).PullImage(s.T.Context(), repo, reference)
 		if statusErr := (*harness.StatusError)(nil); err == nil && got != digest || errors.As(err, &statusErr) && statusErr.Status == http.StatusNotFound {
-			s.T.Fatalf("%s has %s:%s as %q, %v; pushed was %s", addr, repo, reference, got, err, digest)
+			s.T.Fatalf("%s has %s:%s as %q, %v; want %s", addr, repo, reference, got, err, digest)
 		}
 		return err
 	})
