@@ -78,7 +78,7 @@ func (k remoteObjectKind) sameSecret(v *meta.View, name, field, value string) (b
 func (k remoteObjectKind) write(ctx context.Context, p *objectPlan) (err error) {
 	changes, rows := p.upserts(metav1.ObjectKind_OBJECT_KIND_REMOTE), map[string]*metav1.Remote{}
 	for _, c := range changes {
-		rows[c.name] = (&metav1.Remote{Name: c.name})
+		rows[c.name] = &metav1.Remote{Name: c.name}
 		if c.stored != nil {
 			if rows[c.name], err = p.view.Remote(c.name); err != nil {
 				return err

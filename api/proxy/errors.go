@@ -165,7 +165,7 @@ func (p *Proxy) recordHealth(ctx context.Context, proxy *metav1.Proxy, err error
 	if !failed {
 		previous.since = now
 	}
-	p.failing[pattern] = (upstreamFailure{err, previous.since, now})
+	p.failing[pattern] = upstreamFailure{err, previous.since, now}
 	if err == nil {
 		delete(p.failing, pattern)
 	}

@@ -56,7 +56,7 @@ func (r *repository) add(ctx context.Context, it item) error {
 // repository is rejected, and otherwise skips the rejected items.
 func (r *repository) flush(ctx context.Context) error {
 	items := r.batch.items
-	r.batch = (batch{})
+	r.batch = batch{}
 	if len(items) == 0 {
 		return nil
 	}

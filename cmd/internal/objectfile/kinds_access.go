@@ -61,7 +61,7 @@ func formatAccessRule(m mapping, o *adminv1.Object) {
 }
 
 func parseInitialRule(e *entry) []*adminv1.Object {
-	e.keys = (yamlfile.Section{sectionInitial: e.node})
+	e.keys = yamlfile.Section{sectionInitial: e.node}
 	if !e.flag(sectionInitial) {
 		return nil
 	}
