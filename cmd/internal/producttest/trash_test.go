@@ -38,24 +38,24 @@ func (c *call) history() adminv1connect.HistoryServiceClient {
 	return site.API(c.client, adminv1connect.NewHistoryServiceClient)
 }
 
-// undelete returns the restored values, or an error if all were refused.
+// undelete returns the restored values, or an error if all were rejected.
 func (c *call) undelete(ctx context.Context, req *adminv1.RestoreRequest) (values []string, _ error) {
 	pages, err := receive(c.history().Restore(ctx, req))
-	var refusals error
+	var rejections error
 	for _, page := range pages {
 		for _, r := range page.GetRestored() {
 			if r.GetRefusal() != "" {
-				refusals = errors.Join(refusals, errors.New(r.GetRefusal()))
+				rejections = errors.Join(rejections, errors.New(r.GetRefusal()))
 				continue
 			}
 			values = append(values, model.Reference(r.GetValue().GetTag(), nameOf(r.GetValue().GetDigest())))
 		}
 	}
-	if refusals != nil {
-		c.detail = refusals.Error()
+	if rejections != nil {
+		c.detail = rejections.Error()
 	}
-	if err == nil && len(values) == 0 && refusals != nil {
-		err = connect.NewError(connect.CodeFailedPrecondition, refusals)
+	if err == nil && len(values) == 0 && rejections != nil {
+		err = connect.NewError(connect.CodeFailedPrecondition, rejections)
 	}
 	return values, err
 }

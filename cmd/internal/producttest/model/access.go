@@ -126,7 +126,7 @@ func (s *Site) canOnTag(user, verb, repo, tag string) bool {
 	return subject == "user:"+Operator || grants(s.Robots[robot], projectOf(robot)+"/**")
 }
 
-// login predicts a refusal unless the user has a valid login.
+// login predicts an error unless the user has a valid login.
 func (s *Site) login(p *Prediction, user string) bool {
 	switch s.subject(user) {
 	case "":
@@ -139,7 +139,7 @@ func (s *Site) login(p *Prediction, user string) bool {
 	return false
 }
 
-// authorize predicts a refusal unless the user has the permission.
+// authorize predicts an error unless the user has the permission.
 func (s *Site) authorize(p *Prediction, user, verb, repo string) bool {
 	allowed := s.can(user, verb, repo)
 	if !allowed && s.login(p, user) {

@@ -160,7 +160,7 @@ func push(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) { s.write(w) }
 }
 
-// checkWrite adds all reasons to refuse a write.
+// checkWrite adds all reasons to reject a write.
 func (s *Site) checkWrite(p *Prediction, w Write) {
 	if w.User != "" && !s.authorize(p, w.User, "push", w.Repo) {
 		return
@@ -297,6 +297,6 @@ func catalog(s *Site, p *Prediction, op Op) {
 		p.Expect(Permissions, filter(keys(s.Repos), func(repo string) bool { return s.can(op.User, "list", repo) })...)
 	}
 	if !p.Refused() && len(p.values) == 0 {
-		p.Tolerate(Refused) // for a user who may list nothing
+		p.Tolerate(Refused) // for a user without the list permission
 	}
 }

@@ -13,11 +13,11 @@ type Feature struct {
 
 	// Setup returns the operations with which a run starts if the feature is enabled.
 	Setup func(g *Gen) []Op
-	// CheckWrite adds the feature's reasons to refuse a push, restore, promotion or copy.
+	// CheckWrite adds the feature's reasons to reject a push, restore, promotion or copy.
 	CheckWrite func(s *Site, p *Prediction, w Write)
 	// Written is called after a write.
 	Written func(s *Site, w Write)
-	// CheckPull adds the feature's reasons to refuse a pull of an image that exists.
+	// CheckPull adds the feature's reasons to reject a pull of an image that exists.
 	CheckPull func(s *Site, p *Prediction, op Op, image string)
 	// Intercept may predict an operation of another feature in its place, and then returns true.
 	Intercept func(s *Site, p *Prediction, op Op) bool

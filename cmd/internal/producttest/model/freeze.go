@@ -19,7 +19,9 @@ func freezesFeature() Feature {
 	return Feature{
 		Name: "freezes",
 		Kinds: []Kind{
-			{Name: "freeze", Weight: 4, Predict: freeze, Generate: func(g *Gen) Op { return Op{Repo: g.freezePattern(), N: pick(g, 25, 60)} }},
+			{Name: "freeze", Weight: 4, Predict: freeze, Generate: func(g *Gen) Op {
+				return Op{Repo: g.freezePattern(), N: pick(g, 25, 60)}
+			}},
 			{Name: "unfreeze", Weight: 4, Predict: unfreeze, Generate: func(g *Gen) Op { return Op{Repo: g.freezePattern()} }},
 			{Name: "list-freezes", Read: true, Predict: func(s *Site, p *Prediction, _ Op) { p.Expect(Frozen, keys(s.Freezes)...) }},
 		},

@@ -61,7 +61,7 @@ type Result struct {
 // Invariant names a promise of the manual. A failure is shrunk for as long as it violates the same invariant.
 type Invariant string
 
-// Accepted is violated by a refusal for which the manual gives no reason.
+// Accepted is violated by an error for which the manual gives no reason.
 const Accepted Invariant = "a permitted request succeeds"
 
 // Violation is a result that the model did not predict.

@@ -104,7 +104,7 @@ func (s *Site) undeletable(user, repo, tag string) bool {
 	return s.anyProtection(func(r Protection) bool { return r.covers(repo, tag) && r.Delete != "" && r.Delete != s.subject(user) })
 }
 
-// checkMove predicts a refusal if an immutable tag would get other content than it has or last had.
+// checkMove predicts an error if an immutable tag would get other content than it has or last had.
 func (s *Site) checkMove(p *Prediction, user, repo, tag, image string) {
 	old := s.repo(repo).Tags[tag].Image
 	if old == "" {
@@ -120,7 +120,7 @@ func (s *Site) checkMove(p *Prediction, user, repo, tag, image string) {
 	}
 }
 
-// checkUnprotected predicts a refusal if a protection or the tags of an access rule forbid the user to delete a tag.
+// checkUnprotected predicts an error if a protection or the tags of an access rule forbid the user to delete a tag.
 func (s *Site) checkUnprotected(p *Prediction, user, repo, tag string) {
 	if user != "" && !s.canOnTag(user, "delete", repo, tag) {
 		p.Refuse(Permissions, Refused)

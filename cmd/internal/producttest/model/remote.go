@@ -12,7 +12,7 @@ func (g *Gen) remote(project string) string {
 	return pick(g, Remote, project+"/own", project+"/own")
 }
 
-// checkRemote predicts a refusal if a project admin creates, changes or deletes an object that uses the registry-wide remote.
+// checkRemote predicts an error if a project admin creates, changes or deletes an object that uses the registry-wide remote.
 func (s *Site) checkRemote(p *Prediction, user, remote string) {
 	if remote == Remote && !s.can(user, "administer", "**") {
 		p.Refuse(OperatorSettings, Refused, NotFound)

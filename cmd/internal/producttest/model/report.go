@@ -3,7 +3,7 @@ package model
 // Reports is the promise of the read-only admin methods whose content the model does not predict.
 const Reports Invariant = "a report works in every state, and lists no repository that is hidden from the caller"
 
-// reportKind requests all reports about Repo, Tag and Image. Its values are the errors other than refusals, and the other repositories
+// reportKind requests all reports about Repo, Tag and Image. Its values are the errors other than denials, and the other repositories
 // that the reports list. The probes that follow check that the requests changed nothing.
 func reportKind() Kind {
 	return Kind{

@@ -93,7 +93,7 @@ func (s *Site) deleteRobot(name string) {
 	delete(s.Disabled, "robot:"+name)
 }
 
-// checkOwner predicts a refusal unless the robot exists and the user owns it.
+// checkOwner predicts an error unless the robot exists and the user owns it.
 func (s *Site) checkOwner(p *Prediction, user, robot string) {
 	s.authorizeCall(p, user, "administer", projectOf(robot)+"/**")
 	if p.Refused() || s.Robots[robot] == "" {

@@ -64,7 +64,7 @@ func (s *Site) offerLayers(repo string, names []string) {
 	}
 }
 
-// checkLayer predicts a refusal if the repository cannot have a layer, and tolerates one if it need not.
+// checkLayer predicts an error if the repository cannot have a layer, and tolerates one if it need not.
 func (s *Site) checkLayer(p *Prediction, repo, layer string, reason Invariant, outcome Outcome) {
 	if s.isCache(repo) {
 		s.fetchLayer(p, repo)
@@ -87,7 +87,7 @@ func getLayer(s *Site, p *Prediction, op Op) {
 }
 
 // upload uploads the configuration of Image or the layer Name, or mounts the layer from From.
-// A mount that is answered with an upload counts as not found.
+// The outcome of a mount is NotFound if the registry starts an upload instead.
 func upload(s *Site, p *Prediction, op Op) {
 	if !s.authorize(p, op.User, "push", op.Repo) {
 		return
@@ -96,7 +96,7 @@ func upload(s *Site, p *Prediction, op Op) {
 	images, _ := s.used(projectOf(op.Repo))
 	used, limit := layersOf(images), s.quota(projectOf(op.Repo)).Layers
 	if limit > 0 && len(used) >= limit && !slices.Contains(used, op.Name) {
-		p.Tolerate(Refused) // only the manifest must be refused
+		p.Tolerate(Refused) // only the manifest must be rejected
 	}
 	if op.Kind == "mount" {
 		s.checkMount(p, op)

@@ -66,12 +66,12 @@ func restoreManifest(s *Site, p *Prediction, op Op) {
 	s.restoreValues(p, op, from, values)
 }
 
-// restoreValues predicts a restore in which each value succeeds or fails separately. It is refused if all of them fail.
+// restoreValues predicts a restore in which each value succeeds or fails separately. It is rejected if all of them fail.
 func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) {
 	var writes []Write
 	var references, verified []string
 	var certain []bool
-	var refusal Prediction
+	var rejection Prediction
 	for _, f := range values {
 		var one Prediction
 		w := s.checkRestore(&one, op, from, f)
@@ -79,7 +79,7 @@ func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) 
 			verified = append(verified, w.images()...) // like a push, the image stays if its tag is denied
 		}
 		if one.Refused() {
-			refusal = one
+			rejection = one
 			continue
 		}
 		writes, references = append(writes, w), append(references, Reference(f.Tag, f.Image))
@@ -87,8 +87,8 @@ func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) 
 	}
 	p.Attempt = func() { s.leftovers[op.Repo] = verified }
 	if len(writes) == 0 {
-		for _, reason := range refusal.reasons {
-			p.Refuse(reason, append(refusal.failures, Refused)...)
+		for _, reason := range rejection.reasons {
+			p.Refuse(reason, append(rejection.failures, Refused)...)
 		}
 		return
 	}
@@ -102,7 +102,7 @@ func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) 
 			p.Expect(Restorable, references[i])
 		}
 	}
-	if len(p.values) == 0 && (refusal.Refused() || slices.Contains(certain, false)) {
+	if len(p.values) == 0 && (rejection.Refused() || slices.Contains(certain, false)) {
 		p.Tolerate(Refused)
 	}
 	p.Commit = func(r Result) {
