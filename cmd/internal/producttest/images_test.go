@@ -64,8 +64,11 @@ func buildArtifact(name string) *artifact {
 	return &artifact{mediaType: manifestType, body: body, blobs: blobs}
 }
 
+// layerNameWidth is the length of the padded name that a layer repeats.
+const layerNameWidth = 8
+
 func layerOf(name string) []byte {
-	return bytes.Repeat(fmt.Appendf(nil, "%8s", name), model.LayerSize/8)
+	return bytes.Repeat(fmt.Appendf(nil, "%*s", layerNameWidth, name), model.LayerSize/layerNameWidth)
 }
 
 func blobDigest(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }

@@ -192,6 +192,10 @@ func (s *seedSearch) printSummary() {
 	s.t.Log(table)
 	s.t.Logf("%d pairs of features touched the same image; %d of %d admin methods were called",
 		len(s.pairs), len(s.methods), len(adminMethods()))
+	rarest := slices.SortedFunc(maps.Keys(s.pairs), func(a, b [2]string) int { return cmp.Compare(s.pairs[a], s.pairs[b]) })
+	for _, pair := range rarest[:min(len(rarest), 3)] {
+		s.t.Logf("rare pair: %s and %s, in %d seeds", pair[0], pair[1], s.pairs[pair])
+	}
 	s.t.Logf("these seeds alone have the same coverage: %v", s.covering)
 	for _, class := range slices.Sorted(maps.Keys(s.failed)) {
 		seeds := slices.Sorted(slices.Values(s.failed[class]))

@@ -6,14 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing/synctest"
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -65,18 +68,22 @@ func (c *call) download(ctx context.Context, repo string, blob []byte) error {
 	return err
 }
 
-func collect(ctx context.Context, c *call) (differences []string, _ error) {
+func collect(ctx context.Context, c *call) (values []string, _ error) {
 	api := site.API(c.client, adminv1connect.NewCollectionServiceClient)
 	if _, err := receive(api.RunCycle(ctx, &adminv1.RunCycleRequest{Wait: true})); err != nil {
 		return nil, err
 	}
 	messages, err := receive(api.VerifyStore(ctx, &adminv1.VerifyStoreRequest{}))
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range messages {
 		if d := m.GetDifference(); d != nil && d.GetKind() != "orphan" {
-			differences = append(differences, d.String())
+			values = append(values, d.String())
 		}
 	}
-	return differences, err
+	files, err := layerFiles(c.site.StoreDir)
+	return slices.AppendSeq(values, maps.Keys(files)), err
 }
 
 // repairLayer loses a layer only after it has seen that the user can read and push it. It puts the lost files back at the end, because
@@ -89,15 +96,20 @@ func repairLayer(ctx context.Context, c *call) (_ []string, err error) {
 	if err := c.upload(ctx, layer); err != nil {
 		return nil, err
 	}
-	synctest.Wait()
-	lost, err := removeCopies(c.site.StoreDir, layer)
+	files, err := layerFiles(c.site.StoreDir)
+	if err != nil {
+		return nil, err
+	}
+	lost := files[c.Name]
 	defer func() {
 		for _, path := range lost {
 			err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, layer, 0o600))
 		}
 	}()
-	if err != nil {
-		return nil, err
+	for _, path := range lost {
+		if err := os.Remove(path); err != nil {
+			return nil, err
+		}
 	}
 	whileLost := outcomeOf(c.download(ctx, c.From, layer))
 	if err := c.upload(ctx, layer); err != nil {
@@ -106,17 +118,23 @@ func repairLayer(ctx context.Context, c *call) (_ []string, err error) {
 	return []string{string(whileLost)}, c.download(ctx, c.From, layer)
 }
 
-func removeCopies(dir string, content []byte) (removed []string, _ error) {
+// layerFiles waits until the servers are idle, and returns the paths of the stored copies of each layer.
+func layerFiles(dir string) (map[string][]string, error) {
+	synctest.Wait()
+	files := map[string][]string{}
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
 		stored, err := os.ReadFile(path)
-		if err != nil || !bytes.Equal(stored, content) {
+		if err != nil || len(stored) != model.LayerSize {
 			return err
 		}
-		removed = append(removed, path)
-		return os.Remove(path)
+		name := string(bytes.TrimSpace(stored[:layerNameWidth]))
+		if bytes.Equal(stored, layerOf(name)) {
+			files[name] = append(files[name], path)
+		}
+		return nil
 	})
-	return removed, err
+	return files, err
 }

@@ -41,6 +41,7 @@ func collectionFeature() Feature {
 			for repo, r := range s.Repos {
 				s.offerLayers(repo, layersOf(keys(r.Manifests)))
 			}
+			s.trackGarbage()
 		},
 	}
 }
@@ -133,14 +134,10 @@ func repairLayer(s *Site, p *Prediction, op Op) {
 		return
 	}
 	p.Expect(Repaired, string(NotFound))
-	p.Attempt = func() { s.offerLayers(op.Repo, []string{op.Name}) }
-}
-
-// collect runs garbage collection, after which verification of the storage must find no difference.
-func collect(s *Site, p *Prediction, op Op) {
-	s.authorizeCall(p, op.User, "administer", "**")
-	p.Expect(LayersKept)
-	p.Commit = func(Result) { s.touchAll("collection") }
+	p.Attempt = func() {
+		s.offerLayers(op.Repo, []string{op.Name})
+		s.garbage.untracked = append(s.garbage.untracked, op.Name) // the driver puts the lost file back
+	}
 }
 
 func (s *Site) touchAll(feature string) {

@@ -52,6 +52,7 @@ type Site struct {
 	runs      map[string]time.Duration // the last retention run that deleted in each repository
 	leftovers map[string][]string      // by repository: the manifests that the last step may have added
 	recovered time.Duration            // the last restore from a backup
+	garbage   garbage
 	backup    *snapshot
 	paused    bool                // after a restore from a backup
 	orphaned  bool                // restored again before it took ownership of the store
@@ -75,6 +76,7 @@ func New() *World {
 		w.Sites[i] = &Site{
 			Content: newContent(), Access: newAccess(), world: w, index: i, fetching: map[string][]string{}, copies: map[string]*tagCopy{},
 			leftovers: map[string][]string{}, graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
+			garbage: garbage{keptUntil: map[string]time.Duration{}, marked: map[string]time.Duration{}},
 		}
 	}
 	return w
