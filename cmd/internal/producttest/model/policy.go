@@ -131,7 +131,7 @@ func checkPoliciesOnTag(s *Site, p *Prediction, w Write) {
 		c := s.evaluate(rule, w.Repo, w.Image, manifests)
 		if rule.Key != "" {
 			c = s.signedForWrite(rule.Key, w, manifests)
-		} else if !s.paused && s.vulnerable(rule, w.Repo, w.Image) { // a tag move waits for the scan
+		} else if s.scanBlocksTag(rule, w.Repo, w.Image) {
 			c = unmet
 		}
 		switch revoked := s.revocationOf(rule.Key, w); {
@@ -158,6 +158,9 @@ func (s *Site) checkPoliciesOnPull(p *Prediction, op Op, r *Repo, image string) 
 	for _, rule := range s.policyRules(op.Repo, tags...) {
 		blocksPushers := rule.DenyUnscanned && s.cacheOf(op.Repo) != nil
 		if rule.RefusePulls && (blocksPushers || !s.can(op.User, "push", op.Repo)) {
+			if op.Mode == "manifest" && len(Images[image].Children) > 0 {
+				rule.DenyUnscanned = false // an unscanned platform need only block its own pull
+			}
 			p.require(s.evaluateForPull(rule, op.Repo, image, keys(r.Manifests)), PolicyOnPull)
 		}
 	}

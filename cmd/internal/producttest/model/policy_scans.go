@@ -28,8 +28,34 @@ func settleScans(s *Site) {
 		pushed := slices.ContainsFunc(keys(s.Repos), func(repo string) bool {
 			return s.Repos[repo].Manifests[image] && s.Repos[repo].Cached == nil
 		})
-		s.Scanned[image] = pushed && (s.Scanned[image] || !s.paused)
+		if !s.Scanned[image] && s.lacksLayers(image) {
+			s.ScanMayFail[image] = true
+		}
+		s.Scanned[image] = pushed && (s.Scanned[image] || s.scansAtOnce(image))
 	}
+}
+
+// lacksLayers reports whether a cache has the manifest of an image, and may be unable to fetch its layers for a scan.
+func (s *Site) lacksLayers(image string) bool {
+	for repo, r := range s.Repos {
+		if r.Cached == nil || !r.Manifests[image] || r.Cached.Complete[image] {
+			continue
+		}
+		if !s.online(repo) || !match(s.cacheOf(repo).Allow, repo) || s.quota(projectOf(repo)).Layers > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// scansAtOnce reports whether a push leads to a report. A failed scan is retried only after minutes, in all repositories.
+func (s *Site) scansAtOnce(image string) bool { return !s.paused && !s.ScanMayFail[image] }
+
+// scanBlocksTag reports whether a tag move waits for a scan that finds a violation.
+func (s *Site) scanBlocksTag(rule PolicyRule, repo, image string) bool {
+	return slices.ContainsFunc(withChildren(image), func(platform string) bool {
+		return len(Images[platform].Children) == 0 && s.scansAtOnce(platform) && s.vulnerable(rule, repo, platform)
+	})
 }
 
 // exempt exempts the vulnerability in the pattern Repo for N seconds, or ends the exemption if N is 0.

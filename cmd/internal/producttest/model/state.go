@@ -12,13 +12,15 @@ type Content struct {
 	Caches    map[string]*Cache  // by project
 	Mirrors   map[string]*Mirror // by project
 	Scanned   map[string]bool    // the images that must have a report
+	// ScanMayFail has the images whose layers a cache may have failed to fetch for a scan.
+	ScanMayFail map[string]bool
 }
 
 func newContent() Content {
 	return Content{
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
-		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{},
+		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},
 	}
 }
 
