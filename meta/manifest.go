@@ -119,6 +119,14 @@ func (t *txn) commitBody(c *metav1.PutManifest, d Digest) error {
 	return nil
 }
 
+// writesCached reports whether the command fetches or restores the content of a pull-through cache, which may be incomplete.
+func (t *txn) writesCached(repository string) bool {
+	if t.fetching() {
+		return true
+	}
+	return t.restoring && t.system.GetVersion() >= versionOfRevocations && isCached(t.repository(repository))
+}
+
 // checkReferences verifies that everything a manifest references is live in the repository, or is allowed to be absent
 // (META-4). It returns the absent blobs.
 func (t *txn) checkReferences(repository string, m manifestRefs) (absent map[Digest]bool, err error) {
@@ -128,7 +136,7 @@ func (t *txn) checkReferences(repository string, m manifestRefs) (absent map[Dig
 			missing = append(missing, d)
 		}
 	}
-	if len(missing) > 0 && !t.settings().GetSparseImages() && !t.fetching() {
+	if len(missing) > 0 && !t.settings().GetSparseImages() && !t.writesCached(repository) {
 		return nil, missingError(metav1.Noun_NOUN_BLOB, repository, missing)
 	}
 	absent = make(map[Digest]bool, len(missing))
@@ -141,7 +149,7 @@ func (t *txn) checkReferences(repository string, m manifestRefs) (absent map[Dig
 			missing = append(missing, d)
 		}
 	}
-	if len(missing) > 0 && !t.settings().GetSparseIndexes() && !t.fetching() {
+	if len(missing) > 0 && !t.settings().GetSparseIndexes() && !t.writesCached(repository) {
 		return nil, missingError(metav1.Noun_NOUN_MANIFEST, repository, missing)
 	}
 	return absent, nil

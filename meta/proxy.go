@@ -132,7 +132,7 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 	switch {
 	case t.fetching() && p == nil:
 		return conflict(metav1.Noun_NOUN_PROXY, "repository %s: is not a pull-through cache", clip(repository))
-	case t.fetching():
+	case t.fetching(), isCached(row) && t.continuesRestore(c, row):
 		return nil
 	case p != nil:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
@@ -143,6 +143,14 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 			"%s holds cached images, and does not accept pushes: delete the repository first", clip(repository))
 	}
 	return nil
+}
+
+// continuesRestore reports whether a command continues or repeats the restore of a deleted repository.
+func (t *change) continuesRestore(c *metav1.Command, row *metav1.Repository) bool {
+	if t.system.GetVersion() < versionOfRevocations {
+		return false
+	}
+	return row.GetRestoring() || c.GetRestoreRepository().GetDone()
 }
 
 // checkProxyAllows rejects a mount or promotion from a cached repository that its proxy no longer allows, or of

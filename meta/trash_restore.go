@@ -46,6 +46,9 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 		t.ensureRepository(l.Repository)
 		row = t.repository(l.Repository)
 		row.Created = t.formerLife(l).GetCreated()
+		if t.system.GetVersion() >= versionOfRevocations && t.wasCached(l) {
+			row.Kind = metav1.RepositoryKind_REPOSITORY_KIND_PROXY
+		}
 	}
 	row.Deleting, row.Restoring = !c.GetDone(), !c.GetDone()
 	t.put(nameKey(nil, rangeRepository, l.Repository), row)
@@ -54,6 +57,16 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_RESTORE_REPOSITORY, Repository: l.Repository})
 	}
 	return nil, nil
+}
+
+// wasCached reports whether a pull-through cache had filled a deleted repository. One manifest decides for all (META-16).
+func (r *rows) wasCached(l Life) bool {
+	var held metav1.HeldManifest
+	r.scan(l.key(rangeHeld, ""), nil, func(k, value []byte) bool {
+		r.decode(k, value, &held)
+		return false
+	})
+	return held.GetFetched()
 }
 
 // restoreContent restores manifests and tags from the trash. It writes the same rows as a push, and the same permissions,

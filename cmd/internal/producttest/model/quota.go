@@ -28,7 +28,8 @@ func quotasFeature() Feature {
 			if s.quota(projectOf(w.Repo)) != (Quota{}) {
 				s.touch("quotas", w.Repo, w.Image)
 			}
-			if !s.isCache(w.Repo) && s.usageUnknown(projectOf(w.Repo)) {
+			sizeUnknown := w.sparse && s.quota(projectOf(w.Repo)).Layers > 0
+			if !s.isCache(w.Repo) && (sizeUnknown || s.usageUnknown(projectOf(w.Repo))) {
 				p.Tolerate(Refused)
 			} else if s.exceedsQuota(w) {
 				p.Refuse(WithinQuota, Refused)

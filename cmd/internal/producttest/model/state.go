@@ -53,6 +53,7 @@ type Write struct {
 	From             string // the source of a promotion
 	Repo, Tag, Image string
 	With             []string // platforms and referrers that are added too
+	sparse           bool     // layers may be missing
 }
 
 // Access is the state that a restore from a backup takes from the newest state.

@@ -31,6 +31,12 @@ func (s *Site) findFormer(p *Prediction, op Op, selected func(Former) bool) (*Re
 func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former) Write {
 	r := s.repo(op.Repo)
 	w := Write{Via: "trash", User: op.User, Repo: op.Repo, Tag: f.Tag, Image: f.Image, With: slices.Clone(Images[f.Image].Children)}
+	if from.Cached != nil && s.Repos[op.Repo] == nil { // a cache has only the platforms and layers that it has fetched
+		w.sparse = true
+		w.With = filter(w.With, func(platform string) bool {
+			return slices.ContainsFunc(from.History, func(other Former) bool { return other.Held && other.Image == platform })
+		})
+	}
 	for _, other := range from.History {
 		if other.Held && other.Ended >= f.Ended && slices.Contains(withChildren(f.Image), Images[other.Image].Subject) {
 			w.With = append(w.With, other.Image)
