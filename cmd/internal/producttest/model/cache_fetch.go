@@ -92,9 +92,12 @@ func (s *Site) fetch(p *Prediction, op Op) (after *Repo, image string) {
 		if op.Tag != "" {
 			image = s.followTag(p, op.Repo, op.Tag)
 		}
-		for _, whole := range append(r.parents(image), image) {
+		for _, whole := range append(r.relatedIndexes(image), image) {
 			for _, m := range upstream.closure(whole) {
 				after.Manifests[m] = true
+				if !r.Manifests[m] && !s.passed(s.lookups[op.Repo+"@"+m]) {
+					p.Tolerate(Refused) // a deleted signature is fetched again only after the last lookup has expired
+				}
 			}
 		}
 		p.Attempt = func() { s.recordFetch(op, image) }
@@ -117,6 +120,25 @@ func (s *Site) fetch(p *Prediction, op Op) (after *Repo, image string) {
 	}
 	after.Tags[op.Tag] = Tag{Image: image}
 	return after, image
+}
+
+// relatedIndexes returns the indexes that contain an image or one of its platforms. A cache fetches their signatures too.
+func (r *Repo) relatedIndexes(image string) (indexes []string) {
+	for _, m := range withChildren(image) {
+		indexes = append(indexes, r.parents(m)...)
+	}
+	return indexes
+}
+
+// recordLookups records until when a cache may remember that it has fetched each of its signatures.
+func recordLookups(s *Site) {
+	for repo, r := range s.Repos {
+		for image := range r.Manifests {
+			if r.Cached != nil && Images[image].Key != "" {
+				s.lookups[repo+"@"+image] = s.contacted + upstreamMemory
+			}
+		}
+	}
 }
 
 // followTag returns the upstream's image, unless a rule keeps the cached tag from moving or from being deleted.
@@ -144,7 +166,7 @@ func (s *Site) followTag(p *Prediction, repo, tag string) string {
 // recordFetch applies the effects that a request has even if a policy then denies it.
 func (s *Site) recordFetch(op Op, image string) {
 	r, upstream := s.repo(op.Repo), s.world.Sites[1].repo(op.Repo)
-	for _, whole := range append(r.parents(image), image, upstream.Tags[op.Tag].Image) {
+	for _, whole := range append(r.relatedIndexes(image), image, upstream.Tags[op.Tag].Image) {
 		for _, m := range upstream.closure(whole) {
 			s.mayFetch(op.Repo, Reference("", m))
 		}
@@ -218,6 +240,7 @@ func listFetched(s *Site, p *Prediction, op Op) {
 			tag, image := parseReference(value)
 			s.store(op.Repo, tag, image)
 		}
+		recordLookups(s)
 		if r.Cached != nil {
 			maps.DeleteFunc(r.Cached.Complete, func(image string, _ bool) bool { return !r.Manifests[image] })
 		}

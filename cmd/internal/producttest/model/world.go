@@ -54,12 +54,13 @@ type Site struct {
 	recovered time.Duration            // the last restore from a backup
 	garbage   garbage
 	backup    *snapshot
-	paused    bool                // after a restore from a backup
-	orphaned  bool                // restored again before it took ownership of the store
-	linkDown  bool                // the second site is unreachable
-	contacted time.Duration       // the last request of a cache to its upstream
-	fetching  map[string][]string // by repository: the values of list-fetched that a cache may have added
-	copies    map[string]*tagCopy // by REPOSITORY:TAG
+	paused    bool                     // after a restore from a backup
+	orphaned  bool                     // restored again before it took ownership of the store
+	linkDown  bool                     // the second site is unreachable
+	contacted time.Duration            // the last request of a cache to its upstream
+	fetching  map[string][]string      // by repository: the values of list-fetched that a cache may have added
+	lookups   map[string]time.Duration // by REPOSITORY@SIGNATURE: when its lookup expires
+	copies    map[string]*tagCopy      // by REPOSITORY:TAG
 }
 
 // New returns the state of new sites, in which only Operator has permissions.
@@ -76,6 +77,7 @@ func New() *World {
 		w.Sites[i] = &Site{
 			Content: newContent(), Access: newAccess(), world: w, index: i, fetching: map[string][]string{}, copies: map[string]*tagCopy{},
 			leftovers: map[string][]string{}, graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
+			lookups: map[string]time.Duration{},
 			garbage: garbage{keptUntil: map[string]time.Duration{}, marked: map[string]time.Duration{}},
 		}
 	}
