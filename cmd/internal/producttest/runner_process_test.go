@@ -28,8 +28,8 @@ var (
 )
 
 const (
-	// processTimeout ends a run that hangs, in real time. A run takes a few seconds.
-	processTimeout = 5 * time.Minute
+	// processTimeout ends a run that hangs, in real time. A run needs 3 s of CPU time, which takes minutes on an overloaded machine.
+	processTimeout = 20 * time.Minute
 	// stepTimeout limits a step with its probes, in simulated time.
 	stepTimeout = time.Hour
 )
