@@ -234,7 +234,11 @@ func TestImportInPlaceSurvivesKills(t *testing.T) {
 		leader := d.Leader(time.Minute)
 		runner := d.Others(leader)[0]
 		var running sync.WaitGroup
-		running.Go(func() { _, err = runner.CLI("import", "adopt", "old") })
+		running.Go(func() {
+			_, err = runner.CLI("import", "adopt", "old")
+			t.Logf("the import on %s returned: %v", runner.Name, err)
+		})
+		defer running.Wait()
 		leader.WaitForOutput("sha256:", "tag", "list", "team/r0")
 		harness.Eventually(t, time.Minute, "the import pass to stall", func() error {
 			if !reached.Load() {
