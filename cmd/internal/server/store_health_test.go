@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,14 +13,14 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// errForbidden affects all requests to the test's store, and errOdd only one.
+// errForbidden affects all requests to the test's store, and errIsolated only one.
 var errForbidden, errIsolated = errors.New("forbidden"), errors.New("odd")
 
-// healthFixture is a running storeHealth whose probe returns probeErr. It must be used inside synctest.
+// healthFixture is a running storeHealth whose probe fails while forbidden is set. It must be used inside synctest.
 type healthFixture struct {
 	*storeHealth
-	probeErr error
-	probes   int
+	forbidden atomic.Bool
+	probes    atomic.Int64
 }
 
 func newHealthFixture(t *testing.T) *healthFixture {
@@ -29,7 +30,13 @@ func newHealthFixture(t *testing.T) *healthFixture {
 		}
 		return ""
 	}, slog.New(slog.DiscardHandler))}
-	p.probe = func(context.Context) error { p.probes++; return p.probeErr }
+	p.probe = func(context.Context) error {
+		p.probes.Add(1)
+		if p.forbidden.Load() {
+			return errForbidden
+		}
+		return nil
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- p.run(ctx) }()
@@ -51,10 +58,10 @@ func TestProbeDetectsRejectedWrites(t *testing.T) {
 		p := newHealthFixture(t)
 		time.Sleep(observationTTL + probeInterval)
 		p.checkProblem(t, "all is well", "")
-		p.probeErr = errForbidden
+		p.forbidden.Store(true)
 		time.Sleep(observationTTL + probeInterval)
 		p.checkProblem(t, "keys were rotated", "it rejects writes: mend it")
-		p.probeErr = nil
+		p.forbidden.Store(false)
 		time.Sleep(2 * probeInterval)
 		p.checkProblem(t, "they are right again", "")
 	})
@@ -71,8 +78,8 @@ func TestHealthFollowsRequestsAndIgnoresIsolatedErrors(t *testing.T) {
 		p.checkProblem(t, "odd requests", "")
 		call("close", errForbidden)
 		p.checkProblem(t, "one refusal, and the probe is allowed", "")
-		if p.probes != 1 {
-			t.Errorf("the probe was asked %d times, expected once, at once", p.probes)
+		if p.probes.Load() != 1 {
+			t.Errorf("the probe was asked %d times, expected once, at once", p.probes.Load())
 		}
 		call("close", errForbidden)
 		call("finish", nil)
@@ -86,10 +93,10 @@ func TestHealthFollowsRequestsAndIgnoresIsolatedErrors(t *testing.T) {
 		p.checkProblem(t, "the probe is allowed, but pushes were not", "it rejects writes")
 		call("finish", nil)
 		p.checkProblem(t, "a push succeeds", "")
-		p.probeErr = errForbidden
+		p.forbidden.Store(true)
 		call("save", errForbidden)
 		p.checkProblem(t, "one refusal, and the probe is refused", "it rejects writes")
-		p.probeErr = nil
+		p.forbidden.Store(false)
 		for range maxRejections {
 			call("open", errForbidden)
 		}
@@ -102,16 +109,16 @@ func TestProbesAreInfrequent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newHealthFixture(t)
 		time.Sleep(time.Hour)
-		if p.probes > int(time.Hour/observationTTL)+1 {
-			t.Errorf("asked %d times in an hour", p.probes)
+		if p.probes.Load() > int64(time.Hour/observationTTL)+1 {
+			t.Errorf("asked %d times in an hour", p.probes.Load())
 		}
-		before := p.probes
+		before := p.probes.Load()
 		for range 60 {
 			p.Observe(blobs.Call{Action: "finish"})
 			time.Sleep(observationTTL / 2)
 		}
-		if p.probes != before {
-			t.Errorf("asked %d times although pushes succeeded", p.probes-before)
+		if p.probes.Load() != before {
+			t.Errorf("asked %d times although pushes succeeded", p.probes.Load()-before)
 		}
 	})
 }
