@@ -26,7 +26,6 @@ type Cache struct {
 // Cached is the additional state of a repository that a cache has filled.
 type Cached struct {
 	Served   map[string]string // the images of the uncached tags that policies must apply to
-	Uncached []string          // each TAG=IMAGE that a quota kept from being cached
 	Complete map[string]bool   // the images that must be pullable without the upstream
 	Partial  bool              // a quota may have kept layers from being cached
 }

@@ -35,9 +35,9 @@ func pullThroughCache(s *Site, p *Prediction, op Op) {
 	}
 }
 
-// allowUncached allows for a cache that still remembers the tags that it could not store.
+// allowUncached allows for a cache that still remembers the tags that it could not store, even after the repository is deleted.
 func (s *Site) allowUncached(p *Prediction, op Op, image string) {
-	for _, reference := range cmp.Or(s.repo(op.Repo).Cached, &Cached{}).Uncached {
+	for _, reference := range s.uncached[op.Repo] {
 		tag, served := parseReference(reference)
 		if tag != op.Tag && len(s.policyRules(op.Repo, tag)) > 0 {
 			p.Tolerate(Refused, Unavailable)
@@ -171,7 +171,7 @@ func (s *Site) recordFetch(op Op, image string) {
 			s.mayFetch(op.Repo, Reference("", m))
 		}
 	}
-	s.mayFetch(op.Repo, cmp.Or(r.Cached, &Cached{}).Uncached...)
+	s.mayFetch(op.Repo, s.uncached[op.Repo]...)
 	switch {
 	case op.Tag == "":
 	case image == "" && r.Tags[op.Tag].Image != "":
@@ -190,7 +190,7 @@ func (s *Site) serveUncached(repo, tag, image string) {
 	s.touch("quotas", repo, image)
 	s.store(repo, "", image)
 	state := s.Repos[repo].Cached
-	state.Uncached = append(state.Uncached, Reference(tag, image))
+	s.uncached[repo] = append(s.uncached[repo], Reference(tag, image))
 	delete(state.Served, tag)
 	if len(s.policyRules(repo, tag)) > 0 {
 		state.Served[tag] = image

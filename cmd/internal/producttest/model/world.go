@@ -60,6 +60,7 @@ type Site struct {
 	contacted time.Duration            // the last request of a cache to its upstream
 	fetching  map[string][]string      // by repository: the values of list-fetched that a cache may have added
 	lookups   map[string]time.Duration // by REPOSITORY@SIGNATURE: when its lookup expires
+	uncached  map[string][]string      // by repository: each TAG=IMAGE that a quota kept from being cached
 	copies    map[string]*tagCopy      // by REPOSITORY:TAG
 }
 
@@ -77,7 +78,7 @@ func New() *World {
 		w.Sites[i] = &Site{
 			Content: newContent(), Access: newAccess(), world: w, index: i, fetching: map[string][]string{}, copies: map[string]*tagCopy{},
 			leftovers: map[string][]string{}, graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
-			lookups: map[string]time.Duration{},
+			uncached: map[string][]string{}, lookups: map[string]time.Duration{},
 			garbage: garbage{keptUntil: map[string]time.Duration{}, marked: map[string]time.Duration{}},
 		}
 	}
