@@ -49,7 +49,8 @@ func (s *scene) config() Config {
 	return cfg
 }
 
-func newScene(t testing.TB) *scene {
+// buildScene creates the scene through commands and a first cycle. Tests call newScene, which copies the result.
+func buildScene(t testing.TB) *scene {
 	s := &scene{fixture: newFixture(t)}
 	s.useShortDelays()
 	// Keys that will be due for deletion, some with an open multipart upload.

@@ -22,6 +22,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// partSize is the part size of the store in bytes.
+const partSize = 8
+
 // fixture is a registry without Raft: the real state machine, an in-memory store and a fake ownership marker. It uses the
 // clock of the synctest bubble.
 type fixture struct {
@@ -57,6 +60,12 @@ func newFixture(t testing.TB) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return newFixtureOn(t, state)
+}
+
+// newFixtureOn returns a fixture whose metadata is in state. It closes state when the test ends.
+func newFixtureOn(t testing.TB, state *kv.Store) *fixture {
+	t.Helper()
 	solo, err := meta.NewSolo(state, func() int64 { return time.Now().UnixNano() })
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +78,7 @@ func newFixture(t testing.TB) *fixture {
 			t.Error(err)
 		}
 	})
-	return &fixture{t: t, state: state, store: mem.New(8), solo: solo, mark: &markRecorder{}, images: map[string][][]byte{}, log: &bytes.Buffer{}}
+	return &fixture{t: t, state: state, store: mem.New(partSize), solo: solo, mark: &markRecorder{}, images: map[string][][]byte{}, log: &bytes.Buffer{}}
 }
 
 func (w *fixture) config() Config {
