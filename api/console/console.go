@@ -83,7 +83,7 @@ func New(cfg Config) (*Console, error) {
 	if c.assets, err = readAssets(); err != nil {
 		return nil, err
 	}
-	if c.languages, err = readLanguages(c.assets); err != nil {
+	if c.languages, err = embeddedLanguages(); err != nil {
 		return nil, err
 	}
 	c.routes()

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"golang.org/x/crypto/bcrypt"
@@ -18,6 +19,19 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
+
+// htpasswdLines returns the password file of the test users. All tests share it, because bcrypt is slow.
+var htpasswdLines = sync.OnceValues(func() ([]byte, error) {
+	var lines []byte
+	for _, user := range []string{"root", "ann", "ben"} {
+		hash, err := bcrypt.GenerateFromPassword([]byte(user), bcrypt.MinCost)
+		if err != nil {
+			return nil, err
+		}
+		lines = fmt.Appendf(lines, "%s:%s\n", user, hash)
+	}
+	return lines, nil
+})
 
 // newHarness returns a registry without authentication. Its visitor can read, push and delete, but not administer.
 func newHarness(t testing.TB, changes ...func(*admin.Config)) *harness {
@@ -36,13 +50,9 @@ func newLoginHarness(t testing.TB, changes ...func(*admin.Config)) *harness {
 
 func withUsers(t testing.TB) auth.Config {
 	t.Helper()
-	var lines []byte
-	for _, user := range []string{"root", "ann", "ben"} {
-		hash, err := bcrypt.GenerateFromPassword([]byte(user), bcrypt.MinCost)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lines = fmt.Appendf(lines, "%s:%s\n", user, hash)
+	lines, err := htpasswdLines()
+	if err != nil {
+		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "htpasswd")
 	if err := os.WriteFile(path, lines, 0o600); err != nil {

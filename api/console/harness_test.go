@@ -185,29 +185,38 @@ func (p testPage) check() {
 
 // text returns the visible text with white space collapsed.
 func (p testPage) text() string {
-	return strings.Join(strings.Fields(html.UnescapeString(anyTag.ReplaceAllStringFunc(p.body, func(tag string) string {
-		name, _, _ := strings.Cut(strings.Trim(tag, "</>"), " ")
-		if name == "code" || name == "strong" || name == "bdi" || name == "time" {
-			return ""
+	var visible strings.Builder
+	for piece := range strings.SplitAfterSeq(p.body, ">") {
+		text, tag, opened := strings.Cut(piece, "<")
+		if !opened || !strings.HasSuffix(tag, ">") {
+			visible.WriteString(piece)
+			continue
 		}
-		return " "
-	}))), " ")
+		visible.WriteString(text)
+		name, _, _ := strings.Cut(strings.Trim(tag, "</>"), " ")
+		if name != "code" && name != "strong" && name != "bdi" && name != "time" {
+			visible.WriteByte(' ')
+		}
+	}
+	return strings.Join(strings.Fields(html.UnescapeString(visible.String())), " ")
 }
 
 func (p testPage) has(texts ...string) {
 	p.t.Helper()
+	visible := p.text()
 	for _, text := range texts {
-		if !strings.Contains(p.text(), text) {
-			p.t.Errorf("%s (%d) lacks %q:\n%s", p.url, p.status, text, p.text())
+		if !strings.Contains(visible, text) {
+			p.t.Errorf("%s (%d) lacks %q:\n%s", p.url, p.status, text, visible)
 		}
 	}
 }
 
 func (p testPage) lacks(texts ...string) {
 	p.t.Helper()
+	visible := p.text()
 	for _, text := range texts {
-		if strings.Contains(p.text(), text) {
-			p.t.Errorf("%s (%d) has %q:\n%s", p.url, p.status, text, p.text())
+		if strings.Contains(visible, text) {
+			p.t.Errorf("%s (%d) has %q:\n%s", p.url, p.status, text, visible)
 		}
 	}
 }

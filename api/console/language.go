@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 const (
@@ -33,6 +34,15 @@ func (l *language) Tag() string  { return l.texts["language.tag"] }
 
 // languages is a list sorted by code.
 type languages []*language
+
+// embeddedLanguages returns the languages that all consoles of a process share. Callers must not modify them.
+var embeddedLanguages = sync.OnceValues(func() (languages, error) {
+	files, err := readAssets()
+	if err != nil {
+		return nil, err
+	}
+	return readLanguages(files)
+})
 
 func readLanguages(files assets) (languages, error) {
 	folders, err := fs.ReadDir(embedded, "texts")
