@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -16,6 +17,8 @@ import (
 const (
 	// chunkSize is the length of every chunk but the last, in bytes after compression.
 	chunkSize = 8 << 20
+	// smallSnapshot is the size in bytes above which a buffer for a whole chunk is allocated.
+	smallSnapshot = 64 << 10
 	// compressionWindow is the zstd window size in bytes, which is also what a reader must keep in memory.
 	compressionWindow = 4 << 20
 )
@@ -56,7 +59,7 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 		Index: v.Index(), Term: v.Term(), ClusterTime: v.ClusterTime(), WallTime: v.WallTime(),
 		Chain: hex.EncodeToString(v.Hash()), Release: release,
 	}
-	c := &chunkWriter{ctx: ctx, to: to, buf: make([]byte, 0, chunkSize), progress: progress}
+	c := &chunkWriter{ctx: ctx, to: to, progress: progress}
 	// With one goroutine, the same input gives the same bytes (BACKUP-2) and no goroutine can leak.
 	packed, err := zstd.NewWriter(c,
 		zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
@@ -99,6 +102,9 @@ func (c *chunkWriter) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 {
 		take := min(len(p), chunkSize-len(c.buf))
+		if len(c.buf) > smallSnapshot {
+			c.buf = slices.Grow(c.buf, chunkSize-len(c.buf))
+		}
 		c.buf = append(c.buf, p[:take]...)
 		p = p[take:]
 		if len(c.buf) == chunkSize {
