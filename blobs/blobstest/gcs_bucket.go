@@ -38,21 +38,30 @@ type gcsUpload struct {
 
 var errGCSNoObject = &gcsError{http.StatusNotFound, "NoSuchKey", "notFound", "No such object."}
 
-// receive stores content in a new file.
+// receive stores content in a new file, and uses its MD5 as the ETag.
 func (g *GCS) receive(content io.Reader) (*gcsObject, *gcsError) {
+	sum := md5.New() //nolint:gosec // see above
+	o, e := g.writeFile(io.TeeReader(content, sum))
+	if e != nil {
+		return nil, e
+	}
+	o.etag = fmt.Sprintf(`"%x"`, sum.Sum(nil))
+	o.md5 = base64.StdEncoding.EncodeToString(sum.Sum(nil))
+	return o, nil
+}
+
+// writeFile stores content in a new file. The object has no MD5 and no ETag.
+func (g *GCS) writeFile(content io.Reader) (*gcsObject, *gcsError) {
 	f, err := os.CreateTemp(g.dir, "")
 	if err != nil {
 		return nil, gcsInternal(err)
 	}
-	sum, crc := md5.New(), crc32.New(crc32.MakeTable(crc32.Castagnoli)) //nolint:gosec // see above
-	size, err := io.Copy(io.MultiWriter(f, sum, crc), content)
+	crc := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	size, err := io.Copy(io.MultiWriter(f, crc), content)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, gcsInternal(errors.Join(err, os.Remove(f.Name())))
 	}
-	return &gcsObject{
-		file: f.Name(), size: size, etag: fmt.Sprintf(`"%x"`, sum.Sum(nil)),
-		md5: base64.StdEncoding.EncodeToString(sum.Sum(nil)), crc32c: base64.StdEncoding.EncodeToString(crc.Sum(nil)),
-	}, nil
+	return &gcsObject{file: f.Name(), size: size, crc32c: base64.StdEncoding.EncodeToString(crc.Sum(nil))}, nil
 }
 
 // remove deletes the file of o, which may be nil. Open readers keep their content.

@@ -244,10 +244,11 @@ func (g *GCS) completeUpload(c *gcsCall) *gcsError {
 	if e != nil {
 		return e
 	}
-	o, e := g.receive(io.MultiReader(contents...))
+	o, e := g.writeFile(io.MultiReader(contents...))
 	if e != nil {
 		return e
 	}
+	o.etag = fmt.Sprintf(`"%x-%d"`, o.crc32c, len(list.Part)) // an object from a multipart upload has no MD5
 	return g.withUpload(c, func(u *gcsUpload) *gcsError {
 		if e := g.commitLocked(c.bucket, c.object, o, ""); e != nil {
 			return e

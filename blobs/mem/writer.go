@@ -73,7 +73,7 @@ func (w *writer) Write(b []byte) (int, error) {
 		if err := w.upload(w.tail[:w.s.partSize]); err != nil {
 			return 0, fmt.Errorf("write %s: %w", w.attempt.Key(0), err)
 		}
-		w.tail = bytes.Clone(w.tail[w.s.partSize:])
+		w.tail = w.tail[w.s.partSize:]
 	}
 	return len(b), nil
 }
@@ -228,15 +228,15 @@ func (s *Store) complete(key, id string, parts []blobs.Part) error {
 	if m == nil {
 		return nil
 	}
-	var data []byte
+	var contents [][]byte
 	for _, want := range parts {
 		have, ok := m.parts[want.Number]
 		if !ok || have.etag != want.ETag {
 			return fmt.Errorf("part %d: %w", want.Number, blobs.ErrCorrupt)
 		}
-		data = append(data, have.data...)
+		contents = append(contents, have.data)
 	}
-	s.objects[key] = object{data: data, modified: time.Now()}
+	s.objects[key] = object{data: bytes.Join(contents, nil), modified: time.Now()}
 	delete(s.multiparts, id)
 	return nil
 }

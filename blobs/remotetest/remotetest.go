@@ -146,8 +146,9 @@ func (r *Registry) AddImage(repo, tag string, layers ...[]byte) Image {
 	m := v1.Manifest{Layers: []v1.Descriptor{}}
 	config := v1.Image{Platform: v1.Platform{OS: "linux", Architecture: "amd64"}, RootFS: v1.RootFS{Type: "layers"}}
 	for _, l := range layers {
-		m.Layers = append(m.Layers, r.AddBlob(repo, l))
-		config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, digest.FromBytes(l))
+		layer := r.AddBlob(repo, l)
+		m.Layers = append(m.Layers, layer)
+		config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, layer.Digest)
 	}
 	m.Config = r.AddBlob(repo, encode(config))
 	m.Config.MediaType = v1.MediaTypeImageConfig
