@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -61,10 +62,19 @@ func newFixture(t *testing.T) *fixture {
 	if f.ledger, err = meta.NewSolo(store, f.clock.Load); err != nil {
 		t.Fatal(err)
 	}
-	handler, err := New(Config{Ledger: f.ledger, Members: fixedStatus{}, Membership: &f.membership, Trust: &f.membership, Collector: &f.gc, Backups: &f.backups})
-	if err != nil {
-		t.Fatal(err)
+	// The services are created on first use, because most tests do not call the socket.
+	cfg := Config{
+		Ledger: f.ledger, Members: fixedStatus{}, Membership: &f.membership, Trust: &f.membership, Collector: &f.gc, Backups: &f.backups,
 	}
+	services := sync.OnceValues(func() (http.Handler, error) { return New(cfg) })
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h, err := services()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
 	l, err := Listen(t.Context(), f.path, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

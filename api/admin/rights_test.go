@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -95,7 +96,7 @@ func (f *accessFixture) serve(change func(*Config)) {
 }
 
 // protoMethods returns the methods of all services in the .proto files, by name.
-func protoMethods() map[string]protoreflect.MethodDescriptor {
+var protoMethods = sync.OnceValue(func() map[string]protoreflect.MethodDescriptor {
 	all := map[string]protoreflect.MethodDescriptor{}
 	protoregistry.GlobalFiles.RangeFilesByPackage("pontoon.admin.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
@@ -107,7 +108,7 @@ func protoMethods() map[string]protoreflect.MethodDescriptor {
 		return true
 	})
 	return all
-}
+})
 
 func procedure(m protoreflect.MethodDescriptor) string {
 	return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())

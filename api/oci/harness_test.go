@@ -8,8 +8,8 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -296,12 +296,9 @@ func sha5(b []byte) string {
 
 // content returns n pseudo-random bytes derived from seed.
 func content(seed string, n int) []byte {
-	b := make([]byte, 0, n+64)
-	for i := 0; len(b) < n; i++ {
-		sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", seed, i))
-		b = append(b, sum[:]...)
-	}
-	return b[:n]
+	b := make([]byte, n)
+	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(seed))).Read(b) // never fails
+	return b
 }
 
 // begin opens an upload and returns its location.

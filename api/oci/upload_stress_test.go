@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -250,9 +251,13 @@ func (s *storm) step(depth int) {
 }
 
 func TestNoStormMakesABlobOfOtherBytes(t *testing.T) {
+	seeds := uint64(40)
+	if os.Getenv("BRIEF") != "" {
+		seeds = 16
+	}
 	stores(t, func(t *testing.T, store blobs.Store) {
 		committed := 0
-		for seed := range uint64(40) {
+		for seed := range seeds {
 			d := newSharedRand(seed)
 			s := &storm{random: d, rendezvous: make(chan struct{}), contents: map[string][2][]byte{}}
 			s.rig = newRigOn(t, &flakyStore{store, d}, func(c *Config) {

@@ -105,10 +105,16 @@ func near(changed []time.Time, times ...time.Time) bool {
 // compare compares the next times of both implementations from many starting points.
 func compare(t *testing.T, name string, s *Schedule, before cron.Schedule, changed []time.Time, from, to time.Time) {
 	t.Helper()
+	compared := map[int64]time.Time{} // a rare schedule leads from many starting points to the same times
 	for start := from; start.Before(to); start = start.Add(19*24*time.Hour + 7*time.Hour + 11*time.Minute) {
 		at := start
 		for range 3 {
+			if next, ok := compared[at.UnixNano()]; ok {
+				at = next
+				continue
+			}
 			now, was := s.Next(at), before.Next(at)
+			compared[at.UnixNano()] = now
 			if !now.Equal(was) {
 				if !near(changed, at, now, was) {
 					t.Errorf("%s: after %v got %v, it was %v", name, at, now, was)

@@ -161,10 +161,14 @@ func (f *fixture) ticket(h *host) string {
 	return ticket
 }
 
-func get(client *http.Client, url, bearer string) (status int, body []byte, err error) {
+func send(client *http.Client, url, bearer string) (*http.Response, error) {
 	req, _ := http.NewRequest(http.MethodGet, url, nil)
 	req.Header.Set("Authorization", "Bearer "+bearer)
-	res, err := client.Do(req)
+	return client.Do(req)
+}
+
+func get(client *http.Client, url, bearer string) (status int, body []byte, err error) {
+	res, err := send(client, url, bearer)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -174,7 +178,23 @@ func get(client *http.Client, url, bearer string) (status int, body []byte, err 
 }
 
 func (h *host) get(ticket string) (status int, body []byte, err error) {
-	return get(http.DefaultClient, h.local+grant.LayerPath+"?"+grant.TicketParameter+"="+ticket, "")
+	return get(http.DefaultClient, h.layerURL(ticket), "")
+}
+
+func (h *host) layerURL(ticket string) string {
+	return h.local + grant.LayerPath + "?" + grant.TicketParameter + "=" + ticket
+}
+
+// comparingWriter accepts only the bytes of want, in order. It avoids a buffer for each pull of a large layer.
+type comparingWriter struct{ want []byte }
+
+func (w *comparingWriter) Write(p []byte) (int, error) {
+	rest, ok := bytes.CutPrefix(w.want, p)
+	if !ok {
+		return 0, fmt.Errorf("the next %d bytes differ, starting with %.200q", len(p), p)
+	}
+	w.want = rest
+	return len(p), nil
 }
 
 // pull starts a pull on each host. The returned function waits for them, and checks the content.
@@ -182,8 +202,15 @@ func (f *fixture) pull(hosts ...*host) (wait func()) {
 	var group sync.WaitGroup
 	for _, h := range hosts {
 		group.Go(func() {
-			if status, body, err := h.get(f.ticket(h)); err != nil || !bytes.Equal(body, f.content) {
-				f.t.Errorf("got status %d and %d of %d bytes: %v", status, len(body), len(f.content), err)
+			res, err := send(http.DefaultClient, h.layerURL(f.ticket(h)), "")
+			if err != nil {
+				f.t.Error(err)
+				return
+			}
+			defer res.Body.Close()
+			n, err := io.Copy(&comparingWriter{want: f.content}, res.Body)
+			if err != nil || n != int64(len(f.content)) {
+				f.t.Errorf("got status %d and %d of %d bytes: %v", res.StatusCode, n, len(f.content), err)
 			}
 		})
 	}

@@ -25,6 +25,7 @@ type simulation struct {
 	byID    map[string]*simHost
 	nodes   [3]simLink
 	start   time.Time
+	streams []simStream // the connected stripes of the current step
 
 	fromNodes, betweenZones float64
 	announcements           int
@@ -41,6 +42,11 @@ const (
 type simLink struct {
 	rate    float64
 	streams int
+}
+
+type simStream struct {
+	host   *simHost
+	stripe int
 }
 
 type simHost struct {
@@ -93,8 +99,6 @@ func (s *simulation) copies() float64 { return s.fromNodes / float64(s.layer.Siz
 
 // run simulates until finished is true for all living hosts, and returns the time since the start.
 func (s *simulation) run(finished func(*simHost) bool) time.Duration {
-	runtime.LockOSThread() // for threadCPU
-	defer runtime.UnlockOSThread()
 	for time.Since(s.start) < 20*s.bound() {
 		all := true
 		for _, h := range s.hosts {
@@ -137,6 +141,9 @@ func (s *simulation) announce(h *simHost) {
 		st.failed, st.corrupt, st.bytes, st.arriving, st.elapsed = "", false, 0, 0, 0
 		req.Progress.Stripes = append(req.Progress.Stripes, r)
 	}
+	// threadCPU needs a fixed thread. The lock must not span a sleep, which would then switch threads in every step.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	began := threadCPU()
 	if h.member == nil {
 		var err error
@@ -167,16 +174,27 @@ func (s *simulation) announce(h *simHost) {
 // transfer simulates the links for one step.
 func (s *simulation) transfer() {
 	now, total, chunk := time.Now(), float64(s.layer.Size/grant.Stripes), s.layer.ChunkSize()
-	each := func(do func(h *simHost, i int, st *simStripe)) {
-		for _, h := range s.hosts {
-			for i := range h.stripes {
-				if st := &h.stripes[i]; st.link != nil && !h.dead && !isDone(h) && !now.Before(st.connected) {
-					do(h, i, st)
-				}
+	seconds := simStep.Seconds()
+	s.streams = s.streams[:0]
+	for _, h := range s.hosts {
+		if h.dead || isDone(h) {
+			continue
+		}
+		for i := range h.stripes {
+			if st := &h.stripes[i]; st.link != nil && !now.Before(st.connected) {
+				st.link.streams, h.down.streams = 0, 0
+				s.streams = append(s.streams, simStream{h, i})
 			}
 		}
 	}
-	each(func(h *simHost, _ int, st *simStripe) { st.link.streams, h.down.streams = 0, 0 })
+	each := func(do func(h *simHost, i int, st *simStripe)) {
+		for _, stream := range s.streams {
+			h, i := stream.host, stream.stripe
+			if st := &h.stripes[i]; st.link != nil && h.done == 0 { // a stream can fail or finish within the step
+				do(h, i, st)
+			}
+		}
+	}
 	each(func(h *simHost, i int, st *simStripe) {
 		limit := min(total, h.stripes[1-i].relayable+simWindow)
 		if p := st.parent; p != nil && st.received < total && (p.dead || p.corrupts && p.stripes[i].relayable > st.received) {
@@ -191,11 +209,11 @@ func (s *simulation) transfer() {
 		}
 	})
 	each(func(h *simHost, i int, st *simStripe) {
-		if st.elapsed += simStep.Seconds(); st.wanted <= 0 {
+		if st.elapsed += seconds; st.wanted <= 0 {
 			return
 		}
 		rate := min(st.link.rate/float64(st.link.streams), h.down.rate/float64(h.down.streams))
-		bytes := min(st.wanted, rate*simStep.Seconds())
+		bytes := min(st.wanted, rate*seconds)
 		st.received, st.bytes, st.arriving = st.received+bytes, st.bytes+bytes, st.arriving+bytes/rate
 		st.relayable = float64(int64(st.received+0.5) / chunk * chunk)
 		if st.parent == nil {
