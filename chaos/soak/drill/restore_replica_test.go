@@ -59,7 +59,11 @@ func TestARestoreFromTheReplicaNeedsNothingElse(t *testing.T) {
 	harness.Must(t, os.Remove(stored))
 	expectOutput(t, n, false, "snapshot restore latest", "the replica lacks 1 older layers")
 	harness.Must(t, os.WriteFile(stored, layer, 0o600))
-	expectOutput(t, n, false, "snapshot verify latest --deep", "1 of them missing")
+	// The small config of the late image may or may not have reached the replica, so the number of missing layers varies.
+	verified := expectOutput(t, n, false, "snapshot verify latest --deep", "16.0 MiB  team/app: it is missing")
+	if strings.Contains(verified, "old/app") || strings.Count(verified, "team/app:") > 2 {
+		t.Errorf("layers of earlier images are reported:\n%s", verified)
+	}
 	out := expectOutput(t, n, true, "snapshot restore latest", "(new tag, deleted)")
 	restored.StartFirst()
 	client := harness.NewClient(n.URL())
