@@ -42,6 +42,7 @@ func cachesFeature() Feature {
 			{Name: "list-fetched", Read: true, Predict: listFetched},
 		},
 		Intercept: interceptForCache,
+		Settle:    recordLimits,
 		CheckWrite: func(s *Site, p *Prediction, w Write) {
 			if s.isCache(w.Repo) {
 				p.Refuse(CacheUnmixed, Refused)
@@ -162,6 +163,9 @@ func interceptForCache(s *Site, p *Prediction, op Op) bool {
 			s.authorize(p, op.User, "push", op.Repo)
 			p.Refuse(CacheUnmixed, Refused)
 			s.fetchLayer(p, op.Repo) // the client first checks whether its layers exist
+			if op.Kind == "repair-layer" && s.online(op.From) {
+				p.Attempt = func() { s.mayFetch(op.From) } // a repair starts with a download instead
+			}
 			return true
 		}
 	case "usage":

@@ -35,22 +35,6 @@ func pullThroughCache(s *Site, p *Prediction, op Op) {
 	}
 }
 
-// allowUncached allows for a cache that still remembers the tags that it could not store, even after the repository is deleted.
-func (s *Site) allowUncached(p *Prediction, op Op, image string) {
-	for _, reference := range s.uncached[op.Repo] {
-		tag, served := parseReference(reference)
-		if tag != op.Tag && len(s.policyRules(op.Repo, tag)) > 0 {
-			p.Tolerate(Refused, Unavailable)
-		}
-		servesStale := !s.online(op.Repo) || s.cacheOf(op.Repo).KeepRemovedTags
-		if tag == op.Tag && image == "" && op.Mode == "head" && servesStale {
-			p.reasons = filter(p.reasons, func(reason Invariant) bool { return reason != Absent })
-			p.Expect(CacheFollows)
-			p.Allow(served)
-		}
-	}
-}
-
 // online reports whether a cache can fetch into a repository.
 func (s *Site) online(repo string) bool {
 	return s.cacheOf(repo) != nil && !s.linkDown && !s.frozen(repo)
@@ -101,6 +85,9 @@ func (s *Site) fetch(p *Prediction, op Op) (after *Repo, image string) {
 			}
 		}
 		p.Attempt = func() { s.recordFetch(op, image) }
+		s.allowTombstone(p, op, image)
+	} else if s.linkDown && r.Manifests[image] {
+		p.Attempt = func() { s.mayComplete(op.Repo, image) }
 	}
 	switch {
 	case !after.Manifests[image] && s.online(op.Repo):
@@ -112,8 +99,10 @@ func (s *Site) fetch(p *Prediction, op Op) (after *Repo, image string) {
 		p.Tolerate(Refused, Unavailable)
 	case !s.online(op.Repo) && !state.Complete[image]:
 		p.Tolerate(NotFound, Refused, Unavailable)
-	case !s.online(op.Repo) && state.Partial && len(r.closure(image)) > len(withChildren(image)):
+	case !s.online(op.Repo) && state.Partial && r.hasSignature(image):
 		p.Tolerate(Refused, Unavailable) // a verification or promotion needs the layer of a signature
+	case !s.passed(s.limited[op.Repo]) && r.hasSignature(image):
+		p.Tolerate(Unavailable) // the verification that a quota has blocked is retried within seconds
 	}
 	for tag, served := range state.Served {
 		after.Tags[tag] = Tag{Image: served}
@@ -128,6 +117,21 @@ func (r *Repo) relatedIndexes(image string) (indexes []string) {
 		indexes = append(indexes, r.parents(m)...)
 	}
 	return indexes
+}
+
+// hasSignature reports whether a cache has a signature of an image, of its platforms or of a related index.
+func (r *Repo) hasSignature(image string) bool {
+	subjects := slices.Concat(withChildren(image), r.relatedIndexes(image))
+	return slices.ContainsFunc(subjects, func(m string) bool { return len(r.referrers(m)) > 0 })
+}
+
+// recordLimits records until when a cache may remember that a quota has kept it from storing layers.
+func recordLimits(s *Site) {
+	for repo := range s.Repos {
+		if s.quota(projectOf(repo)).Layers > 0 {
+			s.limited[repo] = s.world.Now + upstreamMemory
+		}
+	}
 }
 
 // recordLookups records until when a cache may remember that it has fetched each of its signatures.
@@ -167,11 +171,9 @@ func (s *Site) followTag(p *Prediction, repo, tag string) string {
 func (s *Site) recordFetch(op Op, image string) {
 	r, upstream := s.repo(op.Repo), s.world.Sites[1].repo(op.Repo)
 	for _, whole := range append(r.relatedIndexes(image), image, upstream.Tags[op.Tag].Image) {
-		for _, m := range upstream.closure(whole) {
-			s.mayFetch(op.Repo, Reference("", m))
-		}
+		s.mayFetchImage(op.Repo, whole)
 	}
-	s.mayFetch(op.Repo, s.uncached[op.Repo]...)
+	s.retryUncached(op, image)
 	switch {
 	case op.Tag == "":
 	case image == "" && r.Tags[op.Tag].Image != "":
@@ -180,29 +182,33 @@ func (s *Site) recordFetch(op Op, image string) {
 		delete(cmp.Or(r.Cached, &Cached{}).Served, op.Tag)
 	case s.tagFits(op.Repo, op.Tag):
 		s.mayFetch(op.Repo, Reference(op.Tag, image))
+		if r.Tags[op.Tag].Image == "" {
+			s.newTags[op.Repo] = Reference(op.Tag, image)
+		}
 	default:
 		s.serveUncached(op.Repo, op.Tag, image)
-	}
-}
-
-// serveUncached records a tag that exceeds the quota. The cache must remember it only for the rules that exist now.
-func (s *Site) serveUncached(repo, tag, image string) {
-	s.touch("quotas", repo, image)
-	s.store(repo, "", image)
-	state := s.Repos[repo].Cached
-	s.uncached[repo] = append(s.uncached[repo], Reference(tag, image))
-	delete(state.Served, tag)
-	if len(s.policyRules(repo, tag)) > 0 {
-		state.Served[tag] = image
-	}
-	if s.immutable("", repo, tag) {
-		s.Tombstones[repo+":"+tag] = image
 	}
 }
 
 func (s *Site) mayFetch(repo string, references ...string) {
 	s.contacted = s.world.Now
 	s.fetching[repo] = slices.Concat(s.fetching[repo], references, []string{Exists})
+}
+
+func (s *Site) mayFetchImage(repo, image string) {
+	for _, m := range s.world.Sites[1].repo(repo).closure(image) {
+		s.mayFetch(repo, Reference("", m))
+	}
+}
+
+// mayComplete records a pull during an outage. If the outage ends soon, a retry in the background fetches the image's signatures.
+func (s *Site) mayComplete(repo, image string) {
+	s.retryEnd = s.world.Now + retryTime
+	for _, m := range withChildren(image) {
+		for _, key := range SigningKeys {
+			s.fetching[repo] = append(s.fetching[repo], Reference("", key+"-"+m))
+		}
+	}
 }
 
 // store adds an image, if there is one, to a repository of a cache.
@@ -240,12 +246,14 @@ func listFetched(s *Site, p *Prediction, op Op) {
 			tag, image := parseReference(value)
 			s.store(op.Repo, tag, image)
 		}
+		s.settleNewTag(op.Repo, result.Values)
 		recordLookups(s)
 		if r.Cached != nil {
 			maps.DeleteFunc(r.Cached.Complete, func(image string, _ bool) bool { return !r.Manifests[image] })
 		}
+		retrying := !s.passed(max(s.contacted+retryTime, s.retryEnd))
 		// Only manifests are fetched in the background.
-		s.fetching[op.Repo] = filter(optional, func(v string) bool { return !strings.Contains(v, "=") && !s.passed(s.contacted+retryTime) })
+		s.fetching[op.Repo] = filter(optional, func(v string) bool { return retrying && !strings.Contains(v, "=") })
 	}
 }
 

@@ -82,6 +82,7 @@ type Prediction struct {
 	// Attempt changes the model before Commit, and also if the operation fails.
 	Attempt func()
 
+	denied   func()      // if set, replaces Attempt for the outcome Refused
 	reasons  []Invariant // why the operation must fail
 	failures []Outcome   // how it may fail
 	promise  Invariant   // if set, values are compared
@@ -131,6 +132,10 @@ func (p *Prediction) compare(r Result) (Invariant, string) {
 }
 
 func (p *Prediction) apply(r Result) {
+	if r.Outcome == Refused && p.denied != nil {
+		p.denied()
+		return
+	}
 	if p.Attempt != nil {
 		p.Attempt()
 	}

@@ -126,7 +126,7 @@ func checkPoliciesOnTag(s *Site, p *Prediction, w Write) {
 	if w.Via == "trash" && s.Repos[w.Repo] == nil { // the repository returns with its history
 		held = true
 	}
-	manifests := append(keys(r.Manifests), w.images()...)
+	manifests := slices.Concat(keys(r.Manifests), w.images(), w.concurrent)
 	for _, rule := range s.policyRules(w.Repo, w.Tag) {
 		c := s.evaluate(rule, w.Repo, w.Image, manifests)
 		if rule.Key != "" {

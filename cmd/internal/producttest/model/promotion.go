@@ -26,6 +26,9 @@ func promote(s *Site, p *Prediction, op Op) {
 			pull.Tag = op.FromTag
 		}
 		source, image = s.fetch(p, pull)
+		if s.frozen(op.Repo) { // the promotion is denied before the cache fetches anything
+			p.Attempt, p.denied = nil, nil
+		}
 		if !s.online(op.From) && len(s.world.Sites[1].repo(op.From).closure(image)) > len(source.closure(image)) {
 			p.Tolerate(NotFound, Refused, Unavailable) // the cache may know that a signature is missing
 		}

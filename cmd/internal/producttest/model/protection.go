@@ -106,6 +106,9 @@ func (s *Site) undeletable(user, repo, tag string) bool {
 
 // checkMove predicts an error if an immutable tag would get other content than it has or last had.
 func (s *Site) checkMove(p *Prediction, user, repo, tag, image string) {
+	if s.mayHaveTombstone(user, repo, tag, image) {
+		p.Tolerate(Refused)
+	}
 	old := s.repo(repo).Tags[tag].Image
 	if old == "" {
 		old = s.Tombstones[repo+":"+tag]

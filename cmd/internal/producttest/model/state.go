@@ -54,6 +54,7 @@ type Write struct {
 	Repo, Tag, Image string
 	With             []string // platforms and referrers that are added too
 	sparse           bool     // layers may be missing
+	concurrent       []string // manifests that the same request may add first
 }
 
 // Access is the state that a restore from a backup takes from the newest state.

@@ -28,9 +28,12 @@ func (s *Site) findFormer(p *Prediction, op Op, selected func(Former) bool) (*Re
 }
 
 // checkRestore adds the reasons not to restore a value. The write has the referrers that were not deleted before the value ended.
-func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former) Write {
+func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Former) Write {
 	r := s.repo(op.Repo)
 	w := Write{Via: "trash", User: op.User, Repo: op.Repo, Tag: f.Tag, Image: f.Image, With: slices.Clone(Images[f.Image].Children)}
+	for _, other := range all {
+		w.concurrent = append(w.concurrent, other.Image)
+	}
 	if from.Cached != nil && s.Repos[op.Repo] == nil { // a cache has only the platforms and layers that it has fetched
 		w.sparse = true
 		w.With = filter(w.With, func(platform string) bool {
@@ -50,6 +53,11 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former) Write {
 		w.Tag = ""
 	case current != "" && op.Mode != "overwrite":
 		p.Refuse(NewerPush, Refused)
+	}
+	lacksPlatform := len(without(Images[f.Image].Children, keys(r.Manifests))) > 0
+	if r.Cached != nil && w.Tag == "" && r.Manifests[f.Image] && lacksPlatform {
+		w.With = nil
+		p.Tolerate(Refused) // the index is unchanged, unless the trash has a part that the cache lacks
 	}
 	if w.Tag != "" || len(without(w.images(), keys(r.Manifests))) > 0 {
 		s.checkWrite(p, w)
@@ -80,7 +88,7 @@ func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) 
 	var rejection Prediction
 	for _, f := range values {
 		var one Prediction
-		w := s.checkRestore(&one, op, from, f)
+		w := s.checkRestore(&one, op, from, f, values)
 		if from != s.Repos[op.Repo] && s.Repos[op.Repo] != nil && len(s.policyRules(op.Repo, f.Tag)) > 0 {
 			verified = append(verified, w.images()...) // like a push, the image stays if its tag is denied
 		}

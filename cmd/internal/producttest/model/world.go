@@ -61,6 +61,10 @@ type Site struct {
 	fetching  map[string][]string      // by repository: the values of list-fetched that a cache may have added
 	lookups   map[string]time.Duration // by REPOSITORY@SIGNATURE: when its lookup expires
 	uncached  map[string][]string      // by repository: each TAG=IMAGE that a quota kept from being cached
+	retried   map[string]string        // by REPOSITORY:TAG: the image of an uncached tag that a cache may have protected
+	newTags   map[string]string        // by repository: the TAG=IMAGE that the last request must cache, if the quota allows it
+	limited   map[string]time.Duration // by repository: until when a former quota may delay verifications
+	retryEnd  time.Duration            // the end of the background retries after a pull during an outage
 	copies    map[string]*tagCopy      // by REPOSITORY:TAG
 }
 
@@ -79,6 +83,7 @@ func New() *World {
 			Content: newContent(), Access: newAccess(), world: w, index: i, fetching: map[string][]string{}, copies: map[string]*tagCopy{},
 			leftovers: map[string][]string{}, graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
 			uncached: map[string][]string{}, lookups: map[string]time.Duration{},
+			retried: map[string]string{}, newTags: map[string]string{}, limited: map[string]time.Duration{},
 			garbage: garbage{keptUntil: map[string]time.Duration{}, marked: map[string]time.Duration{}},
 		}
 	}
