@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -36,12 +37,16 @@ func allExecutors() executorTable {
 // settleTime is the time that jobs get after each step, to finish the work that the step gave them.
 const settleTime = time.Second
 
+// scanTime is the additional time for new scans. They start within settleTime, and each takes a quarter of a second.
+const scanTime = time.Second
+
 // driver executes operations, and has the model check their results.
 type driver struct {
 	world     *site.World
 	model     *model.World
 	executors executorTable
 	started   time.Time
+	scanning  bool              // the main site has a scanner
 	used      [model.Sites]bool // the sites to probe
 	logins    [model.Sites]map[string]*login
 	tokens    map[string]string         // a registry token for each secret
@@ -91,13 +96,23 @@ func newDriver(w *site.World) *driver {
 // step executes an operation and the probes that are due. A disagreement is a *model.Violation.
 func (d *driver) step(ctx context.Context, op model.Op) error {
 	d.used[op.Site] = true
+	scanned := maps.Clone(d.model.Sites[0].Scanned)
 	for _, part := range op.Parts() {
 		if err := d.execute(ctx, part); err != nil {
 			return err
 		}
 	}
 	d.advance(settleTime)
+	d.awaitScans(scanned)
 	return d.probe(ctx, false)
+}
+
+// awaitScans lets scans finish if the model requires a report that it did not require before the step.
+func (d *driver) awaitScans(before map[string]bool) {
+	isNew := func(image string) bool { return d.model.Sites[0].Scanned[image] && !before[image] }
+	if d.scanning && slices.ContainsFunc(model.Taggable, isNew) {
+		d.advance(scanTime)
+	}
 }
 
 // finish ends a run with all probes.

@@ -100,6 +100,7 @@ func runSteps(ctx context.Context, ops []model.Op, log io.Writer) runResult {
 		return runResult{Failure: newRunFailure(err, 0)}
 	}
 	d := newDriver(w)
+	d.scanning = config.Scanner
 	limited := func(work func(context.Context) error) error {
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
