@@ -52,10 +52,10 @@ func newScene(t testing.TB) *scene {
 	if built != nil {
 		return built
 	}
-	saved := firstScene.saved
-	if saved == nil {
+	if firstScene.saved == nil {
 		t.Fatal("an earlier test failed to build the scene")
 	}
+	saved := firstScene.saved
 	store := saved.restoreStore(t)
 	time.Sleep(time.Until(saved.at))
 	w := newFixtureOn(t, saved.restoreState(t))
