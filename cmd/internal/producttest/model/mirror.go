@@ -88,6 +88,9 @@ func setMirror(s *Site, p *Prediction, op Op) {
 			m.Creator = op.User
 		}
 		m.Remote, m.Tags, m.Deletes = remote, tags, deletes
+		if len(s.Mirrors) == 0 {
+			s.firstCopy = s.world.Now + startTime + copyTime
+		}
 		s.Mirrors[op.Project] = m
 		for key, change := range m.Queue {
 			change.Optional = change.Optional || change.Image == ""

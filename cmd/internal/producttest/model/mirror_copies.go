@@ -15,6 +15,9 @@ const CopyPrefix = "copy/"
 // copyTime is the time within which a mirror copies a change, or stops.
 const copyTime = 4 * time.Second
 
+// startTime is the time within which the first mirror of a registry starts.
+const startTime = 5 * time.Second
+
 // Change is the state of a tag that a mirror replicates.
 type Change struct {
 	Image    string
@@ -87,7 +90,7 @@ func (s *Site) offerChange(m *Mirror, repo, tag string) {
 		target.may[""] = now + copyTime
 	case change.Image != "":
 		target.may[change.Image] = now + copyTime
-		change.Deleted = change.Deleted && !s.passed(change.Due)
+		change.Deleted = change.Deleted && !s.passed(max(change.Due, s.firstCopy))
 	}
 	m.Queue[key] = change
 }
@@ -128,7 +131,7 @@ func (s *Site) expectCopy(p *Prediction, repo, tag string) {
 	target, m := s.copies[repo+":"+tag], s.Mirrors[projectOf(repo)]
 	if m != nil {
 		change := m.Queue[repo+":"+tag]
-		if !change.Optional && s.passed(change.Due) {
+		if !change.Optional && s.passed(max(change.Due, s.firstCopy)) {
 			p.Expect(Replicated, Reference(tag, change.Image))
 			for _, part := range change.Parts {
 				p.Expect(Replicated, Reference("", part))

@@ -66,6 +66,7 @@ type Site struct {
 	limited   map[string]time.Duration // by repository: until when a former quota may delay verifications
 	retryEnd  time.Duration            // the end of the background retries after a pull during an outage
 	copies    map[string]*tagCopy      // by REPOSITORY:TAG
+	firstCopy time.Duration            // no copy is due earlier
 }
 
 // New returns the state of new sites, in which only Operator has permissions.
