@@ -115,7 +115,11 @@ func repairLayer(ctx context.Context, c *call) (_ []string, err error) {
 	if err := c.upload(ctx, layer); err != nil {
 		return []string{fmt.Sprint("push of the lost layer: ", err)}, nil
 	}
-	return []string{string(whileLost)}, c.download(ctx, c.From, layer)
+	values := []string{string(whileLost)}
+	if outcome := outcomeOf(c.download(ctx, c.From, layer)); outcome != model.OK {
+		values = append(values, model.Unrepaired(outcome)) // not an error, because the push has taken effect
+	}
+	return values, nil
 }
 
 // layerFiles waits until the servers are idle, and returns the paths of the stored copies of each layer.

@@ -30,9 +30,6 @@ func backupFeature() Feature {
 			if op.Kind == "gc" && s.paused {
 				p.Tolerate(Refused) // the cluster does not own the store
 			}
-			if op.Kind == "repair-layer" && s.orphaned {
-				p.Tolerate(Unavailable) // the cluster does not recognize the store, so it marks no layer as lost
-			}
 			return false
 		},
 	}

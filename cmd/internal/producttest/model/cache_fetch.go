@@ -76,7 +76,13 @@ func (s *Site) fetch(p *Prediction, op Op) (after *Repo, image string) {
 		if op.Tag != "" {
 			image = s.followTag(p, op.Repo, op.Tag)
 		}
-		for _, whole := range append(r.relatedIndexes(image), image) {
+		fetched := append(r.relatedIndexes(image), image)
+		if latest := upstream.Tags[op.Tag].Image; slices.Contains(Images[latest].Children, image) {
+			// The tag cannot move to this index. The cache may fetch the index anyway, and its signature covers the image.
+			fetched = append(fetched, latest)
+			p.Tolerate(Refused, Unavailable)
+		}
+		for _, whole := range fetched {
 			for _, m := range upstream.closure(whole) {
 				after.Manifests[m] = true
 				if !r.Manifests[m] && !s.passed(s.lookups[op.Repo+"@"+m]) {

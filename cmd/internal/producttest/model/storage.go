@@ -131,14 +131,23 @@ func repairLayer(s *Site, p *Prediction, op Op) {
 	upload(s, p, op)
 	if s.isCache(op.From) { // a cache fetches a lost layer again
 		p.Allow(string(OK), string(Unavailable), string(NotFound), string(Refused))
+		p.Allow(Unrepaired(Unavailable), Unrepaired(NotFound), Unrepaired(Refused))
 		return
 	}
-	p.Expect(Repaired, string(NotFound))
+	if s.orphaned { // the cluster need not recognize the store, and then marks no layer as lost
+		p.Expect(Repaired)
+		p.Allow(string(NotFound), string(Unavailable), Unrepaired(Unavailable))
+	} else {
+		p.Expect(Repaired, string(NotFound))
+	}
 	p.Attempt = func() {
 		s.offerLayers(op.Repo, []string{op.Name})
 		s.garbage.untracked = append(s.garbage.untracked, op.Name) // the driver puts the lost file back
 	}
 }
+
+// Unrepaired returns the further value of repair-layer if the last read fails.
+func Unrepaired(outcome Outcome) string { return "after the push: " + string(outcome) }
 
 func (s *Site) touchAll(feature string) {
 	for repo, r := range s.Repos {
