@@ -65,13 +65,15 @@ func (c *Census) Lead(ctx context.Context) error {
 	var countedIndex uint64
 	var countedAt time.Time
 	for {
-		began, index, inUse := time.Now(), uint64(0), false
+		var index uint64
+		var inUse bool
 		err := c.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 			scanners, scannersErr := v.Scanners()
 			policies, err := v.HasPolicies()
 			index, inUse = v.Index(), len(scanners) > 0 || policies
 			return cmp.Or(scannersErr, err)
 		})
+		began := time.Now() // a stall of the read above must not lengthen the pause
 		switch {
 		case err != nil:
 		case !inUse:

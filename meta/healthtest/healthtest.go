@@ -92,12 +92,16 @@ func (l *Ledger) Break(t testing.TB, interval time.Duration, run func(context.Co
 	for range 30 {
 		j.After(10*time.Second, "")
 	}
-	for problem, fault := range map[string]*atomic.Bool{"the state is unreadable": &l.fails, "overdue": &l.hangs} {
+	inject := func(fault *atomic.Bool, problem string) {
+		t.Helper()
 		fault.Store(true)
 		j.After(interval+50*time.Second, problem)
 		fault.Store(false)
 		j.After(interval+50*time.Second, "")
 	}
+	inject(&l.fails, "the state is unreadable")
+	inject(&l.hangs, "overdue")
+	inject(&l.fails, "the state is unreadable") // after a hang, the job must return to its interval
 }
 
 // NewLedger returns a Ledger with the state of a new cluster.
