@@ -34,6 +34,9 @@ func TestDialLimitsRetransmissions(t *testing.T) {
 	}
 }
 
+// Some kernels allow only root to attach a filter to a TCP socket.
+//
+//test:check
 func TestDroppedPacketsOfAStreamAreDetected(t *testing.T) {
 	check := func(err error) {
 		t.Helper()
