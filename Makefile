@@ -17,12 +17,12 @@ export PONTOON_TEST_BIN := $(BIN)
 # Releases are built without cgo, and everything else shares their build cache. Only the race detector needs cgo.
 export CGO_ENABLED := 0
 
-# On a fresh machine, compiling takes half of the time. make test and make check therefore omit debug information, inline only
+# On a fresh machine, compiling takes half of the time. make demo, test and check therefore omit debug information, inline only
 # in packages where the tests spend their time, and do not optimize large libraries that are barely used.
 HOT   := std $(addsuffix /...,github.com/cockroachdb/pebble google.golang.org/protobuf golang.org/x/crypto golang.org/x/tools honnef.co)
 LARGE := $(addsuffix /...,k8s.io sigs.k8s.io helm.sh $(addprefix github.com/,envoyproxy cncf Azure gogo golangci versity aws/aws-sdk-go-v2/service))
 gcflags = $(foreach pattern,$(1),'-gcflags=$(pattern)=-dwarf=false -d=checkptr=0 $(2)')
-test check: export LEAN := $(call gcflags,all,-l) $(call gcflags,$(HOT)) $(call gcflags,$(LARGE),-N -l)
+demo test check: export LEAN := $(call gcflags,all,-l) $(call gcflags,$(HOT)) $(call gcflags,$(LARGE),-N -l)
 test check: export BRIEF := 1
 
 # STEPS runs targets, and prints their progress and duration.
@@ -62,7 +62,9 @@ help: ## list the targets
 build: ## build the static binary bin/pontoon
 	go build -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon ./cmd/pontoon
 
-demo: build ## run three nodes and a load balancer on 127.0.0.1:5000, with logins and sample projects (ONCE=1 exits automatically)
+demo: ## run three nodes and a load balancer on 127.0.0.1:5000, with logins and sample projects (ONCE=1 exits automatically)
+	@echo "Compiling, which takes a few minutes the first time."
+	@$(MAKE) build
 	@$(BIN)/pontoon demo --sample $(if $(ONCE),--once)
 
 release: ## build archives, Debian packages, the image, the chart, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
