@@ -213,21 +213,21 @@ func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Po
 // applyPolicy stores a new revision of the access policy, which takes effect with the next command. The result's count is
 // 1, or 0 if nothing changed.
 func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
-	next, err := t.access().Preview(t.rights, c)
+	next, err := t.tx.access().Preview(t.tx.rights, c)
 	for _, rule := range c.GetPolicy().GetRules() {
-		if c.GetRevision() == t.rules.Policy().GetRevision() {
+		if c.GetRevision() == t.tx.rules.Policy().GetRevision() {
 			err = cmp.Or(t.checkRoleVersion(metav1.Noun_NOUN_POLICY, rule.GetRole()), err)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	if proto.Equal(next, t.rules.Policy()) {
+	if proto.Equal(next, t.tx.rules.Policy()) {
 		return countResult(0, false), nil
 	}
-	t.emitRobotEvents(metav1.Action_ACTION_CREATE_ROBOT, next, t.rules.Policy())
-	t.emitRobotEvents(metav1.Action_ACTION_REMOVE_ROBOT, t.rules.Policy(), next)
-	t.recordDelegated(next)
+	t.emitRobotEvents(metav1.Action_ACTION_CREATE_ROBOT, next, t.tx.rules.Policy())
+	t.emitRobotEvents(metav1.Action_ACTION_REMOVE_ROBOT, t.tx.rules.Policy(), next)
+	t.tx.recordDelegated(next)
 	t.commitPolicy(next)
 	for _, name := range c.GetForgetRobots() {
 		t.purgeSubject(policy.KindRobot + name)
@@ -238,21 +238,21 @@ func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 
 // commitPolicy makes next, which still has the current revision number, the next revision.
 func (t accounts) commitPolicy(next *metav1.Policy) {
-	next.Revision, next.Applied = next.GetRevision()+1, t.stamp()
+	next.Revision, next.Applied = next.GetRevision()+1, t.tx.stamp()
 	t.storePolicy(next)
-	t.rules = t.rules.WithPolicy(next)
+	t.tx.rules = t.tx.rules.WithPolicy(next)
 }
 
 func (t accounts) emitPolicyEvent() {
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: fmt.Sprint(t.rules.Policy().GetRevision())})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: fmt.Sprint(t.tx.rules.Policy().GetRevision())})
 }
 
 // checkRoleVersion rejects a role that is newer than the cluster version, as a node of an older release would (META-7).
 func (t accounts) checkRoleVersion(noun metav1.Noun, role string) error {
-	if role != "pinner" || t.hasHistory() {
+	if role != "pinner" || t.tx.hasHistory() {
 		return nil
 	}
-	return invalid(noun, "role %s: %v", role, needsHistory(t.system))
+	return invalid(noun, "role %s: %v", role, needsHistory(t.tx.system))
 }
 
 // emitRobotEvents writes an event for each robot that is in the policy from but not in the policy other.
@@ -263,7 +263,7 @@ func (t accounts) emitRobotEvents(action metav1.Action, from, other *metav1.Poli
 	}
 	for _, robot := range from.GetRobots() {
 		if !inOther[robot.GetName()] {
-			t.event(&metav1.Event{Action: action, Subject: policy.KindRobot + robot.GetName()})
+			t.tx.event(&metav1.Event{Action: action, Subject: policy.KindRobot + robot.GetName()})
 		}
 	}
 }
@@ -271,16 +271,16 @@ func (t accounts) emitRobotEvents(action metav1.Action, from, other *metav1.Poli
 // storePolicy adds a revision to the history and deletes the oldest revisions that exceed its limits.
 func (t accounts) storePolicy(p *metav1.Policy) {
 	history := &metav1.PolicyHistory{Oldest: p.GetRevision()}
-	t.read(prefixKey(nil, rangePolicyHistory), history)
-	t.put(indexKey(nil, rangePolicy, p.GetRevision()), p)
+	t.tx.read(prefixKey(nil, rangePolicyHistory), history)
+	t.tx.put(indexKey(nil, rangePolicy, p.GetRevision()), p)
 	history.Newest = p.GetRevision()
 	history.Bytes += int64(proto.Size(p))
 	for history.Oldest < history.Newest && (history.Newest-history.Oldest >= policiesKept || history.Bytes > policyBytesKept) {
 		var oldest metav1.Policy
-		t.read(indexKey(nil, rangePolicy, history.Oldest), &oldest)
-		t.del(indexKey(nil, rangePolicy, history.Oldest))
+		t.tx.read(indexKey(nil, rangePolicy, history.Oldest), &oldest)
+		t.tx.del(indexKey(nil, rangePolicy, history.Oldest))
 		history.Bytes -= int64(proto.Size(&oldest))
 		history.Oldest++
 	}
-	t.put(prefixKey(nil, rangePolicyHistory), history)
+	t.tx.put(prefixKey(nil, rangePolicyHistory), history)
 }

@@ -127,7 +127,7 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	if err := CheckAccount(subject, given); err != nil {
 		return nil, err
 	}
-	old := t.account(subject)
+	old := t.tx.account(subject)
 	if err := checkAccountUnchanged(subject, old, c.GetSeen()); err != nil || SameAccount(old, given) {
 		return nil, err
 	}
@@ -136,8 +136,8 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		Id:      given.GetId(),
 		Groups:  given.GetGroups(),
 		Absent:  given.GetAbsent(),
-		Created: t.stamp(),
-		Changed: t.stamp(),
+		Created: t.tx.stamp(),
+		Changed: t.tx.stamp(),
 	}
 	switch {
 	case old == nil:
@@ -157,12 +157,12 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	if err := t.rename(subject, row); err != nil {
 		return nil, err
 	}
-	t.put(nameKey(nil, rangeAccount, subject), row)
+	t.tx.put(nameKey(nil, rangeAccount, subject), row)
 	action := metav1.Action_ACTION_CHANGE_ACCOUNT
 	if row.GetAbsent() {
 		action = metav1.Action_ACTION_SUSPEND_ACCOUNT
 	}
-	t.event(&metav1.Event{Action: action, Subject: subject})
+	t.tx.event(&metav1.Event{Action: action, Subject: subject})
 	return nil, nil
 }
 
@@ -189,13 +189,13 @@ func issuerMoved(old, next *metav1.Account) bool {
 // rename makes subject the only name of an external user. It deletes an account under a former name, with its tokens. It
 // fails if the former name is disabled, so that a user cannot escape that by changing names.
 func (t accounts) rename(subject string, row *metav1.Account) error {
-	if former, _ := t.access().Holder(row); former != "" && former != subject { // the error is kept in rows.err
-		if t.access().IsDisabled(former) {
+	if former, _ := t.tx.access().Holder(row); former != "" && former != subject { // the error is kept in rows.err
+		if t.tx.access().IsDisabled(former) {
 			return unauthenticated("%s is disabled, and %s is the same person", former, subject)
 		}
 		t.dropAccount(former)
 	}
-	t.putEmpty(addName(externalIDKey(row), subject))
+	t.tx.putEmpty(addName(externalIDKey(row), subject))
 	return nil
 }
 
@@ -205,7 +205,7 @@ func (a Access) IsDisabled(subject string) bool {
 }
 
 func (t accounts) forgetAccount(c *metav1.ForgetAccount) (*metav1.Result, error) {
-	row := t.account(c.GetSubject())
+	row := t.tx.account(c.GetSubject())
 	if row == nil {
 		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has not logged in by LDAP or OIDC", clip(c.GetSubject()))
 	}
@@ -221,10 +221,10 @@ func (t accounts) forgetAccount(c *metav1.ForgetAccount) (*metav1.Result, error)
 func (t accounts) dropAccount(subject string) {
 	for _, s := range t.secretsOf(subject) {
 		if s.GetSource() != "" {
-			t.del(secretKey(nil, subject, s.ID))
+			t.tx.del(secretKey(nil, subject, s.ID))
 		}
 	}
-	t.del(addName(externalIDKey(t.account(subject)), subject))
-	t.del(nameKey(nil, rangeAccount, subject))
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_FORGET_ACCOUNT, Subject: subject})
+	t.tx.del(addName(externalIDKey(t.tx.account(subject)), subject))
+	t.tx.del(nameKey(nil, rangeAccount, subject))
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_FORGET_ACCOUNT, Subject: subject})
 }

@@ -37,7 +37,7 @@ func (t accounts) swapFailedBinds(c *metav1.SwapFailedBinds) (*metav1.Result, er
 	if len(c.GetEntry()) != sha256.Size || proto.Size(c.GetNext()) > maxFailedBindsSize {
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "failed binds: expected a SHA-256 and a row of at most %d bytes", maxFailedBindsSize)
 	}
-	row, err := t.access().FailedBinds([sha256.Size]byte(c.GetEntry()))
+	row, err := t.tx.access().FailedBinds([sha256.Size]byte(c.GetEntry()))
 	if err != nil {
 		return nil, err
 	}
@@ -46,9 +46,9 @@ func (t accounts) swapFailedBinds(c *metav1.SwapFailedBinds) (*metav1.Result, er
 	}
 	key := failedBindsKey(c.GetEntry())
 	if c.GetNext() == nil {
-		t.del(key)
+		t.tx.del(key)
 	} else {
-		t.put(key, c.GetNext())
+		t.tx.put(key, c.GetNext())
 	}
 	t.sweepFailedBinds(key)
 	return nil, nil
@@ -58,14 +58,14 @@ func (t accounts) swapFailedBinds(c *metav1.SwapFailedBinds) (*metav1.Result, er
 func (t accounts) sweepFailedBinds(after []byte) {
 	var expired [][]byte
 	checked := 0
-	t.scan(prefixKey(nil, rangeFailedBinds), after, func(k, value []byte) bool {
-		if row := (&metav1.FailedBinds{}); t.decode(k, value, row) && row.GetExpires() <= t.wall {
+	t.tx.scan(prefixKey(nil, rangeFailedBinds), after, func(k, value []byte) bool {
+		if row := (&metav1.FailedBinds{}); t.tx.decode(k, value, row) && row.GetExpires() <= t.tx.wall {
 			expired = append(expired, bytes.Clone(k))
 		}
 		checked++
 		return checked < failedBindsSwept
 	})
 	for _, key := range expired {
-		t.del(key)
+		t.tx.del(key)
 	}
 }

@@ -47,13 +47,13 @@ func identityOf(a *metav1.Actor) policy.Identity {
 // authorize checks the actor's permission for a command. It runs before any check that could reveal what exists (META-8).
 func (t accounts) authorize(cmd boundCommand) (err error) {
 	var id policy.Identity
-	if t.system.GetVersion() >= versionOfAccess { // below this version, nodes that ignore subjects apply the same log
-		id = identityOf(t.env.GetActor())
+	if t.tx.system.GetVersion() >= versionOfAccess { // below this version, nodes that ignore subjects apply the same log
+		id = identityOf(t.tx.env.GetActor())
 	}
-	if t.rights, err = t.access().Rights(id); err != nil || id.Subject == "" {
+	if t.tx.rights, err = t.tx.access().Rights(id); err != nil || id.Subject == "" {
 		return err
 	}
-	return fromPolicyError(t.rights, cmd.authorize(t, cmd.body))
+	return fromPolicyError(t.tx.rights, cmd.authorize(t, cmd.body))
 }
 
 // nodesOnly is the permission of a command that no client may send.
@@ -102,7 +102,7 @@ func mayCopy[M copyMessage](t accounts, c M) error {
 
 // deleteVerb returns the permission that a deletion needs. Only an admin may bypass the trash.
 func (t accounts) deleteVerb(permanent bool) policy.Verb {
-	if permanent && t.hasHistory() {
+	if permanent && t.tx.hasHistory() {
 		return policy.Administer
 	}
 	return policy.Delete
@@ -112,10 +112,10 @@ func (t accounts) deleteVerb(permanent bool) policy.Verb {
 // of their subject.
 func (t accounts) may(verb policy.Verb, repository string, tags ...string) error {
 	access := policy.Access{Repository: repository, Verb: verb}
-	err := t.rights.Judge(access, "")
+	err := t.tx.rights.Judge(access, "")
 	for _, tag := range tags {
 		if err == nil && SubjectOfTag(tag) == "" {
-			err = t.rights.Judge(access, tag)
+			err = t.tx.rights.Judge(access, tag)
 		}
 	}
 	return err
@@ -123,20 +123,20 @@ func (t accounts) may(verb policy.Verb, repository string, tags ...string) error
 
 // mayManage requires an admin of all the patterns. Its error is the same whether or not the subject exists.
 func (t accounts) mayManage(subject string, patterns []string) error {
-	if t.rights.Allows(policy.Administer, patterns...) {
+	if t.tx.rights.Allows(policy.Administer, patterns...) {
 		return nil
 	}
-	return &policy.DeniedError{Message: t.rights.Subject() + " may not manage " + clip(subject) +
+	return &policy.DeniedError{Message: t.tx.rights.Subject() + " may not manage " + clip(subject) +
 		": that requires an admin of **, or for a robot an admin of both its original and its current permissions"}
 }
 
 // isInteractiveLogin reports whether the actor is the given user and logged in with a password or with a session obtained
 // directly from an OIDC issuer. Only such logins may create tokens: a token that could create tokens would never expire.
 func (t accounts) isInteractiveLogin(subject string) bool {
-	actor := t.env.GetActor()
+	actor := t.tx.env.GetActor()
 	method, fromIssuer := actor.GetMethod(), actor.GetSession() != "" && actor.GetSecret() == ""
 	interactive := method == "htpasswd" || method == policy.SourceLDAP || (method == policy.MethodOIDC && fromIssuer)
-	return t.rights.Subject() == subject && interactive
+	return t.tx.rights.Subject() == subject && interactive
 }
 
 // mayIssue authorizes a new secret. An admin may not create a user's token, which would let the admin act under the
@@ -144,7 +144,7 @@ func (t accounts) isInteractiveLogin(subject string) bool {
 func (t accounts) mayIssue(c *metav1.IssueSecret) error {
 	subject := c.GetSubject()
 	if !strings.HasPrefix(subject, policy.KindUser) {
-		return t.mayManage(subject, t.rules.Reach(subject))
+		return t.mayManage(subject, t.tx.rules.Reach(subject))
 	}
 	if t.isInteractiveLogin(subject) {
 		return nil
@@ -157,13 +157,13 @@ func (t accounts) mayIssue(c *metav1.IssueSecret) error {
 // mayRevoke authorizes a revocation. Any secret may revoke itself. OIDC users have no password, so they may revoke their
 // other tokens with the token of their login.
 func (t accounts) mayRevoke(c *metav1.RevokeSecret) error {
-	actor := t.env.GetActor()
+	actor := t.tx.env.GetActor()
 	ownSecret := c.GetId() != "" && c.GetId() == actor.GetSecret()
 	selfService := ownSecret || actor.GetMethod() == policy.MethodOIDC
-	if (selfService && t.rights.Subject() == c.GetSubject()) || t.isInteractiveLogin(c.GetSubject()) {
+	if (selfService && t.tx.rights.Subject() == c.GetSubject()) || t.isInteractiveLogin(c.GetSubject()) {
 		return nil
 	}
-	return t.mayManage(c.GetSubject(), t.rules.Owner(c.GetSubject()))
+	return t.mayManage(c.GetSubject(), t.tx.rules.Owner(c.GetSubject()))
 }
 
 // mayDisable lets the owners of a robot disable it, whatever others have granted it. Enabling it requires an admin of
@@ -171,11 +171,11 @@ func (t accounts) mayRevoke(c *metav1.RevokeSecret) error {
 func (t accounts) mayDisable(c *metav1.DisableSubject) error {
 	subject, row := c.GetSubject(), &metav1.Disabled{}
 	if c.GetDisabled() {
-		return t.mayManage(subject, t.rules.Owner(subject))
+		return t.mayManage(subject, t.tx.rules.Owner(subject))
 	}
-	err := t.mayManage(subject, t.rules.Reach(subject))
-	if err == nil && t.read(nameKey(nil, rangeDisabled, subject), row) &&
-		row.GetFromAbove() && !t.rights.Allows(policy.Administer, policy.Everything) {
+	err := t.mayManage(subject, t.tx.rules.Reach(subject))
+	if err == nil && t.tx.read(nameKey(nil, rangeDisabled, subject), row) &&
+		row.GetFromAbove() && !t.tx.rights.Allows(policy.Administer, policy.Everything) {
 		return &policy.DeniedError{Message: subject + " was disabled by an admin of **, and only an admin of ** can enable it"}
 	}
 	return err

@@ -42,11 +42,11 @@ func (r *rows) withRevocation(s SecretItem) *metav1.Secret {
 
 // retire records that a robot's secret cannot be issued again, and its revocation if it has one.
 func (t accounts) retire(s SecretItem) {
-	if t.system.GetVersion() < versionOfRevocations || !strings.HasPrefix(s.Subject, policy.KindRobot) {
+	if t.tx.system.GetVersion() < versionOfRevocations || !strings.HasPrefix(s.Subject, policy.KindRobot) {
 		return
 	}
-	if t.retiredSecret(s.ID).GetRevoked() == nil {
-		t.put(nameKey(nil, rangeRetiredSecret, s.ID), &metav1.Secret{Revoked: s.GetRevoked()})
+	if t.tx.retiredSecret(s.ID).GetRevoked() == nil {
+		t.tx.put(nameKey(nil, rangeRetiredSecret, s.ID), &metav1.Secret{Revoked: s.GetRevoked()})
 	}
 }
 
@@ -54,7 +54,7 @@ func (t accounts) retire(s SecretItem) {
 func (t accounts) endedOrRotatedSecrets() []SecretItem {
 	var secrets []SecretItem
 	newest := map[string]uint64{}
-	_ = t.access().EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
+	_ = t.tx.access().EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
 		if strings.HasPrefix(s.Subject, policy.KindRobot) {
 			secrets = append(secrets, s)
 			newest[s.Subject] = max(newest[s.Subject], s.GetCreated().GetIndex())
@@ -62,7 +62,7 @@ func (t accounts) endedOrRotatedSecrets() []SecretItem {
 		return true
 	})
 	return slices.DeleteFunc(secrets, func(s SecretItem) bool {
-		return !s.Ended(t.wall) && s.GetCreated().GetIndex() == newest[s.Subject]
+		return !s.Ended(t.tx.wall) && s.GetCreated().GetIndex() == newest[s.Subject]
 	})
 }
 
@@ -71,13 +71,13 @@ func (t accounts) endedOrRotatedSecrets() []SecretItem {
 func (t accounts) retireEarlierSecrets() {
 	ended := t.endedOrRotatedSecrets()
 	action, err := encoding.Marshal(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET})
-	t.fail(err)
-	t.scan(prefixKey(nil, rangeEvent), nil, func(k, value []byte) bool {
+	t.tx.fail(err)
+	t.tx.scan(prefixKey(nil, rangeEvent), nil, func(k, value []byte) bool {
 		if !bytes.Contains(value, action) { // saves decoding nearly all events
 			return true
 		}
 		e := &metav1.Event{}
-		if t.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET &&
+		if t.tx.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET &&
 			strings.HasPrefix(e.GetSubject(), policy.KindRobot) {
 			revoked := &metav1.Stamp{ClusterTime: e.GetClusterTime(), WallTime: e.GetWallTime(), Actor: e.GetActor()}
 			ended = append(ended, SecretItem{e.GetSubject(), e.GetSecret(), &metav1.Secret{Revoked: revoked}})

@@ -144,11 +144,11 @@ func addressDenied(id policy.Identity) error {
 }
 
 // accounts implements authorization and the commands for the access policy, subjects and secrets.
-type accounts struct{ *change }
+type accounts struct{ tx *change }
 
 // secretsOf returns the secrets of a subject, oldest first.
 func (t accounts) secretsOf(subject string) (out []SecretItem) {
-	_ = t.access().EachSecret(subject, func(s SecretItem) bool { out = append(out, s); return true }) // the error is kept in rows.err
+	_ = t.tx.access().EachSecret(subject, func(s SecretItem) bool { out = append(out, s); return true }) // the error is kept in rows.err
 	slices.SortStableFunc(out, func(a, b SecretItem) int { return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex()) })
 	return out
 }
@@ -159,8 +159,8 @@ func (t accounts) checkSubject(subject string) error {
 	if err := policy.CheckSubject(subject); err != nil {
 		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
-	if strings.HasPrefix(subject, policy.KindRobot) && t.rules.Robot(subject) == nil {
-		if err := t.access().Projects(); err != nil && strings.Contains(subject, "/") { // as a node of an older release would (META-7)
+	if strings.HasPrefix(subject, policy.KindRobot) && t.tx.rules.Robot(subject) == nil {
+		if err := t.tx.access().Projects(); err != nil && strings.Contains(subject, "/") { // as a node of an older release would (META-7)
 			return invalid(metav1.Noun_NOUN_SECRET, "%s: %v", subject, err)
 		}
 		return unknown(metav1.Noun_NOUN_SECRET, "%s: not found", subject)
@@ -171,7 +171,7 @@ func (t accounts) checkSubject(subject string) error {
 // checkEnabled rejects a disabled user and a retired robot. A disabled robot passes, so that it can get a new secret
 // before it is enabled.
 func (t accounts) checkEnabled(subject string) error {
-	if robot := t.rules.Robot(subject); robot.GetRetired() || (robot == nil && t.has(nameKey(nil, rangeDisabled, subject))) {
+	if robot := t.tx.rules.Robot(subject); robot.GetRetired() || (robot == nil && t.tx.has(nameKey(nil, rangeDisabled, subject))) {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET, "%s: is disabled", subject)
 	}
 	return nil
@@ -201,9 +201,9 @@ func (t accounts) issueSecret(c *metav1.IssueSecret) (*metav1.Result, error) {
 		Source:      s.GetSource(),
 	}
 	if t.isInteractiveLogin(c.GetSubject()) {
-		row.Source = t.env.GetActor().GetSource()
+		row.Source = t.tx.env.GetActor().GetSource()
 	}
-	if row.GetSource() != "" && t.account(c.GetSubject()).GetSource() != row.GetSource() {
+	if row.GetSource() != "" && t.tx.account(c.GetSubject()).GetSource() != row.GetSource() {
 		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no account of %s", clip(c.GetSubject()), clip(row.GetSource()))
 	}
 	return t.storeSecret(c, row)
@@ -222,14 +222,14 @@ func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.
 		return nil, err
 	}
 	id := SecretID([sha256.Size]byte(s.GetSha256()))
-	if t.has(secretKey(nil, subject, id)) {
+	if t.tx.has(secretKey(nil, subject, id)) {
 		return nil, conflict(metav1.Noun_NOUN_SECRET, "secret %s: was issued before", id)
 	}
-	if t.access().SecretRetired(id) {
+	if t.tx.access().SecretRetired(id) {
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "secret: was revoked or has expired, and cannot be used again: supply a new secret")
 	}
 	others := slices.DeleteFunc(t.secretsOf(subject), SecretItem.Password)
-	if err := t.checkNoNewerSecret(others, c.Newest); err != nil {
+	if err := t.tx.checkNoNewerSecret(others, c.Newest); err != nil {
 		return nil, err
 	}
 	for _, other := range others {
@@ -237,14 +237,14 @@ func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.
 			t.revoke(other)
 		} else if until := c.GetOthersExpire(); until > 0 && !other.Ended(until) {
 			other.Expires = until
-			t.put(secretKey(nil, subject, other.ID), other.Secret)
+			t.tx.put(secretKey(nil, subject, other.ID), other.Secret)
 		}
 		if c.GetOthersExpire() > 0 {
 			t.retire(other)
 		}
 	}
 	if len(others) >= MaxSecrets {
-		i := slices.IndexFunc(others, func(s SecretItem) bool { return s.Ended(t.wall) })
+		i := slices.IndexFunc(others, func(s SecretItem) bool { return s.Ended(t.tx.wall) })
 		if i < 0 && s.GetTraded() { // otherwise the user would have to log in to free a slot for logging in
 			i = slices.IndexFunc(others, SecretItem.GetTraded)
 		}
@@ -253,12 +253,12 @@ func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.
 		}
 		t.dropSecret(others[i])
 	}
-	s.Created = t.stamp()
-	t.put(secretKey(nil, subject, id), s)
+	s.Created = t.tx.stamp()
+	t.tx.put(secretKey(nil, subject, id), s)
 	if _, _, ok := policy.ProjectRobot(subject); ok {
-		t.put(nameKey(nil, rangeProjectSecret, id), &metav1.SecretName{Subject: subject})
+		t.tx.put(nameKey(nil, rangeProjectSecret, id), &metav1.SecretName{Subject: subject})
 	}
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_ISSUE_SECRET, Subject: subject, Secret: id})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_ISSUE_SECRET, Subject: subject, Secret: id})
 	return nil, nil
 }
 
@@ -284,13 +284,13 @@ func (t accounts) revoke(secrets ...SecretItem) (n int64) {
 		case s.GetRevoked() != nil:
 			continue
 		case s.Password():
-			t.del(key)
+			t.tx.del(key)
 		default:
-			s.Revoked = t.stamp()
-			t.put(key, s.Secret)
+			s.Revoked = t.tx.stamp()
+			t.tx.put(key, s.Secret)
 			t.retire(s)
 		}
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET, Subject: s.Subject, Secret: s.ID})
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET, Subject: s.Subject, Secret: s.ID})
 		n++
 	}
 	return n
@@ -301,19 +301,19 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 	if err := t.checkSubject(subject); err != nil {
 		return nil, err
 	}
-	row, byGlobalAdmin := &metav1.Disabled{}, t.rights.Allows(policy.Administer, policy.Everything)
-	disabled := t.read(nameKey(nil, rangeDisabled, subject), row)
+	row, byGlobalAdmin := &metav1.Disabled{}, t.tx.rights.Allows(policy.Administer, policy.Everything)
+	disabled := t.tx.read(nameKey(nil, rangeDisabled, subject), row)
 	if disabled == c.GetDisabled() && (!disabled || !byGlobalAdmin || row.GetFromAbove()) {
 		return nil, nil
 	}
 	if !c.GetDisabled() {
-		t.del(nameKey(nil, rangeDisabled, subject))
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_ENABLE_SUBJECT, Subject: subject})
+		t.tx.del(nameKey(nil, rangeDisabled, subject))
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_ENABLE_SUBJECT, Subject: subject})
 		return nil, nil
 	}
-	t.put(nameKey(nil, rangeDisabled, subject), &metav1.Disabled{Since: t.stamp(), FromAbove: byGlobalAdmin})
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_DISABLE_SUBJECT, Subject: subject})
-	if t.rules.Robot(subject) == nil {
+	t.tx.put(nameKey(nil, rangeDisabled, subject), &metav1.Disabled{Since: t.tx.stamp(), FromAbove: byGlobalAdmin})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_DISABLE_SUBJECT, Subject: subject})
+	if t.tx.rules.Robot(subject) == nil {
 		t.revoke(t.secretsOf(subject)...)
 		sessions(t).endAll(subject)
 	}
@@ -328,28 +328,28 @@ func (t accounts) purgeSubject(subject string) {
 	for _, s := range t.secretsOf(subject) {
 		t.dropSecret(s)
 	}
-	t.del(nameKey(nil, rangeDisabled, subject))
-	t.leaveProjects(subject)
+	t.tx.del(nameKey(nil, rangeDisabled, subject))
+	t.tx.leaveProjects(subject)
 }
 
 func (t accounts) dropSecret(s SecretItem) {
-	if s.Ended(t.wall) {
+	if s.Ended(t.tx.wall) {
 		t.retire(s)
 	}
-	t.del(secretKey(nil, s.Subject, s.ID))
+	t.tx.del(secretKey(nil, s.Subject, s.ID))
 	if _, _, ok := policy.ProjectRobot(s.Subject); ok {
-		t.del(nameKey(nil, rangeProjectSecret, s.ID))
+		t.tx.del(nameKey(nil, rangeProjectSecret, s.ID))
 	}
 }
 
 func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
-	subject, node := c.GetSubject(), t.env.GetNodeId()
+	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
 	err := cmp.Or(t.checkSubject(subject), t.checkEnabled(subject), checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId()))
 	if err != nil {
 		return nil, err
 	}
-	row := &metav1.Secret{Created: t.stamp(), LastUsed: t.wall}
-	if !t.read(secretKey(nil, subject, c.GetId()), row) {
+	row := &metav1.Secret{Created: t.tx.stamp(), LastUsed: t.tx.wall}
+	if !t.tx.read(secretKey(nil, subject, c.GetId()), row) {
 		lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() })
 		if len(lines) >= maxPasswordLines {
 			t.revoke(lines[0])
@@ -357,7 +357,7 @@ func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 	}
 	if !slices.Contains(row.Nodes, node) {
 		row.Nodes = append(row.Nodes[max(len(row.Nodes)+1-maxPasswordLines, 0):], node)
-		t.put(secretKey(nil, subject, c.GetId()), row)
+		t.tx.put(secretKey(nil, subject, c.GetId()), row)
 	}
 	return nil, nil
 }
@@ -367,12 +367,12 @@ func (t accounts) noteUses(c *metav1.NoteUses) (*metav1.Result, error) {
 		return nil, err
 	}
 	for _, s := range c.GetSecrets() {
-		if row := (&metav1.Secret{}); t.read(secretKey(nil, s.GetSubject(), s.GetId()), row) {
-			row.LastUsed = t.wall
-			t.put(secretKey(nil, s.GetSubject(), s.GetId()), row)
-		} else if account := t.account(s.GetSubject()); account != nil && s.GetId() == "" {
-			account.LastUsed = t.wall
-			t.put(nameKey(nil, rangeAccount, s.GetSubject()), account)
+		if row := (&metav1.Secret{}); t.tx.read(secretKey(nil, s.GetSubject(), s.GetId()), row) {
+			row.LastUsed = t.tx.wall
+			t.tx.put(secretKey(nil, s.GetSubject(), s.GetId()), row)
+		} else if account := t.tx.account(s.GetSubject()); account != nil && s.GetId() == "" {
+			account.LastUsed = t.tx.wall
+			t.tx.put(nameKey(nil, rangeAccount, s.GetSubject()), account)
 		}
 	}
 	return nil, nil

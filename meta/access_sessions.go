@@ -43,7 +43,7 @@ const (
 )
 
 // sessions implements the commands for console sessions.
-type sessions struct{ *change }
+type sessions struct{ tx *change }
 
 type sessionItem struct {
 	subject, id string
@@ -80,25 +80,25 @@ func (a Access) checkSession(id policy.Identity) error {
 
 // mayOpen lets only users open a session, and not from within another session, which could then be extended forever.
 func (t sessions) mayOpen() error {
-	if !strings.HasPrefix(t.rights.Subject(), policy.KindUser) || t.env.GetActor().GetSession() != "" {
+	if !strings.HasPrefix(t.tx.rights.Subject(), policy.KindUser) || t.tx.env.GetActor().GetSession() != "" {
 		return &policy.DeniedError{Message: "only a user can open a session, with a password, a personal access token or single sign-on"}
 	}
 	return nil
 }
 
 func (t sessions) open(c *metav1.OpenSession) (*metav1.Result, error) {
-	actor, given := t.env.GetActor(), c.GetSession()
+	actor, given := t.tx.env.GetActor(), c.GetSession()
 	switch {
 	case actor.GetSubject() == "" || len(given.GetSha256()) != sha256.Size:
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "session: expected a user as the actor, and a SHA-256")
-	case given.GetExpires() <= t.wall:
+	case given.GetExpires() <= t.tx.wall:
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "session: has expired by the leader's clock: compare the clocks of the nodes")
 	}
 	s := sessionItem{actor.GetSubject(), SecretID([sha256.Size]byte(given.GetSha256())), &metav1.Session{
-		Sha256: given.GetSha256(), Expires: given.GetExpires(), TokensUntil: given.GetTokensUntil(), Created: t.stamp(),
+		Sha256: given.GetSha256(), Expires: given.GetExpires(), TokensUntil: given.GetTokensUntil(), Created: t.tx.stamp(),
 		Method: actor.GetMethod(), Source: actor.GetSource(), Secret: actor.GetSecret(), Issued: actor.GetIssued(),
 	}}
-	if t.has(sessionKey(nil, s.subject, s.id)) {
+	if t.tx.has(sessionKey(nil, s.subject, s.id)) {
 		return nil, conflict(metav1.Noun_NOUN_SECRET, "session %s: was opened before", s.id)
 	}
 	t.sweep()
@@ -107,17 +107,17 @@ func (t sessions) open(c *metav1.OpenSession) (*metav1.Result, error) {
 		// password.
 		t.drop(others[max(0, slices.IndexFunc(others, func(o sessionItem) bool { return o.GetSecret() == s.GetSecret() }))])
 	}
-	t.put(sessionKey(nil, s.subject, s.id), s.Session)
-	t.putEmpty(s.expiryKey())
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_OPEN_SESSION, Subject: "session", Secret: s.id})
+	t.tx.put(sessionKey(nil, s.subject, s.id), s.Session)
+	t.tx.putEmpty(s.expiryKey())
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_OPEN_SESSION, Subject: "session", Secret: s.id})
 	return nil, nil
 }
 
 // end deletes a session. It succeeds if the session no longer exists.
 func (t sessions) end(c *metav1.EndSession) (*metav1.Result, error) {
-	if s := (sessionItem{c.GetSubject(), c.GetId(), &metav1.Session{}}); t.read(sessionKey(nil, s.subject, s.id), s.Session) {
+	if s := (sessionItem{c.GetSubject(), c.GetId(), &metav1.Session{}}); t.tx.read(sessionKey(nil, s.subject, s.id), s.Session) {
 		t.drop(s)
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_SESSION, Subject: "session", Secret: s.id})
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_END_SESSION, Subject: "session", Secret: s.id})
 	}
 	return nil, nil
 }
@@ -132,28 +132,28 @@ func (t sessions) endAll(subject string) {
 // list returns the sessions of a subject, oldest first.
 func (t sessions) list(subject string) (out []sessionItem) {
 	prefix := nameKey(nil, rangeSession, subject)
-	t.scan(prefix, nil, func(k, value []byte) bool {
+	t.tx.scan(prefix, nil, func(k, value []byte) bool {
 		id, _ := cutName(k[len(prefix):])
 		out = append(out, sessionItem{subject, id, &metav1.Session{}})
-		return t.decode(k, value, out[len(out)-1].Session)
+		return t.tx.decode(k, value, out[len(out)-1].Session)
 	})
 	slices.SortStableFunc(out, func(a, b sessionItem) int { return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex()) })
 	return out
 }
 
 func (t sessions) drop(s sessionItem) {
-	t.del(sessionKey(nil, s.subject, s.id))
-	t.del(s.expiryKey())
+	t.tx.del(sessionKey(nil, s.subject, s.id))
+	t.tx.del(s.expiryKey())
 }
 
 func (t sessions) sweep() {
-	expired := indexKey(nil, rangeSessionExpiry, uint64(t.wall))
+	expired := indexKey(nil, rangeSessionExpiry, uint64(t.tx.wall))
 	for range sessionsSwept {
-		key := t.first(prefixKey(nil, rangeSessionExpiry), expired)
+		key := t.tx.first(prefixKey(nil, rangeSessionExpiry), expired)
 		if key == nil {
 			return
 		}
-		t.del(append(prefixKey(nil, rangeSession), key[len(expired):]...))
-		t.del(key)
+		t.tx.del(append(prefixKey(nil, rangeSession), key[len(expired):]...))
+		t.tx.del(key)
 	}
 }

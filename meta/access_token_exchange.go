@@ -43,11 +43,11 @@ func (t accounts) tradeToken(c *metav1.TradeToken) (_ *metav1.Result, err error)
 	switch {
 	case len(c.GetTokenSha256()) != sha256.Size || s.GetExpires() == 0:
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "token exchange: expected the SHA-256 of a token, and a secret that expires")
-	case trade.GetUntil() <= t.wall:
+	case trade.GetUntil() <= t.tx.wall:
 		return nil, unauthenticated("the ID token has expired by the leader's clock")
-	case t.has(exchangeKey(c)):
+	case t.tx.has(exchangeKey(c)):
 		return nil, unauthenticated("this ID token was already exchanged: use the secret from that exchange, or get a new token")
-	case t.access().IsDisabled(subject):
+	case t.tx.access().IsDisabled(subject):
 		return nil, unauthenticated("%s is disabled", subject)
 	}
 	row := &metav1.Secret{Sha256: s.GetSha256(), Description: s.GetDescription(), Expires: s.GetExpires(), Traded: true}
@@ -62,30 +62,30 @@ func (t accounts) tradeToken(c *metav1.TradeToken) (_ *metav1.Result, err error)
 		return nil, err
 	}
 	t.sweepExchanges()
-	t.put(exchangeKey(c), trade)
+	t.tx.put(exchangeKey(c), trade)
 	return nil, nil
 }
 
 func (t accounts) startJob(subject string, row *metav1.Secret) (*metav1.SecretName, error) {
-	if t.rules.Trust(subject, row.GetTrust()) == nil {
+	if t.tx.rules.Trust(subject, row.GetTrust()) == nil {
 		return nil, unauthenticated("no mapping of %s matches this ID token", subject)
 	}
 	id := SecretID([sha256.Size]byte(row.GetSha256()))
-	row.Created = t.stamp()
-	t.put(jobKey(nil, subject, id), row)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_ISSUE_SECRET, Subject: subject + " for " + row.GetDescription(), Secret: id})
+	row.Created = t.tx.stamp()
+	t.tx.put(jobKey(nil, subject, id), row)
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_ISSUE_SECRET, Subject: subject + " for " + row.GetDescription(), Secret: id})
 	return &metav1.SecretName{Subject: subject, Id: id}, nil
 }
 
 func (t accounts) sweepExchanges() {
 	for range exchangesSwept {
-		key, row := t.first(prefixKey(nil, rangeTokenExchange), prefixKey(nil, rangeTokenExchange+1)), &metav1.Trade{}
-		if key == nil || !t.read(key, row) || row.GetUntil() > t.wall {
+		key, row := t.tx.first(prefixKey(nil, rangeTokenExchange), prefixKey(nil, rangeTokenExchange+1)), &metav1.Trade{}
+		if key == nil || !t.tx.read(key, row) || row.GetUntil() > t.tx.wall {
 			return
 		}
-		t.del(key)
+		t.tx.del(key)
 		if job := row.GetJob(); job != nil {
-			t.del(jobKey(nil, job.GetSubject(), job.GetId()))
+			t.tx.del(jobKey(nil, job.GetSubject(), job.GetId()))
 		}
 	}
 }
@@ -95,18 +95,18 @@ func (t accounts) sweepExchanges() {
 func (t accounts) revokeJobs(subject, id string) int64 {
 	var ids []string
 	if id == "" {
-		_ = t.access().eachSecret(rangeJob, subject, func(s SecretItem) bool { // the error is kept in rows.err
+		_ = t.tx.access().eachSecret(rangeJob, subject, func(s SecretItem) bool { // the error is kept in rows.err
 			ids = append(ids, s.ID)
 			return true
 		})
-	} else if t.has(jobKey(nil, subject, id)) {
+	} else if t.tx.has(jobKey(nil, subject, id)) {
 		ids = []string{id}
 	}
 	for _, id := range ids {
-		t.del(jobKey(nil, subject, id))
+		t.tx.del(jobKey(nil, subject, id))
 	}
 	if len(ids) > 0 {
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET, Subject: subject, Secret: cmp.Or(id, "jobs")})
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET, Subject: subject, Secret: cmp.Or(id, "jobs")})
 	}
 	return int64(len(ids))
 }

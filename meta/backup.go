@@ -40,7 +40,7 @@ var backupFeature = feature{
 const maxBackups = 10_000
 
 // backups implements the commands for backups.
-type backups struct{ *change }
+type backups struct{ tx *change }
 
 func (r *rows) backup(id string) *metav1.Backup {
 	row := &metav1.Backup{}
@@ -89,14 +89,14 @@ func (t backups) openBackup(c *metav1.OpenBackup) (*metav1.Result, error) {
 	if err := checkName(metav1.Noun_NOUN_BACKUP, "backup location", c.GetPlace()); err != nil {
 		return nil, err
 	}
-	if t.backup(c.GetId()) != nil {
+	if t.tx.backup(c.GetId()) != nil {
 		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: the id was used before", c.GetId())
 	}
-	if all, _ := t.backups(); len(all) >= maxBackups {
+	if all, _ := t.tx.backups(); len(all) >= maxBackups {
 		return nil, tooLarge(metav1.Noun_NOUN_BACKUP, "backups: %d exist, and at most %d are kept; delete some first", len(all), maxBackups)
 	}
 	t.putBackup(c.GetId(), &metav1.Backup{
-		State: metav1.BackupState_BACKUP_STATE_OPEN, Opened: t.stamp(), Place: c.GetPlace(), Hold: c.GetHold(),
+		State: metav1.BackupState_BACKUP_STATE_OPEN, Opened: t.tx.stamp(), Place: c.GetPlace(), Hold: c.GetHold(),
 	}, metav1.Action_ACTION_OPEN_BACKUP)
 	return nil, nil
 }
@@ -110,9 +110,9 @@ func (t backups) completeBackup(c *metav1.CompleteBackup) (*metav1.Result, error
 	if row.GetState() != metav1.BackupState_BACKUP_STATE_OPEN {
 		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: is no longer open", c.GetId())
 	}
-	if i := c.GetIndex(); i < row.GetOpened().GetIndex() || i > t.index {
+	if i := c.GetIndex(); i < row.GetOpened().GetIndex() || i > t.tx.index {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup %s: got a view of index %d, expected one from %d, where it was opened, to %d",
-			c.GetId(), i, row.GetOpened().GetIndex(), t.index)
+			c.GetId(), i, row.GetOpened().GetIndex(), t.tx.index)
 	}
 	if n := len(c.GetName()); n == 0 || n > maxKey {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup %s: name: got %d bytes, expected 1 to %d", c.GetId(), n, maxKey)
@@ -121,7 +121,7 @@ func (t backups) completeBackup(c *metav1.CompleteBackup) (*metav1.Result, error
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup %s: got a sum of %d bytes and size %d, expected %d and at least 0",
 			c.GetId(), n, c.GetSize(), sha256.Size)
 	}
-	row.State, row.Completed = metav1.BackupState_BACKUP_STATE_COMPLETE, t.stamp()
+	row.State, row.Completed = metav1.BackupState_BACKUP_STATE_COMPLETE, t.tx.stamp()
 	row.Index, row.Term, row.ClusterTime, row.WallTime = c.GetIndex(), c.GetTerm(), c.GetClusterTime(), c.GetWallTime()
 	row.Name, row.Size, row.Sha256 = c.GetName(), c.GetSize(), c.GetSha256()
 	t.putBackup(c.GetId(), row, metav1.Action_ACTION_COMPLETE_BACKUP)
@@ -141,7 +141,7 @@ func (t backups) retireBackup(c *metav1.RetireBackup) (*metav1.Result, error) {
 		return nil, Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP,
 			"backup %s: is on hold; `pontoon snapshot delete %[1]s` deletes it anyway", c.GetId())
 	}
-	row.State, row.Retired = metav1.BackupState_BACKUP_STATE_RETIRED, t.stamp()
+	row.State, row.Retired = metav1.BackupState_BACKUP_STATE_RETIRED, t.tx.stamp()
 	t.putBackup(c.GetId(), row, metav1.Action_ACTION_RETIRE_BACKUP)
 	return nil, nil
 }
@@ -155,7 +155,7 @@ func (t backups) forgetBackup(c *metav1.ForgetBackup) (*metav1.Result, error) {
 	if row.GetState() != metav1.BackupState_BACKUP_STATE_RETIRED {
 		return nil, conflict(metav1.Noun_NOUN_BACKUP, "backup %s: has not expired", c.GetId())
 	}
-	t.del(nameKey(nil, rangeBackup, c.GetId()))
+	t.tx.del(nameKey(nil, rangeBackup, c.GetId()))
 	return nil, nil
 }
 
@@ -163,7 +163,7 @@ func (t backups) backupOf(id string) (*metav1.Backup, error) {
 	if !isUploadID(id) {
 		return nil, noBackup(id)
 	}
-	row := t.backup(id)
+	row := t.tx.backup(id)
 	if row == nil {
 		return nil, noBackup(id)
 	}
@@ -175,8 +175,8 @@ func noBackup(id string) *Error {
 }
 
 func (t backups) putBackup(id string, row *metav1.Backup, action metav1.Action) {
-	t.put(nameKey(nil, rangeBackup, id), row)
-	t.event(&metav1.Event{Action: action, Subject: id})
+	t.tx.put(nameKey(nil, rangeBackup, id), row)
+	t.tx.event(&metav1.Event{Action: action, Subject: id})
 }
 
 // BackupItem is a backup with its ID.

@@ -27,7 +27,7 @@ const (
 )
 
 // checkpoints implements the command for layer checkpoints.
-type checkpoints struct{ *contents }
+type checkpoints struct{ tx *contents }
 
 func checkpointKey(id []byte) []byte { return append([]byte{rangeCheckpoint}, id...) }
 
@@ -55,10 +55,10 @@ func (t checkpoints) save(c *metav1.SaveLayerCheckpoint) (*metav1.Result, error)
 		uploads(t).recordStep(id, u)
 	}
 	key := checkpointKey(c.GetId())
-	t.del(key)
-	t.trimSaved(checkpointKey(nil), maxCheckpoints-1, checkpointLife, func() savedRow { return &metav1.LayerCheckpoint{} })
+	t.tx.del(key)
+	t.tx.trimSaved(checkpointKey(nil), maxCheckpoints-1, checkpointLife, func() savedRow { return &metav1.LayerCheckpoint{} })
 	if len(c.GetState()) > 0 {
-		t.put(key, &metav1.LayerCheckpoint{State: c.GetState(), Saved: t.wall})
+		t.tx.put(key, &metav1.LayerCheckpoint{State: c.GetState(), Saved: t.tx.wall})
 	}
 	return nil, nil
 }

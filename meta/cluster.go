@@ -64,11 +64,11 @@ func DefaultSettings() *metav1.Settings {
 }
 
 // cluster implements the commands for the cluster's identity, version, settings and nodes.
-type cluster struct{ *change }
+type cluster struct{ tx *change }
 
 // initCluster sets the cluster's identity. It succeeds only once.
 func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
-	if id := t.system.GetClusterId(); id != "" {
+	if id := t.tx.system.GetClusterId(); id != "" {
 		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster: is already initialized, as %s", id)
 	}
 	if err := checkName(metav1.Noun_NOUN_CLUSTER, "cluster id", c.GetClusterId()); err != nil {
@@ -84,24 +84,24 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 		// Stop the node: a rejection would make the result depend on the binary (META-7).
 		return nil, ErrFormat
 	}
-	first := &metav1.Policy{Rules: c.GetPolicy().GetRules(), Revision: 1, Applied: t.stamp()}
+	first := &metav1.Policy{Rules: c.GetPolicy().GetRules(), Revision: 1, Applied: t.tx.stamp()}
 	hasFirst := len(first.GetRules()) > 0 && c.GetVersion() >= versionOfSafeguards
 	if errs := policy.Check(first); hasFirst && len(errs) > 0 {
 		return nil, invalid(metav1.Noun_NOUN_POLICY, "first access rules: %v", errs[0])
 	}
-	row := proto.CloneOf(t.system)
+	row := proto.CloneOf(t.tx.system)
 	row.ClusterId, row.Epoch, row.Incarnation = c.GetClusterId(), c.GetEpoch(), c.GetIncarnation()
 	row.Version, row.Name = c.GetVersion(), c.GetName()
 	row.FoundedWithTrash = c.GetVersion() >= versionOfHistory
-	t.putSystem(row)
+	t.tx.putSystem(row)
 	if c.GetScrub() && c.GetVersion() >= versionOfSafeguards {
-		t.put(prefixKey(nil, rangeScrub), t.newScrub(true))
+		t.tx.put(prefixKey(nil, rangeScrub), t.tx.newScrub(true))
 	}
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
 	if hasFirst {
 		accounts(t).storePolicy(first)
-		t.rules = t.rules.WithPolicy(first)
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: "1"})
+		t.tx.rules = t.tx.rules.WithPolicy(first)
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: "1"})
 	}
 	return nil, nil
 }
@@ -117,19 +117,19 @@ func isEpoch(s string) bool {
 
 // openTerm records the leader of a term and its settings. The term never decreases.
 func (t cluster) openTerm(c *metav1.OpenTerm) (*metav1.Result, error) {
-	if c.GetTerm() < t.system.GetTerm() {
-		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "term: got %d, it is %d already", c.GetTerm(), t.system.GetTerm())
+	if c.GetTerm() < t.tx.system.GetTerm() {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "term: got %d, it is %d already", c.GetTerm(), t.tx.system.GetTerm())
 	}
 	s := c.GetSettings()
 	if s == nil {
-		s = t.settings()
+		s = t.tx.settings()
 	}
 	if err := checkSettings(s); err != nil {
 		return nil, err
 	}
-	row := proto.CloneOf(t.system)
+	row := proto.CloneOf(t.tx.system)
 	row.Term, row.Leader, row.Settings = c.GetTerm(), c.GetNodeId(), proto.CloneOf(s)
-	t.putSystem(row)
+	t.tx.putSystem(row)
 	return nil, nil
 }
 

@@ -40,7 +40,7 @@ func (t cluster) putNode(c *metav1.PutNode) (*metav1.Result, error) {
 	row := proto.CloneOf(n)
 	old := &metav1.Node{}
 	key := nameKey(nil, rangeNode, n.GetId())
-	if t.read(key, old) {
+	if t.tx.read(key, old) {
 		name := old.GetCertificateName()
 		if row.GetCertificateName() == "" {
 			row.CertificateName = name
@@ -53,8 +53,8 @@ func (t cluster) putNode(c *metav1.PutNode) (*metav1.Result, error) {
 			return nil, nil
 		}
 	}
-	t.put(key, row)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUT_NODE, Subject: n.GetId()})
+	t.tx.put(key, row)
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_PUT_NODE, Subject: n.GetId()})
 	return nil, nil
 }
 
@@ -65,15 +65,15 @@ func (t cluster) removeNode(c *metav1.RemoveNode) (*metav1.Result, error) {
 		return nil, err
 	}
 	key := nameKey(nil, rangeNode, c.GetId())
-	if !t.has(key) {
+	if !t.tx.has(key) {
 		return nil, unknown(metav1.Noun_NOUN_NODE, "node %s: is not a known member", c.GetId())
 	}
-	t.del(key)
-	t.del(nameKey(nil, rangeOrigin, c.GetId()))
-	t.deleteResults(nameKey(nil, rangeOriginResult, c.GetId()), nil)
-	t.deleteCursors(c.GetId())
-	t.markPullsLost() // a dead node never reports the pulls that it counted
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_NODE, Subject: c.GetId()})
+	t.tx.del(key)
+	t.tx.del(nameKey(nil, rangeOrigin, c.GetId()))
+	t.tx.deleteResults(nameKey(nil, rangeOriginResult, c.GetId()), nil)
+	t.tx.deleteCursors(c.GetId())
+	t.tx.markPullsLost() // a dead node never reports the pulls that it counted
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_NODE, Subject: c.GetId()})
 	return nil, nil
 }
 

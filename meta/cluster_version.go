@@ -22,7 +22,7 @@ func needsVersion(version uint32, system *metav1.System) error {
 
 // raiseVersion raises the cluster version. It checks the nodes again, because they may have changed since the proposal.
 func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
-	next, current := c.GetVersion(), t.system.GetVersion()
+	next, current := c.GetVersion(), t.tx.system.GetVersion()
 	if next <= current {
 		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster version: got %d, it is %d already", next, current)
 	}
@@ -30,7 +30,7 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 		// Stop the node: a rejection would make the result depend on the binary (META-7).
 		return nil, ErrFormat
 	}
-	nodes, err := t.nodes()
+	nodes, err := t.tx.nodes()
 	if err != nil {
 		return nil, err
 	}
@@ -41,15 +41,15 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 				next, n.GetId(), clip(n.GetName()), clip(n.GetRelease()), n.GetMinVersion(), n.GetMaxVersion())
 		}
 	}
-	t.putSystem(t.withVersion(t.system, next))
+	t.tx.putSystem(t.tx.withVersion(t.tx.system, next))
 	if current < versionOfSafeguards && next >= versionOfSafeguards {
-		t.startActivityBackfill()
+		t.tx.startActivityBackfill()
 	}
 	if current < versionOfRevocations && next >= versionOfRevocations {
 		accounts(t).retireEarlierSecrets()
 	}
-	t.markPullsLost() // earlier versions did not count all pulls
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.system.GetClusterId()})
+	t.tx.markPullsLost() // earlier versions did not count all pulls
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.tx.system.GetClusterId()})
 	return nil, nil
 }
 
@@ -69,13 +69,13 @@ func (r *rows) withVersion(system *metav1.System, next uint32) *metav1.System {
 // raiseIncarnation starts a new incarnation of the cluster after a recovery. Members of the previous incarnation no
 // longer belong to it.
 func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, error) {
-	if current := t.system.GetIncarnation(); c.GetIncarnation() <= current {
+	if current := t.tx.system.GetIncarnation(); c.GetIncarnation() <= current {
 		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "incarnation: got %d, it is %d already", c.GetIncarnation(), current)
 	}
 	if err := checkName(metav1.Noun_NOUN_NODE, "node id", c.GetNodeId()); err != nil {
 		return nil, err
 	}
-	row := proto.CloneOf(t.system)
+	row := proto.CloneOf(t.tx.system)
 	row.Incarnation, row.MemberIncarnation = c.GetIncarnation(), 0
 	if row.GetVersion() >= versionOfGC {
 		if n := len(c.GetLife()); n > maxName {
@@ -83,16 +83,16 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 		}
 		row.Life = c.GetLife() // even if empty, because the previous value is obsolete
 	}
-	t.putSystem(row)
-	t.markPullsLost()
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_RECOVER_CLUSTER, Subject: c.GetNodeId()})
+	t.tx.putSystem(row)
+	t.tx.markPullsLost()
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_RECOVER_CLUSTER, Subject: c.GetNodeId()})
 	return nil, nil
 }
 
 // checkNodeVersion rejects a node that does not support the cluster version, because it would stop on the existing log.
 // Version 1 did not check this.
 func (t cluster) checkNodeVersion(n *metav1.Node) error {
-	current := t.system.GetVersion()
+	current := t.tx.system.GetVersion()
 	if current < versionOfRaises || supportsVersion(n, current) {
 		return nil
 	}

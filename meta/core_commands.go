@@ -68,17 +68,17 @@ func command[M proto.Message](version uint32, authorize func(accounts, M) error,
 }
 
 // withChange turns a method of a type that wraps *change, such as locks, into a handler. A method of *txn is one already.
-func withChange[R ~struct{ *change }, M proto.Message](method func(R, M) (*metav1.Result, error)) handler[M] {
+func withChange[R ~struct{ tx *change }, M proto.Message](method func(R, M) (*metav1.Result, error)) handler[M] {
 	return func(t *txn, m M) (*metav1.Result, error) { return method(R{&t.change}, m) }
 }
 
 // withContents is like withChange, for a type that wraps *contents.
-func withContents[R ~struct{ *contents }, M proto.Message](method func(R, M) (*metav1.Result, error)) handler[M] {
+func withContents[R ~struct{ tx *contents }, M proto.Message](method func(R, M) (*metav1.Result, error)) handler[M] {
 	return func(t *txn, m M) (*metav1.Result, error) { return method(R{&t.contents}, m) }
 }
 
 // withTxn is like withChange, for a type that wraps *txn.
-func withTxn[R ~struct{ *txn }, M proto.Message](method func(R, M) (*metav1.Result, error)) handler[M] {
+func withTxn[R ~struct{ tx *txn }, M proto.Message](method func(R, M) (*metav1.Result, error)) handler[M] {
 	return func(t *txn, m M) (*metav1.Result, error) { return method(R{t}, m) }
 }
 

@@ -26,7 +26,7 @@ const closedBootsKept = 16
 
 // origins deduplicates retried commands (META-5). A command's origin is the node, the boot of that node, and a sequence
 // number.
-type origins struct{ *change }
+type origins struct{ tx *change }
 
 func (r *rows) origin(node string) *metav1.OriginRow {
 	row := &metav1.OriginRow{}
@@ -45,8 +45,8 @@ func (t origins) registerOrigin(c *metav1.RegisterOrigin) (*metav1.Result, error
 	if err := checkName(metav1.Noun_NOUN_ORIGIN, "origin: boot id", c.GetBootId()); err != nil {
 		return nil, err
 	}
-	row := &metav1.OriginRow{BootId: c.GetBootId(), Registered: t.index}
-	if old := t.origin(c.GetNodeId()); old != nil {
+	row := &metav1.OriginRow{BootId: c.GetBootId(), Registered: t.tx.index}
+	if old := t.tx.origin(c.GetNodeId()); old != nil {
 		if old.GetBootId() == c.GetBootId() {
 			return nil, nil
 		}
@@ -60,28 +60,28 @@ func (t origins) registerOrigin(c *metav1.RegisterOrigin) (*metav1.Result, error
 		if n := len(row.Closed); n > closedBootsKept {
 			row.Closed = row.Closed[n-closedBootsKept:]
 		}
-		t.deleteResults(resultPrefix(nil, c.GetNodeId(), old.GetBootId()), nil)
+		t.tx.deleteResults(resultPrefix(nil, c.GetNodeId(), old.GetBootId()), nil)
 	}
-	t.put(nameKey(t.key[:0], rangeOrigin, c.GetNodeId()), row)
+	t.tx.put(nameKey(t.tx.key[:0], rangeOrigin, c.GetNodeId()), row)
 	return nil, nil
 }
 
 // checkDuplicate checks a command's origin before the command runs (META-5). If the command must not run, it returns a
 // rejection or the result of the first execution. Otherwise it returns nil.
 func (t origins) checkDuplicate(c *metav1.Command) *metav1.Result {
-	o := t.env.GetOrigin()
+	o := t.tx.env.GetOrigin()
 	if o == nil || c.GetRegisterOrigin() != nil {
 		return nil
 	}
 	reject := func(e *Error) *metav1.Result {
-		return &metav1.Result{Refusal: e.Proto(), Index: t.index}
+		return &metav1.Result{Refusal: e.Proto(), Index: t.tx.index}
 	}
 	if o.GetSequence() == 0 || o.GetLowestOutstanding() > o.GetSequence() || hasNUL(o.GetNodeId()) || hasNUL(o.GetBootId()) {
 		return reject(invalid(metav1.Noun_NOUN_ORIGIN,
 			"origin: got sequence %d and lowest outstanding %d, expected 1 <= lowest <= sequence",
 			o.GetSequence(), o.GetLowestOutstanding()))
 	}
-	row := t.origin(o.GetNodeId())
+	row := t.tx.origin(o.GetNodeId())
 	if row == nil || row.GetBootId() != o.GetBootId() {
 		return reject(conflict(metav1.Noun_NOUN_ORIGIN,
 			"origin: boot %s of node %s is not registered", clip(o.GetBootId()), clip(o.GetNodeId())))
@@ -91,7 +91,7 @@ func (t origins) checkDuplicate(c *metav1.Command) *metav1.Result {
 			"origin: sequence %d is stale, the lowest outstanding is %d", o.GetSequence(), row.GetLowest()))
 	}
 	first := &metav1.Result{}
-	if t.read(resultKey(t.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), first) {
+	if t.tx.read(resultKey(t.tx.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), first) {
 		if r := first.GetRefusal(); r != nil {
 			r.Message = "this command was rejected when it first arrived"
 		}
@@ -102,20 +102,20 @@ func (t origins) checkDuplicate(c *metav1.Command) *metav1.Result {
 
 // storeResult stores a command's result for retries, and deletes the results that the origin has acknowledged (META-5).
 func (t origins) storeResult(c *metav1.Command, result *metav1.Result) {
-	o := t.env.GetOrigin()
+	o := t.tx.env.GetOrigin()
 	if o == nil || c.GetRegisterOrigin() != nil {
 		return
 	}
-	row := t.origin(o.GetNodeId())
+	row := t.tx.origin(o.GetNodeId())
 	if row == nil {
 		// The command removed its own node.
 		return
 	}
 	if low := o.GetLowestOutstanding(); low > row.GetLowest() {
-		t.deleteResults(resultKey(nil, o.GetNodeId(), o.GetBootId(), row.GetLowest()),
+		t.tx.deleteResults(resultKey(nil, o.GetNodeId(), o.GetBootId(), row.GetLowest()),
 			resultKey(nil, o.GetNodeId(), o.GetBootId(), low))
 		row.Lowest = low
-		t.put(nameKey(t.key[:0], rangeOrigin, o.GetNodeId()), row)
+		t.tx.put(nameKey(t.tx.key[:0], rangeOrigin, o.GetNodeId()), row)
 	}
 	if lookupCommand(c).has(idempotent) {
 		return
@@ -125,7 +125,7 @@ func (t origins) storeResult(c *metav1.Command, result *metav1.Result) {
 		// Messages may change between releases, but the state must not (META-7).
 		r.Message = ""
 	}
-	t.put(resultKey(t.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), kept)
+	t.tx.put(resultKey(t.tx.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), kept)
 }
 
 // deleteResults deletes the stored results in [low, high), or those with the prefix low if high is nil.

@@ -16,7 +16,8 @@ import (
 //	txn        the handlers for blobs, manifests, tags and repositories, which change all of these together
 //
 // Other features have their own types, which wrap the layer that they need. For example, locks, backups, origins,
-// accounts and cluster wrap change; uploads, trash, quotas and cycles wrap contents; runs wraps txn.
+// accounts and cluster wrap change; uploads, trash, quotas and cycles wrap contents; runs wraps txn. They hold the layer
+// in the field tx. Embedding it would make the compiler generate about 600 forwarding methods for each type.
 
 // change gives one command access to the rows. Reads see the command's own writes, which are kept or discarded as a whole
 // (META-3).

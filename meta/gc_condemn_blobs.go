@@ -98,14 +98,14 @@ func (t cycles) condemnBlobs(c *metav1.CondemnBlobs) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.backfillPending(t.system, row) {
+	if t.tx.backfillPending(t.tx.system, row) {
 		digests = nil
 	}
 	// Check all blobs before the first write, because the cost of a scan grows with the write buffer.
 	var gone []deletableBlob
 	for _, d := range digests {
-		if blob := t.blob(d); blob != nil && !t.neededAnywhere(d) {
-			if graces, last := t.graces(d); last.expired(t.clock, t.settings().GetGrace()) {
+		if blob := t.tx.blob(d); blob != nil && !t.tx.neededAnywhere(d) {
+			if graces, last := t.tx.graces(d); last.expired(t.tx.clock, t.tx.settings().GetGrace()) {
 				gone = append(gone, deletableBlob{d, blob, graces})
 			}
 		}
@@ -121,16 +121,16 @@ func (t cycles) condemnAll(gone []deletableBlob) *metav1.Result {
 	result := countResult(int64(len(gone)), false)
 	freed := map[string]int64{}
 	for _, b := range gone {
-		t.del(digestKey(nil, rangeBlob, b.Digest))
+		t.tx.del(digestKey(nil, rangeBlob, b.Digest))
 		for _, repository := range b.graces {
-			t.dropGrace(repository, b.Digest)
+			t.tx.dropGrace(repository, b.Digest)
 			freed[repository] += b.GetSize()
 		}
-		t.releaseKey(b.Digest, b.Blob, false)
+		t.tx.releaseKey(b.Digest, b.Blob, false)
 		result.GetCount().Bytes += b.GetSize()
 	}
 	for repository, n := range freed { // sums do not depend on the order of iteration
-		t.count(repository, counterDelta{bytes: -n})
+		t.tx.count(repository, counterDelta{bytes: -n})
 	}
 	return result
 }

@@ -56,7 +56,7 @@ const (
 )
 
 // cycles implements the commands of garbage collection.
-type cycles struct{ *contents }
+type cycles struct{ tx *contents }
 
 // collection returns the garbage collection row, or an empty row if there is none.
 func (r *rows) collection() *metav1.Collection {
@@ -65,18 +65,18 @@ func (r *rows) collection() *metav1.Collection {
 	return row
 }
 
-func (t cycles) putCollection(row *metav1.Collection) { t.put(prefixKey(nil, rangeCollection), row) }
+func (t cycles) putCollection(row *metav1.Collection) { t.tx.put(prefixKey(nil, rangeCollection), row) }
 
 // requestCycle requests a cycle. It is merged with a request that is already waiting.
 func (t cycles) requestCycle(c *metav1.RequestCycle) (*metav1.Result, error) {
-	row := t.collection()
+	row := t.tx.collection()
 	request := row.GetRequested()
 	if request == nil {
-		request = &metav1.CycleRequest{First: t.stamp()}
+		request = &metav1.CycleRequest{First: t.tx.stamp()}
 	}
-	request.Last = t.stamp()
+	request.Last = t.tx.stamp()
 	for _, epoch := range c.GetForgetEpochs() {
-		if !isEpoch(epoch) || epoch == t.system.GetEpoch() {
+		if !isEpoch(epoch) || epoch == t.tx.system.GetEpoch() {
 			return nil, invalid(metav1.Noun_NOUN_CYCLE,
 				"epoch to delete: got %q, expected 1 to 32 lowercase letters and digits, and not this cluster's own", clip(epoch))
 		}
@@ -95,22 +95,22 @@ func (t cycles) requestCycle(c *metav1.RequestCycle) (*metav1.Result, error) {
 		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "deleted epochs: got %d in total, at most %d are recorded", n, maxForgottenEpochs)
 	}
 	t.putCollection(row)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_REQUEST_CYCLE})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REQUEST_CYCLE})
 	return nil, nil
 }
 
 // beginCycle starts a cycle. The log index is its ID.
 func (t cycles) beginCycle(c *metav1.BeginCycle) (*metav1.Result, error) {
-	row := t.collection()
+	row := t.tx.collection()
 	if run := row.GetRunning(); run != nil {
 		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle: %d is already running", run.GetBegun().GetIndex())
 	}
-	if t.has(indexKey(nil, rangeCycle, t.index)) {
+	if t.tx.has(indexKey(nil, rangeCycle, t.tx.index)) {
 		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle: another cycle began and ended at the same log index; try again")
 	}
 	run := &metav1.Cycle{
-		Begun: t.stamp(), Trigger: c.GetTrigger(), Untagged: c.GetUntagged(), Phase: metav1.CyclePhase_CYCLE_PHASE_UNTAGGED,
-		Count: &metav1.CycleCount{}, Kept: &metav1.CycleKept{}, Revision: t.index,
+		Begun: t.tx.stamp(), Trigger: c.GetTrigger(), Untagged: c.GetUntagged(), Phase: metav1.CyclePhase_CYCLE_PHASE_UNTAGGED,
+		Count: &metav1.CycleCount{}, Kept: &metav1.CycleKept{}, Revision: t.tx.index,
 	}
 	switch c.GetTrigger() {
 	case metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE:
@@ -131,7 +131,7 @@ func (t cycles) beginCycle(c *metav1.BeginCycle) (*metav1.Result, error) {
 // runningCycle returns the garbage collection row if the given cycle is running. Otherwise it returns KIND_CONFLICT,
 // which means that the sender is a deposed leader.
 func (t cycles) runningCycle(cycle uint64) (*metav1.Collection, error) {
-	row := t.collection()
+	row := t.tx.collection()
 	if run := row.GetRunning(); run == nil || run.GetBegun().GetIndex() != cycle {
 		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: is not running", cycle)
 	}
@@ -151,7 +151,7 @@ func (t cycles) advanceCycle(c *metav1.AdvanceCycle) (*metav1.Result, error) {
 	if p := c.GetPhase(); p != metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED {
 		run.Phase = p
 	}
-	run.Revision = t.index
+	run.Revision = t.tx.index
 	run.Cursor = c.GetCursor()
 	addCount(run.GetCount(), c.GetCount())
 	if k := c.GetKept(); k != nil {
@@ -161,11 +161,11 @@ func (t cycles) advanceCycle(c *metav1.AdvanceCycle) (*metav1.Result, error) {
 		run.Trouble = s
 	}
 	if c.GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED {
-		run.Outcome, run.Ended, run.Cursor = c.GetOutcome(), t.stamp(), nil
+		run.Outcome, run.Ended, run.Cursor = c.GetOutcome(), t.tx.stamp(), nil
 		t.archiveCycle(row, run)
 		row.Running = nil
-		if t.system.GetVersion() >= versionOfSafeguards {
-			row.LastEnded = t.index
+		if t.tx.system.GetVersion() >= versionOfSafeguards {
+			row.LastEnded = t.tx.index
 		}
 	}
 	t.putCollection(row)
@@ -223,14 +223,14 @@ func addCount(sum, n *metav1.CycleCount) {
 // archiveCycle adds an ended cycle to the history and deletes the oldest one beyond cyclesKept.
 func (t cycles) archiveCycle(row *metav1.Collection, run *metav1.Cycle) {
 	id := run.GetBegun().GetIndex()
-	t.put(indexKey(nil, rangeCycle, id), run)
+	t.tx.put(indexKey(nil, rangeCycle, id), run)
 	row.Kept++
 	prefix := prefixKey(nil, rangeCycle)
 	if row.GetKept() > cyclesKept {
-		t.del(t.first(prefix, prefixEnd(prefix)))
+		t.tx.del(t.tx.first(prefix, prefixEnd(prefix)))
 		row.Kept--
 	}
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_END_CYCLE, Subject: strconv.FormatUint(id, 10)})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_END_CYCLE, Subject: strconv.FormatUint(id, 10)})
 }
 
 // Collection returns the requested and the running garbage collection cycle.

@@ -45,8 +45,8 @@ func (t cycles) linkManifests(c *metav1.LinkManifests) (*metav1.Result, error) {
 	if err := checkLength("manifests", len(c.GetManifests())); err != nil {
 		return nil, err
 	}
-	collection := t.collection()
-	if !t.backfillPending(t.system, collection) {
+	collection := t.tx.collection()
+	if !t.tx.backfillPending(t.tx.system, collection) {
 		return countResult(0, false), nil // another collector finished first
 	}
 	progress := collection.GetLinking()
@@ -73,7 +73,7 @@ func (t cycles) linkManifests(c *metav1.LinkManifests) (*metav1.Result, error) {
 	progress.Visited += c.GetVisited()
 	progress.Linked += linked
 	if c.GetDone() {
-		progress.After, progress.Ended = nil, t.stamp()
+		progress.After, progress.Ended = nil, t.tx.stamp()
 	}
 	collection.Linking = progress
 	t.putCollection(collection)
@@ -91,8 +91,8 @@ func (t cycles) linkManifest(c *metav1.OptionalBlobs) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	row := t.manifest(repository, d)
-	if row == nil || len(row.GetOptionalBlobs()) > 0 || t.repository(repository).GetDeleting() {
+	row := t.tx.manifest(repository, d)
+	if row == nil || len(row.GetOptionalBlobs()) > 0 || t.tx.repository(repository).GetDeleting() {
 		return false, nil
 	}
 	m := manifestRefs{digest: d}
@@ -103,8 +103,8 @@ func (t cycles) linkManifest(c *metav1.OptionalBlobs) (bool, error) {
 		return false, err
 	}
 	row.OptionalBlobs = packAll(m.optional)
-	t.put(inRepository(nil, rangeManifest, repository, d), row)
-	t.linkOptional(repository, d, m.optional, row.GetPushed().GetClusterTime())
+	t.tx.put(inRepository(nil, rangeManifest, repository, d), row)
+	t.tx.linkOptional(repository, d, m.optional, row.GetPushed().GetClusterTime())
 	return true, nil
 }
 

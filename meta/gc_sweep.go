@@ -55,30 +55,30 @@ func (t cycles) forgetKeys(c *metav1.ForgetKeys) (*metav1.Result, error) {
 	if err := checkName(metav1.Noun_NOUN_STORE, "store", c.GetStore()); err != nil {
 		return nil, err
 	}
-	deletions := t.newDeletionCheck(t.clock)
+	deletions := t.tx.newDeletionCheck(t.tx.clock)
 	result := countResult(0, false)
 	for _, key := range c.GetKeys() {
 		if hasNUL(key) {
 			return nil, invalid(metav1.Noun_NOUN_STORE, "storage key: got %q, expected one without NUL", clip(key))
 		}
-		row := t.object(c.GetStore(), key)
+		row := t.tx.object(c.GetStore(), key)
 		if row == nil {
 			continue
 		}
 		if err := checkDeletable(key, row, deletions); err != nil {
 			return nil, err
 		}
-		t.del(objectKey(nil, c.GetStore(), key))
+		t.tx.del(objectKey(nil, c.GetStore(), key))
 		if wasNeverLive(row.GetCondemned()) {
-			t.del(supersededKey(c.GetStore(), key))
+			t.tx.del(supersededKey(c.GetStore(), key))
 		}
 		result.GetCount().Rows++
 		result.GetCount().Bytes += row.GetCondemned().GetSize()
 	}
-	if err := t.countDeletedObjects(c.GetStore(), result.GetCount()); err != nil {
+	if err := t.tx.countDeletedObjects(c.GetStore(), result.GetCount()); err != nil {
 		return nil, err
 	}
-	if row := t.collection(); c.GetCycle() != 0 && row.GetRunning().GetBegun().GetIndex() == c.GetCycle() {
+	if row := t.tx.collection(); c.GetCycle() != 0 && row.GetRunning().GetBegun().GetIndex() == c.GetCycle() {
 		t.countInCycle(row, &metav1.CycleCount{DeletedKeys: result.GetCount().GetRows(), DeletedBytes: result.GetCount().GetBytes()})
 	}
 	return result, nil

@@ -67,7 +67,7 @@ const (
 )
 
 // imports implements the commands for stores that are imported in place.
-type imports struct{ *contents }
+type imports struct{ tx *contents }
 
 // adoptedStore returns a store's row, which the caller may modify, or nil if there is none.
 func (r *rows) adoptedStore(name string) *metav1.AdoptedStore {
@@ -101,19 +101,19 @@ func (t imports) adoptStore(c *metav1.AdoptStore) (*metav1.Result, error) {
 	if err := checkName(metav1.Noun_NOUN_STORE, "store", name); err != nil {
 		return nil, err
 	}
-	row := t.adoptedStore(name)
+	row := t.tx.adoptedStore(name)
 	switch {
-	case row == nil && t.hasPrefix(nameKey(nil, rangeObject, name)):
+	case row == nil && t.tx.hasPrefix(nameKey(nil, rangeObject, name)):
 		return nil, conflict(metav1.Noun_NOUN_STORE, "store %q: is the cluster's own store", clip(name))
-	case row == nil && len(t.adoptedStores(t.system, t.clock)) >= maxAdoptedStores:
+	case row == nil && len(t.tx.adoptedStores(t.tx.system, t.tx.clock)) >= maxAdoptedStores:
 		return nil, tooLarge(metav1.Noun_NOUN_STORE, "store %q: at most %d stores can be imported in place", clip(name), maxAdoptedStores)
 	case row == nil:
-		row = &metav1.AdoptedStore{Adopted: t.stamp()}
-	case decidedHere(row.GetGivenUp(), t.system):
+		row = &metav1.AdoptedStore{Adopted: t.tx.stamp()}
+	case decidedHere(row.GetGivenUp(), t.tx.system):
 		return nil, decommissionedError(name)
 	}
-	if row.GetAdopted().GetIndex() == t.index || row.GetGone() != nil {
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_ADOPT_STORE, Subject: name})
+	if row.GetAdopted().GetIndex() == t.tx.index || row.GetGone() != nil {
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_ADOPT_STORE, Subject: name})
 	}
 	row.Gone = nil
 	return nil, t.putWithLocations(name, row, c.GetPlaces())
@@ -130,7 +130,7 @@ func (t imports) putWithLocations(name string, row *metav1.AdoptedStore, locatio
 	if err := checkLength("places", len(locations)); err != nil {
 		return err
 	}
-	others := t.adoptedStores(t.system, t.clock)
+	others := t.tx.adoptedStores(t.tx.system, t.tx.clock)
 	for _, location := range locations {
 		if len(location) > maxLocation {
 			return tooLarge(metav1.Noun_NOUN_STORE,
@@ -145,16 +145,16 @@ func (t imports) putWithLocations(name string, row *metav1.AdoptedStore, locatio
 		row.Places = append(slices.DeleteFunc(row.Places, func(p string) bool { return p == location }), location)
 	}
 	row.Places = row.Places[max(0, len(row.Places)-maxLocations):]
-	t.putAdoptedStore(name, row)
+	t.tx.putAdoptedStore(name, row)
 	return nil
 }
 
 func (t imports) decideStore(c *metav1.DecideStore) (*metav1.Result, error) {
-	row := t.adoptedStore(c.GetName())
+	row := t.tx.adoptedStore(c.GetName())
 	if row == nil {
 		return nil, notAdopted(c.GetName())
 	}
-	decision := &metav1.StoreDecision{Made: t.stamp(), Epoch: t.system.GetEpoch()}
+	decision := &metav1.StoreDecision{Made: t.tx.stamp(), Epoch: t.tx.system.GetEpoch()}
 	e := &metav1.Event{Action: metav1.Action_ACTION_GIVE_UP_STORE, Subject: c.GetName()}
 	switch c.GetVerdict() {
 	case metav1.StoreVerdict_STORE_VERDICT_SETTLE:
@@ -163,13 +163,13 @@ func (t imports) decideStore(c *metav1.DecideStore) (*metav1.Result, error) {
 		row.Settling, e.Action = nil, metav1.Action_ACTION_STOP_SETTLING
 	case metav1.StoreVerdict_STORE_VERDICT_GIVE_UP:
 		row.GivenUp = decision
-		t.scheduleCleanup(nameKey(nil, rangeSeen, c.GetName()))
+		t.tx.scheduleCleanup(nameKey(nil, rangeSeen, c.GetName()))
 	case metav1.StoreVerdict_STORE_VERDICT_GONE:
 		row.Gone, e.Action = decision, metav1.Action_ACTION_LOSE_STORE
 	default:
 		return nil, invalid(metav1.Noun_NOUN_STORE, "store %q: got verdict %d, expected a known one", clip(c.GetName()), c.GetVerdict())
 	}
-	t.event(e)
+	t.tx.event(e)
 	return nil, t.putWithLocations(c.GetName(), row, c.GetPlaces())
 }
 
@@ -286,7 +286,7 @@ func (t imports) noteVerified(c *metav1.NoteVerified) (*metav1.Result, error) {
 	if err := checkLength("blobs", len(c.GetBlobs())); err != nil {
 		return nil, err
 	}
-	if t.adoptedStore(store) == nil {
+	if t.tx.adoptedStore(store) == nil {
 		return nil, notAdopted(store)
 	}
 	for _, found := range c.GetBlobs() {
@@ -294,13 +294,13 @@ func (t imports) noteVerified(c *metav1.NoteVerified) (*metav1.Result, error) {
 		switch {
 		case err != nil:
 			return nil, err
-		case !t.has(inRepository(nil, rangeServed, store, d)):
+		case !t.tx.has(inRepository(nil, rangeServed, store, d)):
 		case found.GetFault() != metav1.BlobFault_BLOB_FAULT_UNSPECIFIED:
-			t.markBlobLost(d, t.blob(d), found.GetFault())
+			t.tx.markBlobLost(d, t.tx.blob(d), found.GetFault())
 		default:
-			row := t.adoptedStore(store)
-			t.unlist(rangeUnverified, store, d, t.blob(d).GetSize(), &row.Unverified)
-			t.putAdoptedStore(store, row)
+			row := t.tx.adoptedStore(store)
+			t.tx.unlist(rangeUnverified, store, d, t.tx.blob(d).GetSize(), &row.Unverified)
+			t.tx.putAdoptedStore(store, row)
 		}
 	}
 	return nil, nil
@@ -335,15 +335,15 @@ func (t imports) commitCopies(c *metav1.CommitCopies) (*metav1.Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := t.checkKey(u.GetStore(), c.GetId(), "", copied.GetKey()); err != nil {
+		if err := t.tx.checkKey(u.GetStore(), c.GetId(), "", copied.GetKey()); err != nil {
 			return nil, err
 		}
-		old := t.blob(d)
+		old := t.tx.blob(d)
 		if old == nil || old.GetStore() != c.GetFrom() || old.GetSize() != copied.GetSize() {
-			t.discard(u.GetStore(), copied.GetKey(), copied.GetSize(), "") // pushed, collected or copied in the meantime
+			t.tx.discard(u.GetStore(), copied.GetKey(), copied.GetSize(), "") // pushed, collected or copied in the meantime
 			continue
 		}
-		t.relocate(d, old, &metav1.Blob{Size: old.GetSize(), Store: u.GetStore(), Key: copied.GetKey()})
+		t.tx.relocate(d, old, &metav1.Blob{Size: old.GetSize(), Store: u.GetStore(), Key: copied.GetKey()})
 		moved++
 	}
 	uploads(t).endUpload(c.GetId(), u, metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED, uploadEnd{})
@@ -396,7 +396,7 @@ func (r *rows) namesAt(in byte, d Digest) (names []string) {
 
 // resizeShare changes the size with which a blob counts toward a project's usage.
 func (t quotas) resizeShare(project string, blob Digest, size int64) {
-	row, m := t.shareOf(project, blob), t.meter(project)
+	row, m := t.tx.shareOf(project, blob), t.tx.meter(project)
 	switch {
 	case row.GetReferences() > 0:
 		m.Used += size - row.GetSize()
@@ -406,6 +406,6 @@ func (t quotas) resizeShare(project string, blob Digest, size int64) {
 		return
 	}
 	row.Size = size
-	t.put(inRepository(nil, rangeShare, project, blob), row)
+	t.tx.put(inRepository(nil, rangeShare, project, blob), row)
 	t.putMeter(project, m)
 }

@@ -43,7 +43,7 @@ const (
 const FetchLocks = "proxy/"
 
 // locks implements the commands for locks.
-type locks struct{ *change }
+type locks struct{ tx *change }
 
 func (r *rows) lock(name string) *metav1.Lock {
 	row := &metav1.Lock{}
@@ -59,12 +59,12 @@ func isHeld(l *metav1.Lock, clock int64) bool {
 }
 
 func (t locks) isFetchLock(name string) bool {
-	return strings.HasPrefix(name, FetchLocks) && t.system.GetVersion() >= versionOfRemotes
+	return strings.HasPrefix(name, FetchLocks) && t.tx.system.GetVersion() >= versionOfRemotes
 }
 
 func (t locks) emitEvent(action metav1.Action, name string) {
 	if !t.isFetchLock(name) {
-		t.event(&metav1.Event{Action: action, Subject: name})
+		t.tx.event(&metav1.Event{Action: action, Subject: name})
 	}
 }
 
@@ -78,16 +78,16 @@ func (t locks) acquireLock(c *metav1.AcquireLock) (*metav1.Result, error) {
 	if err := checkTTL(c.GetTtl()); err != nil {
 		return nil, err
 	}
-	old := t.lock(c.GetName())
-	if isHeld(old, t.clock) {
+	old := t.tx.lock(c.GetName())
+	if isHeld(old, t.tx.clock) {
 		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: held by %s for %d s more",
-			c.GetName(), old.GetHolder(), (old.GetExpires()-t.clock+second-1)/second)
+			c.GetName(), old.GetHolder(), (old.GetExpires()-t.tx.clock+second-1)/second)
 	}
-	if old.GetToken() == t.index {
+	if old.GetToken() == t.tx.index {
 		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: was acquired and released at the same log index; try again", c.GetName())
 	}
-	row := &metav1.Lock{Holder: c.GetHolder(), Token: t.index, Expires: t.clock + c.GetTtl(), Ttl: c.GetTtl(), Acquired: t.stamp()}
-	t.put(nameKey(nil, rangeLock, c.GetName()), row)
+	row := &metav1.Lock{Holder: c.GetHolder(), Token: t.tx.index, Expires: t.tx.clock + c.GetTtl(), Ttl: c.GetTtl(), Acquired: t.tx.stamp()}
+	t.tx.put(nameKey(nil, rangeLock, c.GetName()), row)
 	t.emitEvent(metav1.Action_ACTION_ACQUIRE_LOCK, c.GetName())
 	return lockResult(row), nil
 }
@@ -100,16 +100,16 @@ func (t locks) renewLock(c *metav1.RenewLock) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	row.Ttl, row.Expires = c.GetTtl(), t.clock+c.GetTtl()
-	t.put(nameKey(nil, rangeLock, c.GetName()), row)
+	row.Ttl, row.Expires = c.GetTtl(), t.tx.clock+c.GetTtl()
+	t.tx.put(nameKey(nil, rangeLock, c.GetName()), row)
 	return lockResult(row), nil
 }
 
 func (t locks) releaseLock(c *metav1.ReleaseLock) (*metav1.Result, error) {
 	token := c.GetToken()
 	if c.GetForce() {
-		old := t.lock(c.GetName())
-		if !isHeld(old, t.clock) {
+		old := t.tx.lock(c.GetName())
+		if !isHeld(old, t.tx.clock) {
 			return nil, unknown(metav1.Noun_NOUN_LOCK, "lock %s: is not held", clip(c.GetName()))
 		}
 		token = old.GetToken()
@@ -119,10 +119,10 @@ func (t locks) releaseLock(c *metav1.ReleaseLock) (*metav1.Result, error) {
 		return nil, err
 	}
 	row.Holder = ""
-	if key := nameKey(nil, rangeLock, c.GetName()); t.isFetchLock(c.GetName()) && token < t.index {
-		t.del(key)
+	if key := nameKey(nil, rangeLock, c.GetName()); t.isFetchLock(c.GetName()) && token < t.tx.index {
+		t.tx.del(key)
 	} else {
-		t.put(key, row)
+		t.tx.put(key, row)
 	}
 	t.emitEvent(metav1.Action_ACTION_RELEASE_LOCK, c.GetName())
 	return lockResult(row), nil
@@ -130,8 +130,8 @@ func (t locks) releaseLock(c *metav1.ReleaseLock) (*metav1.Result, error) {
 
 // heldLock returns the lock if it is held with the given token, and otherwise KIND_CONFLICT.
 func (t locks) heldLock(name string, token uint64) (*metav1.Lock, error) {
-	row := t.lock(name)
-	if !isHeld(row, t.clock) || row.GetToken() != token {
+	row := t.tx.lock(name)
+	if !isHeld(row, t.tx.clock) || row.GetToken() != token {
 		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: token %d does not hold it", clip(name), token)
 	}
 	return row, nil
@@ -143,12 +143,12 @@ func (t locks) expireLocks(c *metav1.ExpireLocks) (*metav1.Result, error) {
 	}
 	var n int64
 	for _, name := range c.GetNames() {
-		row := t.lock(name)
-		if row == nil || t.clock < row.GetExpires() {
+		row := t.tx.lock(name)
+		if row == nil || t.tx.clock < row.GetExpires() {
 			continue
 		}
 		n++
-		t.del(nameKey(nil, rangeLock, name))
+		t.tx.del(nameKey(nil, rangeLock, name))
 		if row.GetHolder() != "" {
 			t.emitEvent(metav1.Action_ACTION_RELEASE_LOCK, name)
 		}

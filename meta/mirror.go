@@ -52,7 +52,7 @@ const (
 var mirrorKind = namedKind{rangeMirror, metav1.Noun_NOUN_MIRROR, "mirrors", maxProjectMirrors, maxMirrors}
 
 // mirrors implements the commands for mirrors.
-type mirrors struct{ *change }
+type mirrors struct{ tx *change }
 
 func mirrorCursor(name string) []byte { return cursorKey("", "mirror "+name) }
 
@@ -106,25 +106,25 @@ func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 	case !ok || ParseTag(base) != nil:
 		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -",
 			r.GetRepositories(), name, prefix)
-	case isNew && t.mirror(name) != nil:
+	case isNew && t.tx.mirror(name) != nil:
 		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
 	case isNew:
-		if err := t.checkRoom(mirrorKind, name); err != nil {
+		if err := t.tx.checkRoom(mirrorKind, name); err != nil {
 			return err
 		}
 	}
-	if strings.HasPrefix(t.rights.Subject(), policy.KindForeign) {
+	if strings.HasPrefix(t.tx.rights.Subject(), policy.KindForeign) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
 			"the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
 	}
-	if p := t.proxyOf(r.GetRepositories()); p != nil {
+	if p := t.tx.proxyOf(r.GetRepositories()); p != nil {
 		return conflict(metav1.Noun_NOUN_MIRROR,
 			"%s is the pull-through cache %s: a mirror cannot write to it or copy from it", r.GetRepositories(), p.GetRepositories())
 	}
-	if err := t.mayUseRemote(r.GetRemote(), project); err != nil {
+	if err := t.tx.mayUseRemote(r.GetRemote(), project); err != nil {
 		return err
 	}
-	if !r.GetPull() && !strings.HasPrefix(r.GetRemote(), prefix) && !t.rights.Allows(policy.Administer, policy.Everything) {
+	if !r.GetPull() && !strings.HasPrefix(r.GetRemote(), prefix) && !t.tx.rights.Allows(policy.Administer, policy.Everything) {
 		// The remote's credentials can write wherever the cluster's own mirrors can.
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
 			"remote %s belongs to the cluster, so only an admin of ** can push with its credentials: create a remote %sNAME with your own",
@@ -141,15 +141,15 @@ func (t mirrors) create(c *metav1.CreateMirror) (*metav1.Result, error) {
 		Name:     c.GetName(),
 		Rule:     c.GetRule(),
 		Paused:   c.GetPaused(),
-		Created:  t.stamp(),
+		Created:  t.tx.stamp(),
 		Maker:    webhooks(t).creator(),
-		Revision: t.index,
+		Revision: t.tx.index,
 	}
 	t.save(m)
 	if m.GetRule().GetEvents() {
-		t.put(mirrorCursor(m.GetName()), &metav1.Cursor{Index: t.index, N: t.events})
+		t.tx.put(mirrorCursor(m.GetName()), &metav1.Cursor{Index: t.tx.index, N: t.tx.events})
 	}
-	t.useRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
+	t.tx.useRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
 	t.emitEvent(metav1.Action_ACTION_CREATE_MIRROR, m, " "+MirrorRoute(m.GetRule()))
 	return nil, nil
 }
@@ -166,18 +166,18 @@ func MirrorRoute(r *metav1.MirrorRule) string {
 	return local + " to " + remote
 }
 
-func (t mirrors) save(m *metav1.Mirror) { t.put(nameKey(nil, rangeMirror, m.GetName()), m) }
+func (t mirrors) save(m *metav1.Mirror) { t.tx.put(nameKey(nil, rangeMirror, m.GetName()), m) }
 
 func (t mirrors) emitEvent(action metav1.Action, m *metav1.Mirror, more string) {
-	t.event(&metav1.Event{Action: action, Repository: m.GetRule().GetRepositories(), Subject: m.GetName() + more})
+	t.tx.event(&metav1.Event{Action: action, Repository: m.GetRule().GetRepositories(), Subject: m.GetName() + more})
 }
 
 func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
-	m, err := t.ownMirror(t.rights, c.GetName())
+	m, err := t.tx.ownMirror(t.tx.rights, c.GetName())
 	if err != nil {
 		return nil, err
 	}
-	if err := t.mayChangeMirror(m); err != nil {
+	if err := t.tx.mayChangeMirror(m); err != nil {
 		return nil, err
 	}
 	t.drop(m)
@@ -187,17 +187,17 @@ func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
 func (t mirrors) drop(m *metav1.Mirror) {
 	t.clearFailures(m)
 	mirrorUploads(t).trim(m.GetName(), 0)
-	t.del(mirrorCursor(m.GetName()))
-	t.del(nameKey(nil, rangeMirror, m.GetName()))
-	t.releaseRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
+	t.tx.del(mirrorCursor(m.GetName()))
+	t.tx.del(nameKey(nil, rangeMirror, m.GetName()))
+	t.tx.releaseRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
 	t.emitEvent(metav1.Action_ACTION_REMOVE_MIRROR, m, "")
 }
 
 func (t mirrors) clearFailures(m *metav1.Mirror) {
-	for _, s := range t.mirrorFailures(m.GetName()) {
-		t.del(mirrorFailureKey(m.GetName(), s.GetTask()))
+	for _, s := range t.tx.mirrorFailures(m.GetName()) {
+		t.tx.del(mirrorFailureKey(m.GetName(), s.GetTask()))
 	}
-	m.Setbacks, m.Revision = 0, t.index
+	m.Setbacks, m.Revision = 0, t.tx.index
 	if m.GetProgress() != nil {
 		m.Progress.Owed = 0
 	}
@@ -205,8 +205,8 @@ func (t mirrors) clearFailures(m *metav1.Mirror) {
 
 // disableCreatedBy permanently stops the mirrors that a deleted subject created.
 func (t mirrors) disableCreatedBy(subject string) {
-	for _, name := range t.namesMentioning(rangeMirror, subject) {
-		if m := t.mirror(name); m.GetMaker().GetSubject() == subject {
+	for _, name := range t.tx.namesMentioning(rangeMirror, subject) {
+		if m := t.tx.mirror(name); m.GetMaker().GetSubject() == subject {
 			m.Maker.Gone = true
 			t.save(m)
 		}
@@ -214,20 +214,20 @@ func (t mirrors) disableCreatedBy(subject string) {
 }
 
 func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
-	m, err := t.ownMirror(t.rights, c.GetName())
+	m, err := t.tx.ownMirror(t.tx.rights, c.GetName())
 	if err != nil {
 		return nil, err
 	}
-	if err := t.mayChangeMirror(m); err != nil && c.GetSteering() != metav1.Steering_STEERING_RUN {
+	if err := t.tx.mayChangeMirror(m); err != nil && c.GetSteering() != metav1.Steering_STEERING_RUN {
 		return nil, err
 	}
 	had := m.GetSetbacks()
 	switch c.GetSteering() {
 	case metav1.Steering_STEERING_RUN:
-		if err := t.access().checkMirrorRunnable(m); err != nil {
+		if err := t.tx.access().checkMirrorRunnable(m); err != nil {
 			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "mirror %s: %v", m.GetName(), err)
 		}
-		m.Asked = t.stamp()
+		m.Asked = t.tx.stamp()
 		t.emitEvent(metav1.Action_ACTION_RUN_MIRROR, m, "")
 	case metav1.Steering_STEERING_PAUSE:
 		m.Paused = true
@@ -248,7 +248,7 @@ func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
 // advance records a mirror's progress. It moves the cursor atomically with the rows of completed and failed tasks, so
 // that a leader change loses no task.
 func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
-	m := t.mirror(c.GetName())
+	m := t.tx.mirror(c.GetName())
 	if m == nil || m.GetRevision() != c.GetRevision() {
 		return nil, conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: has changed since revision %d", clip(c.GetName()), c.GetRevision())
 	}
@@ -256,27 +256,27 @@ func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
 		return nil, err
 	}
 	for _, task := range c.GetDone() {
-		if key := mirrorFailureKey(m.GetName(), task); t.has(key) {
-			t.del(key)
+		if key := mirrorFailureKey(m.GetName(), task); t.tx.has(key) {
+			t.tx.del(key)
 			m.Setbacks--
 		}
 	}
-	m.Progress, m.Revision = cmp.Or(proto.CloneOf(c.GetProgress()), &metav1.MirrorProgress{}), t.index
+	m.Progress, m.Revision = cmp.Or(proto.CloneOf(c.GetProgress()), &metav1.MirrorProgress{}), t.tx.index
 	for _, s := range c.GetSetbacks() {
 		switch key := mirrorFailureKey(m.GetName(), s.GetTask()); {
-		case t.has(key):
-			t.put(key, s)
+		case t.tx.has(key):
+			t.tx.put(key, s)
 		case m.GetSetbacks() < MaxSetbacks:
-			t.put(key, s)
+			t.tx.put(key, s)
 			m.Setbacks++
 		case m.GetProgress().GetOwed() == 0:
-			m.Progress.Owed = t.wall + hour
+			m.Progress.Owed = t.tx.wall + hour
 		}
 	}
 	old := &metav1.Cursor{}
 	to := c.GetCursor()
-	if t.read(mirrorCursor(m.GetName()), old) && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(old)) > 0 {
-		t.put(mirrorCursor(m.GetName()), to)
+	if t.tx.read(mirrorCursor(m.GetName()), old) && to.GetIndex() < t.tx.index && positionOf(to).Compare(positionOf(old)) > 0 {
+		t.tx.put(mirrorCursor(m.GetName()), to)
 	}
 	t.save(m)
 	return nil, nil
@@ -284,16 +284,16 @@ func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
 
 // checkScope rejects a mirror's write outside its repositories, or after the mirror was deleted, paused or stopped.
 func (t mirrors) checkScope(c *metav1.Command, repository string) error {
-	name := t.env.GetMirror()
+	name := t.tx.env.GetMirror()
 	if name == "" || repository == "" {
 		return nil
 	}
-	m := t.mirror(name)
+	m := t.tx.mirror(name)
 	patterns := []string{m.GetRule().GetRepositories()}
 	if !m.GetRule().GetPull() || !policy.Covers(patterns, repository) ||
 		!policy.Covers(patterns, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
 			"mirror %s: was deleted, or does not apply to %s", clip(name), clip(repository))
 	}
-	return t.access().checkMirrorRunnable(m)
+	return t.tx.access().checkMirrorRunnable(m)
 }

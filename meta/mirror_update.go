@@ -21,7 +21,7 @@ func mayUpdateMirror(t accounts, c *metav1.UpdateMirror) error {
 // previous maker has not approved the new rule.
 func (t mirrors) update(c *metav1.UpdateMirror) (*metav1.Result, error) {
 	name, rule := c.GetName(), c.GetRule()
-	m, err := t.ownMirror(t.rights, name)
+	m, err := t.tx.ownMirror(t.tx.rights, name)
 	switch {
 	case err != nil:
 		return nil, err
@@ -30,31 +30,31 @@ func (t mirrors) update(c *metav1.UpdateMirror) (*metav1.Result, error) {
 	case rule.GetPull() != m.GetRule().GetPull():
 		return nil, badMirror("mirror %s: cannot change between push and pull: create another mirror", name)
 	}
-	if err := cmp.Or(t.mayChangeMirror(m), t.check(name, rule, false)); err != nil {
+	if err := cmp.Or(t.tx.mayChangeMirror(m), t.check(name, rule, false)); err != nil {
 		return nil, err
 	}
 	old := m.GetRule()
-	m.Rule, m.Maker, m.Updated, m.Revision = rule, webhooks(t).creator(), t.stamp(), t.index
+	m.Rule, m.Maker, m.Updated, m.Revision = rule, webhooks(t).creator(), t.tx.stamp(), t.tx.index
 	switch {
 	case !rule.GetEvents():
-		t.del(mirrorCursor(name))
+		t.tx.del(mirrorCursor(name))
 	case !old.GetEvents():
-		t.put(mirrorCursor(name), &metav1.Cursor{Index: t.index, N: t.events})
+		t.tx.put(mirrorCursor(name), &metav1.Cursor{Index: t.tx.index, N: t.tx.events})
 	}
 	if rule.GetDeletes() && !old.GetDeletes() {
-		m.DeletesAfter = t.index
+		m.DeletesAfter = t.tx.index
 	}
 	runs := int64(0)
 	running := m.GetProgress().GetRunning() != nil
 	if needsComparison(old, rule) && (rule.GetEvents() || rule.GetSchedule() != "" || running) {
-		m.Asked, runs = t.stamp(), 1
+		m.Asked, runs = t.tx.stamp(), 1
 		if running { // the run may have passed tags that the new rule selects
 			m.Progress.Running = nil
 		}
 	}
 	t.save(m)
-	t.releaseRemote(old.GetRemote(), "mirror "+name)
-	t.useRemote(rule.GetRemote(), "mirror "+name)
+	t.tx.releaseRemote(old.GetRemote(), "mirror "+name)
+	t.tx.useRemote(rule.GetRemote(), "mirror "+name)
 	t.emitEvent(metav1.Action_ACTION_UPDATE_MIRROR, m, " "+MirrorRoute(rule))
 	return countResult(runs, false), nil
 }

@@ -126,19 +126,19 @@ func checkOwner(c *metav1.ObjectClaim, repositories ...string) error {
 
 // setSecretExpiry changes when a robot's secret expires. It never makes an expired or revoked secret valid again.
 func (t accounts) setSecretExpiry(subject, id string, expires int64) error {
-	if err := t.mayManage(subject, t.rules.Reach(subject)); err != nil {
-		return fromPolicyError(t.rights, err)
+	if err := t.mayManage(subject, t.tx.rules.Reach(subject)); err != nil {
+		return fromPolicyError(t.tx.rights, err)
 	}
 	if expires < 0 {
 		return invalid(metav1.Noun_NOUN_SECRET, "secret: expected no expiry before 1970")
 	}
-	valid := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return s.Ended(t.wall) })
+	valid := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return s.Ended(t.tx.wall) })
 	if len(valid) == 0 || valid[len(valid)-1].ID != id {
 		return conflict(metav1.Noun_NOUN_SECRET, "secret %s: is no longer the newest valid secret of %s", clip(id), clip(subject))
 	}
 	row := valid[len(valid)-1].Secret
 	row.Expires = expires
-	t.put(secretKey(nil, subject, id), row)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_UPDATE_ROBOT, Subject: subject, Secret: id})
+	t.tx.put(secretKey(nil, subject, id), row)
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_UPDATE_ROBOT, Subject: subject, Secret: id})
 	return nil
 }

@@ -76,14 +76,14 @@ func (h History) Pinned(repository, tag string) (Digest, error) {
 
 // pins checks the pins of one repository at one time.
 type pins struct {
-	*rows
+	rows       *rows
 	repository string
 	now        int64
 }
 
 // checkUnpinned returns an error if d itself is pinned or, for an empty d, if any manifest of the repository is.
 func (p pins) checkUnpinned(d Digest) error {
-	found, _, err := p.pinsUnder(inRepository(nil, rangePin, p.repository, d), nil, 1, p.now)
+	found, _, err := p.rows.pinsUnder(inRepository(nil, rangePin, p.repository, d), nil, 1, p.now)
 	if len(found) == 0 {
 		return err
 	}
@@ -96,12 +96,12 @@ func (p pins) checkUnpinned(d Digest) error {
 // checkImage returns an error if one of the manifests or their platforms is pinned (META-13). If withAncestors is true,
 // it also checks the indexes that contain them and the subjects that they are attached to.
 func (p pins) checkImage(withAncestors bool, manifests ...Digest) error {
-	if slices.Contains(manifests, "") || !p.hasPrefix(nameKey(nil, rangePin, p.repository)) {
+	if slices.Contains(manifests, "") || !p.rows.hasPrefix(nameKey(nil, rangePin, p.repository)) {
 		return nil
 	}
 	if withAncestors {
 		manifests = reachable(manifests, func(d Digest) []Digest {
-			return append(p.parents(p.repository, d, maxWalk), Digest(p.manifest(p.repository, d).GetSubject()))
+			return append(p.rows.parents(p.repository, d, maxWalk), Digest(p.rows.manifest(p.repository, d).GetSubject()))
 		})
 	}
 	manifests = reachable(manifests, repositoryRows{p.rows, p.repository}.children)
@@ -118,7 +118,7 @@ func (p pins) checkImage(withAncestors bool, manifests ...Digest) error {
 
 // checkTag is like checkImage, for the image that a tag points to or signs.
 func (p pins) checkTag(tag string) error {
-	return cmp.Or(p.checkImage(false, Digest(p.tag(p.repository, tag).GetDigest())), p.checkImage(true, SubjectOfTag(tag)))
+	return cmp.Or(p.checkImage(false, Digest(p.rows.tag(p.repository, tag).GetDigest())), p.checkImage(true, SubjectOfTag(tag)))
 }
 
 // reachable returns from and all manifests that can be reached from it through next. A result longer than maxWalk is

@@ -57,10 +57,10 @@ const maxProjects, maxProjectsOfCreator = 50_000, 100
 const startStep = 1_000_000
 
 func mayCreateProject(t accounts, c *metav1.CreateProject) error {
-	if t.rights.MayCreateProject(c.GetCreators()) {
+	if t.tx.rights.MayCreateProject(c.GetCreators()) {
 		return nil
 	}
-	return &policy.DeniedError{Message: t.rights.Subject() + " may not create projects: that requires a registry-wide admin, " +
+	return &policy.DeniedError{Message: t.tx.rights.Subject() + " may not create projects: that requires a registry-wide admin, " +
 		"or a user that the setting projects.creators allows, with a login that is not limited to a role or to repositories"}
 }
 

@@ -144,11 +144,11 @@ func rulesByFullName(rules []*metav1.RetentionRule) map[string]*metav1.Retention
 // delegatedRules returns RetentionState.delegated_rules after a change of the registry's policy. That policy also holds the rules that
 // an admin of several projects sets across them. A registry-wide admin takes over such a rule by changing it.
 func (t runs) delegatedRules(s *metav1.RetentionState, before, after *metav1.RetentionPolicy) (names []string) {
-	if t.system.GetVersion() < versionOfRevocations {
+	if t.tx.system.GetVersion() < versionOfRevocations {
 		return nil
 	}
 	old := rulesByFullName(before.GetRules())
-	reserved, takesOver := reservedRules(before.GetRules(), s), mayChangeReserved(t.system, t.rights)
+	reserved, takesOver := reservedRules(before.GetRules(), s), mayChangeReserved(t.tx.system, t.tx.rights)
 	for _, rule := range after.GetRules() {
 		name := retention.FullName(rule)
 		if !reserved[name] && (!takesOver || proto.Equal(rule, old[name])) {

@@ -217,7 +217,7 @@ func CheckProxy(p *metav1.Proxy) error {
 }
 
 // proxies implements the commands that create, change and delete proxies.
-type proxies struct{ *change }
+type proxies struct{ tx *change }
 
 func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	if err := CheckProxy(c.GetProxy()); err != nil {
@@ -225,11 +225,11 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	}
 	p := proto.CloneOf(c.GetProxy())
 	if p.GetMinAge() > 0 || p.GetKeepRemovedTags() { // proposers try the command first, so an older node never gets it
-		if err := needsVersion(versionOfSafeguards, t.system); err != nil {
+		if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil {
 			return nil, err
 		}
 	}
-	old := t.proxyAt(proxyPrefix(p.GetRepositories()))
+	old := t.tx.proxyAt(proxyPrefix(p.GetRepositories()))
 	switch current := old.GetSet().GetIndex(); {
 	case c.GetRevision() == 0 && old != nil:
 		return nil, conflict(metav1.Noun_NOUN_PROXY,
@@ -237,7 +237,7 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	case c.GetRevision() != current:
 		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
 	}
-	if err := cmp.Or(t.mayChange(old, p), t.mayChangeProxyAt(p.GetRepositories())); err != nil {
+	if err := cmp.Or(t.mayChange(old, p), t.tx.mayChangeProxyAt(p.GetRepositories())); err != nil {
 		return nil, err
 	}
 	if old == nil {
@@ -248,16 +248,16 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	t.deleteRows(old)
 	for _, ns := range p.GetNamespaces() {
 		other := &metav1.ProxyNamespace{}
-		if t.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
+		if t.tx.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
 			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: is already used by the proxy %s", ns, other.GetRepositories())
 		}
-		t.put(nameKey(nil, rangeNamespace, ns), &metav1.ProxyNamespace{Repositories: p.GetRepositories()})
+		t.tx.put(nameKey(nil, rangeNamespace, ns), &metav1.ProxyNamespace{Repositories: p.GetRepositories()})
 	}
 	if p.GetRemote() != "" {
-		t.useRemote(p.GetRemote(), "proxy "+p.GetRepositories())
+		t.tx.useRemote(p.GetRemote(), "proxy "+p.GetRepositories())
 	}
-	p.Set = t.stamp()
-	t.put(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())), p)
+	p.Set = t.tx.stamp()
+	t.tx.put(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())), p)
 	subject := fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s",
 		p.GetRemote(), p.GetUpstream(), strings.Join(p.GetAllow(), ","), strings.Join(p.GetNamespaces(), ","))
 	if p.GetMinAge() > 0 || old.GetMinAge() > 0 {
@@ -266,36 +266,36 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	if p.GetKeepRemovedTags() {
 		subject += " keep-removed-tags"
 	}
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_PROXY, Repository: p.GetRepositories(), Subject: subject})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_SET_PROXY, Repository: p.GetRepositories(), Subject: subject})
 	return nil, nil
 }
 
 // mayChange authorizes the changes that need more than an admin of the proxy's pattern. Either proxy may be nil.
 func (t proxies) mayChange(old, p *metav1.Proxy) error {
 	switch {
-	case old != nil && old.GetRemote() == "" && !t.fetching():
+	case old != nil && old.GetRemote() == "" && !t.tx.fetching():
 		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY,
 			"proxy %s: is defined in the proxy section of the configuration file: change it there", old.GetRepositories())
-	case p != nil && p.GetRemote() == "" && !t.fetching():
+	case p != nil && p.GetRemote() == "" && !t.tx.fetching():
 		return invalid(metav1.Noun_NOUN_PROXY, "proxy %s: expected the name of a remote: see `pontoon remote list`", p.GetRepositories())
-	case !slices.Equal(old.GetNamespaces(), p.GetNamespaces()) && !t.rights.Allows(policy.Administer, policy.Everything):
+	case !slices.Equal(old.GetNamespaces(), p.GetNamespaces()) && !t.tx.rights.Allows(policy.Administer, policy.Everything):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
 			"only an admin of ** can add or remove a namespace, because it affects the pulls of all hosts")
 	case p.GetRemote() == "":
 		return nil
 	}
 	project, _, _ := strings.Cut(proxyPrefix(p.GetRepositories()), "/")
-	return t.mayUseRemote(p.GetRemote(), project)
+	return t.tx.mayUseRemote(p.GetRemote(), project)
 }
 
 // checkNew rejects a new proxy that would exceed the limits or cover a repository with pushed content.
 func (t proxies) checkNew(pattern string) (err error) {
 	project, _, _ := strings.Cut(pattern, "/")
-	if len(t.proxiesUnder("")) >= maxProxies || len(t.proxiesUnder(project+"/")) >= maxProjectProxies {
+	if len(t.tx.proxiesUnder("")) >= maxProxies || len(t.tx.proxiesUnder(project+"/")) >= maxProjectProxies {
 		return tooLarge(metav1.Noun_NOUN_PROXY,
 			"a project may have %d proxies, and the cluster %d: delete one", maxProjectProxies, maxProxies)
 	}
-	t.repositoriesUnder(proxyPrefix(pattern), func(name string, row *metav1.Repository) bool {
+	t.tx.repositoriesUnder(proxyPrefix(pattern), func(name string, row *metav1.Repository) bool {
 		if !isCached(row) {
 			err = conflict(metav1.Noun_NOUN_PROXY, "%s includes %s, which has pushed images: give the proxy its own prefix", pattern, name)
 		}
@@ -310,24 +310,24 @@ func (t proxies) deleteRows(p *metav1.Proxy) {
 		return
 	}
 	for _, ns := range p.GetNamespaces() {
-		t.del(nameKey(nil, rangeNamespace, ns))
+		t.tx.del(nameKey(nil, rangeNamespace, ns))
 	}
 	if p.GetRemote() != "" {
-		t.releaseRemote(p.GetRemote(), "proxy "+p.GetRepositories())
+		t.tx.releaseRemote(p.GetRemote(), "proxy "+p.GetRepositories())
 	}
-	t.del(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())))
+	t.tx.del(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())))
 }
 
 func (t proxies) remove(c *metav1.RemoveProxy) (*metav1.Result, error) {
-	old := t.proxyAt(proxyPrefix(c.GetRepositories()))
+	old := t.tx.proxyAt(proxyPrefix(c.GetRepositories()))
 	if old == nil || old.GetRepositories() != c.GetRepositories() {
 		return nil, unknown(metav1.Noun_NOUN_PROXY, "no proxy has the pattern %q: see `pontoon proxy list`", clip(c.GetRepositories()))
 	}
-	if err := cmp.Or(t.mayChange(old, nil), t.mayChangeProxyAt(old.GetRepositories())); err != nil {
+	if err := cmp.Or(t.mayChange(old, nil), t.tx.mayChangeProxyAt(old.GetRepositories())); err != nil {
 		return nil, err
 	}
 	t.deleteRows(old)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_PROXY, Repository: old.GetRepositories()})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_PROXY, Repository: old.GetRepositories()})
 	return nil, nil
 }
 

@@ -29,7 +29,7 @@ func mayReleaseImage(t accounts, c *metav1.ReleaseImage) error {
 	if err := t.may(policy.Administer, c.GetRepository()); err != nil {
 		return err
 	}
-	return t.may(policy.Administer, cmp.Or(t.proxyOf(c.GetRepository()).GetRepositories(), c.GetRepository()))
+	return t.may(policy.Administer, cmp.Or(t.tx.proxyOf(c.GetRepository()).GetRepositories(), c.GetRepository()))
 }
 
 // ages applies the minimum age of a cache to one repository.

@@ -34,7 +34,7 @@ const EachProject = "*"
 const maxLimit = 1 << 60
 
 // quotas maintains the usage meters of projects and enforces their quotas (META-12).
-type quotas struct{ *contents }
+type quotas struct{ tx *contents }
 
 // quota returns the project's quota, or nil if it has none.
 func (r *rows) quota(project string) *metav1.Quota {
@@ -73,9 +73,9 @@ func (r *rows) trashOverQuota(project string) bool {
 
 func (t quotas) putMeter(project string, m *metav1.Meter) {
 	if key := nameKey(nil, rangeMeter, project); m.GetUsed() == 0 && m.GetHeld() == 0 && m.GetUnnamed() == 0 && m.GetForgiven() == 0 {
-		t.del(key)
+		t.tx.del(key)
 	} else {
-		t.put(key, m)
+		t.tx.put(key, m)
 	}
 }
 
@@ -91,13 +91,13 @@ func (t quotas) setQuota(c *metav1.SetQuota) (*metav1.Result, error) {
 	}
 	switch key := nameKey(nil, rangeQuota, project); {
 	case q != nil:
-		t.put(key, q)
-	case t.has(key):
-		t.del(key)
+		t.tx.put(key, q)
+	case t.tx.has(key):
+		t.tx.del(key)
 	default:
 		return nil, unknown(metav1.Noun_NOUN_PROJECT, "project %s: has no quota of its own", project)
 	}
-	t.event(&metav1.Event{
+	t.tx.event(&metav1.Event{
 		Action:  metav1.Action_ACTION_SET_QUOTA,
 		Subject: fmt.Sprintf("%s bytes=%d tags=%d held=%d unnamed=%d", project, q.GetBytes(), q.GetTags(), q.GetHeld(), q.GetUnnamed()),
 	})
@@ -107,7 +107,7 @@ func (t quotas) setQuota(c *metav1.SetQuota) (*metav1.Result, error) {
 // addShare adds to the number of references that a project has to a blob, from live manifests and from the trash, and
 // updates the project's meter. The numbers may be negative.
 func (t quotas) addShare(project string, blob Digest, references, holds int64) {
-	row := t.shareOf(project, blob)
+	row := t.tx.shareOf(project, blob)
 	var used, held int64
 	add := func(size int64) {
 		if row.GetReferences() > 0 {
@@ -117,21 +117,21 @@ func (t quotas) addShare(project string, blob Digest, references, holds int64) {
 		}
 	}
 	if row.GetSize() == 0 {
-		row.Size = t.blob(blob).GetSize()
+		row.Size = t.tx.blob(blob).GetSize()
 	}
 	add(-row.GetSize())
 	row.References += references
 	row.Holds += holds
 	add(row.GetSize())
 	if used != 0 || held != 0 {
-		m := t.meter(project)
+		m := t.tx.meter(project)
 		m.Used, m.Held = m.GetUsed()+used, m.GetHeld()+held
 		t.putMeter(project, m)
 	}
-	if key := inRepository(t.key[:0], rangeShare, project, blob); row.GetReferences() == 0 && row.GetHolds() == 0 {
-		t.del(key)
+	if key := inRepository(t.tx.key[:0], rangeShare, project, blob); row.GetReferences() == 0 && row.GetHolds() == 0 {
+		t.tx.del(key)
 	} else {
-		t.put(key, row)
+		t.tx.put(key, row)
 	}
 }
 
@@ -146,46 +146,46 @@ func (t quotas) countReference(r *rows, key []byte, n int64) {
 // meterWrites meters the references that the command has added and deleted, so that no handler can forget to. It skips
 // references that backfillMeters has not reached yet.
 func (t quotas) meterWrites(before *rows) {
-	end := t.system.GetUnmetered()
+	end := t.tx.system.GetUnmetered()
 	if len(end) == 0 {
 		end = prefixKey(nil, rangeReference+1)
 	}
-	for _, w := range t.buf.within(prefixKey(nil, rangeReference), end) {
+	for _, w := range t.tx.buf.within(prefixKey(nil, rangeReference), end) {
 		if had := before.has([]byte(w.key)); had && w.del {
 			t.countReference(before, []byte(w.key), -1)
 		} else if !had && !w.del {
-			t.countReference(&t.rows, []byte(w.key), 1)
+			t.countReference(&t.tx.rows, []byte(w.key), 1)
 		}
 	}
 }
 
 // backfillMeters meters the next batch of references that predate an upgrade, and returns their number.
 func (t quotas) backfillMeters() (n int) {
-	if len(t.system.GetUnmetered()) == 0 {
+	if len(t.tx.system.GetUnmetered()) == 0 {
 		return 0
 	}
-	system := proto.CloneOf(t.system)
+	system := proto.CloneOf(t.tx.system)
 	system.Unmetered = nil
-	t.scanRange(t.system.GetUnmetered(), prefixKey(nil, rangeReference+1), func(k, _ []byte) bool {
+	t.tx.scanRange(t.tx.system.GetUnmetered(), prefixKey(nil, rangeReference+1), func(k, _ []byte) bool {
 		if n == cleanupStep {
 			system.Unmetered = bytes.Clone(k)
 			return false
 		}
-		t.countReference(&t.rows, k, 1)
+		t.countReference(&t.tx.rows, k, 1)
 		n++
 		return true
 	})
-	t.putSystem(system)
+	t.tx.putSystem(system)
 	return n
 }
 
 // standing returns the usage and quota of a repository's project as the command sees them. It is zero if there is no
 // quota.
 func (t quotas) standing(repository string) Standing {
-	if !t.hasHistory() || t.quota(ProjectOf(repository)) == nil {
+	if !t.tx.hasHistory() || t.tx.quota(ProjectOf(repository)) == nil {
 		return Standing{}
 	}
-	return t.rows.standing(ProjectOf(repository), t.system, t.clock).forRepository(repository)
+	return t.tx.rows.standing(ProjectOf(repository), t.tx.system, t.tx.clock).forRepository(repository)
 }
 
 // enforce rejects a command that has taken a project over its quota. A command that adds nothing passes, however full the
@@ -195,7 +195,7 @@ func (t quotas) enforce(before *rows, repository string) error {
 	if current.Quota == nil {
 		return nil
 	}
-	old := before.standing(current.Project, t.system, t.clock).forRepository(repository)
+	old := before.standing(current.Project, t.tx.system, t.tx.clock).forRepository(repository)
 	tags, limit := current.Tags-old.Tags, current.Quota.GetTags()
 	if tags > 0 && limit > 0 && current.Tags > limit && current.Tags <= limit+max(limit, minSpareTags) {
 		tags -= t.newSignatures(before, repository)
@@ -213,9 +213,10 @@ const minSpareTags = 100
 // newSignatures counts the fallback tags that the command has created for existing manifests.
 func (t quotas) newSignatures(before *rows, repository string) (n int64) {
 	prefix := nameKey(nil, rangeTag, repository)
-	for _, w := range t.buf.within(prefix, prefixEnd(prefix)) {
+	for _, w := range t.tx.buf.within(prefix, prefixEnd(prefix)) {
 		tag, _ := cutName([]byte(w.key[len(prefix):]))
-		if subject := SubjectOfTag(tag); subject != "" && !w.del && !before.has([]byte(w.key)) && t.manifest(repository, subject) != nil {
+		subject := SubjectOfTag(tag)
+		if subject != "" && !w.del && !before.has([]byte(w.key)) && t.tx.manifest(repository, subject) != nil {
 			n++
 		}
 	}
@@ -226,10 +227,10 @@ func (t quotas) newSignatures(before *rows, repository string) (n int64) {
 // unknown.
 func (t quotas) chargeUpload(repository string, d Digest, size, more int64) error {
 	s := t.standing(repository)
-	if err := s.admitUpload(&t.rows, d, size, more); err != nil || s.unreferencedLimit() == 0 {
+	if err := s.admitUpload(&t.tx.rows, d, size, more); err != nil || s.unreferencedLimit() == 0 {
 		return err
 	}
-	m := t.meterAt(s.Project, t.system, t.clock)
+	m := t.tx.meterAt(s.Project, t.tx.system, t.tx.clock)
 	m.Unnamed += more
 	t.putMeter(s.Project, m)
 	return nil
@@ -237,12 +238,12 @@ func (t quotas) chargeUpload(repository string, d Digest, size, more int64) erro
 
 // recordUpload records in a blob's grace row the bytes that chargeUpload counted as unreferenced.
 func (t quotas) recordUpload(repository string, d Digest, size int64) {
-	if t.meter(ProjectOf(repository)).GetUnnamed() == 0 {
+	if t.tx.meter(ProjectOf(repository)).GetUnnamed() == 0 {
 		return
 	}
-	if row := t.grace(repository, d); row != nil {
+	if row := t.tx.grace(repository, d); row != nil {
 		row.Unnamed = size
-		t.put(blobRepositoryKey(nil, rangeGrace, d, repository), row)
+		t.tx.put(blobRepositoryKey(nil, rangeGrace, d, repository), row)
 	} else {
 		t.markReferenced(repository, size) // a manifest already references the blob
 	}
@@ -253,7 +254,7 @@ func (t quotas) markReferenced(repository string, size int64) {
 	if size <= 0 {
 		return
 	}
-	if m := t.meter(ProjectOf(repository)); m.GetUnnamed() > 0 {
+	if m := t.tx.meter(ProjectOf(repository)); m.GetUnnamed() > 0 {
 		m.Unnamed = max(0, m.GetUnnamed()-size)
 		t.putMeter(ProjectOf(repository), m)
 	}
@@ -267,14 +268,14 @@ const maxRefundFactor = 4
 // subtracted.
 func (t quotas) refund(repository string, size int64) int64 {
 	s := t.standing(repository)
-	m := t.meterAt(s.Project, t.system, t.clock)
+	m := t.tx.meterAt(s.Project, t.tx.system, t.tx.clock)
 	size = min(size, s.Unnamed, maxRefundFactor*min(s.unreferencedLimit(), maxLimit)-m.GetForgiven())
 	if size <= 0 {
 		return 0
 	}
 	m.Unnamed, m.Forgiven = m.GetUnnamed()-size, m.GetForgiven()+size
 	t.putMeter(s.Project, m)
-	t.putEmpty(dueKey(t.now()+s.resetIn, nameKey(nil, rangeMeter, s.Project)))
+	t.tx.putEmpty(dueKey(t.tx.now()+s.resetIn, nameKey(nil, rangeMeter, s.Project)))
 	return size
 }
 
@@ -282,11 +283,11 @@ func (t quotas) refund(repository string, size int64) int64 {
 // blobs.
 func (t quotas) refundUnreferenced(repository string) {
 	prefix, n := nameKey(nil, rangeGraced, repository), 0
-	t.scan(prefix, nil, func(k, _ []byte) bool {
+	t.tx.scan(prefix, nil, func(k, _ []byte) bool {
 		d := Digest(k[len(prefix):])
-		if row := t.grace(repository, d); row.GetUnnamed() > 0 && t.clock-row.GetSince() < t.settings().GetGrace() {
+		if row := t.tx.grace(repository, d); row.GetUnnamed() > 0 && t.tx.clock-row.GetSince() < t.tx.settings().GetGrace() {
 			row.Unnamed -= t.refund(repository, row.GetUnnamed())
-			t.put(blobRepositoryKey(nil, rangeGrace, d, repository), row)
+			t.tx.put(blobRepositoryKey(nil, rangeGrace, d, repository), row)
 		}
 		n++
 		return n < maxStep

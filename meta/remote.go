@@ -169,7 +169,7 @@ func remoteUserKey(name, user string) []byte {
 }
 
 // remotes implements the commands for remotes.
-type remotes struct{ *change }
+type remotes struct{ tx *change }
 
 func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	row := &metav1.Remote{}
@@ -178,7 +178,7 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	if err := ParseRemoteName(name); err != nil {
 		return nil, err
 	}
-	old := t.remote(name)
+	old := t.tx.remote(name)
 	switch owners := RemoteOwners(name); {
 	case proto.Size(row) > maxRemoteBytes:
 		return nil, tooLarge(metav1.Noun_NOUN_REMOTE,
@@ -189,10 +189,10 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	case old != nil && c.GetRevision() == 0:
 		return nil, conflict(metav1.Noun_NOUN_REMOTE,
 			"remote %s: already exists: change it with `pontoon remote update %[1]s` and the flags to change, or choose another name", name)
-	case old.GetChanged().GetIndex() != c.GetRevision(), old.GetChanged().GetIndex() == t.index:
+	case old.GetChanged().GetIndex() != c.GetRevision(), old.GetChanged().GetIndex() == t.tx.index:
 		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or deleted concurrently: try again", name)
 	case old == nil:
-		if err := t.checkRoom(remoteKind, name); err != nil {
+		if err := t.tx.checkRoom(remoteKind, name); err != nil {
 			return nil, err
 		}
 		action = metav1.Action_ACTION_ADD_REMOTE
@@ -200,22 +200,22 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	if err := t.mayUseNodeCredentials(old, row); err != nil {
 		return nil, err
 	}
-	row.Changed = t.stamp()
-	t.change.put(nameKey(nil, rangeRemote, name), row)
-	t.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: t.eventSubject(row)})
+	row.Changed = t.tx.stamp()
+	t.tx.put(nameKey(nil, rangeRemote, name), row)
+	t.tx.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: t.eventSubject(row)})
 	return nil, nil
 }
 
 func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 	name := c.GetName()
-	if t.remote(name) == nil {
+	if t.tx.remote(name) == nil {
 		return nil, noRemote(name)
 	}
-	if users := t.remoteUsers(name); len(users) > 0 {
+	if users := t.tx.remoteUsers(name); len(users) > 0 {
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE,
 			"remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
 	}
-	if err := t.mayDropRemoteLogin(t.remote(name)); err != nil {
+	if err := t.tx.mayDropRemoteLogin(t.tx.remote(name)); err != nil {
 		return nil, err
 	}
 	t.drop(name)
@@ -223,18 +223,18 @@ func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 }
 
 func (t remotes) drop(name string) {
-	t.del(nameKey(nil, rangeRemote, name))
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REMOTE, Repository: RemoteOwners(name), Subject: name})
+	t.tx.del(nameKey(nil, rangeRemote, name))
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REMOTE, Repository: RemoteOwners(name), Subject: name})
 }
 
 func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {
-	if row := t.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
+	if row := t.tx.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
 		row.Sealed = c.GetSealed()
 		key := c.GetSealedClientKey()
-		if len(key) > 0 && row.GetClientCertificate() != nil && t.system.GetVersion() >= versionOfSafeguards {
+		if len(key) > 0 && row.GetClientCertificate() != nil && t.tx.system.GetVersion() >= versionOfSafeguards {
 			row.ClientCertificate.SealedKey = key
 		}
-		t.change.put(nameKey(nil, rangeRemote, row.GetName()), row)
+		t.tx.put(nameKey(nil, rangeRemote, row.GetName()), row)
 	}
 	return nil, nil
 }

@@ -16,7 +16,7 @@ func (v *View) CheckRemoteVersion(row *metav1.Remote) error {
 // the cluster, so only an admin of ** decides where their tokens are sent. Other owners of such a remote may change its
 // rate limits.
 func (t remotes) mayUseNodeCredentials(old, row *metav1.Remote) error {
-	if t.system.GetVersion() < versionOfSafeguards || t.rights.Allows(policy.Administer, policy.Everything) {
+	if t.tx.system.GetVersion() < versionOfSafeguards || t.tx.rights.Allows(policy.Administer, policy.Everything) {
 		return nil
 	}
 	switch {
@@ -30,7 +30,7 @@ func (t remotes) mayUseNodeCredentials(old, row *metav1.Remote) error {
 			"remote %s: uses the nodes' AWS credentials, so only an admin of ** can change more than --requests and --bandwidth",
 			row.GetName())
 	case row.GetEcr() == nil:
-		return t.mayDropRemoteLogin(old)
+		return t.tx.mayDropRemoteLogin(old)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func restrictedFields(row *metav1.Remote) *metav1.Remote {
 // eventSubject describes a stored remote for the audit log, including the credentials that are not the remote's own.
 func (t remotes) eventSubject(row *metav1.Remote) string {
 	subject := row.GetName() + " " + clip(row.GetUrl())
-	if e := row.GetEcr(); e != nil && t.system.GetVersion() >= versionOfSafeguards {
+	if e := row.GetEcr(); e != nil && t.tx.system.GetVersion() >= versionOfSafeguards {
 		subject += " ecr"
 		if e.GetRole() != "" {
 			subject += " " + clip(e.GetRole())

@@ -53,7 +53,7 @@ func ImportedKey(d Digest) string {
 }
 
 // replicas implements the commands for the replica.
-type replicas struct{ *change }
+type replicas struct{ tx *change }
 
 func (r *rows) replica() *metav1.Replica {
 	return lookup[metav1.Replica](r, prefixKey(r.key[:0], rangeReplica))
@@ -88,34 +88,34 @@ func (t *change) queueReplicaDeletion(key string, size int64) {
 }
 
 func (t replicas) setReplica(c *metav1.SetReplica) (*metav1.Result, error) {
-	if roles := t.storeRoles(); roles.GetRequested() != nil && t.replica().GetId() != c.GetId() {
+	if roles := t.tx.storeRoles(); roles.GetRequested() != nil && t.tx.replica().GetId() != c.GetId() {
 		roles.Requested = nil // The request was for the previous replica.
-		t.put(prefixKey(nil, rangeStoreRoles), roles)
+		t.tx.put(prefixKey(nil, rangeStoreRoles), roles)
 	}
 	if c.GetId() != "" {
 		if !isUploadID(c.GetId()) {
 			return nil, invalid(metav1.Noun_NOUN_STORE,
 				"replica id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)
 		}
-		if t.replica().GetId() != c.GetId() {
-			t.put(prefixKey(nil, rangeReplica), &metav1.Replica{Id: c.GetId(), Started: t.stamp()})
+		if t.tx.replica().GetId() != c.GetId() {
+			t.tx.put(prefixKey(nil, rangeReplica), &metav1.Replica{Id: c.GetId(), Started: t.tx.stamp()})
 		}
 		return nil, nil
 	}
-	t.del(prefixKey(nil, rangeReplica))
+	t.tx.del(prefixKey(nil, rangeReplica))
 	for _, r := range []byte{rangeReplicaCopy, rangeReplicaDeletion} {
-		keys, _, _ := list(&t.rows, prefixKey(nil, r), nil, replicaCleanupRows, func(rest, _ []byte) ([]byte, bool) {
+		keys, _, _ := list(&t.tx.rows, prefixKey(nil, r), nil, replicaCleanupRows, func(rest, _ []byte) ([]byte, bool) {
 			return append(prefixKey(nil, r), rest...), true
 		})
 		for _, key := range keys {
-			t.del(key)
+			t.tx.del(key)
 		}
 	}
 	return nil, nil
 }
 
 func (t replicas) noteReplica(c *metav1.NoteReplica) (*metav1.Result, error) {
-	row := t.replica()
+	row := t.tx.replica()
 	if row == nil || row.GetId() != c.GetId() {
 		return nil, conflict(metav1.Noun_NOUN_STORE, "replica %s: is no longer the cluster's replica", clip(c.GetId()))
 	}
@@ -123,31 +123,31 @@ func (t replicas) noteReplica(c *metav1.NoteReplica) (*metav1.Result, error) {
 		return nil, err
 	}
 	for _, done := range c.GetCopied() {
-		t.del(replicaCopyKey(done))
+		t.tx.del(replicaCopyKey(done))
 	}
 	for _, m := range c.GetMissing() {
-		if live := t.object(m.GetStore(), m.GetKey()).GetLive(); live != nil {
+		if live := t.tx.object(m.GetStore(), m.GetKey()).GetLive(); live != nil {
 			missing := &metav1.ReplicaCopy{Store: m.GetStore(), Key: m.GetKey(), Digest: live.GetDigest()}
-			t.put(replicaCopyKey(missing), missing)
+			t.tx.put(replicaCopyKey(missing), missing)
 		}
 	}
 	for _, unknown := range c.GetUnknown() {
-		if !t.has(nameKey(nil, rangeReplicaDeletion, unknown.GetKey())) {
-			t.queueReplicaDeletion(unknown.GetKey(), unknown.GetSize())
+		if !t.tx.has(nameKey(nil, rangeReplicaDeletion, unknown.GetKey())) {
+			t.tx.queueReplicaDeletion(unknown.GetKey(), unknown.GetSize())
 		}
 	}
 	for _, key := range c.GetDeleted() {
-		t.del(nameKey(nil, rangeReplicaDeletion, key))
+		t.tx.del(nameKey(nil, rangeReplicaDeletion, key))
 	}
 	switch {
 	case c.GetCompared():
-		row.Compared, row.ComparedThrough = t.stamp(), ""
+		row.Compared, row.ComparedThrough = t.tx.stamp(), ""
 	case c.GetComparedThrough() != "":
 		row.ComparedThrough = c.GetComparedThrough()
 	default:
 		return nil, nil
 	}
-	t.put(prefixKey(nil, rangeReplica), row)
+	t.tx.put(prefixKey(nil, rangeReplica), row)
 	return nil, nil
 }
 
@@ -170,16 +170,16 @@ func checkReplicaNote(c *metav1.NoteReplica) error {
 }
 
 func (t replicas) approveDeletions(c *metav1.ApproveReplicaDeletions) (*metav1.Result, error) {
-	row := t.replica()
+	row := t.tx.replica()
 	if row == nil {
 		return nil, unknown(metav1.Noun_NOUN_STORE, "the cluster has no replica")
 	}
-	if c.GetThrough() > t.index {
+	if c.GetThrough() > t.tx.index {
 		return nil, invalid(metav1.Noun_NOUN_STORE,
 			"replica: cannot approve deletions up to index %d, which is in the future", c.GetThrough())
 	}
 	row.ApprovedThrough = max(row.GetApprovedThrough(), c.GetThrough())
-	t.put(prefixKey(nil, rangeReplica), row)
+	t.tx.put(prefixKey(nil, rangeReplica), row)
 	return nil, nil
 }
 

@@ -20,26 +20,26 @@ func (t replicas) swapStores(c *metav1.SwapStores) (*metav1.Result, error) {
 		return nil, invalid(metav1.Noun_NOUN_STORE,
 			"swap stores: got %q and %q, expected two different locations", clip(primary), clip(replica))
 	}
-	row := t.storeRoles()
+	row := t.tx.storeRoles()
 	if row == nil {
 		row = &metav1.StoreRoles{}
 	}
 	requested := row.GetRequested().GetPrimary() == primary && row.GetRequested().GetReplica() == replica
 	switch step := c.GetStep(); {
-	case step == metav1.SwapStep_SWAP_STEP_REQUEST && t.replica().GetCompared() == nil:
+	case step == metav1.SwapStep_SWAP_STEP_REQUEST && t.tx.replica().GetCompared() == nil:
 		return nil, conflict(metav1.Noun_NOUN_STORE, "swap stores: the replica has not been filled: run `pontoon storage status --wait 1h`")
 	case step == metav1.SwapStep_SWAP_STEP_REQUEST && !row.GetFinishing() && (requested || row.GetRequested() == nil):
 		row.Requested = &metav1.SwapStores{Primary: primary, Replica: replica}
 	case step == metav1.SwapStep_SWAP_STEP_CANCEL && requested:
 		row.Requested = nil
 	case step == metav1.SwapStep_SWAP_STEP_SWITCH && requested:
-		row = &metav1.StoreRoles{Primary: primary, Replica: replica, Index: t.index, Finishing: true}
+		row = &metav1.StoreRoles{Primary: primary, Replica: replica, Index: t.tx.index, Finishing: true}
 	case step == metav1.SwapStep_SWAP_STEP_FINISH && row.GetFinishing() && row.GetPrimary() == primary,
 		step == metav1.SwapStep_SWAP_STEP_RESTORE && row.GetPrimary() == "" && row.GetRequested() == nil:
-		row = &metav1.StoreRoles{Primary: primary, Replica: replica, Index: t.index}
+		row = &metav1.StoreRoles{Primary: primary, Replica: replica, Index: t.tx.index}
 	default:
 		return nil, conflict(metav1.Noun_NOUN_STORE, "swap stores: another swap or step has come first: see `pontoon storage status`")
 	}
-	t.put(prefixKey(nil, rangeStoreRoles), row)
+	t.tx.put(prefixKey(nil, rangeStoreRoles), row)
 	return nil, nil
 }

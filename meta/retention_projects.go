@@ -133,19 +133,19 @@ func (r *rows) policiesToReplace(project string, given *metav1.RetentionPolicy, 
 // setPolicies is setRetention since version 10. The result's count is the new revision minus the command's, or 0 if nothing
 // changed.
 func (t runs) setPolicies(c *metav1.SetRetention) (*metav1.Result, error) {
-	s, project := t.retentionState(), c.GetProject()
-	before, err := t.policiesToReplace(project, c.GetPolicy(), t.rights)
+	s, project := t.tx.retentionState(), c.GetProject()
+	before, err := t.tx.policiesToReplace(project, c.GetPolicy(), t.tx.rights)
 	if err != nil {
 		return nil, err
 	}
 	keys := slices.Sorted(maps.Keys(before))
-	stale := t.checkProjectRevisions(s, c.GetRevision(), keys...)
-	registryFile := project == "" && t.rights.Allows(policy.Administer, policy.Everything)
+	stale := t.tx.checkProjectRevisions(s, c.GetRevision(), keys...)
+	registryFile := project == "" && t.tx.rights.Allows(policy.Administer, policy.Everything)
 	if registryFile {
 		stale = checkRulesRevision(s.GetRevision(), c.GetRevision())
 	}
-	after, err := t.replacePolicies(t.system, t.rights, before, c)
-	if err := cmp.Or(stale, fromPolicyError(t.rights, err)); err != nil {
+	after, err := t.tx.replacePolicies(t.tx.system, t.tx.rights, before, c)
+	if err := cmp.Or(stale, fromPolicyError(t.tx.rights, err)); err != nil {
 		return nil, err
 	}
 	changed := slices.DeleteFunc(keys, func(key string) bool { return proto.Equal(before[key], after[key]) })
@@ -158,7 +158,7 @@ func (t runs) setPolicies(c *metav1.SetRetention) (*metav1.Result, error) {
 	settingsChanged := before[project].GetSchedule() != after[project].GetSchedule() ||
 		before[project].GetApproveAbove() != after[project].GetApproveAbove()
 	for _, pattern := range changedPatterns(retention.Scope(project), rules, settingsChanged) {
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Repository: pattern, Subject: fmt.Sprint(s.GetRevision())})
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Repository: pattern, Subject: fmt.Sprint(s.GetRevision())})
 	}
 	return countResult(int64(s.GetRevision()-c.GetRevision()), false), nil
 }
@@ -177,37 +177,37 @@ func (t runs) storePolicies(
 		}
 	}
 	t.reviseState(s, s.GetRevision()+1, policies[""].GetSchedule())
-	t.put(retentionStateKey(""), s)
+	t.tx.put(retentionStateKey(""), s)
 	slices.Sort(projects)
 	for _, project := range slices.Compact(projects) {
 		if slices.Contains(changed, project) {
-			t.put(policyKey(project), policies[project])
+			t.tx.put(policyKey(project), policies[project])
 		}
 		if project != "" {
-			own := t.retentionStateOf(project)
+			own := t.tx.retentionStateOf(project)
 			if own.GetSchedule() == "" { // a new schedule starts in the present era
 				own.Trusted = nil
 			}
 			t.reviseState(own, s.GetRevision(), policies[project].GetSchedule())
-			t.put(retentionStateKey(project), own)
+			t.tx.put(retentionStateKey(project), own)
 		}
 	}
 }
 
 // reviseState records a change of the policy that a state belongs to.
 func (t runs) reviseState(s *metav1.RetentionState, revision uint64, schedule string) {
-	s.Revision, s.Set = revision, t.stamp()
+	s.Revision, s.Set = revision, t.tx.stamp()
 	if s.GetTrusted() == nil {
-		s.Trusted, s.Incarnation = t.stamp(), t.system.GetIncarnation()
+		s.Trusted, s.Incarnation = t.tx.stamp(), t.tx.system.GetIncarnation()
 	}
 	if schedule != s.GetSchedule() {
-		s.Schedule, s.Scheduled, s.Waiting = schedule, t.stamp(), nil
+		s.Schedule, s.Scheduled, s.Waiting = schedule, t.tx.stamp(), nil
 	}
 }
 
 // projectOfRun returns the project that stores a run over a pattern, or "" for the registry.
 func (t runs) projectOfRun(pattern string) string {
-	if t.system.GetVersion() < versionOfSafeguards {
+	if t.tx.system.GetVersion() < versionOfSafeguards {
 		return ""
 	}
 	return policy.CommonProject(pattern)
@@ -216,26 +216,26 @@ func (t runs) projectOfRun(pattern string) string {
 // beginProjectRun stores a run within one project. A run of the whole project confirms that the ages of its tags are as
 // expected, and so resumes the project's schedule after a disruption.
 func (t runs) beginProjectRun(project string, run *metav1.Run) {
-	s := t.retentionStateOf(project)
+	s := t.tx.retentionStateOf(project)
 	if run.GetRepositories() == retention.Scope(project) && !run.GetOnce() {
-		s.Trusted, s.Incarnation, s.Waiting = t.stamp(), t.system.GetIncarnation(), nil
+		s.Trusted, s.Incarnation, s.Waiting = t.tx.stamp(), t.tx.system.GetIncarnation(), nil
 	}
-	s.RunIds = append(s.RunIds, t.index)
+	s.RunIds = append(s.RunIds, t.tx.index)
 	if len(s.GetRunIds()) > projectRunsKept {
-		t.del(projectRunKey(s.GetRunIds()[0]))
+		t.tx.del(projectRunKey(s.GetRunIds()[0]))
 		s.RunIds = s.RunIds[1:]
 	}
-	t.put(retentionStateKey(project), s)
-	t.put(projectRunKey(t.index), run)
+	t.tx.put(retentionStateKey(project), s)
+	t.tx.put(projectRunKey(t.tx.index), run)
 }
 
 // approveProjects ends the wait of every project whose own schedule has skipped a large deletion, or is paused by a disruption.
 func (t runs) approveProjects() {
-	for _, project := range t.retentionProjects([]string{policy.Everything}) {
-		s := t.retentionStateOf(project)
+	for _, project := range t.tx.retentionProjects([]string{policy.Everything}) {
+		s := t.tx.retentionStateOf(project)
 		if len(s.GetWaiting()) > 0 || (s.GetSchedule() != "" && describeDisruption(trustedEra(s), t.era()) != "") {
-			s.Trusted, s.Incarnation, s.Waiting = t.stamp(), t.system.GetIncarnation(), nil
-			t.put(retentionStateKey(project), s)
+			s.Trusted, s.Incarnation, s.Waiting = t.tx.stamp(), t.tx.system.GetIncarnation(), nil
+			t.tx.put(retentionStateKey(project), s)
 		}
 	}
 }
@@ -263,18 +263,18 @@ func belongsTo(project string) func(*metav1.RetentionRule) bool {
 // dropProject deletes a project's rules, schedule and runs. Rules still apply to the repository that is named like the project,
 // because that repository is not in the project and may have tags to keep.
 func (t runs) dropProject(project string) {
-	state := t.retentionStateOf(project)
+	state := t.tx.retentionStateOf(project)
 	for _, id := range state.GetRunIds() {
-		t.del(projectRunKey(id))
+		t.tx.del(projectRunKey(id))
 	}
-	if own, _ := retention.WithoutProject(t.retentionPolicyOf(project).GetRules(), project); len(own) > 0 {
-		t.put(retentionStateKey(project), &metav1.RetentionState{Revision: state.GetRevision()})
-		t.put(policyKey(project), &metav1.RetentionPolicy{Rules: own})
+	if own, _ := retention.WithoutProject(t.tx.retentionPolicyOf(project).GetRules(), project); len(own) > 0 {
+		t.tx.put(retentionStateKey(project), &metav1.RetentionState{Revision: state.GetRevision()})
+		t.tx.put(policyKey(project), &metav1.RetentionPolicy{Rules: own})
 	} else {
-		t.del(retentionStateKey(project))
-		t.del(policyKey(project))
+		t.tx.del(retentionStateKey(project))
+		t.tx.del(policyKey(project))
 	}
-	s, shared := t.retentionState(), t.retentionPolicy()
+	s, shared := t.tx.retentionState(), t.tx.retentionPolicy()
 	rules, changed := retention.WithoutProject(shared.GetRules(), project)
 	if len(changed) > 0 {
 		s.Revision, s.ProjectChanges = s.GetRevision()+1, s.GetProjectChanges()+1
@@ -283,11 +283,11 @@ func (t runs) dropProject(project string) {
 			t.renameDuplicates(rules, shared.GetRules())
 		}
 		shared.Rules = rules
-		t.put(policyKey(""), shared)
+		t.tx.put(policyKey(""), shared)
 	}
 	if len(changed) > 0 || slices.Contains(s.GetWaiting(), project) {
 		s.Waiting = slices.DeleteFunc(s.Waiting, func(name string) bool { return name == project })
-		t.put(retentionStateKey(""), s)
+		t.tx.put(retentionStateKey(""), s)
 	}
 }
 
@@ -298,7 +298,7 @@ func (t runs) renameDuplicates(rules, before []*metav1.RetentionRule) {
 		if slices.Contains(before, rule) {
 			continue
 		}
-		others := slices.Concat(rules, t.retentionPolicyOf(retention.Project(rule)).GetRules())
+		others := slices.Concat(rules, t.tx.retentionPolicyOf(retention.Project(rule)).GetRules())
 		duplicate := func(r *metav1.RetentionRule) bool {
 			return r != rule && retention.FullName(r) == retention.FullName(rule)
 		}

@@ -138,25 +138,25 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 // expireReplaced deletes a replaced image with its platforms and attachments, if nothing has changed since it was evaluated.
 // It returns false if the image stays, or if v is a tag.
 func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue, once bool) bool {
-	if t.system.GetVersion() < versionOfSafeguards || !NamesReplacedImage(v.GetTag()) {
+	if t.tx.system.GetVersion() < versionOfSafeguards || !NamesReplacedImage(v.GetTag()) {
 		return false
 	}
 	repository, d := c.GetRepository(), Digest(v.GetDigest())
 	tag, _, _ := strings.Cut(v.GetTag(), "@")
-	row := t.manifest(repository, d)
+	row := t.tx.manifest(repository, d)
 	if row == nil || uint64(row.GetConfirmed()) != v.GetRevision() ||
-		t.checkWritable(repository) != nil || t.freeze(repository, t.now()) != nil ||
-		deletionProtection(t.rules, repository, tag) != "" || t.keepReason(repository, d, row, t.now()) != "" {
+		t.tx.checkWritable(repository) != nil || t.tx.freeze(repository, t.tx.now()) != nil ||
+		deletionProtection(t.tx.rules, repository, tag) != "" || t.tx.keepReason(repository, d, row, t.tx.now()) != "" {
 		return false
 	}
-	if _, pulled := t.lastUse(repository, d); pulled > c.GetJudged() {
+	if _, pulled := t.tx.lastUse(repository, d); pulled > c.GetJudged() {
 		return false
 	}
 	// The history entry lets the run be undone. The image is recorded as ENDING_MOVED and its attachments as ENDING_COLLECTED,
 	// because a full trash evicts entries with these endings instead of blocking pushes (trash_evict.go).
-	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, Run: c.GetRun(), Rule: v.GetRule(), Once: once}
-	value := t.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()})
-	t.trash().addEntryFor(t.life(repository), "", value, metav1.Ending_ENDING_MOVED, Window(t.system, repository, tag))
-	t.scheduleDeletion(repository, d)
+	t.tx.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, Run: c.GetRun(), Rule: v.GetRule(), Once: once}
+	value := t.tx.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()})
+	t.tx.trash().addEntryFor(t.tx.life(repository), "", value, metav1.Ending_ENDING_MOVED, Window(t.tx.system, repository, tag))
+	t.tx.scheduleDeletion(repository, d)
 	return true
 }

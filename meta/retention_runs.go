@@ -58,7 +58,7 @@ const (
 
 // runs implements the commands of retention. A View evaluates the rules (retention_plan.go), and the command only checks
 // that nothing has changed since (META-14).
-type runs struct{ *txn }
+type runs struct{ tx *txn }
 
 func (r *rows) retentionState() *metav1.RetentionState { return r.retentionStateOf("") }
 
@@ -73,7 +73,7 @@ func trustedEra(s *metav1.RetentionState) *metav1.Era {
 	return eraOf(s.GetIncarnation(), s.GetTrusted().GetClusterTime(), s.GetTrusted().GetWallTime())
 }
 
-func (t runs) era() *metav1.Era { return eraOf(t.system.GetIncarnation(), t.clock, t.wall) }
+func (t runs) era() *metav1.Era { return eraOf(t.tx.system.GetIncarnation(), t.tx.clock, t.tx.wall) }
 
 // describeDisruption describes the restore, recovery or clock jump between two eras, or returns "" if there was none.
 func describeDisruption(then, now *metav1.Era) string {
@@ -111,30 +111,30 @@ func checkRulesRevision(current, seen uint64) error {
 
 // setRetention stores a new revision of the retention policy. The result's count is 1, or 0 if nothing changed.
 func (t runs) setRetention(c *metav1.SetRetention) (*metav1.Result, error) {
-	if t.system.GetVersion() >= versionOfSafeguards {
+	if t.tx.system.GetVersion() >= versionOfSafeguards {
 		return t.setPolicies(c)
 	}
-	s, current := t.retentionState(), t.retentionPolicy()
-	next, err := retention.Replace(current, c.GetPolicy(), t.rights)
-	if err := cmp.Or(checkRulesRevision(s.GetRevision(), c.GetRevision()), fromPolicyError(t.rights, err)); err != nil {
+	s, current := t.tx.retentionState(), t.tx.retentionPolicy()
+	next, err := retention.Replace(current, c.GetPolicy(), t.tx.rights)
+	if err := cmp.Or(checkRulesRevision(s.GetRevision(), c.GetRevision()), fromPolicyError(t.tx.rights, err)); err != nil {
 		return nil, err
 	}
 	if proto.Equal(current, next) {
 		return countResult(0, false), nil
 	}
 	t.reviseState(s, s.GetRevision()+1, next.GetSchedule())
-	t.put(prefixKey(nil, rangeRetention), next)
-	t.put(prefixKey(nil, rangeRetentionState), s)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Subject: fmt.Sprint(s.GetRevision())})
+	t.tx.put(prefixKey(nil, rangeRetention), next)
+	t.tx.put(prefixKey(nil, rangeRetentionState), s)
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Subject: fmt.Sprint(s.GetRevision())})
 	return countResult(1, false), nil
 }
 
 func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
-	s, scope := t.retentionState(), c.GetRepositories()
+	s, scope := t.tx.retentionState(), c.GetRepositories()
 	if err := policy.CheckPattern(scope); err != nil {
-		return nil, fromPolicyError(t.rights, err)
+		return nil, fromPolicyError(t.tx.rights, err)
 	}
-	if from := t.system.GetRestored(); from != nil && c.GetPlanned() < from.GetIndex()+restoreIndexes {
+	if from := t.tx.system.GetRestored(); from != nil && c.GetPlanned() < from.GetIndex()+restoreIndexes {
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
 			"the plan was made before the cluster was restored: create a new plan")
 	}
@@ -143,14 +143,14 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 			"the plan was made before %s: create a new plan", reason)
 	}
 	project := t.projectOfRun(scope)
-	if err := t.checkProjectSchedulable(t.system, project, t.era()); err != nil && c.GetScheduled() {
+	if err := t.tx.checkProjectSchedulable(t.tx.system, project, t.era()); err != nil && c.GetScheduled() {
 		return nil, err
 	}
-	if other, _ := t.retentionRun(t.index); other != nil {
+	if other, _ := t.tx.retentionRun(t.tx.index); other != nil {
 		return nil, conflict(metav1.Noun_NOUN_RETENTION, "another run began at the same instant: try again")
 	}
 	if scope == policy.Everything && !c.GetOnce() {
-		s.Trusted, s.Incarnation = t.stamp(), t.system.GetIncarnation()
+		s.Trusted, s.Incarnation = t.tx.stamp(), t.tx.system.GetIncarnation()
 	}
 	if !c.GetScheduled() && !c.GetOnce() {
 		s.Waiting = slices.DeleteFunc(s.Waiting, func(project string) bool { return policy.Covers([]string{scope}, project+"/**") })
@@ -158,27 +158,27 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 			t.approveProjects()
 		}
 	}
-	once := c.GetOnce() && t.system.GetVersion() >= versionOfSafeguards
-	run := &metav1.Run{Begun: t.stamp(), Scheduled: c.GetScheduled(), Repositories: scope, Once: once}
+	once := c.GetOnce() && t.tx.system.GetVersion() >= versionOfSafeguards
+	run := &metav1.Run{Begun: t.tx.stamp(), Scheduled: c.GetScheduled(), Repositories: scope, Once: once}
 	if project != "" {
 		t.beginProjectRun(project, run)
 	} else {
 		s.Runs++
 		if s.GetRuns() > runsKept {
-			t.del(t.first(prefixKey(nil, rangeRun), prefixKey(nil, rangeRun+1)))
+			t.tx.del(t.tx.first(prefixKey(nil, rangeRun), prefixKey(nil, rangeRun+1)))
 			s.Runs--
 		}
-		t.put(indexKey(nil, rangeRun, t.index), run)
+		t.tx.put(indexKey(nil, rangeRun, t.tx.index), run)
 	}
-	t.put(prefixKey(nil, rangeRetentionState), s)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_RUN_RETENTION, Subject: scope})
+	t.tx.put(prefixKey(nil, rangeRetentionState), s)
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_RUN_RETENTION, Subject: scope})
 	return nil, nil
 }
 
 // run returns a run and its key if the actor administers its repositories, and otherwise KIND_UNKNOWN.
 func (t runs) run(id uint64) (row *metav1.Run, key []byte, err error) {
-	row, key = t.retentionRun(id)
-	if row == nil || !t.rights.Allows(policy.Administer, row.GetRepositories()) {
+	row, key = t.tx.retentionRun(id)
+	if row == nil || !t.tx.rights.Allows(policy.Administer, row.GetRepositories()) {
 		return nil, nil, unknown(metav1.Noun_NOUN_RETENTION, "run %d: not found in your projects", id)
 	}
 	return row, key, nil
@@ -190,31 +190,32 @@ func (t runs) endRun(c *metav1.EndRun) (*metav1.Result, error) {
 		return nil, err
 	}
 	if project := t.projectOfRun(row.GetRepositories()); row.GetScheduled() && row.GetEnded() == nil {
-		s := t.retentionStateOf(project)
-		s.Scheduled, s.Waiting = t.stamp(), c.GetWaiting()[:min(len(c.GetWaiting()), MaxWaiting)]
-		t.put(retentionStateKey(project), s)
+		s := t.tx.retentionStateOf(project)
+		s.Scheduled, s.Waiting = t.tx.stamp(), c.GetWaiting()[:min(len(c.GetWaiting()), MaxWaiting)]
+		t.tx.put(retentionStateKey(project), s)
 	}
-	row.Ended = cmp.Or(row.GetEnded(), t.stamp())
+	row.Ended = cmp.Or(row.GetEnded(), t.tx.stamp())
 	if c.GetUndone() {
-		row.Undone = t.stamp()
-		t.event(&metav1.Event{Action: metav1.Action_ACTION_UNDO_RETENTION, Subject: fmt.Sprint(c.GetRun())})
+		row.Undone = t.tx.stamp()
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_UNDO_RETENTION, Subject: fmt.Sprint(c.GetRun())})
 	}
-	t.put(key, row)
+	t.tx.put(key, row)
 	return nil, nil
 }
 
 // expireTags deletes the tags that a run selected. The result counts them and lists those that it skipped.
 func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
-	repository, s := c.GetRepository(), t.retentionState()
+	repository, s := c.GetRepository(), t.tx.retentionState()
 	row, key, err := t.run(c.GetRun())
-	err = cmp.Or(err, checkLength("tags", len(c.GetTags())), t.checkProjectRevisions(s, c.GetRevision(), policy.CommonProject(repository)))
+	err = cmp.Or(err, checkLength("tags", len(c.GetTags())),
+		t.tx.checkProjectRevisions(s, c.GetRevision(), policy.CommonProject(repository)))
 	if err != nil {
 		return nil, err
 	}
 	if row.GetEnded() != nil || !policy.Covers([]string{row.GetRepositories()}, repository) {
 		return nil, conflict(metav1.Noun_NOUN_RETENTION, "run %d: has ended, or does not apply to %s", c.GetRun(), clip(repository))
 	}
-	if err := t.checkProjectSchedulable(t.system, t.projectOfRun(row.GetRepositories()), t.era()); err != nil && row.GetScheduled() {
+	if err := t.tx.checkProjectSchedulable(t.tx.system, t.projectOfRun(row.GetRepositories()), t.era()); err != nil && row.GetScheduled() {
 		return nil, err
 	}
 	result := countResult(0, false)
@@ -224,17 +225,17 @@ func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 			count.Rows++
 			continue
 		}
-		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_RETENTION, Run: c.GetRun(), Rule: v.GetRule(), Once: row.GetOnce()}
-		if d := Digest(v.GetDigest()); t.unchangedSincePlan(c, v, s) && t.dropTag(repository, v.GetTag(), d) == nil {
-			t.startGrace(repository, d)
-			t.scheduleDeletion(repository, d)
+		t.tx.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_RETENTION, Run: c.GetRun(), Rule: v.GetRule(), Once: row.GetOnce()}
+		if d := Digest(v.GetDigest()); t.unchangedSincePlan(c, v, s) && t.tx.dropTag(repository, v.GetTag(), d) == nil {
+			t.tx.startGrace(repository, d)
+			t.tx.scheduleDeletion(repository, d)
 			count.Rows++
 		} else {
 			count.Spared = append(count.Spared, v.GetTag())
 		}
 	}
 	row.Removed += count.GetRows()
-	t.put(key, row)
+	t.tx.put(key, row)
 	return result, nil
 }
 
@@ -242,16 +243,16 @@ func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
 // checked by dropTag.
 func (t runs) unchangedSincePlan(c *metav1.ExpireTags, v *metav1.TagValue, s *metav1.RetentionState) bool {
 	repository := c.GetRepository()
-	row := t.tag(repository, v.GetTag())
+	row := t.tx.tag(repository, v.GetTag())
 	if row == nil || row.GetRevision() != v.GetRevision() || !bytes.Equal(row.GetDigest(), v.GetDigest()) ||
-		t.checkWritable(repository) != nil || t.freeze(repository, t.now()) != nil ||
-		deletionProtection(t.rules, repository, v.GetTag()) != "" {
+		t.tx.checkWritable(repository) != nil || t.tx.freeze(repository, t.tx.now()) != nil ||
+		deletionProtection(t.tx.rules, repository, v.GetTag()) != "" {
 		return false
 	}
 	if !v.GetUnpulled() {
 		return true
 	}
-	_, pulled := lastPull(repositoryRows{&t.rows, repository}, Digest(v.GetDigest()), s.GetPullsLost())
+	_, pulled := lastPull(repositoryRows{&t.tx.rows, repository}, Digest(v.GetDigest()), s.GetPullsLost())
 	return pulled <= c.GetJudged()
 }
 

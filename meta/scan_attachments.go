@@ -125,15 +125,15 @@ func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
 			"attachments: expected at most %d sorted statements and %d bytes", MaxStatements, maxAttachmentBytes)
 	}
 	var unsuppressed []*metav1.Finding
-	for _, f := range t.attachments(repository, d, scanner).GetStatements() {
-		if f.GetVexHonoured() && t.sharedFinding(d, scanner, f) != nil {
+	for _, f := range t.tx.attachments(repository, d, scanner).GetStatements() {
+		if f.GetVexHonoured() && t.tx.sharedFinding(d, scanner, f) != nil {
 			unsuppressed = append(unsuppressed, f)
 		}
 	}
 	if len(row.GetDocuments()) == 0 {
-		t.delIfExists(attachmentsKey(repository, d, scanner))
+		t.tx.delIfExists(attachmentsKey(repository, d, scanner))
 	} else {
-		t.put(attachmentsKey(repository, d, scanner), row)
+		t.tx.put(attachmentsKey(repository, d, scanner), row)
 	}
 	slices.SortStableFunc(unsuppressed, func(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
 	t.announce(repository, d, scanner, unsuppressed)
@@ -143,8 +143,8 @@ func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
 // announce writes the event for new vulnerabilities, without those that the repository's VEX statements suppress.
 func (t reports) announce(repository string, d Digest, scanner string, found []*metav1.Finding) {
 	var attachments *metav1.AttachmentReport
-	if t.system.GetVersion() >= versionOfSafeguards {
-		attachments = t.attachments(repository, d, scanner)
+	if t.tx.system.GetVersion() >= versionOfSafeguards {
+		attachments = t.tx.attachments(repository, d, scanner)
 	}
 	added := &metav1.NewFindings{Scanner: scanner}
 	for _, f := range found {
@@ -153,7 +153,7 @@ func (t reports) announce(repository string, d Digest, scanner string, found []*
 		}
 	}
 	if added.GetCount() > 0 {
-		t.event(&metav1.Event{
+		t.tx.event(&metav1.Event{
 			Action:     metav1.Action_ACTION_NEW_FINDINGS,
 			Repository: repository,
 			After:      d.Bytes(),
@@ -166,19 +166,19 @@ func (t reports) announce(repository string, d Digest, scanner string, found []*
 // promoteAttachments lets the policy of a promotion's target see the VEX statements that come with the image. It keeps
 // the target's row if that has a VEX document which the source lacks, because the document may withdraw a statement.
 func (t reports) promoteAttachments(from, to string, d Digest) {
-	if t.system.GetVersion() < versionOfSafeguards || from == to {
+	if t.tx.system.GetVersion() < versionOfSafeguards || from == to {
 		return
 	}
-	for _, s := range t.scanners() {
-		row := t.attachments(from, d, s.GetName())
+	for _, s := range t.tx.scanners() {
+		row := t.tx.attachments(from, d, s.GetName())
 		onlyInTarget := func(document *metav1.Document) bool {
 			return document.GetKind() == "vex" && !slices.ContainsFunc(row.GetDocuments(), func(other *metav1.Document) bool {
 				return bytes.Equal(document.GetManifest(), other.GetManifest())
 			})
 		}
 		if row.GetTrusted() && appliesTo(s.GetRepositories(), to) &&
-			!slices.ContainsFunc(t.attachments(to, d, s.GetName()).GetDocuments(), onlyInTarget) {
-			t.put(attachmentsKey(to, d, s.GetName()), &metav1.AttachmentReport{
+			!slices.ContainsFunc(t.tx.attachments(to, d, s.GetName()).GetDocuments(), onlyInTarget) {
+			t.tx.put(attachmentsKey(to, d, s.GetName()), &metav1.AttachmentReport{
 				Documents:  row.GetDocuments(),
 				Statements: row.GetStatements(),
 			})
@@ -188,15 +188,15 @@ func (t reports) promoteAttachments(from, to string, d Digest) {
 
 // deleteAttachments deletes the rows of a manifest that leaves a repository.
 func (t reports) deleteAttachments(repository string, d Digest) {
-	if t.system.GetVersion() < versionOfSafeguards {
+	if t.tx.system.GetVersion() < versionOfSafeguards {
 		return
 	}
 	var keys [][]byte
-	t.scan(inRepository(nil, rangeAttachments, repository, d), nil, func(k, _ []byte) bool {
+	t.tx.scan(inRepository(nil, rangeAttachments, repository, d), nil, func(k, _ []byte) bool {
 		keys = append(keys, bytes.Clone(k))
 		return true
 	})
 	for _, key := range keys {
-		t.del(key)
+		t.tx.del(key)
 	}
 }

@@ -131,7 +131,7 @@ func (r *rows) awaitsScan(repository string, d Digest) bool {
 }
 
 // reports implements the commands for scanners and scan reports.
-type reports struct{ *change }
+type reports struct{ tx *change }
 
 func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 	row := proto.CloneOf(&metav1.Scanners{Scanners: c.GetScanners()})
@@ -140,7 +140,7 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 			"scanners: got %d with %d bytes, at most %d with %d each are accepted", n, proto.Size(row), maxScanners, maxScannerBytes)
 	}
 	slices.SortStableFunc(row.GetScanners(), compareNames)
-	old := t.scanners()
+	old := t.tx.scanners()
 	for i, s := range row.GetScanners() {
 		if err := checkName(metav1.Noun_NOUN_SCANNER, "name of the scanner", s.GetName()); err != nil {
 			return nil, err
@@ -148,14 +148,14 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 		if i > 0 && row.GetScanners()[i-1].GetName() == s.GetName() {
 			return nil, invalid(metav1.Noun_NOUN_SCANNER, "scanner %.80q: is listed twice", s.GetName())
 		}
-		s.Since = t.stamp()
+		s.Since = t.tx.stamp()
 		if at, ok := slices.BinarySearchFunc(old, s, compareNames); ok && (old[at].GetTrouble() == "") == (s.GetTrouble() == "") {
 			s.Since = old[at].GetSince()
 		}
 	}
-	t.put(prefixKey(nil, rangeScanners), row)
+	t.tx.put(prefixKey(nil, rangeScanners), row)
 	prefix := []byte{rangeWanted, byte(metav1.Examination_EXAMINATION_SCAN)}
-	keys, _, _ := list(&t.rows, prefix, nil, maxStep, func(rest, _ []byte) ([]byte, bool) { return bytes.Clone(rest), true })
+	keys, _, _ := list(&t.tx.rows, prefix, nil, maxStep, func(rest, _ []byte) ([]byte, bool) { return bytes.Clone(rest), true })
 	for _, rest := range keys {
 		repository, d := cutName(rest)
 		t.resolveRequest(repository, Digest(d))
@@ -165,8 +165,8 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 
 // resolveRequest deletes the request for a scan if no scanner is expected to produce a report any more.
 func (t reports) resolveRequest(repository string, d Digest) {
-	if !t.awaitsScan(repository, d) {
-		t.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SCAN, repository, d))
+	if !t.tx.awaitsScan(repository, d) {
+		t.tx.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SCAN, repository, d))
 	}
 }
 
@@ -188,14 +188,14 @@ func checkReport(c *metav1.PutReport) error {
 // putReport applies one step of a report. It is idempotent. The result counts the new vulnerabilities.
 func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	d, scanner := Digest(c.GetDigest()), c.GetScanner()
-	if err := checkReport(c); err != nil || t.manifest(c.GetRepository(), d) == nil {
+	if err := checkReport(c); err != nil || t.tx.manifest(c.GetRepository(), d) == nil {
 		return countResult(0, false), err
 	}
-	isolated := t.system.GetVersion() >= versionOfSafeguards
+	isolated := t.tx.system.GetVersion() >= versionOfSafeguards
 	if isolated && c.GetAttachments() != nil {
 		return t.putAttachments(c)
 	}
-	row := cmp.Or(t.report(d, scanner), &metav1.Report{Scanner: scanner})
+	row := cmp.Or(t.tx.report(d, scanner), &metav1.Report{Scanner: scanner})
 	if isolated && c.GetDropDocuments() {
 		row.Documents = nil
 	}
@@ -216,7 +216,7 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	if c.GetReport() != nil {
 		row = t.finishScan(row, c.GetReport())
 	}
-	t.put(reportKey(nil, rangeReport, d, scanner), row)
+	t.tx.put(reportKey(nil, rangeReport, d, scanner), row)
 	if isolated && len(c.GetAdd())+len(c.GetRemove()) > 0 {
 		t.indexReport(d, scanner)
 	}
@@ -248,7 +248,7 @@ func totalFindings(row *metav1.Report) int32 {
 // maxNotified rows.
 func (t reports) repositoriesWith(first string, d Digest) []string {
 	all, prefix, seen := []string{first}, digestKey(nil, rangeReference, d), 0
-	t.scan(prefix, nil, func(k, _ []byte) bool {
+	t.tx.scan(prefix, nil, func(k, _ []byte) bool {
 		if repository, rest := cutName(k[len(prefix):]); Digest(rest) == d && repository != first {
 			all = append(all, repository)
 		}
@@ -261,24 +261,24 @@ func (t reports) repositoriesWith(first string, d Digest) []string {
 // finishScan returns the report after a scan has ended. A failed scan keeps the results of the previous one.
 func (t reports) finishScan(row, scanned *metav1.Report) *metav1.Report {
 	if scanned.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED {
-		if isUnscannable(row) && t.system.GetVersion() >= versionOfSafeguards {
+		if isUnscannable(row) && t.tx.system.GetVersion() >= versionOfSafeguards {
 			row.Scanned = nil // otherwise the image would count as scanned
 		}
-		row.Outcome, row.Trouble, row.Tried, row.Failures = scanned.GetOutcome(), scanned.GetTrouble(), t.stamp(), row.GetFailures()+1
+		row.Outcome, row.Trouble, row.Tried, row.Failures = scanned.GetOutcome(), scanned.GetTrouble(), t.tx.stamp(), row.GetFailures()+1
 		return row
 	}
 	next := proto.CloneOf(scanned)
 	next.Scanner, next.Counts, next.Suppressed = row.GetScanner(), row.GetCounts(), row.GetSuppressed()
-	next.Tried, next.Scanned, next.Failures = t.stamp(), t.stamp(), 0
+	next.Tried, next.Scanned, next.Failures = t.tx.stamp(), t.tx.stamp(), 0
 	return next
 }
 
 // remove deletes a vulnerability from a report, and returns its row, or nil if there was none.
 func (t reports) remove(d Digest, row *metav1.Report, f *metav1.Finding) *metav1.Finding {
 	key := findingKey(d, row.GetScanner(), f)
-	old := lookup[metav1.Finding](&t.rows, key)
+	old := lookup[metav1.Finding](&t.tx.rows, key)
 	if old != nil {
-		t.del(key)
+		t.tx.del(key)
 		countFinding(row, old, -1)
 	}
 	return old
@@ -288,13 +288,13 @@ func (t reports) remove(d Digest, row *metav1.Report, f *metav1.Finding) *metav1
 // new build would get a new grace period.
 func (t reports) add(d Digest, row *metav1.Report, f *metav1.Finding) {
 	sighting := &metav1.Sighting{}
-	if key := nameKey(nil, rangeFirstSeen, f.GetId()); !t.read(key, sighting) {
-		sighting.FirstSeen = t.wall
-		t.put(key, sighting)
+	if key := nameKey(nil, rangeFirstSeen, f.GetId()); !t.tx.read(key, sighting) {
+		sighting.FirstSeen = t.tx.wall
+		t.tx.put(key, sighting)
 	}
 	f = proto.CloneOf(f)
 	f.FirstSeen = sighting.GetFirstSeen()
-	t.put(findingKey(d, row.GetScanner(), f), f)
+	t.tx.put(findingKey(d, row.GetScanner(), f), f)
 	countFinding(row, f, 1)
 }
 
@@ -322,8 +322,8 @@ func countFinding(row *metav1.Report, f *metav1.Finding, n int32) {
 
 // scheduleCleanupOf schedules the deletion of the reports of a manifest that no repository has any more.
 func (t reports) scheduleCleanupOf(d Digest) {
-	if key := digestKey(nil, rangeReport, d); t.system.GetVersion() >= versionOfRemotes && t.hasPrefix(key) {
-		t.scheduleCleanup(key)
+	if key := digestKey(nil, rangeReport, d); t.tx.system.GetVersion() >= versionOfRemotes && t.tx.hasPrefix(key) {
+		t.tx.scheduleCleanup(key)
 	}
 }
 
@@ -331,19 +331,19 @@ func (t reports) scheduleCleanupOf(d Digest) {
 // manifest is pushed again in the meantime, its report is incomplete and it is scanned again.
 func (t reports) purge(d Digest) (work int) {
 	prefix, row := digestKey(nil, rangeReport, d), &metav1.Report{}
-	key := t.first(prefix, prefixEnd(prefix))
-	if key == nil || t.has(digestKey(nil, rangeManifestBody, d)) || !t.read(bytes.Clone(key), row) {
+	key := t.tx.first(prefix, prefixEnd(prefix))
+	if key == nil || t.tx.has(digestKey(nil, rangeManifestBody, d)) || !t.tx.read(bytes.Clone(key), row) {
 		return 0
 	}
-	batch, more, _ := t.findings(d, row.GetScanner(), nil, cleanupStep) // the error is kept in rows.err
+	batch, more, _ := t.tx.findings(d, row.GetScanner(), nil, cleanupStep) // the error is kept in rows.err
 	for _, f := range batch {
 		t.remove(d, row, f)
 	}
 	if more {
-		t.put(key, &metav1.Report{Scanner: row.GetScanner(), Counts: row.GetCounts(), Suppressed: row.GetSuppressed()})
+		t.tx.put(key, &metav1.Report{Scanner: row.GetScanner(), Counts: row.GetCounts(), Suppressed: row.GetSuppressed()})
 	} else {
-		t.del(key)
-		t.delIfExists(reportKey(nil, rangeSearchTerms, d, row.GetScanner()))
+		t.tx.del(key)
+		t.tx.delIfExists(reportKey(nil, rangeSearchTerms, d, row.GetScanner()))
 	}
 	t.scheduleCleanupOf(d)
 	return len(batch)

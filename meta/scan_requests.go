@@ -47,21 +47,21 @@ func (t reports) requestScan(c *metav1.RequestScan) (*metav1.Result, error) {
 		Repositories: c.GetRequest().GetRepositories(),
 		Project:      c.GetRequest().GetProject(),
 		Digest:       c.GetRequest().GetDigest(),
-		Asked:        t.stamp(),
+		Asked:        t.tx.stamp(),
 	}
 	if err := t.checkScanRequest(r); err != nil {
 		return nil, err
 	}
 	key, project := scanRequestKey(r), ScanRequestProject(r)
-	if t.has(key) {
+	if t.tx.has(key) {
 		return countResult(0, false), nil
 	}
-	if len(t.scanRequests(nameKey(nil, rangeScanRequest, project))) >= maxScanRequests {
+	if len(t.tx.scanRequests(nameKey(nil, rangeScanRequest, project))) >= maxScanRequests {
 		return nil, Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_SCANNER,
 			"scan: %s has the maximum of %d pending scan requests: wait until one has ended", project, maxScanRequests)
 	}
-	t.put(key, r)
-	t.event(&metav1.Event{
+	t.tx.put(key, r)
+	t.tx.event(&metav1.Event{
 		Action:     metav1.Action_ACTION_REQUEST_SCAN,
 		Repository: r.GetRepositories(),
 		After:      r.GetDigest(),
@@ -79,13 +79,13 @@ func (t reports) checkScanRequest(r *metav1.ScanRequest) error {
 	case r.GetProject() != "" && (r.GetProject() != defaultProject || pattern != policy.Everything):
 		return invalid(metav1.Noun_NOUN_SCANNER,
 			"scan: got the project %.80q, expected none, or %s with the pattern **", r.GetProject(), defaultProject)
-	case len(t.scanners()) == 0:
+	case len(t.tx.scanners()) == 0:
 		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_SCANNER,
 			"scan: no scanner is configured: an admin must add one to the setting scan.scanners on every node")
-	case paused(t.system):
+	case paused(t.tx.system):
 		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_SCANNER,
 			"scan: scanning is paused since a restore: an admin must resume the cluster")
-	case d != "" && t.manifest(pattern, d) == nil:
+	case d != "" && t.tx.manifest(pattern, d) == nil:
 		return noManifest(pattern, d)
 	}
 	return nil
@@ -93,8 +93,8 @@ func (t reports) checkScanRequest(r *metav1.ScanRequest) error {
 
 func (t reports) finishScanRequest(c *metav1.FinishScan) (*metav1.Result, error) {
 	key, row := scanRequestKey(c.GetRequest()), &metav1.ScanRequest{}
-	if t.read(key, row) && row.GetAsked().GetIndex() == c.GetRequest().GetAsked().GetIndex() {
-		t.del(key)
+	if t.tx.read(key, row) && row.GetAsked().GetIndex() == c.GetRequest().GetAsked().GetIndex() {
+		t.tx.del(key)
 	}
 	return nil, nil
 }

@@ -68,7 +68,7 @@ func cutFindingKey(rest []byte) (severity metav1.Severity, id, name string) {
 // indexReport rewrites the search terms of a report, and returns the number of its vulnerabilities.
 func (t reports) indexReport(d Digest, scanner string) (n int) {
 	terms, prefix := map[uint32]uint32{}, reportKey(nil, rangeFinding, d, scanner)
-	t.scan(prefix, nil, func(k, _ []byte) bool {
+	t.tx.scan(prefix, nil, func(k, _ []byte) bool {
 		severity, id, name := cutFindingKey(k[len(prefix):])
 		for _, words := range append(strings.Fields(searchWords(name)), searchWords(id), "") {
 			term := termOf(words)
@@ -82,9 +82,9 @@ func (t reports) indexReport(d Digest, scanner string) (n int) {
 		row = binary.BigEndian.AppendUint32(row, term)
 	}
 	if key := reportKey(nil, rangeSearchTerms, d, scanner); n == 0 {
-		t.delIfExists(key)
+		t.tx.delIfExists(key)
 	} else {
-		t.buf.set(key, row)
+		t.tx.buf.set(key, row)
 	}
 	return n
 }
@@ -107,15 +107,15 @@ func (r *rows) needsSearchBackfill(system *metav1.System) bool {
 
 // backfillSearchTerms indexes the next batch of reports, and returns the work done.
 func (t reports) backfillSearchTerms() (work int) {
-	if !t.needsSearchBackfill(t.system) {
+	if !t.tx.needsSearchBackfill(t.tx.system) {
 		return 0
 	}
 	low := prefixKey(nil, rangeReport)
-	if at, found := t.raw(prefixKey(nil, rangeSearchBackfill)); found {
+	if at, found := t.tx.raw(prefixKey(nil, rangeSearchBackfill)); found {
 		low = bytes.Clone(at)
 	}
 	var next []byte
-	t.scanRange(low, prefixKey(nil, rangeReport+1), func(k, _ []byte) bool {
+	t.tx.scanRange(low, prefixKey(nil, rangeReport+1), func(k, _ []byte) bool {
 		if work >= cleanupStep {
 			next = bytes.Clone(k)
 			return false
@@ -125,7 +125,7 @@ func (t reports) backfillSearchTerms() (work int) {
 		work += 1 + t.indexReport(d, scanner)/findingsPerWork
 		return true
 	})
-	t.buf.set(prefixKey(nil, rangeSearchBackfill), next)
+	t.tx.buf.set(prefixKey(nil, rangeSearchBackfill), next)
 	return work
 }
 

@@ -35,7 +35,7 @@ const (
 )
 
 // scrubs implements the commands of the scrub.
-type scrubs struct{ *contents }
+type scrubs struct{ tx *contents }
 
 func (r *rows) scrub() *metav1.Scrub {
 	return lookup[metav1.Scrub](r, prefixKey(r.key[:0], rangeScrub))
@@ -51,23 +51,23 @@ func (t *change) newScrubPass(requested bool) *metav1.ScrubPass {
 }
 
 func (t scrubs) requestScrub(c *metav1.RequestScrub) (*metav1.Result, error) {
-	row := t.scrub()
+	row := t.tx.scrub()
 	if row == nil {
-		row = t.newScrub(false)
+		row = t.tx.newScrub(false)
 	}
 	switch requested := row.GetRunning().GetRequested(); {
 	case c.GetCancel() && !requested:
 		return nil, unknown(metav1.Noun_NOUN_STORE,
 			"no requested scrub is running; to stop the scheduled scrub, set scrub.enabled to false")
 	case c.GetCancel():
-		row.Running, row.Queued, row.Problem = t.newScrubPass(false), false, ""
+		row.Running, row.Queued, row.Problem = t.tx.newScrubPass(false), false, ""
 	case c.GetScheduled():
 	case requested: // Starting over would discard the progress, and repeated requests would never reach the last layers.
 		row.Queued, row.Problem = true, ""
 	default:
-		row.Running, row.Problem = t.newScrubPass(true), ""
+		row.Running, row.Problem = t.tx.newScrubPass(true), ""
 	}
-	t.put(prefixKey(nil, rangeScrub), row)
+	t.tx.put(prefixKey(nil, rangeScrub), row)
 	return nil, nil
 }
 
@@ -78,7 +78,7 @@ func (t scrubs) noteScrub(c *metav1.NoteScrub) (*metav1.Result, error) {
 	for _, f := range c.GetFindings() {
 		t.recordFinding(f)
 	}
-	row := t.scrub()
+	row := t.tx.scrub()
 	pass, from := row.GetRunning(), c.GetFrom()
 	if pass == nil || pass.GetStarted().GetIndex() != c.GetPass() ||
 		pass.GetCursor().GetSlice() != from.GetSlice() || !bytes.Equal(pass.GetCursor().GetAfter(), from.GetAfter()) {
@@ -99,11 +99,11 @@ func (t scrubs) noteScrub(c *metav1.NoteScrub) (*metav1.Result, error) {
 		}
 		pass.Cursor = to
 		if to.GetSlice() == ScrubSlices {
-			pass.Ended = t.stamp()
-			row.Last, row.Running, row.Queued = pass, t.newScrubPass(row.GetQueued()), false
+			pass.Ended = t.tx.stamp()
+			row.Last, row.Running, row.Queued = pass, t.tx.newScrubPass(row.GetQueued()), false
 		}
 	}
-	t.put(prefixKey(nil, rangeScrub), row)
+	t.tx.put(prefixKey(nil, rangeScrub), row)
 	return nil, nil
 }
 
@@ -133,26 +133,26 @@ func checkScrubNote(c *metav1.NoteScrub) error {
 // recordFinding stores a damaged layer and marks it as lost (BLOB-7), or reverts both for an intact layer.
 func (t scrubs) recordFinding(f *metav1.ScrubFinding) {
 	d := Digest(f.GetDigest())
-	blob := t.blob(d)
+	blob := t.tx.blob(d)
 	if blob == nil || blob.GetStore() != f.GetStore() || blob.GetKey() != f.GetKey() {
 		return
 	}
 	switch fault := f.GetFault(); {
 	case fault == metav1.ScrubFault_SCRUB_FAULT_UNSPECIFIED:
-		t.dropScrubFinding(d)
-		if blob.GetLost() && t.adoptedStore(blob.GetStore()) == nil { // RegainBlobs does this for imported layers.
+		t.tx.dropScrubFinding(d)
+		if blob.GetLost() && t.tx.adoptedStore(blob.GetStore()) == nil { // RegainBlobs does this for imported layers.
 			blob.Lost = false
-			t.put(digestKey(nil, rangeBlob, d), blob)
-			t.queueReplicaCopy(blob.GetStore(), blob.GetKey(), d) // Lost layers are not copied.
+			t.tx.put(digestKey(nil, rangeBlob, d), blob)
+			t.tx.queueReplicaCopy(blob.GetStore(), blob.GetKey(), d) // Lost layers are not copied.
 		}
 		return
 	case blob.GetLost():
 	case fault == metav1.ScrubFault_SCRUB_FAULT_MISSING:
-		t.markBlobLost(d, blob, metav1.BlobFault_BLOB_FAULT_MISSING)
+		t.tx.markBlobLost(d, blob, metav1.BlobFault_BLOB_FAULT_MISSING)
 	case fault == metav1.ScrubFault_SCRUB_FAULT_CORRUPT:
-		t.markBlobLost(d, blob, metav1.BlobFault_BLOB_FAULT_WRONG)
+		t.tx.markBlobLost(d, blob, metav1.BlobFault_BLOB_FAULT_WRONG)
 	}
-	t.put(digestKey(nil, rangeScrubFinding, d), f)
+	t.tx.put(digestKey(nil, rangeScrubFinding, d), f)
 }
 
 // dropScrubFinding deletes the finding of a layer. It writes nothing if there is none, as in all versions before 10.

@@ -13,7 +13,7 @@ import (
 //	  ▲─── pushed again, restored ──┘
 
 // trash implements tag history and the trash.
-type trash struct{ *contents }
+type trash struct{ tx *contents }
 
 func (t *contents) trash() trash { return trash{t} }
 
@@ -33,38 +33,38 @@ func (r *rows) claimants(l Life, d Digest, fn func(Value) bool) {
 
 // holdIfClaimed moves a manifest that is about to be deleted into the trash, if anything claims it.
 func (t trash) holdIfClaimed(repository string, d Digest, row *metav1.Manifest) {
-	if !t.hasHistory() {
+	if !t.tx.hasHistory() {
 		return
 	}
-	l := t.life(repository)
-	if t.cause.GetForEver() {
-		t.claimants(l, d, func(v Value) bool {
+	l := t.tx.life(repository)
+	if t.tx.cause.GetForEver() {
+		t.tx.claimants(l, d, func(v Value) bool {
 			t.release(v, metav1.Release_RELEASE_EMPTIED)
 			return true
 		})
 	} else if len(row.GetSubject()) > 0 || t.deletedWithoutTag(l, d) {
-		t.addEntry(l, "", t.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()}), t.cause.GetEnding())
+		t.addEntry(l, "", t.tx.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()}), t.tx.cause.GetEnding())
 	}
-	if !t.hasPrefix(l.key(rangeClaim, d)) {
+	if !t.tx.hasPrefix(l.key(rangeClaim, d)) {
 		return
 	}
-	held := t.packManifest(repository, d, row)
-	held.Dropped, held.Fetched = t.stamp(), isCached(t.repository(repository))
-	held.Vouched = formerSignatures(t.verdict(repository, d), nil)
-	t.put(l.key(rangeHeld, d), held)
-	t.updateHeldRows(l, d, held, t.putEmpty, 1)
+	held := t.tx.packManifest(repository, d, row)
+	held.Dropped, held.Fetched = t.tx.stamp(), isCached(t.tx.repository(repository))
+	held.Vouched = formerSignatures(t.tx.verdict(repository, d), nil)
+	t.tx.put(l.key(rangeHeld, d), held)
+	t.updateHeldRows(l, d, held, t.tx.putEmpty, 1)
 	t.enqueue(l, d)
 }
 
 // deletedWithoutTag reports whether a user is deleting a manifest and no tag that is deleted with it represents it in the
 // history.
 func (t trash) deletedWithoutTag(l Life, d Digest) bool {
-	if t.cause.GetEnding() != metav1.Ending_ENDING_WITH_REPOSITORY {
-		return t.deletedUntagged == d
+	if t.tx.cause.GetEnding() != metav1.Ending_ENDING_WITH_REPOSITORY {
+		return t.tx.deletedUntagged == d
 	}
-	since, untagged := t.formerLife(l).GetDeleted().GetIndex(), true
-	t.claimants(l, d, func(v Value) bool {
-		untagged = v.GetEnded().GetIndex() < since || v.GetEnding() != t.cause.GetEnding()
+	since, untagged := t.tx.formerLife(l).GetDeleted().GetIndex(), true
+	t.tx.claimants(l, d, func(v Value) bool {
+		untagged = v.GetEnded().GetIndex() < since || v.GetEnding() != t.tx.cause.GetEnding()
 		return untagged
 	})
 	return untagged
@@ -89,12 +89,12 @@ func (t trash) updateHeldRows(l Life, d Digest, held *metav1.HeldManifest, write
 
 // unhold deletes a manifest from the trash, if it is there, and returns the work done.
 func (t trash) unhold(l Life, d Digest) (work int) {
-	held := t.held(l, d)
+	held := t.tx.held(l, d)
 	if held == nil {
 		return 0
 	}
-	t.del(l.key(rangeHeld, d))
-	t.updateHeldRows(l, d, held, t.del, -1)
+	t.tx.del(l.key(rangeHeld, d))
+	t.updateHeldRows(l, d, held, t.tx.del, -1)
 	for _, child := range held.GetManifest().GetChildren() {
 		t.claimEnded(l, Digest(child))
 		t.enqueue(l, Digest(child))
@@ -104,8 +104,8 @@ func (t trash) unhold(l Life, d Digest) (work int) {
 
 // claimEnded schedules a check of a manifest that lost a claim, if the manifest is in the trash.
 func (t trash) claimEnded(l Life, d Digest) {
-	if t.has(l.key(rangeHeld, d)) {
-		t.scheduleCleanup(l.key(rangeHeld, d))
+	if t.tx.has(l.key(rangeHeld, d)) {
+		t.tx.scheduleCleanup(l.key(rangeHeld, d))
 	}
 }
 
@@ -116,21 +116,21 @@ func manifestCost(row *metav1.Manifest) int {
 
 // onManifestWritten takes a pushed or restored manifest out of the trash and cancels its pending deletion.
 func (t trash) onManifestWritten(repository string, d Digest) {
-	if !t.hasHistory() {
+	if !t.tx.hasHistory() {
 		return
 	}
-	t.restoreVerdict(repository, d)
-	t.unhold(t.life(repository), d)
-	if key := inRepository(nil, rangePendingDeletion, repository, d); t.has(key) {
-		t.del(key)
+	t.tx.restoreVerdict(repository, d)
+	t.unhold(t.tx.life(repository), d)
+	if key := inRepository(nil, rangePendingDeletion, repository, d); t.tx.has(key) {
+		t.tx.del(key)
 	}
 }
 
 // topmost returns the outermost index that contains a manifest, or the manifest itself. Deleting from the top ensures
 // that each child is claimed before it is deleted.
 func (t trash) topmost(repository string, d Digest) Digest {
-	for i := 0; i < maxReferrerDepth && t.hasHistory(); i++ {
-		parents := t.parents(repository, d, 1)
+	for i := 0; i < maxReferrerDepth && t.tx.hasHistory(); i++ {
+		parents := t.tx.parents(repository, d, 1)
 		if len(parents) == 0 {
 			break
 		}

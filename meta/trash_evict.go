@@ -31,12 +31,12 @@ func isQueueable(v *metav1.FormerValue) bool {
 // evictable reports whether a manifest is in the trash only as a former value of moved tags, or as an attachment of an
 // image that is neither live nor in the trash.
 func (t trash) evictable(l Life, d Digest) bool {
-	held := t.held(l, d)
-	if held == nil || t.hasPrefix(append(l.key(rangeClaim, d), rangeHeld)) {
+	held := t.tx.held(l, d)
+	if held == nil || t.tx.hasPrefix(append(l.key(rangeClaim, d), rangeHeld)) {
 		return false
 	}
 	ok, checked := true, 0
-	t.claimants(l, d, func(v Value) bool {
+	t.tx.claimants(l, d, func(v Value) bool {
 		subject := cmp.Or(SubjectOfTag(v.Tag), Digest(held.GetManifest().GetSubject()))
 		ok = endedByMove(v.FormerValue) || (isQueueable(v.FormerValue) && t.unrestorable(l, subject))
 		checked++
@@ -47,7 +47,7 @@ func (t trash) evictable(l Life, d Digest) bool {
 
 // unrestorable reports whether a manifest is neither live nor in the trash.
 func (t trash) unrestorable(l Life, d Digest) bool {
-	return !t.has(l.key(rangeHeld, d)) && (t.life(l.Repository) != l || t.manifest(l.Repository, d) == nil)
+	return !t.tx.has(l.key(rangeHeld, d)) && (t.tx.life(l.Repository) != l || t.tx.manifest(l.Repository, d) == nil)
 }
 
 // evict removes a history entry from the queue, and releases its claim if its manifest is evictable.
@@ -55,7 +55,7 @@ func (t trash) evict(v Value) {
 	if t.evictable(v.Life, Digest(v.GetDigest())) {
 		t.release(v, metav1.Release_RELEASE_QUOTA)
 	} else {
-		t.del(movedKey(v.Life, v.Key, v.FormerValue))
+		t.tx.del(movedKey(v.Life, v.Key, v.FormerValue))
 	}
 }
 
@@ -64,9 +64,9 @@ func (t trash) enqueue(l Life, d Digest) {
 	if !t.evictable(l, d) {
 		return
 	}
-	t.claimants(l, d, func(v Value) bool {
+	t.tx.claimants(l, d, func(v Value) bool {
 		if isQueueable(v.FormerValue) {
-			t.putEmpty(movedKey(l, v.Key, v.FormerValue))
+			t.tx.putEmpty(movedKey(l, v.Key, v.FormerValue))
 		}
 		return true
 	})

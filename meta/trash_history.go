@@ -138,50 +138,52 @@ func (r *rows) valueOf(repository string, row *metav1.Tag) *metav1.FormerValue {
 
 // nextValue returns the new row of a tag that is set to d, and adds the value that it replaces to the history.
 func (t trash) nextValue(repository, tag string, old *metav1.Tag, d Digest) *metav1.Tag {
-	row := &metav1.Tag{Digest: d.Bytes(), Revision: t.index, Pushed: t.stamp(), Restored: t.restoring, Provenance: t.provenance(old)}
+	row := &metav1.Tag{
+		Digest: d.Bytes(), Revision: t.tx.index, Pushed: t.tx.stamp(), Restored: t.tx.restoring, Provenance: t.tx.provenance(old),
+	}
 	switch {
-	case old == nil || !t.hasHistory():
+	case old == nil || !t.tx.hasHistory():
 	case Digest(old.GetDigest()) == d:
 		row.Since = cmp.Or(old.GetSince(), old.GetPushed())
 	default:
-		t.addEntry(t.life(repository), tag, t.valueOf(repository, old), metav1.Ending_ENDING_MOVED)
+		t.addEntry(t.tx.life(repository), tag, t.tx.valueOf(repository, old), metav1.Ending_ENDING_MOVED)
 	}
 	return row
 }
 
 // endTag adds the value of a tag that is about to be deleted to the history.
 func (t trash) endTag(repository, tag string) {
-	if t.hasHistory() {
-		t.addEntry(t.life(repository), tag, t.valueOf(repository, t.tag(repository, tag)), t.cause.GetEnding())
+	if t.tx.hasHistory() {
+		t.addEntry(t.tx.life(repository), tag, t.tx.valueOf(repository, t.tx.tag(repository, tag)), t.tx.cause.GetEnding())
 	}
 }
 
 // addEntry writes a history entry. Entries sort newest first. If tag is empty, the entry is for an untagged manifest.
 func (t trash) addEntry(l Life, tag string, v *metav1.FormerValue, ending metav1.Ending) {
-	t.addEntryFor(l, tag, v, ending, Window(t.system, l.Repository, tag))
+	t.addEntryFor(l, tag, v, ending, Window(t.tx.system, l.Repository, tag))
 }
 
 // addEntryFor is like addEntry, with a trash window of keep nanoseconds.
 func (t trash) addEntryFor(l Life, tag string, v *metav1.FormerValue, ending metav1.Ending, keep int64) {
 	d := Digest(v.GetDigest())
-	v.Ended, v.Ending, v.Run, v.Rule, v.Until = t.stamp(), ending, t.cause.GetRun(), t.cause.GetRule(), t.now()+keep
+	v.Ended, v.Ending, v.Run, v.Rule, v.Until = t.tx.stamp(), ending, t.tx.cause.GetRun(), t.tx.cause.GetRule(), t.tx.now()+keep
 	if ending == metav1.Ending_ENDING_WITH_REPOSITORY { // a repository is restored completely or not at all
-		v.Until = t.formerLife(l).GetUntil()
-		keep = max(0, v.GetUntil()-t.now())
+		v.Until = t.tx.formerLife(l).GetUntil()
+		keep = max(0, v.GetUntil()-t.tx.now())
 	}
-	key := historyKey(l, cmp.Or(tag, "@"+d.String()), t.index, t.events)
+	key := historyKey(l, cmp.Or(tag, "@"+d.String()), t.tx.index, t.tx.events)
 	switch {
-	case t.cause.GetForEver():
+	case t.tx.cause.GetForEver():
 		v.Release = metav1.Release_RELEASE_EMPTIED
 	case keep == 0:
 		v.Release = metav1.Release_RELEASE_WINDOW
 	default:
 		for _, k := range claimKeys(l, key, v) {
-			t.putEmpty(k)
+			t.tx.putEmpty(k)
 		}
 	}
 	if tag != "" || hasClaim(v) {
-		t.put(key, v)
+		t.tx.put(key, v)
 	}
 }
 
@@ -236,13 +238,13 @@ func (t trash) release(v Value, reason metav1.Release) {
 		return
 	}
 	for _, k := range claimKeys(v.Life, v.Key, v.FormerValue) {
-		t.del(k)
+		t.tx.del(k)
 	}
 	v.Release = reason
 	if v.Tag == "" {
-		t.buf.del(v.Key)
+		t.tx.buf.del(v.Key)
 	} else {
-		t.put(bytes.Clone(v.Key), v.FormerValue)
+		t.tx.put(bytes.Clone(v.Key), v.FormerValue)
 	}
 	t.claimEnded(v.Life, Digest(v.GetDigest()))
 	if !endedByMove(v.FormerValue) {
@@ -260,14 +262,14 @@ func (t trash) emptyTrash(c *metav1.EmptyTrash) (*metav1.Result, error) {
 		if len(key) == 0 || key[0] != rangeHistory || valueAt(key).Repository != c.GetRepository() {
 			return nil, invalid(metav1.Noun_NOUN_TAG, "values: one is not of repository %s", clip(c.GetRepository()))
 		}
-		if v := t.formerValue(key); hasClaim(v.FormerValue) {
+		if v := t.tx.formerValue(key); hasClaim(v.FormerValue) {
 			t.release(v, metav1.Release_RELEASE_EMPTIED)
-			t.event(&metav1.Event{Action: metav1.Action_ACTION_EMPTY_TRASH, Repository: v.Repository, Tag: v.Tag, Before: v.GetDigest()})
+			t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_EMPTY_TRASH, Repository: v.Repository, Tag: v.Tag, Before: v.GetDigest()})
 			n, lives = n+1, append(lives, v.Life)
 		}
 	}
 	for _, l := range slices.Compact(lives) {
-		t.dropDescriptionIfEmptied(l)
+		t.tx.dropDescriptionIfEmptied(l)
 	}
 	return countResult(n, false), nil
 }
@@ -284,35 +286,35 @@ func (r *rows) formerLife(l Life) *metav1.FormerLife {
 // repository during its restore keeps the original deletion time and restarts the trash window.
 func (t trash) endLife(repository string, row *metav1.Repository) {
 	l := Life{repository, row.GetCreated().GetIndex()}
-	former := t.formerLife(l)
-	if !t.hasHistory() || (former != nil && !row.GetRestoring()) {
+	former := t.tx.formerLife(l)
+	if !t.tx.hasHistory() || (former != nil && !row.GetRestoring()) {
 		return
 	}
-	former = cmp.Or(former, &metav1.FormerLife{Created: row.GetCreated(), Deleted: t.stamp(), Policy: t.rules.Policy().GetRevision()})
-	former.Until = t.now() + Window(t.system, repository, "")
-	t.put(l.key(rangeLife, ""), former)
-	t.putEmpty(dueKey(former.GetUntil(), l.key(rangeLife, "")))
+	former = cmp.Or(former, &metav1.FormerLife{Created: row.GetCreated(), Deleted: t.tx.stamp(), Policy: t.tx.rules.Policy().GetRevision()})
+	former.Until = t.tx.now() + Window(t.tx.system, repository, "")
+	t.tx.put(l.key(rangeLife, ""), former)
+	t.tx.putEmpty(dueKey(former.GetUntil(), l.key(rangeLife, "")))
 }
 
 // purgeLife deletes a batch of a deleted repository's history once its trash is empty, and returns the work done.
 func (t trash) purgeLife(l Life) (work int) {
-	if row := t.formerLife(l); row == nil || t.now() < row.GetUntil() {
+	if row := t.tx.formerLife(l); row == nil || t.tx.now() < row.GetUntil() {
 		return 0 // the repository was restored in the meantime
 	}
-	if t.life(l.Repository) == l || t.hasPrefix(l.key(rangeClaim, "")) {
-		t.putEmpty(dueKey(t.now()+units.Hour, l.key(rangeLife, "")))
+	if t.tx.life(l.Repository) == l || t.tx.hasPrefix(l.key(rangeClaim, "")) {
+		t.tx.putEmpty(dueKey(t.tx.now()+units.Hour, l.key(rangeLife, "")))
 		return 0
 	}
-	t.scan(l.key(rangeHistory, ""), nil, func(k, _ []byte) bool {
-		t.buf.del(k)
+	t.tx.scan(l.key(rangeHistory, ""), nil, func(k, _ []byte) bool {
+		t.tx.buf.del(k)
 		work++
 		return work < cleanupStep
 	})
 	if work == cleanupStep {
-		t.scheduleCleanup(l.key(rangeLife, ""))
+		t.tx.scheduleCleanup(l.key(rangeLife, ""))
 	} else {
-		t.del(l.key(rangeLife, ""))
-		t.dropDescription(l)
+		t.tx.del(l.key(rangeLife, ""))
+		t.tx.dropDescription(l)
 	}
 	return work
 }

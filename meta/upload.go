@@ -47,7 +47,7 @@ const (
 )
 
 // uploads implements the commands for uploads.
-type uploads struct{ *contents }
+type uploads struct{ tx *contents }
 
 func (r *rows) upload(id string) *metav1.Upload {
 	row := &metav1.Upload{}
@@ -69,7 +69,7 @@ func (t uploads) openUpload(c *metav1.OpenUpload) (*metav1.Result, error) {
 	if err := checkName(metav1.Noun_NOUN_STORE, "store", c.GetStore()); err != nil {
 		return nil, err
 	}
-	if err := t.checkWritable(c.GetRepository()); err != nil {
+	if err := t.tx.checkWritable(c.GetRepository()); err != nil {
 		return nil, err
 	}
 	return t.begin(c.GetId(), &metav1.Upload{Repository: c.GetRepository(), Store: c.GetStore(), Algorithm: c.GetAlgorithm()})
@@ -77,11 +77,11 @@ func (t uploads) openUpload(c *metav1.OpenUpload) (*metav1.Result, error) {
 
 // begin writes the first row of an upload. It rejects an ID that an upload or a storage key still uses.
 func (t uploads) begin(id string, u *metav1.Upload) (*metav1.Result, error) {
-	keyPrefix := append(nameKey(nil, rangeObject, u.GetStore()), t.system.GetEpoch()+"/"+id+"/"...)
-	if t.upload(id) != nil || t.hasPrefix(keyPrefix) {
+	keyPrefix := append(nameKey(nil, rangeObject, u.GetStore()), t.tx.system.GetEpoch()+"/"+id+"/"...)
+	if t.tx.upload(id) != nil || t.tx.hasPrefix(keyPrefix) {
 		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: the id was used before", id)
 	}
-	u.Opened, u.NextPart, u.PartBase = t.stamp(), 1, 1
+	u.Opened, u.NextPart, u.PartBase = t.tx.stamp(), 1, 1
 	t.countUploads(1)
 	return t.recordStep(id, u), nil
 }
@@ -155,8 +155,8 @@ func (t uploads) expireUploads(c *metav1.ExpireUploads) (*metav1.Result, error) 
 	}
 	var n int64
 	for _, id := range c.GetIds() {
-		u := t.upload(id)
-		if u == nil || t.clock < u.GetExpires() {
+		u := t.tx.upload(id)
+		if u == nil || t.tx.clock < u.GetExpires() {
 			continue
 		}
 		n++
@@ -164,7 +164,7 @@ func (t uploads) expireUploads(c *metav1.ExpireUploads) (*metav1.Result, error) 
 			t.endUpload(id, u, metav1.UploadOutcome_UPLOAD_OUTCOME_EXPIRED, uploadEnd{})
 			continue
 		}
-		t.del(nameKey(nil, rangeUpload, id))
+		t.tx.del(nameKey(nil, rangeUpload, id))
 		t.countUploads(-1)
 	}
 	return countResult(n, false), nil
@@ -195,8 +195,8 @@ func (u uploadStep) reserve(base, n int32) error {
 
 // uploadOf returns an upload of the repository, or KIND_UNKNOWN if it does not exist or has expired.
 func (t uploads) uploadOf(id, repository string) (*metav1.Upload, error) {
-	u := t.upload(id)
-	if u == nil || u.GetRepository() != repository || t.clock >= u.GetExpires() ||
+	u := t.tx.upload(id)
+	if u == nil || u.GetRepository() != repository || t.tx.clock >= u.GetExpires() ||
 		u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_EXPIRED {
 		return nil, noUpload(id)
 	}
@@ -216,7 +216,7 @@ func (t uploads) uploadAt(id, repository string, revision uint64) (uploadStep, e
 		return uploadStep{}, conflict(metav1.Noun_NOUN_UPLOAD,
 			"upload %s: another request has written it: expected revision %d, it is %d", id, revision, u.GetRevision())
 	}
-	if err := t.checkWritable(repository); err != nil {
+	if err := t.tx.checkWritable(repository); err != nil {
 		return uploadStep{}, err
 	}
 	return uploadStep{Upload: u}, nil
@@ -225,7 +225,7 @@ func (t uploads) uploadAt(id, repository string, revision uint64) (uploadStep, e
 // stepAt is like uploadAt, for a command with the field incremental.
 func (t uploads) stepAt(id, repository string, revision uint64, incremental bool) (uploadStep, error) {
 	if incremental {
-		if err := needsVersion(versionOfSafeguards, t.system); err != nil {
+		if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil {
 			return uploadStep{}, err
 		}
 	}
@@ -240,10 +240,10 @@ func noUpload(id string) *Error {
 
 // recordStep writes an upload's row with a new revision and expiry, and returns the command's result.
 func (t uploads) recordStep(id string, u *metav1.Upload) *metav1.Result {
-	u.Revision = t.index
-	u.Expires = t.clock + t.settings().GetUploadLifetime()
-	t.put(nameKey(nil, rangeUpload, id), u)
-	return &metav1.Result{Value: &metav1.Result_Upload{Upload: &metav1.UploadResult{Revision: t.index, PartBase: u.GetPartBase()}}}
+	u.Revision = t.tx.index
+	u.Expires = t.tx.clock + t.tx.settings().GetUploadLifetime()
+	t.tx.put(nameKey(nil, rangeUpload, id), u)
+	return &metav1.Result{Value: &metav1.Result_Upload{Upload: &metav1.UploadResult{Revision: t.tx.index, PartBase: u.GetPartBase()}}}
 }
 
 // uploadEnd holds the digest, size and storage key that an upload committed. kept is true if the key becomes the blob's.
@@ -263,7 +263,7 @@ func (t uploads) endUpload(id string, u *metav1.Upload, outcome metav1.UploadOut
 		case end.key != "" && p.GetKey() != end.key:
 			t.supersede(u.GetStore(), p)
 		case !isKept(p.GetKey()):
-			t.discard(u.GetStore(), p.GetKey(), p.GetSize(), "")
+			t.tx.discard(u.GetStore(), p.GetKey(), p.GetSize(), "")
 		}
 	}
 	t.dropPartPages(id, u)
@@ -272,7 +272,7 @@ func (t uploads) endUpload(id string, u *metav1.Upload, outcome metav1.UploadOut
 		if end.completed && key == end.key {
 			multipart = ""
 		}
-		t.discard(u.GetStore(), key, partsSize(u.GetParts()), multipart)
+		t.tx.discard(u.GetStore(), key, partsSize(u.GetParts()), multipart)
 	}
 	if outcome == metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED {
 		quotas(t).refund(u.GetRepository(), u.GetOffset())
@@ -302,9 +302,9 @@ func isUploadID(s string) bool {
 
 // countUploads adds n to the cluster's count of upload rows.
 func (t uploads) countUploads(n int64) {
-	row := proto.CloneOf(t.system)
+	row := proto.CloneOf(t.tx.system)
 	row.Uploads += n
-	t.putSystem(row)
+	t.tx.putSystem(row)
 }
 
 // Upload returns an upload, or KIND_UNKNOWN. An ended upload is returned, with its outcome, until it expires.

@@ -32,25 +32,25 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 		return nil, err
 	}
 	end := uploadEnd{digest: d, size: c.GetSize(), key: c.GetKey(), completed: c.GetCompleted()}
-	blob := t.blob(d)
-	adopted := blob != nil && blob.GetStore() != u.GetStore() && t.adoptedStore(blob.GetStore()) != nil
+	blob := t.tx.blob(d)
+	adopted := blob != nil && blob.GetStore() != u.GetStore() && t.tx.adoptedStore(blob.GetStore()) != nil
 	switch {
 	case blob != nil && blob.GetSize() != c.GetSize() && !adopted: // the size of an imported blob is not verified
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "blob %s: got %d bytes, it has %d", d, c.GetSize(), blob.GetSize())
 	case blob == nil || blob.GetLost() || adopted:
 		// This push repairs a lost blob in all repositories (BLOB-7). It also replaces an imported object, which may be
 		// corrupt or may be deleted by the registry that wrote it.
-		t.relocate(d, blob, &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey()})
+		t.tx.relocate(d, blob, &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey()})
 		end.kept = true
 	}
 	t.endUpload(c.GetId(), u.Upload, metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED, end)
 	if !end.kept {
 		t.discardDuplicate(u.GetStore(), c.GetKey(), c.GetSize())
 	}
-	t.ensureRepository(c.GetRepository())
-	t.link(c.GetRepository(), d, c.GetSize())
+	t.tx.ensureRepository(c.GetRepository())
+	t.tx.link(c.GetRepository(), d, c.GetSize())
 	quotas(t).recordUpload(c.GetRepository(), d, c.GetSize())
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUSH_BLOB, Repository: c.GetRepository(), After: d.Bytes()})
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_PUSH_BLOB, Repository: c.GetRepository(), After: d.Bytes()})
 	return sizeResult(c.GetSize()), nil
 }
 
@@ -68,11 +68,11 @@ func (t uploads) repeatCommit(c *metav1.CommitUpload, d Digest) (*metav1.Result,
 	if Digest(u.GetDigest()) != d {
 		return nil, invalid(metav1.Noun_NOUN_DIGEST, "upload %s: was committed as %s, got %s", c.GetId(), Digest(u.GetDigest()), d)
 	}
-	if t.system.GetVersion() >= versionOfGC {
-		if t.liveBlob(c.GetRepository(), d, t.clock, t.settings().GetGrace()) == nil {
+	if t.tx.system.GetVersion() >= versionOfGC {
+		if t.tx.liveBlob(c.GetRepository(), d, t.tx.clock, t.tx.settings().GetGrace()) == nil {
 			return nil, noUpload(c.GetId())
 		}
-		t.link(c.GetRepository(), d, u.GetSize())
+		t.tx.link(c.GetRepository(), d, u.GetSize())
 	}
 	return sizeResult(u.GetSize()), nil
 }
@@ -84,7 +84,7 @@ func (t uploads) checkCommit(u uploadStep, c *metav1.CommitUpload) error {
 	if u.GetMultipartId() != "" && c.GetKey() == u.GetMultipartKey() && !c.GetCompleted() {
 		return invalid(metav1.Noun_NOUN_UPLOAD, "upload %s: the multipart upload under the key is not completed", c.GetId())
 	}
-	return t.checkKey(u.GetStore(), c.GetId(), "", c.GetKey())
+	return t.tx.checkKey(u.GetStore(), c.GetId(), "", c.GetKey())
 }
 
 func sizeResult(n int64) *metav1.Result {

@@ -13,11 +13,11 @@ func (t uploads) openDeferred(id, repository string, revision uint64, open *meta
 	if open == nil {
 		return revision, nil
 	}
-	u := t.upload(id)
-	if err := needsVersion(versionOfSafeguards, t.system); err != nil || (u != nil && !IsUnwritten(u)) {
+	u := t.tx.upload(id)
+	if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil || (u != nil && !IsUnwritten(u)) {
 		return revision, err
 	}
-	if row := t.collection(); row.GetRunning() != nil || row.GetLastEnded() > open.GetWrittenAfter() {
+	if row := t.tx.collection(); row.GetRunning() != nil || row.GetLastEnded() > open.GetWrittenAfter() {
 		return 0, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CYCLE,
 			"upload %s: garbage collection has run since index %d, and may delete the data", clip(id), open.GetWrittenAfter())
 	}
@@ -25,7 +25,7 @@ func (t uploads) openDeferred(id, repository string, revision uint64, open *meta
 		return u.GetRevision(), nil
 	}
 	_, err := t.openUpload(&metav1.OpenUpload{Id: id, Repository: repository, Store: open.GetStore(), Algorithm: open.GetAlgorithm()})
-	return t.index, err
+	return t.tx.index, err
 }
 
 // IsUnwritten reports whether an upload is open and no attempt has taken or saved it.

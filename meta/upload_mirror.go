@@ -22,7 +22,7 @@ const (
 )
 
 // mirrorUploads implements the command for the unfinished uploads of push mirrors.
-type mirrorUploads struct{ *change }
+type mirrorUploads struct{ tx *change }
 
 func mirrorUploadKey(mirror string, id []byte) []byte {
 	return append(nameKey(nil, rangeMirrorUpload, mirror), id...)
@@ -43,19 +43,19 @@ func (t mirrorUploads) save(c *metav1.SaveMirrorUpload) (*metav1.Result, error) 
 	switch {
 	case len(c.GetId()) != sha256.Size || len(c.GetSealed()) > maxMirrorUploadSize:
 		return nil, badMirror("upload of a mirror: expected a SHA-256 and a session of at most %d bytes", maxMirrorUploadSize)
-	case t.mirror(c.GetMirror()) == nil:
+	case t.tx.mirror(c.GetMirror()) == nil:
 		return nil, unknown(metav1.Noun_NOUN_MIRROR, "mirror %s: not found", clip(c.GetMirror()))
 	}
 	key := mirrorUploadKey(c.GetMirror(), c.GetId())
-	t.del(key)
+	t.tx.del(key)
 	t.trim(c.GetMirror(), maxMirrorUploads-1)
 	if len(c.GetSealed()) > 0 {
-		t.put(key, &metav1.MirrorUpload{Sealed: c.GetSealed(), Saved: t.wall})
+		t.tx.put(key, &metav1.MirrorUpload{Sealed: c.GetSealed(), Saved: t.tx.wall})
 	}
 	return nil, nil
 }
 
 // trim deletes a mirror's expired rows, and all but the keep most recently saved ones.
 func (t mirrorUploads) trim(mirror string, keep int) {
-	t.trimSaved(mirrorUploadKey(mirror, nil), keep, mirrorUploadLife, func() savedRow { return &metav1.MirrorUpload{} })
+	t.tx.trimSaved(mirrorUploadKey(mirror, nil), keep, mirrorUploadLife, func() savedRow { return &metav1.MirrorUpload{} })
 }

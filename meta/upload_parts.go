@@ -30,14 +30,14 @@ func (t uploads) pageParts(id string, u uploadStep) {
 	if len(parts) < partsPerPage {
 		return
 	}
-	t.put(partPageKey(id, u.GetPartPages()), &metav1.PartPage{Parts: parts})
+	t.tx.put(partPageKey(id, u.GetPartPages()), &metav1.PartPage{Parts: parts})
 	u.Parts = []*metav1.Part{{Number: parts[len(parts)-1].GetNumber(), Size: partsSize(u.GetParts())}}
 	u.PartPages++
 }
 
 func (t uploads) dropPartPages(id string, u *metav1.Upload) {
 	for page := range u.GetPartPages() {
-		t.del(partPageKey(id, page))
+		t.tx.del(partPageKey(id, page))
 	}
 }
 

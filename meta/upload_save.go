@@ -120,7 +120,7 @@ func (t uploads) saveMultipart(u uploadStep, c *metav1.SaveUpload) error {
 // replaceMultipart switches an upload that has no parts to another multipart upload.
 func (t uploads) replaceMultipart(u uploadStep, c *metav1.SaveUpload) error {
 	if key := u.GetMultipartKey(); key != "" && key != c.GetMultipartKey() {
-		t.discard(u.GetStore(), key, 0, u.GetMultipartId())
+		t.tx.discard(u.GetStore(), key, 0, u.GetMultipartId())
 	} else if key != "" {
 		// The same attempt opened a second multipart upload under its key. Nothing else records the first.
 		return invalid(metav1.Noun_NOUN_UPLOAD, "upload %s: storage key %s has another multipart upload already", c.GetId(), clip(key))
@@ -129,10 +129,10 @@ func (t uploads) replaceMultipart(u uploadStep, c *metav1.SaveUpload) error {
 	if u.GetMultipartKey() == "" {
 		return nil
 	}
-	if err := t.checkKey(u.GetStore(), c.GetId(), c.GetAttempt(), u.GetMultipartKey()); err != nil {
+	if err := t.tx.checkKey(u.GetStore(), c.GetId(), c.GetAttempt(), u.GetMultipartKey()); err != nil {
 		return err
 	}
-	t.putUploading(u.GetStore(), u.GetMultipartKey(), c.GetId())
+	t.tx.putUploading(u.GetStore(), u.GetMultipartKey(), c.GetId())
 	return nil
 }
 
@@ -187,10 +187,10 @@ func (t uploads) savePieces(u uploadStep, c *metav1.SaveUpload) error {
 			}
 			continue
 		}
-		if err := t.checkKey(u.GetStore(), c.GetId(), c.GetAttempt(), key); err != nil {
+		if err := t.tx.checkKey(u.GetStore(), c.GetId(), c.GetAttempt(), key); err != nil {
 			return err
 		}
-		t.putUploading(u.GetStore(), key, c.GetId())
+		t.tx.putUploading(u.GetStore(), key, c.GetId())
 	}
 	for _, p := range u.GetPieces() {
 		if !seen[p.GetKey()] {
@@ -211,7 +211,7 @@ func (t uploads) checkGrowth(u uploadStep, c *metav1.SaveUpload, old, p *metav1.
 		return invalid(metav1.Noun_NOUN_UPLOAD, "upload: piece %s: is not what was saved", clip(p.GetKey()))
 	}
 	if !u.incremental {
-		return t.checkKey(u.GetStore(), c.GetId(), c.GetAttempt(), p.GetKey())
+		return t.tx.checkKey(u.GetStore(), c.GetId(), c.GetAttempt(), p.GetKey())
 	}
 	if old != u.GetPieces()[len(u.GetPieces())-1] {
 		return invalid(metav1.Noun_NOUN_UPLOAD, "upload: piece %s: only the last piece can grow", clip(p.GetKey()))

@@ -16,22 +16,22 @@ func supersededKey(store, key string) []byte {
 // discards the upload that listed it. Its row has no index, because the deletion must not raise the ownership marker
 // above any backup (GC-9).
 func (t uploads) supersede(store string, p *metav1.Piece) {
-	if t.system.GetVersion() < versionOfSafeguards {
-		t.condemn(store, p.GetKey(), p.GetSize(), "")
+	if t.tx.system.GetVersion() < versionOfSafeguards {
+		t.tx.condemn(store, p.GetKey(), p.GetSize(), "")
 		return
 	}
 	condemned := &metav1.Condemned{Size: p.GetSize()}
-	t.put(objectKey(nil, store, p.GetKey()), &metav1.Object{State: &metav1.Object_Condemned{Condemned: condemned}})
-	t.putEmpty(supersededKey(store, p.GetKey()))
+	t.tx.put(objectKey(nil, store, p.GetKey()), &metav1.Object{State: &metav1.Object_Condemned{Condemned: condemned}})
+	t.tx.putEmpty(supersededKey(store, p.GetKey()))
 }
 
 // discardDuplicate marks the key of a commit for deletion, because another push stored the same digest first.
 func (t uploads) discardDuplicate(store, key string, size int64) {
 	switch {
-	case t.system.GetVersion() >= versionOfRevocations:
+	case t.tx.system.GetVersion() >= versionOfRevocations:
 		t.supersede(store, &metav1.Piece{Key: key, Size: size})
-	case t.object(store, key).GetCondemned() == nil:
-		t.condemn(store, key, size, "")
+	case t.tx.object(store, key).GetCondemned() == nil:
+		t.tx.condemn(store, key, size, "")
 	}
 }
 
@@ -41,17 +41,17 @@ func (t uploads) supersedeUnsaved(store string, c *metav1.CommitUpload) error {
 	if len(c.GetSuperseded()) == 0 {
 		return nil
 	}
-	if err := needsVersion(versionOfSafeguards, t.system); err != nil {
+	if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil {
 		return err
 	}
 	if err := checkLength("pieces", len(c.GetSuperseded())); err != nil {
 		return err
 	}
 	for _, p := range c.GetSuperseded() {
-		if err := t.checkKey(store, c.GetId(), "", p.GetKey()); err != nil {
+		if err := t.tx.checkKey(store, c.GetId(), "", p.GetKey()); err != nil {
 			return err
 		}
-		if p.GetKey() == c.GetKey() || p.GetSize() < 0 || t.object(store, p.GetKey()) != nil {
+		if p.GetKey() == c.GetKey() || p.GetSize() < 0 || t.tx.object(store, p.GetKey()) != nil {
 			return invalid(metav1.Noun_NOUN_UPLOAD,
 				"upload %s: piece %s: is saved or committed, or has a negative size", c.GetId(), clip(p.GetKey()))
 		}

@@ -41,19 +41,19 @@ func (r *rows) dayRow(number int64, project string) *metav1.Day {
 }
 
 // days maintains the daily statistics of projects.
-type days struct{ *change }
+type days struct{ tx *change }
 
 // addPulls adds each project's pulls to the hour of the command.
 func (t days) addPulls(byProject map[string]int64) {
-	if t.system.GetVersion() < versionOfConsole || len(byProject) == 0 || t.wall < 0 {
+	if t.tx.system.GetVersion() < versionOfConsole || len(byProject) == 0 || t.tx.wall < 0 {
 		return
 	}
-	number, at := DayOf(t.wall), int(t.wall%day/hour)
+	number, at := DayOf(t.tx.wall), int(t.tx.wall%day/hour)
 	add := func(project string, n int64) {
-		row := t.dayRow(number, project)
+		row := t.tx.dayRow(number, project)
 		row.Pulls = append(row.Pulls, make([]int64, max(0, at+1-len(row.GetPulls())))...)
 		row.Pulls[at] += n
-		t.put(dayKey(number, project), row)
+		t.tx.put(dayKey(number, project), row)
 	}
 	var sum int64
 	for project, n := range byProject { // each project has its own row, so the order of iteration has no effect
@@ -69,32 +69,32 @@ func (t days) measure(c *metav1.MeasureDay) (*metav1.Result, error) {
 	if number < 0 {
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "day: got %d, expected the days since 1970", number)
 	}
-	all := t.dayRow(number, AllProjects)
+	all := t.tx.dayRow(number, AllProjects)
 	if all.GetMeasured() {
 		return countResult(0, false), nil
 	}
 	projects, more := t.nextProjects(number, all.GetAfter())
 	for _, project := range projects {
-		row, m := t.dayRow(number, project), t.meter(project)
+		row, m := t.tx.dayRow(number, project), t.tx.meter(project)
 		row.Used, row.Held = m.GetUsed(), m.GetHeld()
 		if key := dayKey(number, project); row.GetUsed() == 0 && row.GetHeld() == 0 && len(row.GetPulls()) == 0 {
-			t.del(key)
+			t.tx.del(key)
 		} else {
-			t.put(key, row)
+			t.tx.put(key, row)
 		}
 		all.Used, all.Held, all.After = all.GetUsed()+m.GetUsed(), all.GetHeld()+m.GetHeld(), project
 	}
 	if !more {
 		all.Measured, all.After = true, ""
 	}
-	t.put(dayKey(number, AllProjects), all)
+	t.tx.put(dayKey(number, AllProjects), all)
 	return countResult(int64(len(projects)), more), nil
 }
 
 // nextProjects returns the next projects that have a usage meter or a row in the day's slot.
 func (t days) nextProjects(number int64, after string) (projects []string, more bool) {
 	for _, prefix := range [][]byte{prefixKey(nil, rangeMeter), dayPrefix(number)} {
-		page, _, _ := list(&t.rows, prefix, afterName(prefix, after), cleanupStep+1, func(rest, _ []byte) (string, bool) {
+		page, _, _ := list(&t.tx.rows, prefix, afterName(prefix, after), cleanupStep+1, func(rest, _ []byte) (string, bool) {
 			name, _ := cutName(rest)
 			return name, name != AllProjects
 		})

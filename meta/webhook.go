@@ -59,7 +59,7 @@ const (
 var webhookKind = namedKind{rangeWebhook, metav1.Noun_NOUN_WEBHOOK, "webhooks", maxProjectWebhooks, maxWebhooks}
 
 // webhooks implements the commands for webhooks.
-type webhooks struct{ *change }
+type webhooks struct{ tx *change }
 
 func webhookCursor(name string) []byte { return cursorKey("", "webhook "+name) }
 
@@ -83,11 +83,11 @@ func (t webhooks) check(w *metav1.Webhook, isNew bool) error {
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook: has more than %d bytes with its URL, secret and headers", maxWebhookBytes)
 	}
 	if isNew {
-		if err := t.checkRoom(webhookKind, w.GetName()); err != nil {
+		if err := t.tx.checkRoom(webhookKind, w.GetName()); err != nil {
 			return err
 		}
 	}
-	if strings.HasPrefix(t.rights.Subject(), policy.KindForeign) {
+	if strings.HasPrefix(t.tx.rights.Subject(), policy.KindForeign) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK,
 			"the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")
 	}
@@ -95,37 +95,37 @@ func (t webhooks) check(w *metav1.Webhook, isNew bool) error {
 }
 
 func (t webhooks) creator() *metav1.WebhookMaker {
-	a := t.env.GetActor()
-	secret, _ := t.access().Secret(a.GetSubject(), a.GetSecret()) // the error is kept in rows.err
+	a := t.tx.env.GetActor()
+	secret, _ := t.tx.access().Secret(a.GetSubject(), a.GetSecret()) // the error is kept in rows.err
 	return &metav1.WebhookMaker{
 		Subject: a.GetSubject(), Source: cmp.Or(a.GetSource(), secret.GetSource()), Trust: cmp.Or(a.GetTrust(), secret.GetTrust()),
-		Account: t.account(a.GetSubject()).GetCreated().GetIndex(), Address: a.GetAddress(), Limit: secret.GetLimit(),
+		Account: t.tx.account(a.GetSubject()).GetCreated().GetIndex(), Address: a.GetAddress(), Limit: secret.GetLimit(),
 	}
 }
 
 func (t webhooks) create(c *metav1.CreateWebhook) (*metav1.Result, error) {
-	w, at := c.GetWebhook(), EventCursor{t.index, t.events}
+	w, at := c.GetWebhook(), EventCursor{t.tx.index, t.tx.events}
 	err := checkName(metav1.Noun_NOUN_WEBHOOK, "name of the webhook", w.GetName())
-	if strings.HasPrefix(w.GetName(), ConfiguredWebhook) && t.env.GetActor().GetMethod() == "system" {
-		at = EndOf(min(c.GetAfter(), t.index-1))
+	if strings.HasPrefix(w.GetName(), ConfiguredWebhook) && t.tx.env.GetActor().GetMethod() == "system" {
+		at = EndOf(min(c.GetAfter(), t.tx.index-1))
 	} else if err == nil {
 		err = t.check(w, true)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if t.webhook(w.GetName()) != nil {
+	if t.tx.webhook(w.GetName()) != nil {
 		return nil, conflict(metav1.Noun_NOUN_WEBHOOK, "webhook %s: already exists: delete it, or choose another name", w.GetName())
 	}
 	row := &metav1.Webhook{
 		Name: w.GetName(), Repositories: w.GetRepositories(), Actions: w.GetActions(), Format: w.GetFormat(), Sealed: w.GetSealed(),
-		Created: t.stamp(), Maker: t.creator(),
+		Created: t.tx.stamp(), Maker: t.creator(),
 	}
-	if t.system.GetVersion() >= versionOfSafeguards {
+	if t.tx.system.GetVersion() >= versionOfSafeguards {
 		row.Options = w.GetOptions()
 	}
 	t.save(row)
-	t.put(webhookCursor(row.GetName()), &metav1.Cursor{Index: at.Index, N: at.N})
+	t.tx.put(webhookCursor(row.GetName()), &metav1.Cursor{Index: at.Index, N: at.N})
 	t.emitEvent(metav1.Action_ACTION_CREATE_WEBHOOK, row)
 	return nil, nil
 }
@@ -134,15 +134,15 @@ func (t webhooks) create(c *metav1.CreateWebhook) (*metav1.Result, error) {
 // to the actor's receiver with another user's permissions.
 func (t webhooks) update(c *metav1.UpdateWebhook) (*metav1.Result, error) {
 	next := c.GetWebhook()
-	w, err := t.updatableWebhook(t.rights, next.GetName())
+	w, err := t.tx.updatableWebhook(t.tx.rights, next.GetName())
 	if err != nil {
 		return nil, err
 	}
-	err = cmp.Or(t.check(next, false), fromPolicyError(t.rights, accounts(t).may(policy.Administer, next.GetRepositories())))
+	err = cmp.Or(t.check(next, false), fromPolicyError(t.tx.rights, accounts(t).may(policy.Administer, next.GetRepositories())))
 	if err != nil {
 		return nil, err
 	}
-	if next.GetCreated().GetIndex() != w.GetCreated().GetIndex() || next.GetUpdated() != w.GetUpdated() || w.GetUpdated() == t.index {
+	if next.GetCreated().GetIndex() != w.GetCreated().GetIndex() || next.GetUpdated() != w.GetUpdated() || w.GetUpdated() == t.tx.index {
 		return nil, conflict(metav1.Noun_NOUN_WEBHOOK, "webhook %s: was changed at the same time: try again", w.GetName())
 	}
 	w.Repositories = next.GetRepositories()
@@ -150,7 +150,7 @@ func (t webhooks) update(c *metav1.UpdateWebhook) (*metav1.Result, error) {
 	w.Format = next.GetFormat()
 	w.Sealed = next.GetSealed()
 	w.Options = next.GetOptions()
-	w.Maker, w.Updated = t.creator(), t.index
+	w.Maker, w.Updated = t.creator(), t.tx.index
 	if p := w.GetProgress(); p != nil { // these describe the previous receiver
 		p.Accepted, p.Failure, p.Failing, p.Hindrance = nil, "", 0, ""
 	}
@@ -159,14 +159,14 @@ func (t webhooks) update(c *metav1.UpdateWebhook) (*metav1.Result, error) {
 	return nil, nil
 }
 
-func (t webhooks) save(w *metav1.Webhook) { t.put(nameKey(nil, rangeWebhook, w.GetName()), w) }
+func (t webhooks) save(w *metav1.Webhook) { t.tx.put(nameKey(nil, rangeWebhook, w.GetName()), w) }
 
 func (t webhooks) emitEvent(action metav1.Action, w *metav1.Webhook) {
-	t.event(&metav1.Event{Action: action, Repository: w.GetRepositories(), Subject: w.GetName()})
+	t.tx.event(&metav1.Event{Action: action, Repository: w.GetRepositories(), Subject: w.GetName()})
 }
 
 func (t webhooks) remove(c *metav1.RemoveWebhook) (*metav1.Result, error) {
-	w, err := t.ownWebhook(t.rights, c.GetName())
+	w, err := t.tx.ownWebhook(t.tx.rights, c.GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -175,21 +175,21 @@ func (t webhooks) remove(c *metav1.RemoveWebhook) (*metav1.Result, error) {
 }
 
 func (t webhooks) drop(w *metav1.Webhook) {
-	if key := nameKey(nil, rangeDeliveries, w.GetName()); t.has(key) {
-		t.del(key)
+	if key := nameKey(nil, rangeDeliveries, w.GetName()); t.tx.has(key) {
+		t.tx.del(key)
 	}
-	for _, s := range t.deadLetters(w.GetName()) {
-		t.del(deadLetterKey(w.GetName(), s.GetNotice().GetId()))
+	for _, s := range t.tx.deadLetters(w.GetName()) {
+		t.tx.del(deadLetterKey(w.GetName(), s.GetNotice().GetId()))
 	}
-	t.del(webhookCursor(w.GetName()))
-	t.del(nameKey(nil, rangeWebhook, w.GetName()))
+	t.tx.del(webhookCursor(w.GetName()))
+	t.tx.del(nameKey(nil, rangeWebhook, w.GetName()))
 	t.emitEvent(metav1.Action_ACTION_REMOVE_WEBHOOK, w)
 }
 
 // disableCreatedBy permanently stops the webhooks that a deleted subject created.
 func (t webhooks) disableCreatedBy(subject string) {
-	for _, name := range t.namesMentioning(rangeWebhook, subject) {
-		if w := t.webhook(name); w.GetMaker().GetSubject() == subject {
+	for _, name := range t.tx.namesMentioning(rangeWebhook, subject) {
+		if w := t.tx.webhook(name); w.GetMaker().GetSubject() == subject {
 			w.Maker.Gone = true
 			t.save(w)
 		}
@@ -197,26 +197,26 @@ func (t webhooks) disableCreatedBy(subject string) {
 }
 
 func (t webhooks) resend(c *metav1.ResendNotices) (*metav1.Result, error) {
-	w, err := t.ownWebhook(t.rights, c.GetName())
+	w, err := t.tx.ownWebhook(t.tx.rights, c.GetName())
 	if err := cmp.Or(err, checkLength("ids", len(c.GetIds()))); err != nil {
 		return nil, err
 	}
 	for _, id := range c.GetIds() {
-		if !t.has(deadLetterKey(w.GetName(), id)) {
+		if !t.tx.has(deadLetterKey(w.GetName(), id)) {
 			return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has no dead-lettered event %.80q", w.GetName(), id)
 		}
 	}
-	chosen := slices.DeleteFunc(t.deadLetters(w.GetName()), func(s *metav1.SetAside) bool {
+	chosen := slices.DeleteFunc(t.tx.deadLetters(w.GetName()), func(s *metav1.SetAside) bool {
 		return len(c.GetIds()) > 0 && !slices.Contains(c.GetIds(), s.GetNotice().GetId())
 	})
 	action := metav1.Action_ACTION_RESEND_NOTICES
 	for _, s := range chosen {
 		if key := deadLetterKey(w.GetName(), s.GetNotice().GetId()); c.GetDrop() {
 			action = metav1.Action_ACTION_DROP_NOTICES
-			t.del(key)
+			t.tx.del(key)
 		} else {
 			s.Again = true
-			t.put(key, s)
+			t.tx.put(key, s)
 		}
 	}
 	if len(chosen) > 0 {
@@ -229,7 +229,7 @@ func (t webhooks) resend(c *metav1.ResendNotices) (*metav1.Result, error) {
 
 func (t webhooks) recount(w *metav1.Webhook) {
 	w.SetAside, w.Again = 0, 0
-	for _, s := range t.deadLetters(w.GetName()) {
+	for _, s := range t.tx.deadLetters(w.GetName()) {
 		w.SetAside++
 		if s.GetAgain() {
 			w.Again++
@@ -242,7 +242,7 @@ func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
 		return nil, err
 	}
 	for _, s := range c.GetSteps() {
-		w, old := t.webhook(s.GetName()), &metav1.Cursor{}
+		w, old := t.tx.webhook(s.GetName()), &metav1.Cursor{}
 		if w == nil || w.GetCreated().GetIndex() != s.GetCreated() {
 			continue
 		}
@@ -250,9 +250,9 @@ func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
 			return nil, err
 		}
 		t.recordDeliveries(w.GetName(), s.GetDeliveries())
-		t.read(webhookCursor(w.GetName()), old)
-		if to := s.GetCursor(); to != nil && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(old)) >= 0 {
-			t.put(webhookCursor(w.GetName()), to)
+		t.tx.read(webhookCursor(w.GetName()), old)
+		if to := s.GetCursor(); to != nil && to.GetIndex() < t.tx.index && positionOf(to).Compare(positionOf(old)) >= 0 {
+			t.tx.put(webhookCursor(w.GetName()), to)
 			w.Progress = s.GetProgress()
 		}
 		if len(s.GetSealed()) > 0 && s.GetUpdated() == w.GetUpdated() {
@@ -267,15 +267,15 @@ func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
 func (t webhooks) updateDeadLetters(w *metav1.Webhook, s *metav1.WebhookStep) error {
 	switch key := deadLetterKey(w.GetName(), s.GetSetAside().GetNotice().GetId()); {
 	case s.GetResent() != "":
-		t.del(deadLetterKey(w.GetName(), s.GetResent()))
+		t.tx.del(deadLetterKey(w.GetName(), s.GetResent()))
 	case s.GetSetAside() == nil:
 		return nil
-	case t.has(key):
-		t.put(key, s.GetSetAside())
+	case t.tx.has(key):
+		t.tx.put(key, s.GetSetAside())
 	case w.GetSetAside() >= MaxSetAside:
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has the maximum of %d dead-lettered events", w.GetName(), MaxSetAside)
 	default:
-		t.put(key, s.GetSetAside())
+		t.tx.put(key, s.GetSetAside())
 		t.emitEvent(metav1.Action_ACTION_SET_ASIDE, w)
 	}
 	t.recount(w)

@@ -32,7 +32,8 @@ func (r *rows) deliveries(name string) []*metav1.Delivery {
 }
 
 func (t webhooks) recordDeliveries(name string, results []*metav1.Delivery) {
-	if len(results) > 0 && t.system.GetVersion() >= versionOfSafeguards {
-		t.put(nameKey(nil, rangeDeliveries, name), &metav1.RecentDeliveries{Deliveries: AppendDeliveries(t.deliveries(name), results...)})
+	if len(results) > 0 && t.tx.system.GetVersion() >= versionOfSafeguards {
+		recent := AppendDeliveries(t.tx.deliveries(name), results...)
+		t.tx.put(nameKey(nil, rangeDeliveries, name), &metav1.RecentDeliveries{Deliveries: recent})
 	}
 }
