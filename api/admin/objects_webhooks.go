@@ -7,6 +7,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -52,7 +53,6 @@ func (k webhookObjectKind) normalize(o *adminv1.Object) error {
 	}
 	return cmp.Or(
 		checkField("repositories", policy.CheckPattern, s.GetRepositories()), checkFeedName(o.GetName(), s.GetRepositories()),
-		checkField("tags", policy.CheckTagPattern, s.GetTags()...), checkField("except_tags", policy.CheckTagPattern, s.GetExceptTags()...),
 		k.notifier.NormalizeSpec(s))
 }
 
@@ -127,12 +127,8 @@ func (k webhookObjectKind) command(ctx context.Context, c *objectChange, old *me
 		Secret:  s.GetSecret().GetValue(),
 		Headers: strings.FieldsFunc(s.GetHeaders().GetValue(), func(r rune) bool { return r == '\n' }),
 	}
-	options := &adminv1.WebhookOptions{
-		Tags:       s.GetTags(),
-		ExceptTags: s.GetExceptTags(),
-		Timeout:    s.GetTimeout(),
-		AllPushes:  s.GetAllPushes(),
-	}
+	options := &adminv1.WebhookOptions{}
+	option.Copy(options, s, option.WebhookNames()...)
 	if old == nil {
 		row, err := k.notifier.Prepare(ctx, &adminv1.CreateWebhookRequest{
 			Name:         c.name,
@@ -146,7 +142,7 @@ func (k webhookObjectKind) command(ctx context.Context, c *objectChange, old *me
 	}
 	req := &adminv1.UpdateWebhookRequest{
 		Name: c.name, Repositories: s.GetRepositories(), Actions: s.GetActions(), Format: s.GetFormat(), Target: target, Options: options,
-		Fields: []string{"repositories", "actions", "format", "tags", "except_tags", "timeout", "all_pushes"},
+		Fields: append([]string{"repositories", "actions", "format"}, option.WebhookNames()...),
 	}
 	for field, secret := range map[string]*adminv1.ObjectSecret{"url": s.GetUrl(), "secret": s.GetSecret(), "headers": s.GetHeaders()} {
 		if supplied(secret) != nil {

@@ -156,8 +156,8 @@ func (c *Console) mirrorDetails(v *visit, at place, m *adminv1.Mirror) *page {
 				{"act.state", mirrorState(m)},
 				{"mirrors.source", source},
 				{"mirrors.target", target},
-				{"hooks.tags", code(r.GetTags()...)},
-				{"hooks.except_tags", code(r.GetExceptTags()...)},
+				{"hooks.option.tags", code(r.GetTags()...)},
+				{"hooks.option.except_tags", code(r.GetExceptTags()...)},
 				{"mirrors.trigger", mirrorTrigger(r)},
 				{"cluster.mirrors.behind", when(r.GetEvents(), number(m.GetEventsBehind()))},
 				{

@@ -66,11 +66,11 @@ func mirrorFields(r *metav1.MirrorRule, remotes []string) (fields, more formFiel
 		{Name: "remote", Key: "mirrors.remote", Kind: selectField, Choices: remotes, Value: r.GetRemote()},
 		{Name: "repositories", Key: "mirrors.repositories", Value: r.GetRepositories(), Required: true},
 		{Name: "remote_repositories", Key: "mirrors.remote_repositories", Value: there},
-		{Name: "tags", Key: "hooks.tags", Value: strings.Join(r.GetTags(), ", ")},
+		{Name: "tags", Key: "hooks.option.tags", Value: strings.Join(r.GetTags(), ", ")},
 		{Name: "schedule", Key: "mirrors.schedule", Value: r.GetSchedule()},
 	}
 	more = slices.Concat(formFields{
-		{Name: "except_tags", Key: "hooks.except_tags", Value: strings.Join(r.GetExceptTags(), ", ")},
+		{Name: "except_tags", Key: "hooks.option.except_tags", Value: strings.Join(r.GetExceptTags(), ", ")},
 		{
 			Name: "overwrite", Key: "mirrors.overwrite", Kind: selectField, Choices: overwriteChoices, ChoiceKey: "mirrors.overwrite.",
 			Value: overwriteChoices[min(max(int(r.GetOverwrite()), 0), len(overwriteChoices)-1)],

@@ -5,11 +5,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -131,7 +129,8 @@ func (c *Console) webhookDetails(v *visit, at place, h *adminv1.Webhook) *page {
 			section{Title: tr("hooks.settings"), Body: []element{facts{
 				{"act.state", feedState(h.GetState(), h.GetReason())}, {"hooks.receiver", code(h.GetReceiver())},
 				{"hooks.actions", code(h.GetActions()...)}, {"hooks.repositories", code(h.GetRepositories())},
-				{"hooks.tags", code(h.GetOptions().GetTags()...)}, {"hooks.except_tags", code(h.GetOptions().GetExceptTags()...)},
+				{"hooks.option.tags", code(h.GetOptions().GetTags()...)},
+				{"hooks.option.except_tags", code(h.GetOptions().GetExceptTags()...)},
 				{"hooks.format", code(h.GetFormat())}, {"hooks.maker", plain(h.GetMaker())},
 			}, test}},
 			when(len(h.GetEvents()) > 0, section{
@@ -197,22 +196,14 @@ func deadLetterTable(at place, h *adminv1.Webhook) *table {
 
 // webhookForm edits a webhook, or creates one if old is nil. The URL is a secret too, because it often contains a token.
 func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
-	actions, o := append(meta.ContentActions(), "manifest.pull", "blob.pull"), old.GetOptions()
+	actions := append(meta.ContentActions(), "manifest.pull", "blob.pull")
 	if at.Project == nil {
 		actions = append(actions, meta.AnomalyAction)
 	}
 	slices.Sort(actions)
 	slices.Reverse(actions) // tag.push first
 	f := &inputForm{ID: "save-webhook", Key: "frame.button.save", Cancel: at.URL, Do: func() error { return c.saveWebhook(v, at, old) }}
-	f.More = formFields{
-		{Name: "tags", Key: "hooks.tags", Value: strings.Join(o.GetTags(), ", ")},
-		{Name: "except_tags", Key: "hooks.except_tags", Value: strings.Join(o.GetExceptTags(), ", ")},
-		{Name: "timeout", Key: "hooks.timeout", Kind: numberField},
-		{Name: "all_pushes", Key: "hooks.all_pushes", Kind: checkField, Value: checked(o.GetAllPushes())},
-	}
-	if o.GetTimeout() != nil {
-		f.More[2].Value = strconv.FormatFloat(o.GetTimeout().AsDuration().Seconds(), 'f', -1, 64)
-	}
+	f.More = optionFields(option.Webhook(old.GetOptions()))
 	f.Fields = formFields{
 		{Name: "url", Key: "hooks.url", Kind: secretField, Required: old == nil},
 		{Name: "secret", Key: "hooks.secret", Kind: secretField},
@@ -240,8 +231,7 @@ func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 	f.Fields = slices.Insert(f.Fields, 3,
 		formField{Name: "no_secret", Key: "hooks.no_secret", Kind: checkField},
 		formField{Name: "no_header", Key: "hooks.no_header", Kind: checkField})
-	f.Seen = fingerprint(old.GetCreated().AsTime(), old.GetReceiver(), old.GetRepositories(), old.GetActions(), old.GetFormat(),
-		o.GetTags(), o.GetExceptTags(), o.GetTimeout().AsDuration(), o.GetAllPushes())
+	f.Seen = fingerprint(old.GetCreated().AsTime(), old.GetReceiver(), old.GetRepositories(), old.GetActions(), old.GetFormat(), f.More)
 	return &page{
 		Title: v.text("hooks.edit", at.shortName(old.GetName())), Help: tr("hooks.permissions"),
 		Body: []element{note(info, tr("hooks.edit.secrets", code(old.GetReceiver()))), f},
@@ -249,8 +239,8 @@ func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 }
 
 func (c *Console) saveWebhook(v *visit, at place, old *adminv1.Webhook) error {
-	const maxSeconds = 86400 // the API has the real limit
-	seconds, err := formNumber(v, "timeout", maxSeconds)
+	options := &adminv1.WebhookOptions{}
+	err := parseOptionFields(v, option.Webhook(options))
 	if err := cmp.Or(err, c.expandProjects(v, v.r.PostForm, "repositories")); err != nil {
 		return err
 	}
@@ -260,14 +250,7 @@ func (c *Console) saveWebhook(v *visit, at place, old *adminv1.Webhook) error {
 		Actions:      v.formList("actions"),
 		Format:       v.form("format"),
 		Target:       &adminv1.WebhookTarget{Url: v.form("url"), Secret: v.form("secret")},
-		Options: &adminv1.WebhookOptions{
-			Tags:       v.formList("tags"),
-			ExceptTags: v.formList("except_tags"),
-			AllPushes:  v.form("all_pushes") != "",
-		},
-	}
-	if seconds > 0 {
-		req.Options.Timeout = durationpb.New(time.Duration(seconds * float64(time.Second)))
+		Options:      options,
 	}
 	if header := v.form("header"); header != "" {
 		req.Target.Headers = []string{header}
@@ -295,7 +278,7 @@ func webhookUpdate(v *visit, form *adminv1.CreateWebhookRequest) *adminv1.Update
 		Format:       form.GetFormat(),
 		Target:       form.GetTarget(),
 		Options:      form.GetOptions(),
-		Fields:       []string{"repositories", "actions", "format", "tags", "except_tags", "timeout", "all_pushes"},
+		Fields:       append([]string{"repositories", "actions", "format"}, option.WebhookNames()...),
 	}
 	inputs := [][2]string{
 		{"url", v.form("url")},

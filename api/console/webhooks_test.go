@@ -2,11 +2,13 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -33,6 +35,8 @@ func (storedWebhooks) Prepare(_ context.Context, req *adminv1.CreateWebhookReque
 
 func (storedWebhooks) PrepareUpdate(_ context.Context, old *metav1.Webhook, req *adminv1.UpdateWebhookRequest) (*metav1.Webhook, error) {
 	old.Format, old.Sealed = req.GetFormat(), []byte(strings.Join(req.GetFields(), " "))
+	old.Options = &metav1.WebhookOptions{}
+	option.Copy(old.GetOptions(), req.GetOptions(), option.WebhookNames()...)
 	return old, nil
 }
 
@@ -41,7 +45,9 @@ func (storedWebhooks) Test(_ context.Context, row *metav1.Webhook) (*adminv1.Tes
 }
 
 func (storedWebhooks) Describe(_ *meta.View, row *metav1.Webhook) *adminv1.Webhook {
-	return &adminv1.Webhook{Name: row.GetName(), Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), State: "active"}
+	options := &adminv1.WebhookOptions{}
+	option.Copy(options, row.GetOptions(), option.WebhookNames()...)
+	return &adminv1.Webhook{Name: row.GetName(), Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), State: "active", Options: options}
 }
 
 func TestProjectAdminManagesWebhooks(t *testing.T) {
@@ -54,12 +60,13 @@ func TestProjectAdminManagesWebhooks(t *testing.T) {
 	d.submit(form.form("save-webhook", "name", "x", "timeout", "NaN")).wantStatus(http.StatusBadRequest)
 	d.submit(details.form("test-webhook")).has("The test failed")
 
+	fields := "repositories actions format " + strings.Join(option.WebhookNames(), " ")
 	edit := d.click(details, "Edit")
 	d.submit(edit.form("save-webhook", "format", "harbor")).has("harbor")
-	d.submit(details.form("test-webhook")).has("The test succeeded", "all_pushes.")
+	d.submit(details.form("test-webhook")).has("The test succeeded", fields+".")
 	d.submit(edit.form("save-webhook")).wantStatus(http.StatusConflict)
 	d.submit(d.get(edit.url).form("save-webhook", "no_secret", "on", "header", "A: hunter2")).hidesSecret()
-	d.submit(details.form("test-webhook")).has("all_pushes secret headers.")
+	d.submit(details.form("test-webhook")).has(fields + " secret headers.")
 	d.submit(d.click(details, "Remove").form("remove")).has("was removed", "No webhooks")
 }
 
@@ -70,4 +77,25 @@ func TestDeadLetteredEventsAreRetriedSinglyOrTogether(t *testing.T) {
 	details.has("shop/app:v2", "Failed responded with 400")
 	d.submit(details.form("/ui/projects/shop/webhooks/view?event=v1&name=shop%2Fseed")).has("queued for a retry: 1", "Retrying")
 	d.submit(details.form("retry-events")).has("queued for a retry: 2")
+}
+
+func TestEveryWebhookOptionHasAFormField(t *testing.T) {
+	d := newActionFixture(t)
+	seedWebhook(d, "shop", "responded with 400")
+	const url = "/ui/projects/shop/webhooks/edit?name=shop/seed"
+	for _, o := range option.Webhook(&adminv1.WebhookOptions{}) {
+		if key := "hooks.option." + o.Name; textsOf(t, "en")[key] == "" {
+			t.Errorf("texts/en/webhooks.txt lacks %s", key)
+		}
+		value := "on"
+		if o.Duration != nil {
+			value = fmt.Sprint(o.Description.GetMin().AsDuration().Seconds())
+		}
+		before := d.get(url)
+		d.submit(before.form("save-webhook", o.Name, value)).has("was saved")
+		if got := d.get(url).form("save-webhook").values.Get(o.Name); got != value {
+			t.Errorf("%s: saved %q, but the form shows %q", o.Name, value, got)
+		}
+		d.submit(before.form("save-webhook")).wantStatus(http.StatusConflict)
+	}
 }

@@ -75,7 +75,7 @@ func (n *Notifier) resolveTarget(row *metav1.Webhook) (*hook, error) {
 		return nil, fmt.Errorf("%w: add that secret back as an additional line, "+
 			"or set the URL, secret and headers again with `pontoon webhook update`", err)
 	}
-	timeout := cmp.Or(time.Duration(row.GetOptions().GetTimeout()), defaultTimeout)
+	timeout := cmp.Or(time.Duration(row.GetOptions().GetTimeout()), defaultOptions().GetTimeout().AsDuration())
 	return &hook{Endpoint: Endpoint{URL: t.URL, Headers: t.Headers, Timeout: timeout}, row: row, secret: t.Secret}, nil
 }
 

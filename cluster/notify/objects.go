@@ -9,24 +9,27 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/cluster/payload"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // This file supports declarative configuration, which compares a WebhookSpec with a stored webhook.
 
-// NormalizeSpec validates a spec, except its patterns of repositories and tags, and gives it the form that Spec returns once it is
+// NormalizeSpec validates a spec, except its repository pattern, and gives it the form that Spec returns once it is
 // stored. It rewrites the supplied headers with one on each line. An error starts with the name of the field.
 func (n *Notifier) NormalizeSpec(s *adminv1.WebhookSpec) (err error) {
 	s.Format = cmp.Or(s.GetFormat(), payload.CloudEvents)
 	if s.Actions, err = expandActions(s.GetFormat(), s.GetActions()); err != nil {
 		return errors.New(strings.Replace(err.Error(), "action: ", "actions: ", 1))
 	}
-	o, err := parseOptions(&adminv1.WebhookOptions{Timeout: s.GetTimeout()})
+	given := &adminv1.WebhookOptions{}
+	option.Copy(given, s, option.WebhookNames()...)
+	stored, err := parseOptions(given)
 	if err != nil {
 		return err
 	}
-	s.Timeout = describeOptions(o).GetTimeout()
+	option.Copy(s, stored, option.WebhookNames()...)
 	if s.GetUrl() != nil && s.Url.Value != nil {
 		if err := CheckTarget(s.GetUrl().GetValue(), nil); err != nil {
 			return fmt.Errorf("url: %w", err)
@@ -68,11 +71,10 @@ func formatHeaders(headers map[string][]string) string {
 // Spec returns the settings of a webhook. Each secret is represented by its keyed hash. If this node cannot decrypt them, the spec
 // has only a URL without a fingerprint.
 func (n *Notifier) Spec(row *metav1.Webhook, hash func(purpose string, secret []byte) string) *adminv1.WebhookSpec {
-	o := describeOptions(row.GetOptions())
 	s := &adminv1.WebhookSpec{
 		Repositories: row.GetRepositories(), Actions: row.GetActions(), Format: row.GetFormat(), Url: &adminv1.ObjectSecret{Stored: true},
-		Tags: o.GetTags(), ExceptTags: o.GetExceptTags(), Timeout: o.GetTimeout(), AllPushes: o.GetAllPushes(),
 	}
+	option.Copy(s, row.GetOptions(), option.WebhookNames()...)
 	secrets := n.secrets(row)
 	for field, into := range map[string]**adminv1.ObjectSecret{"url": &s.Url, "secret": &s.Secret, "headers": &s.Headers} {
 		if secrets[field] != "" {

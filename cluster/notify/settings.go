@@ -10,21 +10,17 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
-
-// The default and the limits of the request timeout of a webhook that was created through the admin API.
-const defaultTimeout, minTimeout, maxTimeout = 10 * time.Second, time.Second, 5 * time.Minute
 
 // Prepare validates a request and returns the webhook's row with the target encrypted, or a KIND_INVALID error. The name
 // and the repository pattern are validated later, by the state machine.
@@ -76,17 +72,12 @@ func (n *Notifier) PrepareUpdate(
 			merged.Actions = req.GetActions()
 		case "format":
 			merged.Format = req.GetFormat()
-		case "tags":
-			o.Tags = req.GetOptions().GetTags()
-		case "except_tags":
-			o.ExceptTags = req.GetOptions().GetExceptTags()
-		case "timeout":
-			o.Timeout = req.GetOptions().GetTimeout()
-		case "all_pushes":
-			o.AllPushes = req.GetOptions().GetAllPushes()
 		case "url", "secret", "headers": // see mergeTarget
 		default:
-			return nil, webhookError(metav1.Kind_KIND_INVALID, "fields: %.80q is not a setting of a webhook", field)
+			if !slices.Contains(option.WebhookNames(), field) {
+				return nil, webhookError(metav1.Kind_KIND_INVALID, "fields: %.80q is not a setting of a webhook", field)
+			}
+			option.Copy(o, req.GetOptions(), field)
 		}
 	}
 	if merged.Target, err = n.mergeTarget(old, req); err != nil {
@@ -157,40 +148,6 @@ func originOf(address string) string {
 		return r
 	}, u.Hostname())
 	return fmt.Sprintf("%s %s %s", u.Scheme, host, cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]))
-}
-
-// parseOptions validates options and returns their stored form, which is nil if all have their defaults.
-func parseOptions(given *adminv1.WebhookOptions) (*metav1.WebhookOptions, error) {
-	for _, pattern := range slices.Concat(given.GetTags(), given.GetExceptTags()) {
-		if err := policy.CheckTagPattern(pattern); err != nil {
-			return nil, webhookError(metav1.Kind_KIND_INVALID, "tags: %v", err)
-		}
-	}
-	timeout := given.GetTimeout().AsDuration()
-	if timeout != 0 && (timeout < minTimeout || timeout > maxTimeout) {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "timeout: got %v, expected %v to %v", timeout, minTimeout, maxTimeout)
-	}
-	if proto.Size(given) == 0 {
-		return nil, nil
-	}
-	return &metav1.WebhookOptions{
-		Tags:       given.GetTags(),
-		ExceptTags: given.GetExceptTags(),
-		Timeout:    int64(timeout),
-		AllPushes:  given.GetAllPushes(),
-	}, nil
-}
-
-// describeOptions is the inverse of parseOptions.
-func describeOptions(o *metav1.WebhookOptions) *adminv1.WebhookOptions {
-	if o == nil {
-		return nil
-	}
-	out := &adminv1.WebhookOptions{Tags: o.GetTags(), ExceptTags: o.GetExceptTags(), AllPushes: o.GetAllPushes()}
-	if o.GetTimeout() != 0 {
-		out.Timeout = durationpb.New(time.Duration(o.GetTimeout()))
-	}
-	return out
 }
 
 func parseTarget(given *adminv1.WebhookTarget) (target, error) {

@@ -16,6 +16,7 @@ var newPackages = map[string]string{
 	"meta/healthtest": "used by the tests of jobs in all layers",
 	"meta/replaytest": "tests in all layers record their logs through it",
 	"proto/compat":    "generated from the .proto files, and used outside proto",
+	"proto/option":    "used in cluster, api, cmd and the Terraform provider, which share no internal folder",
 }
 
 // checkNewPackages returns an error for each importable package that is neither in the latest release nor in reasons.

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -135,7 +136,7 @@ var webhookKind = kind{
 		o.Spec = &adminv1.Object_Webhook{Webhook: w}
 		url := secretLine("url", &w.Url, "The receiver's URL. Required, unless the webhook is imported.")
 		url.isRequiredUnlessImported = true
-		return []attribute{
+		return append([]attribute{
 			objectName(o, docAnyName),
 			url,
 			text("repositories", &w.Repositories, "One repository or pattern. Defaults to the whole project or registry."),
@@ -143,11 +144,27 @@ var webhookKind = kind{
 			text("format", &w.Format, "`cloudevents`, `distribution`, `harbor`, `slack` or `teams`.").or("cloudevents"),
 			secretLine("secret", &w.Secret, "The key for signing requests."),
 			headers(&w.Headers, "Additional request headers."),
-			texts("tags", &w.Tags, docTags),
-			texts("except_tags", &w.ExceptTags, docExceptTags),
-			duration("timeout", &w.Timeout, "The limit of one request, from `1s` to `5m`.").or("10s"),
-			boolean("all_pushes", &w.AllPushes,
-				"Also sends `tag.push` for restored tags, and for the tags of signatures, attestations and referrers."),
-		}
+		}, optionAttributes(option.Webhook(w))...)
 	},
+}
+
+// optionAttributes returns an attribute for each option.
+func optionAttributes(options []option.Option) (all []attribute) {
+	for _, o := range options {
+		switch {
+		case o.Bool != nil:
+			all = append(all, boolean(o.Name, o.Bool, o.Doc()))
+		case o.Text != nil:
+			all = append(all, text(o.Name, o.Text, o.Doc()))
+		case o.List != nil:
+			all = append(all, texts(o.Name, o.List, o.Doc()))
+		case o.Duration != nil:
+			a := duration(o.Name, o.Duration, o.Doc())
+			if d := o.Description.GetDefault(); d != nil {
+				a.fallback = textValue(formatDuration(int64(d.AsDuration())))
+			}
+			all = append(all, a)
+		}
+	}
+	return all
 }

@@ -66,7 +66,7 @@ func newApply(a *app) *cobra.Command {
 			case flags.schema && len(flags.paths) > 0:
 				return usageErrorf(cmd, "got --schema and -f, expected one of them")
 			case flags.schema:
-				_, err := io.WriteString(a.raw.out, objectfile.Schema)
+				_, err := io.WriteString(a.raw.out, objectfile.Schema())
 				return err
 			case len(flags.paths) == 0:
 				return usageErrorf(cmd, "expected -f with a file, a directory, or - for standard input")

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -87,7 +88,7 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 			h.GetLag().AsDuration().Round(time.Second).String(),
 			fmt.Sprint(h.GetSetAside()),
 			a.formatTime(h.GetDelivered()),
-			formatWebhookOptions(h.GetOptions()),
+			verb.Cell(formatOptionFlags(option.Webhook(h.GetOptions()))),
 		})
 		if h.GetReason() != "" {
 			warnings = append(warnings, h.GetName()+": "+h.GetReason())
@@ -133,24 +134,6 @@ func (a *app) writeDeliveries(w io.Writer, list *adminv1.ListWebhooksResponse) {
 		verb.Say(w, "")
 		a.writeTable(w, "SENT\tTIME\tACTION\tREPOSITORY\tTAG\tRESULT", rows)
 	}
-}
-
-// formatWebhookOptions returns the options that differ from their defaults, as flags.
-func formatWebhookOptions(o *adminv1.WebhookOptions) string {
-	var flags []string
-	if len(o.GetTags()) > 0 {
-		flags = append(flags, "--tag="+strings.Join(o.GetTags(), ","))
-	}
-	if len(o.GetExceptTags()) > 0 {
-		flags = append(flags, "--except-tag="+strings.Join(o.GetExceptTags(), ","))
-	}
-	if o.GetTimeout() != nil {
-		flags = append(flags, "--timeout="+o.GetTimeout().AsDuration().String())
-	}
-	if o.GetAllPushes() {
-		flags = append(flags, "--all-pushes")
-	}
-	return verb.Cell(strings.Join(flags, " "))
 }
 
 // confirmWebhookChange previews a change to a webhook and reports whether to apply it. The preview lists the events with

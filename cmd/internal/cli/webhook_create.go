@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -24,6 +25,12 @@ const maxWebhookFileSize = 16 << 10
 
 func newWebhookCreate(a *app) *cobra.Command {
 	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}, Options: &adminv1.WebhookOptions{}}, ""
+	nonEmpty := []string{"repositories", "action", "format", "secret-file", "header"}
+	for _, o := range option.Webhook(req.GetOptions()) {
+		if o.List != nil || o.Text != nil {
+			nonEmpty = append(nonEmpty, o.Flag)
+		}
+	}
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME URL", Short: "Create a webhook that sends a project's events to a URL",
 		Long: "Create a webhook that sends a project's future events to a URL. " +
@@ -34,7 +41,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 			"  pontoon webhook create team/deploy https://ci.example.com/deploy --tag 'v*' --except-tag '*-rc*' --timeout 1m\n" +
 			"  pontoon webhook create team/slack @slack-url.txt --format slack --action tag.push,finding.new\n" +
 			"  pontoon webhook create team/chat @url.txt --repositories team/app --action tag --header @headers.txt",
-		Args: exactArgs(2), PreRunE: nonEmptyFlags("repositories", "action", "format", "secret-file", "header", "tag", "except-tag"),
+		Args: exactArgs(2), PreRunE: nonEmptyFlags(nonEmpty...),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if strings.Contains(args[0], "://") { // names are recorded in the audit log, and a URL may be secret
 				return usageErrorf(cmd, "expected the name first, then the URL")
@@ -49,7 +56,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 			}
 			res, err := call(cmd.Context(), a, webhookService, webhookClient.CreateWebhook, req)
 			if errors.Is(err, remote.ErrOptionIgnored) {
-				return a.undoWebhookWithoutOptions(cmd.Context(), req.GetName())
+				return a.undoWebhookWithoutOptions(cmd.Context(), req.GetName(), req.GetOptions())
 			}
 			if err != nil {
 				return err
@@ -89,17 +96,13 @@ func addWebhookFlags(cmd *cobra.Command, req *adminv1.CreateWebhookRequest, secr
 	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution, harbor, slack or teams")
 	f.StringVar(secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
 	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")
-	f.StringSliceVar(&req.Options.Tags, "tag", nil, "send events only for tags that match this `PATTERN`")
-	f.StringSliceVar(&req.Options.ExceptTags, "except-tag", nil, "send no events for tags that match this `PATTERN`")
-	f.Var(optionalDuration{value: &req.Options.Timeout, zero: "0"}, "timeout",
-		"wait this `DURATION` for the receiver's response, from 1s to 5m (default 10s)")
-	f.BoolVar(&req.Options.AllPushes, "all-pushes", false,
-		"also send tag.push for restored tags, and for the tags of signatures, attestations and referrers")
+	addOptionFlags(cmd, option.Webhook(req.GetOptions()))
 }
 
 // undoWebhookWithoutOptions deletes a webhook that a node of an earlier release created without its options.
-func (a *app) undoWebhookWithoutOptions(ctx context.Context, name string) error {
-	const problem = "the node's release does not support --tag, --except-tag, --timeout or --all-pushes: upgrade the cluster first"
+func (a *app) undoWebhookWithoutOptions(ctx context.Context, name string, options *adminv1.WebhookOptions) error {
+	flags := formatOptionFlags(option.Webhook(options))
+	problem := fmt.Sprintf("the node's release does not support these options (%s): upgrade the cluster first", flags)
 	if _, err := call(ctx, a, webhookService, webhookClient.RemoveWebhook, &adminv1.RemoveWebhookRequest{Name: name}); err != nil {
 		return fmt.Errorf("%s. The webhook was created without them: run `pontoon webhook delete %s`: %w", problem, name, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/pontoon-registry/pontoon/cmd/remote"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -68,5 +69,54 @@ func TestWebhookIsNotCreatedWithoutItsOptions(t *testing.T) {
 	useConnection(a, connection{client: node})
 	if err := a.execute(t.Context(), strings.Fields("webhook create team/w URL --tag v*")); err == nil || *node.removed != "team/w" {
 		t.Errorf("got %v, and %q was deleted: %s", err, *node.removed, &out)
+	}
+}
+
+// recordingNode lists the options of the last request, and records the fields of an update.
+type recordingNode struct {
+	acceptingNode
+	options *adminv1.WebhookOptions
+	fields  []string
+}
+
+func (n *recordingNode) CreateWebhook(_ context.Context, req *adminv1.CreateWebhookRequest) (*adminv1.CreateWebhookResponse, error) {
+	n.options = req.GetOptions()
+	return &adminv1.CreateWebhookResponse{}, nil
+}
+
+func (n *recordingNode) UpdateWebhook(_ context.Context, req *adminv1.UpdateWebhookRequest) (*adminv1.UpdateWebhookResponse, error) {
+	n.options, n.fields = req.GetOptions(), req.GetFields()
+	return &adminv1.UpdateWebhookResponse{}, nil
+}
+
+func (n *recordingNode) ListWebhooks(context.Context, *adminv1.ListWebhooksRequest) (*adminv1.ListWebhooksResponse, error) {
+	return &adminv1.ListWebhooksResponse{Webhooks: []*adminv1.Webhook{{Name: "team/w", Options: n.options}}}, nil
+}
+
+func TestEveryWebhookOptionHasAFlag(t *testing.T) {
+	node := &recordingNode{}
+	run := func(line string) string {
+		var out strings.Builder
+		a := newTestApp(&out)
+		useConnection(a, connection{client: node})
+		if err := a.execute(t.Context(), strings.Fields("webhook "+line)); err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		return out.String()
+	}
+	for _, o := range option.Webhook(&adminv1.WebhookOptions{}) {
+		flag := "--" + o.Flag
+		if o.Bool == nil {
+			flag += "=7s"
+		}
+		for _, command := range []string{"create team/w URL ", "update team/w "} {
+			run(command + flag)
+			if list := run("list"); !strings.HasSuffix(list, "  "+flag+"\n") {
+				t.Errorf("after %s%s, the list is\n%s", command, flag, list)
+			}
+		}
+		if got := strings.Join(node.fields, " "); got != o.Name {
+			t.Errorf("%s updates %q, expected %s", flag, got, o.Name)
+		}
 	}
 }

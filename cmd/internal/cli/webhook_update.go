@@ -5,13 +5,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 var webhookUpdateService = newService(adminv1connect.NewWebhookUpdateServiceClient)
 
-// webhookFlagFields lists the flags that replace a field of UpdateWebhookRequest.
+// webhookFlagFields lists the flags that replace a field of UpdateWebhookRequest, except those of options.
 var webhookFlagFields = []struct{ flag, field string }{
 	{"url", "url"},
 	{"secret-file", "secret"},
@@ -19,10 +20,6 @@ var webhookFlagFields = []struct{ flag, field string }{
 	{"repositories", "repositories"},
 	{"action", "actions"},
 	{"format", "format"},
-	{"tag", "tags"},
-	{"except-tag", "except_tags"},
-	{"timeout", "timeout"},
-	{"all-pushes", "all_pushes"},
 }
 
 func newWebhookUpdate(a *app) *cobra.Command {
@@ -47,6 +44,11 @@ func newWebhookUpdate(a *app) *cobra.Command {
 				cleared := (f.field == "secret" && noSecret) || (f.field == "headers" && noHeaders)
 				if cmd.Flags().Changed(f.flag) || cleared {
 					req.Fields = append(req.Fields, f.field)
+				}
+			}
+			for _, o := range option.Webhook(req.GetOptions()) {
+				if cmd.Flags().Changed(o.Flag) {
+					req.Fields = append(req.Fields, o.Name)
 				}
 			}
 			switch {

@@ -9,19 +9,20 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 func parseWebhook(e *entry) []*adminv1.Object {
-	e.expect("webhooks", "name", "url", "repositories", "actions", "format", "secret", "headers",
-		"tags", "except_tags", "timeout", "all_pushes")
+	keys := []string{"name", "url", "repositories", "actions", "format", "secret", "headers"}
+	e.expect("webhooks", append(keys, option.WebhookNames()...)...)
 	e.require("name", "url")
 	name := e.word("name")
 	spec := &adminv1.WebhookSpec{
 		Repositories: name[:strings.Index(name, "/")+1] + policy.Everything, Actions: e.list("actions"), Format: e.word("format"),
 		Url: e.webhookURL(), Secret: e.secret("secret", PlainText), Headers: e.headers(),
-		Tags: e.list("tags"), ExceptTags: e.list("except_tags"), Timeout: e.duration("timeout"), AllPushes: e.flag("all_pushes"),
 	}
+	e.options(option.Webhook(spec))
 	switch patterns := e.list("repositories"); len(patterns) { // other kinds have a list under this key
 	case 0:
 	case 1:
@@ -99,8 +100,5 @@ func formatWebhook(m mapping, o *adminv1.Object) {
 	m.word("format", spec.GetFormat())
 	m.secret("secret", spec.GetSecret())
 	m.secret("headers", spec.GetHeaders())
-	m.list("tags", spec.GetTags())
-	m.list("except_tags", spec.GetExceptTags())
-	m.duration("timeout", spec.GetTimeout(), 0)
-	m.flag("all_pushes", spec.GetAllPushes())
+	m.options(option.Webhook(spec))
 }

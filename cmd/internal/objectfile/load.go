@@ -29,14 +29,18 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/retentionfile"
 	"github.com/pontoon-registry/pontoon/cmd/verdictfile"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Schema is the JSON Schema of a document.
-//
 //go:embed schema.json
-var Schema string
+var schemaTemplate string
+
+// Schema returns the JSON Schema of a document.
+func Schema() string {
+	return strings.Replace(schemaTemplate, `"WEBHOOK_OPTIONS": {}`, optionProperties(option.Webhook(&adminv1.WebhookSpec{})), 1)
+}
 
 // Stdin is the path that stands for standard input.
 const Stdin = "-"

@@ -118,7 +118,7 @@ func TestDirectoriesAreReadOnce(t *testing.T) {
 	inDirectory(t, map[string]string{
 		"git/a.yml": project("a"), "git/deep/er/b.YAML": project("b"), "git/c.json": `{"projects": [{"name": "c"}]}`, "git/empty.yml": "",
 		"git/.github/ci.yml": "on: push", "git/.gitlab-ci.yml": "stages: []", "git/notes.txt": "# A", "git/a.yml~": project("a"),
-		"git/pontoon.schema.json": Schema, "git/loop": "->.", "git/secret": "->absent",
+		"git/pontoon.schema.json": Schema(), "git/loop": "->.", "git/secret": "->absent",
 		"git/r.yml": "remotes: [{name: r, url: u, password: {file: key.json}}]", "git/key.json": `{"type": "service_account"}`,
 		"map/..2027_01_01/d.yml": project("d"), "map/..2027_01_01/sub/e.yml": project("e"), "map/..2026_12_31/d.yml": project("old"),
 		"map/..data": "->..2027_01_01", "map/d.yml": "->..data/d.yml", "map/sub": "->..data/sub",

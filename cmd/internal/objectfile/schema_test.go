@@ -24,7 +24,7 @@ func decode(t *testing.T, text string) (value map[string]any) {
 
 func compileSchema(t *testing.T) *jsonschema.Schema {
 	t.Helper()
-	document, err := jsonschema.UnmarshalJSON(strings.NewReader(Schema))
+	document, err := jsonschema.UnmarshalJSON(strings.NewReader(Schema()))
 	must(t, err)
 	compiler := jsonschema.NewCompiler()
 	must(t, compiler.AddResource("schema.json", document))
@@ -79,7 +79,7 @@ func TestSchemaAcceptsExportsAndTheManual(t *testing.T) {
 func TestSchemaAndParserAgree(t *testing.T) {
 	schema, texts := compileSchema(t), examples(t)
 	inSchema, inParser, enums := map[string]bool{}, map[string]bool{}, map[string][]any{}
-	eachMapping(decode(t, Schema), func(m map[string]any) {
+	eachMapping(decode(t, Schema()), func(m map[string]any) {
 		properties, _ := m["properties"].(map[string]any)
 		for key, property := range properties {
 			values, _ := property.(map[string]any)["enum"].([]any)

@@ -9010,7 +9010,7 @@ components:
           items: {type: string}
         fields:
           type: array
-          description: 'The fields to replace: repositories, actions, format, url, secret, headers, tags, except_tags, timeout or all_pushes. A listed field that is empty gets its default. If url changes the scheme, host or port, a stored secret and stored headers must be replaced too.'
+          description: 'The fields to replace: repositories, actions, format, url, secret, headers, or a field of options, such as except_tags. A listed field that is empty gets its default. If url changes the scheme, host or port, a stored secret and stored headers must be replaced too.'
           items: {type: string}
         format:
           type: string
@@ -9409,6 +9409,7 @@ components:
           description: When the event first had this result.
     pontoon.admin.v1.WebhookOptions:
       type: object
+      description: WebhookOptions are the optional settings of a webhook. WebhookSpec has a field with the same name for each.
       properties:
         allPushes:
           type: boolean
