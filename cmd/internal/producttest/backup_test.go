@@ -30,6 +30,9 @@ func backupExecutors(executors executorTable) {
 		}
 		if c.Mode == "latest" {
 			name = ""
+			if err := archiveClock(ctx, c.site); err != nil {
+				return nil, err
+			}
 		}
 		snapshot = ""
 		time.Sleep(archiveTime)
@@ -40,6 +43,17 @@ func backupExecutors(executors executorTable) {
 		return nil, c.site.Restore(ctx, name)
 	}
 	executors["resume"] = resume
+}
+
+// archiveClock makes two writes that cancel each other. Without writes, the log is archived only every 10 minutes. A restore then
+// sets the cluster's clock back by an amount that the model does not know, and the trash expires later.
+func archiveClock(ctx context.Context, s *site.Site) error {
+	projects := site.API(s.Operator(), adminv1connect.NewProjectServiceClient)
+	if _, err := projects.CreateProject(ctx, &adminv1.CreateProjectRequest{Project: "clock"}); err != nil {
+		return err
+	}
+	_, err := projects.DeleteProject(ctx, &adminv1.DeleteProjectRequest{Project: "clock"})
+	return err
 }
 
 func resume(ctx context.Context, c *call) ([]string, error) {
