@@ -295,4 +295,5 @@ func (w *monitored) causeUpstreamRateLimit() {
 	w.nodes[0].MustCLI("proxy", "add", "hub", "--remote", "limited", "--allow", "**")
 	w.Expect("UpstreamFails")
 	w.WaitFired(func() { w.olga().Do(w.T.Context(), http.MethodGet, "/v2/hub/app/manifests/v1", nil, nil) })
+	w.nodes[0].MustCLI("proxy", "delete", "hub", "--yes") // or its job would report the failure for 10 minutes
 }
