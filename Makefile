@@ -60,7 +60,7 @@ help: ## list the targets
 ## Build
 
 build: ## build the static binary bin/pontoon
-	go build -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon ./cmd/pontoon
+	go build $(SERIAL) -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon ./cmd/pontoon
 
 demo: ## run three nodes and a load balancer on 127.0.0.1:5000, with logins and sample projects (ONCE=1 exits automatically)
 	@echo "Compiling, which takes a few minutes the first time."
