@@ -59,11 +59,17 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Fo
 		w.With = nil
 		p.Tolerate(Refused) // the index is unchanged, unless the trash has a part that the cache lacks
 	}
-	if w.Tag != "" || len(without(w.images(), keys(r.Manifests))) > 0 {
-		s.checkWrite(p, w)
-		if from.Cached != nil && s.Repos[op.Repo] != nil {
-			p.Refuse(CacheUnmixed, Refused)
-		}
+	addsManifests := len(without(w.images(), keys(r.Manifests))) > 0
+	if w.Tag == "" && !addsManifests {
+		return w
+	}
+	s.checkWrite(p, w)
+	switch {
+	case from.Cached == nil || s.Repos[op.Repo] == nil:
+	case addsManifests:
+		p.Refuse(CacheUnmixed, Refused)
+	default:
+		p.Tolerate(Refused) // the image has been pushed since, so its tag alone mixes nothing
 	}
 	return w
 }
