@@ -18,17 +18,10 @@ plugins:
     opt:
       - paths=source_relative
       - require_unimplemented_servers=true
-  - local: [go, run, ./proto/internal/connectgen]
-    out: proto
-    strategy: all
-    types:
-      - pontoon.admin.v1
-    opt:
-      - paths=source_relative
-      - simple
   - local: protoc-gen-connect-go
     out: proto
     types:
+      - pontoon.admin.v1
       - pontoon.agent.v1.FleetService
       - pontoon.agent.v1.HolderService
       - pontoon.agent.v1.SwarmService
