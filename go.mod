@@ -72,6 +72,7 @@ require (
 	golang.org/x/term v0.47.0 // setup: terminal prompts, passwords without echo
 	golang.org/x/text v0.43.0 // decodes user and secret files that Windows saved as UTF-16
 	golang.org/x/time v0.16.0 // the rate limit for deletions
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // standard error details of the admin API
 	google.golang.org/grpc v1.85.0 // node-to-node RPC
 	google.golang.org/protobuf v1.36.12 // commands and rows
 )
@@ -210,7 +211,6 @@ require (
 	golang.org/x/mod v0.41.0 // indirect
 	golang.org/x/tools v0.51.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260817212433-ac3dfec99bb1 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
 	gotest.tools/v3 v3.5.2 // indirect
 	k8s.io/klog/v2 v2.140.0 // indirect
 	oras.land/oras-go/v2 v2.5.0 // indirect

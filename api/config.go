@@ -19,6 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/meta"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
@@ -202,12 +203,12 @@ func (c Config) Validate() error {
 	}
 	for _, p := range c.ProxyTrusted {
 		if !p.IsValid() {
-			errs = append(errs, errors.New("http.proxyprotocol: an address range is empty"))
+			errs = append(errs, field.Errorf("http.proxyprotocol", "an address range is empty"))
 		}
 	}
 	for _, p := range c.ForwardedTrusted {
 		if !p.IsValid() {
-			errs = append(errs, errors.New("http.forwarded: an address range is empty"))
+			errs = append(errs, field.Errorf("http.forwarded", "an address range is empty"))
 		}
 	}
 	if c.TLS != nil {
@@ -219,12 +220,12 @@ func (c Config) Validate() error {
 func (c Config) validateAddrs() error {
 	if c.Listener == nil {
 		if _, _, err := net.SplitHostPort(c.Addr); err != nil {
-			return fmt.Errorf("http.addr %q: expected host:port: %w", c.Addr, err)
+			return field.Sentencef("http.addr", "%q: expected host:port: %w", c.Addr, err)
 		}
 	}
 	if c.DebugListener == nil && c.DebugAddr != disabled {
 		if _, _, err := net.SplitHostPort(c.DebugAddr); err != nil {
-			return fmt.Errorf("http.debug.addr %q: expected host:port or none: %w", c.DebugAddr, err)
+			return field.Sentencef("http.debug.addr", "%q: expected host:port or none: %w", c.DebugAddr, err)
 		}
 	}
 	return nil
@@ -237,14 +238,15 @@ func (c Config) validateMetricsPath() error {
 		return nil
 	}
 	if !strings.HasPrefix(p, "/") || path.Clean(p) != p || strings.ContainsAny(p, "{}%? ") || isReservedDebugPath(p) {
-		return fmt.Errorf("http.debug.prometheus.path %q: expected an unused path such as %s", p, metricsPath)
+		return field.Sentencef("http.debug.prometheus.path", "%q: expected an unused path such as %s", p, metricsPath)
 	}
 	return nil
 }
 
 func (c Config) validateHost() error {
 	if c.Prefix != "" && c.Prefix != "/" {
-		return fmt.Errorf("http.prefix %q: not supported, the registry is always served at /v2/; give it a host name of its own", c.Prefix)
+		return field.Sentencef("http.prefix",
+			"%q: not supported, the registry is always served at /v2/; give it a host name of its own", c.Prefix)
 	}
 	if c.Host == "" {
 		return nil
@@ -252,7 +254,7 @@ func (c Config) validateHost() error {
 	u, err := url.Parse(c.Host)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" ||
 		strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
-		return fmt.Errorf("http.host %q: expected http:// or https://, a host name, and nothing after it", c.Host)
+		return field.Sentencef("http.host", "%q: expected http:// or https://, a host name, and nothing after it", c.Host)
 	}
 	return nil
 }
@@ -272,14 +274,14 @@ func isReservedHeader(name string) bool {
 func (c Config) validateHeaders() error {
 	for name, values := range c.Headers {
 		if !httpguts.ValidHeaderFieldName(name) {
-			return fmt.Errorf("http.headers: %q is not a header name", name)
+			return field.Errorf("http.headers", "%q is not a header name", name)
 		}
 		if isReservedHeader(name) {
-			return fmt.Errorf("http.headers: %s is set by the registry itself", name)
+			return field.Errorf("http.headers", "%s is set by the registry itself", name)
 		}
 		for _, v := range values {
 			if !httpguts.ValidHeaderFieldValue(v) {
-				return fmt.Errorf("http.headers: the value of %s has control characters", name)
+				return field.Errorf("http.headers", "the value of %s has control characters", name)
 			}
 		}
 	}
@@ -293,9 +295,9 @@ func checkRequired(field string, isSet bool) error {
 	return fmt.Errorf("api config: %s is required", field)
 }
 
-func checkRange[T int | int64 | time.Duration](field string, v, lo, hi T) error {
+func checkRange[T int | int64 | time.Duration](key string, v, lo, hi T) error {
 	if v >= lo && v <= hi {
 		return nil
 	}
-	return fmt.Errorf("%s: %v is not between %v and %v", field, v, lo, hi)
+	return field.Errorf(key, "%v is not between %v and %v", v, lo, hi)
 }

@@ -2,9 +2,10 @@ package api
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
+
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // Exposure holds the settings that determine whether the registry may listen on an address. An address other than
@@ -25,12 +26,13 @@ func (e Exposure) Check() error {
 	}
 	var errs []error
 	if !e.TLS && !e.TLSNone {
-		errs = append(errs, fmt.Errorf("http.addr %s can be reached from other machines, so passwords and layers would cross the network "+
-			"unencrypted: set http.tls.certificate and http.tls.key, or set `http.tls: none` if a proxy in front of it terminates TLS",
+		errs = append(errs, field.Sentencef("http.addr",
+			"%s can be reached from other machines, so passwords and layers would cross the network "+
+				"unencrypted: set http.tls.certificate and http.tls.key, or set `http.tls: none` if a proxy in front of it terminates TLS",
 			e.Addr))
 	}
 	if !e.Login && !e.LoginNone {
-		errs = append(errs, fmt.Errorf("http.addr %s can be reached from other machines, so anybody there could push and delete: "+
+		errs = append(errs, field.Sentencef("http.addr", "%s can be reached from other machines, so anybody there could push and delete: "+
 			"set auth.htpasswd.realm and auth.htpasswd.path, or set `auth: none` if that is intended "+
 			"(as variables: REGISTRY_AUTH_HTPASSWD_PATH=FILE, made with `htpasswd -Bc FILE USER`, or REGISTRY_AUTH=none)", e.Addr))
 	}

@@ -88,6 +88,8 @@ type Result struct {
 	Advisory bool    `json:"advisory,omitempty"`
 	Error    string  `json:"error,omitempty"`
 	Millis   float64 `json:"milliseconds"`
+	// TimedOut is true if the check did not return within its timeout.
+	TimedOut bool `json:"-"`
 }
 
 // Report is the outcome of all checks at one time.
@@ -194,6 +196,8 @@ func (h *Health) run(ctx context.Context, running chan struct{}) Report {
 	return r
 }
 
+var errNoResponse = errors.New("no response")
+
 // checkRunner runs a Check, at most one call at a time.
 type checkRunner struct {
 	Check
@@ -206,7 +210,7 @@ func (c *checkRunner) result(ctx context.Context) Result {
 	err := c.call(ctx)
 	res := Result{Name: c.Name, OK: err == nil, Advisory: c.Advisory, Millis: float64(time.Since(begin).Microseconds()) / 1000}
 	if err != nil {
-		res.Error = err.Error()
+		res.Error, res.TimedOut = err.Error(), errors.Is(err, errNoResponse)
 	}
 	return res
 }
@@ -234,7 +238,7 @@ func (c *checkRunner) call(ctx context.Context) error {
 	case err := <-result: // prefer the check's own error, which is more specific
 		return err
 	case <-time.After(10 * time.Millisecond): // give the check a moment to return its error
-		return fmt.Errorf("no response within %v", c.Timeout)
+		return fmt.Errorf("%w within %v", errNoResponse, c.Timeout)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // TLSConfig configures TLS for the registry listener. Names in parentheses are keys in the configuration file, below
@@ -55,18 +56,18 @@ func (c TLSConfig) Validate() error {
 	var errs []error
 	switch files := c.CertFile != "" && c.KeyFile != ""; {
 	case !files && (c.CertFile != "" || c.KeyFile != ""):
-		errs = append(errs, errors.New("http.tls: certificate and key are given together or not at all"))
+		errs = append(errs, field.Errorf("http.tls", "certificate and key are given together or not at all"))
 	case !files && c.GetCertificate == nil:
-		errs = append(errs, errors.New("http.tls: no certificate: set http.tls.certificate and http.tls.key"))
+		errs = append(errs, field.Errorf("http.tls", "no certificate: set http.tls.certificate and http.tls.key"))
 	}
 	switch c.ClientAuth {
 	case "":
 	case clientRequired, clientIfGiven:
 		if len(c.ClientCAs) == 0 {
-			errs = append(errs, fmt.Errorf("http.tls.clientauth %s: needs http.tls.clientcas", c.ClientAuth))
+			errs = append(errs, field.Sentencef("http.tls.clientauth", "%s: needs http.tls.clientcas", c.ClientAuth))
 		}
 	default:
-		errs = append(errs, fmt.Errorf("http.tls.clientauth %q: expected %s or %s", c.ClientAuth, clientRequired, clientIfGiven))
+		errs = append(errs, field.Sentencef("http.tls.clientauth", "%q: expected %s or %s", c.ClientAuth, clientRequired, clientIfGiven))
 	}
 	if _, err := c.minVersion(); err != nil {
 		errs = append(errs, err)
@@ -87,9 +88,9 @@ func (c TLSConfig) minVersion() (uint16, error) {
 	case "tls1.3":
 		return tls.VersionTLS13, nil
 	case "tls1.0", "tls1.1":
-		return 0, fmt.Errorf("http.tls.minimumtls %s: refused, it is broken (RFC 8996); expected tls1.2 or tls1.3", c.MinVersion)
+		return 0, field.Sentencef("http.tls.minimumtls", "%s: refused, it is broken (RFC 8996); expected tls1.2 or tls1.3", c.MinVersion)
 	}
-	return 0, fmt.Errorf("http.tls.minimumtls %q: expected tls1.2 or tls1.3", c.MinVersion)
+	return 0, field.Sentencef("http.tls.minimumtls", "%q: expected tls1.2 or tls1.3", c.MinVersion)
 }
 
 func (c TLSConfig) suites() ([]uint16, error) {
@@ -101,9 +102,9 @@ func (c TLSConfig) suites() ([]uint16, error) {
 			continue
 		}
 		if slices.ContainsFunc(tls.InsecureCipherSuites(), byName) {
-			return nil, fmt.Errorf("http.tls.ciphersuites: %s is known to be insecure", name)
+			return nil, field.Errorf("http.tls.ciphersuites", "%s is known to be insecure", name)
 		}
-		return nil, fmt.Errorf("http.tls.ciphersuites: %q is not a suite that this release supports", name)
+		return nil, field.Errorf("http.tls.ciphersuites", "%q is not a suite that this release supports", name)
 	}
 	return ids, nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -259,38 +259,38 @@ func (c *Config) setMembershipDefaults() {
 func (c *Config) validateBounds() error {
 	switch {
 	case c.DataDir == "":
-		return errors.New("cluster: DataDir is required")
+		return field.Errorf("cluster", "DataDir is required")
 	case c.Settings == nil:
-		return errors.New("cluster: Settings are required")
+		return field.Errorf("cluster", "Settings are required")
 	case c.Settings.GetGrace() < 1 || c.Settings.GetUploadLifetime() < 1:
 		// The state machine would reject the OpenTerm command that carries such settings, and the leader would retry it
 		// forever.
-		return fmt.Errorf("cluster: Settings have a grace of %d ns and an upload lifetime of %d ns, both must be at least 1",
+		return field.Errorf("cluster", "Settings have a grace of %d ns and an upload lifetime of %d ns, both must be at least 1",
 			c.Settings.GetGrace(), c.Settings.GetUploadLifetime())
 	case min(c.Settings.GetDeleteDelay(), c.Settings.GetEventCount(), c.Settings.GetEventAge()) < 0:
-		return errors.New("cluster: Settings: delete delay, event count and event age must not be negative")
+		return field.Errorf("cluster", "Settings: delete delay, event count and event age must not be negative")
 	case c.Expect < 0 || c.Expect > maxExpect:
-		return fmt.Errorf("cluster: Expect is %d, must be 1 to %d", c.Expect, maxExpect)
+		return field.Errorf("cluster", "Expect is %d, must be 1 to %d", c.Expect, maxExpect)
 	case c.Expect == 1 && len(c.Join) > 0:
-		return errors.New("cluster: Expect is 1 but Join names other nodes: a joining node never forms a cluster by itself")
+		return field.Errorf("cluster", "Expect is 1 but Join names other nodes: a joining node never forms a cluster by itself")
 	case c.Expect > 1 && len(c.Join) == 0:
-		return fmt.Errorf("cluster: Expect is %d but Join is empty: the nodes could never find each other", c.Expect)
+		return field.Errorf("cluster", "Expect is %d but Join is empty: the nodes could never find each other", c.Expect)
 	case c.Voters < 1 || c.Voters > maxVoters || c.Voters%2 == 0:
-		return fmt.Errorf("cluster: Voters is %d, must be odd and 1 to %d", c.Voters, maxVoters)
+		return field.Errorf("cluster", "Voters is %d, must be odd and 1 to %d", c.Voters, maxVoters)
 	case c.LogBytes < minLogBytes:
-		return fmt.Errorf("cluster: LogBytes is %d, must be at least %d", c.LogBytes, int64(minLogBytes))
+		return field.Errorf("cluster", "LogBytes is %d, must be at least %d", c.LogBytes, int64(minLogBytes))
 	case c.DeadReplace < time.Second || c.DeadReplace > 24*time.Hour:
-		return fmt.Errorf("cluster: DeadReplace is %v, must be 1 s to 24 h", c.DeadReplace)
+		return field.Errorf("cluster", "DeadReplace is %v, must be 1 s to 24 h", c.DeadReplace)
 	case c.DeadForget < c.DeadReplace:
-		return fmt.Errorf("cluster: DeadForget is %v, must be at least DeadReplace, %v", c.DeadForget, c.DeadReplace)
+		return field.Errorf("cluster", "DeadForget is %v, must be at least DeadReplace, %v", c.DeadForget, c.DeadReplace)
 	case c.Hold < minHold:
-		return fmt.Errorf("cluster: Hold is %v, must be at least %v", c.Hold, minHold)
+		return field.Errorf("cluster", "Hold is %v, must be at least %v", c.Hold, minHold)
 	case c.MinFree < 0 || c.Ballast < 0:
-		return fmt.Errorf("cluster: MinFree is %d and Ballast %d, must not be negative", c.MinFree, c.Ballast)
+		return field.Errorf("cluster", "MinFree is %d and Ballast %d, must not be negative", c.MinFree, c.Ballast)
 	case c.ReadsOffline < 0 || c.ReadsStale < 0:
-		return errors.New("cluster: ReadsOffline and ReadsStale must not be negative")
+		return field.Errorf("cluster", "ReadsOffline and ReadsStale must not be negative")
 	case c.TimeScale < 0.1 || c.TimeScale > 20:
-		return fmt.Errorf("cluster: TimeScale is %v, must be 0.1 to 20", c.TimeScale)
+		return field.Errorf("cluster", "TimeScale is %v, must be 0.1 to 20", c.TimeScale)
 	}
 	return nil
 }
@@ -298,12 +298,12 @@ func (c *Config) validateBounds() error {
 func (c *Config) validateNetwork() error {
 	if c.Listen == "" {
 		if len(c.Join) > 0 || c.GossipListen != "" {
-			return errors.New("cluster: Join and GossipListen require Listen: a node without a listener runs standalone")
+			return field.Errorf("cluster", "Join and GossipListen require Listen: a node without a listener runs standalone")
 		}
 		return nil
 	}
 	if len(c.Secrets) == 0 {
-		return errors.New("cluster: Secrets are required with Listen")
+		return field.Errorf("cluster", "Secrets are required with Listen")
 	}
 	if c.OperatorCA != nil {
 		if err := c.OperatorCA.Validate(); err != nil {
@@ -311,22 +311,22 @@ func (c *Config) validateNetwork() error {
 		}
 	}
 	if len(c.Join) > 0 && c.GossipListen == "" {
-		return errors.New("cluster: GossipListen is required with Join")
+		return field.Errorf("cluster", "GossipListen is required with Join")
 	}
 	if c.PrivateStore && len(c.Join) > 0 {
-		return errors.New("cluster: Join with a directory store that is not shared: set storage.filesystem.shared " +
+		return field.Errorf("cluster", "Join with a directory store that is not shared: set storage.filesystem.shared "+
 			"if every node mounts the same directory, or use storage.s3, storage.azure or storage.gcs")
 	}
 	return errors.Join(validateHostPort("Listen", c.Listen), validateHostPort("Advertise", c.Advertise),
 		validateHostPort("GossipListen", c.GossipListen), validateHostPort("GossipAdvertise", c.GossipAdvertise))
 }
 
-func validateHostPort(field, value string) error {
+func validateHostPort(name, value string) error {
 	if value == "" {
 		return nil
 	}
 	if _, _, err := net.SplitHostPort(value); err != nil {
-		return fmt.Errorf("cluster: %s is %q, must be host:port: %w", field, value, err)
+		return field.Errorf("cluster", "%s is %q, must be host:port: %w", name, value, err)
 	}
 	return nil
 }
@@ -347,7 +347,7 @@ func (c *Config) expectedNodes(ctx context.Context) (int, error) {
 		// A name that does not resolve yet counts as one node that has not started.
 		addresses, err := net.DefaultResolver.LookupHost(ctx, host)
 		if err == nil && len(largerFamily(addresses)) > 1 {
-			return 0, fmt.Errorf("cluster.join entry %q resolves to %d addresses: "+
+			return 0, field.Sentencef("cluster.join", "entry %q resolves to %d addresses: "+
 				"set cluster.expect to the number of nodes that form the cluster", entry, len(addresses))
 		}
 	}

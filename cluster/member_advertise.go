@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/gossip"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 const (
@@ -100,12 +101,12 @@ func (c *Config) findAdvertised(ctx context.Context, listen string, member bool,
 		if *key.value == "" || !gossip.IsUnspecified(*key.value) {
 			continue
 		}
-		text := fmt.Sprintf("%s is %s, which other nodes cannot connect to: use an address of this host, or remove the setting",
-			key.name, *key.value)
+		err := field.Sentencef(key.name, "is %s, which other nodes cannot connect to: use an address of this host, or remove the setting",
+			*key.value)
 		if !member { // earlier releases accepted this, and their clusters must keep working
-			return Reach{}, errors.New(text)
+			return Reach{}, err
 		}
-		warnings = append(warnings, text)
+		warnings = append(warnings, err.Error())
 		*key.value = ""
 	}
 	findLocal := sync.OnceValues(func() (gossip.Found, error) {
@@ -142,7 +143,7 @@ func (c *Config) advertisedNode(listen string, findLocal func() (gossip.Found, e
 	}
 	_, port, err := net.SplitHostPort(listen)
 	if err != nil {
-		return gossip.Found{}, fmt.Errorf("cluster.addr is %q: %w", listen, err)
+		return gossip.Found{}, field.Sentencef("cluster.addr", "is %q: %w", listen, err)
 	}
 	f.At = net.JoinHostPort(f.At, port)
 	return f, nil
@@ -158,7 +159,7 @@ func (c *Config) advertisedGossip(ctx context.Context, node string, findLocal fu
 	if c.GossipAdvertise != "" {
 		host, port, err := net.SplitHostPort(c.GossipAdvertise)
 		if err != nil {
-			return "", fmt.Errorf("cluster.gossip.advertise is %q: %w", c.GossipAdvertise, err)
+			return "", field.Sentencef("cluster.gossip.advertise", "is %q: %w", c.GossipAdvertise, err)
 		}
 		a, err := lookupNonLoopback(ctx, host)
 		if err != nil {
@@ -168,11 +169,11 @@ func (c *Config) advertisedGossip(ctx context.Context, node string, findLocal fu
 	}
 	_, port, err := net.SplitHostPort(c.GossipListen)
 	if err != nil {
-		return "", fmt.Errorf("cluster.gossip.addr is %q: %w", c.GossipListen, err)
+		return "", field.Sentencef("cluster.gossip.addr", "is %q: %w", c.GossipListen, err)
 	}
 	host, _, err := net.SplitHostPort(node)
 	if err != nil {
-		return "", fmt.Errorf("cluster.advertise is %q: %w", node, err)
+		return "", field.Sentencef("cluster.advertise", "is %q: %w", node, err)
 	}
 	a, err := lookupNonLoopback(ctx, host)
 	if err == nil {

@@ -114,7 +114,7 @@ func failureTolerance(up, all int) int { return up - (all/2 + 1) }
 // the number of voters that would remain, and healthy is how many of those are healthy.
 func checkRemoval(id string, before, left, healthy int, force bool) error {
 	after := failureTolerance(healthy, left)
-	reject := func(format string, args ...any) error {
+	reject := func(format string, args ...any) *meta.Error {
 		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_NODE, format, args...)
 	}
 	switch {
@@ -122,10 +122,10 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 		return reject("node %s is the last voter and cannot be removed; to shut the cluster down, stop its nodes", id)
 	case after < 0 && !force:
 		return reject("without node %s only %d of %d voters are reachable, fewer than a majority: writes would stop; "+
-			"bring the others back first, or use --force", id, healthy, left)
+			"bring the others back first, or force the removal", id, healthy, left).See("force")
 	case before > 0 && after == 0 && !force:
 		return reject("without node %s the cluster tolerates no further voter failure (%d voters are left): "+
-			"add another node first, or use --force", id, left)
+			"add another node first, or force the removal", id, left).See("force")
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // describeFailure explains why a member did not respond. It matches error texts, because gRPC does not preserve the
-// causes.
+// causes, not even those that our own handshake returns to it.
 func (h *memberHealth) describeFailure(id string, err error) string {
 	at, known := h.peers.resolve(id)
 	if !known {

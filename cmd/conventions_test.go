@@ -209,6 +209,7 @@ func (c *checker) checkFile(tree fs.FS, name string) error {
 	}
 	if !test && !strings.HasPrefix(name, "chaos/") {
 		c.checkStatements(set, file)
+		c.checkErrors(name, set, file)
 		c.checkLineLengths(name, string(source), set, file)
 	}
 	c.docs[dir] = c.docs[dir] || (file.Doc != nil && len(strings.Fields(file.Doc.Text())) >= 5)
@@ -322,7 +323,7 @@ func entryFor(table map[string][]string, dir string) ([]string, bool) {
 func isSharedLeaf(dir, imported string) bool {
 	for leaf, prefix := range sharedLeaves {
 		if strings.HasPrefix(dir, prefix) && imported == leaf {
-			return !slices.Contains(deterministic, dir)
+			return !slices.Contains(deterministic, dir) || slices.Contains(deterministic, leaf)
 		}
 	}
 	return false

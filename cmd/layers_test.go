@@ -11,6 +11,7 @@ var allowedImports = map[string][]string{
 	"blobs":                      {},
 	"blobs/pemfile":              {},
 	"blobs/outbound":             {},
+	"meta/field":                 {},
 	"meta/health":                {},
 	"meta/units":                 {},
 	"meta/retention":             {"meta/policy", "meta/units", "proto/*"},
@@ -135,9 +136,10 @@ var allowedImports = map[string][]string{
 	"cmd/internal/producttest/model": {},
 }
 
-// sharedLeaves maps a package to the path prefix of the packages that may import it, unless they are deterministic.
+// sharedLeaves maps a package to the path prefix of the packages that may import it. A deterministic package may import only
+// deterministic leaves.
 var sharedLeaves = map[string]string{
-	"blobs/pemfile": "", "blobs/outbound": "", "meta/health": "", "cluster/internal/job": "cluster", "cmd/internal/bucket": "cmd",
+	"blobs/pemfile": "", "blobs/outbound": "", "meta/field": "", "meta/health": "", "cluster/internal/job": "cluster", "cmd/internal/bucket": "cmd",
 }
 
 // allowedTestImports lists the additional imports of each package's tests: real components of lower layers (meta.Solo,
@@ -207,7 +209,7 @@ var allowedTestImports = map[string][]string{
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in
 // nondeterministic or below them, except for those in nondeterministicExceptions.
 var (
-	deterministic              = []string{"meta", "meta/policy", "meta/retention", "meta/units"}
+	deterministic              = []string{"meta", "meta/field", "meta/policy", "meta/retention", "meta/units"}
 	nondeterministic           = []string{"time", "os", "net", "math/rand", "crypto/rand", "log", "syscall", "golang.org/x/sys"}
 	nondeterministicExceptions = []string{"net/netip"}
 )

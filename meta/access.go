@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -129,7 +130,7 @@ func fromPolicyError(rights policy.Rights, err error) error {
 	case err == nil:
 		return nil
 	case !errors.As(err, &denied):
-		return invalid(metav1.Noun_NOUN_POLICY, "%v", err)
+		return invalid(metav1.Noun_NOUN_POLICY, "%w", err)
 	case denied.Protected:
 		return &Error{
 			Kind:    metav1.Kind_KIND_IMMUTABLE,
@@ -138,15 +139,12 @@ func fromPolicyError(rights policy.Rights, err error) error {
 			Names:   []string{denied.Rule, denied.Tag},
 		}
 	}
-	rejection := &Error{
-		Kind:    metav1.Kind_KIND_DENIED,
-		Noun:    metav1.Noun_NOUN_POLICY,
-		Message: err.Error(),
-		Names:   []string{denied.Rule, denied.Tag},
-	}
+	kind := metav1.Kind_KIND_DENIED
 	if rights.Subject() == policy.Anonymous {
-		rejection.Kind, rejection.Message = metav1.Kind_KIND_UNAUTHENTICATED, "authentication required: "+rejection.Message
+		kind, err = metav1.Kind_KIND_UNAUTHENTICATED, field.Prefixf("", unauthenticatedPrefix, "%w", err)
 	}
+	rejection := Refuse(kind, metav1.Noun_NOUN_POLICY, "%w", err)
+	rejection.Names = []string{denied.Rule, denied.Tag}
 	return rejection
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -129,8 +130,12 @@ func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 	return a.rules.For(policy.Identity{Subject: policy.Anonymous}, nil), err
 }
 
+// unauthenticatedPrefix starts the message of a KIND_UNAUTHENTICATED error. field.Split returns the rest.
+const unauthenticatedPrefix = "authentication required: "
+
 func unauthenticated(format string, args ...any) error {
-	return Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_SECRET, "authentication required: "+format, args...)
+	reason := field.Prefixf("", unauthenticatedPrefix, format, args...)
+	return Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_SECRET, "%w", reason)
 }
 
 func addressDenied(id policy.Identity) error {
@@ -179,7 +184,7 @@ func (t accounts) checkEnabled(subject string) error {
 
 func checkSecret(s *metav1.Secret) error {
 	if len(s.GetSha256()) != sha256.Size || s.GetExpires() < 0 {
-		return invalid(metav1.Noun_NOUN_SECRET, "secret: expected a SHA-256, and no expiry before 1970")
+		return invalidField(metav1.Noun_NOUN_SECRET, "secret", "expected a SHA-256, and no expiry before 1970")
 	}
 	err := policy.CheckDescription(s.GetDescription())
 	if err == nil && s.GetLimit() != nil {
@@ -226,7 +231,8 @@ func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.
 		return nil, conflict(metav1.Noun_NOUN_SECRET, "secret %s: was issued before", id)
 	}
 	if t.tx.access().SecretRetired(id) {
-		return nil, invalid(metav1.Noun_NOUN_SECRET, "secret: was revoked or has expired, and cannot be used again: supply a new secret")
+		return nil, invalidField(metav1.Noun_NOUN_SECRET, "secret",
+			"was revoked or has expired, and cannot be used again: supply a new secret")
 	}
 	others := slices.DeleteFunc(t.secretsOf(subject), SecretItem.Password)
 	if err := t.tx.checkNoNewerSecret(others, c.Newest); err != nil {

@@ -140,7 +140,7 @@ func TestAnExemptionDoesNotEndThatOfAnotherImage(t *testing.T) {
 	one, two := "digest: "+quoted(c.image("one").Bytes()), "digest: "+quoted(c.image("two").Bytes())
 	c.must(c.exempt(here + one))
 	c.must(c.exempt(here + one))
-	c.expect(c.exempt(here+two), "conflict", "another --name")
+	c.expect(c.exempt(here+two), "conflict", "another name")
 	c.must(c.exempt(here))
 	c.expect(c.exempt(here+`package: "xz"`), "conflict")
 	c.expect(c.exempt(`id: "CVE-2" repositories: "a/app"`), "conflict")

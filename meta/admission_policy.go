@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -44,7 +45,9 @@ type PolicyError struct {
 func (e *PolicyError) Error() string { return fmt.Sprintf("%s: %.80q: %v", e.Section, e.Name, e.Err) }
 
 // Unwrap returns the error as an *Error of KIND_INVALID.
-func (e *PolicyError) Unwrap() error { return invalid(metav1.Noun_NOUN_VERDICT, "%s", e.Error()) }
+func (e *PolicyError) Unwrap() error {
+	return invalid(metav1.Noun_NOUN_VERDICT, "%s: %.80q: %w", e.Section, e.Name, field.InObject(e.Name, e.Err))
+}
 
 // CheckVerdictPolicy validates the syntax and limits of an admission policy, but not its keys or certificates. The error
 // is a *PolicyError, or KIND_TOO_LARGE.
@@ -83,18 +86,18 @@ func checkSection[T hasName](section string, entries []T, check func(T) error) e
 
 func checkEntryName(name string) error {
 	if len(name) > maxName || !isComponent(name) {
-		return errors.New("expected a name of lower-case letters and digits, with . _ or - between them")
+		return field.Prefixf("name", "", "expected a name of lower-case letters and digits, with . _ or - between them")
 	}
 	return nil
 }
 
-func checkPatterns(field string, patterns []string, least int, check func(string) error) error {
+func checkPatterns(key string, patterns []string, least int, check func(string) error) error {
 	if n := len(patterns); n < least || n > maxRulePatterns {
-		return fmt.Errorf("%s: got %d patterns, expected %d to %d", field, n, least, maxRulePatterns)
+		return field.Errorf(key, "got %d patterns, expected %d to %d", n, least, maxRulePatterns)
 	}
 	for _, pattern := range patterns {
 		if err := check(pattern); err != nil {
-			return fmt.Errorf("%s: %w", field, err)
+			return field.Errorf(key, "%w", err)
 		}
 	}
 	return nil
@@ -127,11 +130,11 @@ func checkAdmissionRule(r admissionRule) error {
 
 func checkRequirement(p *metav1.VerdictPolicy, r *metav1.Requirement) error {
 	if n := len(r.GetSigners()); n == 0 || n > maxSigners {
-		return fmt.Errorf("signers: got %d, expected 1 to %d", n, maxSigners)
+		return field.Errorf("signers", "got %d, expected 1 to %d", n, maxSigners)
 	}
 	for _, name := range r.GetSigners() {
 		if signerNamed(p, name) == nil {
-			return fmt.Errorf("signers: the policy has no signer named %.80q", name)
+			return field.Errorf("signers", "the policy has no signer named %.80q", name)
 		}
 	}
 	return checkAdmissionRule(r)
@@ -154,9 +157,9 @@ func signerWithID(p *metav1.VerdictPolicy, id []byte) *metav1.Signer {
 func checkGate(g *metav1.Gate) error {
 	switch {
 	case g.GetSeverity() <= metav1.Severity_SEVERITY_UNSPECIFIED || g.GetSeverity() > metav1.Severity_SEVERITY_CRITICAL:
-		return errors.New("severity: expected the lowest severity that the rule blocks: negligible, low, medium, high or critical")
+		return field.Errorf("severity", "expected the lowest severity that the rule blocks: negligible, low, medium, high or critical")
 	case g.GetGraceDays() > maxGraceDays:
-		return fmt.Errorf("grace: got %d days, at most %d are accepted", g.GetGraceDays(), maxGraceDays)
+		return field.Prefixf("grace_days", "grace: ", "got %d days, at most %d are accepted", g.GetGraceDays(), maxGraceDays)
 	}
 	return checkAdmissionRule(g)
 }

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -195,7 +195,7 @@ func CheckProjectPolicy(project string, p *metav1.VerdictPolicy) error {
 	}
 	inProject := func(patterns []string) error {
 		if i := slices.IndexFunc(patterns, func(pattern string) bool { return policyProject(pattern) != project }); i >= 0 {
-			return fmt.Errorf("repositories: %.80q is not within the project: expected a pattern such as %s/**", patterns[i], project)
+			return field.Errorf("repositories", "%.80q is not within the project: expected a pattern such as %s/**", patterns[i], project)
 		}
 		return nil
 	}
@@ -209,7 +209,8 @@ func CheckProjectPolicy(project string, p *metav1.VerdictPolicy) error {
 		checkSection("require", p.GetRequirements(), func(r *metav1.Requirement) error { return inProject(r.GetRepositories()) }),
 		checkSection("gates", p.GetGates(), func(g *metav1.Gate) error {
 			if g.GetDenyProjectExemptions() {
-				return errors.New("project_exemptions: only a registry-wide rule can deny the exemptions of project admins")
+				return field.Prefixf("deny_project_exemptions", "project_exemptions: ",
+					"only a registry-wide rule can deny the exemptions of project admins")
 			}
 			return inProject(g.GetRepositories())
 		}))

@@ -231,6 +231,9 @@ func (b *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1
 	case errors.As(err, &rejection):
 		t.reset(b)
 		result = &metav1.Result{Refusal: rejection.Proto()}
+		if t.system.GetVersion() < versionOfRevocations {
+			result.Refusal.Detail = nil
+		}
 	case err != nil:
 		return nil, err
 	case result == nil:

@@ -122,8 +122,8 @@ func (t origins) storeResult(c *metav1.Command, result *metav1.Result) {
 	}
 	kept := proto.CloneOf(result)
 	if r := kept.GetRefusal(); r != nil {
-		// Messages may change between releases, but the state must not (META-7).
-		r.Message = ""
+		// Messages and their details may change between releases, but the state must not (META-7).
+		r.Message, r.Detail = "", nil
 	}
 	t.tx.put(resultKey(t.tx.key[:0], o.GetNodeId(), o.GetBootId(), o.GetSequence()), kept)
 }

@@ -4,11 +4,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // Error is the rejection of a command or a read. It is the same on every node (META-2) and keeps its fields across a
-// connection. Inspect it with KindOf or errors.As, never by its text.
+// connection. Inspect it with KindOf, field.Of or errors.As, never by its text.
 type Error struct {
 	Kind    metav1.Kind
 	Noun    metav1.Noun
@@ -20,13 +21,37 @@ type Error struct {
 	Current string
 	// wanted is the work that a KIND_PENDING error waits for. It is not sent over the network; see View.Unasked.
 	wanted []*metav1.Wanted
+	// detail is nil if the error names no field or object.
+	detail *field.Error
 }
 
 func (e *Error) Error() string { return e.Message }
 
-// Refuse returns an *Error with a formatted message.
+// Unwrap returns the error's details as a *field.Error, or nil if it has none.
+func (e *Error) Unwrap() error {
+	if e == nil || e.detail == nil {
+		return nil
+	}
+	return e.detail
+}
+
+// Refuse returns an *Error with a formatted message. It keeps the details of an argument for %w (see package field), but does not
+// wrap that argument.
 func Refuse(kind metav1.Kind, noun metav1.Noun, format string, args ...any) *Error {
-	return &Error{Kind: kind, Noun: noun, Message: fmt.Sprintf(format, args...)}
+	cause := fmt.Errorf(format, args...)
+	e := &Error{Kind: kind, Noun: noun, Message: cause.Error()}
+	if _, ok := errors.AsType[*field.Error](cause); ok {
+		e.detail = field.Of(cause)
+		e.detail.Err = errors.New(e.Message)
+	}
+	return e
+}
+
+// See sets the fields with which the caller can resolve the error, and returns e. Unlike those of field.See(e), they are part of Proto.
+func (e *Error) See(related ...string) *Error {
+	e.detail = field.Of(e)
+	e.detail.Err, e.detail.Related = errors.New(e.Message), related
+	return e
 }
 
 // KindOf returns the kind of the *Error in err's chain, or KIND_UNSPECIFIED if there is none.
@@ -58,7 +83,12 @@ func RuleOf(err error) (rule string, ok bool) {
 
 // Proto converts the error to the form that is used in a Result and on the network.
 func (e *Error) Proto() *metav1.Refusal {
-	return &metav1.Refusal{Kind: e.Kind, Noun: e.Noun, Message: e.Message, Names: e.Names, Current: e.Current}
+	r := &metav1.Refusal{Kind: e.Kind, Noun: e.Noun, Message: e.Message, Names: e.Names, Current: e.Current}
+	if e.detail != nil {
+		d := field.Of(e)
+		r.Detail = &metav1.RefusalDetail{Field: d.Field, Problem: d.Problem, Object: d.Object, RelatedFields: d.Related}
+	}
+	return r
 }
 
 // FromRefusal converts a result's rejection to an *Error. It returns nil if r is nil.
@@ -66,7 +96,13 @@ func FromRefusal(r *metav1.Refusal) error {
 	if r == nil {
 		return nil
 	}
-	return &Error{Kind: r.GetKind(), Noun: r.GetNoun(), Message: r.GetMessage(), Names: r.GetNames(), Current: r.GetCurrent()}
+	e := &Error{Kind: r.GetKind(), Noun: r.GetNoun(), Message: r.GetMessage(), Names: r.GetNames(), Current: r.GetCurrent()}
+	if d := r.GetDetail(); d != nil {
+		e.detail = &field.Error{
+			Err: errors.New(e.Message), Field: d.GetField(), Problem: d.GetProblem(), Object: d.GetObject(), Related: d.GetRelatedFields(),
+		}
+	}
+	return e
 }
 
 func unknown(noun metav1.Noun, format string, args ...any) *Error {
@@ -75,6 +111,10 @@ func unknown(noun metav1.Noun, format string, args ...any) *Error {
 
 func invalid(noun metav1.Noun, format string, args ...any) *Error {
 	return Refuse(metav1.Kind_KIND_INVALID, noun, format, args...)
+}
+
+func invalidField(noun metav1.Noun, name, format string, args ...any) *Error {
+	return invalid(noun, "%w", field.Errorf(name, format, args...))
 }
 
 func conflict(noun metav1.Noun, format string, args ...any) *Error {

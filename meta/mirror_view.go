@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -113,8 +114,9 @@ func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR,
 			"it is paused until you run `pontoon mirror resume %s`", m.GetName())
 	case creatorErr != nil:
+		_, reason := field.Split(creatorErr)
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
-			"its creator no longer has the required permissions: %s", strings.TrimPrefix(creatorErr.Error(), "authentication required: "))
+			"its creator no longer has the required permissions: %s", reason)
 	}
 	return a.r.err
 }

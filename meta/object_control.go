@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -39,7 +40,8 @@ func (t *txn) applyControls(claims []*metav1.ObjectClaim) error {
 		return nil
 	}
 	if n := proto.Size(next); n > policy.MaxPolicy {
-		return tooLarge(metav1.Noun_NOUN_POLICY, "owner: the rules would have %d bytes, at most %d are accepted", n, policy.MaxPolicy)
+		return tooLarge(metav1.Noun_NOUN_POLICY, "%w",
+			field.Errorf("owner", "the rules would have %d bytes, at most %d are accepted", n, policy.MaxPolicy))
 	}
 	access := accounts{&t.change}
 	access.commitPolicy(next)
@@ -102,23 +104,26 @@ func (t *txn) setOwner(c *metav1.ObjectClaim, next *metav1.Policy) error {
 			return t.saveProject(row)
 		}
 	}
-	return invalid(metav1.Noun_NOUN_POLICY, "owner: %s does not exist, or cannot have an owner", ObjectLabel(c.GetKind(), c.GetName()))
+	return invalidField(metav1.Noun_NOUN_POLICY, "owner",
+		"%s does not exist, or cannot have an owner", ObjectLabel(c.GetKind(), c.GetName()))
 }
 
 // checkOwner validates a claim's new owner, whose admins must be admins of the repositories.
 func checkOwner(c *metav1.ObjectClaim, repositories ...string) error {
 	owner, label := c.GetControl().GetOwner(), ObjectLabel(c.GetKind(), c.GetName())
 	if len(owner) > maxOwnerPatterns {
-		return invalid(metav1.Noun_NOUN_POLICY, "owner: %s has %d patterns, at most %d are accepted", label, len(owner), maxOwnerPatterns)
+		return invalidField(metav1.Noun_NOUN_POLICY, "owner",
+			"%s has %d patterns, at most %d are accepted", label, len(owner), maxOwnerPatterns)
 	}
 	for _, pattern := range owner {
 		if err := policy.CheckPattern(pattern); err != nil {
-			return invalid(metav1.Noun_NOUN_POLICY, "owner: %s: %v", label, err)
+			return invalidField(metav1.Noun_NOUN_POLICY, "owner", "%s: %v", label, err)
 		}
 	}
 	for _, pattern := range repositories {
 		if !policy.Covers(owner, pattern) {
-			return invalid(metav1.Noun_NOUN_POLICY, "owner: expected a pattern that includes %s, because %s applies there", pattern, label)
+			return invalidField(metav1.Noun_NOUN_POLICY, "owner",
+				"expected a pattern that includes %s, because %s applies there", pattern, label)
 		}
 	}
 	return nil
@@ -130,7 +135,7 @@ func (t accounts) setSecretExpiry(subject, id string, expires int64) error {
 		return fromPolicyError(t.tx.rights, err)
 	}
 	if expires < 0 {
-		return invalid(metav1.Noun_NOUN_SECRET, "secret: expected no expiry before 1970")
+		return invalidField(metav1.Noun_NOUN_SECRET, "secret", "expected no expiry before 1970")
 	}
 	valid := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return s.Ended(t.tx.wall) })
 	if len(valid) == 0 || valid[len(valid)-1].ID != id {

@@ -168,7 +168,7 @@ func ProjectNameError(name string) error {
 func (t *txn) createProject(c *metav1.CreateProject) (*metav1.Result, error) {
 	name, subject := c.GetProject(), t.rights.Subject()
 	if err := cmp.Or(policy.CheckProjectName(name), policy.CheckDescription(c.GetDescription())); err != nil {
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "%v", err)
+		return nil, invalid(metav1.Noun_NOUN_PROJECT, "%w", err)
 	}
 	row := &metav1.Project{Name: name, Description: c.GetDescription(), Public: c.GetPublic()}
 	switch isAdmin := t.rights.Allows(policy.Administer, policy.Everything); {
@@ -241,7 +241,7 @@ func (t *txn) editProject(name string) (*metav1.Project, error) {
 		return proto.CloneOf(row), nil
 	}
 	if err := policy.CheckProjectName(name); err != nil {
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "%v", err)
+		return nil, invalid(metav1.Noun_NOUN_PROJECT, "%w", err)
 	}
 	if !t.access().ProjectExists(name) {
 		return nil, unknown(metav1.Noun_NOUN_PROJECT, "project %s: not found: `pontoon project create %[1]s` creates it", name)
@@ -292,7 +292,7 @@ func (t *txn) updateProject(c *metav1.UpdateProject) (*metav1.Result, error) {
 		return nil, err
 	}
 	if err := policy.CheckDescription(c.GetDescription()); err != nil {
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "%v", err)
+		return nil, invalid(metav1.Noun_NOUN_PROJECT, "%w", err)
 	}
 	description, public := *cmp.Or(c.Description, &row.Description), *cmp.Or(c.Public, &row.Public)
 	if description == row.GetDescription() && public == row.GetPublic() && t.rules.Project(row.GetName()) != nil {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -35,7 +36,7 @@ func replaceEntry[T any](entries []*T, i int, old, next *T) []*T {
 func LastAdminError(project, subject string) error {
 	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT,
 		"%s is the last admin of project %s who can log in: "+
-			"add another admin first, or use --force to leave the project to the registry-wide admins", subject, project)
+			"add another admin first, or force the change to leave the project to the registry-wide admins", subject, project).See("force")
 }
 
 func (t *txn) setProjectMember(c *metav1.SetProjectMember) (*metav1.Result, error) {
@@ -76,8 +77,9 @@ func (t *txn) editMember(row *metav1.Project, c *metav1.SetProjectMember) (chang
 	var next *metav1.ProjectMember
 	switch {
 	case c.GetRole() == "" && old == nil:
-		return false, unknown(metav1.Noun_NOUN_PROJECT,
+		err := unknown(metav1.Noun_NOUN_PROJECT,
 			"%.80q is not a member of project %s: `pontoon project member list %[2]s` shows the members and the other rules", subject, name)
+		return false, field.InObject(subject, err)
 	case c.GetRole() == "":
 		t.projectEvent(metav1.Action_ACTION_REMOVE_MEMBER, name, subject)
 	case c.GetRole() == old.GetRole():
@@ -168,14 +170,14 @@ func (t *txn) setProjectProtection(c *metav1.SetProjectProtection) (*metav1.Resu
 	next.Owner = old.GetOwner()
 	switch {
 	case deleting && old == nil:
-		return nil, unknown(metav1.Noun_NOUN_POLICY, "immutable tags %q: not found", label)
+		return nil, field.InObject(label, unknown(metav1.Noun_NOUN_POLICY, "immutable tags %q: not found", label))
 	case old != nil && c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_CREATE:
-		return nil, conflict(metav1.Noun_NOUN_POLICY, "immutable tags %q: this name is taken: choose another", label)
+		return nil, field.InObject(label, conflict(metav1.Noun_NOUN_POLICY, "immutable tags %q: this name is taken: choose another", label))
 	case !deleting && proto.Equal(old, next):
 		return nil, nil
 	case !t.rights.Allows(policy.Administer, old.GetOwner()...):
-		return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
-			"immutable tags %q: were set by a registry-wide admin, and only such an admin can change them", label)
+		return nil, field.InObject(label, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+			"immutable tags %q: were set by a registry-wide admin, and only such an admin can change them", label))
 	case deleting:
 		row.Protections = replaceEntry(row.GetProtections(), i, old, nil)
 		t.projectEvent(metav1.Action_ACTION_REMOVE_PROTECTION, name, label)

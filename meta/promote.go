@@ -134,7 +134,7 @@ func (p *promotionPlanner) shouldSetTag(tag string, d Digest) bool {
 		return true
 	case !p.v.listsAll(target, d):
 		p.err = conflict(metav1.Noun_NOUN_TAG, "%s:%s has different signatures or attachments than %s has under that tag: "+
-			"use --replace-attached to replace them with those of the source", p.Repository, tag, p.From)
+			"choose to replace them with those of the source", p.Repository, tag, p.From).See("replace_attached")
 	}
 	return false
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -175,43 +176,54 @@ func (t *change) checkProxyAllows(c *metav1.Command) error {
 
 // CheckProxy validates a proxy's configuration, independently of the state.
 func CheckProxy(p *metav1.Proxy) error {
-	bad := func(format string, args ...any) error { return invalid(metav1.Noun_NOUN_PROXY, format, args...) }
+	if err := checkProxyFields(p); err != nil {
+		return invalid(metav1.Noun_NOUN_PROXY, "%w", err)
+	}
+	return nil
+}
+
+func checkProxyFields(p *metav1.Proxy) error {
 	pattern := p.GetRepositories()
 	prefix, ok := strings.CutSuffix(pattern, "/**")
 	if pattern != policy.Everything && (!ok || ParseRepository(prefix) != nil || len(pattern) > maxName) {
-		return bad("repositories of a proxy: got %q, expected all below a prefix, such as hub/**, or **", clip(pattern))
+		return field.Prefixf("repositories", "repositories of a proxy: ",
+			"got %q, expected all below a prefix, such as hub/**, or **", clip(pattern))
 	}
 	if p.GetUpstream() != "" && ParseRepository(p.GetUpstream()) != nil {
-		return bad("upstream: got %q, expected a prefix of the upstream's repository names, such as library", clip(p.GetUpstream()))
+		return field.Errorf("upstream",
+			"got %q, expected a prefix of the upstream's repository names, such as library", clip(p.GetUpstream()))
 	}
 	if n := len(p.GetAllow()); n == 0 || n > maxProxyEntries {
-		return bad("allow: got %d patterns, expected 1 to %d patterns of upstream repositories that may be fetched; ** allows all",
+		return field.Errorf("allow",
+			"got %d patterns, expected 1 to %d patterns of upstream repositories that may be fetched; ** allows all",
 			n, maxProxyEntries)
 	}
 	for _, allowed := range p.GetAllow() {
 		if err := policy.CheckPattern(allowed); err != nil {
-			return bad("allow: %v", err)
+			return field.Errorf("allow", "%v", err)
 		}
 	}
 	if n := len(p.GetNamespaces()); n > maxProxyEntries {
-		return bad("namespaces: got %d, at most %d are accepted", n, maxProxyEntries)
+		return field.Errorf("namespaces", "got %d, at most %d are accepted", n, maxProxyEntries)
 	}
 	for _, ns := range p.GetNamespaces() {
 		if len(ns) > maxName || !registryHost.MatchString(ns) {
-			return bad("namespaces: got %q, expected a registry host in lower case, such as docker.io or registry.example.com:5000",
+			return field.Errorf("namespaces",
+				"got %q, expected a registry host in lower case, such as docker.io or registry.example.com:5000",
 				clip(ns))
 		}
 	}
 	switch times := []int64{p.GetFresh(), p.GetStale(), p.GetKeep()}; {
 	case slices.Min(times) < 0 || slices.Max(times) > MaxProxyTime:
-		return bad("tag TTL, max stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
+		return fmt.Errorf("tag TTL, max stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
 	case p.GetStale() > 0 && p.GetStale() < p.GetFresh():
-		return bad("max stale: got %s, expected 0 or at least the tag TTL, %s: both count from the upstream's last response",
+		return field.Prefixf("stale", "max stale: ",
+			"got %s, expected 0 or at least the tag TTL, %s: both count from the upstream's last response",
 			units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
 	case p.GetMinAge() < 0 || p.GetMinAge() > maxMinAge:
-		return bad("minimum age: expected a duration from 0 to %s", units.Duration(maxMinAge))
+		return field.Prefixf("min_age", "minimum age: ", "expected a duration from 0 to %s", units.Duration(maxMinAge))
 	case p.GetSize() < 0 || p.GetSize() > maxLimit:
-		return bad("size: expected bytes from 0, which is no limit, to 2^60")
+		return field.Errorf("size", "expected bytes from 0, which is no limit, to 2^60")
 	}
 	return nil
 }

@@ -22,13 +22,13 @@ func (t remotes) mayUseNodeCredentials(old, row *metav1.Remote) error {
 	switch {
 	case old.GetEcr() == nil && row.GetEcr() != nil:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REMOTE,
-			"remote %s: only an admin of ** can let a remote use the nodes' AWS credentials: ask one, or use --user and --password-file",
-			row.GetName())
+			"remote %s: only an admin of ** can let a remote use the nodes' AWS credentials: ask one, or use a user and a password",
+			row.GetName()).See("user", "password")
 	case old.GetEcr() != nil && old.GetUrl() != row.GetUrl(),
 		row.GetEcr() != nil && !proto.Equal(restrictedFields(old), restrictedFields(row)):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REMOTE,
-			"remote %s: uses the nodes' AWS credentials, so only an admin of ** can change more than --requests and --bandwidth",
-			row.GetName())
+			"remote %s: uses the nodes' AWS credentials, so only an admin of ** can change more than its request and bandwidth limits",
+			row.GetName()).See("requests_per_second", "bytes_per_second")
 	case row.GetEcr() == nil:
 		return t.tx.mayDropRemoteLogin(old)
 	}

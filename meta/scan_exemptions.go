@@ -215,7 +215,7 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 	case existing != nil && !coversExemption(e, existing): // the default name does not include the image, so names can collide
 		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: "+
 			"applies to another vulnerability, image or package, and would be replaced: "+
-			"choose another --name, or delete that exemption first", name, pattern)
+			"choose another name, or delete that exemption first", name, pattern).See("name")
 	case len(all) >= maxExemptions:
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
 			"exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))

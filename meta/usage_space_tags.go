@@ -19,7 +19,7 @@ func (s *measurer) countLinks(links int) {
 	s.links += links
 	if s.links > maxLinks && s.err == nil {
 		s.err = tooLarge(metav1.Noun_NOUN_TAG, "%s: too many images share the same manifests to measure each tag (more than %d links): "+
-			"use --by repository, or a narrower pattern", s.Repositories, maxLinks)
+			"measure by repository, or use a narrower pattern", s.Repositories, maxLinks).See("by")
 	}
 }
 

@@ -58,8 +58,8 @@ func (a *accessService) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolic
 		command: func(v callerView) (_ *metav1.ApplyPolicy, err error) {
 			whole = v.rights.Allows(policy.Administer, policy.Everything)
 			if len(req.GetSections()) == 0 && !req.GetEndInitial() {
-				return nil, invalid(metav1.Noun_NOUN_POLICY,
-					"sections: got none, expected the sections to apply: groups, rules, protect, robots")
+				return nil, invalidField(metav1.Noun_NOUN_POLICY, "sections",
+					"got none, expected the sections to apply: groups, rules, protect, robots")
 			}
 			given := v.reviewScope().restorePolicy(req.GetPolicy(), v.rules().Policy())
 			v.reviewScope().scopeNames(given, v.rules().Policy())
@@ -142,7 +142,7 @@ func (a *accessService) viewBeforeChange(ctx context.Context, fn func(callerView
 func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) (*adminv1.PolicyChange, error) {
 	next, err := v.Access().Preview(v.rights, c)
 	if err != nil {
-		return nil, v.reviewScope().showDenial(err, c.GetPolicy(), v.rules().Policy())
+		return nil, v.reviewScope().showDenial(err, v.rights.Subject(), c.GetPolicy(), v.rules().Policy())
 	}
 	before, after, reviewed := v.rules(), v.rules().WithPolicy(next), v.reviewScope()
 	out := &adminv1.PolicyChange{Revision: c.GetRevision(), Changes: reviewed.diff(before.Policy(), next)}
@@ -172,7 +172,7 @@ func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) 
 		changes:    out.GetChanges(),
 		deadline:   a.reviewDeadline(),
 	}
-	out.Warnings, out.Losses = r.warnings(), r.losses()
+	out.Warnings, out.Losses = r.warnings("`pontoon access apply FILE --remove-rule initial`"), r.losses()
 	return out, nil
 }
 
@@ -202,7 +202,7 @@ func (a *accessService) ListRevisions(ctx context.Context, req *adminv1.ListRevi
 	}
 	from, err := strconv.ParseUint(cmp.Or(req.GetPageToken(), "0"), 10, 64)
 	if err != nil {
-		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected a token from a previous page")
+		return nil, invalidField(metav1.Noun_NOUN_CURSOR, "page_token", "expected a token from a previous page")
 	}
 	out := &adminv1.ListRevisionsResponse{}
 	err = viewAsCaller(ctx, a.ledger, "", func(v callerView) error {

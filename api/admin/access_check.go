@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -147,7 +148,7 @@ func (v callerView) simulateLogin(known accounts, subject string) policy.Identit
 func (v callerView) identityToCheck(known accounts, req *adminv1.CheckAccessRequest) (id policy.Identity, err error) {
 	switch subject := cmp.Or(req.GetSubject(), v.id.Subject); {
 	case subject == "":
-		return id, invalid(metav1.Noun_NOUN_POLICY, "subject: is required on the admin socket, where no rule applies: use --as user:NAME")
+		return id, invalidField(metav1.Noun_NOUN_POLICY, "subject", "is required on the admin socket, where no rule applies")
 	case subject == v.id.Subject:
 		id = v.id
 	case subject == policy.Anonymous, subject == policy.Everybody,
@@ -166,7 +167,7 @@ func (v callerView) identityToCheck(known accounts, req *adminv1.CheckAccessRequ
 				v.id.Subject, id.Subject)
 		}
 		if id.Address, err = netip.ParseAddr(req.GetFrom()); err != nil {
-			err = invalid(metav1.Noun_NOUN_POLICY, "from: got %.80q, expected an IP address", req.GetFrom())
+			err = invalidField(metav1.Noun_NOUN_POLICY, "from", "got %.80q, expected an IP address", req.GetFrom())
 		}
 	}
 	return id, err
@@ -178,8 +179,8 @@ func (a *accessService) CheckAccess(ctx context.Context, req *adminv1.CheckAcces
 		return nil, err
 	}
 	if !slices.Contains(t.verbs(), verb) {
-		return nil, invalid(metav1.Noun_NOUN_POLICY,
-			"verb: got %.80q, expected list, pull, push, delete, pin, review or administer, or move with a tag", verb)
+		return nil, invalidField(metav1.Noun_NOUN_POLICY, "verb",
+			"got %.80q, expected list, pull, push, delete, pin, review or administer, or move with a tag", verb)
 	}
 	out := &adminv1.CheckAccessResponse{}
 	return out, a.viewAccounts(ctx, "", func(v callerView, known accounts) error {
@@ -194,7 +195,7 @@ func (a *accessService) CheckAccess(ctx context.Context, req *adminv1.CheckAcces
 		}
 		out.Groups = t.groupOrigins(v, known, id.Subject, out.GetRule())
 		if err != nil {
-			out.Reason = strings.TrimPrefix(err.Error(), "authentication required: ")
+			_, out.Reason = field.Split(err)
 			if v.maySeeSecrets(id.Subject) {
 				out.Warnings = append(out.Warnings, known.unknownUserWarnings(id.Subject)...)
 			}

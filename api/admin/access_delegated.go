@@ -36,8 +36,8 @@ func (v callerView) withDelegated(given *metav1.Policy, sections []string, after
 	}
 	if len(kept) > 0 {
 		warnings = []string{
-			"entries that project admins have added are kept, although the file omits them (--remove-delegated removes them): " +
-				joinFirst(kept),
+			"entries that project admins have added are kept, although the file omits them " +
+				"(`pontoon access apply FILE --remove-delegated` removes them): " + joinFirst(kept),
 		}
 	}
 	return given, warnings, nil

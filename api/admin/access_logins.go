@@ -89,7 +89,7 @@ func (l loginMethods) checkTrusts(before *policy.Rules, next *metav1.Policy) err
 				continue
 			}
 			if err := l.providers.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)); err != nil {
-				return invalid(metav1.Noun_NOUN_POLICY, "robots: %q: trust: %v", robot.GetName(), err)
+				return invalidField(metav1.Noun_NOUN_POLICY, "robots", "%q: trust: %v", robot.GetName(), err)
 			}
 		}
 	}

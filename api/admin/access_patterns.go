@@ -3,12 +3,13 @@ package admin
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -41,24 +42,27 @@ func (s reviewScope) showRetentionRule(r *metav1.RetentionRule) *metav1.Retentio
 
 // showDenial removes patterns from the error that denies a change to another admin's entry. It keeps the patterns that
 // are within the scope or that the caller submitted.
-func (s reviewScope) showDenial(err error, given, stored *metav1.Policy) error {
-	const before = " may not change it: that requires an admin of "
+func (s reviewScope) showDenial(err error, subject string, given, stored *metav1.Policy) error {
 	denial, ok := errors.AsType[*meta.Error](err)
 	if !ok || s.all {
 		return err
 	}
-	head, list, found := strings.Cut(denial.Message, before)
-	patterns := strings.Split(list, ", ")
+	about := field.Of(err)
+	patterns := about.Values
 	submitted := slices.Concat(
 		newPatterns(given.GetRules(), stored.GetRules()),
 		newPatterns(given.GetProtections(), withoutOwners(stored.GetProtections())),
 	)
 	shown := filter(patterns, func(p string) bool { return s.overlaps([]string{p}) || slices.Contains(submitted, p) })
-	if !found || len(shown) == len(patterns) {
+	if len(shown) == len(patterns) {
 		return err
 	}
+	required := "repositories outside your projects"
+	if len(shown) > 0 {
+		required = joinFirst(shown) + ", " + required
+	}
 	hidden := *denial
-	hidden.Message = head + before + strings.Join(append(shown, "repositories outside your projects"), ", ")
+	hidden.Message = fmt.Sprintf("%s: %q: %s may not change it: that requires an admin of %s", about.Field, about.Object, subject, required)
 	return &hidden
 }
 

@@ -30,7 +30,8 @@ func (r policyReview) pastDeadline() bool { return time.Now().After(r.deadline) 
 const reviewTimeoutWarning = "there are too many rules or tags to check in time: " +
 	"more robots may gain permissions, more tags may lose protection, and more patterns may match nothing"
 
-func (r policyReview) warnings() []string {
+// warnings returns all warnings. removeInitial says how the caller can remove the rule initial.
+func (r policyReview) warnings(removeInitial string) []string {
 	// These matter most, so they are computed first.
 	out := r.accounts.warnings()
 	weaker := r.changedProtections(r.isWeakened)
@@ -42,10 +43,10 @@ func (r policyReview) warnings() []string {
 	}
 	if hasInitial(r.after) && !hasInitial(r.before) {
 		out = append(out, "the rule initial is restored, so every user of the htpasswd file may pull, push and delete everywhere again: "+
-			"prevent that with --remove-rule initial")
+			"prevent that with "+removeInitial)
 	} else if hasInitial(r.after) && !r.after.OnlyInitial() && len(r.accounts.users) > 0 {
 		out = append(out, "the rule initial is still active, so every user of the htpasswd file may pull, push and delete everywhere: "+
-			"remove it with --remove-rule initial")
+			"remove it with "+removeInitial)
 	}
 	principals, members := r.addedFirst(principalsOf(r.shown)), groupsOf(r.shown)
 	unknownUsers, undefined := "users who are not in this node's htpasswd file", "groups that are not defined, and match nobody"

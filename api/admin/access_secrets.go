@@ -38,7 +38,7 @@ func checkSubject(subject string) error {
 		return invalid(metav1.Noun_NOUN_SECRET, "got a secret, expected the name of a user or robot")
 	}
 	if err := policy.CheckSubject(subject); err != nil {
-		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
+		return invalid(metav1.Noun_NOUN_SECRET, "%w", err)
 	}
 	return nil
 }
@@ -54,7 +54,7 @@ func expiryAfter(span time.Duration) int64 {
 // issueSecret generates a secret and proposes c with the secret's SHA-256 hash.
 func (a *accessService) issueSecret(ctx context.Context, c *metav1.IssueSecret, warnings ...string) (*adminv1.IssuedSecret, error) {
 	if len(c.GetNewest()) > maxSecretIDLength { // keep a secret that was passed by mistake out of the log
-		return nil, invalid(metav1.Noun_NOUN_SECRET, "newest: got %d bytes, expected the id that lists show", len(c.GetNewest()))
+		return nil, invalidField(metav1.Noun_NOUN_SECRET, "newest", "got %d bytes, expected the id that lists show", len(c.GetNewest()))
 	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
@@ -78,7 +78,7 @@ func (a *accessService) CreateToken(ctx context.Context, req *adminv1.CreateToke
 		switch {
 		case req.GetUser() != "":
 		case v.id.Subject == "":
-			return invalid(metav1.Noun_NOUN_SECRET, "user: is required on the admin socket: use --user NAME")
+			return invalidField(metav1.Noun_NOUN_SECRET, "user", "is required on the admin socket")
 		case !strings.HasPrefix(v.id.Subject, policy.KindUser):
 			return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
 				"%s has no personal tokens: its admin rotates its secret", v.id.Subject)
@@ -116,7 +116,7 @@ func (a *accessService) CreateToken(ctx context.Context, req *adminv1.CreateToke
 		err = policy.CheckLimit(secret.GetLimit())
 	}
 	if err != nil {
-		return nil, invalid(metav1.Noun_NOUN_SECRET, "%v", err)
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "%w", err)
 	}
 	if only := req.GetRepositories(); len(granted) == 0 || (len(only) > 0 && !newReviewScope(only).overlaps(granted)) {
 		warnings = append(warnings,
@@ -131,7 +131,8 @@ func (a *accessService) RevokeSecret(ctx context.Context, req *adminv1.RevokeSec
 	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
 		switch {
 		case len(c.GetId()) > maxSecretIDLength: // keep a secret that was passed by mistake out of the log and of errors
-			return invalid(metav1.Noun_NOUN_SECRET, "id: got %d bytes, expected the id that lists show, and not the secret", len(c.GetId()))
+			return invalidField(metav1.Noun_NOUN_SECRET, "id",
+				"got %d bytes, expected the id that lists show, and not the secret", len(c.GetId()))
 		case c.GetSubject() == "" && c.GetId() != "":
 			c.Subject, err = v.subjectOfSecret(c.GetId())
 		default:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -218,7 +218,12 @@ func pageSize(n int32) (int, error) {
 	return int(n), nil
 }
 
-// invalid returns a KIND_INVALID error for a field of a request.
+// invalid returns a KIND_INVALID error.
 func invalid(noun metav1.Noun, format string, args ...any) error {
-	return meta.Refuse(metav1.Kind_KIND_INVALID, noun, "%s", fmt.Sprintf(format, args...))
+	return meta.Refuse(metav1.Kind_KIND_INVALID, noun, format, args...)
+}
+
+// invalidField returns a KIND_INVALID error for a field of a request, with the message "NAME: PROBLEM".
+func invalidField(noun metav1.Noun, name, format string, args ...any) error {
+	return invalid(noun, "%w", field.Errorf(name, format, args...))
 }

@@ -259,8 +259,8 @@ func TestATagThatHasMovedIsNotRemovedByItsOldDigest(t *testing.T) {
 func refusalOf(t *testing.T, err error) *metav1.Refusal {
 	t.Helper()
 	var call *connect.Error
-	if !asConnect(err, &call) || len(call.Details()) != 1 {
-		t.Fatalf("got %v, expected a connect error with one detail", err)
+	if !asConnect(err, &call) || len(call.Details()) < 2 {
+		t.Fatalf("got %v, expected a connect error with a Refusal and standard details", err)
 	}
 	v, err := call.Details()[0].Value()
 	if err != nil {

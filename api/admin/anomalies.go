@@ -56,7 +56,7 @@ func (s anomalyService) TestAnomalyRules(
 	ctx context.Context, req *adminv1.TestAnomalyRulesRequest, to *connect.ServerStream[adminv1.TestAnomalyRulesResponse],
 ) error {
 	if req.GetSince() == nil {
-		return invalid(metav1.Noun_NOUN_UNSPECIFIED, "since: expected the start of the period to test")
+		return invalidField(metav1.Noun_NOUN_UNSPECIFIED, "since", "expected the start of the period to test")
 	}
 	if s.detection == nil {
 		return connect.NewError(connect.CodeUnimplemented, errors.New("this node has no audit log"))

@@ -138,7 +138,8 @@ func (s *auditScope) revision(n uint64) (*metav1.Policy, error) {
 	return p, err
 }
 
-// tokenLimit matches the part of a denial that lists the repositories of the denied token.
+// tokenLimit matches the part of a denial that lists the repositories of the denied token. It matches text because audit records,
+// including those of earlier releases, store only the text and cannot be rewritten.
 var tokenLimit = regexp.MustCompile(`this token is limited to .*`)
 
 // hideSource removes the source of a mount or a promotion if the caller may not list it, and reports whether it did.

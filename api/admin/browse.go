@@ -163,7 +163,7 @@ func queryOf(req listRequest) (meta.Query, error) {
 		adminv1.Order_ORDER_MOST_USED:          meta.MostUsedFirst,
 	}[req.GetOrder()]
 	if !known {
-		return meta.Query{}, invalid(metav1.Noun_NOUN_CURSOR, "order: got %d, which this release does not support", req.GetOrder())
+		return meta.Query{}, invalidField(metav1.Noun_NOUN_CURSOR, "order", "got %d, which this release does not support", req.GetOrder())
 	}
 	n, err := pageSize(req.GetPageSize())
 	return meta.Query{Search: req.GetSearch(), Order: order, Token: req.GetPageToken(), Size: n}, err
@@ -172,8 +172,8 @@ func queryOf(req listRequest) (meta.Query, error) {
 // checkProject validates a project name. An empty name is valid and means no project.
 func checkProject(name string) error {
 	if name != "" && (strings.Contains(name, "/") || meta.ParseRepository(name) != nil) {
-		return invalid(metav1.Noun_NOUN_PROJECT,
-			"project: got %.80q, expected the first component of a repository's name, such as team", name)
+		return invalidField(metav1.Noun_NOUN_PROJECT, "project",
+			"got %.80q, expected the first component of a repository's name, such as team", name)
 	}
 	return nil
 }

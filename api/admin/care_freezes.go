@@ -47,10 +47,10 @@ func (c careService) SetFreeze(ctx context.Context, req *adminv1.SetFreezeReques
 		Seen:         req.GetSeen(),
 	}
 	if req.GetTtl() != nil && set.GetTtl() <= 0 {
-		return nil, invalid(metav1.Noun_NOUN_FREEZE, "ttl: expected one above 0, or none to end the freeze")
+		return nil, invalidField(metav1.Noun_NOUN_FREEZE, "ttl", "expected one above 0, or none to end the freeze")
 	}
 	if len(set.GetSeen()) > maxPageSize {
-		return nil, invalid(metav1.Noun_NOUN_FREEZE, "seen: got %d, expected only the freezes of this pattern", len(set.GetSeen()))
+		return nil, invalidField(metav1.Noun_NOUN_FREEZE, "seen", "got %d, expected only the freezes of this pattern", len(set.GetSeen()))
 	}
 	if _, err := parsePattern(set.GetRepositories()); err != nil {
 		return nil, err

@@ -123,8 +123,8 @@ func (v callerView) checkNotHostname(repository string) error {
 	if used, err := v.Matches(project + "/**"); used || err != nil {
 		return err
 	}
-	return invalid(metav1.Noun_NOUN_NAME,
-		"target: got %s, expected a name without a host. If %s is to be a project, push its first image", repository, project)
+	return invalidField(metav1.Noun_NOUN_NAME, "target",
+		"got %s, expected a name without a host. If %s is to be a project, push its first image", repository, project)
 }
 
 // resolve returns the digest of a tag or digest reference. The caller needs pull permission.

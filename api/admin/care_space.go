@@ -76,7 +76,7 @@ func (c careService) MeasureSpace(
 		return err
 	}
 	if m.Image != "" && (in.name() == "" || req.GetBy() != "") {
-		return invalid(metav1.Noun_NOUN_DIGEST, "digest: expected it with one repository, and without by")
+		return invalidField(metav1.Noun_NOUN_DIGEST, "digest", "expected it with one repository, and without by")
 	}
 	id, _ := identityOf(ctx)
 	if err := c.limiter.acquire(id.Subject); err != nil {

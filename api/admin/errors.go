@@ -1,18 +1,24 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"strings"
 
 	"connectrpc.com/connect"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// toConnectError is the only place that maps an error to a Connect code. A *meta.Error is also attached as an error
-// detail, so that the client receives its fields.
+// toConnectError is the only place that maps an error to a Connect code. A *meta.Error is also attached as error
+// details: a Refusal for clients of earlier releases, an ErrorInfo, and a BadRequest if it names an invalid field.
 func toConnectError(err error) error {
 	var coded *connect.Error
 	if errors.As(err, &coded) {
@@ -22,12 +28,33 @@ func toConnectError(err error) error {
 	if !errors.As(err, &rejection) {
 		return connect.NewError(codeOfOtherError(err), redactedError{err})
 	}
-	out, details := connect.NewError(codeOfKind(rejection.Kind), redactedError{err}), rejection.Proto()
-	details.Message = redact.Text(details.GetMessage())
-	if detail, derr := connect.NewErrorDetail(details); derr == nil {
-		out.AddDetail(detail)
+	out := connect.NewError(codeOfKind(rejection.Kind), redactedError{err})
+	refusal := rejection.Proto()
+	refusal.Message, refusal.Detail = redact.Text(refusal.GetMessage()), nil
+	addDetail(out, refusal)
+	about := field.Of(err)
+	addDetail(out, errorInfo(rejection, about))
+	if about.Field != "" && out.Code() == connect.CodeInvalidArgument {
+		violation := &errdetails.BadRequest_FieldViolation{Field: about.Field, Description: redact.Text(cmp.Or(about.Problem, err.Error()))}
+		addDetail(out, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{violation}})
 	}
 	return out
+}
+
+func errorInfo(rejection *meta.Error, about *field.Error) *errdetails.ErrorInfo {
+	metadata := map[string]string{"object": redact.Text(about.Object), "relatedFields": strings.Join(about.Related, ",")}
+	if rejection.Noun != metav1.Noun_NOUN_UNSPECIFIED {
+		metadata["objectType"] = strings.TrimPrefix(rejection.Noun.String(), "NOUN_")
+	}
+	maps.DeleteFunc(metadata, func(_, value string) bool { return value == "" })
+	return &errdetails.ErrorInfo{Domain: "pontoon", Reason: strings.TrimPrefix(rejection.Kind.String(), "KIND_"), Metadata: metadata}
+}
+
+// addDetail adds a detail to err, unless the detail cannot be encoded.
+func addDetail(err *connect.Error, message proto.Message) {
+	if detail, encodeErr := connect.NewErrorDetail(message); encodeErr == nil {
+		err.AddDetail(detail)
+	}
 }
 
 // redactedError removes secrets from an error's text, in case a client sent a secret in place of a name.

@@ -103,7 +103,7 @@ func linkProgress(v *meta.View) (*adminv1.LinkWalk, error) {
 func (s *gcService) ListCycles(ctx context.Context, req *adminv1.ListCyclesRequest) (*adminv1.ListCyclesResponse, error) {
 	n := int(req.GetCount())
 	if n < 0 || n > maxCycles {
-		return nil, invalid(metav1.Noun_NOUN_CYCLE, "count: got %d, expected 1 to %d, or 0 for %d", n, maxCycles, defaultCycles)
+		return nil, invalidField(metav1.Noun_NOUN_CYCLE, "count", "got %d, expected 1 to %d, or 0 for %d", n, maxCycles, defaultCycles)
 	}
 	if n == 0 {
 		n = defaultCycles

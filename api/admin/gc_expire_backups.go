@@ -12,7 +12,7 @@ import (
 // retired in the meantime is not an error.
 func (s *gcService) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestoreRequest) (*adminv1.GiveUpRestoreResponse, error) {
 	if req.GetBefore() == nil || !req.GetBefore().IsValid() {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "before: expected a time; backups of earlier states will expire")
+		return nil, invalidField(metav1.Noun_NOUN_BACKUP, "before", "expected a time; backups of earlier states will expire")
 	}
 	before := req.GetBefore().AsTime().UnixNano()
 	out := &adminv1.GiveUpRestoreResponse{}

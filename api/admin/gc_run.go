@@ -121,7 +121,8 @@ func (s *gcService) AdoptStore(
 	ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse],
 ) error {
 	if len(req.GetFrom()) > maxNameLength {
-		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: expected the id of the cluster in the ownership marker",
+		return invalidField(metav1.Noun_NOUN_CLUSTER, "from",
+			"got %d bytes, at most %d: expected the id of the cluster in the ownership marker",
 			len(req.GetFrom()), maxNameLength)
 	}
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
@@ -152,7 +153,7 @@ const (
 // checkEpochs validates the number and syntax of the epochs to forget. Apply decides whether each can be forgotten.
 func checkEpochs(epochs []string) error {
 	if len(epochs) > maxEpochs {
-		return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: got %d, at most %d", len(epochs), maxEpochs)
+		return invalidField(metav1.Noun_NOUN_CYCLE, "forget_epochs", "got %d, at most %d", len(epochs), maxEpochs)
 	}
 	for _, e := range epochs {
 		ok := len(e) >= 1 && len(e) <= maxEpochLength
@@ -162,8 +163,8 @@ func checkEpochs(epochs []string) error {
 			ok = ok && (isLetter || isDigit)
 		}
 		if !ok {
-			return invalid(metav1.Noun_NOUN_CYCLE,
-				"forget_epochs: got %.64q, expected 1 to %d lowercase letters and digits", e, maxEpochLength)
+			return invalidField(metav1.Noun_NOUN_CYCLE, "forget_epochs",
+				"got %.64q, expected 1 to %d lowercase letters and digits", e, maxEpochLength)
 		}
 	}
 	return nil
@@ -187,7 +188,7 @@ func (s *gcService) checkCanForget(ctx context.Context, epochs []string) error {
 				needed, now)
 		}
 		if slices.Contains(epochs, system.GetEpoch()) {
-			return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: %s is this cluster's own epoch", system.GetEpoch())
+			return invalidField(metav1.Noun_NOUN_CYCLE, "forget_epochs", "%s is this cluster's own epoch", system.GetEpoch())
 		}
 		return nil
 	})

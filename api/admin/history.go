@@ -138,7 +138,7 @@ type repoPattern string
 
 func parsePattern(pattern string) (repoPattern, error) {
 	if err := policy.CheckPattern(pattern); err != nil {
-		return "", invalid(metav1.Noun_NOUN_NAME, "repositories: %v", err)
+		return "", invalidField(metav1.Noun_NOUN_NAME, "repositories", "%v", err)
 	}
 	return repoPattern(pattern), nil
 }

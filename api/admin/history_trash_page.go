@@ -39,7 +39,7 @@ func (h historyService) trashPage(ctx context.Context, req *adminv1.ListTrashReq
 		var ok bool
 		p.last, err = base64.RawURLEncoding.DecodeString(req.GetPageToken())
 		if begun, ok = meta.LifeOf(p.last); err != nil || !ok || !in.covers(begun.Repository) {
-			return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected a token from a previous page")
+			return nil, invalidField(metav1.Noun_NOUN_CURSOR, "page_token", "expected a token from a previous page")
 		}
 		err = p.addLife(ctx, begun, p.last)
 	}

@@ -78,7 +78,7 @@ func (l *lockService) ReleaseLock(ctx context.Context, req *adminv1.ReleaseLockR
 		return nil, err
 	}
 	if req.GetToken() == 0 && !req.GetForce() {
-		return nil, invalid(metav1.Noun_NOUN_LOCK, "token: got 0, expected the token that acquire returned, or force")
+		return nil, invalidField(metav1.Noun_NOUN_LOCK, "token", "got 0, expected the token that acquire returned, or force")
 	}
 	_, err := l.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
@@ -141,7 +141,7 @@ func checkName(field, s string) error {
 
 func checkTTL(d *durationpb.Duration) error {
 	if ttl := d.AsDuration(); d.CheckValid() != nil || ttl < minTTL || ttl > maxTTL {
-		return invalid(metav1.Noun_NOUN_LOCK, "ttl: got %s, expected %s to %s", ttl, minTTL, maxTTL)
+		return invalidField(metav1.Noun_NOUN_LOCK, "ttl", "got %s, expected %s to %s", ttl, minTTL, maxTTL)
 	}
 	return nil
 }

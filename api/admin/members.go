@@ -67,8 +67,8 @@ func (m *memberService) FinalizeUpgrade(ctx context.Context, _ *adminv1.Finalize
 // checkNode validates the length of a node's ID or name.
 func checkNode(s string) error {
 	if s == "" || len(s) > maxNameLength {
-		return invalid(metav1.Noun_NOUN_NODE,
-			"node: got %d bytes, expected 1 to %d: an id or a name, as `pontoon cluster members` lists them", len(s), maxNameLength)
+		return invalidField(metav1.Noun_NOUN_NODE, "node",
+			"got %d bytes, expected 1 to %d: an id or a name, as `pontoon cluster members` lists them", len(s), maxNameLength)
 	}
 	return nil
 }

@@ -80,8 +80,8 @@ var sourceName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`)
 func checkSource(source string) error {
 	project, name := splitObjectName(source)
 	if !sourceName.MatchString(name) || (name != source && policy.CheckProjectName(project) != nil) {
-		return invalid(metav1.Noun_NOUN_NAME,
-			"source: got %.80q, expected up to 63 lowercase letters, digits, dots, underscores and hyphens, such as platform", source)
+		return invalidField(metav1.Noun_NOUN_NAME, "source",
+			"got %.80q, expected up to 63 lowercase letters, digits, dots, underscores and hyphens, such as platform", source)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 	digits, name, _ := strings.Cut(cmp.Or(req.GetPageToken(), "0"), ":")
 	number, err := strconv.ParseUint(digits, 10, 8)
 	if err != nil {
-		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected a token from a previous page")
+		return nil, invalidField(metav1.Noun_NOUN_CURSOR, "page_token", "expected a token from a previous page")
 	}
 	out, last, size := &adminv1.ListObjectsResponse{}, objectRef{metav1.ObjectKind(number), name}, 0
 	return out, viewAsCaller(ctx, s.projects.ledger, "", func(v callerView) error {

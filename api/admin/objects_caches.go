@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -70,13 +70,13 @@ func cacheSpec(row *metav1.Proxy) *adminv1.Object_Cache {
 	return &adminv1.Object_Cache{Cache: s}
 }
 
-// cacheFields replaces the names of settings in the errors of meta.CheckProxy with those of fields.
-var cacheFields = strings.NewReplacer("repositories of a proxy: ", "name: ", "max stale: ", "stale: ", "minimum age: ", "min_age: ")
-
 func (cacheKind) normalize(o *adminv1.Object) error {
 	row := cacheRow(o)
 	if err := meta.CheckProxy(row); err != nil {
-		return errors.New(cacheFields.Replace(err.Error()))
+		if field.Of(err).Field == "repositories" {
+			return asField("name", err)
+		}
+		return err
 	}
 	o.Spec = cacheSpec(row)
 	return checkField("remote", checkRemoteName, row.GetRemote())

@@ -121,7 +121,7 @@ func TestErrorSaysThatSomeChangesWereMade(t *testing.T) {
 	}})
 	client.objectsPerCommand = 1
 	_, err := client.apply("root", objectsOf("", projectObject("web"), memberObject("pay/user:dev", "viewer")))
-	if text := fmt.Sprint(err); !strings.HasPrefix(text, "only a part") || !strings.Contains(text, "--take-over") {
+	if text := fmt.Sprint(err); !strings.HasPrefix(text, "only a part") || !strings.Contains(text, "take it over") {
 		t.Errorf("got %v", err)
 	}
 }

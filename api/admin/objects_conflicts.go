@@ -35,8 +35,8 @@ func conflictIf(byHand bool, err error) error {
 }
 
 // secretConflict returns a conflict of a robot's secret.
-func secretConflict(message string) error {
-	return &conflictError{error: invalid(metav1.Noun_NOUN_SECRET, "%s", message), onlySecret: true}
+func secretConflict(name, message string) error {
+	return &conflictError{error: invalidField(metav1.Noun_NOUN_SECRET, name, "%s", message), onlySecret: true}
 }
 
 // isProjectSource reports whether a recorded source belongs to the admins of a project.

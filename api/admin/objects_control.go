@@ -2,12 +2,12 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -58,7 +58,7 @@ func (r *objectReader) shownOwner(ref objectRef) []string {
 // normalizeOwner validates and sorts Object.owner.
 func normalizeOwner(o *adminv1.Object) error {
 	if ref := refOf(o); len(o.GetOwner()) > 0 && !ref.isProtection() && !ref.isPolicyRobot() {
-		return errors.New("owner: only immutable tags, tag protections and robots without a project have an owner")
+		return field.Errorf("owner", "only immutable tags, tag protections and robots without a project have an owner")
 	}
 	o.Owner = slices.Compact(slices.Sorted(slices.Values(o.GetOwner())))
 	return checkField(ownerField, policy.CheckPattern, o.GetOwner()...)

@@ -3,12 +3,11 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"strings"
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -17,18 +16,27 @@ import (
 // This file has what several kinds of settings share.
 
 // inField reports an error, which may be nil, for a field of a spec.
-func inField(field string, err error) error {
+func inField(name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s: %w", field, asInvalid(err))
+	return field.Errorf(name, "%w", asInvalid(err))
+}
+
+// asField is like inField, but replaces the field or label that the error starts with.
+func asField(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	_, problem := field.Split(err)
+	return field.See(field.Errorf(name, "%s", problem), field.Of(err).Related...)
 }
 
 // checkField validates each value of a field.
-func checkField(field string, check func(string) error, values ...string) error {
+func checkField(name string, check func(string) error, values ...string) error {
 	for _, value := range values {
 		if err := check(value); err != nil {
-			return inField(field, err)
+			return inField(name, err)
 		}
 	}
 	return nil
@@ -41,7 +49,7 @@ func checkFeedName(name, repositories string) error {
 		prefix = project + "/"
 	}
 	if own, ok := strings.CutPrefix(name, prefix); !ok || meta.ParseTag(own) != nil {
-		return fmt.Errorf("name: expected %sNAME, of letters, digits, . _ and -, because it applies to %s", prefix, repositories)
+		return field.Errorf("name", "expected %sNAME, of letters, digits, . _ and -, because it applies to %s", prefix, repositories)
 	}
 	return nil
 }
@@ -49,7 +57,7 @@ func checkFeedName(name, repositories string) error {
 // checkProjectOrDefault validates a name that is either a project or *.
 func checkProjectOrDefault(name string) error {
 	if name != meta.EachProject && (strings.Contains(name, "/") || meta.ParseRepository(name) != nil) {
-		return errors.New("name: expected the name of a project, or *")
+		return field.Errorf("name", "expected the name of a project, or *")
 	}
 	return nil
 }

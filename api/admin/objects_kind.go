@@ -171,7 +171,7 @@ func changedFields(stored, want *adminv1.Object, sameSecret func(field, value st
 		case isSecret && (secret == nil || secret.Value == nil):
 			same = true
 			if secret.GetStored() && !was.Has(field) {
-				missing := invalid(metav1.Noun_NOUN_SECRET, "%s: this registry does not have the secret: supply its value", name)
+				missing := invalidField(metav1.Noun_NOUN_SECRET, name, "this registry does not have the secret: supply its value")
 				return nil, &conflictError{error: missing, onlySecret: want.GetRobot() != nil}
 			}
 		case isSecret && (secret.GetValue() == "" || !was.Has(field)):

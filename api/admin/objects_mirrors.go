@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -35,7 +34,7 @@ func (k mirrorObjectKind) normalize(o *adminv1.Object) error {
 	r := s.GetRule()
 	r.RemoteRepositories = cmp.Or(r.GetRemoteRepositories(), r.GetRepositories())
 	if err := k.mirrors.Check(r); err != nil {
-		return invalid(metav1.Noun_NOUN_MIRROR, "rule.schedule: %s", strings.TrimPrefix(err.Error(), "schedule: "))
+		return invalid(metav1.Noun_NOUN_MIRROR, "%w", asField("rule.schedule", err))
 	}
 	_, renameErr := policy.NewRename(r.GetRepositories(), r.GetRemoteRepositories())
 	return cmp.Or(
@@ -125,8 +124,8 @@ func mirrorCommands(p *objectPlan, c *objectChange) (commands []*metav1.Command,
 			},
 		}, nil
 	case row.GetRule().GetPull() != s.GetRule().GetPull():
-		return nil, invalid(metav1.Noun_NOUN_MIRROR,
-			"rule.pull: a mirror cannot change between push and pull: give it another name, and prune or delete this one")
+		return nil, invalidField(metav1.Noun_NOUN_MIRROR, "rule.pull",
+			"a mirror cannot change between push and pull: give it another name, and prune or delete this one")
 	case c.changes("rule", creatorField):
 		commands = append(commands, updateMirrorCommand(c, row))
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -229,7 +230,7 @@ func normalizeObjects(_ context.Context, p *objectPlan) error {
 		c := &objectChange{objectRef: refOf(o), index: i, want: want}
 		err := p.normalize(want)
 		if err == nil && p.input[c.objectRef] != nil {
-			err = invalid(metav1.Noun_NOUN_NAME, "name: an earlier object of this kind has the same name")
+			err = invalidField(metav1.Noun_NOUN_NAME, "name", "an earlier object of this kind has the same name")
 		}
 		if err != nil {
 			p.reject(c, asInvalid(err))
@@ -257,9 +258,9 @@ func (s *objectService) checkRef(ref objectRef) error {
 	case s.kinds[ref.kind] == nil:
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NAME, "this node does not support objects of this kind")
 	case ref.name == "" || len(ref.name) > maxObjectName || strings.ContainsFunc(ref.name, func(r rune) bool { return r < ' ' }):
-		return invalid(metav1.Noun_NOUN_NAME, "name: expected a name without control characters, of at most %d bytes", maxObjectName)
+		return invalidField(metav1.Noun_NOUN_NAME, "name", "expected a name without control characters, of at most %d bytes", maxObjectName)
 	case redact.Finds(ref.name): // a name is stored and listed
-		return invalid(metav1.Noun_NOUN_NAME, "name: got a secret, expected a name")
+		return invalidField(metav1.Noun_NOUN_NAME, "name", "got a secret, expected a name")
 	}
 	return nil
 }
@@ -320,7 +321,7 @@ func (p *objectPlan) compare(c *objectChange) {
 	switch project, _ := splitObjectName(p.req.GetSource()); {
 	case stored != nil && p.req.GetCreateOnly() && p.written[c.objectRef] == nil:
 		p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_EXISTS,
-			meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NAME, "name: already exists"))
+			meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_NAME, "%w", field.Errorf("name", "already exists")))
 	case same && (!allowed || stored.GetSource() == c.source || c.kind == metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE):
 		p.out.Unchanged++ // an export may contain objects that the caller can only read
 	case !allowed:
@@ -357,7 +358,7 @@ func (p *objectPlan) checkManaged(c *objectChange, source string) bool {
 	// If another source of the same admins manages the object, the request probably names the wrong source, and must not prune.
 	byTeam := isProjectSource(c.stored.GetSource()) && !isProjectSource(source)
 	err := meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME,
-		"%s: use --take-over to let the source %s manage it", state, source)
+		"%s: take it over to let the source %s manage it", state, source).See("take_over")
 	p.report(c, adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_NOT_MANAGED, conflictIf(byTeam || c.stored.GetSource() == "", err))
 	return false
 }

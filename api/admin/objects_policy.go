@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -107,7 +107,7 @@ type accessRuleKind struct{}
 func (accessRuleKind) normalize(o *adminv1.Object) error {
 	o.GetAccessRule().Name = ""
 	if o.GetName() == policy.InitialName {
-		return errors.New("name: is reserved for the rule that a new cluster starts with: choose another")
+		return field.Errorf("name", "is reserved for the rule that a new cluster starts with: choose another")
 	}
 	return checkPolicyEntry(&metav1.Policy{Rules: []*metav1.Rule{renamed(o.GetAccessRule(), o.GetName())}})
 }
@@ -134,9 +134,9 @@ type initialRuleKind struct{}
 func (initialRuleKind) normalize(o *adminv1.Object) error {
 	switch {
 	case o.GetName() != policy.InitialName:
-		return errors.New("name: expected " + policy.InitialName)
+		return field.Errorf("name", "expected %s", policy.InitialName)
 	case !o.GetInitialRule().GetRemoved():
-		return errors.New("removed: expected true: to keep the rule, omit this object")
+		return field.Errorf("removed", "expected true: to keep the rule, omit this object")
 	}
 	return nil
 }
@@ -283,7 +283,7 @@ func (p *objectPlan) checkNamedRobots(robots map[string]*metav1.Robot) {
 	for _, c := range p.upserts(policyReferrers...) {
 		for _, ref := range p.kinds[c.kind].uses(p.view.View, c.want) {
 			if subject := policy.KindRobot + ref.name; ref.kind == metav1.ObjectKind_OBJECT_KIND_ROBOT && !usable(ref.name) {
-				err := invalid(metav1.Noun_NOUN_POLICY, "%s: %s does not exist%s", fieldNaming(c.want, subject), subject, advice)
+				err := invalidField(metav1.Noun_NOUN_POLICY, fieldNaming(c.want, subject), "%s does not exist%s", subject, advice)
 				p.reject(c, conflictIf(p.usesRemoved(c), err))
 			}
 		}
@@ -326,14 +326,13 @@ func reviewAccess(_ context.Context, p *objectPlan) error {
 	}
 	if r.hasAdmin(before) && !r.hasAdmin(after) && !p.req.GetForce() {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY,
-			"no admin of ** would remain who can log in: add one, or use --force to leave administration to the admin sockets of the nodes")
+			"no admin of ** would remain who can log in: "+
+				"add one, or force the change to leave administration to the admin sockets of the nodes").See("force")
 	}
 	for _, loss := range r.losses() {
 		verbs := strings.Join(loss.GetVerbs(), ", ")
 		p.warn("without the rule initial, these users lose " + verbs + " on **: " + joinFirst(loss.GetUsers()))
 	}
-	for _, warning := range r.warnings() {
-		p.warn(strings.Replace(warning, "with --remove-rule initial", "with an object of the kind InitialRule", 1))
-	}
+	p.warn(r.warnings("an object of the kind InitialRule")...)
 	return nil
 }

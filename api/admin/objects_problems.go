@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -36,10 +37,10 @@ func asInvalid(err error) error {
 	if err == nil || meta.KindOf(err) != metav1.Kind_KIND_UNSPECIFIED {
 		return err
 	}
-	return invalid(metav1.Noun_NOUN_UNSPECIFIED, "%v", err)
+	return invalid(metav1.Noun_NOUN_UNSPECIFIED, "%w", err)
 }
 
-// reject reports a problem of one object. An error that starts with "FIELD: " is reported for that field. An error that is not a
+// reject reports a problem of one object. An error of field.Errorf is reported for that field. An error that is not a
 // *meta.Error, or that is temporary, fails the whole call instead.
 func (p *objectPlan) reject(c *objectChange, err error) {
 	reason := adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_INVALID
@@ -55,10 +56,10 @@ func (p *objectPlan) report(c *objectChange, reason adminv1.ObjectProblemReason,
 		p.err = cmp.Or(p.err, fmt.Errorf("%s: %w", c.objectRef, err))
 		return
 	}
-	whole := *cause
-	whole.Message = err.Error()
+	whole := meta.Refuse(cause.Kind, cause.Noun, "%w", err)
+	whole.Names, whole.Current = cause.Names, cause.Current
 	conflict, _ := errors.AsType[*conflictError](err)
-	p.problems = append(p.problems, objectProblem{change: c, reason: reason, cause: &whole, conflict: conflict})
+	p.problems = append(p.problems, objectProblem{change: c, reason: reason, cause: whole, conflict: conflict})
 }
 
 // markUnconditional marks the problems that were just reported for a change as independent of all other objects.
@@ -68,11 +69,12 @@ func (p *objectPlan) markUnconditional(c *objectChange) {
 	}
 }
 
-// rejectOneOf reports a problem for the change whose name the error quotes, or else for the first.
+// rejectOneOf reports a problem for the change that the error names as its object, or else for the first.
 func (p *objectPlan) rejectOneOf(changes []*objectChange, err error) {
+	object := field.Of(err).Object
 	i := slices.IndexFunc(changes, func(c *objectChange) bool {
 		_, own := splitObjectName(c.name)
-		return strings.Contains(err.Error(), fmt.Sprintf("%.80q", c.name)) || strings.Contains(err.Error(), fmt.Sprintf("%.80q", own))
+		return object == c.name || object == own
 	})
 	p.reject(changes[max(i, 0)], err)
 }
@@ -108,10 +110,10 @@ func problemsError(problems []objectProblem) error {
 	if len(problems) > 1 {
 		first.Message += fmt.Sprintf(" (the first of %d problems)", len(problems))
 	}
-	err, _ := errors.AsType[*connect.Error](toConnectError(&first))
-	if detail, encodeErr := connect.NewErrorDetail(describeProblems(problems)); encodeErr == nil {
-		err.AddDetail(detail)
-	}
+	about := field.Of(&first)
+	about.Object, about.Field = problems[0].proto().GetObject().GetName(), "" // the field is not a field of the request
+	err, _ := errors.AsType[*connect.Error](toConnectError(about))
+	addDetail(err, describeProblems(problems))
 	return err
 }
 
@@ -126,10 +128,11 @@ func (p objectProblem) proto() *adminv1.ObjectProblem {
 	if c.index != noIndex {
 		out.Index = new(int32(c.index))
 	}
-	if field, rest, ok := strings.Cut(message, ": "); ok && c.want.GetSpec() != nil {
-		outer, _, _ := strings.Cut(field, ".")
-		if field == "name" || field == ownerField || specOf(c.want).Descriptor().Fields().ByName(protoreflect.Name(outer)) != nil {
-			out.Field, out.Message = field, rest
+	out.RelatedFields = field.Of(p.cause).Related
+	if name, problem := field.Split(p.cause); name != "" && c.want.GetSpec() != nil {
+		outer, _, _ := strings.Cut(name, ".")
+		if name == "name" || name == ownerField || specOf(c.want).Descriptor().Fields().ByName(protoreflect.Name(outer)) != nil {
+			out.Field, out.Message = name, redact.Text(problem)
 		}
 	}
 	return out

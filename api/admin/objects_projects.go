@@ -3,12 +3,12 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -25,20 +25,13 @@ func projectObjects(s projectService) objectFeature {
 	}
 }
 
-func nameError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return errors.New("name: " + strings.TrimPrefix(strings.TrimPrefix(err.Error(), "project: "), "member: "))
-}
-
 // checkProjectPrefix validates the project in a name of the form PROJECT/NAME.
 func checkProjectPrefix(name, example string) error {
 	project, _ := splitObjectName(name)
 	if project == "" {
-		return errors.New("name: expected the project and a slash at the start, as in " + example)
+		return field.Errorf("name", "expected the project and a slash at the start, as in %s", example)
 	}
-	return nameError(policy.CheckProjectName(project))
+	return asField("name", policy.CheckProjectName(project))
 }
 
 // projectRows returns the row of a project, if it has one, or all rows if name is empty.
@@ -58,7 +51,7 @@ func projectRows(v *meta.View, name string) (rows []*metav1.Project) {
 type projectKind struct{}
 
 func (projectKind) normalize(o *adminv1.Object) error {
-	return cmp.Or(nameError(policy.CheckProjectName(o.GetName())), policy.CheckDescription(o.GetProject().GetDescription()))
+	return cmp.Or(asField("name", policy.CheckProjectName(o.GetName())), policy.CheckDescription(o.GetProject().GetDescription()))
 }
 
 func (projectKind) list(v *meta.View, first string) (out []*adminv1.Object, _ error) {
@@ -136,7 +129,7 @@ func (memberKind) normalize(o *adminv1.Object) error {
 	_, subject := splitObjectName(o.GetName())
 	return cmp.Or(
 		checkProjectPrefix(o.GetName(), "team/user:ann"),
-		nameError(policy.CheckMember(subject, "viewer")),
+		asField("name", policy.CheckMember(subject, "viewer")),
 		policy.CheckMember(subject, o.GetMember().GetRole()),
 	)
 }

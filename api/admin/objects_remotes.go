@@ -45,7 +45,7 @@ func (k remoteObjectKind) normalize(o *adminv1.Object) error {
 		return inField("name", err)
 	}
 	if o.GetRemote().GetShared() && meta.RemoteOwners(o.GetName()) != policy.Everything {
-		return invalid(metav1.Noun_NOUN_REMOTE, "shared: only a registry-wide remote can be shared")
+		return invalidField(metav1.Noun_NOUN_REMOTE, "shared", "only a registry-wide remote can be shared")
 	}
 	return k.remotes.NormalizeSpec(o.GetRemote())
 }
@@ -112,18 +112,18 @@ func remoteSettings(c *objectChange) (*adminv1.RemoteSettings, error) {
 		s.Password = new("")
 	case s.GetPassword() != "":
 	case s.Password != nil || stored.GetPassword() == nil:
-		return nil, invalid(metav1.Noun_NOUN_REMOTE, "password: is required with a user")
+		return nil, invalidField(metav1.Noun_NOUN_REMOTE, "password", "is required with a user")
 	case c.changes("url", "user"):
-		return nil, invalid(metav1.Noun_NOUN_REMOTE,
-			"password: the stored password is not reused for a different URL or user: supply its value")
+		return nil, invalidField(metav1.Noun_NOUN_REMOTE, "password",
+			"the stored password is not reused for a different URL or user: supply its value")
 	}
 	switch {
 	case want.GetClientCertificate() == "", s.GetClientKey() != "":
 	case s.ClientKey != nil || stored.GetClientKey() == nil:
-		return nil, invalid(metav1.Noun_NOUN_REMOTE, "client_key: is required with a client certificate")
+		return nil, invalidField(metav1.Noun_NOUN_REMOTE, "client_key", "is required with a client certificate")
 	case c.changes("url", "client_certificate"):
-		return nil, invalid(metav1.Noun_NOUN_REMOTE,
-			"client_key: the stored key is not reused for a different URL or certificate: supply its value")
+		return nil, invalidField(metav1.Noun_NOUN_REMOTE, "client_key",
+			"the stored key is not reused for a different URL or certificate: supply its value")
 	default:
 		s.ClientCertificate = nil
 	}

@@ -3,8 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/retention"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -53,9 +52,9 @@ func (retentionRuleKind) normalize(o *adminv1.Object) error {
 	case owner == project:
 		return nil
 	case project == "":
-		return fmt.Errorf("name: expected %s/%s, because the rule applies only to that project", owner, name)
+		return field.Errorf("name", "expected %s/%s, because the rule applies only to that project", owner, name)
 	}
-	return fmt.Errorf("rule.repositories: expected patterns within the project, such as %s", retention.Scope(project))
+	return field.Errorf("rule.repositories", "expected patterns within the project, such as %s", retention.Scope(project))
 }
 
 // namedRetentionRule returns the rule of an object as it is stored.
@@ -103,9 +102,9 @@ type retentionScheduleKind struct {
 func (k retentionScheduleKind) normalize(o *adminv1.Object) error {
 	switch s := o.GetRetentionSchedule(); {
 	case s.GetApproveAbove() < 0 || s.GetApproveAbove() > 100:
-		return fmt.Errorf("approve_above: got %d %%, expected 1 to 100", s.GetApproveAbove())
+		return field.Errorf("approve_above", "got %d %%, expected 1 to 100", s.GetApproveAbove())
 	case s.GetSchedule() == "" && s.GetApproveAbove() == 0:
-		return errors.New("schedule: expected a schedule such as @daily; to run retention only on request, omit this object")
+		return field.Errorf("schedule", "expected a schedule such as @daily; to run retention only on request, omit this object")
 	case s.GetSchedule() != "" && k.check != nil:
 		return cmp.Or(checkProjectOrDefault(o.GetName()), checkField("schedule", k.check, s.GetSchedule()))
 	}
@@ -180,8 +179,8 @@ func retentionPolicyOf(p *objectPlan, c *objectChange) (string, error) {
 	case !moves:
 		return project, nil
 	case c.stored != nil:
-		return "", invalid(metav1.Noun_NOUN_RETENTION,
-			"registry_file: a rule cannot move into or out of the registry-wide file: omit this field, or give the rule another name")
+		return "", invalidField(metav1.Noun_NOUN_RETENTION, "registry_file",
+			"a rule cannot move into or out of the registry-wide file: omit this field, or give the rule another name")
 	case !isRegistryAdmin:
 		return "", meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_RETENTION,
 			"registry_file: only a registry-wide admin can add a rule to the registry-wide file: omit this field")

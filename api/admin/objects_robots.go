@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -58,11 +58,11 @@ func (robotKind) normalize(o *adminv1.Object) error {
 		t.Since = 0
 	}
 	if err := policy.CheckSubject(policy.KindRobot + o.GetName()); err != nil {
-		return nameError(err)
+		return asField("name", err)
 	}
 	if value := r.GetSecret().GetValue(); value != "" {
 		if kind, _, ok := policy.ParseSecret(value); !ok || kind != policy.KindRobot {
-			return errors.New("secret: expected a random secret in Pontoon's own format, which starts with pontoonrobot. " +
+			return field.Errorf("secret", "expected a random secret in Pontoon's own format, which starts with pontoonrobot. "+
 				"Passwords are not accepted")
 		}
 	}
@@ -72,16 +72,16 @@ func (robotKind) normalize(o *adminv1.Object) error {
 	if expires := r.GetSecretExpires(); expires != nil {
 		expires.Nanos = 0
 		if expires.GetSeconds() <= 0 || expires.GetSeconds() > math.MaxInt64/int64(time.Second) {
-			return errors.New("secret_expires: expected a time between the years 1970 and 2262")
+			return field.Errorf("secret_expires", "expected a time between the years 1970 and 2262")
 		}
 	}
 	switch project, _ := splitObjectName(o.GetName()); {
 	case project != "" && len(r.GetTrust()) > 0:
-		return errors.New("trust: only a robot of the access policy can log in with ID tokens: name the robot without a project")
+		return field.Errorf("trust", "only a robot of the access policy can log in with ID tokens: name the robot without a project")
 	case project != "":
 		return policy.CheckProjectRobot(project, projectRobot(o))
 	case r.GetRole() != "" || len(r.GetRepositories())+len(r.GetTags()) > 0:
-		return errors.New("role: only a project's robot has a role, repositories and tags: " +
+		return field.Errorf("role", "only a project's robot has a role, repositories and tags: "+
 			"name the robot PROJECT/NAME, or add an access rule for it")
 	}
 	return checkPolicyEntry(&metav1.Policy{Robots: []*metav1.Robot{policyRobot(o)}})
@@ -157,7 +157,7 @@ func (p *objectPlan) resolveRobotSecret(c *objectChange) error {
 		want.Secret = nil
 	case value == "" && !isMissing:
 	case hasExpired && stored.GetSecret() != nil:
-		return secretConflict("secret_expires: is in the past, but the robot has a valid secret: correct the time")
+		return secretConflict("secret_expires", "is in the past, but the robot has a valid secret: correct the time")
 	case hasExpired:
 		p.warn("the secret of the robot " + c.name + " has expired, and is not stored: supply a new secret and a later secret_expires")
 		want.Secret = nil
@@ -233,7 +233,7 @@ func writeRobots(_ context.Context, p *objectPlan) error {
 	for _, c := range p.inputOf(func(kind metav1.ObjectKind) bool { return kind == metav1.ObjectKind_OBJECT_KIND_ROBOT }) {
 		value := c.want.GetRobot().GetSecret().GetValue()
 		if other := holders[value]; value != "" && other != "" {
-			p.reject(c, invalid(metav1.Noun_NOUN_SECRET, "secret: the robot %s has the same secret: give each robot its own", other))
+			p.reject(c, invalidField(metav1.Noun_NOUN_SECRET, "secret", "the robot %s has the same secret: give each robot its own", other))
 		}
 		holders[value] = c.name
 	}
@@ -297,7 +297,7 @@ func (p *objectPlan) deleteProjectRobot(c *objectChange) {
 	p.runOne(c, robotChange(project, &metav1.ProjectRobot{Name: name}, metav1.EntryEdit_ENTRY_EDIT_DELETE).command)
 }
 
-const endedSecretMessage = "secret: was revoked or has expired, and cannot be used again: supply a new secret"
+const endedSecretMessage = "was revoked or has expired, and cannot be used again: supply a new secret"
 
 // secretCommands returns the commands that give a robot the wanted secret, and revoke its others.
 func secretCommands(v *meta.View, c *objectChange) ([]*metav1.Command, error) {
@@ -312,15 +312,15 @@ func secretCommands(v *meta.View, c *objectChange) ([]*metav1.Command, error) {
 	case err != nil:
 		return nil, err
 	case known != nil && (meta.SecretItem{Secret: known}).Ended(time.Now().UnixNano()):
-		return nil, secretConflict(endedSecretMessage)
+		return nil, secretConflict("secret", endedSecretMessage)
 	case known != nil && c.stored == nil: // the robot was retired
 		return nil, nil
 	case known != nil:
-		return nil, secretConflict("secret: was replaced by a rotation: supply the robot's newest secret, or a new one")
+		return nil, secretConflict("secret", "was replaced by a rotation: supply the robot's newest secret, or a new one")
 	case v.Access().SecretRetired(secretID(value)): // its robot may have been deleted since
-		return nil, secretConflict(endedSecretMessage)
+		return nil, secretConflict("secret", endedSecretMessage)
 	case strings.Contains(c.name, "/") && v.Access().IsProjectSecret(secretID(value)):
-		return nil, invalid(metav1.Noun_NOUN_SECRET, "secret: another robot has or had this secret: give each robot its own")
+		return nil, invalidField(metav1.Noun_NOUN_SECRET, "secret", "another robot has or had this secret: give each robot its own")
 	}
 	sum := sha256.Sum256([]byte(value))
 	secret := &metav1.Secret{Sha256: sum[:], Expires: secretExpiry(c.want.GetRobot())}

@@ -24,7 +24,7 @@ func (s *objectService) GetObjectSources(
 	ctx context.Context, req *adminv1.GetObjectSourcesRequest,
 ) (*adminv1.GetObjectSourcesResponse, error) {
 	if n := len(req.GetObjects()); n > maxSourceLookups {
-		return nil, invalid(metav1.Noun_NOUN_SIZE, "objects: got %d, at most %d are accepted", n, maxSourceLookups)
+		return nil, invalidField(metav1.Noun_NOUN_SIZE, "objects", "got %d, at most %d are accepted", n, maxSourceLookups)
 	}
 	out := &adminv1.GetObjectSourcesResponse{Sources: make([]string, len(req.GetObjects()))}
 	return out, viewAsCaller(ctx, s.projects.ledger, "", func(v callerView) error {

@@ -205,7 +205,7 @@ func TestTakingOverNeedsAFlag(t *testing.T) {
 	if got := f.eventsOf(metav1.Action_ACTION_TAKE_OVER_OBJECT); !slices.Equal(got, []string{`user:root pay/** member "pay/user:guest" from no source to default`}) {
 		t.Errorf("events: %q", got)
 	}
-	f.wantProblems("lead", objectsOf("", guest), "0 NOT_MANAGED : is managed by the source default: use --take-over to let the source pay/default")
+	f.wantProblems("lead", objectsOf("", guest), "0 NOT_MANAGED : is managed by the source default: take it over to let the source pay/default")
 	f.wantProblems("root", objectsOf("'source':'other',"+deletion), "- NOT_MANAGED")
 	f.want("root", "ApplyObjects", objectsOf(deletion), "OBJECT_ACTION_DELETE")
 	f.want("root", "ApplyObjects", objectsOf(deletion), noChanges)
@@ -315,7 +315,7 @@ func TestOnlyTheConfirmedPlanIsApplied(t *testing.T) {
 	f.want("root", "ListObjects", "", "unrelated")
 
 	byHand := sync.OnceFunc(func() { f.want("lead", "SetProjectMember", member("pay", "user:new", "admin")) })
-	if _, err := f.objectClient(hookedLedger{Ledger: f.ledger, propose: byHand}).apply("root", objectsOf("", memberObject("pay/user:new", "viewer"))); err == nil || !strings.Contains(err.Error(), "--take-over") {
+	if _, err := f.objectClient(hookedLedger{Ledger: f.ledger, propose: byHand}).apply("root", objectsOf("", memberObject("pay/user:new", "viewer"))); err == nil || !strings.Contains(err.Error(), "take it over") {
 		t.Errorf("with an object that was created after the planning: %v", err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -83,17 +83,10 @@ func checkVerdictEntry(o *adminv1.Object, p *metav1.VerdictPolicy) error {
 	case !ok:
 		return err
 	case entry.Section == "signers" && o.GetSigner() == nil:
-		return fmt.Errorf("signers: got %.80q, expected the name of a signer in the same policy, without the project", entry.Name)
+		return field.Errorf("signers", "got %.80q, expected the name of a signer in the same policy, without the project", entry.Name)
 	}
-	return errors.New(verdictFields.Replace(entry.Err.Error()))
+	return entry.Err
 }
-
-// verdictFields makes the errors of meta.CheckVerdictPolicy start with the names of fields.
-var verdictFields = strings.NewReplacer(
-	"expected a name ", "name: expected a name ",
-	"grace: ", "grace_days: ",
-	"project_exemptions: ", "deny_project_exemptions: ",
-)
 
 // signerTexts returns the fields of a signer that have the content of a file.
 func signerTexts(s *metav1.Signer) (texts []*string) {
@@ -249,13 +242,13 @@ func (s verdictService) checkChangedEntries(p *objectPlan, project string, next 
 	for _, c := range changes {
 		if signer := c.want.GetSigner(); signer != nil {
 			if err := s.checkSigner(project, signer); err != nil {
-				p.reject(c, invalid(metav1.Noun_NOUN_VERDICT, "%v", err))
+				p.reject(c, invalid(metav1.Noun_NOUN_VERDICT, "%w", err))
 				p.markUnconditional(c)
 			}
 		}
 		for _, name := range c.want.GetSignatureRule().GetSigners() {
 			if !slices.ContainsFunc(next.GetSigners(), func(s *metav1.Signer) bool { return s.GetName() == name }) {
-				err := invalid(metav1.Noun_NOUN_VERDICT, "signers: no signer is named %s: add it to the input",
+				err := invalidField(metav1.Noun_NOUN_VERDICT, "signers", "no signer is named %s: add it to the input",
 					strings.TrimPrefix(project+"/"+name, "/"))
 				p.reject(c, conflictIf(p.usesRemoved(c), err))
 			}
@@ -278,7 +271,7 @@ func warnOfPolicies(_ context.Context, p *objectPlan) error {
 	if proto.Size(changed) == 0 {
 		return nil
 	}
-	warnings, err := policyWarnings(p.view.View, changed)
+	warnings, _, err := policyWarnings(p.view.View, changed)
 	p.warn(warnings...)
 	return err
 }

@@ -48,7 +48,7 @@ func (k webhookObjectKind) normalize(o *adminv1.Object) error {
 	if project, _ := splitObjectName(o.GetName()); s.GetRepositories() == "" {
 		s.Repositories = policyScope(project)
 		if policy.CheckPattern(s.GetRepositories()) != nil {
-			return invalid(metav1.Noun_NOUN_WEBHOOK, "name: expected PROJECT/NAME or NAME")
+			return invalidField(metav1.Noun_NOUN_WEBHOOK, "name", "expected PROJECT/NAME or NAME")
 		}
 	}
 	return cmp.Or(
@@ -102,8 +102,7 @@ func (k webhookObjectKind) write(ctx context.Context, p *objectPlan) error {
 		p.prepareAndRun(changes, func(c *objectChange) (*metav1.Command, error) {
 			command, err := k.command(ctx, c, rows[c.name])
 			if meta.KindOf(err) == metav1.Kind_KIND_INVALID { // the other fields have been validated
-				reason := strings.TrimPrefix(err.Error(), "webhook "+c.name+": ")
-				err = invalid(metav1.Noun_NOUN_WEBHOOK, "url: %s", webhookFlagsAsFields.Replace(reason))
+				err = invalid(metav1.Noun_NOUN_WEBHOOK, "%w", asField("url", err))
 				if c.stored != nil { // if it is valid as a new webhook, only the stored secrets cannot be kept
 					_, errIfNew := k.command(ctx, c, nil)
 					err = conflictIf(errIfNew == nil, err)
@@ -114,10 +113,6 @@ func (k webhookObjectKind) write(ctx context.Context, p *objectPlan) error {
 	}
 	return err
 }
-
-// webhookFlagsAsFields removes the names of command-line flags from errors.
-var webhookFlagsAsFields = strings.NewReplacer("receiver: ", "", "also use ", "also supply ",
-	"--secret-file or --no-secret", "the secret", "--header or --no-headers", "the headers")
 
 // command returns the command that creates a webhook if old is nil, and otherwise changes it in place.
 func (k webhookObjectKind) command(ctx context.Context, c *objectChange, old *metav1.Webhook) (*metav1.Command, error) {

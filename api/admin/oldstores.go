@@ -98,7 +98,7 @@ func (o oldStoreService) DecideOldStore(ctx context.Context, req *adminv1.Decide
 		"give-up": metav1.StoreVerdict_STORE_VERDICT_GIVE_UP, "gone": metav1.StoreVerdict_STORE_VERDICT_GONE,
 	}[req.GetDecision()]
 	if !ok {
-		return nil, invalid(metav1.Noun_NOUN_STORE, "decision: got %.80q, expected settle, stop, give-up or gone", req.GetDecision())
+		return nil, invalidField(metav1.Noun_NOUN_STORE, "decision", "got %.80q, expected settle, stop, give-up or gone", req.GetDecision())
 	}
 	return &adminv1.DecideOldStoreResponse{}, o.stores.Decide(ctx, envelope(ctx), req.GetName(), verdict)
 }

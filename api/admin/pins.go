@@ -53,7 +53,7 @@ func (p pinService) ListPins(
 func (p pinService) SetPin(ctx context.Context, req *adminv1.SetPinRequest) (*adminv1.SetPinResponse, error) {
 	ttl := req.GetTtl().AsDuration()
 	if req.GetTtl() != nil && ttl <= 0 {
-		return nil, invalid(metav1.Noun_NOUN_PIN, "pin: expected an end in the future")
+		return nil, invalidField(metav1.Noun_NOUN_PIN, "pin", "expected an end in the future")
 	}
 	d, err := p.resolve(ctx, req.GetRepository(), req.GetReference())
 	if err != nil {

@@ -34,7 +34,7 @@ const (
 
 func parseVisibility(word string) (public bool, err error) {
 	if word != visibilityPrivate && word != visibilityPublic {
-		return false, invalid(metav1.Noun_NOUN_PROJECT, "visibility: got %.80q, expected private or public", word)
+		return false, invalidField(metav1.Noun_NOUN_PROJECT, "visibility", "got %.80q, expected private or public", word)
 	}
 	return word == visibilityPublic, nil
 }
@@ -42,7 +42,7 @@ func parseVisibility(word string) (public bool, err error) {
 // viewProject is like viewAsCaller for all repositories of a project.
 func (a *accessService) viewProject(ctx context.Context, project string, fn func(callerView) error) error {
 	if err := policy.CheckProjectName(project); err != nil {
-		return invalid(metav1.Noun_NOUN_PROJECT, "%v", err)
+		return invalid(metav1.Noun_NOUN_PROJECT, "%w", err)
 	}
 	return viewAsCaller(ctx, a.ledger, policy.ProjectPattern(project), fn)
 }
@@ -187,7 +187,7 @@ func (s projectService) GetProject(ctx context.Context, req *adminv1.GetProjectR
 // read returns a project as BrowseService lists it. A project that the caller may not see is not found.
 func (s projectService) read(ctx context.Context, name string) (project *adminv1.Project, warnings []string, err error) {
 	if err := policy.CheckProjectName(name); err != nil {
-		return nil, nil, invalid(metav1.Noun_NOUN_PROJECT, "%v", err)
+		return nil, nil, invalid(metav1.Noun_NOUN_PROJECT, "%w", err)
 	}
 	browse := browseService{historyService: historyService{ledger: s.ledger, noDelete: s.noDelete}}
 	list, err := browse.ListProjects(ctx, &adminv1.ListProjectsRequest{Name: name})
@@ -230,7 +230,7 @@ func (s projectService) exposureWarnings(v callerView, name string) []string {
 	if hasInitial(v.rules()) && s.logins().required {
 		warnings = append(warnings, "no project is private while the rule initial exists: "+
 			"every user of the htpasswd file may pull, push and delete everywhere. "+
-			"A registry-wide admin removes it by applying the access rules with --remove-rule initial: see `pontoon access apply --help`")
+			"A registry-wide admin removes it with `pontoon access apply FILE --remove-rule initial`")
 	}
 	mayBePublic := v.rules().AnonymousLimit() != policy.AnonymousNoAccess
 	if !mayBePublic && v.rules().Project(name).GetPublic() {

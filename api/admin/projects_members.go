@@ -37,7 +37,8 @@ func (s projectService) SetProjectMember(
 	ctx context.Context, req *adminv1.SetProjectMemberRequest,
 ) (*adminv1.SetProjectMemberResponse, error) {
 	if req.GetRole() == "" { // the command would remove the member
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "role: got none, expected a role such as viewer, developer, maintainer or admin")
+		return nil, invalidField(metav1.Noun_NOUN_PROJECT, "role",
+			"got none, expected a role such as viewer, developer, maintainer or admin")
 	}
 	c := &metav1.SetProjectMember{Project: req.GetProject(), Subject: req.GetSubject(), Role: req.GetRole(), Force: req.GetForce()}
 	warnings, err := s.changeMember(ctx, c)

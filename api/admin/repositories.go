@@ -93,7 +93,7 @@ func (r *repositoryService) ListManifests(ctx context.Context, req *adminv1.List
 	var after meta.Digest
 	if req.GetPageToken() != "" {
 		if after, err = meta.ParseDigest(req.GetPageToken()); err != nil {
-			return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: %s", err)
+			return nil, invalidField(metav1.Noun_NOUN_CURSOR, "page_token", "%s", err)
 		}
 	}
 	out := &adminv1.ListManifestsResponse{}

@@ -59,7 +59,7 @@ func (s tagBatchService) RemoveTags(ctx context.Context, req *adminv1.RemoveTags
 
 func checkTagBatch(tags []string) (err error) {
 	if len(tags) == 0 || len(tags) > maxTagsPerBatch {
-		return invalid(metav1.Noun_NOUN_TAG, "tags: got %d, expected 1 to %d", len(tags), maxTagsPerBatch)
+		return invalidField(metav1.Noun_NOUN_TAG, "tags", "got %d, expected 1 to %d", len(tags), maxTagsPerBatch)
 	}
 	for _, tag := range tags {
 		err = cmp.Or(err, meta.ParseTag(tag))

@@ -125,7 +125,7 @@ func (v callerView) restoreHiddenExceptions(given *metav1.RetentionPolicy, curre
 func (r retentionService) SetRetention(ctx context.Context, req *adminv1.SetRetentionRequest) (*adminv1.SetRetentionResponse, error) {
 	if text := req.GetPolicy().GetSchedule(); text != "" && r.CheckSchedule != nil {
 		if err := r.CheckSchedule(text); err != nil {
-			return nil, invalid(metav1.Noun_NOUN_RETENTION, "schedule: %v", err)
+			return nil, invalidField(metav1.Noun_NOUN_RETENTION, "schedule", "%v", err)
 		}
 	}
 	set := &metav1.SetRetention{Revision: req.GetRevision(), Policy: req.GetPolicy(), Project: req.GetProject()}

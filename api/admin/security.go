@@ -74,7 +74,7 @@ func (s securityService) search(
 
 func (s securityService) SearchImages(ctx context.Context, req *adminv1.SearchImagesRequest) (*adminv1.SearchImagesResponse, error) {
 	if req.GetUnscanned() && req.GetSearch()+req.GetSeverity() != "" {
-		return nil, invalid(metav1.Noun_NOUN_SCANNER, "unscanned: cannot be combined with a search or a severity")
+		return nil, invalidField(metav1.Noun_NOUN_SCANNER, "unscanned", "cannot be combined with a search or a severity")
 	}
 	out := &adminv1.SearchImagesResponse{}
 	return out, s.search(ctx, req, func(v callerView, q meta.SearchQuery, severity metav1.Severity) error {

@@ -15,14 +15,14 @@ import (
 
 func (s securityService) RequestScan(ctx context.Context, req *adminv1.RequestScanRequest) (*adminv1.RequestScanResponse, error) {
 	if (req.GetProject() == "") == (req.GetRepositories() == "") {
-		return nil, invalid(metav1.Noun_NOUN_SCANNER, "scan: expected either a project, or a repository or pattern")
+		return nil, invalidField(metav1.Noun_NOUN_SCANNER, "scan", "expected either a project, or a repository or pattern")
 	}
 	in, err := parsePattern(cmp.Or(req.GetRepositories(), req.GetProject()+"/**"))
 	if err := cmp.Or(checkProject(req.GetProject()), err); err != nil {
 		return nil, err
 	}
 	if req.GetReference() != "" && in.name() == "" {
-		return nil, invalid(metav1.Noun_NOUN_SCANNER, "scan: got a tag or digest with %s, expected one repository", in)
+		return nil, invalidField(metav1.Noun_NOUN_SCANNER, "scan", "got a tag or digest with %s, expected one repository", in)
 	}
 	row, out := &metav1.ScanRequest{Repositories: string(in)}, &adminv1.RequestScanResponse{}
 	c := &metav1.Command{Kind: &metav1.Command_RequestScan{RequestScan: &metav1.RequestScan{Request: row}}}

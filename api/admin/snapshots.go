@@ -127,7 +127,8 @@ func (s *snapshotService) CompleteSnapshot(
 ) (*adminv1.CompleteSnapshotResponse, error) {
 	w, name := req.GetWritten(), req.GetName()
 	if len(name) < 1 || len(name) > maxFileNameLength {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "name: got %d bytes, expected a file name of 1 to %d", len(name), maxFileNameLength)
+		return nil, invalidField(metav1.Noun_NOUN_BACKUP, "name",
+			"got %d bytes, expected a file name of 1 to %d", len(name), maxFileNameLength)
 	}
 	open, err := s.find(ctx, w.GetId())
 	if err != nil {

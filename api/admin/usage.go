@@ -26,11 +26,11 @@ type usageService struct{ ledger meta.Ledger }
 func (u usageService) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adminv1.GetUsageResponse, error) {
 	project, n := req.GetProject(), int64(cmp.Or(req.GetDays(), defaultUsageDays))
 	if n < 1 || n > meta.DaysKept {
-		return nil, invalid(metav1.Noun_NOUN_SIZE, "days: got %d, expected 1 to %d, or 0 for %d", n, meta.DaysKept, defaultUsageDays)
+		return nil, invalidField(metav1.Noun_NOUN_SIZE, "days", "got %d, expected 1 to %d, or 0 for %d", n, meta.DaysKept, defaultUsageDays)
 	}
 	if err := meta.ParseRepository(project + "/a"); project != "" && (err != nil || strings.Contains(project, "/")) {
-		return nil, invalid(metav1.Noun_NOUN_PROJECT,
-			"project: got %.100q, expected the part of a repository name before the first slash", project)
+		return nil, invalidField(metav1.Noun_NOUN_PROJECT, "project",
+			"got %.100q, expected the part of a repository name before the first slash", project)
 	}
 	out, today := &adminv1.GetUsageResponse{}, meta.DayOf(time.Now().UnixNano())
 	return out, viewAsCaller(ctx, u.ledger, "", func(v callerView) (err error) {

@@ -70,8 +70,8 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 func severityOf(word string) (metav1.Severity, error) {
 	severity, ok := meta.ParseSeverity(cmp.Or(word, "unknown"))
 	if !ok {
-		return 0, invalid(metav1.Noun_NOUN_VERDICT,
-			"severity: got %.40q, expected critical, high, medium, low, negligible or unknown", word)
+		return 0, invalidField(metav1.Noun_NOUN_VERDICT, "severity",
+			"got %.40q, expected critical, high, medium, low, negligible or unknown", word)
 	}
 	return severity, nil
 }

@@ -55,7 +55,7 @@ func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExempt
 	if e.GetUntil() != nil {
 		left := time.Until(e.GetUntil().AsTime())
 		if left <= 0 || left > 100*365*24*time.Hour {
-			return nil, invalid(metav1.Noun_NOUN_VERDICT, "until: expected a time in the near future, or none to end the exemption")
+			return nil, invalidField(metav1.Noun_NOUN_VERDICT, "until", "expected a time in the near future, or none to end the exemption")
 		}
 		row.Until = e.GetUntil().AsTime().UnixNano()
 	}
@@ -78,7 +78,7 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 	id, err := hex.DecodeString(strings.TrimPrefix(r.GetId(), "sha256:"))
 	switch {
 	case row.GetWhat() == metav1.Revoked_REVOKED_UNSPECIFIED:
-		return nil, invalid(metav1.Noun_NOUN_VERDICT, "what: got %.40q, expected image, signature or key", r.GetWhat())
+		return nil, invalidField(metav1.Noun_NOUN_VERDICT, "what", "got %.40q, expected image, signature or key", r.GetWhat())
 	case row.GetWhat() == metav1.Revoked_REVOKED_IMAGE:
 		image = r.GetId()
 	case err != nil || len(id) != sha256.Size:

@@ -57,7 +57,7 @@ func (s verdictService) setPolicy(
 ) (*adminv1.SetVerdictPolicyResponse, error) {
 	p, out := req.GetPolicy(), &adminv1.SetVerdictPolicyResponse{}
 	if p == nil {
-		return nil, invalid(metav1.Noun_NOUN_VERDICT, "policy: is missing; an empty policy is {}")
+		return nil, invalidField(metav1.Noun_NOUN_VERDICT, "policy", "is missing; an empty policy is {}")
 	}
 	var result *metav1.Result
 	err := viewAsCaller(ctx, s.ledger, policyScope(project), func(v callerView) (err error) {
@@ -69,7 +69,7 @@ func (s verdictService) setPolicy(
 				return invalid(metav1.Noun_NOUN_VERDICT, "signer %s: %v", signer.GetName(), err)
 			}
 		}
-		out.Warnings, err = policyWarnings(v.View, p)
+		out.Warnings, out.RuleWarnings, err = policyWarnings(v.View, p)
 		return err
 	})
 	switch {
@@ -103,18 +103,23 @@ func verdictRules(p *metav1.VerdictPolicy) (all []verdictRule) {
 	return all
 }
 
-// policyWarnings returns warnings about rules that would let images pass unchecked.
-func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
-	var out []string
+// policyWarnings returns warnings about rules that would let images pass unchecked. ineffective repeats the warnings about rules
+// that may have no effect.
+func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffective []*adminv1.RuleWarning, err error) {
+	warn := func(r verdictRule, text string) {
+		_, isGate := r.(*metav1.Gate)
+		out = append(out, text)
+		ineffective = append(ineffective, &adminv1.RuleWarning{Rule: r.GetName(), VulnerabilityRule: isGate, Message: text})
+	}
 	unwatched, err := v.Unwatched(p)
 	for _, g := range p.GetGates() {
 		if slices.Contains(unwatched, g.GetName()) {
-			out = append(out, noScannerWarning(g))
+			warn(g, noScannerWarning(g))
 		}
 	}
 	caches, readErr := v.Proxies().All()
 	if err := cmp.Or(err, readErr); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, g := range p.GetGates() {
 		if text := failOpenWarning(g, caches); text != "" {
@@ -125,25 +130,25 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 		for _, pattern := range r.GetRepositories() {
 			switch exists, readErr := v.Matches(pattern); {
 			case readErr != nil:
-				return nil, readErr
+				return nil, nil, readErr
 			case exists, pattern == policy.Everything:
 			case repoPattern(pattern).name() != "" && meta.KindOf(repoPattern(pattern).checkNotProject(v)) == metav1.Kind_KIND_UNKNOWN:
-				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), repoPattern(pattern).notFoundError()))
+				warn(r, fmt.Sprintf("rule %s: %v", r.GetName(), repoPattern(pattern).notFoundError()))
 			case v.Access().ProjectExists(strings.SplitN(pattern, "/", 2)[0]):
-				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet", r.GetName(), pattern))
+				warn(r, fmt.Sprintf("rule %s: no repository matches %s yet", r.GetName(), pattern))
 			default:
-				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet; names do not include the host", r.GetName(), pattern))
+				warn(r, fmt.Sprintf("rule %s: no repository matches %s yet; names do not include the host", r.GetName(), pattern))
 			}
 		}
 		for _, pattern := range r.GetTags() {
 			// v1.* is a normal pattern.
 			if before, _, dotted := strings.Cut(pattern, ".*"); dotted && strings.TrimRight(before, "0123456789*") == before {
-				out = append(out, fmt.Sprintf("rule %s: %s is not a regular expression: a dot is literal, and * matches any characters",
+				warn(r, fmt.Sprintf("rule %s: %s is not a regular expression: a dot is literal, and * matches any characters",
 					r.GetName(), pattern))
 			}
 		}
 	}
-	return out, err
+	return out, ineffective, err
 }
 
 // failOpenWarning returns a warning if a gate lets unscanned images pass, and otherwise "".

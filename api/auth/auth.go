@@ -2,7 +2,6 @@ package auth
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -15,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -111,7 +111,7 @@ type Config struct {
 // Validate returns an error for the first invalid field. It opens no file.
 func (c Config) Validate() error {
 	if min(c.RequestsPerMinute, c.RequestBurst) < 0 || max(c.RequestsPerMinute, c.RequestBurst) > MaxRequests {
-		return fmt.Errorf("auth: RequestsPerMinute %d or RequestBurst %d is not between 0 and %d",
+		return field.Errorf("auth", "RequestsPerMinute %d or RequestBurst %d is not between 0 and %d",
 			c.RequestsPerMinute, c.RequestBurst, MaxRequests)
 	}
 	switch c.Mode {
@@ -119,28 +119,28 @@ func (c Config) Validate() error {
 		return nil
 	case ModeHtpasswd, ModeElsewhere:
 	default:
-		return fmt.Errorf("auth: %q is not a mode: expected %s or %s", c.Mode, ModeHtpasswd, ModeNone)
+		return field.Errorf("auth", "%q is not a mode: expected %s or %s", c.Mode, ModeHtpasswd, ModeNone)
 	}
 	if c.Realm == "" || len(c.Realm) > 255 || !utf8.ValidString(c.Realm) || strings.ContainsFunc(c.Realm, unicode.IsControl) {
-		return fmt.Errorf("auth.htpasswd.realm %q: expected 1 to 255 bytes of UTF-8 without control characters", c.Realm)
+		return field.Sentencef("auth.htpasswd.realm", "%q: expected 1 to 255 bytes of UTF-8 without control characters", c.Realm)
 	}
 	if c.Path == "" && c.Mode == ModeHtpasswd {
-		return errors.New("auth.htpasswd.path: required")
+		return field.Errorf("auth.htpasswd.path", "required")
 	}
 	if c.Remember < 0 || c.Remember > time.Hour {
-		return fmt.Errorf("auth: Remember %v is not between 0 and 1h", c.Remember)
+		return field.Errorf("auth", "Remember %v is not between 0 and 1h", c.Remember)
 	}
 	if c.Wait < 0 || c.Wait > time.Minute {
-		return fmt.Errorf("auth: Wait %v is not between 0 and 1m", c.Wait)
+		return field.Errorf("auth", "Wait %v is not between 0 and 1m", c.Wait)
 	}
 	if c.TokenLifetime != 0 && (c.TokenLifetime < time.Minute || c.TokenLifetime > 24*time.Hour) {
-		return fmt.Errorf("auth: TokenLifetime %v is not between 1m and 24h", c.TokenLifetime)
+		return field.Errorf("auth", "TokenLifetime %v is not between 1m and 24h", c.TokenLifetime)
 	}
 	if c.SessionLifetime < 0 || c.SessionLifetime > MaxSession {
-		return fmt.Errorf("auth: SessionLifetime %v is not between 0 and %v", c.SessionLifetime, MaxSession)
+		return field.Errorf("auth", "SessionLifetime %v is not between 0 and %v", c.SessionLifetime, MaxSession)
 	}
 	if c.Ledger != nil && (c.NodeID == "" || c.Keys == nil || c.ClientAddress == nil) {
-		return errors.New("auth: NodeID, Keys and ClientAddress are required with a Ledger")
+		return field.Errorf("auth", "NodeID, Keys and ClientAddress are required with a Ledger")
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func New(c Config) (*Authenticator, error) {
 	}
 	users, err := openHtpasswd(c)
 	if err != nil {
-		return nil, fmt.Errorf("auth.htpasswd.path: %w", err)
+		return nil, field.Errorf("auth.htpasswd.path", "%w", err)
 	}
 	a.directory.open(c)
 	a.users, a.challenge = users, basicChallenge(c.Realm)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -30,10 +31,17 @@ func (e *ChallengeError) Challenge() []string { return e.challenges }
 const unauthenticatedPrefix = "authentication required: "
 
 // Reason returns the error's text without the prefix "authentication required", for a user who is already logging in.
-func Reason(err error) string { return strings.TrimPrefix(err.Error(), unauthenticatedPrefix) }
+func Reason(err error) string {
+	if name, reason := field.Split(err); name == "" && reason != err.Error() {
+		return reason
+	}
+	// The rejection of a command has no details if it comes from an earlier release, or has a released command version.
+	return strings.TrimPrefix(err.Error(), unauthenticatedPrefix)
+}
 
 func unauthenticated(format string, args ...any) error {
-	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, unauthenticatedPrefix+format, args...)
+	reason := field.Prefixf("", unauthenticatedPrefix, format, args...)
+	return meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, "%w", reason)
 }
 
 // ErrWrongLogin is the error for a wrong password or secret. An unknown user gets the same error (AUTH-2).

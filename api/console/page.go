@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/pontoon-registry/pontoon/api/words"
 )
 
 // page is a page that consists of elements and needs no template of its own.
@@ -80,6 +82,9 @@ func (p *page) submit(v *visit, at place, managed bool) error {
 	f.Problem = v.problem(err)
 	if err != nil && (f.Problem.Status == http.StatusUnauthorized || f.Problem.Status == http.StatusInternalServerError) {
 		return err
+	}
+	if err != nil {
+		f.Problem.FieldLabels = f.labelsOf(v, words.ErrorFields(err))
 	}
 	f.keepInput(v)
 	return p.render(v, at, f.Problem)

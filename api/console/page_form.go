@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"html/template"
 	"net/http"
 	"net/url"
@@ -129,6 +130,21 @@ func (f *inputForm) run(v *visit) (responded bool, err error) {
 func (f *inputForm) keepInput(v *visit) {
 	f.Fields.fill(v.r.PostForm)
 	f.More.fill(v.r.PostForm)
+}
+
+// controlOfField has the form controls whose names differ from those of the API's fields.
+var controlOfField = map[string]string{"headers": "header", "requests_per_second": "requests", "bytes_per_second": "bandwidth"}
+
+// labelsOf returns the labels of the visible controls that set fields of the API, separated by commas.
+func (f *inputForm) labelsOf(v *visit, fields []string) string {
+	var labels []string
+	for _, control := range slices.Concat(f.Fields, f.More) {
+		sets := func(name string) bool { return cmp.Or(controlOfField[name], name) == control.Name }
+		if control.Kind != hiddenField && slices.ContainsFunc(fields, sets) {
+			labels = append(labels, v.text(control.Key))
+		}
+	}
+	return strings.Join(labels, ", ")
 }
 
 // formsIn returns the forms among the elements, including those in sections and groups.

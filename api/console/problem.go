@@ -38,6 +38,8 @@ type problem struct {
 	// Message is the server's message, in English. It may be empty.
 	Message string
 	Advice  template.HTML
+	// FieldLabels names the form controls that the error concerns. It may be empty.
+	FieldLabels string
 }
 
 // Tone returns warn for a missing permission or name, and bad for other problems.

@@ -62,16 +62,20 @@ func (e *policyEditor) edit(f entryForm) (*page, error) {
 			if err != nil {
 				return err
 			}
-			relevant := slices.DeleteFunc(res.GetWarnings(), func(text string) bool { return !isWarningAbout(text, f.kind, name) })
-			return v.doneWith(e.at.URL, relevant, "policies.saved", name)
+			return v.doneWith(e.at.URL, warningsAbout(res, f.kind, name), "policies.saved", name)
 		},
 	}}}, err
 }
 
-// isWarningAbout reports whether a warning from the API says that the rule which was just saved may have no effect.
-func isWarningAbout(text, kind, name string) bool {
-	return (kind != signerEntry && strings.HasPrefix(text, "rule "+name+":")) ||
-		(kind == vulnerabilityRuleEntry && strings.HasPrefix(text, "gate "+name+" applies"))
+// warningsAbout returns the warnings that say that the rule which was just saved may have no effect.
+func warningsAbout(res *adminv1.SetVerdictPolicyResponse, kind, name string) (out []string) {
+	for _, w := range res.GetRuleWarnings() {
+		sameKind := kind != signerEntry && w.GetVulnerabilityRule() == (kind == vulnerabilityRuleEntry)
+		if sameKind && w.GetRule() == name {
+			out = append(out, w.GetMessage())
+		}
+	}
+	return out
 }
 
 func (e *policyEditor) set(p *metav1.VerdictPolicy, preview bool) (*adminv1.SetVerdictPolicyResponse, error) {

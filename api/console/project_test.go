@@ -59,3 +59,10 @@ func TestUserRunsAProjectWithoutAnAdmin(t *testing.T) {
 	d.submit(d.get(tabs+"settings/delete").form("delete", "confirm", "web")).has("Deleted the project")
 	d.get(tabs + "members").wantStatus(http.StatusNotFound)
 }
+
+func TestRejectedFormNamesTheInvalidField(t *testing.T) {
+	d := newActionFixture(t)
+	d.logIn("root")
+	invalid := d.get(newProjectPath).form("create-project", "name", "web", "description", strings.Repeat("x", 300))
+	d.submit(invalid).wantStatus(http.StatusBadRequest).has("expected one line", "Check these fields: Description")
+}

@@ -2,7 +2,6 @@ package console
 
 import (
 	"slices"
-	"strings"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -58,7 +57,7 @@ func mirrorTrigger(r *metav1.MirrorRule) element {
 
 func mirrorState(m *adminv1.Mirror) element {
 	reason := m.GetReason()
-	if m.GetState() == "paused" && strings.Contains(reason, "mirror resume") { // the page has a button for that command
+	if m.GetPausedByUser() { // the reason suggests a command, for which the page has a button
 		reason = ""
 	}
 	return group{

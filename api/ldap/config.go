@@ -3,7 +3,6 @@ package ldap
 import (
 	"cmp"
 	"crypto/x509"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/url"
@@ -15,6 +14,7 @@ import (
 	goldap "github.com/go-ldap/ldap/v3"
 
 	"github.com/pontoon-registry/pontoon/api/reread"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // Values of Config.Profile and Groups.Nested.
@@ -67,7 +67,7 @@ type Groups struct {
 }
 
 func settingError(key, format string, args ...any) error {
-	return fmt.Errorf("auth.ldap.%s: %s", key, fmt.Sprintf(format, args...))
+	return field.Errorf("auth.ldap."+key, format, args...)
 }
 
 // Validate returns an error for the first invalid setting, in the form "auth.ldap.KEY: reason". It reads no file.

@@ -1,7 +1,6 @@
 package logging
 
 import (
-	"fmt"
 	"io"
 	"log/slog"
 	"maps"
@@ -9,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // Config configures a logger. The fields correspond to distribution's settings log.level, log.formatter and log.fields.
@@ -30,7 +30,7 @@ func New(w io.Writer, c Config) (*slog.Logger, error) {
 		return nil, err
 	}
 	if len(c.Fields) > 32 {
-		return nil, fmt.Errorf("log.fields: %d fields, at most 32", len(c.Fields))
+		return nil, field.Errorf("log.fields", "%d fields, at most 32", len(c.Fields))
 	}
 	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: redactAttr}
 	var newHandler func(io.Writer) slog.Handler
@@ -42,7 +42,7 @@ func New(w io.Writer, c Config) (*slog.Logger, error) {
 		plain.json = true
 		newHandler = func(w io.Writer) slog.Handler { return slog.NewJSONHandler(w, opts) }
 	default:
-		return nil, fmt.Errorf("log.formatter %q: expected text, json or logstash", c.Formatter)
+		return nil, field.Sentencef("log.formatter", "%q: expected text, json or logstash", c.Formatter)
 	}
 	attrs := make([]slog.Attr, 0, len(c.Fields))
 	for _, k := range slices.Sorted(maps.Keys(c.Fields)) {
@@ -65,7 +65,7 @@ func parseLevel(name string) (slog.Level, error) {
 	case "error":
 		return slog.LevelError, nil
 	}
-	return 0, fmt.Errorf("log.level %q: expected error, warn, info or debug", name)
+	return 0, field.Sentencef("log.level", "%q: expected error, warn, info or debug", name)
 }
 
 // redactAttr is the ReplaceAttr function. slog calls it for the message and for every attribute.

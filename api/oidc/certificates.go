@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/api/reread"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // maxChain limits the certificates that a client may send, including its own.
@@ -26,10 +27,10 @@ var _ auth.Certificates = (*Issuers)(nil)
 // loadClientCA reads the file ClientCA, if the entry has one.
 func (e *entry) loadClientCA(log *slog.Logger) (err error) {
 	if e.clientCAs, err = reread.Load(e.ClientCA, e.parseClientCA, time.Second, log); err != nil {
-		return fmt.Errorf("clientca: %w", err)
+		return field.Errorf("clientca", "%w", err)
 	}
 	if e.ClientCA != "" && len(e.clientCAs.Value()) == 0 {
-		return fmt.Errorf(`clientca: %s has no key with "use": "x509-svid"`, e.ClientCA)
+		return field.Errorf("clientca", `%s has no key with "use": "x509-svid"`, e.ClientCA)
 	}
 	return nil
 }

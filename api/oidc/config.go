@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -77,18 +78,25 @@ func (c Config) Validate() error {
 		e = e.Settled()
 		err := cmp.Or(e.checkName(), e.checkTrustDomain(), e.checkIssuer(), e.checkKeys(), e.checkPeople(), e.checkUnique(c[:i]))
 		if err != nil {
-			errs = append(errs, fmt.Errorf("auth.oidc.%d.%w", i, err))
+			errs = append(errs, entryError(i, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
+// entryError returns an error about a key of entry i with the full path of that key.
+func entryError(i int, err error) error {
+	prefix := fmt.Sprintf("auth.oidc.%d.", i)
+	key, problem := field.Split(err)
+	return &field.Error{Err: fmt.Errorf("%s%w", prefix, err), Field: prefix + key, Problem: problem}
+}
+
 func (e Entry) checkName() error {
 	if e.Name == auth.ModeHtpasswd || e.Name == policy.SourceLDAP {
-		return fmt.Errorf("name: %s is reserved for auth.%[1]s: choose another", e.Name)
+		return field.Errorf("name", "%s is reserved for auth.%[1]s: choose another", e.Name)
 	}
 	if err := policy.CheckSource(e.Name); err != nil {
-		return fmt.Errorf("name: %w", err)
+		return field.Errorf("name", "%w", err)
 	}
 	return nil
 }
@@ -97,17 +105,17 @@ func (e Entry) checkIssuer() error {
 	switch known := detectProfile(e.Issuer); {
 	case !e.acceptsTokens():
 	case e.ClientCA != "" && e.TrustDomain == "":
-		return errors.New("clientca: cannot be combined with settings for ID tokens, except with trustdomain: use a separate entry")
+		return field.Errorf("clientca", "cannot be combined with settings for ID tokens, except with trustdomain: use a separate entry")
 	case e.Profile != "" && !slices.Contains(Profiles(), e.Profile):
-		return fmt.Errorf("profile: got %.40q, expected one of %v", e.Profile, Profiles())
+		return field.Errorf("profile", "got %.40q, expected one of %v", e.Profile, Profiles())
 	case known != "" && known != e.Profile:
-		return fmt.Errorf("profile: got %s, expected %s for this issuer", e.Profile, known)
+		return field.Errorf("profile", "got %s, expected %s for this issuer", e.Profile, known)
 	case e.Issuer == "" && e.TrustDomain == "":
-		return errors.New("issuer: is missing: name the iss of its tokens, exactly")
+		return field.Errorf("issuer", "is missing: name the iss of its tokens, exactly")
 	case (e.JWKS == "" || e.People != nil) && (!isSecureURL(e.Issuer) || strings.ContainsAny(e.Issuer, "?#")):
-		return errors.New("issuer: expected an https URL without a login or query (http only on loopback)")
+		return field.Errorf("issuer", "expected an https URL without a login or query (http only on loopback)")
 	case e.Audience == "":
-		return errors.New("audience: is missing, so tokens for other services would be accepted: " +
+		return field.Errorf("audience", "is missing, so tokens for other services would be accepted: "+
 			"set the registry's host, or for people the client's id")
 	}
 	return nil
@@ -115,10 +123,10 @@ func (e Entry) checkIssuer() error {
 
 func (e Entry) checkKeys() error {
 	if e.onDisk() && (e.CA != "" || e.BearerFile != "") {
-		return errors.New("jwks: is a file, so nothing is fetched: leave out ca and bearerfile")
+		return field.Errorf("jwks", "is a file, so nothing is fetched: leave out ca and bearerfile")
 	}
 	if e.JWKS != "" && !e.onDisk() && !isSecureURL(e.JWKS) {
-		return errors.New("jwks: expected a file, or an https URL without a login (http only on loopback)")
+		return field.Errorf("jwks", "expected a file, or an https URL without a login (http only on loopback)")
 	}
 	return nil
 }
@@ -126,17 +134,17 @@ func (e Entry) checkKeys() error {
 func (e Entry) checkUnique(others Config) error {
 	for _, other := range others {
 		if other.Name == e.Name {
-			return fmt.Errorf("name: %s is used twice", e.Name)
+			return field.Errorf("name", "%s is used twice", e.Name)
 		}
 		other = other.Settled()
 		sameDomain := e.TrustDomain != "" && other.TrustDomain == e.TrustDomain
 		if sameDomain && e.ClientCA != "" && other.ClientCA != "" {
-			return fmt.Errorf("clientca: %s already accepts the certificates of %s: use one entry for each trust domain",
+			return field.Errorf("clientca", "%s already accepts the certificates of %s: use one entry for each trust domain",
 				other.Name, e.TrustDomain)
 		}
 		sameIssuer := other.Issuer == e.Issuer && (e.TrustDomain == "" || other.TrustDomain == "")
 		if e.acceptsTokens() && other.Audience == e.Audience && (sameDomain || sameIssuer) {
-			return fmt.Errorf("audience: %s has the same issuer and audience: give each entry an audience of its own", other.Name)
+			return field.Errorf("audience", "%s has the same issuer and audience: give each entry an audience of its own", other.Name)
 		}
 	}
 	return nil

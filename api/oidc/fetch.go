@@ -17,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/keyset"
 	"github.com/pontoon-registry/pontoon/api/reread"
 	"github.com/pontoon-registry/pontoon/blobs/outbound"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // source describes where and how keys are fetched.
@@ -84,7 +85,7 @@ type transport struct {
 func (s source) transport() (*transport, error) {
 	configured, err := url.Parse(cmp.Or(s.jwks, s.issuer))
 	if err != nil {
-		return nil, fmt.Errorf("issuer: %w", err)
+		return nil, field.Errorf("issuer", "%w", err)
 	}
 	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12}
 	t := &transport{configured: configured, next: outbound.Transport(nil)}
@@ -93,17 +94,17 @@ func (s source) transport() (*transport, error) {
 	if s.ca != "" {
 		pem, err := reread.Text(s.ca)
 		if err != nil {
-			return nil, fmt.Errorf("ca: %w", err)
+			return nil, field.Errorf("ca", "%w", err)
 		}
 		if tlsConfig.RootCAs, err = reread.Authorities(pem); err != nil {
-			return nil, fmt.Errorf("ca: %s %w", s.ca, err)
+			return nil, field.Errorf("ca", "%s %w", s.ca, err)
 		}
 	}
 	if s.bearerFile != "" {
 		token, err := reread.Text(s.bearerFile)
 		t.bearer = strings.TrimSpace(string(token))
 		if t.bearer == "" {
-			return nil, fmt.Errorf("bearerfile: %w", cmp.Or(err, fmt.Errorf("%s is empty", s.bearerFile)))
+			return nil, field.Errorf("bearerfile", "%w", cmp.Or(err, fmt.Errorf("%s is empty", s.bearerFile)))
 		}
 	}
 	return t, nil

@@ -48,6 +48,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/api/keyset"
 	"github.com/pontoon-registry/pontoon/api/reread"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // Issuers implements auth.Issuers, auth.CodeFlow, auth.Userinfo and auth.Certificates. It is safe for concurrent use. Keys
@@ -82,7 +83,7 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 	for i, configured := range c {
 		e := &entry{Entry: configured.Settled()}
 		if err := cmp.Or(s.findKeys(e, log.With("issuer", e.Name)), e.loadClientCA(log.With("issuer", e.Name))); err != nil {
-			return nil, fmt.Errorf("auth.oidc.%d.%w", i, err)
+			return nil, entryError(i, err)
 		}
 		e.profile, s.entries = profiles()[e.Profile], append(s.entries, e)
 		if p := e.People; p != nil {
@@ -106,10 +107,10 @@ func (s *Issuers) findKeys(e *entry, log *slog.Logger) (err error) {
 	}
 	if e.onDisk() {
 		if e.file, err = reread.Load(e.JWKS, e.parseKeys, time.Second, log); err != nil {
-			return fmt.Errorf("jwks: %w", err)
+			return field.Errorf("jwks", "%w", err)
 		}
 		if e.file.Value() == nil {
-			return fmt.Errorf(`jwks: %s has no key with "use": "jwt-svid"`, e.JWKS)
+			return field.Errorf("jwks", `%s has no key with "use": "jwt-svid"`, e.JWKS)
 		}
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -57,18 +58,19 @@ func (e Entry) checkPeople() error {
 	case p == nil:
 		return nil
 	case len(p.Allow) == 0:
-		return errors.New(`people.allow: is missing: say who may log in, such as {groups: [staff]}, ` +
+		return field.Errorf("people.allow", `is missing: say who may log in, such as {groups: [staff]}, `+
 			`or {sub: "*"} for all whom your own issuer knows`)
 	case detectProfile(e.Issuer) != "" && !ownUsers.isMetBy(p.Allow):
-		return errors.New("people.allow: anybody can have an account at this issuer: " +
+		return field.Errorf("people.allow", "anybody can have an account at this issuer: "+
 			"expected hd, sub, groups or groups_direct without *, or email with a whole domain")
 	case p.UsernameClaim != email && strings.Contains(e.Name, "."):
-		return fmt.Errorf("name: users would be called VALUE@%s, which looks like somebody's e-mail address: choose a name without a dot",
+		return field.Errorf("name",
+			"users would be called VALUE@%s, which looks like somebody's e-mail address: choose a name without a dot",
 			e.Name)
 	}
 	for name, patterns := range e.People.Allow {
 		if len(patterns) == 0 || slices.Contains(patterns, "") {
-			return fmt.Errorf("people.allow: %.80q has an empty value, expected one or more patterns", name)
+			return field.Errorf("people.allow", "%.80q has an empty value, expected one or more patterns", name)
 		}
 	}
 	return nil

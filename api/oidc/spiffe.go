@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -9,6 +8,7 @@ import (
 	"github.com/spiffe/go-spiffe/v2/spiffeid"
 
 	"github.com/pontoon-registry/pontoon/api/keyset"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // trustDomain returns the parsed TrustDomain. It is zero if the entry has none or it is invalid.
@@ -23,12 +23,12 @@ func (e Entry) checkTrustDomain() error {
 	}
 	switch domain := e.trustDomain(); {
 	case domain.IsZero() || e.TrustDomain != domain.Name():
-		return fmt.Errorf("trustdomain: got %.80q, expected a name in lower case without a port or path, such as example.org",
+		return field.Errorf("trustdomain", "got %.80q, expected a name in lower case without a port or path, such as example.org",
 			e.TrustDomain)
 	case e.People != nil || e.Profile != "":
-		return errors.New("trustdomain: cannot be combined with people or profile: use a separate entry")
+		return field.Errorf("trustdomain", "cannot be combined with people or profile: use a separate entry")
 	case e.Issuer == "" && e.JWKS == "" && e.acceptsTokens():
-		return errors.New("jwks: is missing: for JWT-SVIDs, set it to the SPIFFE bundle; " +
+		return field.Errorf("jwks", "is missing: for JWT-SVIDs, set it to the SPIFFE bundle; "+
 			"for X.509-SVIDs only, set clientca and omit audience")
 	}
 	return nil

@@ -2,7 +2,8 @@ package redact
 
 import "regexp"
 
-// The errors of pins and tag protections are the only ones that name users other than the caller.
+// The errors of pins and tag protections are the only ones that name users other than the caller. They are matched by their
+// text, because a leader of an earlier release, or at a released command version, sends nothing else that locates the names.
 var (
 	pinOwner      = regexp.MustCompile(` is pinned by .+? \(`)
 	exemptedUsers = regexp.MustCompile(`( is protected by rule .+?): only .+ may (move|delete) it`)

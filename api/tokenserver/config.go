@@ -2,7 +2,6 @@ package tokenserver
 
 import (
 	"errors"
-	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/pontoon-registry/pontoon/api/keyset"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -36,27 +36,27 @@ type Config struct {
 // Validate returns an error that lists each invalid setting by its key. It does not open any file.
 func (c Config) Validate() error {
 	var errs []error
-	require := func(ok bool, format string, args ...any) {
+	require := func(ok bool, key, format string, args ...any) {
 		if !ok {
-			errs = append(errs, fmt.Errorf("auth.token."+format, args...))
+			errs = append(errs, field.Errorf("auth.token."+key, format, args...))
 		}
 	}
 	u, err := url.Parse(c.Realm)
 	require(c.AutoRedirect || (err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")),
-		"realm: expected the URL at which clients fetch tokens, such as https://gitlab.example.com/jwt/auth")
+		"realm", "expected the URL at which clients fetch tokens, such as https://gitlab.example.com/jwt/auth")
 	require(c.Service != "" && !strings.ContainsFunc(c.Service, unicode.IsControl),
-		"service: expected the token server's name for this registry, the aud of its tokens")
-	require(c.Issuer != "", "issuer: is missing: name the iss of the server's tokens")
+		"service", "expected the token server's name for this registry, the aud of its tokens")
+	require(c.Issuer != "", "issuer", "is missing: name the iss of the server's tokens")
 	require(c.RootCertBundle != "" || c.JWKS != "",
-		"rootcertbundle: is missing: name the certificate with which tokens are signed, or set auth.token.jwks")
+		"rootcertbundle", "is missing: name the certificate with which tokens are signed, or set auth.token.jwks")
 	for _, name := range c.algorithms() {
-		require(slices.Contains(keyset.Algorithms(), name), "signingalgorithms: got %.12q, expected those of key pairs: %v",
+		require(slices.Contains(keyset.Algorithms(), name), "signingalgorithms", "got %.12q, expected those of key pairs: %v",
 			name, keyset.Algorithms())
 	}
-	require(len(c.Repositories) > 0, "repositories: is empty, so no token would be accepted: write ** for all")
+	require(len(c.Repositories) > 0, "repositories", "is empty, so no token would be accepted: write ** for all")
 	for _, pattern := range c.Repositories {
 		err := policy.CheckPattern(pattern)
-		require(err == nil, "repositories: %v", err)
+		require(err == nil, "repositories", "%v", err)
 	}
 	return errors.Join(errs...)
 }

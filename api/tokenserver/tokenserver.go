@@ -29,6 +29,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/api/keyset"
 	"github.com/pontoon-registry/pontoon/api/reread"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 const (
@@ -65,10 +66,10 @@ func Load(c Config, log *slog.Logger) (_ *Server, err error) {
 	}
 	s := &Server{cfg: c, algorithms: c.algorithms(), cache: map[[sha256.Size]byte]cacheEntry{}}
 	if s.bundle, err = reread.Load(c.RootCertBundle, keyset.ParseBundle, time.Second, log); err != nil {
-		return nil, fmt.Errorf("auth.token.rootcertbundle: %w", err)
+		return nil, field.Errorf("auth.token.rootcertbundle", "%w", err)
 	}
 	if s.jwks, err = reread.Load(c.JWKS, keyset.ParseJWKS, time.Second, log); err != nil {
-		return nil, fmt.Errorf("auth.token.jwks: %w", err)
+		return nil, field.Errorf("auth.token.jwks", "%w", err)
 	}
 	return s, nil
 }

@@ -63,8 +63,7 @@ func storeStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {
 	switch {
 	case s == nil || !s.GetKnown():
 	case !s.GetOwned():
-		// The node's message may already contain this prefix, at the start or further on.
-		out.add("problem", "nothing is deleted: %s", strings.ReplaceAll(s.GetProblem(), "nothing is deleted: ", ""))
+		out.add("problem", "garbage collection is stopped: %s", s.GetProblem())
 	case s.GetCollected() == nil:
 		out.add("garbage", "no cycle has ended yet")
 	default:

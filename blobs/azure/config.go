@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // BlockLifetime is how long Azure keeps the blocks of an unfinished upload after its last block. Uploads must expire sooner.
@@ -120,7 +122,7 @@ func (c Config) Validate() error {
 	var failed []error
 	rejectIf := func(invalid bool, problem string) {
 		if invalid {
-			failed = append(failed, errors.New("azure: "+problem))
+			failed = append(failed, field.Prefixf("", "azure: ", "%s", problem))
 		}
 	}
 	rejectIf(!accountPattern.MatchString(c.AccountName),

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 var (
@@ -54,7 +55,7 @@ func parseHost(url string) (region string, fips bool) {
 	return "", false
 }
 
-// Resolve validates c, and returns it with Region set. Its errors name the flags of the command line.
+// Resolve validates c, and returns it with Region set. Its errors name the fields of a remote (see package field).
 func (c Config) Resolve() (Config, error) {
 	u, err := remote.ParseURL(c.URL)
 	if err != nil {
@@ -66,20 +67,21 @@ func (c Config) Resolve() (Config, error) {
 	}
 	switch host := strings.TrimSuffix(u.Hostname(), "."); {
 	case host == "public.ecr.aws", host == "ecr-public.aws.com":
-		err = errors.New("--ecr works only with private registries: pull from ECR Public without credentials")
+		err = field.See(errors.New("an ECR login works only with private registries: pull from ECR Public without credentials"), "ecr")
 	case c.Region == "":
-		err = errors.New("the host name is not of the form ACCOUNT.dkr.ecr.REGION.amazonaws.com: " +
-			"correct it, or give the region with --aws-region")
+		err = field.See(errors.New("the host name is not of the form ACCOUNT.dkr.ecr.REGION.amazonaws.com: "+
+			"correct it, or give the AWS region"), "aws_region")
 	case !regionPattern.MatchString(c.Region):
 		err = fmt.Errorf("AWS region: got %.40q, expected a name such as eu-west-1", c.Region)
 	case inHost != "" && c.Region != inHost:
-		err = fmt.Errorf("--aws-region is %s, but the registry is in %s: omit --aws-region", c.Region, inHost)
+		err = field.See(fmt.Errorf("the AWS region is %s, but the registry is in %s: omit the region", c.Region, inHost), "aws_region")
 	case c.Role != "" && !rolePattern().MatchString(c.Role):
-		err = errors.New("--aws-role: expected an ARN of the form arn:aws:iam::ACCOUNT:role/NAME")
+		err = field.See(errors.New("AWS role: expected an ARN of the form arn:aws:iam::ACCOUNT:role/NAME"), "aws_role")
 	case c.ExternalID != "" && c.Role == "":
-		err = errors.New("--aws-external-id requires --aws-role")
+		err = field.See(errors.New("an external ID requires an AWS role"), "aws_role")
 	case c.ExternalID != "" && (len(c.ExternalID) > maxExternalID || !externalIDPattern.MatchString(c.ExternalID)):
-		err = fmt.Errorf("--aws-external-id: expected 2 to %d letters, digits or characters of _+=,.@:/-", maxExternalID)
+		err = field.See(fmt.Errorf("external ID: expected 2 to %d letters, digits or characters of _+=,.@:/-", maxExternalID),
+			"aws_external_id")
 	}
 	return c, err
 }

@@ -293,12 +293,12 @@ func TestResolve(t *testing.T) {
 		{URL: "111122223333.dkr.ecr.cn-north-1.amazonaws.com.cn"}:            "cn-north-1 <nil>",
 		{URL: "111122223333.dkr-ecr.ap-southeast-2.on.aws"}:                  "ap-southeast-2 <nil>",
 		{URL: "111122223333.dkr.ecr.eusc-de-east-1.amazonaws.eu"}:            "eusc-de-east-1 <nil>",
-		{URL: "111122223333.dkr.ecr.eu-west-1.amazonaws.com.example.com"}:    "--aws-region",
+		{URL: "111122223333.dkr.ecr.eu-west-1.amazonaws.com.example.com"}:    "give the AWS region",
 		{URL: "public.ecr.aws", Region: "us-east-1"}:                         "private registries",
 		{URL: "registry.test", Region: "example.com/"}:                       "such as eu-west-1",
-		{URL: registryURL, Region: "us-east-1"}:                              "omit --aws-region",
+		{URL: registryURL, Region: "us-east-1"}:                              "omit the region",
 		{URL: registryURL, Role: "pull"}:                                     "expected an ARN",
-		{URL: registryURL, ExternalID: externalID}:                           "requires --aws-role",
+		{URL: registryURL, ExternalID: externalID}:                           "requires an AWS role",
 		{URL: registryURL, Role: role, ExternalID: "an ID with white space"}: "letters, digits",
 	} {
 		if got, err := c.Resolve(); !strings.Contains(fmt.Sprint(got.Region, " ", err), want) {

@@ -3,13 +3,13 @@ package gcs
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"net/url"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 const defaultEndpoint = "https://storage.googleapis.com"
@@ -55,21 +55,28 @@ var bucketPattern = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{1,220}[a-z0-9]$`)
 // Validate returns the joined errors of all invalid fields. It reads no files.
 func (c Config) Validate() error {
 	var failed []error
+	reject := func(format string, args ...any) { failed = append(failed, field.Prefixf("", "gcs: ", format, args...)) }
 	if !bucketPattern.MatchString(c.Bucket) {
-		failed = append(failed, fmt.Errorf("gcs: bucket %q: must be the name of a bucket, without gs:// or a path", c.Bucket))
+		reject("bucket %q: must be the name of a bucket, without gs:// or a path", c.Bucket)
 	}
 	if c.KeyFile != "" && c.Credentials != "" {
-		failed = append(failed, errors.New("gcs: keyfile and credentials: set only one of them"))
+		reject("keyfile and credentials: set only one of them")
 	}
 	if u, err := url.Parse(c.endpoint()); err != nil || u.Host == "" || u.User != nil || u.Scheme+"://"+u.Host != c.endpoint() ||
 		(u.Scheme != "http" && u.Scheme != "https") {
-		failed = append(failed, errors.New("gcs: endpoint: must be https://host or http://host:port, without a path"))
+		reject("endpoint: must be https://host or http://host:port, without a path")
 	}
 	shared := c.forLayers()
-	shared.Bucket, shared.RegionEndpoint = "valid", defaultEndpoint
-	if err := shared.Validate(); err != nil {
-		rename := strings.NewReplacer("s3: maxcalls", "gcs: maxconcurrency", "s3: ", "gcs: ")
-		failed = append(failed, errors.New(rename.Replace(err.Error())))
+	if shared.MaxCalls < 0 || shared.MaxCalls > 10_000 { // the key has another name in package s3
+		reject("maxconcurrency %d: must be 1 to 10000", shared.MaxCalls)
+	}
+	shared.Bucket, shared.RegionEndpoint, shared.MaxCalls = "valid", defaultEndpoint, 0
+	var joined interface{ Unwrap() []error }
+	if errors.As(shared.Validate(), &joined) {
+		for _, err := range joined.Unwrap() {
+			_, problem := field.Split(err)
+			reject("%s", problem)
+		}
 	}
 	return errors.Join(failed...)
 }

@@ -60,7 +60,16 @@ func Refusal(err error) string {
 	if errors.Is(err, s3.ErrNoBucket) {
 		return adviceNoBucket
 	}
-	return strings.ReplaceAll(s3.Refusal(err), "regionendpoint", "endpoint")
+	var coded interface{ ErrorCode() string }
+	if errors.As(err, &coded) {
+		switch coded.ErrorCode() { // the advice of package s3 would name its key regionendpoint
+		case "NoSuchBucket":
+			return adviceNoBucket
+		case "BadRequest":
+			return "the store could not parse the request: if it uses HTTPS, begin endpoint with https://"
+		}
+	}
+	return s3.Refusal(err)
 }
 
 // Denied reports whether err is a denial by IAM, as opposed to invalid credentials.

@@ -55,6 +55,8 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 const (
@@ -292,9 +294,10 @@ func (c *Client) newRequest(method, repository, kind, ref string) (*request, err
 	return r, nil
 }
 
-// wrapError adds the operation and the registry's host to *err, unless it is nil.
+// wrapError adds the operation and the registry's host to *err, unless it is nil. The host is also the error's object.
 func (c *Client) wrapError(err *error, format string, args ...any) {
 	if *err != nil {
-		*err = fmt.Errorf("%s at %s: %w", sanitize(fmt.Sprintf(format, args...)), c.Host(), *err)
+		host := cmp.Or(field.Of(*err).Object, c.Host()) // an upload may have failed to read from another registry
+		*err = fmt.Errorf("%s at %s: %w", sanitize(fmt.Sprintf(format, args...)), c.Host(), field.InObject(host, *err))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // Config configures a Store. The names in brackets are the keys in the configuration file, which match those of
@@ -119,7 +120,7 @@ func (c Config) Validate() error {
 	var failed []error
 	rejectIf := func(invalid bool, format string, args ...any) {
 		if invalid {
-			failed = append(failed, fmt.Errorf("s3: "+format, args...))
+			failed = append(failed, field.Prefixf("", "s3: ", format, args...))
 		}
 	}
 	rejectIf(c.Bucket == "" || strings.ContainsAny(c.Bucket, "/ \t\n"), "bucket %q: must be the name of a bucket", c.Bucket)
@@ -156,13 +157,14 @@ func (c Config) Unfit() string {
 
 func isTimeoutOutOfRange(d time.Duration) bool { return d < time.Second || d > 10*time.Minute }
 
-func checkURL(field, value string) error {
+func checkURL(key, value string) error {
 	if value == "" {
 		return nil
 	}
 	u, err := url.Parse(value)
 	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
-		return fmt.Errorf("s3: %s: must be http://host:port or https://host:port", field) // omit the value, which may contain a password
+		// Omit the value, which may contain a password.
+		return field.Prefixf("", "s3: ", "%s: must be http://host:port or https://host:port", key)
 	}
 	return nil
 }

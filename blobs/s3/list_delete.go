@@ -98,12 +98,17 @@ func (b *bucket) deleteSingly(ctx context.Context, objects []types.ObjectIdentif
 	return errors.Join(failed...)
 }
 
+// keyErrorCode is the S3 error code for one key of a DeleteObjects request.
+type keyErrorCode string
+
+func (c keyErrorCode) Error() string { return string(c) }
+
 // deleteError returns the error for one key of a DeleteObjects request.
 func deleteError(key, code, message string) error {
 	if kind := sentinelFor(code, 0); kind != nil {
-		return fmt.Errorf("delete %s: %s: %s: %w", key, code, message, kind)
+		return fmt.Errorf("delete %s: %w: %s: %w", key, keyErrorCode(code), message, kind)
 	}
-	return fmt.Errorf("delete %s: %s: %s", key, code, message)
+	return fmt.Errorf("delete %s: %w: %s", key, keyErrorCode(code), message)
 }
 
 // List implements blobs.Store. It skips objects that are not blobs.

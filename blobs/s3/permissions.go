@@ -105,7 +105,7 @@ func isNoResponse(err error) bool {
 // Denied reports whether err is a denial by an access policy, as opposed to invalid credentials. This includes the
 // per-key errors of DeleteObjects, which arrive with status 200.
 func Denied(err error) bool {
-	return err != nil && (Refusal(err) == hintDenied || strings.Contains(err.Error(), ": AccessDenied: "))
+	return err != nil && (Refusal(err) == hintDenied || errors.Is(err, keyErrorCode("AccessDenied")))
 }
 
 // ignoreError returns nil if err matches expected, and err otherwise.

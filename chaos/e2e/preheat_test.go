@@ -137,7 +137,7 @@ func (f *preheatFleet) expectSelectedHostsGetTheirPlatform() {
 func (f *preheatFleet) expectTooLargeLayerFails() {
 	f.push("team/app", "large", 11<<20)
 	f.expectError("exit status 1", "preheat", "team/app:large", "--hosts", "name=a2")
-	f.preheatAs("ann", `{"repository":"team/app","tag":"large","hosts":"name=a2"}`, "larger than half of --cache-size")
+	f.preheatAs("ann", `{"repository":"team/app","tag":"large","hosts":"name=a2"}`, "larger than half of the cache (`pontoon agent --cache-size SIZE`)")
 }
 
 func (f *preheatFleet) expectPermissions() {

@@ -41,8 +41,8 @@ func (p *pass) checkLayout(ctx context.Context) error {
 	if !found {
 		return p.diagnoseLayout(ctx, nil)
 	}
-	return p.unsupportedStore("has repositories but no tags. Harbor keeps tags in its database: if this is Harbor's store, " +
-		"add Harbor as a remote (pontoon remote create) and pass its name with --harbor. Otherwise, use --without-tags")
+	return p.unsupportedStore("has repositories but no tags. Harbor keeps tags in its database: if this is Harbor's store, "+
+		"add Harbor as a remote (pontoon remote create) and give its name. Otherwise, import without tags").See("harbor", "without_tags")
 }
 
 // diagnoseLayout returns an error that identifies a store whose listing had no repositories or failed immediately.
@@ -78,6 +78,6 @@ func identifyKey(key string) string {
 	return ""
 }
 
-func (p *pass) unsupportedStore(detail string) error {
+func (p *pass) unsupportedStore(detail string) *meta.Error {
 	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "store %s %s", p.req.GetStore(), detail)
 }

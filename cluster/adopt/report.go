@@ -151,8 +151,9 @@ func (p *pass) harborWarnings() []string {
 		return []string{fmt.Sprintf("skipped tags that are in the store but no longer in Harbor: %d", stale)}
 	case p.harbor == nil && tagless+dangling > 0 && !p.req.GetWithoutTags():
 		return []string{fmt.Sprintf("repositories without a tag: %d; tags whose manifest is missing: %d. "+
-			"If this is Harbor's store, its tags are stale or missing, and deleted images are still in it: use --harbor",
-			tagless, dangling)}
+			"If this is Harbor's store, its tags are stale or missing, and deleted images are still in it: "+
+			"run `pontoon import in-place %s --harbor REMOTE`",
+			tagless, dangling, p.req.GetStore())}
 	}
 	return nil
 }

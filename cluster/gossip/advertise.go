@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // Found is an address of this host to advertise.
@@ -66,7 +68,7 @@ func findSoleAddress(own []netip.Addr) (Found, error) {
 	if len(own) == 1 {
 		return Found{At: own[0].String(), How: "it is the only address of this host"}, nil
 	}
-	return Found{}, fmt.Errorf("cluster.addr listens on all addresses, this host has %v, and cluster.join is empty: "+
+	return Found{}, field.Sentencef("cluster.addr", "listens on all addresses, this host has %v, and cluster.join is empty: "+
 		"set cluster.advertise to the address where other nodes reach this node", own)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -30,7 +31,7 @@ func (m *Mirrors) Check(rule *metav1.MirrorRule) error {
 		return nil
 	}
 	if _, err := schedule.Parse(rule.GetSchedule()); err != nil {
-		return mirrorError(metav1.Kind_KIND_INVALID, "schedule: %v", err)
+		return mirrorError(metav1.Kind_KIND_INVALID, "%w", field.Errorf("schedule", "%w", err))
 	}
 	return nil
 }
@@ -80,6 +81,11 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out
 	switch haltErr := m.halted(v, row); {
 	case meta.KindOf(haltErr) == metav1.Kind_KIND_PRECONDITION:
 		out.State, out.Reason = statePaused, haltErr.Error()
+		clusterPaused, err := v.Paused()
+		if err != nil {
+			return nil, err
+		}
+		out.PausedByUser = row.GetPaused() && !clusterPaused
 	case haltErr != nil:
 		out.State, out.Reason = stateStopped, haltErr.Error()
 	case p.GetFailing() != 0:

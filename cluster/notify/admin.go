@@ -13,6 +13,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -26,6 +27,10 @@ const (
 
 func webhookError(kind metav1.Kind, format string, args ...any) error {
 	return meta.Refuse(kind, metav1.Noun_NOUN_WEBHOOK, format, args...)
+}
+
+func invalidField(name, format string, args ...any) error {
+	return webhookError(metav1.Kind_KIND_INVALID, "%w", field.Errorf(name, format, args...))
 }
 
 // Test sends a test message, which refers to no image. It fails if the webhook may not send or another test of it is in

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -90,8 +91,8 @@ func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, err
 	case v.Webhooks().Paused(row):
 		err = errPaused
 	case err != nil:
-		err = errors.New("its creator no longer has the required permissions: " +
-			strings.TrimPrefix(err.Error(), "authentication required: "))
+		_, reason := field.Split(err)
+		err = errors.New("its creator no longer has the required permissions: " + reason)
 	case isUser && row.GetMaker().GetSource() == "" && !n.cfg.HasUser(user):
 		err = fmt.Errorf("its creator no longer has the required permissions: the htpasswd file lacks %s", user)
 	}

@@ -3,12 +3,12 @@ package notify
 import (
 	"cmp"
 	"crypto/subtle"
-	"errors"
 	"fmt"
 	"net/url"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/cluster/payload"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -17,11 +17,11 @@ import (
 // This file supports declarative configuration, which compares a WebhookSpec with a stored webhook.
 
 // NormalizeSpec validates a spec, except its repository pattern, and gives it the form that Spec returns once it is
-// stored. It rewrites the supplied headers with one on each line. An error starts with the name of the field.
+// stored. It rewrites the supplied headers with one on each line. An error names its field (see package field).
 func (n *Notifier) NormalizeSpec(s *adminv1.WebhookSpec) (err error) {
 	s.Format = cmp.Or(s.GetFormat(), payload.CloudEvents)
 	if s.Actions, err = expandActions(s.GetFormat(), s.GetActions()); err != nil {
-		return errors.New(strings.Replace(err.Error(), "action: ", "actions: ", 1))
+		return err
 	}
 	given := &adminv1.WebhookOptions{}
 	option.Copy(given, s, option.WebhookNames()...)
@@ -32,13 +32,13 @@ func (n *Notifier) NormalizeSpec(s *adminv1.WebhookSpec) (err error) {
 	option.Copy(s, stored, option.WebhookNames()...)
 	if s.GetUrl() != nil && s.Url.Value != nil {
 		if err := CheckTarget(s.GetUrl().GetValue(), nil); err != nil {
-			return fmt.Errorf("url: %w", err)
+			return field.Errorf("url", "%w", err)
 		}
 	}
 	if s.GetHeaders().GetValue() != "" {
 		lines := headerLines(s.GetHeaders().GetValue())
 		if _, err := parseHeaders(lines); err != nil {
-			return fmt.Errorf("headers: %w", err)
+			return field.Errorf("headers", "%w", err)
 		}
 		s.Headers.Value = new(strings.Join(lines, "\n"))
 	}

@@ -30,7 +30,7 @@ func parseOptions(given *adminv1.WebhookOptions) (*metav1.WebhookOptions, error)
 	}
 	for _, o := range option.Webhook(given) {
 		if err := checkOption(o); err != nil {
-			return nil, webhookError(metav1.Kind_KIND_INVALID, "%s: %v", o.Name, err)
+			return nil, invalidField(o.Name, "%v", err)
 		}
 	}
 	stored := &metav1.WebhookOptions{}

@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/proto/option"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -43,7 +44,7 @@ func (n *Notifier) prepare(ctx context.Context, req *adminv1.CreateWebhookReques
 		err = n.checkEgress(ctx, t.URL)
 	}
 	if err != nil {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "receiver: %v", err)
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "%w", field.Prefixf("target", "receiver: ", "%w", err))
 	}
 	plain, err := json.Marshal(t)
 	if err == nil {
@@ -75,7 +76,7 @@ func (n *Notifier) PrepareUpdate(
 		case "url", "secret", "headers": // see mergeTarget
 		default:
 			if !slices.Contains(option.WebhookNames(), field) {
-				return nil, webhookError(metav1.Kind_KIND_INVALID, "fields: %.80q is not a setting of a webhook", field)
+				return nil, invalidField("fields", "%.80q is not a setting of a webhook", field)
 			}
 			option.Copy(o, req.GetOptions(), field)
 		}
@@ -112,7 +113,7 @@ func (n *Notifier) mergeTarget(old *metav1.Webhook, req *adminv1.UpdateWebhookRe
 	if keeps("secret") {
 		t.Secret = stored.secret
 		if t.GetSecret() != "" {
-			kept = append(kept, "--secret-file or --no-secret")
+			kept = append(kept, "secret")
 		}
 	}
 	if keeps("headers") {
@@ -123,13 +124,14 @@ func (n *Notifier) mergeTarget(old *metav1.Webhook, req *adminv1.UpdateWebhookRe
 			}
 		}
 		if len(t.GetHeaders()) > 0 {
-			kept = append(kept, "--header or --no-headers")
+			kept = append(kept, "headers")
 		}
 	}
 	if to := originOf(t.GetUrl()); len(kept) > 0 && to != "" && to != originOf(stored.URL) { // Prepare rejects a malformed URL
-		return nil, webhookError(metav1.Kind_KIND_INVALID,
-			"webhook %s: stored secrets and headers are not sent to another scheme, host or port: also use %s",
-			old.GetName(), strings.Join(kept, ", and "))
+		err := field.Prefixf("", "webhook "+old.GetName()+": ",
+			"stored secrets and headers are not sent to another scheme, host or port: also supply or remove the %s",
+			strings.Join(kept, " and the "))
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "%w", field.See(err, kept...))
 	}
 	return t, nil
 }
@@ -188,7 +190,7 @@ func (n *Notifier) checkEgress(ctx context.Context, address string) error {
 // listed explicitly.
 func expandActions(format string, names []string) (actions []string, err error) {
 	if !payload.Tells(format, "tag.push") {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "format: got %.80q, expected cloudevents, distribution, harbor, slack or teams",
+		return nil, invalidField("format", "got %.80q, expected cloudevents, distribution, harbor, slack or teams",
 			format)
 	}
 	if len(names) == 0 {
@@ -204,8 +206,9 @@ func expandActions(format string, names []string) (actions []string, err error) 
 			}
 		}
 		if len(actions) == before {
-			return nil, webhookError(metav1.Kind_KIND_INVALID, "action: got %.80q, but the format %s supports only %s",
-				name, format, strings.Join(known, ", "))
+			return nil, webhookError(metav1.Kind_KIND_INVALID, "%w",
+				field.Prefixf("actions", "action: ", "got %.80q, but the format %s supports only %s",
+					name, format, strings.Join(known, ", ")))
 		}
 	}
 	slices.Sort(actions)

@@ -138,9 +138,9 @@ func TestUpdateKeepsSecretsOnlyForTheSameOrigin(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/one", "")
 		for request, want := range map[string]string{
-			`fields: "url" target {url: "https://two/"}`:                        "--secret-file or --no-secret, and --header or --no-headers",
-			`fields: ["url", "secret"] target {url: "http://one/" secret: "s"}`: "also use --header or --no-headers",
-			`fields: ["url", "headers"] target {url: "https://one:8443/"}`:      "also use --secret-file or --no-secret",
+			`fields: "url" target {url: "https://two/"}`:                        "also supply or remove the secret and the headers",
+			`fields: ["url", "secret"] target {url: "http://one/" secret: "s"}`: "also supply or remove the headers",
+			`fields: ["url", "headers"] target {url: "https://one:8443/"}`:      "also supply or remove the secret",
 			`fields: "url" target {url: "one"}`:                                 "expected a URL",
 			`fields: "timeout" options {timeout {seconds: 301}}`:                "expected 1s to 5m",
 			`fields: "tags" options {tags: "v?"}`:                               "matches nothing",

@@ -309,7 +309,7 @@ func TestTakingOwnershipRequiresNamingTheOwner(t *testing.T) {
 		if err := old.Raise(t.Context(), 8); err != nil {
 			t.Fatal(err)
 		}
-		for from, want := range map[string]string{"": "belongs to cluster one: .* --from one", "three": "got --from three, but the store belongs to cluster one"} {
+		for from, want := range map[string]string{"": "belongs to cluster one: .* --from one", "three": "got the previous owner three, but the store belongs to cluster one"} {
 			_, err := newer.JudgeAdoption(t.Context(), from, restored)
 			wantError(t, from, err, metav1.Kind_KIND_CONFLICT, want)
 		}
@@ -395,7 +395,7 @@ func TestLostMarkerIsRecreatedWithGivenIndex(t *testing.T) {
 	store := mem.New(0)
 	m := markerFor(store, ownerAt(2, "a"))
 	_, err := m.JudgeAdoption(t.Context(), "one", nil)
-	wantError(t, "from", err, metav1.Kind_KIND_CONFLICT, "has no ownership marker: omit --from")
+	wantError(t, "from", err, metav1.Kind_KIND_CONFLICT, "has no ownership marker: omit it")
 	a, err := m.JudgeAdoption(t.Context(), "", nil)
 	if err != nil || !a.Search {
 		t.Fatalf("got %+v, %v", a, err)

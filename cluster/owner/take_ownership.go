@@ -49,14 +49,16 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 		return a, nil
 	case s.Missing && from != "":
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"take ownership: got --from %s, but the store has no ownership marker: omit --from to create a new marker", from)
+			"take ownership: got the previous owner %s, but the store has no ownership marker: omit it to create a new marker",
+			from).See("from")
 	case !s.Missing && from == "":
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"take ownership: the store belongs to cluster %s: if that cluster is gone, or must never delete again, use --from %s",
+			"take ownership: the store belongs to cluster %s: if that cluster is gone, or must never delete again, "+
+				"run `pontoon gc take-ownership --from %s`",
 			a.From, a.From)
 	case from != a.From:
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
-			"take ownership: got --from %s, but the store belongs to cluster %s", from, a.From)
+			"take ownership: got the previous owner %s, but the store belongs to cluster %s", from, a.From).See("from")
 	}
 	a.Search = mayBeSwept(s, restored)
 	return a, nil

@@ -17,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -47,7 +48,7 @@ func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv
 		err = cmp.Or(setECR(row, current, s), r.setPassword(row, current, s), r.setCertificate(row, current, s))
 	}
 	if err != nil {
-		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %v", current.GetName(), err)
+		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %w", current.GetName(), err)
 	}
 	return row, nil
 }
@@ -55,14 +56,15 @@ func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv
 func (r *Remotes) setPassword(row, current *metav1.Remote, s *adminv1.RemoteSettings) (err error) {
 	switch {
 	case s.Password == nil && len(row.GetSealed()) > 0 && sealPurpose(row) != sealPurpose(current):
-		err = errors.New("the stored password is not reused for a different URL or user: give one with --password-file, or use --anonymous")
+		err = field.See(errors.New("the stored password is not reused for a different URL or user: "+
+			"give a password, or remove the credentials"), "password")
 	case s.GetPassword() != "":
 		row.Sealed, err = r.cfg.Keys.Seal(sealPurpose(row), []byte(s.GetPassword()))
 	case s.Password != nil:
 		row.Sealed = nil
 	}
 	if err == nil && (row.GetUser() == "") != (len(row.GetSealed()) == 0) {
-		err = errors.New("credentials require both --user and --password-file")
+		err = field.See(errors.New("credentials require both a user and a password"), "user", "password")
 	}
 	return err
 }
@@ -93,11 +95,11 @@ func (r *Remotes) normalize(ctx context.Context, row *metav1.Remote, storedURL s
 
 func checkUser(user string) error {
 	if strings.HasPrefix(user, "robot:") || strings.HasPrefix(user, "user:") {
-		return errors.New("user: robots and users log in to Pontoon by name alone: remove the prefix and the colon")
+		return field.Errorf("user", "robots and users log in to Pontoon by name alone: remove the prefix and the colon")
 	}
 	if len(user) > maxUser || strings.ContainsFunc(user, func(c rune) bool { return c == ':' || !unicode.IsPrint(c) }) {
-		return fmt.Errorf("user: expected up to %d bytes without a colon or a control character; give the password with --password-file",
-			maxUser)
+		err := field.Errorf("user", "expected up to %d bytes without a colon or a control character; give the password separately", maxUser)
+		return field.See(err, "password")
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -40,10 +41,10 @@ func keyPurpose(row *metav1.Remote) string {
 func (r *Remotes) setCertificate(row, current *metav1.Remote, s *adminv1.RemoteSettings) error {
 	switch {
 	case s.GetClientCertificate() == "" && s.GetClientKey() != "":
-		return errors.New("--client-key-file requires --client-cert-file")
+		return field.See(errors.New("a client key requires a client certificate"), "client_certificate")
 	case s.ClientCertificate == nil && row.GetClientCertificate() != nil && row.GetUrl() != current.GetUrl():
-		return errors.New("the stored client key is not reused for a different URL: " +
-			"give it with --client-cert-file and --client-key-file, or use --no-client-cert")
+		return field.See(errors.New("the stored client key is not reused for a different URL: "+
+			"give the certificate and its key again, or remove the certificate"), "client_certificate", "client_key")
 	case s.ClientCertificate == nil:
 		return nil
 	case s.GetClientCertificate() == "":
@@ -80,7 +81,8 @@ func parseKeyPair(certificateFile, keyFile string) (chain []*x509.Certificate, k
 	case damaged > 0:
 		return nil, nil, errors.New("the client certificate is truncated or damaged: copy the file again")
 	case len(chain) == 0:
-		return nil, nil, errors.New("--client-cert-file has no -----BEGIN CERTIFICATE-----: expected a PEM certificate")
+		return nil, nil, field.Prefixf("client_certificate", "the client certificate ",
+			"has no -----BEGIN CERTIFICATE-----: expected a PEM certificate")
 	}
 	if key, err = extractKey(keyFile); err != nil {
 		return nil, nil, err
@@ -99,8 +101,8 @@ func extractKey(file string) ([]byte, error) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		switch {
 		case block.Type == "ENCRYPTED PRIVATE KEY", strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
-			return nil, errors.New("the client key is encrypted with a passphrase: " +
-				"decrypt it with `openssl pkey -in FILE`, which you can pipe to --client-key-file -")
+			return nil, field.See(errors.New("the client key is encrypted with a passphrase: "+
+				"decrypt it with `openssl pkey -in FILE`"), "client_key")
 		case strings.HasSuffix(block.Type, "PRIVATE KEY"):
 			return pem.EncodeToMemory(block), nil
 		}
@@ -109,7 +111,7 @@ func extractKey(file string) ([]byte, error) {
 		return nil, errors.New("the client key is truncated or damaged: copy the file again")
 	}
 	// The message must not quote the PEM header, because the API would redact it as the start of a key.
-	return nil, errors.New("found no private key for the client certificate: give the PEM key with --client-key-file")
+	return nil, field.See(errors.New("found no private key for the client certificate: give the PEM key as the client key"), "client_key")
 }
 
 func encodeCertificates(all ...*x509.Certificate) (text []byte) {

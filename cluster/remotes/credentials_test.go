@@ -128,7 +128,7 @@ func TestInvalidClientCertificatesAreExplained(t *testing.T) {
 			{certificateSettings(certificate, ""), "found no private key"},
 			{certificateSettings(certificate, "/etc/pontoon/tls.key"), "give the PEM key"},
 			{certificateSettings(key, certificate), "expected a PEM certificate"},
-			{certificateSettings("", key), "requires --client-cert-file"},
+			{certificateSettings("", key), "requires a client certificate"},
 			{certificateSettings(issue(ca, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })), "expired at"},
 			{strings.Replace(certificateSettings(certificate, key), "https", "http", 1), "requires an https://"},
 			{`url: "https://other.test"`, "is not reused"},
@@ -188,10 +188,10 @@ func TestECRSettings(t *testing.T) {
 		const url, role = `url: "111122223333.dkr.ecr.eu-west-1.amazonaws.com" `, "arn:aws:iam::111122223333:role/pull"
 		w.must(w.set("a/r", hub))
 		for _, c := range [][2]string{
-			{`ecr: true aws_region: "eu-west-1"`, "also requires --url"},
-			{`url: "other.test" ecr: true`, "--aws-region"},
+			{`ecr: true aws_region: "eu-west-1"`, "also requires the URL"},
+			{`url: "other.test" ecr: true`, "give the AWS region"},
 			{url + `ecr: true user: "ada" password: "x"`, "cannot be used with"},
-			{`aws_role: "` + role + `"`, "require --ecr"},
+			{`aws_role: "` + role + `"`, "requires an ECR login"},
 			{url + `ecr: true aws_role: "` + role + `" aws_external_id: "id"`, "[ eu-west-1 " + role + " id]"},
 			{strings.Replace(url, "eu-west-1", "us-east-2", 1), "[ us-east-2 " + role + " id]"},
 			{`ecr: true`, "[ us-east-2 " + role + " id]"},

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/blobs/ecr"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -17,11 +18,11 @@ import (
 func setECR(row, current *metav1.Remote, s *adminv1.RemoteSettings) error {
 	switch turnsOn := s.GetEcr() && current.GetEcr() == nil; {
 	case s.GetEcr() && s.GetUser()+s.GetPassword() != "":
-		return errors.New("--ecr cannot be used with --user or --password-file")
+		return field.See(errors.New("an ECR login cannot be used with a user or password"), "ecr", "user", "password")
 	case turnsOn && strings.Contains(row.GetName(), "/") && (s.Url == nil || (s.Ca == nil && row.GetCa() != "")):
 		// Otherwise a project admin could redirect the remote just before it gets the nodes' credentials.
-		return errors.New("the project's admins can change this remote, " +
-			"so --ecr also requires --url and, if the remote has a CA, --ca-file or --no-ca")
+		return field.See(errors.New("the project's admins can change this remote, "+
+			"so an ECR login also requires the URL and, if the remote has a CA, that CA or its removal"), "url", "ca")
 	case turnsOn:
 		row.Ecr, row.User, row.Sealed = &metav1.RemoteECR{}, "", nil
 	case !s.GetEcr() && (s.Ecr != nil || s.Password != nil):
@@ -30,7 +31,7 @@ func setECR(row, current *metav1.Remote, s *adminv1.RemoteSettings) error {
 	e := row.GetEcr()
 	if e == nil {
 		if s.GetAwsRegion()+s.GetAwsRole()+s.GetAwsExternalId() != "" {
-			return errors.New("--aws-region, --aws-role and --aws-external-id require --ecr")
+			return field.See(errors.New("an AWS region, role or external ID requires an ECR login"), "ecr")
 		}
 		return nil
 	}

@@ -3,12 +3,11 @@ package remotes
 import (
 	"cmp"
 	"crypto/subtle"
-	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs/ecr"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -16,21 +15,21 @@ import (
 // This file supports declarative configuration, which compares a RemoteSpec with a stored remote.
 
 // NormalizeSpec validates a spec, and gives it the form that Spec returns once it is stored. It moves a key from
-// client_certificate to client_key. An error starts with the name of the field.
+// client_certificate to client_key. An error names its field (see package field).
 func (r *Remotes) NormalizeSpec(s *adminv1.RemoteSpec) error {
 	u, err := remote.ParseURL(s.GetUrl())
 	if err != nil {
-		return fmt.Errorf("url: %w", err)
+		return field.Errorf("url", "%w", err)
 	}
 	s.Url = u.String()
 	if s.Ca, err = extractCertificates(s.GetCa()); err != nil {
-		return fmt.Errorf("ca: %w", err)
+		return field.Errorf("ca", "%w", err)
 	}
 	if err := limitsOf(&metav1.Remote{RequestsPerSecond: s.GetRequestsPerSecond()}).Validate(); err != nil {
-		return fmt.Errorf("requests_per_second: %w", err)
+		return field.Errorf("requests_per_second", "%w", err)
 	}
 	if err := limitsOf(&metav1.Remote{BytesPerSecond: s.GetBytesPerSecond()}).Validate(); err != nil {
-		return fmt.Errorf("bytes_per_second: %w", err)
+		return field.Errorf("bytes_per_second", "%w", err)
 	}
 	return cmp.Or(checkUser(s.GetUser()), normalizeLogin(s), normalizeCertificate(s))
 }
@@ -38,11 +37,11 @@ func (r *Remotes) NormalizeSpec(s *adminv1.RemoteSpec) error {
 func normalizeLogin(s *adminv1.RemoteSpec) error {
 	switch password := s.GetPassword().GetValue(); {
 	case s.GetEcr() && s.GetUser()+password != "":
-		return errors.New("ecr: cannot be used with a user or password")
+		return field.Errorf("ecr", "cannot be used with a user or password")
 	case s.GetUser() == "" && password != "":
-		return errors.New("password: requires a user")
+		return field.Errorf("password", "requires a user")
 	case !s.GetEcr() && s.GetAwsRegion()+s.GetAwsRole()+s.GetAwsExternalId().GetValue() != "":
-		return errors.New("ecr: is required for an AWS region, role or external ID")
+		return field.Errorf("ecr", "is required for an AWS region, role or external ID")
 	case !s.GetEcr():
 		return nil
 	}
@@ -53,7 +52,7 @@ func normalizeLogin(s *adminv1.RemoteSpec) error {
 		ExternalID: s.GetAwsExternalId().GetValue(),
 	}.Resolve()
 	if err != nil {
-		return errors.New("ecr: " + flagsAsFields.Replace(err.Error()))
+		return field.Errorf("ecr", "%w", err)
 	}
 	s.AwsRegion = resolved.Region
 	return nil
@@ -63,30 +62,25 @@ func normalizeCertificate(s *adminv1.RemoteSpec) (err error) {
 	file, keyFile := s.GetClientCertificate(), s.GetClientKey().GetValue()
 	switch {
 	case file == "" && keyFile != "":
-		return errors.New("client_key: requires a client certificate")
+		return field.Errorf("client_key", "requires a client certificate")
 	case file == "":
 		return nil
 	case !strings.HasPrefix(s.GetUrl(), "https://"):
-		return errors.New("client_certificate: requires an https:// URL")
+		return field.Errorf("client_certificate", "requires an https:// URL")
 	case keyFile == "" && !strings.Contains(file, "PRIVATE KEY"): // the stored key is kept
 		if s.ClientCertificate, err = extractCertificates(file); err != nil {
-			return errors.New("client_certificate: is truncated or damaged, or is not a PEM certificate")
+			return field.Errorf("client_certificate", "is truncated or damaged, or is not a PEM certificate")
 		}
 		return nil
 	}
 	keyFile = cmp.Or(keyFile, file)
 	chain, _, err := parseKeyPair(file, keyFile)
 	if err != nil {
-		return fmt.Errorf("client_certificate: %s", flagsAsFields.Replace(err.Error()))
+		return field.Errorf("client_certificate", "%w", err)
 	}
 	s.ClientCertificate, s.ClientKey = string(encodeCertificates(chain...)), &adminv1.ObjectSecret{Value: &keyFile}
 	return nil
 }
-
-// flagsAsFields removes the names of command-line flags from errors.
-var flagsAsFields = strings.NewReplacer(
-	", which you can pipe to --client-key-file -", "", "--client-cert-file ", "", "with --client-key-file", "as the client key",
-	"--ecr ", "", "--aws-region", "the AWS region", "--aws-role", "the AWS role", "--aws-external-id", "the external ID")
 
 // Spec returns the settings of a remote. Each secret is represented by its keyed hash, unless this node cannot decrypt it.
 func (r *Remotes) Spec(row *metav1.Remote, hash func(purpose string, secret []byte) string) *adminv1.RemoteSpec {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -88,7 +89,7 @@ func newSignerVerifier(s *metav1.Signer) (_ signerVerifier, err error) {
 	case *metav1.Signer_Key:
 		all, err := readKeys(s.Key.GetPem())
 		if err != nil {
-			return nil, fmt.Errorf("key: %w", err)
+			return nil, field.Errorf("key", "%w", err)
 		}
 		return all, nil
 	case *metav1.Signer_Certificate:

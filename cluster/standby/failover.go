@@ -67,7 +67,7 @@ func (s *Standby) Failover(ctx context.Context, o Options) (*Report, error) {
 	report, err := s.finishFailover(ctx, m, o.Preview)
 	if err != nil && !o.Preview && !errors.Is(err, replica.ErrFailedOver) {
 		return nil, fmt.Errorf("the replica has been taken from the old cluster, but the failover did not finish: %w. "+
-			"Run it again with --force", err)
+			"Run `pontoon standby failover --force`", err)
 	}
 	return report, err
 }
@@ -98,7 +98,7 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	ctx, cancel := context.WithTimeout(ctx, 3*callTimeout)
 	defer cancel()
 	if m, err = replica.TakeMarker(ctx, s.cfg.Objects, s.cfg.Node, o.Force); errors.Is(err, replica.ErrFailedOver) {
-		err = fmt.Errorf("%w: if it has failed or that node is gone, use --force", err)
+		err = fmt.Errorf("%w: if it has failed or that node is gone, run `pontoon standby failover --force`", err)
 	}
 	return m, err
 }
@@ -118,7 +118,7 @@ func (s *Standby) checkPlanned(ctx context.Context) error {
 		return err
 	}
 	return fmt.Errorf("the failover has not begun, because layers are missing in the replica, for example of %s: %s, and try again. "+
-		"If that site is lost, use --force", report.Images[0], repairAdvice)
+		"If that site is lost, run `pontoon standby failover --force`", report.Images[0], repairAdvice)
 }
 
 // checkNoOwner returns an error if a failover or a swap has made the replica a primary store.

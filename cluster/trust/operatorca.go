@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // OperatorCA configures the operator's own CA (cluster.tls) in place of the derived CA for connections between nodes. It
@@ -57,14 +58,15 @@ type operatorCerts struct {
 // Validate checks the configuration without reading any file.
 func (c *OperatorCA) Validate() error {
 	if c.Certificate == "" || c.Key == "" || c.CA == "" {
-		return errors.New("cluster: OperatorCA needs Certificate, Key and CA")
+		return field.Errorf("cluster", "OperatorCA needs Certificate, Key and CA")
 	}
 	if n := len(c.Names); n < 1 || n > maxNames {
-		return fmt.Errorf("cluster: OperatorCA has %d Names, must be 1 to %d: the DNS names that nodes may have", n, maxNames)
+		return field.Errorf("cluster", "OperatorCA has %d Names, must be 1 to %d: the DNS names that nodes may have", n, maxNames)
 	}
 	for _, n := range c.Names {
 		if n == "" || len(n) > maxNameLength || strings.Trim(n, nameAlphabet+"*") != "" || strings.Trim(n, "*.") == "" {
-			return fmt.Errorf("cluster: OperatorCA: name %q: must be a DNS name in lower case, where * matches any text within a label", n)
+			return field.Errorf("cluster",
+				"OperatorCA: name %q: must be a DNS name in lower case, where * matches any text within a label", n)
 		}
 	}
 	return nil
@@ -80,7 +82,7 @@ func (t *Trust) LoadOperatorCA(c OperatorCA) error {
 		return err
 	}
 	if err := t.checkRecordedName(t.nodeID, o.leaf.Leaf.DNSNames, o.name); err != nil {
-		return fmt.Errorf("cluster.tls.certificate %s: %w", c.Certificate, err)
+		return field.Sentencef("cluster.tls.certificate", "%s: %w", c.Certificate, err)
 	}
 	t.operator.Store(o)
 	return nil
@@ -98,25 +100,25 @@ func readOperatorCA(c OperatorCA, now time.Time) (*operatorCerts, error) {
 	}
 	o := &operatorCerts{names: c.Names, roots: x509.NewCertPool()}
 	if err := o.readRoots(c.CA); err != nil {
-		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
+		return nil, field.Errorf("cluster.tls.ca", "%w", err)
 	}
 	leaf, err := pemfile.LoadKeyPair(c.Certificate, c.Key)
 	if err != nil {
-		return nil, fmt.Errorf("cluster.tls.certificate %s with key %s: %w", c.Certificate, c.Key, err)
+		return nil, field.Sentencef("cluster.tls.certificate", "%s with key %s: %w", c.Certificate, c.Key, err)
 	}
 	o.leaf = &leaf
 	chain := []*x509.Certificate{leaf.Leaf}
 	for _, der := range leaf.Certificate[1:] {
 		intermediate, err := x509.ParseCertificate(der)
 		if err != nil {
-			return nil, fmt.Errorf("cluster.tls.certificate %s: %w", c.Certificate, err)
+			return nil, field.Sentencef("cluster.tls.certificate", "%s: %w", c.Certificate, err)
 		}
 		chain = append(chain, intermediate)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		j, expires, err := o.verify(chain, usage, now)
 		if err != nil {
-			return nil, fmt.Errorf("cluster.tls.certificate %s would be rejected by the other nodes: %w "+
+			return nil, field.Sentencef("cluster.tls.certificate", "%s would be rejected by the other nodes: %w "+
 				"(it must be signed by cluster.tls.ca, for both serverAuth and clientAuth, for a name in cluster.tls.names)",
 				c.Certificate, err)
 		}

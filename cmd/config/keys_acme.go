@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/mail"
 	"net/url"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/reread"
 	"github.com/pontoon-registry/pontoon/cluster/acme"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 const (
@@ -127,7 +127,7 @@ func (c *Config) ForACME(log *slog.Logger) (acme.Config, error) {
 	}
 	roots, err := reread.Load(a.CAFile, reread.Authorities, 0, log)
 	if err != nil {
-		return acme.Config{}, fmt.Errorf("%s.cafile: %w", acmePath, err)
+		return acme.Config{}, field.Errorf(acmePath+".cafile", "%w", err)
 	}
 	file, _ := reread.Load(c.valueFiles[hmacPath], reread.Secret, 0, log) // the file may be empty without external account binding
 	return acme.Config{

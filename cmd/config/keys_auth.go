@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/api/oidc"
 	"github.com/pontoon-registry/pontoon/api/tokenserver"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // AuthConfig holds the auth section.
@@ -68,15 +68,15 @@ func (c *Config) checkAuth(p *parser) {
 		c.issuerList(p).read(p)
 	}
 	if i := slices.IndexFunc(c.Auth.OIDC, func(e oidc.Entry) bool { return e.ClientCA != "" }); i >= 0 && c.HTTP.TLS.Mode == "none" {
-		p.addKeyedErrors(fmt.Errorf("auth.oidc.%d.clientca: requires TLS on this node: "+
-			"set http.tls.certificate and http.tls.key, and pass TLS through the load balancer", i))
+		p.addKeyedErrors(field.Errorf(fmt.Sprintf("auth.oidc.%d.clientca", i), "requires TLS on this node: "+
+			"set http.tls.certificate and http.tls.key, and pass TLS through the load balancer"))
 	}
 }
 
-// addKeyedErrors records joined errors of the form "key: message" as problems.
+// addKeyedErrors records joined errors as problems of the keys that they name as their fields.
 func (p *parser) addKeyedErrors(err error) {
 	for _, err := range flatten(err) {
-		path, text, _ := strings.Cut(err.Error(), ": ")
+		path, text := field.Split(err)
 		p.problem(path, "%s", text)
 		p.problems[len(p.problems)-1].Where = cmp.Or(p.source[path], p.source[parentOf(path)], p.source["auth"])
 	}

@@ -1,9 +1,8 @@
 package config
 
 import (
-	"fmt"
-
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 const (
@@ -59,7 +58,7 @@ func (e BackupEncryptionConfig) Keys() (crypt.Keys, error) {
 	}
 	identities, err := crypt.ReadIdentities(e.IdentityFile)
 	if err != nil {
-		return crypt.Keys{}, fmt.Errorf("%s: %w", backupIdentityPath, err)
+		return crypt.Keys{}, field.Errorf(backupIdentityPath, "%w", err)
 	}
 	var keys crypt.Keys
 	recipients, err := crypt.ParseRecipients(e.Recipients)
@@ -67,7 +66,7 @@ func (e BackupEncryptionConfig) Keys() (crypt.Keys, error) {
 		keys, err = crypt.ForNode(identities, recipients)
 	}
 	if err != nil {
-		return crypt.Keys{}, fmt.Errorf("%s: %w", backupRecipientsPath, err)
+		return crypt.Keys{}, field.Errorf(backupRecipientsPath, "%w", err)
 	}
 	keys.Advice = advice
 	return keys, nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 var (
@@ -154,10 +155,9 @@ func (c StorageConfig) checkBucket(p *parser, section, content string) {
 	if len(p.problems) > before {
 		return
 	}
-	if err := c.ForBucket().Validate(); err != nil { // the driver defines the rules
-		for line := range strings.SplitSeq(err.Error(), "\n") {
-			p.problem(driverSection, "%s", strings.TrimPrefix(line, c.Driver+": "))
-		}
+	for _, err := range flatten(c.ForBucket().Validate()) { // the driver defines the rules
+		_, problem := field.Split(err)
+		p.problem(driverSection, "%s", problem)
 	}
 }
 

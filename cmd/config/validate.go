@@ -7,6 +7,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // A well-formed configuration may still name files or addresses that this host lacks. `pontoon serve` and `pontoon config
@@ -82,18 +83,19 @@ func (l *Loaded) Examine(ctx context.Context, h Host, occasion Occasion) error {
 	return nil
 }
 
-// reject records err, or each error joined in it, as a problem. A message that starts with a key is attributed to that
-// key, and any other message to path.
+// reject records err, or each error joined in it, as a problem. An error whose field is a key is attributed to that
+// key, and any other error to path.
 func (v *validator) reject(path string, err error) {
 	for _, err := range flatten(err) {
 		if more := flatten(err); len(more) > 1 {
 			v.reject(path, err)
 			continue
 		}
-		key, text := path, redact.Text(oneLine(err.Error()))
-		if named := text[:strings.IndexAny(text+" ", ": ")]; v.keys.byPath[named] != nil || v.keys.sections[named] {
-			key, text = named, strings.TrimLeft(text[len(named):], ": ")
+		key, text := field.Split(err)
+		if key == "" || (v.keys.byPath[key] == nil && !v.keys.sections[key]) {
+			key, text = path, err.Error()
 		}
+		text = redact.Text(oneLine(text))
 		v.keys.problems = append(v.keys.problems, Problem{Where: v.sourceOf(key), Key: key, Text: text, cause: err})
 	}
 }

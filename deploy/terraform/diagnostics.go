@@ -59,13 +59,28 @@ func (r *objectResource) report(diags *diag.Diagnostics, action, name string, er
 // reportProblems adds an error for each problem that the registry has found.
 func (r *objectResource) reportProblems(diags *diag.Diagnostics, action, name string, problems []*adminv1.ObjectProblem) {
 	for _, p := range problems {
-		field, message := strings.TrimPrefix(p.GetField(), "rule."), p.GetMessage()
+		field, message := strings.TrimPrefix(p.GetField(), "rule."), p.GetMessage()+r.seeAttributes(p.GetRelatedFields())
 		field = cmp.Or(attributeOfField[field], field)
 		if p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_IN_USE && r.kind.id != projectKind.id {
 			message += inUseHint
 		}
 		r.addError(diags, action, name, field, strings.TrimPrefix(field+": "+message, ": "))
 	}
+}
+
+// seeAttributes returns a suffix for a message that names the attributes for related fields, or "" if the resource has none.
+func (r *objectResource) seeAttributes(related []string) string {
+	var names []string
+	for _, field := range related {
+		name := cmp.Or(attributeOfField[field], field)
+		if slices.ContainsFunc(r.kind.attributes(), func(a attribute) bool { return a.name == name }) {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " (see " + strings.Join(names, ", ") + ")"
 }
 
 // describeExisting says what to do about an object that cannot be created because it exists.

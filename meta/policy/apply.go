@@ -2,7 +2,6 @@ package policy
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -179,10 +179,11 @@ func (e editor) requireAdmin(section, name string, patterns []string) error {
 	if len(lacking) == 0 {
 		return nil
 	}
-	return &DeniedError{
+	denied := &DeniedError{
 		Rule:    name,
 		Message: fmt.Sprintf("%s: %q: %s may not change it: that requires an admin of %s", section, name, e.subject, joinFirst(lacking)),
 	}
+	return &field.Error{Err: denied, Field: section, Object: name, Values: lacking}
 }
 
 // replaceEntries replaces the entries that the caller administers with the given entries.
@@ -264,7 +265,8 @@ func (e editor) checkEmptyGroups() error {
 			return !isGroup || groups[name] == nil || len(groups[name].GetMembers()) > 0
 		})
 		if !hasMembers && old[rule.GetName()] == nil {
-			return &InvalidError{SectionRules, rule.GetName(), -1, errors.New("who: the rule matches nobody, because its groups are empty")}
+			err := field.Errorf("who", "the rule matches nobody, because its groups are empty")
+			return &InvalidError{SectionRules, rule.GetName(), -1, err}
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -23,7 +24,7 @@ const (
 // CheckProjectName returns an error unless name can be the first component of a repository name.
 func CheckProjectName(name string) error {
 	if len(ProjectPattern(name)) > maxName || !component.MatchString(name) {
-		return fmt.Errorf("project: got %.80q, expected lowercase letters and digits with . _ or - between them, such as team-a", name)
+		return field.Errorf("project", "got %.80q, expected lowercase letters and digits with . _ or - between them, such as team-a", name)
 	}
 	return nil
 }
@@ -73,7 +74,7 @@ func CheckMember(subject, role string) error {
 		return errors.New("anonymous cannot be a member: make the project public instead")
 	}
 	if !strings.Contains(subject, ":") && subject != Everybody {
-		return fmt.Errorf("member: got %.80q, expected user:NAME, group:NAME, robot:NAME or everybody", subject)
+		return field.Errorf("member", "got %.80q, expected user:NAME, group:NAME, robot:NAME or everybody", subject)
 	}
 	return cmp.Or(checkProjectPrincipal(subject), checkGrant(role, []string{Everything}))
 }
@@ -115,7 +116,7 @@ func orEverything(patterns []string) []string {
 
 func checkWithin(project string, patterns []string) error {
 	if i := slices.IndexFunc(patterns, func(p string) bool { return !InProject(project, p) }); i >= 0 {
-		return fmt.Errorf("repositories: got %.80q, expected patterns in the project, such as %s", patterns[i], ProjectPattern(project))
+		return field.Errorf("repositories", "got %.80q, expected patterns in the project, such as %s", patterns[i], ProjectPattern(project))
 	}
 	return nil
 }

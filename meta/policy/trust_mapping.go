@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -119,18 +120,18 @@ func CheckSource(name string) error {
 
 func checkTrusts(trusts []*metav1.Trust) error {
 	if len(trusts) > maxTrusts {
-		return fmt.Errorf("trust: got %d entries, at most %d are accepted", len(trusts), maxTrusts)
+		return field.Errorf("trust", "got %d entries, at most %d are accepted", len(trusts), maxTrusts)
 	}
 	for _, t := range trusts {
 		if err := CheckSource(t.GetIssuer()); err != nil {
-			return fmt.Errorf("trust: issuer: %w", err)
+			return field.Errorf("trust", "issuer: %w", err)
 		}
 		if n := len(t.GetClaims()); n == 0 || n > maxClaims || len(ClaimsOf(t)) < n {
-			return fmt.Errorf("trust: claims: got %d, expected 1 to %d that differ", n, maxClaims)
+			return field.Errorf("trust", "claims: got %d, expected 1 to %d that differ", n, maxClaims)
 		}
 		for _, c := range t.GetClaims() {
 			if err := cmp.Or(checkName(c.GetName()), checkValues(c.GetValues())); err != nil {
-				return fmt.Errorf("trust: claim %.80q: %w", c.GetName(), err)
+				return field.Errorf("trust", "claim %.80q: %w", c.GetName(), err)
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -53,6 +54,9 @@ type InvalidError struct {
 
 func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %.80q: %v", e.Section, e.Name, e.Err) }
 
+// Unwrap returns Err with the entry's name as a detail (see package field).
+func (e *InvalidError) Unwrap() error { return field.InObject(e.Name, e.Err) }
+
 // Check validates each entry on its own and returns the first error of every invalid entry. Rights.Apply validates
 // references between entries.
 func Check(p *metav1.Policy) []*InvalidError {
@@ -85,18 +89,18 @@ func checkRule(r *metav1.Rule) error {
 		return errors.New("the name is reserved for the rule that a new cluster starts with: choose another")
 	}
 	if len(r.GetWho()) == 0 || slices.Contains(r.GetWho(), Nobody) {
-		return errors.New("who: the rule matches nobody; name somebody, or remove the rule")
+		return field.Errorf("who", "the rule matches nobody; name somebody, or remove the rule")
 	}
 	err := cmp.Or(checkEach("who", r.GetWho(), checkPrincipal), checkGrant(r.GetRole(), r.GetRepositories()))
 	switch {
 	case err != nil:
 		return err
 	case slices.Contains(r.GetWho(), Anonymous) && RoleHas(r.GetRole(), Review):
-		return fmt.Errorf("who: the role %s needs a login, so anonymous cannot have it", r.GetRole())
+		return field.Errorf("who", "the role %s needs a login, so anonymous cannot have it", r.GetRole())
 	case len(r.GetTags()) == 0:
 		return nil
 	case !RoleHas(r.GetRole(), Push) || RoleHas(r.GetRole(), Administer):
-		return fmt.Errorf("tags: applies only to pushes and deletions by a developer or maintainer, not to the role %s", r.GetRole())
+		return field.Errorf("tags", "applies only to pushes and deletions by a developer or maintainer, not to the role %s", r.GetRole())
 	}
 	return checkPatternList("tags", r.GetTags(), CheckTagPattern)
 }
@@ -105,7 +109,7 @@ func checkRule(r *metav1.Rule) error {
 // patterns.
 func CheckLimit(l *metav1.Limit) error {
 	if n := len(l.GetRepositories()); n > maxAdministered {
-		return fmt.Errorf("repositories: got %d, expected 1 to %d", n, maxAdministered)
+		return field.Errorf("repositories", "got %d, expected 1 to %d", n, maxAdministered)
 	}
 	return checkGrant(l.GetRole(), l.GetRepositories())
 }
@@ -116,7 +120,7 @@ func checkGrant(role string, repositories []string) error {
 		names = append(names, r.Name)
 	}
 	if !slices.Contains(names, role) {
-		return fmt.Errorf("role: got %.80q, expected one of %s", role, joinFirst(names))
+		return field.Errorf("role", "got %.80q, expected one of %s", role, joinFirst(names))
 	}
 	return checkPatternList("repositories", repositories, CheckPattern)
 }
@@ -127,11 +131,11 @@ func checkProtectionWith(p *metav1.Protection, checkPrincipal func(string) error
 	if len(p.GetMove())+len(p.GetDelete()) == 0 {
 		return errors.New("it protects nothing: expected move, delete or both")
 	}
-	checkExempt := func(field string, principals []string) error {
+	checkExempt := func(key string, principals []string) error {
 		if slices.Equal(principals, []string{Nobody}) {
 			return nil
 		}
-		return checkEach(field, principals, checkPrincipal)
+		return checkEach(key, principals, checkPrincipal)
 	}
 	var exceptionsErr error
 	if len(p.GetExceptTags()) > 0 {
@@ -162,7 +166,7 @@ func checkRobot(r *metav1.Robot) error {
 // CheckDescription returns an error unless s is a single short line of text.
 func CheckDescription(s string) error {
 	if len(s) > maxName || !printableText.MatchString(s) {
-		return fmt.Errorf("description: expected one line of at most %d bytes", maxName)
+		return field.Errorf("description", "expected one line of at most %d bytes", maxName)
 	}
 	return nil
 }
@@ -212,22 +216,22 @@ func checkPrincipal(principal string) error {
 
 func checkName(name string) error {
 	if name == "" || len(name) > maxName || !printableText.MatchString(name) || strings.Trim(name, " \u00a0") != name {
-		return fmt.Errorf("name: got %.80q, expected 1 to %d bytes without control characters or spaces around them", name, maxName)
+		return field.Errorf("name", "got %.80q, expected 1 to %d bytes without control characters or spaces around them", name, maxName)
 	}
 	return nil
 }
 
-func checkPatternList(field string, list []string, check func(string) error) error {
+func checkPatternList(key string, list []string, check func(string) error) error {
 	if len(list) == 0 || len(list) > maxPatterns {
-		return fmt.Errorf("%s: got %d, expected 1 to %d", field, len(list), maxPatterns)
+		return field.Errorf(key, "got %d, expected 1 to %d", len(list), maxPatterns)
 	}
-	return checkEach(field, list, check)
+	return checkEach(key, list, check)
 }
 
-func checkEach(field string, list []string, check func(string) error) error {
+func checkEach(key string, list []string, check func(string) error) error {
 	for _, s := range list {
 		if err := check(s); err != nil {
-			return fmt.Errorf("%s: %w", field, err)
+			return field.Errorf(key, "%w", err)
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -59,7 +60,7 @@ func Replace(current, given *metav1.RetentionPolicy, rights policy.Rights) (*met
 	}
 	for _, r := range given.GetRules() {
 		if err := Check(r); err != nil {
-			return nil, fmt.Errorf("rule %.100q: %w", r.GetName(), err)
+			return nil, fmt.Errorf("rule %.100q: %w", r.GetName(), field.InObject(r.GetName(), err))
 		}
 		if rights.Allows(policy.Administer, r.GetRepositories()...) {
 			next.Rules = append(next.Rules, r)

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -113,9 +114,9 @@ func setSchedule(p *metav1.RetentionPolicy, project string, given *metav1.Retent
 		p.Schedule, p.ApproveAbove = schedule, percent
 	case (schedule == "" || schedule == p.GetSchedule()) && (percent == 0 || int64(percent) == ApproveAbove(p)):
 	case project == "":
-		return &policy.DeniedError{
-			Message: "only an admin of ** can change the registry-wide schedule and its limit: to set a project's own, add --project NAME",
-		}
+		return field.See(&policy.DeniedError{
+			Message: "only an admin of ** can change the registry-wide schedule and its limit: to set a project's own, name the project",
+		}, "project")
 	default:
 		message := fmt.Sprintf("only an admin of %s can change the project's schedule and its limit", Scope(project))
 		return &policy.DeniedError{Message: message}
@@ -131,7 +132,7 @@ func checkGiven(project string, given []*metav1.RetentionRule, stored map[string
 	}
 	for _, r := range given {
 		if err := Check(r); err != nil {
-			return fmt.Errorf("rule %.100q: %w", r.GetName(), err)
+			return fmt.Errorf("rule %.100q: %w", r.GetName(), field.InObject(r.GetName(), err))
 		}
 		old, owner := stored[FullName(r)], Project(r)
 		switch {

@@ -39,11 +39,11 @@ func ParseRobot(r *yamlfile.Reader, n *yaml.Node, extra ...string) *metav1.Robot
 	return parseOne(r, policy.SectionRobots, n, robotFields, extra)
 }
 
-func parseOne[T any](r *yamlfile.Reader, section string, n *yaml.Node, fieldsOf func(*T) []field, extra []string) *T {
+func parseOne[T any](r *yamlfile.Reader, section string, n *yaml.Node, fieldsOf func(*T) []entryKey, extra []string) *T {
 	entry := new(T)
 	fields := fieldsOf(entry)
 	for _, key := range extra {
-		fields = append(fields, field{key: key})
+		fields = append(fields, entryKey{key: key})
 	}
 	(&parser{Reader: r}).parseEntry(section, n, fields)
 	return entry

@@ -22,6 +22,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -47,26 +48,26 @@ type File struct {
 	DelegatedRevision uint64
 }
 
-// field is a key of an entry and a pointer to its value: a *string, *[]string or *[]*metav1.Trust. The value is nil for a
+// entryKey is a key of an entry and a pointer to its value: a *string, *[]string or *[]*metav1.Trust. The value is nil for a
 // key that another package parses.
-type field struct {
+type entryKey struct {
 	key   string
 	value any
 }
 
-func ruleFields(r *metav1.Rule) []field {
-	return []field{{"name", &r.Name}, {"who", &r.Who}, {"role", &r.Role}, {"repositories", &r.Repositories}, {"tags", &r.Tags}}
+func ruleFields(r *metav1.Rule) []entryKey {
+	return []entryKey{{"name", &r.Name}, {"who", &r.Who}, {"role", &r.Role}, {"repositories", &r.Repositories}, {"tags", &r.Tags}}
 }
 
-func protectionFields(p *metav1.Protection) []field {
-	return []field{
+func protectionFields(p *metav1.Protection) []entryKey {
+	return []entryKey{
 		{"name", &p.Name}, {"repositories", &p.Repositories}, {"tags", &p.Tags}, {"except_tags", &p.ExceptTags},
 		{"move", &p.Move}, {"delete", &p.Delete},
 	}
 }
 
-func robotFields(r *metav1.Robot) []field {
-	return []field{{"name", &r.Name}, {"description", &r.Description}, {"from", &r.From}, {"trust", &r.Trust}}
+func robotFields(r *metav1.Robot) []entryKey {
+	return []entryKey{{"name", &r.Name}, {"description", &r.Description}, {"from", &r.From}, {"trust", &r.Trust}}
 }
 
 // Parse parses body. path is used only in messages. The error is a *config.Error with the line of each problem.
@@ -131,7 +132,7 @@ func (p *parser) parseGroup(key, value *yaml.Node) {
 	p.lines[policy.SectionGroups] = append(p.lines[policy.SectionGroups], map[string]int{"": key.Line})
 }
 
-func parseEntries[T any](p *parser, section string, n *yaml.Node, fieldsOf func(*T) []field) (out []*T) {
+func parseEntries[T any](p *parser, section string, n *yaml.Node, fieldsOf func(*T) []entryKey) (out []*T) {
 	if n.Kind != yaml.SequenceNode {
 		p.Unexpected(n, section, "a list whose entries begin with `- name:`")
 		return nil
@@ -144,7 +145,7 @@ func parseEntries[T any](p *parser, section string, n *yaml.Node, fieldsOf func(
 }
 
 // parseEntry sets fields from the mapping n. It returns the line of each key, and the line of n under the key "".
-func (p *parser) parseEntry(section string, n *yaml.Node, fields []field) map[string]int {
+func (p *parser) parseEntry(section string, n *yaml.Node, fields []entryKey) map[string]int {
 	lines := map[string]int{"": n.Line}
 	p.Pairs(section, config.Resolve(n), func(key, value *yaml.Node) {
 		lines[key.Value] = key.Line
@@ -153,9 +154,9 @@ func (p *parser) parseEntry(section string, n *yaml.Node, fields []field) map[st
 	return lines
 }
 
-func (p *parser) setField(section string, fields []field, key, value *yaml.Node) {
+func (p *parser) setField(section string, fields []entryKey, key, value *yaml.Node) {
 	where := section + ": " + key.Value
-	switch i := slices.IndexFunc(fields, func(f field) bool { return f.key == key.Value }); {
+	switch i := slices.IndexFunc(fields, func(f entryKey) bool { return f.key == key.Value }); {
 	case i < 0:
 		var keys []string
 		for _, f := range fields {
@@ -188,7 +189,7 @@ func (p *parser) nonEmptyList(where string, key, value *yaml.Node) []string {
 	return nil
 }
 
-// validate checks the policy and reports each problem with its line. The message for a field starts with the field's key.
+// validate checks the policy and reports each problem with its line.
 func (p *parser) validate() {
 	if len(p.Sections) == 0 {
 		p.Fail(0, "", "is empty, expected %s", expectedSections)
@@ -198,9 +199,9 @@ func (p *parser) validate() {
 		return
 	}
 	for _, fault := range policy.Check(p.Policy) {
-		key, _, _ := strings.Cut(fault.Err.Error(), ":")
+		key := field.Of(fault.Err).Field
 		lines, text := p.lines[fault.Section][fault.Index], fault.Error()
-		if strings.Contains(text, `\u00a0`) {
+		if strings.Contains(text, `\u00a0`) { // in a quoted value of the file
 			text += ` (\u00a0 is a no-break space, which is common in text copied from web pages)`
 		}
 		p.Fail(cmp.Or(lines[key], lines[""]), "", "%s", text)

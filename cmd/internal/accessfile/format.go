@@ -35,7 +35,7 @@ func FormatAt(p *metav1.Policy, partial bool, delegatedRevision uint64) ([]byte,
 	}})
 }
 
-func formatSection[T any](entries []*T, fieldsOf func(*T) []field) *yaml.Node {
+func formatSection[T any](entries []*T, fieldsOf func(*T) []entryKey) *yaml.Node {
 	list := &yaml.Node{Kind: yaml.SequenceNode}
 	for _, e := range entries {
 		list.Content = append(list.Content, formatEntry(fieldsOf(e)))
@@ -43,7 +43,7 @@ func formatSection[T any](entries []*T, fieldsOf func(*T) []field) *yaml.Node {
 	return list
 }
 
-func formatEntry(fields []field) *yaml.Node {
+func formatEntry(fields []entryKey) *yaml.Node {
 	entry := &yaml.Node{Kind: yaml.MappingNode}
 	for _, f := range fields {
 		var value *yaml.Node

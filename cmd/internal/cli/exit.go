@@ -77,6 +77,11 @@ func (e *usageError) Error() string { return e.text }
 
 func usageErrorf(cmd *cobra.Command, format string, args ...any) error {
 	reason := fmt.Sprintf(format, args...)
+	for _, arg := range args {
+		if err, ok := arg.(error); ok {
+			reason += seeFlags(cmd, err)
+		}
+	}
 	return &usageError{text: fmt.Sprintf("%s: %s\nUsage: %s (see --help)", cmd.CommandPath(), reason, cmd.UseLine()), reason: reason}
 }
 

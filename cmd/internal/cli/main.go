@@ -85,9 +85,13 @@ func RunInProcess(ctx context.Context, p server.Process, client connect.HTTPClie
 func (a *app) execute(ctx context.Context, args []string) error {
 	root := newRoot(a)
 	root.SetArgs(args)
-	err := root.ExecuteContext(ctx)
-	if _, isUsage := errors.AsType[*usageError](err); err != nil && !isUsage && a.addConnectionFlags != nil {
-		return &completedError{err, a.addConnectionFlags(errorMessage(err))}
+	cmd, err := root.ExecuteContextC(ctx)
+	if _, isUsage := errors.AsType[*usageError](err); err == nil || isUsage {
+		return err
 	}
-	return err
+	text := errorMessage(err) + seeFlags(cmd, err)
+	if a.addConnectionFlags != nil {
+		text = a.addConnectionFlags(text)
+	}
+	return &completedError{err, text}
 }

@@ -433,7 +433,7 @@ func TestMirrorCreateRejectsInvalidRules(t *testing.T) {
 			"other/x team/** far:":                           "expected team/NAME",
 			"team/x team/** nowhere:":                        "nowhere",
 			"team/x team/** team/**":                         "exactly one",
-			"team/x team/app:v1 far:":                        "use --tag",
+			"team/x team/app:v1 far:":                        "(see --tag)",
 			"team/x team/** https://far.test":                "got a URL",
 			"team/x team/** far:one":                         "two patterns that are equal",
 			"team/x team/app-* far:b/web-*":                  "two patterns that are equal",

@@ -77,7 +77,7 @@ func commandPath(cmd *cobra.Command) string {
 }
 
 // completedError wraps an error. Its text is the error's message, with the connection flags added to the suggested
-// commands.
+// commands, and with the flags for the fields that the error names.
 type completedError struct {
 	error
 	text string

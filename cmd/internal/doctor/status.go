@@ -39,8 +39,10 @@ func diagnoseNode(s *adminv1.GetStatusResponse) (out findings) {
 		out = ok("node", "ready, release %s", n.GetRelease())
 	}
 	for _, c := range n.GetChecks() {
+		// Nodes of earlier releases report a timeout only in the text.
+		timedOut := c.GetTimedOut() || strings.HasPrefix(c.GetDetail(), "no response within")
 		switch name := c.GetName(); {
-		case name == "store" && strings.HasPrefix(c.GetDetail(), "no response within"):
+		case name == "store" && timedOut:
 			// The store check has a longer timeout than readiness.
 			out = append(out, warning(name, "is slow, %s: %s", c.GetDetail(), storeAdvice)...)
 		case name == "files": // the config check reads these files itself

@@ -76,6 +76,8 @@ type Importer struct {
 // InvalidError reports an invalid argument or option.
 type InvalidError struct{ error }
 
+func (e *InvalidError) Unwrap() error { return e.error }
+
 func invalidf(format string, args ...any) error { return &InvalidError{fmt.Errorf(format, args...)} }
 
 // Agent is the User-Agent of an import. Nodes do not count its requests as pulls.

@@ -22,6 +22,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 	reach "github.com/pontoon-registry/pontoon/cmd/remote"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 // imageSource is a source that can list its contents.
@@ -66,7 +67,7 @@ func (r *registry) Repositories(ctx context.Context) ([]string, error) {
 
 // adviseLogin adds advice to an error with which this registry denied an anonymous request.
 func (r *registry) adviseLogin(ctx context.Context, err error) error {
-	if !errors.Is(err, remote.ErrDenied) || r.login == nil || !strings.Contains(err.Error(), " at "+r.client.Host()+": ") {
+	if !errors.Is(err, remote.ErrDenied) || r.login == nil || field.Of(err).Object != r.client.Host() {
 		return err
 	}
 	if login, loginErr := r.login(ctx); loginErr != nil || login != (remote.Login{}) {

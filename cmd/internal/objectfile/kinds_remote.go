@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/redact"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -127,7 +128,7 @@ func SetMirrorRoute(rule *metav1.MirrorRule, source, target string) error {
 	}
 	rule.Pull = strings.Contains(source, ":")
 	if rule.GetPull() == strings.Contains(target, ":") {
-		return errors.New("exactly one of SOURCE and TARGET must start with REMOTE:; to select tags, use --tag")
+		return field.See(errors.New("exactly one of source and target must start with REMOTE:; tags are selected separately"), "tags")
 	}
 	if rule.GetPull() {
 		source, target = target, source
@@ -149,9 +150,6 @@ func MirrorRoute(r *metav1.MirrorRule) (source, target string) {
 	return local, remote
 }
 
-// routeKeys turns the arguments in an error of SetMirrorRoute into keys.
-var routeKeys = strings.NewReplacer("SOURCE", "source", "TARGET", "target", "--tag", "the key tags")
-
 func parseMirror(e *entry) []*adminv1.Object {
 	e.expect("mirrors", "name", "source", "target", "tags", "except_tags",
 		"schedule", "events", "overwrite", "delete", "bandwidth", "requests", "paused")
@@ -159,7 +157,11 @@ func parseMirror(e *entry) []*adminv1.Object {
 	rule := &metav1.MirrorRule{}
 	if source, target := e.word("source"), e.word("target"); e.Err() == nil {
 		if err := SetMirrorRoute(rule, source, target); err != nil {
-			e.Fail(e.keys["target"].Line, "target", "%s", routeKeys.Replace(err.Error()))
+			hint := ""
+			if related := field.Of(err).Related; len(related) > 0 {
+				hint = " (see the key " + related[0] + ")"
+			}
+			e.Fail(e.keys["target"].Line, "target", "%v%s", err, hint)
 		}
 	}
 	rule.Tags, rule.ExceptTags, rule.Schedule = e.list("tags"), e.list("except_tags"), e.word("schedule")

@@ -23,6 +23,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/accessfile"
@@ -265,11 +267,12 @@ func (s *Set) Locate(problems []*adminv1.ObjectProblem) (out []config.Problem) {
 		}
 		i := int(p.GetIndex())
 		inInput := p.Index != nil && i >= 0 && i < len(s.Objects)
-		isMentioned := func(name string) bool { return strings.Contains(p.GetMessage(), name) }
+		isMentioned := func(name string) bool { return mayReferTo(p, s.Objects[i], name) }
 		if len(s.Problems) > 0 && (s.incomplete || !inInput || slices.ContainsFunc(s.invalid, isMentioned)) {
 			continue
 		}
 		if inInput {
+			located.Text += seeAlso(s.Objects[i], p.GetRelatedFields())
 			at, key := s.places[i], keyOfField(s.Objects[i], p.GetField())
 			located = config.ProblemAt(at.path, cmp.Or(lineOfKey(at.node, key), at.node.Line), key, located.Text)
 		}
@@ -287,4 +290,39 @@ func lineOfKey(n *yaml.Node, key string) (line int) {
 		line = cmp.Or(line, lineOfKey(pair[1], key))
 	}
 	return line
+}
+
+// mayReferTo reports whether a problem of o may result from the absence of the named object: the name occurs in the problem's
+// field, or anywhere in an invalid object if the problem has no field.
+func mayReferTo(p *adminv1.ObjectProblem, o *adminv1.Object, name string) (found bool) {
+	isInvalid := p.GetReason() == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_INVALID
+	switch {
+	case p.GetUnconditional():
+		return false
+	case p.GetField() == "" && !isInvalid: // such as a denial for a member that is a missing robot
+		return strings.Contains(o.GetName(), name)
+	}
+	_ = protorange.Range(o.ProtoReflect(), func(path protopath.Values) error { // fails only if this function does
+		text, isText := path.Index(-1).Value.Interface().(string)
+		if isText && strings.Contains(text, name) && strings.Contains(path.Path.String(), "."+p.GetField()) {
+			found = true
+		}
+		return nil
+	})
+	return found
+}
+
+// requestFlags has the flags of `pontoon apply` that set fields of the request.
+var requestFlags = map[string]string{"take_over": "--take-over", "force": "--force"}
+
+// seeAlso returns a suffix for a message that names the keys or flags for related fields, or "" if there are none.
+func seeAlso(o *adminv1.Object, related []string) string {
+	var names []string
+	for _, name := range related {
+		names = append(names, cmp.Or(requestFlags[name], "the key "+keyOfField(o, name)))
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " (see " + strings.Join(names, ", ") + ")"
 }

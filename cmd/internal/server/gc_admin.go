@@ -188,7 +188,7 @@ func (g *garbageCollection) takeOwnership(ctx context.Context, adoption owner.Ad
 			}
 			return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BLOB,
 				"take ownership: %d layers that this cluster needs are not in the store; "+
-					"if this is the right store, use --accept-missing to %s", sum.missing, effect)
+					"if this is the right store, accept the missing layers to %s", sum.missing, effect).See("accept_missing")
 		}
 		out.Lost = sum.MarkedLost
 	}

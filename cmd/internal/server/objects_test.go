@@ -247,7 +247,7 @@ func TestChangedSecretsAreDetectedAndNeverMoveToAnotherHost(t *testing.T) {
 	f.wantChanges(hook(`headers {value: "b:1\na: hunter3\n"}`), "")
 	f.wantChanges(hook(`headers {value: "A: hunter4"}`), "hook UPDATE [headers]")
 	f.wantChanges(hook(`url {value: "`+receiver.URL+`/hunter5"} secret {value: ""}`), "hook UPDATE [url secret]")
-	f.wantProblem(hook(`url {value: "https://elsewhere.test/hunter6"}`), "url", "also supply the headers")
+	f.wantProblem(hook(`url {value: "https://elsewhere.test/hunter6"}`), "url", "also supply or remove the headers")
 	_, err := adminv1connect.NewWebhookServiceClient(f.server.Client(), f.server.URL).TestWebhook(t.Context(), &adminv1.TestWebhookRequest{Name: "hook"})
 	signtest.Must(t, err)
 	if h := <-received; h.Get("A") != "hunter4" || h.Get("B") != "" {

@@ -43,7 +43,7 @@ func (r *registry) nodeStatus(ctx context.Context) *adminv1.GetStatusResponse {
 		node.CertificateExpires = timestamppb.New(expiry)
 	}
 	for _, c := range report.Checks {
-		node.Checks = append(node.Checks, &adminv1.Check{Name: c.Name, Ok: c.OK, Detail: c.Error})
+		node.Checks = append(node.Checks, &adminv1.Check{Name: c.Name, Ok: c.OK, Detail: c.Error, TimedOut: c.TimedOut})
 	}
 	out := &adminv1.GetStatusResponse{Node: node, Cluster: &adminv1.ClusterStatus{
 		Id: s.ClusterID, Name: r.cfg.Cluster.Name, Epoch: s.Epoch, Incarnation: s.Incarnation, Version: s.Version,

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"time"
 
@@ -131,8 +130,8 @@ func (h *storeHealth) problem() string {
 	for _, access := range []accessHealth{h.writes, h.reads} {
 		if access.problem != "" {
 			text := fmt.Sprintf("it rejects %s: %s", access.name, access.problem)
-			if h.fixedCredentials != "" && strings.Contains(text, "SIGHUP") {
-				text += ". But " + h.fixedCredentials
+			if h.fixedCredentials != "" {
+				text += ". If you change the credentials, note that " + h.fixedCredentials
 			}
 			return text
 		}

@@ -3917,6 +3917,9 @@ components:
           type: string
         ok:
           type: boolean
+        timedOut:
+          type: boolean
+          description: True if the check did not return within its timeout.
     pontoon.admin.v1.CheckAccessRequest:
       type: object
       properties:
@@ -6182,6 +6185,9 @@ components:
         nextRun:
           type: string
           format: date-time
+        pausedByUser:
+          type: boolean
+          description: True if the state is paused only because a user has paused this mirror.
         reason:
           type: string
         rule:
@@ -6505,6 +6511,10 @@ components:
           $ref: '#/components/schemas/pontoon.admin.v1.ObjectRef'
         reason:
           $ref: '#/components/schemas/pontoon.admin.v1.ObjectProblemReason'
+        relatedFields:
+          type: array
+          description: The fields of the spec or of the request with which the caller can resolve the problem, such as "take_over".
+          items: {type: string}
         unconditional:
           type: boolean
           description: 'True if no change of other objects can resolve the problem: the object is invalid on its own, or is a project that has images.'
@@ -8026,6 +8036,19 @@ components:
       properties:
         issued:
           $ref: '#/components/schemas/pontoon.admin.v1.IssuedSecret'
+    pontoon.admin.v1.RuleWarning:
+      type: object
+      description: RuleWarning is a warning about one rule of a policy.
+      properties:
+        message:
+          type: string
+          description: The warning, in one sentence.
+        rule:
+          type: string
+          description: The name of the rule.
+        vulnerabilityRule:
+          type: boolean
+          description: True for a vulnerability rule, and false for a signature rule.
     pontoon.admin.v1.Ruling:
       type: object
       description: Ruling is the result of evaluating one rule.
@@ -8635,6 +8658,10 @@ components:
           type: string
           format: uint64
           description: The new revision. It is unchanged if the policy did not change.
+        ruleWarnings:
+          type: array
+          description: The warnings that say that a rule may have no effect, each with its rule.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.RuleWarning'}
         tags:
           type: string
           format: int64

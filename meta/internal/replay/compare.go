@@ -103,11 +103,11 @@ func (d decodedOutcome) String() string {
 	return fmt.Sprintf("hash %.8x, results %.500v", d.Hash, d.results)
 }
 
-// sameResult compares the parts of results that the state stores for retries: everything except the text of a rejection.
+// sameResult compares the parts of results that the state stores for retries: everything except the text and details of a rejection.
 func sameResult(a, b *metav1.Result) bool {
 	if a.GetRefusal() != nil && b.GetRefusal() != nil {
 		b = proto.CloneOf(b)
-		b.Refusal.Message = a.GetRefusal().GetMessage()
+		b.Refusal.Message, b.Refusal.Detail = a.GetRefusal().GetMessage(), a.GetRefusal().GetDetail()
 	}
 	return proto.Equal(a, b)
 }

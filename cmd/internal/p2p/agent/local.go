@@ -126,7 +126,7 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 		return in.Close()
 	}
 	if layer.Size > a.cfg.Cache.Size/2 {
-		return fmt.Errorf("%w: it is larger than half of --cache-size", ErrNotCached)
+		return fmt.Errorf("%w: it is larger than half of the cache (`pontoon agent --cache-size SIZE`)", ErrNotCached)
 	}
 	var done int64
 	err = a.copyLayer(ctx, writerFunc(func(p []byte) (int, error) {

@@ -197,7 +197,7 @@ func TestPreheatReportsTheResultOfEachHost(t *testing.T) {
 			"broken failed 400 layer b (100 B): no [2J", "flaky done 500 ", "full failed 400 layer b (100 B): no [2J",
 			"intel failed 0 the image has no platform linux/amd64; it has linux/arm64, linux/s390x", "killed failed 0 the agent went offline",
 			"mainframe failed 0 platform linux/s390x: manifest missing: not found",
-			"small failed 0 the image needs 500 B, but the agent's cache holds 499 B: raise --cache-size or free disk space",
+			"small failed 0 the image needs 500 B, but the agent's cache holds 499 B: free disk space, or raise the limit with `pontoon agent --cache-size SIZE`",
 			"stopped offline 0 ", "upgraded done 500 ",
 		}
 		if !slices.Equal(got, want) {

@@ -33,7 +33,7 @@ func (d *cloneDetector) observe(before, after *adminv1.AgentStatus, now time.Tim
 			return
 		}
 		d.found = now
-		d.message = fmt.Sprintf("%s and %s have the same key: delete agent.key in --data-dir on each, and restart their agents",
+		d.message = fmt.Sprintf("%s and %s have the same key: delete agent.key in the data directory of each, and restart their agents",
 			old, current)
 	}
 	d.replaced, d.replacedAt = old, now

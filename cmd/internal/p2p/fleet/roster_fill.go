@@ -115,7 +115,8 @@ func newHostFill(h *host, layers []*agentv1.FillLayer) *hostFill {
 		}
 	}
 	if size > limit {
-		return &hostFill{problem: fmt.Sprintf("the image needs %s, but the agent's cache holds %s: raise --cache-size or free disk space",
+		return &hostFill{problem: fmt.Sprintf("the image needs %s, but the agent's cache holds %s: "+
+			"free disk space, or raise the limit with `pontoon agent --cache-size SIZE`",
 			units.Bytes(size), units.Bytes(limit))}
 	}
 	return &hostFill{queued: layers}

@@ -392,7 +392,9 @@ type Mirror struct {
 	// The log index at which the rule was set.
 	RuleRevision uint64 `protobuf:"varint,18,opt,name=rule_revision,json=ruleRevision,proto3" json:"rule_revision,omitempty"`
 	// The time of the last update, if any.
-	Updated       *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=updated,proto3" json:"updated,omitempty"`
+	Updated *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=updated,proto3" json:"updated,omitempty"`
+	// True if the state is paused only because a user has paused this mirror.
+	PausedByUser  bool `protobuf:"varint,20,opt,name=paused_by_user,json=pausedByUser,proto3" json:"paused_by_user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -558,6 +560,13 @@ func (x *Mirror) GetUpdated() *timestamppb.Timestamp {
 		return x.Updated
 	}
 	return nil
+}
+
+func (x *Mirror) GetPausedByUser() bool {
+	if x != nil {
+		return x.PausedByUser
+	}
+	return false
 }
 
 type MirrorRun struct {
@@ -1187,7 +1196,7 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aproject\x18\x02 \x01(\tR\aproject\"I\n" +
 	"\x13ListMirrorsResponse\x122\n" +
-	"\amirrors\x18\x01 \x03(\v2\x18.pontoon.admin.v1.MirrorR\amirrors\"\x9b\x06\n" +
+	"\amirrors\x18\x01 \x03(\v2\x18.pontoon.admin.v1.MirrorR\amirrors\"\xc1\x06\n" +
 	"\x06Mirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x14\n" +
@@ -1210,7 +1219,8 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"moreFailed\x12;\n" +
 	"\bfailures\x18\x11 \x03(\v2\x1f.pontoon.admin.v1.MirrorFailureR\bfailures\x12#\n" +
 	"\rrule_revision\x18\x12 \x01(\x04R\fruleRevision\x124\n" +
-	"\aupdated\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\aupdated\"\xf5\x01\n" +
+	"\aupdated\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\aupdated\x12$\n" +
+	"\x0epaused_by_user\x18\x14 \x01(\bR\fpausedByUser\"\xf5\x01\n" +
 	"\tMirrorRun\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\aanswers\x18\x02 \x01(\x04R\aanswers\x120\n" +

@@ -1910,6 +1910,8 @@ type ObjectProblem struct {
 	// True if no change of other objects can resolve the problem: the object is invalid on its own, or is a project that has
 	// images.
 	Unconditional bool `protobuf:"varint,6,opt,name=unconditional,proto3" json:"unconditional,omitempty"`
+	// The fields of the spec or of the request with which the caller can resolve the problem, such as "take_over".
+	RelatedFields []string `protobuf:"bytes,7,rep,name=related_fields,json=relatedFields,proto3" json:"related_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1984,6 +1986,13 @@ func (x *ObjectProblem) GetUnconditional() bool {
 		return x.Unconditional
 	}
 	return false
+}
+
+func (x *ObjectProblem) GetRelatedFields() []string {
+	if x != nil {
+		return x.RelatedFields
+	}
+	return nil
 }
 
 var File_pontoon_admin_v1_object_proto protoreflect.FileDescriptor
@@ -2133,14 +2142,15 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\rgrants_access\x18\x03 \x01(\bR\fgrantsAccess\"g\n" +
 	"\x0eObjectProblems\x12;\n" +
 	"\bproblems\x18\x01 \x03(\v2\x1f.pontoon.admin.v1.ObjectProblemR\bproblems\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\x05R\aomitted\"\xfe\x01\n" +
+	"\aomitted\x18\x02 \x01(\x05R\aomitted\"\xa5\x02\n" +
 	"\rObjectProblem\x12\x19\n" +
 	"\x05index\x18\x01 \x01(\x05H\x00R\x05index\x88\x01\x01\x123\n" +
 	"\x06object\x18\x02 \x01(\v2\x1b.pontoon.admin.v1.ObjectRefR\x06object\x12\x14\n" +
 	"\x05field\x18\x03 \x01(\tR\x05field\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12=\n" +
 	"\x06reason\x18\x05 \x01(\x0e2%.pontoon.admin.v1.ObjectProblemReasonR\x06reason\x12$\n" +
-	"\runconditional\x18\x06 \x01(\bR\runconditionalB\b\n" +
+	"\runconditional\x18\x06 \x01(\bR\runconditional\x12%\n" +
+	"\x0erelated_fields\x18\a \x03(\tR\rrelatedFieldsB\b\n" +
 	"\x06_index*\x98\x01\n" +
 	"\fObjectAction\x12\x1d\n" +
 	"\x19OBJECT_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +

@@ -178,7 +178,9 @@ type SetVerdictPolicyResponse struct {
 	Examples     []*TagVerdict `protobuf:"bytes,5,rep,name=examples,proto3" json:"examples,omitempty"`
 	PullsRefused int64         `protobuf:"varint,6,opt,name=pulls_refused,json=pullsRefused,proto3" json:"pulls_refused,omitempty"`
 	// One sentence for each likely mistake.
-	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The warnings that say that a rule may have no effect, each with its rule.
+	RuleWarnings  []*RuleWarning `protobuf:"bytes,8,rep,name=rule_warnings,json=ruleWarnings,proto3" json:"rule_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +264,77 @@ func (x *SetVerdictPolicyResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *SetVerdictPolicyResponse) GetRuleWarnings() []*RuleWarning {
+	if x != nil {
+		return x.RuleWarnings
+	}
+	return nil
+}
+
+// RuleWarning is a warning about one rule of a policy.
+type RuleWarning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the rule.
+	Rule string `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	// True for a vulnerability rule, and false for a signature rule.
+	VulnerabilityRule bool `protobuf:"varint,2,opt,name=vulnerability_rule,json=vulnerabilityRule,proto3" json:"vulnerability_rule,omitempty"`
+	// The warning, in one sentence.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RuleWarning) Reset() {
+	*x = RuleWarning{}
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RuleWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RuleWarning) ProtoMessage() {}
+
+func (x *RuleWarning) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RuleWarning.ProtoReflect.Descriptor instead.
+func (*RuleWarning) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RuleWarning) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
+func (x *RuleWarning) GetVulnerabilityRule() bool {
+	if x != nil {
+		return x.VulnerabilityRule
+	}
+	return false
+}
+
+func (x *RuleWarning) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 type ListVerdictsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A repository name or pattern. Defaults to **.
@@ -281,7 +354,7 @@ type ListVerdictsRequest struct {
 
 func (x *ListVerdictsRequest) Reset() {
 	*x = ListVerdictsRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -293,7 +366,7 @@ func (x *ListVerdictsRequest) String() string {
 func (*ListVerdictsRequest) ProtoMessage() {}
 
 func (x *ListVerdictsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -306,7 +379,7 @@ func (x *ListVerdictsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVerdictsRequest.ProtoReflect.Descriptor instead.
 func (*ListVerdictsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListVerdictsRequest) GetRepositories() string {
@@ -368,7 +441,7 @@ type ListVerdictsResponse struct {
 
 func (x *ListVerdictsResponse) Reset() {
 	*x = ListVerdictsResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -380,7 +453,7 @@ func (x *ListVerdictsResponse) String() string {
 func (*ListVerdictsResponse) ProtoMessage() {}
 
 func (x *ListVerdictsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -393,7 +466,7 @@ func (x *ListVerdictsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVerdictsResponse.ProtoReflect.Descriptor instead.
 func (*ListVerdictsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListVerdictsResponse) GetTags() []*TagVerdict {
@@ -432,7 +505,7 @@ type TagVerdict struct {
 
 func (x *TagVerdict) Reset() {
 	*x = TagVerdict{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +517,7 @@ func (x *TagVerdict) String() string {
 func (*TagVerdict) ProtoMessage() {}
 
 func (x *TagVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +530,7 @@ func (x *TagVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagVerdict.ProtoReflect.Descriptor instead.
 func (*TagVerdict) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TagVerdict) GetRepository() string {
@@ -552,7 +625,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +637,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +650,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Ruling) GetRule() string {
@@ -680,7 +753,7 @@ type ExplainVerdictRequest struct {
 
 func (x *ExplainVerdictRequest) Reset() {
 	*x = ExplainVerdictRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +765,7 @@ func (x *ExplainVerdictRequest) String() string {
 func (*ExplainVerdictRequest) ProtoMessage() {}
 
 func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +778,7 @@ func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictRequest.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExplainVerdictRequest) GetRepository() string {
@@ -759,7 +832,7 @@ type ExplainVerdictResponse struct {
 
 func (x *ExplainVerdictResponse) Reset() {
 	*x = ExplainVerdictResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +844,7 @@ func (x *ExplainVerdictResponse) String() string {
 func (*ExplainVerdictResponse) ProtoMessage() {}
 
 func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +857,7 @@ func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictResponse.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExplainVerdictResponse) GetImage() *TagVerdict {
@@ -872,7 +945,7 @@ type ImageSignature struct {
 
 func (x *ImageSignature) Reset() {
 	*x = ImageSignature{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +957,7 @@ func (x *ImageSignature) String() string {
 func (*ImageSignature) ProtoMessage() {}
 
 func (x *ImageSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +970,7 @@ func (x *ImageSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageSignature.ProtoReflect.Descriptor instead.
 func (*ImageSignature) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ImageSignature) GetId() string {
@@ -988,7 +1061,7 @@ type ScanReport struct {
 
 func (x *ScanReport) Reset() {
 	*x = ScanReport{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1073,7 @@ func (x *ScanReport) String() string {
 func (*ScanReport) ProtoMessage() {}
 
 func (x *ScanReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1086,7 @@ func (x *ScanReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanReport.ProtoReflect.Descriptor instead.
 func (*ScanReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScanReport) GetPlatform() string {
@@ -1116,7 +1189,7 @@ type Vulnerability struct {
 
 func (x *Vulnerability) Reset() {
 	*x = Vulnerability{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1201,7 @@ func (x *Vulnerability) String() string {
 func (*Vulnerability) ProtoMessage() {}
 
 func (x *Vulnerability) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1214,7 @@ func (x *Vulnerability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vulnerability.ProtoReflect.Descriptor instead.
 func (*Vulnerability) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Vulnerability) GetId() string {
@@ -1235,7 +1308,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1320,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1333,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Attachment) GetDigest() string {
@@ -1305,7 +1378,7 @@ type Exemption struct {
 
 func (x *Exemption) Reset() {
 	*x = Exemption{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1390,7 @@ func (x *Exemption) String() string {
 func (*Exemption) ProtoMessage() {}
 
 func (x *Exemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1403,7 @@ func (x *Exemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemption.ProtoReflect.Descriptor instead.
 func (*Exemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Exemption) GetName() string {
@@ -1412,7 +1485,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1497,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1510,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Revocation) GetWhat() string {
@@ -1483,7 +1556,7 @@ type ListExceptionsRequest struct {
 
 func (x *ListExceptionsRequest) Reset() {
 	*x = ListExceptionsRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1568,7 @@ func (x *ListExceptionsRequest) String() string {
 func (*ListExceptionsRequest) ProtoMessage() {}
 
 func (x *ListExceptionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1581,7 @@ func (x *ListExceptionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExceptionsRequest.ProtoReflect.Descriptor instead.
 func (*ListExceptionsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{17}
 }
 
 type ListExceptionsResponse struct {
@@ -1521,7 +1594,7 @@ type ListExceptionsResponse struct {
 
 func (x *ListExceptionsResponse) Reset() {
 	*x = ListExceptionsResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1606,7 @@ func (x *ListExceptionsResponse) String() string {
 func (*ListExceptionsResponse) ProtoMessage() {}
 
 func (x *ListExceptionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1619,7 @@ func (x *ListExceptionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExceptionsResponse.ProtoReflect.Descriptor instead.
 func (*ListExceptionsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListExceptionsResponse) GetExemptions() []*Exemption {
@@ -1573,7 +1646,7 @@ type SetExemptionRequest struct {
 
 func (x *SetExemptionRequest) Reset() {
 	*x = SetExemptionRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1658,7 @@ func (x *SetExemptionRequest) String() string {
 func (*SetExemptionRequest) ProtoMessage() {}
 
 func (x *SetExemptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1671,7 @@ func (x *SetExemptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemptionRequest.ProtoReflect.Descriptor instead.
 func (*SetExemptionRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetExemptionRequest) GetExemption() *Exemption {
@@ -1617,7 +1690,7 @@ type SetExemptionResponse struct {
 
 func (x *SetExemptionResponse) Reset() {
 	*x = SetExemptionResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1702,7 @@ func (x *SetExemptionResponse) String() string {
 func (*SetExemptionResponse) ProtoMessage() {}
 
 func (x *SetExemptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1715,7 @@ func (x *SetExemptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemptionResponse.ProtoReflect.Descriptor instead.
 func (*SetExemptionResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetExemptionResponse) GetExemption() *Exemption {
@@ -1663,7 +1736,7 @@ type SetRevocationRequest struct {
 
 func (x *SetRevocationRequest) Reset() {
 	*x = SetRevocationRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1748,7 @@ func (x *SetRevocationRequest) String() string {
 func (*SetRevocationRequest) ProtoMessage() {}
 
 func (x *SetRevocationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1761,7 @@ func (x *SetRevocationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRevocationRequest.ProtoReflect.Descriptor instead.
 func (*SetRevocationRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetRevocationRequest) GetRevocation() *Revocation {
@@ -1714,7 +1787,7 @@ type SetRevocationResponse struct {
 
 func (x *SetRevocationResponse) Reset() {
 	*x = SetRevocationResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1799,7 @@ func (x *SetRevocationResponse) String() string {
 func (*SetRevocationResponse) ProtoMessage() {}
 
 func (x *SetRevocationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1812,7 @@ func (x *SetRevocationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRevocationResponse.ProtoReflect.Descriptor instead.
 func (*SetRevocationResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetRevocationResponse) GetRevocation() *Revocation {
@@ -1760,7 +1833,7 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\x17SetVerdictPolicyRequest\x126\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1e.pontoon.meta.v1.VerdictPolicyR\x06policy\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
-	"\apreview\x18\x03 \x01(\bR\apreview\"\xf5\x01\n" +
+	"\apreview\x18\x03 \x01(\bR\apreview\"\xb9\x02\n" +
 	"\x18SetVerdictPolicyResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04tags\x18\x02 \x01(\x03R\x04tags\x12\x14\n" +
@@ -1768,7 +1841,12 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\apending\x18\x04 \x01(\x03R\apending\x128\n" +
 	"\bexamples\x18\x05 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\bexamples\x12#\n" +
 	"\rpulls_refused\x18\x06 \x01(\x03R\fpullsRefused\x12\x1a\n" +
-	"\bwarnings\x18\a \x03(\tR\bwarnings\"\xed\x01\n" +
+	"\bwarnings\x18\a \x03(\tR\bwarnings\x12B\n" +
+	"\rrule_warnings\x18\b \x03(\v2\x1d.pontoon.admin.v1.RuleWarningR\fruleWarnings\"j\n" +
+	"\vRuleWarning\x12\x12\n" +
+	"\x04rule\x18\x01 \x01(\tR\x04rule\x12-\n" +
+	"\x12vulnerability_rule\x18\x02 \x01(\bR\x11vulnerabilityRule\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xed\x01\n" +
 	"\x13ListVerdictsRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x1a\n" +
 	"\bunsigned\x18\x02 \x01(\bR\bunsigned\x12\x1a\n" +
@@ -1931,82 +2009,84 @@ func file_pontoon_admin_v1_verdict_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_verdict_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_pontoon_admin_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_pontoon_admin_v1_verdict_proto_goTypes = []any{
 	(*GetVerdictPolicyRequest)(nil),  // 0: pontoon.admin.v1.GetVerdictPolicyRequest
 	(*GetVerdictPolicyResponse)(nil), // 1: pontoon.admin.v1.GetVerdictPolicyResponse
 	(*SetVerdictPolicyRequest)(nil),  // 2: pontoon.admin.v1.SetVerdictPolicyRequest
 	(*SetVerdictPolicyResponse)(nil), // 3: pontoon.admin.v1.SetVerdictPolicyResponse
-	(*ListVerdictsRequest)(nil),      // 4: pontoon.admin.v1.ListVerdictsRequest
-	(*ListVerdictsResponse)(nil),     // 5: pontoon.admin.v1.ListVerdictsResponse
-	(*TagVerdict)(nil),               // 6: pontoon.admin.v1.TagVerdict
-	(*Ruling)(nil),                   // 7: pontoon.admin.v1.Ruling
-	(*ExplainVerdictRequest)(nil),    // 8: pontoon.admin.v1.ExplainVerdictRequest
-	(*ExplainVerdictResponse)(nil),   // 9: pontoon.admin.v1.ExplainVerdictResponse
-	(*ImageSignature)(nil),           // 10: pontoon.admin.v1.ImageSignature
-	(*ScanReport)(nil),               // 11: pontoon.admin.v1.ScanReport
-	(*Vulnerability)(nil),            // 12: pontoon.admin.v1.Vulnerability
-	(*Attachment)(nil),               // 13: pontoon.admin.v1.Attachment
-	(*Exemption)(nil),                // 14: pontoon.admin.v1.Exemption
-	(*Revocation)(nil),               // 15: pontoon.admin.v1.Revocation
-	(*ListExceptionsRequest)(nil),    // 16: pontoon.admin.v1.ListExceptionsRequest
-	(*ListExceptionsResponse)(nil),   // 17: pontoon.admin.v1.ListExceptionsResponse
-	(*SetExemptionRequest)(nil),      // 18: pontoon.admin.v1.SetExemptionRequest
-	(*SetExemptionResponse)(nil),     // 19: pontoon.admin.v1.SetExemptionResponse
-	(*SetRevocationRequest)(nil),     // 20: pontoon.admin.v1.SetRevocationRequest
-	(*SetRevocationResponse)(nil),    // 21: pontoon.admin.v1.SetRevocationResponse
-	nil,                              // 22: pontoon.admin.v1.TagVerdict.FindingsEntry
-	(*v1.VerdictPolicy)(nil),         // 23: pontoon.meta.v1.VerdictPolicy
-	(*Act)(nil),                      // 24: pontoon.admin.v1.Act
-	(*timestamppb.Timestamp)(nil),    // 25: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 26: google.protobuf.Duration
+	(*RuleWarning)(nil),              // 4: pontoon.admin.v1.RuleWarning
+	(*ListVerdictsRequest)(nil),      // 5: pontoon.admin.v1.ListVerdictsRequest
+	(*ListVerdictsResponse)(nil),     // 6: pontoon.admin.v1.ListVerdictsResponse
+	(*TagVerdict)(nil),               // 7: pontoon.admin.v1.TagVerdict
+	(*Ruling)(nil),                   // 8: pontoon.admin.v1.Ruling
+	(*ExplainVerdictRequest)(nil),    // 9: pontoon.admin.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),   // 10: pontoon.admin.v1.ExplainVerdictResponse
+	(*ImageSignature)(nil),           // 11: pontoon.admin.v1.ImageSignature
+	(*ScanReport)(nil),               // 12: pontoon.admin.v1.ScanReport
+	(*Vulnerability)(nil),            // 13: pontoon.admin.v1.Vulnerability
+	(*Attachment)(nil),               // 14: pontoon.admin.v1.Attachment
+	(*Exemption)(nil),                // 15: pontoon.admin.v1.Exemption
+	(*Revocation)(nil),               // 16: pontoon.admin.v1.Revocation
+	(*ListExceptionsRequest)(nil),    // 17: pontoon.admin.v1.ListExceptionsRequest
+	(*ListExceptionsResponse)(nil),   // 18: pontoon.admin.v1.ListExceptionsResponse
+	(*SetExemptionRequest)(nil),      // 19: pontoon.admin.v1.SetExemptionRequest
+	(*SetExemptionResponse)(nil),     // 20: pontoon.admin.v1.SetExemptionResponse
+	(*SetRevocationRequest)(nil),     // 21: pontoon.admin.v1.SetRevocationRequest
+	(*SetRevocationResponse)(nil),    // 22: pontoon.admin.v1.SetRevocationResponse
+	nil,                              // 23: pontoon.admin.v1.TagVerdict.FindingsEntry
+	(*v1.VerdictPolicy)(nil),         // 24: pontoon.meta.v1.VerdictPolicy
+	(*Act)(nil),                      // 25: pontoon.admin.v1.Act
+	(*timestamppb.Timestamp)(nil),    // 26: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 27: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_verdict_proto_depIdxs = []int32{
-	23, // 0: pontoon.admin.v1.GetVerdictPolicyResponse.policy:type_name -> pontoon.meta.v1.VerdictPolicy
-	23, // 1: pontoon.admin.v1.SetVerdictPolicyRequest.policy:type_name -> pontoon.meta.v1.VerdictPolicy
-	6,  // 2: pontoon.admin.v1.SetVerdictPolicyResponse.examples:type_name -> pontoon.admin.v1.TagVerdict
-	6,  // 3: pontoon.admin.v1.ListVerdictsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
-	22, // 4: pontoon.admin.v1.TagVerdict.findings:type_name -> pontoon.admin.v1.TagVerdict.FindingsEntry
-	7,  // 5: pontoon.admin.v1.TagVerdict.rulings:type_name -> pontoon.admin.v1.Ruling
-	6,  // 6: pontoon.admin.v1.ExplainVerdictResponse.image:type_name -> pontoon.admin.v1.TagVerdict
-	10, // 7: pontoon.admin.v1.ExplainVerdictResponse.signatures:type_name -> pontoon.admin.v1.ImageSignature
-	24, // 8: pontoon.admin.v1.ExplainVerdictResponse.examined:type_name -> pontoon.admin.v1.Act
-	11, // 9: pontoon.admin.v1.ExplainVerdictResponse.reports:type_name -> pontoon.admin.v1.ScanReport
-	13, // 10: pontoon.admin.v1.ExplainVerdictResponse.attachments:type_name -> pontoon.admin.v1.Attachment
-	25, // 11: pontoon.admin.v1.ImageSignature.until:type_name -> google.protobuf.Timestamp
-	25, // 12: pontoon.admin.v1.ScanReport.database_time:type_name -> google.protobuf.Timestamp
-	25, // 13: pontoon.admin.v1.ScanReport.scanned:type_name -> google.protobuf.Timestamp
-	26, // 14: pontoon.admin.v1.ScanReport.duration:type_name -> google.protobuf.Duration
-	12, // 15: pontoon.admin.v1.ScanReport.findings:type_name -> pontoon.admin.v1.Vulnerability
-	25, // 16: pontoon.admin.v1.Vulnerability.first_seen:type_name -> google.protobuf.Timestamp
-	25, // 17: pontoon.admin.v1.Exemption.until:type_name -> google.protobuf.Timestamp
-	24, // 18: pontoon.admin.v1.Exemption.set:type_name -> pontoon.admin.v1.Act
-	24, // 19: pontoon.admin.v1.Revocation.set:type_name -> pontoon.admin.v1.Act
-	14, // 20: pontoon.admin.v1.ListExceptionsResponse.exemptions:type_name -> pontoon.admin.v1.Exemption
-	15, // 21: pontoon.admin.v1.ListExceptionsResponse.revocations:type_name -> pontoon.admin.v1.Revocation
-	14, // 22: pontoon.admin.v1.SetExemptionRequest.exemption:type_name -> pontoon.admin.v1.Exemption
-	14, // 23: pontoon.admin.v1.SetExemptionResponse.exemption:type_name -> pontoon.admin.v1.Exemption
-	15, // 24: pontoon.admin.v1.SetRevocationRequest.revocation:type_name -> pontoon.admin.v1.Revocation
-	15, // 25: pontoon.admin.v1.SetRevocationResponse.revocation:type_name -> pontoon.admin.v1.Revocation
-	0,  // 26: pontoon.admin.v1.VerdictService.GetVerdictPolicy:input_type -> pontoon.admin.v1.GetVerdictPolicyRequest
-	2,  // 27: pontoon.admin.v1.VerdictService.SetVerdictPolicy:input_type -> pontoon.admin.v1.SetVerdictPolicyRequest
-	4,  // 28: pontoon.admin.v1.VerdictService.ListVerdicts:input_type -> pontoon.admin.v1.ListVerdictsRequest
-	8,  // 29: pontoon.admin.v1.VerdictService.ExplainVerdict:input_type -> pontoon.admin.v1.ExplainVerdictRequest
-	16, // 30: pontoon.admin.v1.VerdictService.ListExceptions:input_type -> pontoon.admin.v1.ListExceptionsRequest
-	18, // 31: pontoon.admin.v1.VerdictService.SetExemption:input_type -> pontoon.admin.v1.SetExemptionRequest
-	20, // 32: pontoon.admin.v1.VerdictService.SetRevocation:input_type -> pontoon.admin.v1.SetRevocationRequest
-	1,  // 33: pontoon.admin.v1.VerdictService.GetVerdictPolicy:output_type -> pontoon.admin.v1.GetVerdictPolicyResponse
-	3,  // 34: pontoon.admin.v1.VerdictService.SetVerdictPolicy:output_type -> pontoon.admin.v1.SetVerdictPolicyResponse
-	5,  // 35: pontoon.admin.v1.VerdictService.ListVerdicts:output_type -> pontoon.admin.v1.ListVerdictsResponse
-	9,  // 36: pontoon.admin.v1.VerdictService.ExplainVerdict:output_type -> pontoon.admin.v1.ExplainVerdictResponse
-	17, // 37: pontoon.admin.v1.VerdictService.ListExceptions:output_type -> pontoon.admin.v1.ListExceptionsResponse
-	19, // 38: pontoon.admin.v1.VerdictService.SetExemption:output_type -> pontoon.admin.v1.SetExemptionResponse
-	21, // 39: pontoon.admin.v1.VerdictService.SetRevocation:output_type -> pontoon.admin.v1.SetRevocationResponse
-	33, // [33:40] is the sub-list for method output_type
-	26, // [26:33] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	24, // 0: pontoon.admin.v1.GetVerdictPolicyResponse.policy:type_name -> pontoon.meta.v1.VerdictPolicy
+	24, // 1: pontoon.admin.v1.SetVerdictPolicyRequest.policy:type_name -> pontoon.meta.v1.VerdictPolicy
+	7,  // 2: pontoon.admin.v1.SetVerdictPolicyResponse.examples:type_name -> pontoon.admin.v1.TagVerdict
+	4,  // 3: pontoon.admin.v1.SetVerdictPolicyResponse.rule_warnings:type_name -> pontoon.admin.v1.RuleWarning
+	7,  // 4: pontoon.admin.v1.ListVerdictsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
+	23, // 5: pontoon.admin.v1.TagVerdict.findings:type_name -> pontoon.admin.v1.TagVerdict.FindingsEntry
+	8,  // 6: pontoon.admin.v1.TagVerdict.rulings:type_name -> pontoon.admin.v1.Ruling
+	7,  // 7: pontoon.admin.v1.ExplainVerdictResponse.image:type_name -> pontoon.admin.v1.TagVerdict
+	11, // 8: pontoon.admin.v1.ExplainVerdictResponse.signatures:type_name -> pontoon.admin.v1.ImageSignature
+	25, // 9: pontoon.admin.v1.ExplainVerdictResponse.examined:type_name -> pontoon.admin.v1.Act
+	12, // 10: pontoon.admin.v1.ExplainVerdictResponse.reports:type_name -> pontoon.admin.v1.ScanReport
+	14, // 11: pontoon.admin.v1.ExplainVerdictResponse.attachments:type_name -> pontoon.admin.v1.Attachment
+	26, // 12: pontoon.admin.v1.ImageSignature.until:type_name -> google.protobuf.Timestamp
+	26, // 13: pontoon.admin.v1.ScanReport.database_time:type_name -> google.protobuf.Timestamp
+	26, // 14: pontoon.admin.v1.ScanReport.scanned:type_name -> google.protobuf.Timestamp
+	27, // 15: pontoon.admin.v1.ScanReport.duration:type_name -> google.protobuf.Duration
+	13, // 16: pontoon.admin.v1.ScanReport.findings:type_name -> pontoon.admin.v1.Vulnerability
+	26, // 17: pontoon.admin.v1.Vulnerability.first_seen:type_name -> google.protobuf.Timestamp
+	26, // 18: pontoon.admin.v1.Exemption.until:type_name -> google.protobuf.Timestamp
+	25, // 19: pontoon.admin.v1.Exemption.set:type_name -> pontoon.admin.v1.Act
+	25, // 20: pontoon.admin.v1.Revocation.set:type_name -> pontoon.admin.v1.Act
+	15, // 21: pontoon.admin.v1.ListExceptionsResponse.exemptions:type_name -> pontoon.admin.v1.Exemption
+	16, // 22: pontoon.admin.v1.ListExceptionsResponse.revocations:type_name -> pontoon.admin.v1.Revocation
+	15, // 23: pontoon.admin.v1.SetExemptionRequest.exemption:type_name -> pontoon.admin.v1.Exemption
+	15, // 24: pontoon.admin.v1.SetExemptionResponse.exemption:type_name -> pontoon.admin.v1.Exemption
+	16, // 25: pontoon.admin.v1.SetRevocationRequest.revocation:type_name -> pontoon.admin.v1.Revocation
+	16, // 26: pontoon.admin.v1.SetRevocationResponse.revocation:type_name -> pontoon.admin.v1.Revocation
+	0,  // 27: pontoon.admin.v1.VerdictService.GetVerdictPolicy:input_type -> pontoon.admin.v1.GetVerdictPolicyRequest
+	2,  // 28: pontoon.admin.v1.VerdictService.SetVerdictPolicy:input_type -> pontoon.admin.v1.SetVerdictPolicyRequest
+	5,  // 29: pontoon.admin.v1.VerdictService.ListVerdicts:input_type -> pontoon.admin.v1.ListVerdictsRequest
+	9,  // 30: pontoon.admin.v1.VerdictService.ExplainVerdict:input_type -> pontoon.admin.v1.ExplainVerdictRequest
+	17, // 31: pontoon.admin.v1.VerdictService.ListExceptions:input_type -> pontoon.admin.v1.ListExceptionsRequest
+	19, // 32: pontoon.admin.v1.VerdictService.SetExemption:input_type -> pontoon.admin.v1.SetExemptionRequest
+	21, // 33: pontoon.admin.v1.VerdictService.SetRevocation:input_type -> pontoon.admin.v1.SetRevocationRequest
+	1,  // 34: pontoon.admin.v1.VerdictService.GetVerdictPolicy:output_type -> pontoon.admin.v1.GetVerdictPolicyResponse
+	3,  // 35: pontoon.admin.v1.VerdictService.SetVerdictPolicy:output_type -> pontoon.admin.v1.SetVerdictPolicyResponse
+	6,  // 36: pontoon.admin.v1.VerdictService.ListVerdicts:output_type -> pontoon.admin.v1.ListVerdictsResponse
+	10, // 37: pontoon.admin.v1.VerdictService.ExplainVerdict:output_type -> pontoon.admin.v1.ExplainVerdictResponse
+	18, // 38: pontoon.admin.v1.VerdictService.ListExceptions:output_type -> pontoon.admin.v1.ListExceptionsResponse
+	20, // 39: pontoon.admin.v1.VerdictService.SetExemption:output_type -> pontoon.admin.v1.SetExemptionResponse
+	22, // 40: pontoon.admin.v1.VerdictService.SetRevocation:output_type -> pontoon.admin.v1.SetRevocationResponse
+	34, // [34:41] is the sub-list for method output_type
+	27, // [27:34] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_verdict_proto_init() }
@@ -2021,7 +2101,7 @@ func file_pontoon_admin_v1_verdict_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_verdict_proto_rawDesc), len(file_pontoon_admin_v1_verdict_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -267,7 +267,10 @@ type Refusal struct {
 	// Up to ten related names: missing digests, the users of an object that is in use, or a rule or protection and its tag.
 	Names []string `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
 	// For KIND_PRECONDITION, the tag's current digest. Empty if the tag does not exist.
-	Current       string `protobuf:"bytes,5,opt,name=current,proto3" json:"current,omitempty"`
+	Current string `protobuf:"bytes,5,opt,name=current,proto3" json:"current,omitempty"`
+	// Results have it from command version 11. Like the message, it is not stored. The admin API sends standard error details
+	// instead.
+	Detail        *RefusalDetail `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,17 +340,103 @@ func (x *Refusal) GetCurrent() string {
 	return ""
 }
 
+func (x *Refusal) GetDetail() *RefusalDetail {
+	if x != nil {
+		return x.Detail
+	}
+	return nil
+}
+
+// RefusalDetail names the fields and the object that an error concerns.
+type RefusalDetail struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The invalid field.
+	Field string `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	// The message without its leading field name or label.
+	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The name of the rejected object.
+	Object string `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	// The fields with which the caller can resolve the error.
+	RelatedFields []string `protobuf:"bytes,4,rep,name=related_fields,json=relatedFields,proto3" json:"related_fields,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusalDetail) Reset() {
+	*x = RefusalDetail{}
+	mi := &file_pontoon_meta_v1_refusal_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusalDetail) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusalDetail) ProtoMessage() {}
+
+func (x *RefusalDetail) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_refusal_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusalDetail.ProtoReflect.Descriptor instead.
+func (*RefusalDetail) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_refusal_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RefusalDetail) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *RefusalDetail) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *RefusalDetail) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *RefusalDetail) GetRelatedFields() []string {
+	if x != nil {
+		return x.RelatedFields
+	}
+	return nil
+}
+
 var File_pontoon_meta_v1_refusal_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/refusal.proto\x12\x0fpontoon.meta.v1\"\xa9\x01\n" +
+	"\x1dpontoon/meta/v1/refusal.proto\x12\x0fpontoon.meta.v1\"\xe1\x01\n" +
 	"\aRefusal\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.pontoon.meta.v1.KindR\x04kind\x12)\n" +
 	"\x04noun\x18\x02 \x01(\x0e2\x15.pontoon.meta.v1.NounR\x04noun\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x14\n" +
 	"\x05names\x18\x04 \x03(\tR\x05names\x12\x18\n" +
-	"\acurrent\x18\x05 \x01(\tR\acurrent*\xc9\x02\n" +
+	"\acurrent\x18\x05 \x01(\tR\acurrent\x126\n" +
+	"\x06detail\x18\x06 \x01(\v2\x1e.pontoon.meta.v1.RefusalDetailR\x06detail\"~\n" +
+	"\rRefusalDetail\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x16\n" +
+	"\x06object\x18\x03 \x01(\tR\x06object\x12%\n" +
+	"\x0erelated_fields\x18\x04 \x03(\tR\rrelatedFields*\xc9\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_INVALID\x10\x01\x12\x10\n" +
@@ -417,20 +506,22 @@ func file_pontoon_meta_v1_refusal_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_refusal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pontoon_meta_v1_refusal_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_pontoon_meta_v1_refusal_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_pontoon_meta_v1_refusal_proto_goTypes = []any{
-	(Kind)(0),       // 0: pontoon.meta.v1.Kind
-	(Noun)(0),       // 1: pontoon.meta.v1.Noun
-	(*Refusal)(nil), // 2: pontoon.meta.v1.Refusal
+	(Kind)(0),             // 0: pontoon.meta.v1.Kind
+	(Noun)(0),             // 1: pontoon.meta.v1.Noun
+	(*Refusal)(nil),       // 2: pontoon.meta.v1.Refusal
+	(*RefusalDetail)(nil), // 3: pontoon.meta.v1.RefusalDetail
 }
 var file_pontoon_meta_v1_refusal_proto_depIdxs = []int32{
 	0, // 0: pontoon.meta.v1.Refusal.kind:type_name -> pontoon.meta.v1.Kind
 	1, // 1: pontoon.meta.v1.Refusal.noun:type_name -> pontoon.meta.v1.Noun
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3, // 2: pontoon.meta.v1.Refusal.detail:type_name -> pontoon.meta.v1.RefusalDetail
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_refusal_proto_init() }
@@ -444,7 +535,7 @@ func file_pontoon_meta_v1_refusal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_refusal_proto_rawDesc), len(file_pontoon_meta_v1_refusal_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   1,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
