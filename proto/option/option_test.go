@@ -74,3 +74,11 @@ func TestDocStatesLimitsAndDefault(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// Generated Python and TypeScript clients import a message from the module of its file.
+func TestWebhookSpecStaysInItsReleasedFile(t *testing.T) {
+	messages := adminv1.File_pontoon_admin_v1_object_proto.Messages()
+	if messages.ByName("WebhookSpec") == nil || messages.ByName("ObjectSecret") == nil {
+		t.Error("object.proto must declare WebhookSpec and ObjectSecret")
+	}
+}

@@ -582,6 +582,81 @@ func (x *ObjectRef) GetName() string {
 	return ""
 }
 
+// ObjectSecret is a setting that is never returned. In a request, an absent ObjectSecret or an absent value keeps the
+// stored secret, and an empty value deletes it. In a response, the ObjectSecret is absent if no secret is stored.
+type ObjectSecret struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Input only.
+	Value *string `protobuf:"bytes,1,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	// True in a response. A request that has it without a value is rejected if no secret is stored.
+	Stored bool `protobuf:"varint,2,opt,name=stored,proto3" json:"stored,omitempty"`
+	// Output only: an opaque text that changes when the secret changes. It may also change when the cluster secret is
+	// rotated. Only a caller who may change the object gets it.
+	Fingerprint string `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// Output only: a part that is not secret, such as the scheme and host of a URL. May be empty.
+	Hint          string `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectSecret) Reset() {
+	*x = ObjectSecret{}
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectSecret) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectSecret) ProtoMessage() {}
+
+func (x *ObjectSecret) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectSecret.ProtoReflect.Descriptor instead.
+func (*ObjectSecret) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ObjectSecret) GetValue() string {
+	if x != nil && x.Value != nil {
+		return *x.Value
+	}
+	return ""
+}
+
+func (x *ObjectSecret) GetStored() bool {
+	if x != nil {
+		return x.Stored
+	}
+	return false
+}
+
+func (x *ObjectSecret) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+func (x *ObjectSecret) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
 // ProjectSpec has the settings of a project. A project that exists only through its repositories or access rules is not
 // an object until it gets settings, members, robots or immutable tags. A caller who is not a registry-wide admin becomes
 // an admin of a new project.
@@ -596,7 +671,7 @@ type ProjectSpec struct {
 
 func (x *ProjectSpec) Reset() {
 	*x = ProjectSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +683,7 @@ func (x *ProjectSpec) String() string {
 func (*ProjectSpec) ProtoMessage() {}
 
 func (x *ProjectSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +696,7 @@ func (x *ProjectSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProjectSpec.ProtoReflect.Descriptor instead.
 func (*ProjectSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ProjectSpec) GetDescription() string {
@@ -649,7 +724,7 @@ type MemberSpec struct {
 
 func (x *MemberSpec) Reset() {
 	*x = MemberSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -661,7 +736,7 @@ func (x *MemberSpec) String() string {
 func (*MemberSpec) ProtoMessage() {}
 
 func (x *MemberSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -674,7 +749,7 @@ func (x *MemberSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberSpec.ProtoReflect.Descriptor instead.
 func (*MemberSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MemberSpec) GetRole() string {
@@ -696,7 +771,7 @@ type InitialRuleSpec struct {
 
 func (x *InitialRuleSpec) Reset() {
 	*x = InitialRuleSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +783,7 @@ func (x *InitialRuleSpec) String() string {
 func (*InitialRuleSpec) ProtoMessage() {}
 
 func (x *InitialRuleSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +796,7 @@ func (x *InitialRuleSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitialRuleSpec.ProtoReflect.Descriptor instead.
 func (*InitialRuleSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *InitialRuleSpec) GetRemoved() bool {
@@ -762,7 +837,7 @@ type RobotSpec struct {
 
 func (x *RobotSpec) Reset() {
 	*x = RobotSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +849,7 @@ func (x *RobotSpec) String() string {
 func (*RobotSpec) ProtoMessage() {}
 
 func (x *RobotSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +862,7 @@ func (x *RobotSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RobotSpec.ProtoReflect.Descriptor instead.
 func (*RobotSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RobotSpec) GetDescription() string {
@@ -874,7 +949,7 @@ type RetentionRuleSpec struct {
 
 func (x *RetentionRuleSpec) Reset() {
 	*x = RetentionRuleSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +961,7 @@ func (x *RetentionRuleSpec) String() string {
 func (*RetentionRuleSpec) ProtoMessage() {}
 
 func (x *RetentionRuleSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +974,7 @@ func (x *RetentionRuleSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRuleSpec.ProtoReflect.Descriptor instead.
 func (*RetentionRuleSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RetentionRuleSpec) GetRule() *v1.RetentionRule {
@@ -929,7 +1004,7 @@ type RetentionScheduleSpec struct {
 
 func (x *RetentionScheduleSpec) Reset() {
 	*x = RetentionScheduleSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1016,7 @@ func (x *RetentionScheduleSpec) String() string {
 func (*RetentionScheduleSpec) ProtoMessage() {}
 
 func (x *RetentionScheduleSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1029,7 @@ func (x *RetentionScheduleSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionScheduleSpec.ProtoReflect.Descriptor instead.
 func (*RetentionScheduleSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RetentionScheduleSpec) GetSchedule() string {
@@ -1003,7 +1078,7 @@ type RemoteSpec struct {
 
 func (x *RemoteSpec) Reset() {
 	*x = RemoteSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1090,7 @@ func (x *RemoteSpec) String() string {
 func (*RemoteSpec) ProtoMessage() {}
 
 func (x *RemoteSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1103,7 @@ func (x *RemoteSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteSpec.ProtoReflect.Descriptor instead.
 func (*RemoteSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoteSpec) GetUrl() string {
@@ -1152,7 +1227,7 @@ type CacheSpec struct {
 
 func (x *CacheSpec) Reset() {
 	*x = CacheSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1239,7 @@ func (x *CacheSpec) String() string {
 func (*CacheSpec) ProtoMessage() {}
 
 func (x *CacheSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1252,7 @@ func (x *CacheSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheSpec.ProtoReflect.Descriptor instead.
 func (*CacheSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CacheSpec) GetRemote() string {
@@ -1264,7 +1339,7 @@ type MirrorSpec struct {
 
 func (x *MirrorSpec) Reset() {
 	*x = MirrorSpec{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1351,7 @@ func (x *MirrorSpec) String() string {
 func (*MirrorSpec) ProtoMessage() {}
 
 func (x *MirrorSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1364,7 @@ func (x *MirrorSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorSpec.ProtoReflect.Descriptor instead.
 func (*MirrorSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MirrorSpec) GetRule() *v1.MirrorRule {
@@ -1302,6 +1377,134 @@ func (x *MirrorSpec) GetRule() *v1.MirrorRule {
 func (x *MirrorSpec) GetPaused() bool {
 	if x != nil && x.Paused != nil {
 		return *x.Paused
+	}
+	return false
+}
+
+// WebhookSpec has the settings of a webhook. A change keeps its pending events, and the webhook uses the caller's
+// permissions from then on.
+type WebhookSpec struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A repository name or pattern.
+	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
+	// Actions of the change feed, manifest.pull or blob.pull. Defaults to tag.push.
+	Actions []string `protobuf:"bytes,2,rep,name=actions,proto3" json:"actions,omitempty"`
+	// One of distribution, harbor, slack, teams or cloudevents. Defaults to cloudevents.
+	Format string `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
+	// The receiver's URL, which may contain a token. If its scheme, host or port changes, a stored secret and stored headers
+	// must be supplied again.
+	Url *ObjectSecret `protobuf:"bytes,4,opt,name=url,proto3" json:"url,omitempty"`
+	// The key for signing requests. Without it, requests are not signed.
+	Secret *ObjectSecret `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
+	// Additional request headers, one "Name: value" on each line.
+	Headers *ObjectSecret `protobuf:"bytes,6,opt,name=headers,proto3" json:"headers,omitempty"`
+	// Tag patterns. An event with a tag is sent if it matches tags, or tags is empty, and does not match except_tags.
+	Tags       []string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty"`
+	ExceptTags []string `protobuf:"bytes,8,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
+	// The limit of one request, from 1 second to 5 minutes. Defaults to 10 seconds.
+	Timeout *durationpb.Duration `protobuf:"bytes,9,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// Also send tag.push for restored tags, and for the tags of signatures, attestations and referrers.
+	AllPushes     bool `protobuf:"varint,10,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WebhookSpec) Reset() {
+	*x = WebhookSpec{}
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WebhookSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WebhookSpec) ProtoMessage() {}
+
+func (x *WebhookSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WebhookSpec.ProtoReflect.Descriptor instead.
+func (*WebhookSpec) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *WebhookSpec) GetRepositories() string {
+	if x != nil {
+		return x.Repositories
+	}
+	return ""
+}
+
+func (x *WebhookSpec) GetActions() []string {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
+}
+
+func (x *WebhookSpec) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
+func (x *WebhookSpec) GetUrl() *ObjectSecret {
+	if x != nil {
+		return x.Url
+	}
+	return nil
+}
+
+func (x *WebhookSpec) GetSecret() *ObjectSecret {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *WebhookSpec) GetHeaders() *ObjectSecret {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *WebhookSpec) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+func (x *WebhookSpec) GetExceptTags() []string {
+	if x != nil {
+		return x.ExceptTags
+	}
+	return nil
+}
+
+func (x *WebhookSpec) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+func (x *WebhookSpec) GetAllPushes() bool {
+	if x != nil {
+		return x.AllPushes
 	}
 	return false
 }
@@ -1325,7 +1528,7 @@ type ListObjectsRequest struct {
 
 func (x *ListObjectsRequest) Reset() {
 	*x = ListObjectsRequest{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1540,7 @@ func (x *ListObjectsRequest) String() string {
 func (*ListObjectsRequest) ProtoMessage() {}
 
 func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1553,7 @@ func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ListObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListObjectsRequest) GetKinds() []v1.ObjectKind {
@@ -1405,7 +1608,7 @@ type ListObjectsResponse struct {
 
 func (x *ListObjectsResponse) Reset() {
 	*x = ListObjectsResponse{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1620,7 @@ func (x *ListObjectsResponse) String() string {
 func (*ListObjectsResponse) ProtoMessage() {}
 
 func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1633,7 @@ func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsResponse.ProtoReflect.Descriptor instead.
 func (*ListObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListObjectsResponse) GetObjects() []*Object {
@@ -1488,7 +1691,7 @@ type ApplyObjectsRequest struct {
 
 func (x *ApplyObjectsRequest) Reset() {
 	*x = ApplyObjectsRequest{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1703,7 @@ func (x *ApplyObjectsRequest) String() string {
 func (*ApplyObjectsRequest) ProtoMessage() {}
 
 func (x *ApplyObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1716,7 @@ func (x *ApplyObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ApplyObjectsRequest) GetObjects() []*Object {
@@ -1622,7 +1825,7 @@ type ApplyObjectsResponse struct {
 
 func (x *ApplyObjectsResponse) Reset() {
 	*x = ApplyObjectsResponse{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1837,7 @@ func (x *ApplyObjectsResponse) String() string {
 func (*ApplyObjectsResponse) ProtoMessage() {}
 
 func (x *ApplyObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1850,7 @@ func (x *ApplyObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjectsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ApplyObjectsResponse) GetChanges() []*ObjectChange {
@@ -1715,7 +1918,7 @@ type ObjectChange struct {
 
 func (x *ObjectChange) Reset() {
 	*x = ObjectChange{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1930,7 @@ func (x *ObjectChange) String() string {
 func (*ObjectChange) ProtoMessage() {}
 
 func (x *ObjectChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1943,7 @@ func (x *ObjectChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectChange.ProtoReflect.Descriptor instead.
 func (*ObjectChange) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ObjectChange) GetObject() *ObjectRef {
@@ -1792,7 +1995,7 @@ type KeptObject struct {
 
 func (x *KeptObject) Reset() {
 	*x = KeptObject{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +2007,7 @@ func (x *KeptObject) String() string {
 func (*KeptObject) ProtoMessage() {}
 
 func (x *KeptObject) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +2020,7 @@ func (x *KeptObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptObject.ProtoReflect.Descriptor instead.
 func (*KeptObject) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *KeptObject) GetObject() *ObjectRef {
@@ -1854,7 +2057,7 @@ type ObjectProblems struct {
 
 func (x *ObjectProblems) Reset() {
 	*x = ObjectProblems{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +2069,7 @@ func (x *ObjectProblems) String() string {
 func (*ObjectProblems) ProtoMessage() {}
 
 func (x *ObjectProblems) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +2082,7 @@ func (x *ObjectProblems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectProblems.ProtoReflect.Descriptor instead.
 func (*ObjectProblems) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ObjectProblems) GetProblems() []*ObjectProblem {
@@ -1918,7 +2121,7 @@ type ObjectProblem struct {
 
 func (x *ObjectProblem) Reset() {
 	*x = ObjectProblem{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2133,7 @@ func (x *ObjectProblem) String() string {
 func (*ObjectProblem) ProtoMessage() {}
 
 func (x *ObjectProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2146,7 @@ func (x *ObjectProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectProblem.ProtoReflect.Descriptor instead.
 func (*ObjectProblem) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ObjectProblem) GetIndex() int32 {
@@ -1999,7 +2202,7 @@ var File_pontoon_admin_v1_object_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$pontoon/admin/v1/object_secret.proto\x1a\x1epontoon/admin/v1/webhook.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xd1\t\n" +
+	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xd1\t\n" +
 	"\x06Object\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1d\n" +
@@ -2028,7 +2231,13 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\x04spec\"P\n" +
 	"\tObjectRef\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.meta.v1.ObjectKindR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"G\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x81\x01\n" +
+	"\fObjectSecret\x12\x19\n" +
+	"\x05value\x18\x01 \x01(\tH\x00R\x05value\x88\x01\x01\x12\x16\n" +
+	"\x06stored\x18\x02 \x01(\bR\x06stored\x12 \n" +
+	"\vfingerprint\x18\x03 \x01(\tR\vfingerprint\x12\x12\n" +
+	"\x04hint\x18\x04 \x01(\tR\x04hintB\b\n" +
+	"\x06_value\"G\n" +
 	"\vProjectSpec\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06public\x18\x02 \x01(\bR\x06public\" \n" +
@@ -2094,7 +2303,21 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"MirrorSpec\x12/\n" +
 	"\x04rule\x18\x01 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x1b\n" +
 	"\x06paused\x18\x02 \x01(\bH\x00R\x06paused\x88\x01\x01B\t\n" +
-	"\a_paused\"\xc9\x01\n" +
+	"\a_paused\"\x90\x03\n" +
+	"\vWebhookSpec\x12\"\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x18\n" +
+	"\aactions\x18\x02 \x03(\tR\aactions\x12\x16\n" +
+	"\x06format\x18\x03 \x01(\tR\x06format\x120\n" +
+	"\x03url\x18\x04 \x01(\v2\x1e.pontoon.admin.v1.ObjectSecretR\x03url\x126\n" +
+	"\x06secret\x18\x05 \x01(\v2\x1e.pontoon.admin.v1.ObjectSecretR\x06secret\x128\n" +
+	"\aheaders\x18\x06 \x01(\v2\x1e.pontoon.admin.v1.ObjectSecretR\aheaders\x12\x12\n" +
+	"\x04tags\x18\a \x03(\tR\x04tags\x12\x1f\n" +
+	"\vexcept_tags\x18\b \x03(\tR\n" +
+	"exceptTags\x123\n" +
+	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
+	"\n" +
+	"all_pushes\x18\n" +
+	" \x01(\bR\tallPushes\"\xc9\x01\n" +
 	"\x12ListObjectsRequest\x121\n" +
 	"\x05kinds\x18\x01 \x03(\x0e2\x1b.pontoon.meta.v1.ObjectKindR\x05kinds\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2182,101 +2405,105 @@ func file_pontoon_admin_v1_object_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_admin_v1_object_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pontoon_admin_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_pontoon_admin_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_pontoon_admin_v1_object_proto_goTypes = []any{
 	(ObjectAction)(0),             // 0: pontoon.admin.v1.ObjectAction
 	(ObjectProblemReason)(0),      // 1: pontoon.admin.v1.ObjectProblemReason
 	(*Object)(nil),                // 2: pontoon.admin.v1.Object
 	(*ObjectRef)(nil),             // 3: pontoon.admin.v1.ObjectRef
-	(*ProjectSpec)(nil),           // 4: pontoon.admin.v1.ProjectSpec
-	(*MemberSpec)(nil),            // 5: pontoon.admin.v1.MemberSpec
-	(*InitialRuleSpec)(nil),       // 6: pontoon.admin.v1.InitialRuleSpec
-	(*RobotSpec)(nil),             // 7: pontoon.admin.v1.RobotSpec
-	(*RetentionRuleSpec)(nil),     // 8: pontoon.admin.v1.RetentionRuleSpec
-	(*RetentionScheduleSpec)(nil), // 9: pontoon.admin.v1.RetentionScheduleSpec
-	(*RemoteSpec)(nil),            // 10: pontoon.admin.v1.RemoteSpec
-	(*CacheSpec)(nil),             // 11: pontoon.admin.v1.CacheSpec
-	(*MirrorSpec)(nil),            // 12: pontoon.admin.v1.MirrorSpec
-	(*ListObjectsRequest)(nil),    // 13: pontoon.admin.v1.ListObjectsRequest
-	(*ListObjectsResponse)(nil),   // 14: pontoon.admin.v1.ListObjectsResponse
-	(*ApplyObjectsRequest)(nil),   // 15: pontoon.admin.v1.ApplyObjectsRequest
-	(*ApplyObjectsResponse)(nil),  // 16: pontoon.admin.v1.ApplyObjectsResponse
-	(*ObjectChange)(nil),          // 17: pontoon.admin.v1.ObjectChange
-	(*KeptObject)(nil),            // 18: pontoon.admin.v1.KeptObject
-	(*ObjectProblems)(nil),        // 19: pontoon.admin.v1.ObjectProblems
-	(*ObjectProblem)(nil),         // 20: pontoon.admin.v1.ObjectProblem
-	(*v1.Group)(nil),              // 21: pontoon.meta.v1.Group
-	(*v1.Rule)(nil),               // 22: pontoon.meta.v1.Rule
-	(*v1.Protection)(nil),         // 23: pontoon.meta.v1.Protection
-	(*v1.Signer)(nil),             // 24: pontoon.meta.v1.Signer
-	(*v1.Requirement)(nil),        // 25: pontoon.meta.v1.Requirement
-	(*v1.Gate)(nil),               // 26: pontoon.meta.v1.Gate
-	(*v1.Quota)(nil),              // 27: pontoon.meta.v1.Quota
-	(*WebhookSpec)(nil),           // 28: pontoon.admin.v1.WebhookSpec
-	(v1.ObjectKind)(0),            // 29: pontoon.meta.v1.ObjectKind
-	(*v1.Trust)(nil),              // 30: pontoon.meta.v1.Trust
-	(*ObjectSecret)(nil),          // 31: pontoon.admin.v1.ObjectSecret
+	(*ObjectSecret)(nil),          // 4: pontoon.admin.v1.ObjectSecret
+	(*ProjectSpec)(nil),           // 5: pontoon.admin.v1.ProjectSpec
+	(*MemberSpec)(nil),            // 6: pontoon.admin.v1.MemberSpec
+	(*InitialRuleSpec)(nil),       // 7: pontoon.admin.v1.InitialRuleSpec
+	(*RobotSpec)(nil),             // 8: pontoon.admin.v1.RobotSpec
+	(*RetentionRuleSpec)(nil),     // 9: pontoon.admin.v1.RetentionRuleSpec
+	(*RetentionScheduleSpec)(nil), // 10: pontoon.admin.v1.RetentionScheduleSpec
+	(*RemoteSpec)(nil),            // 11: pontoon.admin.v1.RemoteSpec
+	(*CacheSpec)(nil),             // 12: pontoon.admin.v1.CacheSpec
+	(*MirrorSpec)(nil),            // 13: pontoon.admin.v1.MirrorSpec
+	(*WebhookSpec)(nil),           // 14: pontoon.admin.v1.WebhookSpec
+	(*ListObjectsRequest)(nil),    // 15: pontoon.admin.v1.ListObjectsRequest
+	(*ListObjectsResponse)(nil),   // 16: pontoon.admin.v1.ListObjectsResponse
+	(*ApplyObjectsRequest)(nil),   // 17: pontoon.admin.v1.ApplyObjectsRequest
+	(*ApplyObjectsResponse)(nil),  // 18: pontoon.admin.v1.ApplyObjectsResponse
+	(*ObjectChange)(nil),          // 19: pontoon.admin.v1.ObjectChange
+	(*KeptObject)(nil),            // 20: pontoon.admin.v1.KeptObject
+	(*ObjectProblems)(nil),        // 21: pontoon.admin.v1.ObjectProblems
+	(*ObjectProblem)(nil),         // 22: pontoon.admin.v1.ObjectProblem
+	(*v1.Group)(nil),              // 23: pontoon.meta.v1.Group
+	(*v1.Rule)(nil),               // 24: pontoon.meta.v1.Rule
+	(*v1.Protection)(nil),         // 25: pontoon.meta.v1.Protection
+	(*v1.Signer)(nil),             // 26: pontoon.meta.v1.Signer
+	(*v1.Requirement)(nil),        // 27: pontoon.meta.v1.Requirement
+	(*v1.Gate)(nil),               // 28: pontoon.meta.v1.Gate
+	(*v1.Quota)(nil),              // 29: pontoon.meta.v1.Quota
+	(v1.ObjectKind)(0),            // 30: pontoon.meta.v1.ObjectKind
+	(*v1.Trust)(nil),              // 31: pontoon.meta.v1.Trust
 	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
 	(*v1.RetentionRule)(nil),      // 33: pontoon.meta.v1.RetentionRule
 	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
 	(*v1.MirrorRule)(nil),         // 35: pontoon.meta.v1.MirrorRule
 }
 var file_pontoon_admin_v1_object_proto_depIdxs = []int32{
-	4,  // 0: pontoon.admin.v1.Object.project:type_name -> pontoon.admin.v1.ProjectSpec
-	5,  // 1: pontoon.admin.v1.Object.member:type_name -> pontoon.admin.v1.MemberSpec
-	21, // 2: pontoon.admin.v1.Object.group:type_name -> pontoon.meta.v1.Group
-	22, // 3: pontoon.admin.v1.Object.access_rule:type_name -> pontoon.meta.v1.Rule
-	6,  // 4: pontoon.admin.v1.Object.initial_rule:type_name -> pontoon.admin.v1.InitialRuleSpec
-	7,  // 5: pontoon.admin.v1.Object.robot:type_name -> pontoon.admin.v1.RobotSpec
-	23, // 6: pontoon.admin.v1.Object.tag_protection:type_name -> pontoon.meta.v1.Protection
-	23, // 7: pontoon.admin.v1.Object.immutable_tags:type_name -> pontoon.meta.v1.Protection
-	8,  // 8: pontoon.admin.v1.Object.retention_rule:type_name -> pontoon.admin.v1.RetentionRuleSpec
-	9,  // 9: pontoon.admin.v1.Object.retention_schedule:type_name -> pontoon.admin.v1.RetentionScheduleSpec
-	24, // 10: pontoon.admin.v1.Object.signer:type_name -> pontoon.meta.v1.Signer
-	25, // 11: pontoon.admin.v1.Object.signature_rule:type_name -> pontoon.meta.v1.Requirement
-	26, // 12: pontoon.admin.v1.Object.vulnerability_rule:type_name -> pontoon.meta.v1.Gate
-	27, // 13: pontoon.admin.v1.Object.quota:type_name -> pontoon.meta.v1.Quota
-	10, // 14: pontoon.admin.v1.Object.remote:type_name -> pontoon.admin.v1.RemoteSpec
-	11, // 15: pontoon.admin.v1.Object.cache:type_name -> pontoon.admin.v1.CacheSpec
-	12, // 16: pontoon.admin.v1.Object.mirror:type_name -> pontoon.admin.v1.MirrorSpec
-	28, // 17: pontoon.admin.v1.Object.webhook:type_name -> pontoon.admin.v1.WebhookSpec
-	29, // 18: pontoon.admin.v1.ObjectRef.kind:type_name -> pontoon.meta.v1.ObjectKind
-	30, // 19: pontoon.admin.v1.RobotSpec.trust:type_name -> pontoon.meta.v1.Trust
-	31, // 20: pontoon.admin.v1.RobotSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
+	5,  // 0: pontoon.admin.v1.Object.project:type_name -> pontoon.admin.v1.ProjectSpec
+	6,  // 1: pontoon.admin.v1.Object.member:type_name -> pontoon.admin.v1.MemberSpec
+	23, // 2: pontoon.admin.v1.Object.group:type_name -> pontoon.meta.v1.Group
+	24, // 3: pontoon.admin.v1.Object.access_rule:type_name -> pontoon.meta.v1.Rule
+	7,  // 4: pontoon.admin.v1.Object.initial_rule:type_name -> pontoon.admin.v1.InitialRuleSpec
+	8,  // 5: pontoon.admin.v1.Object.robot:type_name -> pontoon.admin.v1.RobotSpec
+	25, // 6: pontoon.admin.v1.Object.tag_protection:type_name -> pontoon.meta.v1.Protection
+	25, // 7: pontoon.admin.v1.Object.immutable_tags:type_name -> pontoon.meta.v1.Protection
+	9,  // 8: pontoon.admin.v1.Object.retention_rule:type_name -> pontoon.admin.v1.RetentionRuleSpec
+	10, // 9: pontoon.admin.v1.Object.retention_schedule:type_name -> pontoon.admin.v1.RetentionScheduleSpec
+	26, // 10: pontoon.admin.v1.Object.signer:type_name -> pontoon.meta.v1.Signer
+	27, // 11: pontoon.admin.v1.Object.signature_rule:type_name -> pontoon.meta.v1.Requirement
+	28, // 12: pontoon.admin.v1.Object.vulnerability_rule:type_name -> pontoon.meta.v1.Gate
+	29, // 13: pontoon.admin.v1.Object.quota:type_name -> pontoon.meta.v1.Quota
+	11, // 14: pontoon.admin.v1.Object.remote:type_name -> pontoon.admin.v1.RemoteSpec
+	12, // 15: pontoon.admin.v1.Object.cache:type_name -> pontoon.admin.v1.CacheSpec
+	13, // 16: pontoon.admin.v1.Object.mirror:type_name -> pontoon.admin.v1.MirrorSpec
+	14, // 17: pontoon.admin.v1.Object.webhook:type_name -> pontoon.admin.v1.WebhookSpec
+	30, // 18: pontoon.admin.v1.ObjectRef.kind:type_name -> pontoon.meta.v1.ObjectKind
+	31, // 19: pontoon.admin.v1.RobotSpec.trust:type_name -> pontoon.meta.v1.Trust
+	4,  // 20: pontoon.admin.v1.RobotSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
 	32, // 21: pontoon.admin.v1.RobotSpec.secret_expires:type_name -> google.protobuf.Timestamp
 	33, // 22: pontoon.admin.v1.RetentionRuleSpec.rule:type_name -> pontoon.meta.v1.RetentionRule
-	31, // 23: pontoon.admin.v1.RemoteSpec.password:type_name -> pontoon.admin.v1.ObjectSecret
-	31, // 24: pontoon.admin.v1.RemoteSpec.aws_external_id:type_name -> pontoon.admin.v1.ObjectSecret
-	31, // 25: pontoon.admin.v1.RemoteSpec.client_key:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 23: pontoon.admin.v1.RemoteSpec.password:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 24: pontoon.admin.v1.RemoteSpec.aws_external_id:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 25: pontoon.admin.v1.RemoteSpec.client_key:type_name -> pontoon.admin.v1.ObjectSecret
 	34, // 26: pontoon.admin.v1.CacheSpec.fresh:type_name -> google.protobuf.Duration
 	34, // 27: pontoon.admin.v1.CacheSpec.stale:type_name -> google.protobuf.Duration
 	34, // 28: pontoon.admin.v1.CacheSpec.keep:type_name -> google.protobuf.Duration
 	34, // 29: pontoon.admin.v1.CacheSpec.min_age:type_name -> google.protobuf.Duration
 	35, // 30: pontoon.admin.v1.MirrorSpec.rule:type_name -> pontoon.meta.v1.MirrorRule
-	29, // 31: pontoon.admin.v1.ListObjectsRequest.kinds:type_name -> pontoon.meta.v1.ObjectKind
-	2,  // 32: pontoon.admin.v1.ListObjectsResponse.objects:type_name -> pontoon.admin.v1.Object
-	2,  // 33: pontoon.admin.v1.ApplyObjectsRequest.objects:type_name -> pontoon.admin.v1.Object
-	3,  // 34: pontoon.admin.v1.ApplyObjectsRequest.deletions:type_name -> pontoon.admin.v1.ObjectRef
-	17, // 35: pontoon.admin.v1.ApplyObjectsResponse.changes:type_name -> pontoon.admin.v1.ObjectChange
-	18, // 36: pontoon.admin.v1.ApplyObjectsResponse.kept:type_name -> pontoon.admin.v1.KeptObject
-	19, // 37: pontoon.admin.v1.ApplyObjectsResponse.skipped:type_name -> pontoon.admin.v1.ObjectProblems
-	3,  // 38: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
-	0,  // 39: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
-	2,  // 40: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
-	2,  // 41: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
-	3,  // 42: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
-	20, // 43: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
-	3,  // 44: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
-	1,  // 45: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
-	13, // 46: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
-	15, // 47: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
-	14, // 48: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
-	16, // 49: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
-	48, // [48:50] is the sub-list for method output_type
-	46, // [46:48] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	4,  // 31: pontoon.admin.v1.WebhookSpec.url:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 32: pontoon.admin.v1.WebhookSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 33: pontoon.admin.v1.WebhookSpec.headers:type_name -> pontoon.admin.v1.ObjectSecret
+	34, // 34: pontoon.admin.v1.WebhookSpec.timeout:type_name -> google.protobuf.Duration
+	30, // 35: pontoon.admin.v1.ListObjectsRequest.kinds:type_name -> pontoon.meta.v1.ObjectKind
+	2,  // 36: pontoon.admin.v1.ListObjectsResponse.objects:type_name -> pontoon.admin.v1.Object
+	2,  // 37: pontoon.admin.v1.ApplyObjectsRequest.objects:type_name -> pontoon.admin.v1.Object
+	3,  // 38: pontoon.admin.v1.ApplyObjectsRequest.deletions:type_name -> pontoon.admin.v1.ObjectRef
+	19, // 39: pontoon.admin.v1.ApplyObjectsResponse.changes:type_name -> pontoon.admin.v1.ObjectChange
+	20, // 40: pontoon.admin.v1.ApplyObjectsResponse.kept:type_name -> pontoon.admin.v1.KeptObject
+	21, // 41: pontoon.admin.v1.ApplyObjectsResponse.skipped:type_name -> pontoon.admin.v1.ObjectProblems
+	3,  // 42: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
+	0,  // 43: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
+	2,  // 44: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
+	2,  // 45: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
+	3,  // 46: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
+	22, // 47: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
+	3,  // 48: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
+	1,  // 49: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
+	15, // 50: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
+	17, // 51: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
+	16, // 52: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
+	18, // 53: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
+	52, // [52:54] is the sub-list for method output_type
+	50, // [50:52] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_object_proto_init() }
@@ -2284,8 +2511,6 @@ func file_pontoon_admin_v1_object_proto_init() {
 	if File_pontoon_admin_v1_object_proto != nil {
 		return
 	}
-	file_pontoon_admin_v1_object_secret_proto_init()
-	file_pontoon_admin_v1_webhook_proto_init()
 	file_pontoon_admin_v1_object_proto_msgTypes[0].OneofWrappers = []any{
 		(*Object_Project)(nil),
 		(*Object_Member)(nil),
@@ -2306,17 +2531,18 @@ func file_pontoon_admin_v1_object_proto_init() {
 		(*Object_Mirror)(nil),
 		(*Object_Webhook)(nil),
 	}
-	file_pontoon_admin_v1_object_proto_msgTypes[5].OneofWrappers = []any{}
+	file_pontoon_admin_v1_object_proto_msgTypes[2].OneofWrappers = []any{}
 	file_pontoon_admin_v1_object_proto_msgTypes[6].OneofWrappers = []any{}
-	file_pontoon_admin_v1_object_proto_msgTypes[10].OneofWrappers = []any{}
-	file_pontoon_admin_v1_object_proto_msgTypes[18].OneofWrappers = []any{}
+	file_pontoon_admin_v1_object_proto_msgTypes[7].OneofWrappers = []any{}
+	file_pontoon_admin_v1_object_proto_msgTypes[11].OneofWrappers = []any{}
+	file_pontoon_admin_v1_object_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_object_proto_rawDesc), len(file_pontoon_admin_v1_object_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

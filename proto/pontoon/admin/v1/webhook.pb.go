@@ -185,134 +185,6 @@ func (x *WebhookOptions) GetAllPushes() bool {
 	return false
 }
 
-// WebhookSpec has the settings of a webhook. A change keeps its pending events, and the webhook uses the caller's
-// permissions from then on.
-type WebhookSpec struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// A repository name or pattern.
-	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// Actions of the change feed, manifest.pull or blob.pull. Defaults to tag.push.
-	Actions []string `protobuf:"bytes,2,rep,name=actions,proto3" json:"actions,omitempty"`
-	// One of distribution, harbor, slack, teams or cloudevents. Defaults to cloudevents.
-	Format string `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
-	// The receiver's URL, which may contain a token. If its scheme, host or port changes, a stored secret and stored headers
-	// must be supplied again.
-	Url *ObjectSecret `protobuf:"bytes,4,opt,name=url,proto3" json:"url,omitempty"`
-	// The key for signing requests. Without it, requests are not signed.
-	Secret *ObjectSecret `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Additional request headers, one "Name: value" on each line.
-	Headers *ObjectSecret `protobuf:"bytes,6,opt,name=headers,proto3" json:"headers,omitempty"`
-	// Tag patterns. An event with a tag is sent if it matches tags, or tags is empty, and does not match except_tags.
-	Tags       []string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty"`
-	ExceptTags []string `protobuf:"bytes,8,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
-	// The limit of one request, from 1 second to 5 minutes. Defaults to 10 seconds.
-	Timeout *durationpb.Duration `protobuf:"bytes,9,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// Also send tag.push for restored tags, and for the tags of signatures, attestations and referrers.
-	AllPushes     bool `protobuf:"varint,10,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *WebhookSpec) Reset() {
-	*x = WebhookSpec{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *WebhookSpec) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*WebhookSpec) ProtoMessage() {}
-
-func (x *WebhookSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use WebhookSpec.ProtoReflect.Descriptor instead.
-func (*WebhookSpec) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{2}
-}
-
-func (x *WebhookSpec) GetRepositories() string {
-	if x != nil {
-		return x.Repositories
-	}
-	return ""
-}
-
-func (x *WebhookSpec) GetActions() []string {
-	if x != nil {
-		return x.Actions
-	}
-	return nil
-}
-
-func (x *WebhookSpec) GetFormat() string {
-	if x != nil {
-		return x.Format
-	}
-	return ""
-}
-
-func (x *WebhookSpec) GetUrl() *ObjectSecret {
-	if x != nil {
-		return x.Url
-	}
-	return nil
-}
-
-func (x *WebhookSpec) GetSecret() *ObjectSecret {
-	if x != nil {
-		return x.Secret
-	}
-	return nil
-}
-
-func (x *WebhookSpec) GetHeaders() *ObjectSecret {
-	if x != nil {
-		return x.Headers
-	}
-	return nil
-}
-
-func (x *WebhookSpec) GetTags() []string {
-	if x != nil {
-		return x.Tags
-	}
-	return nil
-}
-
-func (x *WebhookSpec) GetExceptTags() []string {
-	if x != nil {
-		return x.ExceptTags
-	}
-	return nil
-}
-
-func (x *WebhookSpec) GetTimeout() *durationpb.Duration {
-	if x != nil {
-		return x.Timeout
-	}
-	return nil
-}
-
-func (x *WebhookSpec) GetAllPushes() bool {
-	if x != nil {
-		return x.AllPushes
-	}
-	return false
-}
-
 type UpdateWebhookRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -331,7 +203,7 @@ type UpdateWebhookRequest struct {
 
 func (x *UpdateWebhookRequest) Reset() {
 	*x = UpdateWebhookRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -343,7 +215,7 @@ func (x *UpdateWebhookRequest) String() string {
 func (*UpdateWebhookRequest) ProtoMessage() {}
 
 func (x *UpdateWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -356,7 +228,7 @@ func (x *UpdateWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWebhookRequest.ProtoReflect.Descriptor instead.
 func (*UpdateWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *UpdateWebhookRequest) GetName() string {
@@ -417,7 +289,7 @@ type UpdateWebhookResponse struct {
 
 func (x *UpdateWebhookResponse) Reset() {
 	*x = UpdateWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -429,7 +301,7 @@ func (x *UpdateWebhookResponse) String() string {
 func (*UpdateWebhookResponse) ProtoMessage() {}
 
 func (x *UpdateWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -442,7 +314,7 @@ func (x *UpdateWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWebhookResponse.ProtoReflect.Descriptor instead.
 func (*UpdateWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *UpdateWebhookResponse) GetName() string {
@@ -466,7 +338,7 @@ type WebhookTarget struct {
 
 func (x *WebhookTarget) Reset() {
 	*x = WebhookTarget{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -478,7 +350,7 @@ func (x *WebhookTarget) String() string {
 func (*WebhookTarget) ProtoMessage() {}
 
 func (x *WebhookTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -491,7 +363,7 @@ func (x *WebhookTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookTarget.ProtoReflect.Descriptor instead.
 func (*WebhookTarget) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WebhookTarget) GetUrl() string {
@@ -526,7 +398,7 @@ type CreateWebhookResponse struct {
 
 func (x *CreateWebhookResponse) Reset() {
 	*x = CreateWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +410,7 @@ func (x *CreateWebhookResponse) String() string {
 func (*CreateWebhookResponse) ProtoMessage() {}
 
 func (x *CreateWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +423,7 @@ func (x *CreateWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWebhookResponse.ProtoReflect.Descriptor instead.
 func (*CreateWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateWebhookResponse) GetName() string {
@@ -580,7 +452,7 @@ type ListWebhooksRequest struct {
 
 func (x *ListWebhooksRequest) Reset() {
 	*x = ListWebhooksRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -592,7 +464,7 @@ func (x *ListWebhooksRequest) String() string {
 func (*ListWebhooksRequest) ProtoMessage() {}
 
 func (x *ListWebhooksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -605,7 +477,7 @@ func (x *ListWebhooksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWebhooksRequest.ProtoReflect.Descriptor instead.
 func (*ListWebhooksRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListWebhooksRequest) GetName() string {
@@ -631,7 +503,7 @@ type ListWebhooksResponse struct {
 
 func (x *ListWebhooksResponse) Reset() {
 	*x = ListWebhooksResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +515,7 @@ func (x *ListWebhooksResponse) String() string {
 func (*ListWebhooksResponse) ProtoMessage() {}
 
 func (x *ListWebhooksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +528,7 @@ func (x *ListWebhooksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWebhooksResponse.ProtoReflect.Descriptor instead.
 func (*ListWebhooksResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListWebhooksResponse) GetWebhooks() []*Webhook {
@@ -694,7 +566,7 @@ type Webhook struct {
 
 func (x *Webhook) Reset() {
 	*x = Webhook{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +578,7 @@ func (x *Webhook) String() string {
 func (*Webhook) ProtoMessage() {}
 
 func (x *Webhook) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +591,7 @@ func (x *Webhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Webhook.ProtoReflect.Descriptor instead.
 func (*Webhook) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Webhook) GetName() string {
@@ -845,7 +717,7 @@ type WebhookDelivery struct {
 
 func (x *WebhookDelivery) Reset() {
 	*x = WebhookDelivery{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +729,7 @@ func (x *WebhookDelivery) String() string {
 func (*WebhookDelivery) ProtoMessage() {}
 
 func (x *WebhookDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +742,7 @@ func (x *WebhookDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookDelivery.ProtoReflect.Descriptor instead.
 func (*WebhookDelivery) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WebhookDelivery) GetId() string {
@@ -938,7 +810,7 @@ type SetAsideEvent struct {
 
 func (x *SetAsideEvent) Reset() {
 	*x = SetAsideEvent{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -950,7 +822,7 @@ func (x *SetAsideEvent) String() string {
 func (*SetAsideEvent) ProtoMessage() {}
 
 func (x *SetAsideEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -963,7 +835,7 @@ func (x *SetAsideEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAsideEvent.ProtoReflect.Descriptor instead.
 func (*SetAsideEvent) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetAsideEvent) GetId() string {
@@ -1024,7 +896,7 @@ type RemoveWebhookRequest struct {
 
 func (x *RemoveWebhookRequest) Reset() {
 	*x = RemoveWebhookRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +908,7 @@ func (x *RemoveWebhookRequest) String() string {
 func (*RemoveWebhookRequest) ProtoMessage() {}
 
 func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +921,7 @@ func (x *RemoveWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookRequest.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveWebhookRequest) GetName() string {
@@ -1067,7 +939,7 @@ type RemoveWebhookResponse struct {
 
 func (x *RemoveWebhookResponse) Reset() {
 	*x = RemoveWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +951,7 @@ func (x *RemoveWebhookResponse) String() string {
 func (*RemoveWebhookResponse) ProtoMessage() {}
 
 func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +964,7 @@ func (x *RemoveWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveWebhookResponse.ProtoReflect.Descriptor instead.
 func (*RemoveWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{12}
 }
 
 type TestWebhookRequest struct {
@@ -1104,7 +976,7 @@ type TestWebhookRequest struct {
 
 func (x *TestWebhookRequest) Reset() {
 	*x = TestWebhookRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +988,7 @@ func (x *TestWebhookRequest) String() string {
 func (*TestWebhookRequest) ProtoMessage() {}
 
 func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1001,7 @@ func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookRequest.ProtoReflect.Descriptor instead.
 func (*TestWebhookRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TestWebhookRequest) GetName() string {
@@ -1150,7 +1022,7 @@ type TestWebhookResponse struct {
 
 func (x *TestWebhookResponse) Reset() {
 	*x = TestWebhookResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1034,7 @@ func (x *TestWebhookResponse) String() string {
 func (*TestWebhookResponse) ProtoMessage() {}
 
 func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1047,7 @@ func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestWebhookResponse.ProtoReflect.Descriptor instead.
 func (*TestWebhookResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TestWebhookResponse) GetAccepted() bool {
@@ -1205,7 +1077,7 @@ type ResendEventsRequest struct {
 
 func (x *ResendEventsRequest) Reset() {
 	*x = ResendEventsRequest{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1089,7 @@ func (x *ResendEventsRequest) String() string {
 func (*ResendEventsRequest) ProtoMessage() {}
 
 func (x *ResendEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1102,7 @@ func (x *ResendEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResendEventsRequest.ProtoReflect.Descriptor instead.
 func (*ResendEventsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResendEventsRequest) GetName() string {
@@ -1263,7 +1135,7 @@ type ResendEventsResponse struct {
 
 func (x *ResendEventsResponse) Reset() {
 	*x = ResendEventsResponse{}
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1147,7 @@ func (x *ResendEventsResponse) String() string {
 func (*ResendEventsResponse) ProtoMessage() {}
 
 func (x *ResendEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_webhook_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1160,7 @@ func (x *ResendEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResendEventsResponse.ProtoReflect.Descriptor instead.
 func (*ResendEventsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_admin_v1_webhook_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ResendEventsResponse) GetEvents() int32 {
@@ -1302,7 +1174,7 @@ var File_pontoon_admin_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/admin/v1/webhook.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$pontoon/admin/v1/object_secret.proto\x1a\x1dpontoon/admin/v1/option.proto\"\xf5\x01\n" +
+	"\x1epontoon/admin/v1/webhook.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/option.proto\"\xf5\x01\n" +
 	"\x14CreateWebhookRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x18\n" +
@@ -1322,21 +1194,7 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"R\atimeout\x12\x85\x01\n" +
 	"\n" +
 	"all_pushes\x18\x04 \x01(\bBf\x82\xb5\x18b\n" +
-	"`also send tag.push for restored tags, and for the tags of signatures, attestations and referrersR\tallPushes\"\x90\x03\n" +
-	"\vWebhookSpec\x12\"\n" +
-	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x18\n" +
-	"\aactions\x18\x02 \x03(\tR\aactions\x12\x16\n" +
-	"\x06format\x18\x03 \x01(\tR\x06format\x120\n" +
-	"\x03url\x18\x04 \x01(\v2\x1e.pontoon.admin.v1.ObjectSecretR\x03url\x126\n" +
-	"\x06secret\x18\x05 \x01(\v2\x1e.pontoon.admin.v1.ObjectSecretR\x06secret\x128\n" +
-	"\aheaders\x18\x06 \x01(\v2\x1e.pontoon.admin.v1.ObjectSecretR\aheaders\x12\x12\n" +
-	"\x04tags\x18\a \x03(\tR\x04tags\x12\x1f\n" +
-	"\vexcept_tags\x18\b \x03(\tR\n" +
-	"exceptTags\x123\n" +
-	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
-	"\n" +
-	"all_pushes\x18\n" +
-	" \x01(\bR\tallPushes\"\x8d\x02\n" +
+	"`also send tag.push for restored tags, and for the tags of signatures, attestations and referrersR\tallPushes\"\x8d\x02\n" +
 	"\x14UpdateWebhookRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06fields\x18\x02 \x03(\tR\x06fields\x12\"\n" +
@@ -1433,67 +1291,61 @@ func file_pontoon_admin_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_webhook_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_pontoon_admin_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_pontoon_admin_v1_webhook_proto_goTypes = []any{
 	(*CreateWebhookRequest)(nil),  // 0: pontoon.admin.v1.CreateWebhookRequest
 	(*WebhookOptions)(nil),        // 1: pontoon.admin.v1.WebhookOptions
-	(*WebhookSpec)(nil),           // 2: pontoon.admin.v1.WebhookSpec
-	(*UpdateWebhookRequest)(nil),  // 3: pontoon.admin.v1.UpdateWebhookRequest
-	(*UpdateWebhookResponse)(nil), // 4: pontoon.admin.v1.UpdateWebhookResponse
-	(*WebhookTarget)(nil),         // 5: pontoon.admin.v1.WebhookTarget
-	(*CreateWebhookResponse)(nil), // 6: pontoon.admin.v1.CreateWebhookResponse
-	(*ListWebhooksRequest)(nil),   // 7: pontoon.admin.v1.ListWebhooksRequest
-	(*ListWebhooksResponse)(nil),  // 8: pontoon.admin.v1.ListWebhooksResponse
-	(*Webhook)(nil),               // 9: pontoon.admin.v1.Webhook
-	(*WebhookDelivery)(nil),       // 10: pontoon.admin.v1.WebhookDelivery
-	(*SetAsideEvent)(nil),         // 11: pontoon.admin.v1.SetAsideEvent
-	(*RemoveWebhookRequest)(nil),  // 12: pontoon.admin.v1.RemoveWebhookRequest
-	(*RemoveWebhookResponse)(nil), // 13: pontoon.admin.v1.RemoveWebhookResponse
-	(*TestWebhookRequest)(nil),    // 14: pontoon.admin.v1.TestWebhookRequest
-	(*TestWebhookResponse)(nil),   // 15: pontoon.admin.v1.TestWebhookResponse
-	(*ResendEventsRequest)(nil),   // 16: pontoon.admin.v1.ResendEventsRequest
-	(*ResendEventsResponse)(nil),  // 17: pontoon.admin.v1.ResendEventsResponse
-	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
-	(*ObjectSecret)(nil),          // 19: pontoon.admin.v1.ObjectSecret
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*UpdateWebhookRequest)(nil),  // 2: pontoon.admin.v1.UpdateWebhookRequest
+	(*UpdateWebhookResponse)(nil), // 3: pontoon.admin.v1.UpdateWebhookResponse
+	(*WebhookTarget)(nil),         // 4: pontoon.admin.v1.WebhookTarget
+	(*CreateWebhookResponse)(nil), // 5: pontoon.admin.v1.CreateWebhookResponse
+	(*ListWebhooksRequest)(nil),   // 6: pontoon.admin.v1.ListWebhooksRequest
+	(*ListWebhooksResponse)(nil),  // 7: pontoon.admin.v1.ListWebhooksResponse
+	(*Webhook)(nil),               // 8: pontoon.admin.v1.Webhook
+	(*WebhookDelivery)(nil),       // 9: pontoon.admin.v1.WebhookDelivery
+	(*SetAsideEvent)(nil),         // 10: pontoon.admin.v1.SetAsideEvent
+	(*RemoveWebhookRequest)(nil),  // 11: pontoon.admin.v1.RemoveWebhookRequest
+	(*RemoveWebhookResponse)(nil), // 12: pontoon.admin.v1.RemoveWebhookResponse
+	(*TestWebhookRequest)(nil),    // 13: pontoon.admin.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),   // 14: pontoon.admin.v1.TestWebhookResponse
+	(*ResendEventsRequest)(nil),   // 15: pontoon.admin.v1.ResendEventsRequest
+	(*ResendEventsResponse)(nil),  // 16: pontoon.admin.v1.ResendEventsResponse
+	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_webhook_proto_depIdxs = []int32{
-	5,  // 0: pontoon.admin.v1.CreateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
+	4,  // 0: pontoon.admin.v1.CreateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
 	1,  // 1: pontoon.admin.v1.CreateWebhookRequest.options:type_name -> pontoon.admin.v1.WebhookOptions
-	18, // 2: pontoon.admin.v1.WebhookOptions.timeout:type_name -> google.protobuf.Duration
-	19, // 3: pontoon.admin.v1.WebhookSpec.url:type_name -> pontoon.admin.v1.ObjectSecret
-	19, // 4: pontoon.admin.v1.WebhookSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
-	19, // 5: pontoon.admin.v1.WebhookSpec.headers:type_name -> pontoon.admin.v1.ObjectSecret
-	18, // 6: pontoon.admin.v1.WebhookSpec.timeout:type_name -> google.protobuf.Duration
-	5,  // 7: pontoon.admin.v1.UpdateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
-	1,  // 8: pontoon.admin.v1.UpdateWebhookRequest.options:type_name -> pontoon.admin.v1.WebhookOptions
-	1,  // 9: pontoon.admin.v1.CreateWebhookResponse.options:type_name -> pontoon.admin.v1.WebhookOptions
-	9,  // 10: pontoon.admin.v1.ListWebhooksResponse.webhooks:type_name -> pontoon.admin.v1.Webhook
-	20, // 11: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
-	18, // 12: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
-	20, // 13: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
-	11, // 14: pontoon.admin.v1.Webhook.events:type_name -> pontoon.admin.v1.SetAsideEvent
-	1,  // 15: pontoon.admin.v1.Webhook.options:type_name -> pontoon.admin.v1.WebhookOptions
-	10, // 16: pontoon.admin.v1.Webhook.deliveries:type_name -> pontoon.admin.v1.WebhookDelivery
-	20, // 17: pontoon.admin.v1.WebhookDelivery.time:type_name -> google.protobuf.Timestamp
-	20, // 18: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
-	0,  // 19: pontoon.admin.v1.WebhookService.CreateWebhook:input_type -> pontoon.admin.v1.CreateWebhookRequest
-	7,  // 20: pontoon.admin.v1.WebhookService.ListWebhooks:input_type -> pontoon.admin.v1.ListWebhooksRequest
-	12, // 21: pontoon.admin.v1.WebhookService.RemoveWebhook:input_type -> pontoon.admin.v1.RemoveWebhookRequest
-	14, // 22: pontoon.admin.v1.WebhookService.TestWebhook:input_type -> pontoon.admin.v1.TestWebhookRequest
-	16, // 23: pontoon.admin.v1.WebhookService.ResendEvents:input_type -> pontoon.admin.v1.ResendEventsRequest
-	3,  // 24: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:input_type -> pontoon.admin.v1.UpdateWebhookRequest
-	6,  // 25: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
-	8,  // 26: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
-	13, // 27: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
-	15, // 28: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
-	17, // 29: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
-	4,  // 30: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:output_type -> pontoon.admin.v1.UpdateWebhookResponse
-	25, // [25:31] is the sub-list for method output_type
-	19, // [19:25] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	17, // 2: pontoon.admin.v1.WebhookOptions.timeout:type_name -> google.protobuf.Duration
+	4,  // 3: pontoon.admin.v1.UpdateWebhookRequest.target:type_name -> pontoon.admin.v1.WebhookTarget
+	1,  // 4: pontoon.admin.v1.UpdateWebhookRequest.options:type_name -> pontoon.admin.v1.WebhookOptions
+	1,  // 5: pontoon.admin.v1.CreateWebhookResponse.options:type_name -> pontoon.admin.v1.WebhookOptions
+	8,  // 6: pontoon.admin.v1.ListWebhooksResponse.webhooks:type_name -> pontoon.admin.v1.Webhook
+	18, // 7: pontoon.admin.v1.Webhook.created:type_name -> google.protobuf.Timestamp
+	17, // 8: pontoon.admin.v1.Webhook.lag:type_name -> google.protobuf.Duration
+	18, // 9: pontoon.admin.v1.Webhook.delivered:type_name -> google.protobuf.Timestamp
+	10, // 10: pontoon.admin.v1.Webhook.events:type_name -> pontoon.admin.v1.SetAsideEvent
+	1,  // 11: pontoon.admin.v1.Webhook.options:type_name -> pontoon.admin.v1.WebhookOptions
+	9,  // 12: pontoon.admin.v1.Webhook.deliveries:type_name -> pontoon.admin.v1.WebhookDelivery
+	18, // 13: pontoon.admin.v1.WebhookDelivery.time:type_name -> google.protobuf.Timestamp
+	18, // 14: pontoon.admin.v1.SetAsideEvent.time:type_name -> google.protobuf.Timestamp
+	0,  // 15: pontoon.admin.v1.WebhookService.CreateWebhook:input_type -> pontoon.admin.v1.CreateWebhookRequest
+	6,  // 16: pontoon.admin.v1.WebhookService.ListWebhooks:input_type -> pontoon.admin.v1.ListWebhooksRequest
+	11, // 17: pontoon.admin.v1.WebhookService.RemoveWebhook:input_type -> pontoon.admin.v1.RemoveWebhookRequest
+	13, // 18: pontoon.admin.v1.WebhookService.TestWebhook:input_type -> pontoon.admin.v1.TestWebhookRequest
+	15, // 19: pontoon.admin.v1.WebhookService.ResendEvents:input_type -> pontoon.admin.v1.ResendEventsRequest
+	2,  // 20: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:input_type -> pontoon.admin.v1.UpdateWebhookRequest
+	5,  // 21: pontoon.admin.v1.WebhookService.CreateWebhook:output_type -> pontoon.admin.v1.CreateWebhookResponse
+	7,  // 22: pontoon.admin.v1.WebhookService.ListWebhooks:output_type -> pontoon.admin.v1.ListWebhooksResponse
+	12, // 23: pontoon.admin.v1.WebhookService.RemoveWebhook:output_type -> pontoon.admin.v1.RemoveWebhookResponse
+	14, // 24: pontoon.admin.v1.WebhookService.TestWebhook:output_type -> pontoon.admin.v1.TestWebhookResponse
+	16, // 25: pontoon.admin.v1.WebhookService.ResendEvents:output_type -> pontoon.admin.v1.ResendEventsResponse
+	3,  // 26: pontoon.admin.v1.WebhookUpdateService.UpdateWebhook:output_type -> pontoon.admin.v1.UpdateWebhookResponse
+	21, // [21:27] is the sub-list for method output_type
+	15, // [15:21] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_webhook_proto_init() }
@@ -1501,7 +1353,6 @@ func file_pontoon_admin_v1_webhook_proto_init() {
 	if File_pontoon_admin_v1_webhook_proto != nil {
 		return
 	}
-	file_pontoon_admin_v1_object_secret_proto_init()
 	file_pontoon_admin_v1_option_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1509,7 +1360,7 @@ func file_pontoon_admin_v1_webhook_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_webhook_proto_rawDesc), len(file_pontoon_admin_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
