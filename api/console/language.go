@@ -88,6 +88,9 @@ func readTexts(code string) (map[string]string, error) {
 			texts[key] = text
 		}
 	}
+	if code == "en" {
+		addOptionLabels(texts)
+	}
 	return texts, nil
 }
 

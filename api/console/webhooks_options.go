@@ -8,12 +8,33 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pontoon-registry/pontoon/proto/option"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
+
+// optionKey returns the key of an option's label.
+func optionKey(o option.Option) string { return "hooks.option." + o.Name }
+
+// addOptionLabels derives a label from the description of each option that has no English label.
+func addOptionLabels(texts map[string]string) {
+	for _, o := range option.Webhook(&adminv1.WebhookOptions{}) {
+		if texts[optionKey(o)] != "" {
+			continue
+		}
+		label := strings.TrimSuffix(o.Doc(), ".")
+		switch {
+		case o.List != nil:
+			label += ", separated by commas"
+		case o.Duration != nil:
+			label += ", in seconds"
+		}
+		texts[optionKey(o)] = label
+	}
+}
 
 // optionFields returns a form field for each option. Durations are in seconds.
 func optionFields(options []option.Option) (fields formFields) {
 	for _, o := range options {
-		f := formField{Name: o.Name, Key: "hooks.option." + o.Name}
+		f := formField{Name: o.Name, Key: optionKey(o)}
 		switch {
 		case o.Bool != nil:
 			f.Kind, f.Value = checkField, checked(*o.Bool)

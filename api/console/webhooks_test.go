@@ -84,8 +84,8 @@ func TestEveryWebhookOptionHasAFormField(t *testing.T) {
 	seedWebhook(d, "shop", "responded with 400")
 	const url = "/ui/projects/shop/webhooks/edit?name=shop/seed"
 	for _, o := range option.Webhook(&adminv1.WebhookOptions{}) {
-		if key := "hooks.option." + o.Name; textsOf(t, "en")[key] == "" {
-			t.Errorf("texts/en/webhooks.txt lacks %s", key)
+		if textsOf(t, "en")[optionKey(o)] == "" {
+			t.Errorf("%s has no English label", o.Name)
 		}
 		value := "on"
 		if o.Duration != nil {
@@ -98,4 +98,19 @@ func TestEveryWebhookOptionHasAFormField(t *testing.T) {
 		}
 		d.submit(before.form("save-webhook")).wantStatus(http.StatusConflict)
 	}
+}
+
+func TestWebhookOptionLabelsDefaultToTheDescription(t *testing.T) {
+	texts := map[string]string{"hooks.option.tags": "Only these tags"}
+	addOptionLabels(texts)
+	for key, want := range map[string]string{
+		"hooks.option.tags":        "Only these tags",
+		"hooks.option.except_tags": "Send no events for tags that match these patterns, separated by commas",
+		"hooks.option.timeout":     "Wait this duration for the receiver's response, from 1s to 5m (default 10s), in seconds",
+	} {
+		if texts[key] != want {
+			t.Errorf("%s is %q, expected %q", key, texts[key], want)
+		}
+	}
+	newActionFixture(t).get("/ui/projects/shop/webhooks/new").has("Also send tag.push for restored tags")
 }
