@@ -231,11 +231,26 @@ func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 	f.Fields = slices.Insert(f.Fields, 3,
 		formField{Name: "no_secret", Key: "hooks.no_secret", Kind: checkField},
 		formField{Name: "no_header", Key: "hooks.no_header", Kind: checkField})
-	f.Seen = fingerprint(old.GetCreated().AsTime(), old.GetReceiver(), old.GetRepositories(), old.GetActions(), old.GetFormat(), f.More)
+	f.Seen = webhookFingerprint(old, f.More)
 	return &page{
 		Title: v.text("hooks.edit", at.shortName(old.GetName())), Help: tr("hooks.permissions"),
 		Body: []element{note(info, tr("hooks.edit.secrets", code(old.GetReceiver()))), f},
 	}
+}
+
+// webhookFingerprint returns the fingerprint of a webhook's form. During an upgrade, a form can be opened on one release and saved
+// on another. The first four options therefore keep their released format, and a later option is included only if it is set.
+func webhookFingerprint(h *adminv1.Webhook, options formFields) string {
+	const originalOptions = 4
+	o := h.GetOptions()
+	seen := fingerprint(h.GetCreated().AsTime(), h.GetReceiver(), h.GetRepositories(), h.GetActions(), h.GetFormat(),
+		o.GetTags(), o.GetExceptTags(), o.GetTimeout().AsDuration(), o.GetAllPushes())
+	for _, f := range options[originalOptions:] {
+		if f.Value != "" {
+			seen = fingerprint(seen, f.Name, f.Value)
+		}
+	}
+	return seen
 }
 
 func (c *Console) saveWebhook(v *visit, at place, old *adminv1.Webhook) error {

@@ -114,3 +114,25 @@ func TestWebhookOptionLabelsDefaultToTheDescription(t *testing.T) {
 	}
 	newActionFixture(t).get("/ui/projects/shop/webhooks/new").has("Also send tag.push for restored tags")
 }
+
+func TestWebhookFormOfThePreviousReleaseIsSaved(t *testing.T) {
+	d := newActionFixture(t)
+	seedWebhook(d, "shop", "responded with 400")
+	const url = "/ui/projects/shop/webhooks/edit?name=shop/seed"
+	d.submit(d.get(url).form("save-webhook", "format", "harbor",
+		"tags", "a, b", "except_tags", "c", "timeout", "90", "all_pushes", "on")).has("was saved")
+	released := fingerprint("1970-01-01 00:00:00 +0000 UTC  shop/** [] harbor [a b] [c] 1m30s true")
+	d.submit(d.get(url).form("save-webhook", seenField, released)).has("was saved")
+}
+
+func TestNewWebhookOptionChangesTheFingerprintOnlyIfSet(t *testing.T) {
+	h := &adminv1.Webhook{}
+	fields := optionFields(option.Webhook(h.GetOptions()))
+	before := webhookFingerprint(h, fields)
+	for value, want := range map[string]bool{"": false, "on": true} {
+		after := webhookFingerprint(h, append(fields, formField{Name: "later", Value: value}))
+		if changed := after != before; changed != want {
+			t.Errorf("value %q: changed is %t, expected %t", value, changed, want)
+		}
+	}
+}
