@@ -75,6 +75,8 @@ func (t *change) addContentDetails(e *metav1.Event) {
 	switch d := Digest(e.GetAfter()); e.GetAction() {
 	case metav1.Action_ACTION_PUT_TAG:
 		t.withManifest(t.manifest(e.GetRepository(), d), e)
+	case metav1.Action_ACTION_DELETE_TAG:
+		e.Cached = t.system.GetVersion() >= versionOfRevocations && isCached(t.repository(e.GetRepository()))
 	case metav1.Action_ACTION_PUSH_BLOB, metav1.Action_ACTION_MOUNT_BLOB:
 		e.Size = t.blob(d).GetSize()
 	}

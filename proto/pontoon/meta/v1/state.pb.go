@@ -3158,7 +3158,9 @@ type Event struct {
 	Cause    string       `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`
 	Findings *NewFindings `protobuf:"bytes,30,opt,name=findings,proto3" json:"findings,omitempty"`
 	// Set for ACTION_REPORT_ANOMALY. Since version 10.
-	Anomaly       *AnomalyAlert `protobuf:"bytes,440,opt,name=anomaly,proto3" json:"anomaly,omitempty"`
+	Anomaly *AnomalyAlert `protobuf:"bytes,440,opt,name=anomaly,proto3" json:"anomaly,omitempty"`
+	// Set if a tag of a pull-through cache was deleted, since version 11. Its repository may be gone when a consumer reads the event.
+	Cached        bool `protobuf:"varint,441,opt,name=cached,proto3" json:"cached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3366,6 +3368,13 @@ func (x *Event) GetAnomaly() *AnomalyAlert {
 		return x.Anomaly
 	}
 	return nil
+}
+
+func (x *Event) GetCached() bool {
+	if x != nil {
+		return x.Cached
+	}
+	return false
 }
 
 // NewFindings summarizes the vulnerabilities that one step of a scan report added to an image.
@@ -5104,7 +5113,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\x95\x06\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xae\x06\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -5140,7 +5149,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"provenance\x12\x14\n" +
 	"\x05cause\x18\x16 \x01(\tR\x05cause\x128\n" +
 	"\bfindings\x18\x1e \x01(\v2\x1c.pontoon.meta.v1.NewFindingsR\bfindings\x128\n" +
-	"\aanomaly\x18\xb8\x03 \x01(\v2\x1d.pontoon.meta.v1.AnomalyAlertR\aanomaly\"p\n" +
+	"\aanomaly\x18\xb8\x03 \x01(\v2\x1d.pontoon.meta.v1.AnomalyAlertR\aanomaly\x12\x17\n" +
+	"\x06cached\x18\xb9\x03 \x01(\bR\x06cached\"p\n" +
 	"\vNewFindings\x12\x18\n" +
 	"\ascanner\x18\x01 \x01(\tR\ascanner\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x121\n" +
