@@ -102,9 +102,25 @@ func (d *driver) step(ctx context.Context, op model.Op) error {
 			return err
 		}
 	}
-	d.advance(settleTime)
+	if err := d.settle(ctx, op); err != nil {
+		return err
+	}
 	d.awaitScans(scanned)
 	return d.probe(ctx, false)
+}
+
+// settle lets the background work of a step finish. The model must learn what a cache has fetched before the clock skips a
+// deadline, because a tag that has moved starts its time in the trash.
+func (d *driver) settle(ctx context.Context, op model.Op) error {
+	if !d.model.Fetches(op) {
+		d.advance(settleTime)
+		return nil
+	}
+	time.Sleep(settleTime)
+	synctest.Wait()
+	err := d.execute(ctx, model.Op{Kind: "list-fetched", User: model.Operator, Repo: op.Repo})
+	d.advance(0)
+	return err
 }
 
 // awaitScans lets scans finish if the model requires a report that it did not require before the step.
@@ -151,7 +167,7 @@ func (d *driver) execute(ctx context.Context, op model.Op) error {
 		c.site = peer
 	}
 	c.client = c.clientOf(op.User)
-	if time.Since(d.started) > d.model.Now+settleTime {
+	if time.Since(d.started) > d.model.Now+settleTime && op.Kind != "list-fetched" { // see settle
 		d.advance(0)
 	}
 	values, err := run(ctx, c)

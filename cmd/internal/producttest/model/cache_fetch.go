@@ -35,6 +35,23 @@ func pullThroughCache(s *Site, p *Prediction, op Op) {
 	}
 }
 
+// Fetches reports whether an operation is a pull through a cache.
+func (w *World) Fetches(op Op) bool {
+	return op.Kind == "pull" && op.Site == 0 && w.Sites[0].isCache(op.Repo)
+}
+
+// delaysVerifications reports whether the verifier may be waiting for a signature that a cache cannot fetch or store. It verifies
+// one image at a time, without a deadline.
+func (s *Site) delaysVerifications() bool {
+	for repo, r := range s.Repos {
+		blocked := s.linkDown || !s.passed(s.limited[repo])
+		if r.Cached != nil && blocked && slices.ContainsFunc(keys(r.Manifests), r.hasSignature) {
+			return true
+		}
+	}
+	return false
+}
+
 // online reports whether a cache can fetch into a repository.
 func (s *Site) online(repo string) bool {
 	return s.cacheOf(repo) != nil && !s.linkDown && !s.frozen(repo)

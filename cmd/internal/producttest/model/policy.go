@@ -100,10 +100,12 @@ func (s *Site) evaluateForPull(rule PolicyRule, repo, image string, manifests []
 	switch {
 	case rule.Key == "":
 		return s.scanResult(rule, repo, image)
-	case s.signed(rule.Key, image, manifests, repo):
-		return met
+	case !s.signed(rule.Key, image, manifests, repo):
+		return unmet
+	case s.delaysVerifications():
+		return undecided
 	}
-	return unmet
+	return met
 }
 
 func (p *Prediction) require(c compliance, promise Invariant) {
