@@ -293,6 +293,11 @@ func TestSlowHandlerKeepsConnectionOpen(t *testing.T) {
 	}
 }
 
+// localDeadline hides a deadline from the peer, whose response to the expiry would race with the expiry here.
+type localDeadline struct{ context.Context }
+
+func (localDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
+
 // callBlockingHandler calls a handler that blocks, and returns an error if that caused the connection to be closed.
 func callBlockingHandler(t *testing.T) error {
 	t.Helper()
@@ -306,13 +311,21 @@ func callBlockingHandler(t *testing.T) error {
 		}
 	})
 	startNode(t, b, "node-b")
-	for range 2 { // each call lasts long enough for the peer's ping to arrive, even on a busy machine
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		err := a.callCheck(ctx, "node-b", "hang")
-		cancel()
-		if status.Code(err) != codes.DeadlineExceeded {
-			return fmt.Errorf("a call that hangs ended with %w", err)
-		}
+	if err := a.callCheck(timeoutContext(t), "node-b", ""); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	blocked := make(chan error, 1)
+	go func() { blocked <- a.callCheck(localDeadline{ctx}, "node-b", "hang") }()
+	// One response during the call shows that the peer is reachable, although the silence after it exceeds SilentAfter.
+	<-time.After(300 * time.Millisecond)
+	otherErr := a.callCheck(timeoutContext(t), "node-b", "")
+	if err := <-blocked; status.Code(err) != codes.DeadlineExceeded {
+		return fmt.Errorf("a call that hangs ended with %w", err)
+	}
+	if otherErr != nil {
+		return otherErr
 	}
 	if err := a.callCheck(timeoutContext(t), "node-b", ""); err != nil {
 		return err

@@ -228,7 +228,7 @@ func (c *clientConn) dial(ctx context.Context) (net.Conn, error) {
 }
 
 // closeIfUnresponsive closes the TCP connection if a call exceeded its deadline and nothing was received since before the
-// call started. A peer with a slow handler still sends HTTP/2 frames, whereas an unreachable peer sends nothing. If the
+// call started. A peer with a slow handler still responds to other calls, whereas an unreachable peer sends nothing. If the
 // peer's kernel still acknowledges data, its process is stopped or starved of CPU. It then gets three times as long,
 // because reconnecting would cost both sides a handshake.
 func (c *clientConn) closeIfUnresponsive(start time.Time, err error) {
