@@ -40,6 +40,7 @@ func NewCachedCluster(t *testing.T, o Options) *CachedCluster {
 		t.Fatal(err)
 	}
 	o.NoAccessLog, o.DrainDelay, o.ExtraYAML = true, "0s", o.ExtraYAML+"cache: {size: 1GiB, minfree: 0}\n"
+	o.ExtraYAML += "backup: {enabled: false}\n" // the verification of the first backup would read layers too
 	o.Storage = func(n *Node) string {
 		addr, err := c.s3.Door(n.Name)
 		if err != nil {
