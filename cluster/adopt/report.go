@@ -152,7 +152,7 @@ func (p *pass) harborWarnings() []string {
 	case p.harbor == nil && tagless+dangling > 0 && !p.req.GetWithoutTags():
 		return []string{fmt.Sprintf("repositories without a tag: %d; tags whose manifest is missing: %d. "+
 			"If this is Harbor's store, its tags are stale or missing, and deleted images are still in it: "+
-			"run `pontoon import in-place %s --harbor REMOTE`",
+			"start with `pontoon import in-place %s --harbor REMOTE --dry-run`",
 			tagless, dangling, p.req.GetStore())}
 	}
 	return nil

@@ -69,7 +69,7 @@ func (r *repository) loadSeen(ctx context.Context) error {
 	})
 	for _, seen := range r.seenTags {
 		if from := seen.GetHarbor(); from != "" && from != r.req.GetHarbor() {
-			return skipf(noteRejected, "its tags came from Harbor's API: repeat with `pontoon import in-place %s --harbor %s`",
+			return skipf(noteRejected, "its tags came from Harbor's API: start with `pontoon import in-place %s --harbor %s --dry-run`",
 				r.req.GetStore(), from)
 		}
 	}
