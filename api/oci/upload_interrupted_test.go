@@ -171,12 +171,18 @@ func TestWriterStopsWhenSaveIsRejected(t *testing.T) {
 	_, other := r.node()
 	loc := r.begin("a")
 	first := make(chan reply, 1)
-	body, release := stalling(content("one", 2000))
-	go func() { first <- r.do("PATCH", loc, body) }() // Ends when the server responds.
-	r.waitWriter("a", loc)
+	body, sender := io.Pipe()
+	// The client sends the body once the server reads it. By then, the server has read the upload's offset.
+	transport := &http.Transport{ExpectContinueTimeout: time.Minute}
+	defer transport.CloseIdleConnections()
+	r.client = &http.Client{Transport: transport}
+	go func() { first <- r.do("PATCH", loc, body, "Expect", "100-continue") }() // Ends when the server responds.
+	if _, err := sender.Write(content("one", 2000)); err != nil {
+		t.Fatal(err)
+	}
 	data := content("two", 3000)
 	r.want(r.do("PATCH", other+loc, bytes.NewReader(data)), 202)
-	release()
+	_ = sender.Close()
 	p := <-first
 	r.wantError(p, http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID")
 	r.want(r.do("PUT", loc+"?digest="+sha(data), nil), 201)
