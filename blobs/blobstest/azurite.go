@@ -12,6 +12,8 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,37 +41,55 @@ func StartAzurite(t testing.TB) AzureServer {
 	if err != nil {
 		t.Fatalf("Azurite is not installed: run `make install-test`, and add bin/ to the PATH: %v", err)
 	}
-	address, err := freeAddress(t.Context())
+	output, err := os.Create(filepath.Join(t.TempDir(), "azurite.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer output.Close()
 	s := AzureServer{
-		ServiceURL: "http://" + address + "/pontoon", AccountName: "pontoon", Container: "layers",
+		AccountName: "pontoon", Container: "layers",
 		AccountKey: base64.StdEncoding.EncodeToString([]byte("the account key of Pontoon's tests")),
 	}
-	host, port, _ := strings.Cut(address, ":")
+	// Azurite chooses its port, because another server could take a free port while Node.js starts.
 	// The SDK asks for a newer API version than Azurite knows. Azurite would close idle connections after 5 seconds.
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), binary,
-		"--blobHost", host, "--blobPort", port, "--location", t.TempDir(),
+		"--blobHost", "127.0.0.1", "--blobPort", "0", "--location", t.TempDir(),
 		"--silent", "--disableTelemetry", "--skipApiVersionCheck", "--blobKeepAliveTimeout", "600")
-	var output strings.Builder
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "AZURITE_ACCOUNTS="+s.AccountName+":"+s.AccountKey), &output, &output
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "AZURITE_ACCOUNTS="+s.AccountName+":"+s.AccountKey), output, output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	process := &Server{cmd: cmd, exited: make(chan struct{})}
 	go func() {
 		defer close(process.exited)
-		_ = cmd.Wait() // waitReady detects an early exit
+		_ = cmd.Wait() // awaitAzurite detects an early exit
 	}()
 	t.Cleanup(process.Stop)
-	for try := 1; !process.waitReady(t.Context(), address); try++ { // Node.js starts slowly on a busy machine
-		if try == 5 {
-			process.Stop()
-			t.Fatalf("Azurite did not start:\n%s", output.String())
+	s.ServiceURL = awaitAzurite(t, process, output.Name()) + "/" + s.AccountName
+	return s.WithContainer(t, s.Container)
+}
+
+// awaitAzurite returns the URL that Azurite writes to its log once it listens.
+func awaitAzurite(t testing.TB, process *Server, logPath string) string {
+	t.Helper()
+	listening := regexp.MustCompile(`successfully listens on (\S+)\n`)
+	timeout := time.After(2 * time.Minute)
+	for failed := false; ; {
+		log, err := os.ReadFile(logPath)
+		if failed || err != nil {
+			t.Fatalf("Azurite did not start (error reading its log: %v):\n%s", err, log)
+		}
+		if match := listening.FindSubmatch(log); match != nil {
+			return string(match[1])
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-process.exited:
+			failed = true
+		case <-timeout:
+			failed = true
 		}
 	}
-	return s.WithContainer(t, s.Container)
 }
 
 // WithContainer creates a container, and returns s with its name.
