@@ -18,7 +18,7 @@ import (
 )
 
 // toConnectError is the only place that maps an error to a Connect code. A *meta.Error is also attached as error
-// details: a Refusal for clients of earlier releases, an ErrorInfo, and a BadRequest if it names an invalid field.
+// details: a metav1.Refusal for clients of earlier releases, an ErrorInfo, and a BadRequest if it names an invalid field.
 func toConnectError(err error) error {
 	var coded *connect.Error
 	if errors.As(err, &coded) {
