@@ -145,7 +145,7 @@ test-mistakes:
 	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(TEST) -count=1 -parallel 2 ./chaos/soak/drill -run "$$run" -mistakes.seed=1
 
 test-tools:
-	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... $(TOOLS)
+	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy,testport} ./chaos/internal/... $(TOOLS)
 
 race: install-test build ## run all concurrent tests with the race detector
 	$(SCRATCH) .ci/race all -parallel $(PARALLEL)

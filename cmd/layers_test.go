@@ -105,6 +105,7 @@ var allowedImports = map[string][]string{
 	"chaos/proxy":                {},
 	"chaos/otelcol":              {},
 	"chaos/slapd":                {},
+	"chaos/testport":             {},
 	"chaos/jiramock":             {},
 	"chaos/exhibits":             {},
 	"chaos/kube":                 {},
@@ -140,6 +141,7 @@ var allowedImports = map[string][]string{
 // deterministic leaves.
 var sharedLeaves = map[string]string{
 	"blobs/pemfile": "", "blobs/outbound": "", "meta/field": "", "meta/health": "", "cluster/internal/job": "cluster", "cmd/internal/bucket": "cmd",
+	"chaos/testport": "",
 }
 
 // allowedTestImports lists the additional imports of each package's tests: real components of lower layers (meta.Solo,

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 const fakeGCSInstall = "go install github.com/fsouza/fake-gcs-server@v1.56.1"
@@ -122,10 +124,7 @@ func runFakeGCS(t testing.TB, publicHost string, buckets []string) string {
 			t.Fatal(err)
 		}
 	}
-	address, err := freeAddress(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	address := testport.Borrow(t)
 	host, port, _ := net.SplitHostPort(address)
 	s := &Server{exited: make(chan struct{}), cmd: exec.Command(binary, //nolint:noctx // Stop kills it
 		"-backend", "memory", "-data", seed, "-scheme", "http", "-host", host, "-port", port,

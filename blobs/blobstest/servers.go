@@ -17,6 +17,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 // RealServer is an S3 server of another project that tests can start, if it is installed.
@@ -113,12 +115,7 @@ func (in *installation) write(name, content string) string {
 // ports returns n different free loopback ports.
 func (in *installation) ports(n int) (ports []string) {
 	for range n {
-		l, err := new(net.ListenConfig).Listen(in.t.Context(), "tcp", "127.0.0.1:0")
-		if err != nil {
-			in.t.Fatal(err)
-		}
-		defer func() { _ = l.Close() }() // never used
-		_, port, _ := net.SplitHostPort(l.Addr().String())
+		_, port, _ := net.SplitHostPort(testport.Borrow(in.t))
 		ports = append(ports, port)
 	}
 	return ports

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 // versitygwInstall is the command that installs the S3 server for tests.
@@ -85,8 +87,8 @@ func startS3(ctx context.Context, dir string, log io.Writer, scheme string, flag
 	if err := os.MkdirAll(filepath.Join(dir, bucket), 0o750); err != nil {
 		return nil, fmt.Errorf("start versitygw: %w", err)
 	}
-	for range 5 { // another process may take the port before the server binds it
-		address, err := freeAddress(ctx)
+	for range 5 { // a program other than a test may take the port before the server binds it
+		address, err := testport.Reserve()
 		if err != nil {
 			return nil, fmt.Errorf("start versitygw: %w", err)
 		}
@@ -143,14 +145,6 @@ func (s *Server) waitReady(ctx context.Context, address string) bool {
 func (s *Server) Stop() {
 	_ = s.cmd.Process.Kill() // fails only if the process has already exited
 	<-s.exited
-}
-
-func freeAddress(ctx context.Context) (string, error) {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), l.Close()
 }
 
 // findVersitygw searches PATH, GOBIN and GOPATH/bin.

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -14,6 +13,8 @@ import (
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 // waitTimeout is how long a test waits for an expected event. It is far longer than a busy machine needs.
@@ -154,28 +155,6 @@ func waitUntil(t *testing.T, what string, holds func() bool) {
 			t.Fatalf("waited %v for %s", waitTimeout, what)
 		}
 	}
-}
-
-// reserveAddr binds an address without listening, so that the kernel does not assign it to anything else during the test.
-// A server can still listen on it explicitly, because both sockets set SO_REUSEADDR.
-func reserveAddr(t *testing.T) string {
-	t.Helper()
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = unix.Close(fd) })
-	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	name, err := unix.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprint("127.0.0.1:", name.(*unix.SockaddrInet4).Port)
 }
 
 func TestPassModeForwardsUnchanged(t *testing.T) {
@@ -448,7 +427,7 @@ func TestTheFirstLargeConnectionsAreCut(t *testing.T) {
 }
 
 func TestUnreachableTargetCausesReset(t *testing.T) {
-	l := openLine(t, reserveAddr(t)) // nothing listens there
+	l := openLine(t, testport.Borrow(t)) // nothing listens there
 	dialReset(t, l)
 	l.Aim(echo(t))
 	c := dial(t, l)

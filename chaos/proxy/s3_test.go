@@ -23,6 +23,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 const bucket = "layers"
@@ -39,7 +41,7 @@ func gateway(t *testing.T) string {
 	if err != nil {
 		t.Fatalf("versitygw is missing: make tools installs it: %v", err)
 	}
-	root, addr := t.TempDir(), reserveAddr(t)
+	root, addr := t.TempDir(), testport.Borrow(t)
 	if err := os.Mkdir(filepath.Join(root, bucket), 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 // The entries that every server has, and the service account's password. Only Service may search.
@@ -85,7 +87,7 @@ type Server struct {
 // Start starts a server with the given entries. Settings are added to the database section of slapd.conf.
 func Start(t testing.TB, ldif string, settings ...string) *Server {
 	t.Helper()
-	s := &Server{t: t, dir: t.TempDir()}
+	s := &Server{Addr: testport.Borrow(t), TLSAddr: testport.Borrow(t), t: t, dir: t.TempDir()}
 	s.CA = filepath.Join(s.dir, "ca.crt")
 	s.writeCertificate()
 	s.write("slapd.conf", fmt.Appendf(nil, configuration, s.dir, strings.Join(settings, "\n")))
@@ -102,17 +104,17 @@ func (s *Server) Serve(ldif string) {
 	fill := s.command("-T", "add")
 	fill.Stdin = strings.NewReader(baseEntries + ldif)
 	s.must(fill.Run())
-	if s.Addr == "" {
-		plain, secure := s.listen(), s.listen()
-		s.Addr, s.TLSAddr = plain.Addr().String(), secure.Addr().String()
-		plain.Close()
-		secure.Close()
-	}
 	cmd := s.command("-d", "0", "-h", "ldap://"+s.Addr+" ldaps://"+s.TLSAddr)
 	s.must(cmd.Start())
 	s.cmd = cmd
+	s.waitFor(s.Addr)
+	s.waitFor(s.TLSAddr)
+}
+
+func (s *Server) waitFor(addr string) {
+	s.t.Helper()
 	for range 3000 {
-		if c, err := new(net.Dialer).DialContext(s.t.Context(), "tcp", s.TLSAddr); err == nil {
+		if c, err := new(net.Dialer).DialContext(s.t.Context(), "tcp", addr); err == nil {
 			c.Close()
 			return
 		}
@@ -136,12 +138,6 @@ func (s *Server) command(args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(s.t.Context(), "/usr/sbin/slapd", append(args, "-f", filepath.Join(s.dir, "slapd.conf"))...)
 	cmd.Stderr = s.t.Output()
 	return cmd
-}
-
-func (s *Server) listen() net.Listener {
-	l, err := new(net.ListenConfig).Listen(s.t.Context(), "tcp", "127.0.0.1:0")
-	s.must(err)
-	return l
 }
 
 func (s *Server) writeCertificate() {

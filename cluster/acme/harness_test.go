@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -98,22 +99,15 @@ func (s *harness) pebble() {
 	s.must(err)
 	s.must(os.WriteFile(filepath.Join(s.dir, "tls.pem"), append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
 		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})...), 0o600))
-	dns := s.freeAddress()
+	dns := testport.Borrow(s.T)
 	s.start(dns, "pebble-challtestsrv", "-dns01="+dns, "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=", "-management=127.0.0.1:0")
-	addr := s.freeAddress()
+	addr := testport.Borrow(s.T)
 	s.must(os.WriteFile(filepath.Join(s.dir, "pebble.json"), fmt.Appendf(nil, `{"pebble": {"listenAddress": %q, "tlsPort": %d,
 		"certificate": "tls.pem", "privateKey": "tls.pem", "certificateValidityPeriod": 7776000,
 		"externalAccountBindingRequired": true, "externalAccountMACKeys": {"ops": %q}}}`,
 		addr, server.Listener.Addr().(*net.TCPAddr).Port, base64.RawURLEncoding.EncodeToString([]byte(bindingKey))), 0o600))
 	s.start(addr, "pebble", "-config=pebble.json", "-dnsserver="+dns)
 	s.Directory = "https://" + addr + "/dir"
-}
-
-func (s *harness) freeAddress() string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	s.must(err)
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func (s *harness) start(addr, name string, args ...string) {

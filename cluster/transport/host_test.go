@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 const checkMethod = "/grpc.health.v1.Health/Check"
@@ -226,10 +228,7 @@ func TestEndedRequiresNoListenerAndNoConnection(t *testing.T) {
 	if x.Ended(t.Context(), "node-y") {
 		t.Error("a process has ended that listens")
 	}
-	closedListener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	must(t, closedListener.Close())
-	b.set("node-y", closedListener.Addr().String())
+	b.set("node-y", testport.Borrow(t))
 	if x.Ended(t.Context(), "node-y") {
 		t.Error("a process has ended whose connection stands")
 	}

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 const (
@@ -97,7 +99,7 @@ func (b binary) serve(ctx context.Context, use func(node) error) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	addrs, err := freeAddresses(ctx, registryListener, debugListener)
+	addrs, err := freeAddresses(registryListener, debugListener)
 	if err != nil {
 		return err
 	}
@@ -142,15 +144,14 @@ func (b binary) serve(ctx context.Context, use func(node) error) error {
 	return nil
 }
 
-func freeAddresses(ctx context.Context, names ...string) (map[string]string, error) {
+func freeAddresses(names ...string) (map[string]string, error) {
 	addrs := map[string]string{}
 	for _, name := range names {
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		addr, err := testport.Reserve()
 		if err != nil {
 			return nil, err
 		}
-		defer l.Close() // after the loop, so that the ports differ
-		addrs[name] = l.Addr().String()
+		addrs[name] = addr
 	}
 	return addrs, nil
 }

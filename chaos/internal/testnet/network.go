@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 const (
@@ -77,7 +78,7 @@ func NewIsolated(t testing.TB, subnet string) *Network {
 func NewConnected(t testing.TB) *Network {
 	t.Helper()
 	// No two test binaries get the same port, so a subnet that is derived from one is unique on this machine.
-	port := int(netip.MustParseAddrPort(harness.FreeAddr(t)).Port()) - harness.LowestPort
+	port := int(netip.MustParseAddrPort(harness.FreeAddr(t)).Port()) - testport.Lowest
 	s := NewIsolated(t, fmt.Sprintf("10.%d.%d", 200+port/250, port%250))
 	s.link = s.Prefix + "t"
 	s.ip("link", "add", s.link, "type", "veth", "peer", "name", "test", "netns", s.Prefix)

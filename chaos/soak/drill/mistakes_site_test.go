@@ -15,6 +15,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 // backupKeys holds the nodes' key, the key that replaces it by mistake, and the offline key.
@@ -59,8 +60,8 @@ func (r *pairRun) newSite(t *testing.T, name string, nodes int, store, replica v
 	for i := range nodes {
 		name := fmt.Sprint("node", i+1)
 		n := &harness.Node{T: t, Name: name, Slot: i, LogDir: dir, ConfigFile: s.path(name + ".yml"), Env: lowCPU}
-		n.Addr, n.DebugAddr = harness.BorrowAddr(t), harness.BorrowAddr(t)
-		n.PeerAddr, n.GossipAddr = harness.BorrowAddr(t), harness.BorrowAddr(t)
+		n.Addr, n.DebugAddr = testport.Borrow(t), testport.Borrow(t)
+		n.PeerAddr, n.GossipAddr = testport.Borrow(t), testport.Borrow(t)
 		s.nodes = append(s.nodes, n)
 	}
 	t.Cleanup(s.wipe)

@@ -6,21 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/demo"
 )
@@ -205,68 +203,16 @@ func expect(ts *testscript.TestScript, neg bool, err error) {
 	_, _ = fmt.Fprintf(ts.Stdout(), "%v\n", err)
 }
 
-// portMutex is held while a script chooses ports.
-var portMutex sync.Mutex
-
 // ports NAME... sets variables to free addresses on loopback.
 func ports(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: ports NAME...")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
-	defer cancel()
-	portMutex.Lock() // otherwise another script could take a port before this one holds it
-	defer portMutex.Unlock()
 	for _, name := range args {
-		addr, release, err := heldPort(ctx)
+		addr, err := testport.Reserve()
 		ts.Check(err)
-		ts.Defer(release)
 		ts.Setenv(name, addr)
 	}
-}
-
-// usedPorts contains the addresses that heldPort has tried. A held port looks free, because nothing listens on it yet.
-var usedPorts sync.Map
-
-// heldPort finds a free port and holds it. Another process, such as a server of another test, may take the port first.
-func heldPort(ctx context.Context) (addr string, release func(), err error) {
-	for range 100 {
-		free, err := demo.FreePorts(ctx, 1)
-		if err != nil {
-			return "", nil, err
-		}
-		if _, used := usedPorts.LoadOrStore(free[0], true); used {
-			continue
-		}
-		release, err := holdPort(free[0])
-		if !errors.Is(err, syscall.EADDRINUSE) {
-			return free[0], release, err
-		}
-	}
-	return "", nil, errors.New("a hundred free ports were taken before they could be held")
-}
-
-// holdPort binds a port without listening on it, so that the kernel does not assign it to an outgoing connection. A node can
-// still bind it, because both sockets set SO_REUSEADDR.
-func holdPort(addr string) (release func(), err error) {
-	at, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return nil, err
-	}
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("hold %s: %w", addr, err)
-	}
-	release = func() { _ = syscall.Close(fd) } // it only held the port
-	err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
-	if err == nil {
-		err = syscall.Bind(fd, &syscall.SockaddrInet4{Port: int(at.Port()), Addr: at.Addr().As4()})
-	}
-	if err != nil {
-		release()
-		return nil, fmt.Errorf("hold %s: %w", addr, err)
-	}
-	return release, nil
 }
 
 // bucket DIR starts an S3 server with an empty bucket below DIR for the rest of the script, and configures it as the store.

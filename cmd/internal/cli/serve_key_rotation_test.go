@@ -17,6 +17,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/demo"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
@@ -40,11 +41,7 @@ func newBucketServer(t *testing.T, secret string) *bucketServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addrs, err := demo.FreePorts(t.Context(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &bucketServer{t: t, dir: dir, addr: addrs[0], access: "pontoon", stop: func() {}}
+	s := &bucketServer{t: t, dir: dir, addr: testport.Borrow(t), access: "pontoon", stop: func() {}}
 	t.Cleanup(func() { s.stop(); _ = os.RemoveAll(dir) })
 	if err := os.Mkdir(filepath.Join(dir, "layers"), 0o750); err != nil {
 		t.Fatal(err)

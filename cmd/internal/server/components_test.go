@@ -21,6 +21,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -133,13 +134,13 @@ func TestAnEmptiedNodeJoinsItsClusterDespiteStandbyEnabled(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStandbySite(t)
-			member, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-			s.check(err)
-			defer member.Close()
-			if !c.memberRuns {
-				s.check(member.Close())
+			member := testport.Borrow(t)
+			if c.memberRuns {
+				listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", member)
+				s.check(err)
+				defer listener.Close()
 			}
-			r := s.registry("", "REGISTRY_CLUSTER_JOIN="+member.Addr().String(), "REGISTRY_CLUSTER_EXPECT=3")
+			r := s.registry("", "REGISTRY_CLUSTER_JOIN="+member, "REGISTRY_CLUSTER_EXPECT=3")
 			s.mark(r.cfg.Storage, c.storage)
 			s.mark(r.cfg.Replica.Storage, c.replica)
 			ctx, stop := context.WithCancel(t.Context())

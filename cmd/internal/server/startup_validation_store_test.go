@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/chaos/testport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
@@ -23,11 +24,10 @@ func TestUnreachableEndpointIsAnErrorOnlyForNewNode(t *testing.T) {
 	g := newConfigDir(t)
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
-	closed := httptest.NewServer(http.NotFoundHandler())
-	closed.Close()
+	closed := "http://" + testport.Borrow(t)
 	host := func(s *httptest.Server) string { return s.Listener.Addr().String() }
 	for endpoint, want := range map[string]string{
-		closed.URL: "connection refused", "https://" + host(plain): "server gave HTTP response to HTTPS client", host(plain): "server gave HTTP response to HTTPS client",
+		closed: "connection refused", "https://" + host(plain): "server gave HTTP response to HTTPS client", host(plain): "server gave HTTP response to HTTPS client",
 	} {
 		data := filepath.Join(t.TempDir(), "data")
 		body := fmt.Sprintf("storage: {delete: {enabled: true}, s3: {bucket: b, regionendpoint: %q, accesskey: a, secretkey: b, forcepathstyle: true}}\ncluster: {datadir: %s}", endpoint, data)
