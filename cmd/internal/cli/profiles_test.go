@@ -24,7 +24,7 @@ import (
 )
 
 // The tests in this file run import and replication against every simulated service, and api/proxy does the same for
-// pull-through caches. They back the table in deploy/docs/admin/registry-compatibility.md.
+// pull-through caches. They back the table in deploy/docs/reference/registry-compatibility.md.
 
 var (
 	profilesWithoutCatalog     = []*remotetest.Profile{remotetest.DockerHub, remotetest.GHCR, remotetest.GitLab}
