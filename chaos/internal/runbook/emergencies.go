@@ -62,7 +62,7 @@ func restoreAfterADisaster(s *Site, p *docpage.Page) {
 	s.loseNodes()
 	first.MustRun("pontoon cluster secret new")
 	s.RunOnAll("cat " + first.Dir + "/home/new > /etc/pontoon/secret")
-	first.MustRun(p.Code("pontoon snapshot verify"))
+	first.MustRun(p.Code("pontoon backup verify"))
 	first.MustRun(p.Command(1))
 	first.MustRun(p.Command(2))
 	s.trustedCA = first.MustRun(p.Code("pontoon cluster ca"))

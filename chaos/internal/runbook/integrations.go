@@ -112,10 +112,10 @@ func repairAMirror(s *Site, p *docpage.Page) {
 	h, name := s.Hosts[0], []string{"NAME", "team/dr"}
 	h.MustRun("pontoon remote add team/standby http://" + s.Front.Addr + ":8099 && pontoon mirror create team/dr 'team/**' team/standby:")
 	s.Push(harness.TeamRepo, "v1")
-	h.WaitForOutput(p.Code("pontoon mirror list"), "failing")
+	h.WaitForOutput(p.Code("pontoon replication list"), "failing")
 	serve(true)
 	h.WaitForOutput(p.Command(1, name...), "405")
-	h.WaitForOutput(p.Code("pontoon mirror clear-failures", name...)+" --dry-run", "would clear the failures")
+	h.WaitForOutput(p.Code("pontoon replication clear-failures", name...)+" --dry-run", "would clear the failures")
 	serve(false)
 	h.WaitForOutput(p.Command(2, name...), "the same, 0 different")
 }

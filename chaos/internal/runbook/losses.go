@@ -123,7 +123,7 @@ func restoreASelfContainedBackup(s *Site, p *docpage.Page) {
 	first.MustRun("install -d -o pontoon /run/backup && runuser -u pontoon -- pontoon snapshot save /run/backup --layers")
 	s.loseNodes()
 	s.loseBucket()
-	first.MustRun(p.Code("pontoon snapshot verify", dir...))
+	first.MustRun(p.Code("pontoon backup verify", dir...))
 	first.MustRun(p.Code("runuser", dir...))
 	first.MustRun(disaster.Command(2))
 	s.joinRestored(disaster)
