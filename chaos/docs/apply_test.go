@@ -17,7 +17,7 @@ import (
 )
 
 // applyPages are the pages whose yaml blocks are input of pontoon apply, except for a pipeline.
-var applyPages = []string{"deploy/docs/admin/configuration-from-git.md", "deploy/docs/admin/apply-format.md"}
+var applyPages = []string{"deploy/docs/admin/configuration-from-git.md", "deploy/docs/reference/apply-format.md"}
 
 // TestTheExamplesOfApplyAreApplied previews the examples of each page on a node, with a local server in place of their hosts.
 func TestTheExamplesOfApplyAreApplied(t *testing.T) {

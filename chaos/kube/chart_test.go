@@ -35,14 +35,16 @@ func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
 		"--set=storage=filesystem,persistence.existingClaim=mine,rbac.create=false,serviceAccount.create=false,networkPolicy.enabled=false," +
 			"replicaCount=0,offline.args={snapshot,restore,latest,--to,7}",
 	}
-	page, err := os.ReadFile("../../deploy/docs/admin/kubernetes.md")
-	must(t, err)
-	blocks := pageValues.FindAllStringSubmatch(string(page), -1)
-	must(t, unless(len(blocks) > 0, "the page has no values"))
-	for _, block := range blocks {
-		file := t.TempDir() + "/values.yaml"
-		write(t, file, block[1], 0o600)
-		variants = append(variants, "--values="+file)
+	for _, name := range []string{"admin/kubernetes.md", "admin/kubernetes-operations.md", "reference/helm-chart.md"} {
+		page, err := os.ReadFile("../../deploy/docs/" + name)
+		must(t, err)
+		blocks := pageValues.FindAllStringSubmatch(string(page), -1)
+		must(t, unless(len(blocks) > 0, "%s has no values", name))
+		for _, block := range blocks {
+			file := t.TempDir() + "/values.yaml"
+			write(t, file, block[1], 0o600)
+			variants = append(variants, "--values="+file)
+		}
 	}
 	for _, values := range variants {
 		_, err := helm(t, "lint", "--strict", chart, bucket, values)

@@ -33,7 +33,7 @@ func TestRecoverFromOneVolumeAndRestoreFromNone(t *testing.T) {
 	// This policy would delete the surviving volume if the chart did not suspend it.
 	k.apply("persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}")
 	before := k.run(secrets)
-	step := func(section string, n int) string { return k.guide("Disaster recovery", 0) + k.guide(section, n) }
+	step := func(section string, n int) string { return k.operation("Disaster recovery", 0) + k.operation(section, n) }
 	const recovery, restore = "Recover from one volume", "Restore a backup"
 
 	k.pushSome()
@@ -51,7 +51,7 @@ func TestRecoverFromOneVolumeAndRestoreFromNone(t *testing.T) {
 	k.tags = slices.DeleteFunc(k.tags, func(p push) bool { return p.at.After(lost.Add(-backupInterval)) })
 
 	t.Log("a restore onto a recreated volume fails, and runs again when repeated")
-	k.run(k.guide("Disaster recovery", 0) + "stop_pods")
+	k.run(k.operation("Disaster recovery", 0) + "stop_pods")
 	var pods []string
 	for range 2 {
 		_, err := k.try(nil, step(restore, 1))

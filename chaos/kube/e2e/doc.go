@@ -1,4 +1,4 @@
-// Package e2e runs the commands of deploy/docs/admin/kubernetes.md on a real Kubernetes cluster and a real Docker engine.
+// Package e2e runs the commands of the Kubernetes guides in deploy/docs/admin on a real Kubernetes cluster and a real Docker engine.
 // Run it with `make e2e-kubernetes` and `make e2e-compose`. The script "cluster" in this folder starts both.
 //
 // The tests use only the cluster that E2E_KUBECONFIG names, and never the default kubeconfig. That cluster must be

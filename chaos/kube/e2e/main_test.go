@@ -123,6 +123,14 @@ func (s *shell) guide(heading string, n int) string {
 	return s.block("kubernetes.md", heading, "sh", n)
 }
 
+const operationsPage = "kubernetes-operations.md"
+
+// operation returns the nth block of commands in a section of the guide to operations.
+func (s *shell) operation(heading string, n int) string {
+	s.t.Helper()
+	return s.block(operationsPage, heading, "sh", n)
+}
+
 // block returns the nth code block of a language in a section of a page in deploy/docs/admin.
 func (s *shell) block(page, heading, language string, n int) string {
 	s.t.Helper()

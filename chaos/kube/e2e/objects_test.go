@@ -13,8 +13,8 @@ const (
 
 func TestHelmAppliesTheObjectsInTheValues(t *testing.T) {
 	k := newCluster(t)
-	k.run(k.guide(objectsSection, 0))
-	k.apply(k.block("kubernetes.md", objectsSection, "yml", 0))
+	k.run(k.operation(objectsSection, 0))
+	k.apply(k.block(operationsPage, objectsSection, "yml", 0))
 	k.expect(listProjects, "shop:The web shop")
 	k.run("kubectl exec pontoon-0 -- pontoon robot list | grep shop/ci")
 	k.run("kubectl exec pontoon-0 -- pontoon project create by-hand")

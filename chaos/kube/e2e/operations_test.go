@@ -50,14 +50,14 @@ func TestDrainReplaceAVolumeAndChangeTheSize(t *testing.T) {
 		machine = machineOf("pontoon-1")
 	}
 	k.withoutFailures("drain", func() {
-		k.run(strings.ReplaceAll(k.guide("Drain a machine", 0), "MACHINE", machine))
+		k.run(strings.ReplaceAll(k.operation("Drain a machine", 0), "MACHINE", machine))
 		k.await(`[ "$(kubectl get pdb pontoon -o jsonpath='{.status.disruptionsAllowed}')" = 0 ]`)
-		k.run(strings.ReplaceAll(k.guide("Drain a machine", 1), "MACHINE", machine))
+		k.run(strings.ReplaceAll(k.operation("Drain a machine", 1), "MACHINE", machine))
 		k.awaitVoters(3)
 	})
 	members := k.run(memberIDs)
 	k.withoutFailures("replace a volume", func() {
-		k.run(k.guide("Replace a lost disk", 0))
+		k.run(k.operation("Replace a lost disk", 0))
 		k.awaitVoters(3)
 	})
 	if k.run(memberIDs) == members {
@@ -65,7 +65,7 @@ func TestDrainReplaceAVolumeAndChangeTheSize(t *testing.T) {
 	}
 	pods := k.run(podIDs)
 	k.withoutFailures("change state.size", func() {
-		k.run(k.guide("Grow the volumes", 0))
+		k.run(k.operation("Grow the volumes", 0))
 		k.apply("state: {size: 2Gi}")
 	})
 	k.expect(podIDs, pods)
@@ -76,16 +76,16 @@ func TestRotateTheClusterSecret(t *testing.T) {
 	k := newCluster(t)
 	k.apply("configData: {access: {tokenlifetime: 1m}}")
 	pods := k.run(podIDs)
-	k.run(k.guide("Change secrets", 0) + "mv secret old; pontoon cluster secret new")
+	k.run(k.operation("Change secrets", 0) + "mv secret old; pontoon cluster secret new")
 	for _, step := range [][2]string{{"old new", "safe to make it sign"}, {"new old", "safe to remove it"}, {"new", "no rotation is in progress"}} {
 		k.withoutFailures("use the secrets "+step[0], func() {
-			k.run("awk 1 " + step[0] + " > secret\n" + k.guide("Change secrets", 1))
+			k.run("awk 1 " + step[0] + " > secret\n" + k.operation("Change secrets", 1))
 			// Changing a pod makes its kubelet update the mounted Secrets now, instead of within two minutes.
 			k.await("kubectl annotate pod" + nodePods + " --overwrite e2e=$RANDOM; kubectl exec pontoon-0 -- pontoon cluster trust | grep " + quote(step[1]))
 		})
 	}
 	k.apply()
-	k.run(k.guide("Change secrets", 0) + "cmp secret new")
+	k.run(k.operation("Change secrets", 0) + "cmp secret new")
 	k.expect(podIDs, pods)
 	k.verify()
 }

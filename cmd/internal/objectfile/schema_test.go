@@ -58,7 +58,7 @@ func examples(t *testing.T) []string {
 
 func TestSchemaAcceptsExportsAndTheManual(t *testing.T) {
 	schema, texts := compileSchema(t), examples(t)
-	for _, page := range []string{"configuration-from-git", "apply-format", "rbac", "immutable-tags", "policies", "retention"} {
+	for _, page := range []string{"configuration-from-git", "../reference/apply-format", "rbac", "immutable-tags", "policies", "retention"} {
 		text, err := os.ReadFile("../../../deploy/docs/admin/" + page + ".md")
 		must(t, err)
 		for _, block := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$").FindAllStringSubmatch(string(text), -1) {
