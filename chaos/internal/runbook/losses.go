@@ -108,7 +108,7 @@ func restoreFromTheReplica(s *Site, p *docpage.Page) {
 	s.loseNodes()
 	s.loseBucket()
 	s.moveReplicaToStorage()
-	first.MustRun(p.Code("pontoon snapshot verify"))
+	first.MustRun(p.Code("pontoon backup verify"))
 	first.MustRun(p.Code("runuser"))
 	first.MustRun(disaster.Command(2))
 	s.joinRestored(disaster)
