@@ -54,6 +54,13 @@ func (e *Error) See(related ...string) *Error {
 	return e
 }
 
+// inObject sets the name of the object that the error is about, and returns e. Unlike that of field.InObject, it is part of Proto.
+func (e *Error) inObject(name string) *Error {
+	e.detail = field.Of(field.InObject(name, e))
+	e.detail.Err = errors.New(e.Message)
+	return e
+}
+
 // KindOf returns the kind of the *Error in err's chain, or KIND_UNSPECIFIED if there is none.
 func KindOf(err error) metav1.Kind {
 	var e *Error

@@ -42,3 +42,20 @@ func TestDetailsOfARejectionNeedVersion11AndAreNotStored(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectionNamesTheMember(t *testing.T) {
+	s := newStoryRunner(t)
+	s.must("init version=11\nterm n=1")
+	create := &metav1.CreateProject{Project: "web", WithoutMember: true}
+	remove := &metav1.SetProjectMember{Project: "web", Subject: "user:ann"}
+	results, err := s.apply(
+		&metav1.Command{Envelope: &metav1.Envelope{}, Kind: &metav1.Command_CreateProject{CreateProject: create}},
+		&metav1.Command{Envelope: &metav1.Envelope{}, Kind: &metav1.Command_SetProjectMember{SetProjectMember: remove}},
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := results[1].GetRefusal(); got.GetDetail().GetObject() != "user:ann" {
+		t.Errorf("got %v, want the object user:ann", got)
+	}
+}

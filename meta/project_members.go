@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -79,7 +78,7 @@ func (t *txn) editMember(row *metav1.Project, c *metav1.SetProjectMember) (chang
 	case c.GetRole() == "" && old == nil:
 		err := unknown(metav1.Noun_NOUN_PROJECT,
 			"%.80q is not a member of project %s: `pontoon project member list %[2]s` shows the members and the other rules", subject, name)
-		return false, field.InObject(subject, err)
+		return false, err.inObject(subject)
 	case c.GetRole() == "":
 		t.projectEvent(metav1.Action_ACTION_REMOVE_MEMBER, name, subject)
 	case c.GetRole() == old.GetRole():
@@ -170,14 +169,14 @@ func (t *txn) setProjectProtection(c *metav1.SetProjectProtection) (*metav1.Resu
 	next.Owner = old.GetOwner()
 	switch {
 	case deleting && old == nil:
-		return nil, field.InObject(label, unknown(metav1.Noun_NOUN_POLICY, "immutable tags %q: not found", label))
+		return nil, unknown(metav1.Noun_NOUN_POLICY, "immutable tags %q: not found", label).inObject(label)
 	case old != nil && c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_CREATE:
-		return nil, field.InObject(label, conflict(metav1.Noun_NOUN_POLICY, "immutable tags %q: this name is taken: choose another", label))
+		return nil, conflict(metav1.Noun_NOUN_POLICY, "immutable tags %q: this name is taken: choose another", label).inObject(label)
 	case !deleting && proto.Equal(old, next):
 		return nil, nil
 	case !t.rights.Allows(policy.Administer, old.GetOwner()...):
-		return nil, field.InObject(label, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
-			"immutable tags %q: were set by a registry-wide admin, and only such an admin can change them", label))
+		return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+			"immutable tags %q: were set by a registry-wide admin, and only such an admin can change them", label).inObject(label)
 	case deleting:
 		row.Protections = replaceEntry(row.GetProtections(), i, old, nil)
 		t.projectEvent(metav1.Action_ACTION_REMOVE_PROTECTION, name, label)
