@@ -120,7 +120,7 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 				acceptRules(t, path, "retention", "set")
 			case strings.HasPrefix(block[1], "signers:"):
 				// It refers to a key file. TestAPlantedDefectGoesFromPushToExemption applies it.
-			case strings.HasPrefix(block[1], "gates:"):
+			case strings.HasPrefix(block[1], "vulnerability_policies:"):
 				acceptRules(t, path, "policy", "apply")
 			case accessSection.MatchString(block[1]):
 				acceptRules(t, path, "access", "apply")

@@ -21,7 +21,7 @@ func backupEncryptionKeys(e *BackupEncryptionConfig) []key {
 		{
 			path: backupIdentityPath,
 			into: text{&e.IdentityFile, nil},
-			file: "copy it from another node, or create it once with `pontoon snapshot keygen FILE`",
+			file: "copy it from another node, or create it once with `pontoon backup keygen FILE`",
 			doc: "File with the age key that encrypts snapshots, the archived log and the archived audit log. " +
 				"It must be the same on all nodes. The first key encrypts, and all keys decrypt.",
 		},
@@ -42,10 +42,10 @@ func (e BackupEncryptionConfig) check(p *parser) {
 		p.problem(backupRecipientsPath, "%s", err)
 	case e.IdentityFile != "" && len(e.Recipients) == 0:
 		p.problem(backupRecipientsPath, "is missing: without an offline key, losing the nodes would lose the backups; "+
-			"create one with `pontoon snapshot keygen FILE`, and list its public key")
+			"create one with `pontoon backup keygen FILE`, and list its public key")
 	case e.IdentityFile == "" && len(e.Recipients) > 0:
 		p.problem(backupIdentityPath,
-			"is missing: the nodes need a key to verify their backups; create one with `pontoon snapshot keygen FILE`")
+			"is missing: the nodes need a key to verify their backups; create one with `pontoon backup keygen FILE`")
 	}
 }
 

@@ -36,7 +36,7 @@ func proxyKeys(c *Config) []key {
 			into:   text{&p.RemoteURL, nil},
 			secret: true,
 			doc: "URL of the upstream registry of a pull-through cache, as in distribution. " +
-				"To create more caches, use `pontoon proxy create`.",
+				"To create more caches, use `pontoon cache create`.",
 		},
 		{path: "proxy.username", into: text{&p.Username, nil}, doc: "User name for the upstream registry."},
 		{path: "proxy.password", into: text{&p.Password, nil}, secret: true, doc: "Password for the upstream registry."},

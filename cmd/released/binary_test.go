@@ -146,8 +146,9 @@ func TestChangesInTheBinaryAreDetected(t *testing.T) {
 
 func TestCommandsAreListedUnderAnyHeading(t *testing.T) {
 	const help = "Usage:\n  pontoon [command]\n\nExamples:\n  pontoon serve\n\nGetting started:\n  demo  Run\n\n" +
+		"All commands:\n  First steps:  demo serve\n  Images:       tag\n\n" +
 		"Additional Commands:\n  help  Help\n\nFlags:\n  -h, --help\n\nAdditional help topics:\n  pontoon upgrade\n"
-	if got := strings.Join(listedCommands(help), " "); got != "demo help" {
-		t.Errorf("got %q, want demo and help", got)
+	if got := strings.Join(listedCommands(help), " "); got != "demo help serve tag" {
+		t.Errorf("got %q, want demo, help, serve and tag", got)
 	}
 }

@@ -76,11 +76,22 @@ func listedCommands(help string) (names []string) {
 		isHeading := strings.HasSuffix(heading, ":") && !strings.HasPrefix(heading, " ")
 		if isHeading && !slices.Contains(otherHeadings, heading) {
 			for line := range strings.Lines(list) {
-				names = append(names, strings.Fields(line)[0])
+				names = append(names, commandsInLine(heading, line)...)
 			}
 		}
 	}
-	return names
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// commandsInLine returns the commands in a line of a help text. A line below "All commands" has a title and several
+// commands. Any other line has one command and its description.
+func commandsInLine(heading, line string) []string {
+	if heading == "All commands:" {
+		_, names, _ := strings.Cut(line, ":")
+		return strings.Fields(names)
+	}
+	return strings.Fields(line)[:1]
 }
 
 type commandWalk struct {

@@ -32,19 +32,19 @@ func (e *Entries) Signers(r *yamlfile.Reader, folder string, n *yaml.Node) (sign
 	return signers, part.files, part.warnings
 }
 
-// Requirement parses an entry of the section require.
+// Requirement parses an entry of the section signature_policies.
 func (e *Entries) Requirement(r *yamlfile.Reader, n *yaml.Node) *metav1.Requirement {
 	return e.reader(r).requirement(n)
 }
 
-// Gate parses an entry of the section gates.
+// Gate parses an entry of the section vulnerability_policies.
 func (e *Entries) Gate(r *yamlfile.Reader, n *yaml.Node) *metav1.Gate { return e.reader(r).gate(n) }
 
 // FormatSigner returns an entry of the section signers. It refers to no other file.
 func FormatSigner(s *metav1.Signer) *yaml.Node { return formatEntry(s, formatSigner) }
 
-// FormatRequirement returns an entry of the section require.
+// FormatRequirement returns an entry of the section signature_policies.
 func FormatRequirement(r *metav1.Requirement) *yaml.Node { return formatEntry(r, formatRequirement) }
 
-// FormatGate returns an entry of the section gates.
+// FormatGate returns an entry of the section vulnerability_policies.
 func FormatGate(g *metav1.Gate) *yaml.Node { return formatEntry(g, formatGate) }

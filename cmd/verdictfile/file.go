@@ -12,6 +12,7 @@
 package verdictfile
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -31,6 +32,15 @@ import (
 const Kind yamlfile.Kind = "verdict policy"
 
 const day = 24 * time.Hour
+
+// The top-level keys of the rules. Their earlier names, require and gates, are also accepted. A file may use both names.
+const (
+	signatureKey     = "signature_policies"
+	vulnerabilityKey = "vulnerability_policies"
+)
+
+// plainKeys maps the earlier names, which meta.PolicyError also uses, to the current names.
+var plainKeys = map[string]string{"require": signatureKey, "gates": vulnerabilityKey}
 
 // File is a parsed policy file.
 type File struct {
@@ -70,26 +80,29 @@ func ParseFor(project, path string, body []byte) (*File, error) {
 		}
 	}
 	r := &reader{project: project, folder: filepath.Dir(path), lines: map[[2]string]int{}, signers: map[string][]string{}}
-	r.Reader = Kind.Parse(path, body, "the keys signers, require and gates")
+	r.Reader = Kind.Parse(path, body, "the keys signers, signature_policies and vulnerability_policies")
 	r.rejectPrivateKeys()
 	if r.Err() != nil {
 		return nil, r.Err()
 	}
-	p, top := &metav1.VerdictPolicy{Source: string(r.Body)}, r.Section("", r.Root, "signers", "require", "gates")
-	if top["require"] == nil && top["gates"] == nil && r.Err() == nil {
-		r.Fail(0, "", "has neither require nor gates and may be truncated. For a policy without rules, write `require: []`")
+	p := &metav1.VerdictPolicy{Source: string(r.Body)}
+	top := r.Section("", r.Root, "signers", signatureKey, vulnerabilityKey, "require", "gates")
+	hasRules := cmp.Or(top[signatureKey], top[vulnerabilityKey], top["require"], top["gates"]) != nil
+	if !hasRules && r.Err() == nil {
+		r.Fail(0, "", "has neither signature_policies nor vulnerability_policies and may be truncated. "+
+			"For a policy without rules, write `signature_policies: []`")
 	}
 	for _, n := range r.Items(top, "signers") {
 		p.Signers = append(p.Signers, r.signer(n)...)
 	}
-	for _, n := range r.Items(top, "require") {
+	for _, n := range slices.Concat(r.Items(top, "require"), r.Items(top, signatureKey)) {
 		p.Requirements = append(p.Requirements, r.requirement(n))
 	}
-	for _, n := range r.Items(top, "gates") {
+	for _, n := range slices.Concat(r.Items(top, "gates"), r.Items(top, vulnerabilityKey)) {
 		p.Gates = append(p.Gates, r.gate(n))
 	}
 	if r.Err() == nil { // avoid duplicate errors
-		r.check(p)
+		r.check(p, top)
 	}
 	if err := r.Err(); err != nil {
 		return nil, err
@@ -97,13 +110,17 @@ func ParseFor(project, path string, body []byte) (*File, error) {
 	return &File{p, r.OpenLine, r.warnings}, nil
 }
 
-func (r *reader) check(p *metav1.VerdictPolicy) {
+func (r *reader) check(p *metav1.VerdictPolicy, top yamlfile.Section) {
 	err := meta.CheckVerdictPolicy(p)
 	if r.project != "" {
 		err = meta.CheckProjectPolicy(r.project, p)
 	}
 	if entry, ok := errors.AsType[*meta.PolicyError](err); ok {
-		r.Fail(r.lines[[2]string{entry.Section, entry.Name}], "", "%v", err)
+		section := cmp.Or(plainKeys[entry.Section], entry.Section)
+		if top[entry.Section] == nil {
+			entry.Section = section // the message names the key that the file uses
+		}
+		r.Fail(r.lines[[2]string{section, entry.Name}], "", "%v", err)
 	} else if err != nil {
 		r.Fail(0, "", "%v", err)
 	}
@@ -148,10 +165,10 @@ func (r *reader) repositories(n *yaml.Node, s yamlfile.Section) []string {
 }
 
 func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
-	s, name := r.entry("require", n, "repositories", "tags", "signed_by", "signed_by_all", "pulls")
+	s, name := r.entry(signatureKey, n, "repositories", "tags", "signed_by", "signed_by_all", "pulls")
 	q := &metav1.Requirement{
 		Name: name, Repositories: r.repositories(n, s), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
-		RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
+		RefusePulls: r.deniesPulls(s),
 	}
 	key := r.oneOf(n, s, "signed_by", "signed_by_all")
 	q.All = key == "signed_by_all"
@@ -172,13 +189,13 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 }
 
 func (r *reader) gate(n *yaml.Node) *metav1.Gate {
-	s, name := r.entry("gates", n,
+	s, name := r.entry(vulnerabilityKey, n,
 		"repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned", "project_exemptions")
 	repositories := r.repositories(n, s)
 	r.requireKeys(n, s, "severity")
 	g := &metav1.Gate{
 		Name: name, Repositories: repositories, Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
-		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
+		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.deniesPulls(s),
 		DenyUnscanned: r.choice(s, "unscanned", "allow", "deny"), DenyProjectExemptions: r.choice(s, "project_exemptions", "allow", "deny"),
 	}
 	g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity"))
@@ -193,6 +210,14 @@ func (r *reader) gate(n *yaml.Node) *metav1.Gate {
 		}
 	}
 	return g
+}
+
+// deniesPulls parses the key pulls. The value refuse is the earlier name of deny.
+func (r *reader) deniesPulls(s yamlfile.Section) bool {
+	if n := s["pulls"]; n != nil && strings.EqualFold(n.Value, "refuse") {
+		return r.choice(s, "pulls", "warn", "refuse")
+	}
+	return r.choice(s, "pulls", "warn", "deny")
 }
 
 // choice parses a key with two possible values, and reports whether it has the value other. The default is def.

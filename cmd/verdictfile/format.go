@@ -11,6 +11,7 @@ import (
 )
 
 // Format returns a policy as a file. Keys, certificates and trusted roots are written inline.
+// The file has the earlier keys require and gates, which every release reads.
 func Format(p *metav1.VerdictPolicy) ([]byte, error) {
 	root := newMapping()
 	root.set("signers", sequence(p.GetSigners(), formatSigner))

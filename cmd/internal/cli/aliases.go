@@ -21,6 +21,12 @@ func hideAliases(root *cobra.Command) {
 	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), "{{if gt (len .Aliases) 0}}", "{{if false}}", 1))
 }
 
+// renamedFrom adds old as an alias of cmd, and returns cmd.
+func renamedFrom(old string, cmd *cobra.Command) *cobra.Command {
+	cmd.Aliases = append(cmd.Aliases, old)
+	return cmd
+}
+
 // flagAlias makes cmd accept old as another name of its flag name, which must already be defined.
 func flagAlias(cmd *cobra.Command, old, name string) {
 	flags := cmd.Flags()

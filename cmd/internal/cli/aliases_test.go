@@ -14,12 +14,12 @@ import (
 // Released names and their replacements.
 var (
 	renamedCommands = map[string]string{
-		"repo remove": "delete", "tag remove": "delete", "manifest remove": "delete", "robot remove": "delete", "mirror remove": "delete",
-		"proxy remove": "delete", "quota remove": "delete", "remote remove": "delete", "webhook remove": "delete", "pin remove": "delete",
-		"remote add": "create", "proxy add": "create", "remote set": "update", "proxy set": "update", "quota set": "update",
+		"repo remove": "delete", "tag remove": "delete", "manifest remove": "delete", "robot remove": "delete", "replication remove": "delete",
+		"cache remove": "delete", "quota remove": "delete", "remote remove": "delete", "webhook remove": "delete", "pin remove": "delete",
+		"remote add": "create", "cache add": "create", "remote set": "update", "cache set": "update", "quota set": "update",
 		"retention set": "update", "retention apply": "run", "retention runs": "history", "freeze end": "delete",
-		"mirror status": "list", "mirror forget": "clear-failures", "user forget": "delete", "access verbs": "permissions",
-		"access who": "subjects", "audit keep": "retention", "snapshot release": "delete", "snapshot retire": "expire",
+		"replication status": "list", "replication forget": "clear-failures", "user forget": "delete", "access verbs": "permissions",
+		"access who": "subjects", "audit keep": "retention", "backup release": "delete", "backup retire": "expire",
 		"gc adopt": "take-ownership", "import adopt": "in-place", "import settle": "migrate", "import give-up": "decommission",
 	}
 	renamedFlags = map[string]string{
@@ -29,15 +29,15 @@ var (
 		"tag restore --move": "overwrite", "repo restore --move": "overwrite", "retention undo --move": "overwrite",
 		"access apply --end": "remove-rule", "audit --who": "actor", "gc run --give-up-restore-before": "expire-backups-before",
 		"gc take-ownership --forget-epoch": "delete-epoch", "import in-place --again": "reimport-deleted",
-		"import decommission --gone": "store-lost", "proxy create --fresh": "tag-ttl", "proxy create --stale": "max-stale",
-		"proxy update --fresh": "tag-ttl", "proxy update --stale": "max-stale",
+		"import decommission --gone": "store-lost", "cache create --fresh": "tag-ttl", "cache create --stale": "max-stale",
+		"cache update --fresh": "tag-ttl", "cache update --stale": "max-stale",
 	}
 	movedCommands = map[string]string{
 		"verdict policy apply": "policy apply", "verdict policy show": "policy show", "verdict explain": "policy explain",
 		"verdict list": "policy status", "verdict revoke": "signature revocation create", "verdict revoke --lift": "signature revocation delete",
 		"verdict revocations": "signature revocation list", "verdict exempt": "vulnerability exemption create",
 		"verdict unexempt": "vulnerability exemption delete", "verdict exemptions": "vulnerability exemption list",
-		"pin IMAGE": "pin create", "freeze PATTERN": "freeze create", "mirror status NAME": "mirror show", "webhook list NAME": "webhook show",
+		"pin IMAGE": "pin create", "freeze PATTERN": "freeze create", "mirror status NAME": "replication show", "webhook list NAME": "webhook show",
 	}
 )
 
@@ -95,9 +95,21 @@ func TestOldNamesAreHiddenAliases(t *testing.T) {
 	wantHidden(t, "freeze delete", "--for")
 }
 
-func TestEveryCommandHasAHeading(t *testing.T) {
-	if help, err := runPontoon(t, "--help"); err != nil || strings.Contains(help, "Additional Commands") || !strings.Contains(help, "Access control:\n  access ") {
-		t.Errorf("got %v:\n%s", err, help)
+func TestRenamedGroupsKeepTheirOldNames(t *testing.T) {
+	root := newRoot(newTestApp(io.Discard))
+	for old, name := range map[string]string{"mirror": "replication", "proxy": "cache", "snapshot": "backup"} {
+		if got := commandPath(findCommand(t, root, old+" list")); got != name+" list" {
+			t.Errorf("%s list runs %s", old, got)
+		}
+		wantHidden(t, "", old)
+		if got := (Released{}).Command(old).Name(); got != old {
+			t.Errorf("the deprecated packages get the command %s, want %s", got, old)
+		}
+	}
+	for _, path := range localCommands {
+		if got := commandPath(findCommand(t, root, path)); got != path {
+			t.Errorf("localCommands has %q, so %q accepts --registry", path, got)
+		}
 	}
 }
 

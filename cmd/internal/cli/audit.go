@@ -29,10 +29,10 @@ func newAudit(a *app) *cobra.Command {
 		Use: "audit", Short: "Search the audit log",
 		Long: "Show the audit records of all nodes that match all filters, oldest first. " +
 			"Times are in UTC. -o json prints one record per line.\n" +
-			"Nodes and files that could not be read are listed at the end, and the exit code is then 5.",
+			"Nodes and files that could not be read are listed at the end, and the exit code is then 5.\n\n" + auditNamesHelp,
 		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
 			"  pontoon audit --actor robot:payments-ci --since 30d\n" +
-			"  pontoon audit --action login --outcome refused --since 1h",
+			"  pontoon audit --action login --outcome denied --since 1h",
 		// audit runs a search and also has subcommands, so an argument is a misspelled subcommand.
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
@@ -46,6 +46,10 @@ func newAudit(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if q.GetAction() == "policy" && !a.wantsJSON() {
+				fmt.Fprintln(cmd.ErrOrStderr(), auditPolicyNote)
+			}
+			useRecordedNames(q)
 			var missing, losses []string
 			out, shown := bufio.NewWriter(cmd.OutOrStdout()), 0
 			err = source.Search(cmd.Context(), q, func(part *adminv1.SearchAuditResponse) error {
@@ -60,7 +64,7 @@ func newAudit(a *app) *cobra.Command {
 						fmt.Fprintf(out, auditRowFormat, "TIME", "ACTION", "OUTCOME", "WHO", "IP", "WHAT")
 					}
 					fmt.Fprintf(out, auditRowFormat, r.GetTimestamp().AsTime().Format(time.RFC3339),
-						auditCell(r.GetAction()), auditCell(r.GetOutcome()),
+						auditCell(r.GetAction()), auditCell(plainOutcome(r.GetOutcome())),
 						auditCell(r.GetUser()), auditCell(r.GetIp()), auditDetails(r))
 				}
 				return out.Flush()
@@ -81,7 +85,7 @@ func newAudit(a *app) *cobra.Command {
 	f.Var(singleValue{&q.Tag}, "tag", "filter by `TAG`, or by a pattern such as v*")
 	f.Var(singleValue{&q.Action}, "action",
 		"filter by `ACTION`, such as tag.delete, or by one part of it: delete, push, pull, tag, secret, login")
-	f.Var(singleValue{&q.Outcome}, "outcome", "filter by outcome: accepted, refused or failed")
+	f.Var(singleValue{&q.Outcome}, "outcome", "filter by outcome: accepted, denied or failed")
 	f.Var(singleValue{&q.Ip}, "ip", "filter by client `ADDRESS`, or by a range such as 10.1.0.0/16")
 	f.Var(singleValue{&q.Digest}, "digest", "filter by the `DIGEST` before or after the action, or by a prefix of it")
 	f.Var(singleValue{&q.Subject}, "subject", "filter by the `NAME` of the affected robot account, user, secret or lock")

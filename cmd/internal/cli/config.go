@@ -114,25 +114,54 @@ func newConfigPrint(a *app) *cobra.Command {
 
 func newConfigKeys(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "keys", Short: "List all settings with their defaults and descriptions",
+		Use: "keys [FILTER]", Short: "List settings with their defaults and descriptions",
 		Long: "List all settings with their defaults and descriptions. The list includes settings of CNCF distribution that have\n" +
 			"no effect in Pontoon: they are either unnecessary, or rejected if they enable a feature. Each setting has an\n" +
-			"environment variable, such as REGISTRY_HTTP_ADDR for http.addr.",
-		Example: "  pontoon config keys | grep cluster",
-		Args:    exactArgs(0),
-		RunE: func(*cobra.Command, []string) error {
+			"environment variable, such as REGISTRY_HTTP_ADDR for http.addr.\n\n" +
+			"With FILTER, list only the settings whose name contains it. If there are none, the descriptions are searched.",
+		Example: "  pontoon config keys auth.ldap\n  pontoon config keys timeout",
+		Args:    rangeArgs(0, 1),
+		RunE: func(_ *cobra.Command, args []string) error {
 			all := config.Keys(a.process.Host)
+			if len(args) > 0 {
+				all = filterSettings(all, args[0])
+				if len(all) == 0 {
+					return &exitError{exitNotFound, fmt.Errorf("no setting matches %.200q: `pontoon config keys` lists all", args[0])}
+				}
+			}
 			if a.wantsJSON() {
 				return a.showJSON(all)
 			}
 			rows := make([][]string, len(all))
 			for i, d := range all {
-				rows[i] = []string{d.Key, orDash(d.Default), strings.TrimPrefix(d.Class+": "+d.Doc, "honoured: ")}
+				rows[i] = []string{d.Key, orDash(d.Default), settingClassLabels[d.Class] + d.Doc}
 			}
 			_, err := io.WriteString(a.out, render(func(w io.Writer) { a.writeTable(w, "KEY\tDEFAULT\tDESCRIPTION", rows) }))
 			return err
 		},
 	}
+}
+
+// settingClassLabels start the descriptions of the settings that have no effect.
+var settingClassLabels = map[string]string{"needless": "unnecessary: ", "refused": "rejected: "}
+
+// filterSettings returns the settings whose current or earlier name contains filter, ignoring case. If there are none, it
+// returns the settings whose description contains filter.
+func filterSettings(all []config.KeyDoc, filter string) []config.KeyDoc {
+	matches := func(text string) bool { return strings.Contains(strings.ToLower(text), strings.ToLower(filter)) }
+	var byName, byDescription []config.KeyDoc
+	for _, setting := range all {
+		switch {
+		case matches(setting.Key), matches(setting.Formerly):
+			byName = append(byName, setting)
+		case matches(setting.Doc):
+			byDescription = append(byDescription, setting)
+		}
+	}
+	if len(byName) > 0 {
+		return byName
+	}
+	return byDescription
 }
 
 // configFileArg accepts the configuration file as an argument instead of --config, as distribution's serve command does.

@@ -14,12 +14,13 @@ import (
 
 func newExport(a *app) *cobra.Command {
 	req := &adminv1.ListObjectsRequest{PageSize: pageSize}
+	plainNames := false
 	cmd := &cobra.Command{
 		Use: "export", Short: "Print projects, access rules, policies and other settings as YAML",
 		Long: "Print the settings that you may review, in the format of `pontoon apply`. The output contains no images and no secrets.\n" +
 			"Each secret is a reference to an environment variable, and standard error lists these variables.\n" +
 			"An export is not a backup: see `pontoon help backup`.",
-		Example: "  pontoon export > registry.yml\n  pontoon export --project payments\n  pontoon export --source platform",
+		Example: "  pontoon export --plain-names > registry.yml\n  pontoon export --project payments\n  pontoon export --source platform",
 		Args:    exactArgs(0), PreRunE: nonEmptyFlags("project", "source"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all, err := callPages(cmd.Context(), a, objectService, objectClient.ListObjects, req)
@@ -35,6 +36,9 @@ func newExport(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if plainNames {
+				exported.UsePlainNames()
+			}
 			if err := a.showExport(exported); err != nil {
 				return err
 			}
@@ -47,6 +51,8 @@ func newExport(a *app) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&req.Project, "project", "", "print only the objects of this `PROJECT`")
 	cmd.Flags().StringVar(&req.Source, "source", "", "print only the objects that the source with this `NAME` manages")
+	cmd.Flags().BoolVar(&plainNames, "plain-names", false,
+		"write replications, signature_policies, vulnerability_policies and deny instead of mirrors, require, gates and refuse")
 	return cmd
 }
 

@@ -120,7 +120,7 @@ func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreRespons
 		printLine("%s: %s", action, words.Restorable(b, a.formatTime))
 	}
 	for _, b := range res.GetHeld() {
-		printLine("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)",
+		printLine("on hold, so it is kept with its layers: %s (to delete it, use pontoon backup delete)",
 			words.Restorable(b, a.formatTime))
 	}
 	switch o := res.GetOldest(); {

@@ -42,7 +42,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	if cmd.HasParent() {
 		return usageErrorf(cmd, "unknown command %q, expected one of%s", args[0], listSubcommands(cmd))
 	}
-	return usageErrorf(cmd, "unknown command %q: `pontoon help` lists all commands and topics", args[0])
+	return usageErrorf(cmd, "unknown command %q: `pontoon help topics` lists all commands and topics", args[0])
 }
 
 // listSubcommands formats the visible subcommands of cmd, one on each line.

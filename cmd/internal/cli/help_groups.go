@@ -1,35 +1,85 @@
 package cli
 
 import (
-	"slices"
+	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 )
 
-// helpGroups are the headings in the help of the root command, with their commands.
-var helpGroups = []struct{ title, commands string }{
-	{"Getting started", "serve demo setup login logout"},
-	{"Images", "project repo tag manifest promote preheat import events"},
-	{"Storage and retention", "du usage quota retention trash pin freeze gc"},
-	{"Access control", "access user robot token audit anomaly credential-provider"},
-	{"Signatures and vulnerabilities", "policy signature vulnerability"},
-	{"Configuration as code", "apply export"},
-	{"Replication and integration", "remote mirror proxy agent webhook lock"},
-	{"Cluster administration", "status doctor cluster snapshot storage standby config certificate"},
+// helpWidth is the maximum length of a line in the help of the root command.
+const helpWidth = 100
+
+// helpGroup is a heading with the names of its commands, separated by spaces.
+type helpGroup struct{ title, commands string }
+
+// featuredGroups are the commands that the help of the root command describes. It only names the other commands.
+var featuredGroups = []helpGroup{
+	{"Getting started", "demo serve setup login status doctor"},
+	{"Common commands", "project repo tag robot policy replication cache retention du backup apply"},
+}
+
+// helpGroups lists every command once.
+var helpGroups = []helpGroup{
+	{"Setup", "demo serve setup config apply export"},
+	{"Images", "repo tag manifest promote import"},
+	{"Storage space", "du usage quota retention trash pin gc"},
+	{"Access control", "login logout project access user robot token credential-provider"},
+	{"Security", "policy signature vulnerability audit anomaly"},
+	{"Distribution", "remote replication cache agent preheat"},
+	{"Automation", "webhook events lock"},
+	{"Cluster", "status doctor cluster backup storage standby freeze certificate"},
 	{"Other", "version completion help"},
 }
 
-// groupCommands puts the subcommands of root under the headings of helpGroups.
-func groupCommands(root *cobra.Command) {
-	for _, g := range helpGroups {
-		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title + ":"})
-		for _, cmd := range root.Commands() {
-			if slices.Contains(strings.Fields(g.commands), cmd.Name()) {
-				cmd.GroupID = g.title
-			}
+// setRootHelp gives root a short help. Its subcommands keep cobra's help.
+func setRootHelp(root *cobra.Command) {
+	standard := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if cmd == root {
+			writeRootHelp(cmd.OutOrStdout(), root)
+			return
 		}
+		standard(cmd, args)
+	})
+}
+
+// writeRootHelp writes the help of the root command. cmd/released finds the commands of a release below "All commands".
+func writeRootHelp(w io.Writer, root *cobra.Command) {
+	fmt.Fprintf(w, "%s\n\nUsage:\n  pontoon COMMAND [flags]\n\n", root.Long)
+	describeCommands(w, root, featuredGroups)
+	fmt.Fprintln(w, "All commands:")
+	for _, g := range helpGroups {
+		fmt.Fprintf(w, "  %-19s %s\n", g.title+":", g.commands)
 	}
-	root.SetHelpCommandGroupID("Other")
-	root.SetCompletionCommandGroupID("Other")
+	fmt.Fprintf(w, "\nFlags:\n%s\n", root.LocalFlags().FlagUsagesWrapped(helpWidth))
+	fmt.Fprintln(w, "Run `pontoon help COMMAND` for the flags and examples of a command.")
+	fmt.Fprintln(w, "Run `pontoon help topics` for all descriptions, and for topics such as upgrade, sso and harbor.")
+}
+
+// describeCommands writes each group as a heading, a line for each command, and a blank line.
+func describeCommands(w io.Writer, root *cobra.Command, groups []helpGroup) {
+	descriptions := map[string]string{}
+	for _, cmd := range root.Commands() {
+		descriptions[cmd.Name()] = cmd.Short
+	}
+	for _, g := range groups {
+		fmt.Fprintf(w, "%s:\n", g.title)
+		for name := range strings.FieldsSeq(g.commands) {
+			fmt.Fprintf(w, "  %-19s %s\n", name, descriptions[name])
+		}
+		fmt.Fprintln(w)
+	}
+}
+
+// helpIndex returns the text of `pontoon help topics`. The topics come last, so that they stay on the screen.
+func helpIndex(root *cobra.Command) string {
+	var text strings.Builder
+	describeCommands(&text, root, helpGroups)
+	text.WriteString("Help topics (`pontoon help TOPIC`) and their commands:")
+	for _, t := range topics {
+		fmt.Fprintf(&text, "\n  %-19s %s", t.name(), t.short)
+	}
+	return text.String()
 }

@@ -38,6 +38,17 @@ To delete old tags automatically, see pontoon help retention.`},
   pontoon import layout images.tar                    # an archive from docker save, skopeo or oras
 
 Digests are preserved, and signatures are imported too. To copy within this registry, see pontoon help retag.`},
+	{"harbor", "the commands for Harbor's features", "tutorials/migrate.md concepts/differences.md",
+		`To migrate from Harbor, import its images and then create the projects' settings.
+
+  pontoon import registry harbor.example.com    # copy all images
+  pontoon help project                          # projects, members and tag immutability
+  pontoon help robot                            # robot accounts
+  pontoon help remote                           # registry endpoints
+  pontoon help replication                      # replication rules
+  pontoon help cache                            # proxy cache projects
+  pontoon help retention                        # tag retention
+  pontoon help policy                           # deployment security: signatures and vulnerabilities`},
 	{"space garbage-collection garbage disk cleanup prune purge df full", "du, gc status, gc run", "admin/garbage-collection.md",
 		`Garbage collection frees the space of deleted images, on gc.schedule or on request. Pushes and pulls continue while it runs.
 
@@ -75,13 +86,21 @@ See also pontoon help sso, pontoon help ldap and pontoon help robot-account.`},
 	{"ldap active-directory", "auth.ldap; user list", "admin/auth/ldap.md",
 		`To authenticate users with LDAP or Active Directory, set auth.ldap in the configuration. Users then run docker login HOST.
 
-  pontoon config keys | grep auth.ldap    # the settings
-  pontoon user list                       # users who have logged in`},
+  pontoon config keys auth.ldap    # the settings
+  pontoon user list                # users who have logged in`},
 	{"robot-account service-account ci", "robot create", "admin/robot-accounts.md user/ci.md",
 		`A robot account is a login for CI jobs, Kubernetes and other programs.
 
   pontoon robot create ci --role developer --repositories 'team/**'    # prints its secret
   pontoon robot list`},
+	{"member membership team", "project member add, list, remove", "admin/projects.md tutorials/onboard-a-team.md",
+		`A member of a project is a user, group or robot account with a role in all repositories of the project.
+
+  pontoon project member add payments user:ann --role developer
+  pontoon project member list payments
+  pontoon project member remove payments user:ann
+
+For rules that span projects, see pontoon help rbac. For the members of the cluster, see pontoon help nodes.`},
 	{"rbac permission role permissions roles rights acl access-control authorization grant group anonymous denied",
 		"access apply, access check", "admin/rbac.md user/push-denied.md",
 		`Role-based access control (RBAC) uses a file of access rules. Each rule grants a role on repositories: viewer,
@@ -122,7 +141,7 @@ To revoke an image signature, see pontoon help sign.`},
 		`Rate limits are settings in the access section of the configuration, such as access.requests.perminute. Failed logins
 are always throttled. A client that exceeds a limit receives HTTP status 429 with a Retry-After header.
 
-  pontoon config keys | grep '^access\.'    # the settings
+  pontoon config keys access.    # the settings
 
 To limit storage, see pontoon help quota.`},
 	{"sign signing image-signing signed cosign notation sigstore",
@@ -138,22 +157,22 @@ To limit storage, see pontoon help quota.`},
 		`To scan images for vulnerabilities, add Trivy or a Harbor scanner adapter to scan.scanners in the configuration.
 
   pontoon vulnerability list --severity high       # tags with high or critical vulnerabilities
-  pontoon vulnerability search CVE-2024-3094       # every image with a CVE or a package
+  pontoon vulnerability search CVE-2024-3094       # every image with a CVE or a vulnerable package
   pontoon vulnerability scan team/app:v1           # scan an image, a repository or a project now
   pontoon policy explain team/app:v1               # all vulnerabilities of an image
   pontoon policy apply policy.yml --dry-run        # block vulnerable images; see --help for the file format
   pontoon vulnerability exemption create CVE-2024-3094 'team/**' --for 30d --reason TEXT`},
-	{"replication replicate sync", "mirror create", "admin/replication.md",
-		`A mirror is a replication rule. It copies images to or from a remote registry.
+	{"replication-rule replicate sync", "replication create", "admin/replication.md",
+		`A replication rule copies images to or from a remote registry.
 
   pontoon remote create standby https://standby.example.com   # define the remote registry
-  pontoon mirror create dr '**' standby:                      # replicate all images, including future pushes
-  pontoon mirror list                                         # replication lag and failures`},
-	{"proxy-cache pull-through pull-through-cache pullthrough cache upstream edge", "proxy create", "admin/pull-through-cache.md",
-		`A proxy is a pull-through cache of a remote registry.
+  pontoon replication create dr '**' standby:                 # replicate all images, including future pushes
+  pontoon replication list                                    # replication lag and failures`},
+	{"pull-through-cache proxy-cache pull-through pullthrough upstream edge", "cache create", "admin/pull-through-cache.md",
+		`A pull-through cache fetches an image from a remote registry when it is first pulled, and stores it.
 
   pontoon remote create hub docker.io                          # define the upstream registry
-  pontoon proxy create hub --remote hub --allow 'library/*'    # then pull hub/library/alpine
+  pontoon cache create hub --remote hub --allow 'library/*'    # then pull hub/library/alpine
 
 The proxy section of a CNCF distribution configuration also works.`},
 	{"notifications notify notification hook trigger", "webhook create, events --follow", "admin/webhooks.md admin/events.md",
@@ -170,29 +189,48 @@ one of them fails.
   pontoon setup                   # generate the configuration of the nodes and the load balancer
   pontoon status --tolerance 1    # check that the cluster tolerates a node failure
   pontoon cluster members`},
-	{"join node nodes scale upgrade", "cluster members, leave, remove, finalize", "admin/cluster-operations.md runbooks/upgrade.md",
+	{"join node nodes scale", "cluster members, leave, remove", "admin/cluster-operations.md",
 		`To add a node, start it with the cluster secret and with cluster.join set.
 
   pontoon cluster members        # list the nodes
   pontoon cluster leave          # remove this node permanently
-  pontoon cluster remove NODE    # remove another node permanently
-  pontoon cluster finalize       # finish an upgrade, if cluster.upgrade is manual`},
-	{"gitops git declarative configuration-as-code drift yaml", "apply, export", "admin/configuration-from-git.md admin/apply-format.md",
-		`Keep projects, access rules, policies, quotas, mirrors and webhooks in YAML files, and apply them from a pipeline.
+  pontoon cluster remove NODE    # remove another node permanently`},
+	{"upgrade upgrading downgrade finalize", "cluster members, cluster finalize", "admin/upgrade.md runbooks/upgrade.md",
+		`To upgrade, install the new release and restart one node at a time. First read the steps for your release in the manual.
 
-  pontoon export > registry.yml                                # start from the current settings
+  pontoon backup save             # take a backup
+  pontoon status --tolerance 1    # before each restart, check that the cluster tolerates it
+  pontoon cluster members         # the release of each node
+  pontoon cluster finalize        # finish the upgrade, if cluster.upgrade is manual
+
+A finalized upgrade cannot be rolled back. To be able to roll back, set cluster.upgrade to manual before you start.`},
+	{"gitops git declarative configuration-as-code drift yaml", "apply, export", "admin/configuration-from-git.md reference/apply-format.md",
+		`Keep projects, access rules, policies, quotas, replication rules and webhooks in YAML files, and apply them from a pipeline.
+
+  pontoon export --plain-names > registry.yml                  # start from the current settings
   pontoon apply -f registry.yml --take-over --keep-secrets     # let the file manage them
   pontoon apply -f registry.yml --check --keep-secrets         # exit code 7 means drift`},
-	{"backup disaster-recovery disaster recovery restore dump", "snapshot save, list, restore", "admin/backup.md runbooks/disaster.md",
-		`A backup is a snapshot of the metadata. If layers are stored in a bucket or backup.directory is set, the cluster takes
-snapshots automatically (backup.schedule).
+	{"terraform opentofu tofu", "the Terraform and OpenTofu provider", "admin/terraform.md reference/terraform.md",
+		`The provider for Terraform and OpenTofu manages projects, members, robots, policies and other settings. It uses the
+admin API: see pontoon help api. To manage the same settings with YAML files, see pontoon help gitops.`},
+	{"api admin-api rest openapi curl", "admin.allow; --registry, -o json", "admin/api.md reference/api.md",
+		`The admin API accepts JSON over HTTP. A node always serves it on its admin socket. To use it over the network, set
+admin.allow in the configuration.
 
-  pontoon snapshot save              # take a snapshot now
-  pontoon snapshot list              # list snapshots
-  pontoon snapshot restore --help    # disaster recovery: restore a cluster
-  pontoon cluster recover --help     # recover from a permanent loss of quorum
+  pontoon config keys admin.allow                              # the setting
+  pontoon repo list --registry registry.example.com -o json    # call the API with the credentials of docker login
 
-Snapshots contain tags and manifests, but no layers: back up the object store too.
+Clients push and pull images with the OCI distribution API, under /v2/.`},
+	{"disaster-recovery disaster recovery restore dump", "backup save, list, restore", "admin/backup.md runbooks/disaster.md",
+		`A backup is a copy of the cluster's metadata. If layers are stored in a bucket or backup.directory is set, the cluster
+takes backups automatically (backup.schedule).
+
+  pontoon backup save               # take a backup now
+  pontoon backup list               # list backups
+  pontoon backup restore --help     # disaster recovery: restore a cluster
+  pontoon cluster recover --help    # recover from a permanent loss of quorum
+
+Backups contain tags and manifests, but no layers unless you save them with --layers: back up the object store too.
 To restore a deleted image, see pontoon help undelete.`},
 	{"tls cert https ca acme letsencrypt", "cluster ca; http.tls", "admin/tls-and-secrets.md",
 		`  pontoon cluster ca       # the CA that clients must trust, if the cluster issues the certificate

@@ -18,11 +18,11 @@ func runPontoon(t *testing.T, args ...string) (string, error) {
 
 // TestHelpMapsCommonTermsToCommands tries the terms that docker and other registries use, and common search terms.
 func TestHelpMapsCommonTermsToCommands(t *testing.T) {
-	help, err := runPontoon(t, "--help")
+	help, err := runPontoon(t, "help", "topics")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for word, verb := range map[string]string{"backup": "snapshot save", "read-only": "status", "slow": "status", "space": "gc status", "images": "repo list", "password": "htpasswd"} {
+	for word, verb := range map[string]string{"disaster-recovery": "backup save", "read-only": "status", "slow": "status", "space": "gc status", "images": "repo list", "password": "htpasswd"} {
 		if !regexp.MustCompile(`(?m)^ +` + word + `\b.*` + verb).MatchString(help) {
 			t.Errorf("%s does not lead to %s in\n%s", word, verb, help)
 		}
@@ -84,14 +84,17 @@ func TestHelpTopicsNameExistingCommands(t *testing.T) {
 
 func TestHelpFindsSearchTerms(t *testing.T) {
 	for term, want := range map[string]string{
-		"replication": "pontoon mirror create", "proxy cache": "pontoon proxy create", "pull-through cache": "pontoon proxy create",
+		"replication": "pontoon replication create", "proxy cache": "pontoon cache create", "pull-through cache": "pontoon cache create",
 		"robot account": "pontoon robot create", "robot accounts": "pontoon robot create", "vulnerability": "pontoon vulnerability [command]",
 		"vulnerability scanning": "pontoon vulnerability list", "immutable": "pontoon access apply", "immutable tags": "pontoon access apply",
 		"garbage collection": "pontoon gc run", "rate limit": "access.requests.perminute", "RBAC": "pontoon access apply", "SSO": "pontoon login",
-		"high availability": "pontoon setup", "troubleshooting": "pontoon doctor", "disaster recovery": "pontoon snapshot restore",
+		"high availability": "pontoon setup", "troubleshooting": "pontoon doctor", "disaster recovery": "pontoon backup restore",
 		"tutorial": "pontoon demo", "CVE": "pontoon vulnerability list", "scan": "pontoon vulnerability list", "sign": "pontoon signature list",
 		"signature": "pontoon signature [command]", "signatures": "pontoon signature [command]", "OIDC": "pontoon login", "LDAP": "pontoon user list",
 		"configure ldap": "pontoon user list", "exit codes": "  72  ",
+		"upgrade": "admin/upgrade.md", "API": "admin/api.md", "member": "pontoon project member add", "members": "admin/projects.md",
+		"Terraform": "admin/terraform.md", "Harbor": "tutorials/migrate.md", "backup": "pontoon backup save",
+		"mirror": "pontoon replication create", "proxy": "pontoon cache create", "snapshots": "pontoon backup save",
 	} {
 		for _, words := range [][]string{{term}, strings.Fields(strings.ToLower(term)), strings.Fields(strings.ToUpper(term))} {
 			if out, err := runPontoon(t, append([]string{"help"}, words...)...); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "Manual: "+manualDir) {

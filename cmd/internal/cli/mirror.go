@@ -17,7 +17,7 @@ type mirrorClient = adminv1connect.MirrorServiceClient
 var mirrorService = newService(adminv1connect.NewMirrorServiceClient)
 
 func newMirror(a *app) *cobra.Command {
-	return withProjectNames(group("mirror", "Replicate images to and from other registries",
+	cmd := withProjectNames(group("replication", "Replicate images to and from other registries",
 		newMirrorCreate(a),
 		newMirrorUpdate(a),
 		newMirrorList(a),
@@ -29,6 +29,7 @@ func newMirror(a *app) *cobra.Command {
 		newMirrorPauseOrResume(a, "pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
 		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME),
 	))
+	return renamedFrom("mirror", withTopic("replication-rule", cmd))
 }
 
 func (a *app) controlMirror(cmd *cobra.Command, name string, control metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
@@ -37,7 +38,7 @@ func (a *app) controlMirror(cmd *cobra.Command, name string, control metav1.Stee
 
 func newMirrorPauseOrResume(a *app, word, short string, control metav1.Steering) *cobra.Command {
 	return &cobra.Command{
-		Use: word + " NAME", Short: short, Example: "  pontoon mirror " + word + " team/dr", Args: nameArg,
+		Use: word + " NAME", Short: short, Example: "  pontoon replication " + word + " team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			res, err := a.controlMirror(cmd, args[0], control)
 			if err != nil {
@@ -82,7 +83,7 @@ func newMirrorClearFailures(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop retrying the failed tags and deletions of a mirror",
 		Long:    "Stop retrying the failed tags and deletions of a mirror. The next run tries the tags again if they still exist.",
-		Example: "  pontoon mirror clear-failures team/dr", Args: nameArg,
+		Example: "  pontoon replication clear-failures team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], "clear the failures of this mirror"); !yes {
 				return err
@@ -102,7 +103,7 @@ func newMirrorDelete(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a mirror, keeping the images in both registries",
-		Example: "  pontoon mirror delete team/dr", Args: nameArg,
+		Example: "  pontoon replication delete team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			const change = "remove this mirror; the images are kept in both registries"
 			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], change); !yes {

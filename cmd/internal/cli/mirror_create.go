@@ -75,12 +75,12 @@ func newMirrorCreate(a *app) *cobra.Command {
 		Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
 		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
 			"Either SOURCE or TARGET is a local repository or pattern. The other is REMOTE:PATTERN, or REMOTE: to keep the same names.\n" +
-			"A push mirror replicates after every push. A pull mirror runs on its --schedule, or when you run `pontoon mirror run`.\n" +
+			"A push mirror replicates after every push. A pull mirror runs on its --schedule, or when you run `pontoon replication run`.\n" +
 			"The mirror belongs to the project of the local repositories. Only a mirror of ** has no project.\n" +
 			"The mirror stops if you are no longer an admin of its repositories.",
-		Example: "  pontoon mirror create team/dr 'team/**' team/standby:\n" +
-			"  pontoon mirror create team/releases 'team/**' 'team/quay:acme/**' --tag 'v*' --overwrite never\n" +
-			"  pontoon mirror create team/alpine hub:library/alpine team/alpine --tag '3.*' --schedule @daily",
+		Example: "  pontoon replication create team/dr 'team/**' team/standby:\n" +
+			"  pontoon replication create team/releases 'team/**' 'team/quay:acme/**' --tag 'v*' --overwrite never\n" +
+			"  pontoon replication create team/alpine hub:library/alpine team/alpine --tag '3.*' --schedule @daily",
 		Args:    exactArgs(3),
 		PreRunE: nonEmptyFlags("tag", "except-tag", "schedule", "overwrite", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -99,17 +99,17 @@ func newMirrorCreate(a *app) *cobra.Command {
 				return err
 			}
 			verb.WarnOfProject(cmd.ErrOrStderr(), req.GetRule().GetRepositories())
-			next := "it starts by copying all existing tags: see `pontoon mirror show %[1]s`"
+			next := "it starts by copying all existing tags: see `pontoon replication show %[1]s`"
 			switch {
 			case req.GetPaused():
-				next = "see the differences with `pontoon mirror verify %[1]s`, and start it with `pontoon mirror resume %[1]s`"
+				next = "see the differences with `pontoon replication verify %[1]s`, and start it with `pontoon replication resume %[1]s`"
 			case !req.GetRule().GetEvents() && req.GetRule().GetSchedule() == "":
-				next = "it has no schedule: start it with `pontoon mirror run %[1]s`"
+				next = "it has no schedule: start it with `pontoon replication run %[1]s`"
 			}
 			return a.showf(res, "created mirror %s, from %s; "+next, res.GetName(), res.GetRoute())
 		},
 	}
 	flags.addTo(cmd)
-	cmd.Flags().BoolVar(&req.Paused, "paused", false, "create the mirror paused; start it with pontoon mirror resume")
+	cmd.Flags().BoolVar(&req.Paused, "paused", false, "create the mirror paused; start it with pontoon replication resume")
 	return cmd
 }

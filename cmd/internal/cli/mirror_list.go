@@ -19,7 +19,7 @@ import (
 func newMirrorShow(a *app) *cobra.Command {
 	return replaces("mirror status NAME", &cobra.Command{
 		Use: "show NAME", Short: "Show a mirror with its rule, progress and failures",
-		Example: "  pontoon mirror show team/dr -o json", Args: nameArg, RunE: newMirrorList(a).RunE,
+		Example: "  pontoon replication show team/dr -o json", Args: nameArg, RunE: newMirrorList(a).RunE,
 	})
 }
 
@@ -27,7 +27,7 @@ func newMirrorShow(a *app) *cobra.Command {
 func newMirrorList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Aliases: []string{"status"}, Short: "List mirrors with their state and lag",
-		Example: "  pontoon mirror list",
+		Example: "  pontoon replication list",
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.ListMirrorsRequest{Name: cmp.Or(args...), Project: projectFlag(cmd)}

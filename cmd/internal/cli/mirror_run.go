@@ -28,14 +28,14 @@ func newMirrorRun(a *app) *cobra.Command {
 		Long: "Compare all tags now, copy the differences and retry failures. If a run is in progress, the new run starts after it.\n" +
 			"The run continues on the leader if this command exits. " +
 			"The exit code is 1 if tags failed, or if the remote failed for a minute.",
-		Example: "  pontoon mirror run team/alpine", Args: nameArg,
+		Example: "  pontoon replication run team/alpine", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			request, err := a.controlMirror(cmd, args[0], metav1.Steering_STEERING_RUN)
 			switch {
 			case err != nil:
 				return err
 			case detach:
-				return a.showf(request, "requested a run: see `pontoon mirror show %s`", args[0])
+				return a.showf(request, "requested a run: see `pontoon replication show %s`", args[0])
 			}
 			m, err := a.waitForMirrorRun(cmd, args[0], request.GetIndex())
 			if err != nil {
@@ -44,7 +44,7 @@ func newMirrorRun(a *app) *cobra.Command {
 			if err := a.showf(m, "%s: %s", args[0], formatMirrorCount(m.GetLastRun().GetCount())); err != nil || m.GetFailed() == 0 {
 				return err
 			}
-			return fmt.Errorf("%s failed and will be retried: see `pontoon mirror show %s`", verb.Count(m.GetFailed(), "tag"), args[0])
+			return fmt.Errorf("%s failed and will be retried: see `pontoon replication show %s`", verb.Count(m.GetFailed(), "tag"), args[0])
 		},
 	}
 	cmd.Flags().BoolVar(&detach, "detach", false, "do not wait for the run to finish")

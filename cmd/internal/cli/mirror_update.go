@@ -26,9 +26,9 @@ func newMirrorUpdate(a *app) *cobra.Command {
 			"and 0 removes a limit. Use --delete=false and --no-events=false to turn those options off.\n" +
 			"A new source, target, tag selection or --overwrite mode starts a run, unless the mirror runs only on request.\n" +
 			"You need the permissions to create the updated mirror, and it uses your permissions from then on.",
-		Example: "  pontoon mirror update team/dr --bandwidth 50MiB/s --delete\n" +
-			"  pontoon mirror update team/releases --tag 'v*,stable'\n" +
-			"  pontoon mirror update team/dr --target 'team/standby2:backup/**'",
+		Example: "  pontoon replication update team/dr --bandwidth 50MiB/s --delete\n" +
+			"  pontoon replication update team/releases --tag 'v*,stable'\n" +
+			"  pontoon replication update team/dr --target 'team/standby2:backup/**'",
 		Args: nameArg, PreRunE: nonEmptyFlags("source", "target", "overwrite", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			list, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: args[0]})
@@ -51,15 +51,15 @@ func newMirrorUpdate(a *app) *cobra.Command {
 			case m.GetState() == "paused":
 				next = "; it is still paused"
 			case res.GetRunRequested():
-				next = "; it now compares all tags: see `pontoon mirror show %[1]s`"
+				next = "; it now compares all tags: see `pontoon replication show %[1]s`"
 			case !rule.GetEvents() && rule.GetSchedule() == "":
-				next = "; it has no schedule: start it with `pontoon mirror run %[1]s`"
+				next = "; it has no schedule: start it with `pontoon replication run %[1]s`"
 			}
 			return a.showf(res, "updated mirror %s, from %s"+next, res.GetName(), res.GetRoute())
 		},
 	}
-	cmd.Flags().StringVar(&source, "source", "", "the new `SOURCE`, as in pontoon mirror create")
-	cmd.Flags().StringVar(&target, "target", "", "the new `TARGET`, as in pontoon mirror create")
+	cmd.Flags().StringVar(&source, "source", "", "the new `SOURCE`, as in pontoon replication create")
+	cmd.Flags().StringVar(&target, "target", "", "the new `TARGET`, as in pontoon replication create")
 	flags.addTo(cmd)
 	return cmd
 }

@@ -23,7 +23,7 @@ func newMirrorVerify(a *app) *cobra.Command {
 			"every source tag with its platforms, layers and signatures.\n" +
 			"Nothing is changed. The exit code is 1 if a tag is missing, different or incomplete, and 5 if the remote does not respond.\n" +
 			"Tags that exist only at the target are listed, but are not failures.",
-		Example: "  pontoon mirror verify team/dr", Args: nameArg,
+		Example: "  pontoon replication verify team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
 			var all *adminv1.VerifyMirrorResponse

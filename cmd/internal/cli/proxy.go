@@ -21,12 +21,11 @@ type proxyClient = adminv1connect.ProxyServiceClient
 var proxyService = newService(adminv1connect.NewProxyServiceClient)
 
 func newProxy(a *app) *cobra.Command {
-	return group("proxy", "Manage pull-through caches (proxy caches) of other registries",
+	cmd := group("cache", "Manage pull-through caches of other registries",
 		newProxyCreate(a), newProxyUpdate(a), newProxyList(a), newProxyShow(a), newProxyDelete(a), newProxyWaiting(a), newProxyRelease(a))
+	return renamedFrom("proxy", withTopic("pull-through-cache", cmd))
 }
 
-// proxyPattern turns the prefixes hub and hub/ into the pattern hub/**, so that users need not type a pattern that their
-// shell might expand.
 // findProxy returns the pull-through cache with a prefix.
 func (a *app) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, error) {
 	res, err := call(cmd.Context(), a, proxyService, proxyClient.ListProxies, &adminv1.ListProxiesRequest{})
@@ -37,7 +36,7 @@ func (a *app) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, erro
 		return proxy.GetRepositories() == objectfile.CachePattern(prefix)
 	})
 	if i < 0 {
-		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon proxy list`", objectfile.CachePattern(prefix))
+		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon cache list`", objectfile.CachePattern(prefix))
 	}
 	return res.GetProxies()[i], nil
 }
@@ -46,7 +45,7 @@ func newProxyList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List pull-through caches with their usage and upstream errors",
-		Example: "  pontoon proxy list",
+		Example: "  pontoon cache list",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := call(cmd.Context(), a, proxyService, proxyClient.ListProxies, &adminv1.ListProxiesRequest{})
@@ -99,7 +98,7 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 	a.writeTable(w, "PROXY\tREMOTE\tALLOWS\tNS\tFRESH\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
 	for _, proxy := range all {
 		if age := proxyDuration(proxy.GetMinAge(), ""); age != "" {
-			verb.Say(w, "%s serves new images after a minimum age of %s: see `pontoon proxy waiting`", proxy.GetRepositories(), age)
+			verb.Say(w, "%s serves new images after a minimum age of %s: see `pontoon cache waiting`", proxy.GetRepositories(), age)
 		}
 		if proxy.GetKeepRemovedTags() {
 			verb.Say(w, "%s keeps tags that its upstream removes", proxy.GetRepositories())
@@ -114,7 +113,7 @@ func newProxyDelete(a *app) *cobra.Command {
 		Use:     "delete PREFIX",
 		Aliases: []string{"remove"},
 		Short:   "Delete a pull-through cache; cached images are kept until you delete their repositories",
-		Example: "  pontoon proxy delete hub",
+		Example: "  pontoon cache delete hub",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			proxy, err := a.findProxy(cmd, args[0])

@@ -114,8 +114,8 @@ func newProxyCreate(a *app) *cobra.Command {
 		Long: "Create a pull-through cache for the repositories under PREFIX ('**' means all repositories). " +
 			"These repositories reject pushes.\n" +
 			"Anyone who may pull from them can read every upstream repository that --allow matches, using the remote's credentials.",
-		Example: "  pontoon proxy create hub --remote hub --allow 'library/*' --ns docker.io\n" +
-			"  pontoon proxy create team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
+		Example: "  pontoon cache create hub --remote hub --allow 'library/*' --ns docker.io\n" +
+			"  pontoon cache create team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if flags.remote == "" || len(flags.allow) == 0 {

@@ -22,7 +22,7 @@ func newProxyWaiting(a *app) *cobra.Command {
 		Use: "waiting [PREFIX]", Short: "List the images that have not reached the minimum age of their cache",
 		Long: "List the images that a pull-through cache with --min-age does not serve yet. " +
 			"PREFIX is a cache, a repository or a pattern.",
-		Example: "  pontoon proxy waiting\n  pontoon proxy waiting hub/library/alpine", Args: rangeArgs(0, 1),
+		Example: "  pontoon cache waiting\n  pontoon cache waiting hub/library/alpine", Args: rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			patterns := []string{optionalArg(args)}
 			if len(args) > 0 && objectfile.CachePattern(args[0]) != args[0] {
@@ -63,7 +63,7 @@ func newProxyRelease(a *app) *cobra.Command {
 		Long: "Serve an image, with its platforms, before it reaches the minimum age of its pull-through cache. " +
 			"A tag selects the newest\n" +
 			"digest that the cache has seen for it. To release exactly the image that you checked, specify its digest.",
-		Example: "  pontoon proxy release hub/library/alpine:3\n  pontoon proxy release hub/library/alpine@sha256:...",
+		Example: "  pontoon cache release hub/library/alpine:3\n  pontoon cache release hub/library/alpine@sha256:...",
 		Args:    rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			image, err := parseReference(cmd, args[0], formTag, formDigest)

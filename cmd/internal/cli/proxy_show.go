@@ -16,7 +16,7 @@ func newProxyShow(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "show PREFIX",
 		Short:   "Show the settings and usage of a pull-through cache",
-		Example: "  pontoon proxy show hub",
+		Example: "  pontoon cache show hub",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			proxy, err := a.findProxy(cmd, args[0])

@@ -8,7 +8,7 @@ func newProxyUpdate(a *app) *cobra.Command {
 		Use: "update PREFIX", Aliases: []string{"set"}, Short: "Update a pull-through cache",
 		Long: "Update a pull-through cache. Settings that you omit do not change. --allow and --ns replace their lists.\n" +
 			"Changes also apply to cached images.",
-		Example: "  pontoon proxy update hub --keep 30d --size 500GiB\n  pontoon proxy update hub --allow 'library/*,grafana/*'",
+		Example: "  pontoon cache update hub --keep 30d --size 500GiB\n  pontoon cache update hub --allow 'library/*,grafana/*'",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			proxy, err := a.findProxy(cmd, args[0])

@@ -46,15 +46,19 @@ func ReleasedDial[C any](dial func(context.Context) (C, error)) func(context.Con
 }
 
 // Command returns the command with a path such as "tag list". It has no parent.
+// A group that is requested by its old name gets that name.
 func (r Released) Command(path string) *cobra.Command {
 	a := r.newApp()
 	cmd := newRoot(a)
 	for name := range strings.FieldsSeq(path) {
 		children := cmd.Commands()
-		cmd = children[slices.IndexFunc(children, func(c *cobra.Command) bool { return c.Name() == name })]
+		cmd = children[slices.IndexFunc(children, func(c *cobra.Command) bool { return c.Name() == name || c.HasAlias(name) })]
+		if cmd.Name() != name {
+			cmd.Use, cmd.Aliases = name, []string{cmd.Name()}
+		}
 	}
 	cmd.Parent().RemoveCommand(cmd)
-	cmd.GroupID, cmd.Hidden = "", false
+	cmd.Hidden = false
 	return r.adapt(a, cmd)
 }
 

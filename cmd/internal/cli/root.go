@@ -16,12 +16,8 @@ func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "pontoon",
 		Short: "A highly available container registry",
-		Long: "Pontoon is a highly available OCI container registry. Run a single node with `pontoon serve`. For high\n" +
-			"availability, run three nodes that share a cluster secret and a bucket. Every node serves every request.",
-		Example: "  pontoon serve                     # a registry on 127.0.0.1:5000\n" +
-			"  pontoon demo                      # a local three-node cluster with a failover\n" +
-			"  pontoon status                    # health of the node and its cluster\n" +
-			"  pontoon config check --config pontoon.yml",
+		Long: "Pontoon is a highly available OCI container registry. Run a single node with `pontoon serve`.\n" +
+			"For high availability, run three nodes that share a cluster secret and a bucket.",
 		SilenceUsage:               true,
 		SilenceErrors:              true,
 		SuggestionsMinimumDistance: 2,
@@ -65,7 +61,7 @@ func newRoot(a *app) *cobra.Command {
 	)
 	addTopics(root)
 	enableHelpSearch(root)
-	groupCommands(root)
+	setRootHelp(root)
 	hideAliases(root)
 	root.CompletionOptions.HiddenDefaultCmd = false
 	return root
@@ -95,7 +91,7 @@ func newGarbageCollect() *cobra.Command {
 // elsewhere.
 var localCommands = []string{
 	"serve", "demo", "config check", "config print", "cluster secret", "cluster ca", "cluster leave", "cluster prestop", "cluster recover",
-	"snapshot inspect", "snapshot verify", "snapshot restore", "snapshot keygen",
+	"backup inspect", "backup verify", "backup restore", "backup keygen",
 	"storage undelete",
 }
 

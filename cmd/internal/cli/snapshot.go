@@ -11,7 +11,8 @@ type snapshotClient = adminv1connect.SnapshotServiceClient
 var snapshotService = newService(adminv1connect.NewSnapshotServiceClient)
 
 func newSnapshot(a *app) *cobra.Command {
-	return group("snapshot", "Back up and restore the cluster's metadata",
+	cmd := group("backup", "Back up and restore the cluster's metadata",
 		newSnapshotSave(a), newSnapshotList(a), newSnapshotInspect(a), newSnapshotVerify(a), newSnapshotRestore(a),
 		newSnapshotDelete(a), newSnapshotExpire(a), newSnapshotKeygen(a))
+	return renamedFrom("snapshot", withTopic("disaster-recovery", cmd))
 }

@@ -14,7 +14,7 @@ func newSnapshotDelete(a *app) *cobra.Command {
 		Use: "delete ID", Aliases: []string{"release"}, Short: "Delete a snapshot, even if it is on hold",
 		Long: "Delete a snapshot, even if it is on hold. Layers that only this snapshot needs can then be garbage collected. The\n" +
 			"snapshot is deleted from the backup location, but a snapshot that was saved to a file is left on disk.",
-		Example: "  pontoon snapshot delete 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
+		Example: "  pontoon backup delete 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
 	})
 }
 
@@ -22,7 +22,7 @@ func newSnapshotExpire(a *app) *cobra.Command {
 	return withSnapshotRetirement(a, false, &cobra.Command{
 		Use: "expire ID", Aliases: []string{"retire"}, Short: "Expire a snapshot, unless it is on hold",
 		Long:    "Expire a snapshot now, as backup retention would do later. A snapshot on hold is not expired.",
-		Example: "  pontoon snapshot expire 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
+		Example: "  pontoon backup expire 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
 	})
 }
 

@@ -25,7 +25,7 @@ func newSnapshotInspect(a *app) *cobra.Command {
 		Long: "Show the repositories, tags and sizes in a snapshot, or the changes from SRC to SRC2. No running node is needed.\n\n" +
 			snapshotSourceHelp + "\n" +
 			"The metadata is unpacked temporarily under $TMPDIR, where it needs as much disk space as on a node.",
-		Example: "  pontoon snapshot inspect latest --tags\n  pontoon snapshot inspect old.tar new.tar -o json",
+		Example: "  pontoon backup inspect latest --tags\n  pontoon backup inspect old.tar new.tar -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
 				return usageErrorf(cmd, "got %d arguments, expected SRC, or SRC and SRC2", len(args))

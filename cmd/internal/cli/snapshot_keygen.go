@@ -17,7 +17,7 @@ func newSnapshotKeygen(a *app) *cobra.Command {
 		Long: "Write a new age key to FILE, which only you can read, and print its public key. age-keygen does the same.\n\n" +
 			"Encrypted backups need two keys. The nodes get one file as backup.encryption.identityfile. Keep the other file\n" +
 			"offline, and list its public key in backup.encryption.recipients.",
-		Example: "  pontoon snapshot keygen /etc/pontoon/backup.key\n  pontoon snapshot keygen offline.key",
+		Example: "  pontoon backup keygen /etc/pontoon/backup.key\n  pontoon backup keygen offline.key",
 		Args:    exactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			recipient, err := writeIdentity(args[0])

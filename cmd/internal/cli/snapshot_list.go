@@ -24,9 +24,9 @@ func newSnapshotList(a *app) *cobra.Command {
 			"layers that it needs.\n\n" +
 			"With SRC, list the snapshots in that location. No running node is needed. SRC is `latest` for the configured backup\n" +
 			"location, a bucket as s3://, gs:// or azure://NAME[/PREFIX], or a directory.",
-		Example: "  pontoon snapshot list -o json\n" +
-			"  pontoon snapshot list latest           # after a disaster\n" +
-			"  pontoon snapshot list s3://other-bucket",
+		Example: "  pontoon backup list -o json\n" +
+			"  pontoon backup list latest           # after a disaster\n" +
+			"  pontoon backup list s3://other-bucket",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -34,7 +34,7 @@ func newSnapshotList(a *app) *cobra.Command {
 			}
 			res, err := call(cmd.Context(), a, snapshotService, snapshotClient.ListSnapshots, &adminv1.ListSnapshotsRequest{})
 			if isDialError(err) {
-				return fmt.Errorf("%w. To read the backup location without a node, run `pontoon snapshot list latest`", err)
+				return fmt.Errorf("%w. To read the backup location without a node, run `pontoon backup list latest`", err)
 			}
 			if err != nil {
 				return err
@@ -102,7 +102,7 @@ func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	if s.file != "" {
-		return &usageError{text: fmt.Sprintf("%s is a file with a single snapshot: use pontoon snapshot inspect to show it", src)}
+		return &usageError{text: fmt.Sprintf("%s is a file with a single snapshot: use pontoon backup inspect to show it", src)}
 	}
 	all, err := s.list(ctx)
 	if err != nil {

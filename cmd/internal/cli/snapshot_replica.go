@@ -60,7 +60,7 @@ func (o snapshotRestoreOptions) suggestReplicaCopy(c *config.Config, clusterID s
 	if !backup.IsLost(err) || !hasReplicaCopy(c, o.src) {
 		return err
 	}
-	command := fmt.Sprintf("pontoon snapshot restore %s --cluster %s --from-replica", o.src, clusterID)
+	command := fmt.Sprintf("pontoon backup restore %s --cluster %s --from-replica", o.src, clusterID)
 	if o.to != "" {
 		command += fmt.Sprintf(" --to %q", o.to)
 	}

@@ -44,17 +44,17 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			"layer, lists the missing ones and marks them as lost. Pushing a lost layer again repairs it.\n\n" +
 			"If the configured store is the replica of the old cluster, the command checks every layer, and reverts the tags whose\n" +
 			"layers had not arrived.\n\n" +
-			"A directory from `pontoon snapshot save --layers` needs no store of the old cluster. The command copies its layers\n" +
+			"A directory from `pontoon backup save --layers` needs no store of the old cluster. The command copies its layers\n" +
 			"into the configured store, which should be empty and then belongs to the new cluster.\n\n" +
 			"A restore to an earlier time restores images, but not permissions. Access rules, secrets and disabled accounts come\n" +
 			"from the cluster's newest state in the backup location. Revocations after that state are lost. If the newest state\n" +
 			"is unavailable (SRC is a file, or the backup has a gap or is damaged) and secrets exist, the command asks whether\n" +
 			"to revoke all secrets. In scripts, use --revoke-secrets or --keep-secrets.\n\n" +
 			"If the command is interrupted, no node can start on the data directory. Run the command again.",
-		Example: "  pontoon snapshot restore latest\n" +
-			"  pontoon snapshot restore latest --to 10m              # as it was ten minutes ago\n" +
-			"  pontoon snapshot restore s3://other-bucket --to 2026-11-26T09:30:00Z\n" +
-			"  pontoon snapshot restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing if a node exists",
+		Example: "  pontoon backup restore latest\n" +
+			"  pontoon backup restore latest --to 10m              # as it was ten minutes ago\n" +
+			"  pontoon backup restore s3://other-bucket --to 2026-11-26T09:30:00Z\n" +
+			"  pontoon backup restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing if a node exists",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if opts.revokeSecrets && opts.keepSecrets {

@@ -45,10 +45,10 @@ func newSnapshotSave(a *app) *cobra.Command {
 			"Run it on a host with a node's configuration.\n\n" +
 			"If the node has backup.encryption, the snapshot is encrypted. Layers are not.\n\n" +
 			"A snapshot protects its layers according to backup.keep and backup.keepfor. For a file, only backup.keepfor\n" +
-			"applies. With --hold, it protects them until you run `pontoon snapshot delete`.",
-		Example: "  pontoon snapshot save\n" +
-			"  pontoon snapshot save before-upgrade.tar --hold\n" +
-			"  pontoon snapshot save /mnt/backup --layers --prune",
+			"applies. With --hold, it protects them until you run `pontoon backup delete`.",
+		Example: "  pontoon backup save\n" +
+			"  pontoon backup save before-upgrade.tar --hold\n" +
+			"  pontoon backup save /mnt/backup --layers --prune",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 || (opts.noWait && len(args) == 1) {
 				return usageErrorf(cmd, "expected at most one file, and none with --no-wait")
@@ -226,7 +226,7 @@ func (a *app) discardSnapshot(ctx context.Context, id string) error {
 	req := &adminv1.RetireSnapshotRequest{Id: id, Release: true}
 	_, err := call(context.WithoutCancel(ctx), a, snapshotService, snapshotClient.RetireSnapshot, req)
 	if err != nil && exitCode(err) != exitNotFound {
-		return fmt.Errorf("discard snapshot %s (to retry, run `pontoon snapshot delete %s`): %w", id, id, err)
+		return fmt.Errorf("discard snapshot %s (to retry, run `pontoon backup delete %s`): %w", id, id, err)
 	}
 	return nil
 }

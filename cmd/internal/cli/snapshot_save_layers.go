@@ -70,7 +70,7 @@ func (a *app) saveWithLayers(ctx context.Context, opts snapshotSaveOptions) (err
 	res, recordErr := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, req)
 	verb.Warn(a.err, res.GetWarnings())
 	if recordErr != nil { // The backup does not depend on the record.
-		warning := fmt.Sprintf("the backup is complete, but `pontoon snapshot list` will not show it as complete: %v", recordErr)
+		warning := fmt.Sprintf("the backup is complete, but `pontoon backup list` will not show it as complete: %v", recordErr)
 		verb.Warn(a.err, []string{warning})
 	}
 	return errors.Join(err, a.showSavedDirectory(saved, opts.prune))

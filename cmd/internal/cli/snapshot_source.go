@@ -197,10 +197,10 @@ func (s *snapshotSource) openPath(ctx context.Context, src string) (none server.
 // snapshotSourceHelp explains SRC in the help of the snapshot commands.
 const snapshotSourceHelp = "SRC is one of:\n" +
 	"  latest                    the newest snapshot in the configured backup location, and the log that follows it\n" +
-	"  NAME                      a snapshot in that location, as shown by `pontoon snapshot list`\n" +
+	"  NAME                      a snapshot in that location, as shown by `pontoon backup list`\n" +
 	"  s3://BUCKET[/PREFIX]      the newest snapshot in another bucket; PREFIX is its rootdirectory, other settings are unchanged\n" +
 	"  gs://BUCKET[/PREFIX]      the same for Google Cloud Storage, and azure://CONTAINER[/PREFIX] for Azure\n" +
-	"  DIRECTORY                 the newest snapshot in a backup directory, or in one from `pontoon snapshot save --layers`\n" +
+	"  DIRECTORY                 the newest snapshot in a backup directory, or in one from `pontoon backup save --layers`\n" +
 	"  FILE.tar                  a snapshot that was saved to a file\n" +
 	"A bucket or directory can be followed by /pontoon-backup/CLUSTER[/INCARNATION[/full/SNAPSHOT]].\n"
 
@@ -225,5 +225,5 @@ func (s *snapshotSource) decryptWith(keys crypt.Keys) {
 	}
 }
 
-// snapshotName matches a name from `pontoon snapshot list`: a folder in the backup location, or its last element.
+// snapshotName matches a name from `pontoon backup list`: a folder in the backup location, or its last element.
 var snapshotName = regexp.MustCompile(`^(pontoon-backup/.*/)?[0-9]{20}-[0-9a-zA-Z]+/?$`)

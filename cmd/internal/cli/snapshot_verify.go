@@ -37,12 +37,12 @@ func newSnapshotVerify(a *app) *cobra.Command {
 		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
 			"hash. --blobs also checks that each required layer is in the store. --deep reads every layer, which takes as long\n" +
 			"as pulling all images once. The command changes nothing and needs no running node. For a directory from\n" +
-			"`pontoon snapshot save --layers`, it checks the layers in that directory, also without --blobs.\n" +
+			"`pontoon backup save --layers`, it checks the layers in that directory, also without --blobs.\n" +
 			"For latest and NAME, it then checks the copies in the replica in the same way.\n\n" +
 			snapshotSourceHelp + "\n" +
 			"A restore to an earlier time takes its permissions from the newest state, so also verify latest. The metadata is\n" +
 			"unpacked temporarily under $TMPDIR. Problems are listed, and the exit code is then 1.",
-		Example: "  pontoon snapshot verify latest\n  pontoon snapshot verify latest --blobs -o json",
+		Example: "  pontoon backup verify latest\n  pontoon backup verify latest --blobs -o json",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts.src = args[0]

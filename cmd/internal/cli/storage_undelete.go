@@ -21,7 +21,7 @@ func newStorageUndelete(a *app) *cobra.Command {
 		Long: "In a bucket with versioning, " +
 			"deleting an object only hides it behind a delete marker, even if it has an object lock. This\n" +
 			"command removes the delete markers from all layers, " +
-			"backups and ownership markers, so that `pontoon snapshot restore` finds\n" +
+			"backups and ownership markers, so that `pontoon backup restore` finds\n" +
 			"them again. It deletes no data, and can be repeated.\n\n" +
 			"It reads the configuration file and needs no running node. It acts on the bucket of the replica section, or on that of the\n" +
 			"storage section if there is no replica.",

@@ -74,9 +74,9 @@ func (t target) checkDataDir(ctx context.Context) findings {
 	}
 	advice := "the node joins as a new member if a majority of the other nodes is running. " +
 		"Without a majority, see `pontoon cluster recover --help`. " +
-		"If all disks are lost, see `pontoon snapshot restore --help`"
+		"If all disks are lost, see `pontoon backup restore --help`"
 	if c.Alone() {
-		advice = "see `pontoon snapshot restore --help`"
+		advice = "see `pontoon backup restore --help`"
 	}
 	if id := t.storeOwner(ctx); id != "" {
 		return problem("data",

@@ -26,7 +26,7 @@ const (
 	checkStore   = "check that the store is mounted or reachable, and has free space; `pontoon doctor` tests it"
 	checkReplica = "check that the replica is mounted or reachable, and has free space; see `pontoon storage status`"
 	checkHooks   = "check the receiver; see `pontoon webhook list`"
-	checkCaches  = "check the upstream registry; see `pontoon proxy list`"
+	checkCaches  = "check the upstream registry; see `pontoon cache list`"
 	checkImports = "check that the imported store is mounted or reachable; see `pontoon import status`"
 	checkLDAP    = "check the LDAP server and the settings under auth.ldap"
 	checkMembers = "check that all nodes run and can reach each other; see `pontoon cluster members`"
@@ -50,7 +50,7 @@ var table = map[string]kind{
 
 	// Stored data.
 	"imported-layers": {"Verifies and migrates layers that were imported in place", checkImports, storage},
-	"backup":          {"Backs up the metadata", "check the backup location and the backup key, then run `pontoon snapshot save`", storage},
+	"backup":          {"Backs up the metadata", "check the backup location and the backup key, then run `pontoon backup save`", storage},
 	"backup-key":      {"Checks that the node's key decrypts the backups", "check backup.encryption.identityfile", storage},
 	"gc":              {"Deletes unreferenced layers", "see `pontoon gc status`, fix the cause, and run `pontoon gc run`", warns},
 	"imported-stores": {"Checks the imported stores", checkImports, storage},
@@ -90,7 +90,7 @@ var table = map[string]kind{
 	"agents":         {"Maintains the list of agents", "see `pontoon agent list`", warns},
 	"proxy-fetch":    {"Fills pull-through caches", checkCaches, warns},
 	"jira":           {"Updates Jira issues", "check Jira and the settings under jira", warns},
-	"mirrors":        {"Replicates images to and from other registries", "see `pontoon mirror list`", warns},
+	"mirrors":        {"Replicates images to and from other registries", "see `pontoon replication list`", warns},
 	"preheat":        {"Applies preheat rules", "see `pontoon agent list`", warns},
 	"proxy-eviction": {"Evicts images from pull-through caches", checkCaches, warns},
 	"pull-events":    {"Delivers pull events to webhooks", checkHooks, warns},

@@ -90,7 +90,7 @@ func (d *document) parse(signers bool) {
 		case key == sectionRetention:
 			d.parseRetention(n)
 		default:
-			k := kinds[slices.IndexFunc(kinds, func(k kind) bool { return k.section == key })]
+			k := kinds[slices.IndexFunc(kinds, func(k kind) bool { return plainSection(k.section) == plainSection(key) })]
 			for _, item := range d.r.Items(d.sections, key) {
 				d.add(item, k.parse)
 			}

@@ -14,7 +14,7 @@ import (
 // kind describes how the objects of one kind are written.
 type kind struct {
 	id metav1.ObjectKind
-	// noun names the kind in messages, and section is its top-level key.
+	// noun names the kind in messages, and section is its top-level key in an export. See also plainSections.
 	noun, section string
 	// parse reads a list entry. It is nil if the section is not a list.
 	parse func(*entry) []*adminv1.Object
@@ -73,10 +73,10 @@ var kinds = []kind{
 	{metav1.ObjectKind_OBJECT_KIND_WEBHOOK, "webhook", "webhooks", parseWebhook, formatWebhook, nil},
 }
 
-// sectionKeys returns the top-level keys.
+// sectionKeys returns the top-level keys, in both spellings.
 func sectionKeys() (keys []string) {
 	for _, k := range kinds {
-		keys = append(keys, k.section)
+		keys = append(keys, plainSection(k.section), k.section)
 	}
 	return slices.Compact(keys)
 }

@@ -151,7 +151,7 @@ func MirrorRoute(r *metav1.MirrorRule) (source, target string) {
 }
 
 func parseMirror(e *entry) []*adminv1.Object {
-	e.expect("mirrors", "name", "source", "target", "tags", "except_tags",
+	e.expect("replications", "name", "source", "target", "tags", "except_tags",
 		"schedule", "events", "overwrite", "delete", "bandwidth", "requests", "paused")
 	e.require("name", "source", "target")
 	rule := &metav1.MirrorRule{}

@@ -41,7 +41,7 @@ func (c cause) advice(clusterID string) string {
 		retire  = "send all clients to the cluster that has taken over, and stop these nodes. " +
 			"Keep their data directories and their store until you have pushed again the images that only this cluster has"
 	)
-	restore := "run `pontoon snapshot restore latest --cluster " + clusterID + "` on one node, and follow its output. "
+	restore := "run `pontoon backup restore latest --cluster " + clusterID + "` on one node, and follow its output. "
 	switch c {
 	case failedOver:
 		return retire

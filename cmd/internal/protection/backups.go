@@ -53,7 +53,7 @@ func (j *Job) verifyBackup(ctx context.Context, a *attempt) (err error) {
 	return a.markDirectory()
 }
 
-// restore loads the backup that `pontoon snapshot restore latest` would load.
+// restore loads the backup that `pontoon backup restore latest` would load.
 func (j *Job) restore(ctx context.Context, a *attempt) (err error) {
 	snapshot, err := backup.OpenBucket(ctx, j.cfg.Keys.Archive(a.site.Archive), backup.Selector{ClusterID: a.system.GetClusterId()})
 	if err != nil {

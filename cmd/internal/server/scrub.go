@@ -137,7 +137,7 @@ func (g *garbageCollection) restock(ctx context.Context, by *metav1.Envelope, re
 		return nil
 	}
 	if _, err := g.backups.Request(ctx, by, false); err != nil {
-		return fmt.Errorf("took ownership, but could not request a backup: run `pontoon snapshot save`: %w", err)
+		return fmt.Errorf("took ownership, but could not request a backup: run `pontoon backup save`: %w", err)
 	}
 	return nil
 }

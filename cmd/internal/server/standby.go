@@ -164,7 +164,7 @@ func (s replicatedImports) MayBeLost(_ context.Context, store, key string, _ int
 
 // standbyKeyAdvice is the advice for backups that a standby cannot decrypt.
 const standbyKeyAdvice = "copy backup.encryption.identityfile from the primary site, and restart this node if that setting is new. " +
-	"If the file is lost, append the offline key to this node's file, add a key from `pontoon snapshot keygen FILE` to " +
+	"If the file is lost, append the offline key to this node's file, add a key from `pontoon backup keygen FILE` to " +
 	"backup.encryption.recipients, and restart this node"
 
 // decryptingArchive decrypts the replica's backups. It reads the identity file again if a key is missing, as after a rotation.

@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"strings"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+const auditNamesHelp = "Records use earlier names for some features. --action also accepts the current names: replication (recorded as\n" +
+	"mirror), cache (proxy), backup (snapshot), vulnerability (finding), access (policy), and signature-policy or\n" +
+	"vulnerability-policy (both verdict). With -o json, the outcome denied is printed as refused."
+
+const auditPolicyNote = "note: --action policy finds changes of access rules. " +
+	"For signature and vulnerability policies, use --action signature-policy"
+
+// recordedNouns maps the names of features to the first part of their actions in audit records.
+var recordedNouns = map[string]string{
+	"replication":          "mirror",
+	"cache":                "proxy",
+	"backup":               "snapshot",
+	"vulnerability":        "finding",
+	"access":               "policy",
+	"signature-policy":     "verdict",
+	"vulnerability-policy": "verdict",
+}
+
+// useRecordedNames translates the filters of q to the names in audit records, which nodes of every release accept.
+func useRecordedNames(q *adminv1.SearchAuditRequest) {
+	noun, _, _ := strings.Cut(q.GetAction(), ".")
+	if recorded, ok := recordedNouns[noun]; ok {
+		q.Action = recorded + strings.TrimPrefix(q.GetAction(), noun)
+	}
+	if q.GetOutcome() == "denied" {
+		q.Outcome = "refused"
+	}
+}
+
+// plainOutcome returns the outcome of a record for text output.
+func plainOutcome(outcome string) string {
+	if outcome == "refused" {
+		return "denied"
+	}
+	return outcome
+}
