@@ -152,7 +152,7 @@ func TestSelfContainedBackupSurvivesTheLossOfAllStores(t *testing.T) {
 	second := client.PushTiny(t, "team/app", "version2")
 	stored := bucket.FileOfSize(t, len(second.Blob))
 	harness.Must(t, os.Rename(stored, stored+"-moved"))
-	expectFailure(t, n, "no snapshot was saved, because 1 layers are missing", "snapshot", "save", backup, "--layers")
+	expectFailure(t, n, "no backup was saved, because 1 layers are missing", "snapshot", "save", backup, "--layers")
 	if out := n.MustCLI("snapshot", "inspect", backup, "--tags"); strings.Contains(out, second.Tag) {
 		t.Errorf("the failed save is visible: %s", out)
 	}

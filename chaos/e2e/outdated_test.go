@@ -93,7 +93,7 @@ func (d revertible) expectPaused(cause string) {
 // restoreAsAdvised runs the restore that status names on a new node, and expects both images there.
 func (d revertible) restoreAsAdvised(store harness.Store) *harness.Cluster {
 	d.T.Helper()
-	command := regexp.MustCompile("`pontoon snapshot restore ([^`]+)`").FindStringSubmatch(d.n.MustCLI("status"))
+	command := regexp.MustCompile("`pontoon backup restore ([^`]+)`").FindStringSubmatch(d.n.MustCLI("status"))
 	if command == nil {
 		d.T.Fatal("the status advises no restore")
 	}

@@ -85,22 +85,22 @@ func backupKeys(c *Config) []key {
 				"Default: true if the storage is an object store, or a backup location or a replica is set.",
 		},
 		{path: "backup.schedule", into: text{&b.Schedule, backupSchedule}, def: backup.DefaultSchedule, blank: true,
-			doc: "When full snapshots are taken: a cron expression with five fields, @daily, or @every and a duration."},
+			doc: "When full backups are taken: a cron expression with five fields, @daily, or @every and a duration."},
 		{path: "backup.log", into: flag{&b.Log}, def: "true",
-			doc: "Archives the Raft log every 2s. If false, losing the cluster loses all changes since the last full snapshot."},
+			doc: "Archives the Raft log every 2s. If false, losing the cluster loses all changes since the last full backup."},
 		{
 			path: "backup.keep",
 			into: number{&b.Keep, 1, 1000},
 			def:  "7",
-			doc: "Number of full snapshots that are kept regardless of age. " +
-				"Layers that were deleted after the oldest snapshot stay in storage.",
+			doc: "Number of full backups that are kept regardless of age. " +
+				"Layers that were deleted after the oldest backup stay in storage.",
 		},
 		{
 			path: "backup.keepfor",
 			into: duration{&b.KeepFor, 0, 3650 * day},
 			def:  "168h",
-			doc: "How long every full snapshot is kept, regardless of their number. " +
-				"The layers of a snapshot that was saved to a file are kept equally long.",
+			doc: "How long every full backup is kept, regardless of their number. " +
+				"The layers of a backup that was saved to a file are kept equally long.",
 		},
 		{path: "backup.directory", into: text{&b.Directory, nil},
 			doc: "Directory for backups. Every node must mount it. Default: backups are stored with the layers."},

@@ -22,7 +22,7 @@ func backupEncryptionKeys(e *BackupEncryptionConfig) []key {
 			path: backupIdentityPath,
 			into: text{&e.IdentityFile, nil},
 			file: "copy it from another node, or create it once with `pontoon backup keygen FILE`",
-			doc: "File with the age key that encrypts snapshots, the archived log and the archived audit log. " +
+			doc: "File with the age key that encrypts backups, the archived log and the archived audit log. " +
 				"It must be the same on all nodes. The first key encrypts, and all keys decrypt.",
 		},
 		// The entries are validated in check, whose messages do not repeat a secret key that was pasted by mistake.

@@ -218,7 +218,7 @@ func TestAStandbyGetsNoticesAndStartsAfterAnInterruptedFailover(t *testing.T) {
 		l := mustParse(t, fmt.Sprintf("version: 0.1\nstandby: {enabled: %v}\nanomaly: {enabled: true}\ncluster: {datadir: data}\n"+
 			"storage: {filesystem: {rootdirectory: %s}}\n", enabled, filepath.Join(dir, "replica")), "REGISTRY_CACHE_SIZE=1GiB")
 		err := l.Examine(t.Context(), Host{EUID: os.Geteuid()}, Starting)
-		if strings.Contains(fmt.Sprint(err), "snapshot restore") == enabled {
+		if strings.Contains(fmt.Sprint(err), "backup restore") == enabled {
 			t.Errorf("standby.enabled is %v, and the result is %v", enabled, err)
 		}
 		notices := strings.Join(l.Notices, "\n")

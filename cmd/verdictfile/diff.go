@@ -63,21 +63,21 @@ func entries(p *metav1.VerdictPolicy) map[string][]string {
 		add(entry, true, "except", s.GetExcept()...)
 	}
 	for _, q := range p.GetRequirements() {
-		entry := "requirement " + q.GetName()
+		entry := "signature policy " + q.GetName()
 		add(entry, true, "repositories", q.GetRepositories()...)
 		add(entry, true, "tags", q.GetTags()...)
 		add(entry, !q.GetAll(), "signed_by", q.GetSigners()...)
 		add(entry, q.GetAll(), "signed_by_all", q.GetSigners()...)
-		add(entry, q.GetRefusePulls(), "pulls", "refuse")
+		add(entry, q.GetRefusePulls(), "pulls", "deny")
 	}
 	for _, g := range p.GetGates() {
-		entry := "gate " + g.GetName()
+		entry := "vulnerability policy " + g.GetName()
 		add(entry, true, "repositories", g.GetRepositories()...)
 		add(entry, true, "tags", g.GetTags()...)
 		add(entry, true, "severity", meta.SeverityName(g.GetSeverity()))
 		add(entry, g.GetIgnoreUnfixed(), "ignore_unfixed", "true")
 		add(entry, g.GetGraceDays() > 0, "grace", fmt.Sprintf("%dd", g.GetGraceDays()))
-		add(entry, g.GetRefusePulls(), "pulls", "refuse")
+		add(entry, g.GetRefusePulls(), "pulls", "deny")
 		add(entry, g.GetDenyUnscanned(), "unscanned", "deny")
 		add(entry, g.GetDenyProjectExemptions(), "project_exemptions", "deny")
 	}

@@ -86,11 +86,11 @@ func TestAllKeysAreParsed(t *testing.T) {
 	f := parsed(t, folder(t, asIs), fullPolicy)
 	got, lacks := Difference(nil, f.Policy)
 	got = regexp.MustCompile(`content \w+|\n *\+`).ReplaceAllString(got, "")
-	want := "+ gate sound repositories: team/** severity: high ignore_unfixed: true grace: 7d" +
-		" requirement both repositories: bank/** signed_by_all: corp, release" +
-		" requirement signed repositories: team/** tags: prod-* signed_by: acme-rest, acme-team-images, release pulls: refuse" +
+	want := "+ signature policy both repositories: bank/** signed_by_all: corp, release" +
+		" signature policy signed repositories: team/** tags: prod-* signed_by: acme-rest, acme-team-images, release pulls: deny" +
 		" signer acme-rest notation:  except: team/app, toys signer acme-team-images notation:  repositories: team/app" +
-		" signer corp certificate:  subject: ci@example.com signer release key: \n"
+		" signer corp certificate:  subject: ci@example.com signer release key: " +
+		" vulnerability policy sound repositories: team/** severity: high ignore_unfixed: true grace: 7d\n"
 	if got != want || lacks || !strings.Contains(fmt.Sprint(f.Warnings), "toys") {
 		t.Errorf("got\n%s\nexpected\n%s\nwarnings: %q", got, want, f.Warnings)
 	}

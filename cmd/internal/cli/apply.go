@@ -42,9 +42,9 @@ func newApply(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "apply -f FILE|DIR|-", Short: "Apply projects, access rules, policies and other settings from YAML files",
 		Long: "Apply settings from YAML files: projects, members, groups, access rules, robot accounts, immutable tags, retention,\n" +
-			"signature and vulnerability policies, quotas, remotes, pull-through caches, mirrors and webhooks. `pontoon export` prints\n" +
-			"the format. The files of `pontoon access apply`, " +
-			"`pontoon retention update` and `pontoon policy apply` are valid input too.\n\n" +
+			"signature and vulnerability policies, quotas, remotes, pull-through caches, replication rules and webhooks.\n" +
+			"`pontoon export` prints the format. The files of `pontoon access apply`, `pontoon retention update` and\n" +
+			"`pontoon policy apply` are valid input too.\n\n" +
 			"  projects:\n    - {name: payments, description: Payment services}\n" +
 			"  members:\n    payments:\n      user:ann: admin\n" +
 			"  robots:\n    - {name: payments/ci, role: developer, secret: {env: CI_SECRET}}\n" +

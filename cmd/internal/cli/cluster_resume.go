@@ -23,11 +23,10 @@ func newClusterResume(a *app) *cobra.Command {
 	req := &adminv1.ResumeClusterRequest{}
 	cmd := &cobra.Command{
 		Use: "resume", Short: "Resume the background jobs of a restored or outdated cluster (never in a restore drill)",
-		Long: "A restored cluster serves pulls and pushes, but its mirrors, webhooks, scans, retention and cache eviction are paused: " +
-			"its data is\n" +
-			"out of date, and the original cluster may still be running. " +
-			"This command shows the paused jobs and which side of each mirror is\n" +
-			"newer, asks for confirmation, and resumes the jobs. Do not run it in a restore drill.\n\n" +
+		Long: "A restored cluster serves pulls and pushes, but its replication, webhooks, scans, retention and cache eviction are\n" +
+			"paused: its data is out of date, and the original cluster may still be running. This command shows the paused jobs and\n" +
+			"which side of each replication rule is newer, asks for confirmation, and resumes the jobs.\n" +
+			"Do not run it in a restore drill.\n\n" +
 			"A cluster is outdated if its stores have a newer state, or another cluster has taken over. It then also rejects pushes.\n" +
 			"`pontoon status` says how to get the newer state back. Resuming loses that state, and requires --discard-newer.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: exactArgs(0),
@@ -45,11 +44,11 @@ func newClusterResume(a *app) *cobra.Command {
 				return a.showf(res, "resumed pushes and all jobs. Repeat recent revocations, and run `pontoon gc verify --mark-lost` "+
 					"to find the layers that the newer state has deleted")
 			}
-			return a.showf(res, "resumed mirrors, webhooks, scans, retention and eviction")
+			return a.showf(res, "resumed replication, webhooks, scans, retention and eviction")
 		},
 	}
 	consent.Flags(cmd)
-	cmd.Flags().BoolVar(&req.DiscardNewer, "discard-newer", false, "resume an outdated cluster, and permanently give up the newer state")
+	cmd.Flags().BoolVar(&req.DiscardNewer, "discard-newer", false, "resume an outdated cluster, and permanently discard the newer state")
 	return cmd
 }
 

@@ -17,7 +17,7 @@ func newExport(a *app) *cobra.Command {
 	plainNames := false
 	cmd := &cobra.Command{
 		Use: "export", Short: "Print projects, access rules, policies and other settings as YAML",
-		Long: "Print the settings that you may review, in the format of `pontoon apply`. The output contains no images and no secrets.\n" +
+		Long: "Print the settings that you may view, in the format of `pontoon apply`. The output contains no images and no secrets.\n" +
 			"Each secret is a reference to an environment variable, and standard error lists these variables.\n" +
 			"An export is not a backup: see `pontoon help backup`.",
 		Example: "  pontoon export --plain-names > registry.yml\n  pontoon export --project payments\n  pontoon export --source platform",
@@ -43,7 +43,7 @@ func newExport(a *app) *cobra.Command {
 				return err
 			}
 			if len(all.GetObjects()) == 0 {
-				verb.Say(cmd.ErrOrStderr(), "found no settings that match and that you may review")
+				verb.Say(cmd.ErrOrStderr(), "found no settings that match and that you may view")
 			}
 			a.writePlaceholders(cmd.ErrOrStderr(), exported.Placeholders)
 			return nil
@@ -71,7 +71,7 @@ func (a *app) checkExportFilters(ctx context.Context, project, source string) er
 	if err != nil || len(res.GetObjects()) > 0 {
 		return err
 	}
-	return &exitError{exitNotFound, fmt.Errorf("the source %s manages no objects that you may review: check its name", source)}
+	return &exitError{exitNotFound, fmt.Errorf("the source %s manages no objects that you may view: check its name", source)}
 }
 
 func (a *app) showExport(exported *objectfile.Exported) error {

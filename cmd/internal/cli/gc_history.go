@@ -53,7 +53,7 @@ func (a *app) writeCycles(w io.Writer, cycles []*adminv1.Cycle) {
 			orDash(c.GetTrouble()),
 		})
 	}
-	a.writeTable(w, "CYCLE\tBEGUN\tTOOK\tWHY\tOUTCOME\tBLOBS\tCONDEMNED\tDELETED\tORPHANS\tWAITING\tTROUBLE", rows)
+	a.writeTable(w, "CYCLE\tBEGUN\tTOOK\tWHY\tOUTCOME\tBLOBS\tUNUSED\tDELETED\tORPHANS\tWAITING\tTROUBLE", rows)
 }
 
 func formatCountAndSize(n, bytes int64) string { return fmt.Sprintf("%d (%s)", n, units.Bytes(bytes)) }

@@ -165,13 +165,14 @@ func writeGCPlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 		if i.GetMultipart() != "" {
 			object += " upload " + i.GetMultipart()
 		}
-		_, err := fmt.Fprintf(w, "%-15s %10s  %s: %s\n", i.GetAction(), units.Bytes(i.GetBytes()), object, i.GetReason())
+		_, err := fmt.Fprintf(w, "%-15s %10s  %s: %s\n", plainGCAction(i.GetAction()), units.Bytes(i.GetBytes()), object, i.GetReason())
 		return err
 	}
 	totals := m.GetSum().GetTotals()
 	for _, action := range []string{"delete-manifest", "condemn-blob", "delete-key", "delete-orphan", "abort-multipart", "keep-key"} {
 		if t := totals[action]; t != nil {
-			if _, err := fmt.Fprintf(w, "sum of %-15s %d, %s\n", action, t.GetCount(), units.Bytes(t.GetBytes())); err != nil {
+			_, err := fmt.Fprintf(w, "sum of %-15s %d, %s\n", plainGCAction(action), t.GetCount(), units.Bytes(t.GetBytes()))
+			if err != nil {
 				return err
 			}
 		}
@@ -245,4 +246,12 @@ func writeCycleResult(w io.Writer, m *adminv1.RunCycleResponse, wait bool) {
 	if slices.Max([]int64{c.GetKept().GetKeys(), c.GetKept().GetBytes()}) > 0 {
 		_, _ = fmt.Fprintf(w, "waiting: %s\n", words.Kept(c.GetKept()))
 	}
+}
+
+// plainGCAction returns an action of a dry run for text output.
+func plainGCAction(action string) string {
+	if action == "condemn-blob" {
+		return "mark-unused"
+	}
+	return action
 }

@@ -104,7 +104,7 @@ func ownershipPreview(preview *adminv1.Adoption, req *adminv1.AdoptStoreRequest)
 			printLine("The ownership marker names this cluster. " +
 				"It will be written again, and this cluster will then delete from the store.")
 		default:
-			printLine("Ownership will move from cluster %s (epoch %s, swept through index %d) to this cluster. "+
+			printLine("Ownership will move from cluster %s (epoch %s, deletions have reached log index %d) to this cluster. "+
 				"From then on, only this cluster deletes from the store.",
 				b.GetCluster(), b.GetEpoch(), b.GetSweptThrough())
 		}
@@ -124,7 +124,7 @@ func writeOwnershipResult(w io.Writer, result *adminv1.Adoption) {
 	if result.GetNeedless() {
 		_, _ = fmt.Fprintln(w, "this cluster already owns the store")
 	} else {
-		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n",
+		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; deletions have reached log index %d\n",
 			result.GetAfter().GetSweptThrough())
 	}
 	if result.GetRefill() {

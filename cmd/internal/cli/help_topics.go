@@ -204,7 +204,8 @@ one of them fails.
   pontoon cluster finalize        # finish the upgrade, if cluster.upgrade is manual
 
 A finalized upgrade cannot be rolled back. To be able to roll back, set cluster.upgrade to manual before you start.`},
-	{"gitops git declarative configuration-as-code drift yaml", "apply, export", "admin/configuration-from-git.md reference/apply-format.md",
+	{"gitops git declarative configuration-as-code drift yaml", "apply, export",
+		"admin/configuration-from-git.md reference/apply-format.md",
 		`Keep projects, access rules, policies, quotas, replication rules and webhooks in YAML files, and apply them from a pipeline.
 
   pontoon export --plain-names > registry.yml                  # start from the current settings

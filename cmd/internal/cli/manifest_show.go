@@ -66,7 +66,7 @@ func (a *app) writeImageProperties(w io.Writer, repository string, res *adminv1.
 	addProperty("last pulled", a.formatTime(o.GetLastPulled()))
 	addProperty("signatures", o.GetVerdict().GetSigned())
 	addProperty("signers", o.GetVerdict().GetSigners()...)
-	addProperty("findings", vulnerabilityCounts(o.GetVerdict()))
+	addProperty("vulnerabilities", vulnerabilityCounts(o.GetVerdict()))
 	addProperty("protections", res.GetTag().GetProtections()...)
 	if o.GetEncrypted() {
 		addProperty("layers", meta.ReasonEncrypted)

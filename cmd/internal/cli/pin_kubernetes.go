@@ -106,7 +106,7 @@ func (p *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failur
 		case connect.CodeNotFound:
 		case connect.CodePermissionDenied, connect.CodeInvalidArgument, connect.CodeOutOfRange, connect.CodeAborted:
 			rejected++
-			failure = fmt.Errorf("%d of %s refused", rejected, verb.Count(len(images), "pin"))
+			failure = fmt.Errorf("%d of %s denied", rejected, verb.Count(len(images), "pin"))
 		default:
 			return err
 		}

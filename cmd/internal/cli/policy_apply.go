@@ -29,8 +29,8 @@ func newPolicyApply(a *app) *cobra.Command {
 			"With --project, the file replaces that project's own policy, and repositories defaults to PROJECT/**. The\n" +
 			"registry-wide policy still applies. Without --project, the policies of projects are left unchanged.\n\n" +
 			"  signers:\n    - {name: release, key: cosign.pub}\n" +
-			"  require:    # signature policies\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
-			"  gates:      # vulnerability policies\n" +
+			"  signature_policies:\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
+			"  vulnerability_policies:\n" +
 			"    - {name: no-high, repositories: team/**, tags: prod-*, " +
 			"severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
 			"The exit code is 4 if the policy was changed after the preview.",

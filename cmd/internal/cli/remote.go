@@ -155,7 +155,8 @@ func (a *app) remotesNamed(cmd *cobra.Command, all []*adminv1.Remote, name strin
 func newRemoteDelete(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a remote registry that no proxy or mirror uses, with its password",
+		Use: "delete NAME", Aliases: []string{"remove"},
+		Short:   "Delete a remote registry that no cache or replication rule uses, with its password",
 		Example: "  pontoon remote delete team/ghcr", Args: remoteArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all, err := call(cmd.Context(), a, remoteService, remoteClient.ListRemotes, &adminv1.ListRemotesRequest{})

@@ -126,13 +126,13 @@ func restoredText(action string, res *adminv1.RestoreResponse) func(io.Writer) {
 			name := strings.TrimSuffix(v.GetRepository()+":"+v.GetTag(), ":") + "@" + v.GetDigest()
 			switch {
 			case item.GetRefusal() != "":
-				verb.Say(w, "refused %s: %s", name, item.GetRefusal())
+				verb.Say(w, "denied %s: %s", name, item.GetRefusal())
 			case !item.GetUnchanged():
 				verb.Say(w, "%s %s%s", action, name, restoredDetails(item))
 			}
 		}
 		restored, unchanged, rejected := countRestored(res)
-		verb.Say(w, "%s %d; %d in place already, %d refused", action, restored, unchanged, rejected)
+		verb.Say(w, "%s %d; %d in place already, %d denied", action, restored, unchanged, rejected)
 	}
 }
 
@@ -165,7 +165,7 @@ func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
 			retryIndex[name] = min(index, cmp.Or(retryIndex[name], index))
 		}
 	}
-	text := fmt.Sprintf("%d of %d refused", rejected, len(res.GetRestored()))
+	text := fmt.Sprintf("%d of %d denied", rejected, len(res.GetRestored()))
 	if tagMoved && !r.req.GetMove() {
 		text += "\nuse --overwrite to also restore tags that now point to a different image"
 	}

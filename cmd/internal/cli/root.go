@@ -55,8 +55,8 @@ func newRoot(a *app) *cobra.Command {
 		newAccess(a), newUser(a), newRobot(a), newToken(a), newAudit(a), newAnomaly(a), newCredentialProvider(a),
 		newPolicy(a), newSignature(a), newVulnerability(a), newVerdict(a),
 		newApply(a), newExport(a),
-		newRemote(a), newMirror(a), newProxy(a), newAgent(a), newWebhook(a), newLock(a),
-		newStatus(a), newDoctor(a), newCluster(a), newSnapshot(a), newStorage(a),
+		newRemote(a), newReplication(a), newCache(a), newAgent(a), newWebhook(a), newLock(a),
+		newStatus(a), newDoctor(a), newCluster(a), newBackup(a), newStorage(a),
 		newStandby(a), newConfig(a), newCertificate(a), newVersion(a),
 	)
 	addTopics(root)

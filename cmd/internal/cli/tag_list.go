@@ -57,7 +57,7 @@ const widePageSize = 100
 func (a *app) writeTags(w io.Writer, tags []*adminv1.Tag, wide bool) {
 	head, rows := "TAG\tDIGEST\tPUSHED\tBY", make([][]string, 0, len(tags))
 	if wide {
-		head += "\tKIND\tSIZE\tPLATFORMS\tPULLS\tPULLED\tSIGNED\tFINDINGS"
+		head += "\tKIND\tSIZE\tPLATFORMS\tPULLS\tPULLED\tSIGNED\tVULNERABILITIES"
 	}
 	for _, t := range tags {
 		row := []string{t.GetName(), t.GetDigest(), a.formatTime(t.GetPushed()), imageText(t.GetPushedBy())}

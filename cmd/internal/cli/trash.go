@@ -100,16 +100,16 @@ func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyT
 func (a *app) writeErasure(w io.Writer, e *adminv1.Erasure) {
 	verb.Say(w, "this is permanent: layers that nothing else uses stay readable by digest until %s, and are deleted from storage after %s",
 		a.formatTime(e.GetReadableUntil()), a.formatTime(e.GetNotBefore()))
-	switch snapshots := verb.Count(e.GetSnapshots(), "snapshot"); {
+	switch snapshots := verb.Count(e.GetSnapshots(), "backup"); {
 	case e.GetSnapshots() == 0:
 		verb.Say(w, "no backup references these layers")
 	case e.GetSnapshotsUntil() == nil:
-		verb.Say(w, "backups (%s) keep these layers until the backups expire", snapshots)
+		verb.Say(w, "these layers are kept for %s, until no backup needs them", snapshots)
 	default:
-		verb.Say(w, "backups (%s) keep these layers until about %s", snapshots, a.formatTime(e.GetSnapshotsUntil()))
+		verb.Say(w, "these layers are kept for %s, until about %s", snapshots, a.formatTime(e.GetSnapshotsUntil()))
 	}
 	if held := e.GetHeldSnapshots(); len(held) > 0 {
-		verb.Say(w, "these snapshots are on hold, and keep the layers until you delete the snapshots: %s", verb.Cell(held...))
+		verb.Say(w, "these backups are on hold, and keep the layers until you delete the backups: %s", verb.Cell(held...))
 	}
 }
 

@@ -90,6 +90,7 @@ func settingsOf(o *adminv1.Object) (all []setting) {
 		return nil
 	}
 	m := formatObject(o)
+	usePlainValues(m.Node)
 	for pair := range slices.Chunk(m.Content, 2) {
 		s := setting{key: pair[0].Value}
 		if i := slices.IndexFunc(*m.secrets, func(p Placeholder) bool { return p.Key == s.key }); i >= 0 {

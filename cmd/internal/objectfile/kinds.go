@@ -45,10 +45,11 @@ var kinds = []kind{
 	{metav1.ObjectKind_OBJECT_KIND_SIGNER, "signer", "signers", parseSigner, formatSigner, map[string]string{
 		"except": "except_repositories",
 	}},
-	{metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE, "signature rule", "require", parseSignatureRule, formatSignatureRule, map[string]string{
-		"signers": "signed_by", "all": "signed_by_all", "refuse_pulls": "pulls",
-	}},
-	{metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE, "vulnerability rule", "gates",
+	{metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE, "signature policy", "require",
+		parseSignatureRule, formatSignatureRule, map[string]string{
+			"signers": "signed_by", "all": "signed_by_all", "refuse_pulls": "pulls",
+		}},
+	{metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE, "vulnerability policy", "gates",
 		parseVulnerabilityRule, formatVulnerabilityRule, map[string]string{
 			"grace_days":              "grace",
 			"refuse_pulls":            "pulls",
@@ -66,7 +67,7 @@ var kinds = []kind{
 	{metav1.ObjectKind_OBJECT_KIND_CACHE, "cache", "caches", parseCache, formatCache, map[string]string{
 		"name": "prefix", "repositories": "prefix", "namespaces": "ns", "fresh": "tag_ttl", "stale": "max_stale",
 	}},
-	{metav1.ObjectKind_OBJECT_KIND_MIRROR, "mirror", "mirrors", parseMirror, formatMirror, map[string]string{
+	{metav1.ObjectKind_OBJECT_KIND_MIRROR, "replication rule", "mirrors", parseMirror, formatMirror, map[string]string{
 		"requests_per_second": "requests", "bytes_per_second": "bandwidth", "deletes": "delete", "pull": "source",
 		"repositories": "source", "remote": "target", "remote_repositories": "target",
 	}},

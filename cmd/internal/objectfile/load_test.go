@@ -206,11 +206,11 @@ func TestRuleFilesAreValidInput(t *testing.T) {
 		".project/policy.yml": "gates:\n  - {name: sound, severity: high}\n---\nschedule: '@hourly'\nrules: []\n",
 	})
 	set := load(".")
-	const want = "access rule dev, retention rule a/dev, retention rule b/dev, retention schedule *, signature rule signed, signer release"
+	const want = "access rule dev, retention rule a/dev, retention rule b/dev, retention schedule *, signature policy signed, signer release"
 	if got := labels(valid(t, set)); got != want || !set.ImplyRobots || load("shown.yml").ImplyRobots {
 		t.Errorf("got %s, implied robots: %t", got, set.ImplyRobots)
 	}
-	if got := labels(valid(t, Load([]string{".project"}, Options{Project: "a"}))); got != "retention schedule a, vulnerability rule a/sound" {
+	if got := labels(valid(t, Load([]string{".project"}, Options{Project: "a"}))); got != "retention schedule a, vulnerability policy a/sound" {
 		t.Error(got)
 	}
 }
@@ -318,9 +318,9 @@ func TestProblemsOfTheNodeGetTheirPlace(t *testing.T) {
 		return &adminv1.ObjectProblem{Index: new(int32(0)), Object: &adminv1.ObjectRef{Kind: metav1.ObjectKind_OBJECT_KIND_MIRROR, Name: "m"}, Field: field, Message: message}
 	}
 	problems := []*adminv1.ObjectProblem{problem("rule.remote", "no remote hub"), problem("rule.bytes_per_second", "too low"), problem("", "denied")}
-	const rest = "stdin:5: bandwidth: mirror m: too low\nstdin:2: mirror m: denied\n"
+	const rest = "stdin:5: bandwidth: replication rule m: too low\nstdin:2: replication rule m: denied\n"
 	for more, want := range map[string]string{
-		"":                         "stdin:4: source: mirror m: no remote hub\n" + rest,
+		"":                         "stdin:4: source: replication rule m: no remote hub\n" + rest,
 		"remotes: [{name: hub}]\n": rest, // the remote is missing only because its entry is invalid
 		"remote: []\n":             "",
 	} {

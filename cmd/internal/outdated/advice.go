@@ -37,7 +37,7 @@ func (c cause) advice(clusterID string) string {
 	const (
 		putBack = "if the newer data directories still exist, stop all nodes and put them back. "
 		stop    = "Otherwise stop all nodes, move their data directories aside, "
-		resume  = "To give up the newer state instead, see `pontoon cluster resume --dry-run`"
+		resume  = "To discard the newer state instead, see `pontoon cluster resume --dry-run`"
 		retire  = "send all clients to the cluster that has taken over, and stop these nodes. " +
 			"Keep their data directories and their store until you have pushed again the images that only this cluster has"
 	)
@@ -124,7 +124,8 @@ func describeLoss(newer []record, unread error) string {
 	if len(newer) > 0 && newer[0].Index > 0 {
 		loss += fmt.Sprintf(" (its log reaches at least index %d)", newer[0].Index)
 	}
-	loss += ". Garbage collection deletes the layers of those pushes, revoked credentials stay valid, and mirrors may overwrite newer tags"
+	loss += ". Garbage collection deletes the layers of those pushes, revoked credentials stay valid, " +
+		"and replication may overwrite newer tags"
 	if unread != nil {
 		loss += ". A location that could not be read may have more: " + unread.Error()
 	}

@@ -128,7 +128,7 @@ func (j *Job) replaceBackup(ctx context.Context, a *attempt) error {
 	}
 	request := &metav1.OpenBackup{Id: backup.NewID(), Place: backup.PlaceArchive}
 	if err := j.cfg.propose(ctx, &metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: request}}); err != nil {
-		return fmt.Errorf("request a new snapshot: %w", err)
+		return fmt.Errorf("request a new backup: %w", err)
 	}
 	a.result.Escalated = true
 	return nil

@@ -136,7 +136,7 @@ func (b *backups) Read(
 		return nil, err
 	}
 	if err := plain.Close(); err != nil {
-		return nil, fmt.Errorf("encrypt snapshot: %w", err)
+		return nil, fmt.Errorf("encrypt backup: %w", err)
 	}
 	written.Size, written.Sha256 = file.size, file.sum.Sum(nil)
 	return written, nil

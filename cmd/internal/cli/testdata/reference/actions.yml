@@ -79,10 +79,10 @@ secret.issue: A secret was issued, such as a robot account's secret or a persona
 secret.revoke: A secret was revoked.
 session.end: A user logged out of the web console.
 session.open: A user logged in to the web console.
-snapshot.begin: A snapshot was started.
-snapshot.complete: A snapshot was completed.
-snapshot.read: A snapshot was downloaded.
-snapshot.retire: A snapshot was deleted or expired.
+snapshot.begin: A backup was started.
+snapshot.complete: A backup was completed.
+snapshot.read: A backup was downloaded.
+snapshot.retire: A backup was deleted or expired.
 store.adopt: The store of a previous registry was imported in place.
 store.giveup: An imported store was decommissioned.
 store.lose: An imported store was decommissioned as lost.

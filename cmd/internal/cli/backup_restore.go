@@ -30,17 +30,17 @@ type snapshotRestoreOptions struct {
 	fromReplica                bool
 }
 
-func newSnapshotRestore(a *app) *cobra.Command {
+func newBackupRestore(a *app) *cobra.Command {
 	opts := snapshotRestoreOptions{}
 	cmd := &cobra.Command{
-		Use: "restore SRC", Short: "Restore a snapshot as the first node of a new cluster",
-		Long: "Restore a snapshot as the first node of a new cluster. The node must be stopped, and its data directory must be\n" +
+		Use: "restore SRC", Short: "Restore a backup as the first node of a new cluster",
+		Long: "Restore a backup as the first node of a new cluster. The node must be stopped, and its data directory must be\n" +
 			"empty. The other nodes then join with empty data directories.\n\n" +
 			snapshotSourceHelp + "\n" +
 			"The new cluster has its own ID and epoch. It reads the layers of the old cluster, writes new layers under its own\n" +
 			"keys, and deletes nothing from the store until you run `pontoon gc take-ownership`. A restore therefore cannot harm\n" +
 			"the old cluster, even if that cluster is still running.\n\n" +
-			"The command fails if layers that the snapshot needs may have been deleted. With --accept-missing, it checks every\n" +
+			"The command fails if layers that the backup needs may have been deleted. With --accept-missing, it checks every\n" +
 			"layer, lists the missing ones and marks them as lost. Pushing a lost layer again repairs it.\n\n" +
 			"If the configured store is the replica of the old cluster, the command checks every layer, and reverts the tags whose\n" +
 			"layers had not arrived.\n\n" +
@@ -67,7 +67,7 @@ func newSnapshotRestore(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&opts.to, "to", "",
 		"point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log "+
 			"(default: the time of NAME, otherwise latest)")
-	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has backups of several clusters")
 	cmd.Flags().BoolVar(&opts.ifEmpty, "if-empty", false, "do nothing and exit with code 0 if the data directory already contains a node")
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
 		"check every layer, list the missing ones, mark them as lost, and continue")
@@ -213,7 +213,7 @@ func (r *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, ac
 	if r.checkReason == "" || acceptMissing {
 		return nil
 	}
-	err = fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. "+
+	err = fmt.Errorf("layers that this backup needs may have been deleted from the store: %s. "+
 		"Restore to a later time, or use --accept-missing "+
 		"to check every layer and mark the missing ones as lost", r.checkReason)
 	return &exitError{exitConflict, err}
@@ -304,7 +304,7 @@ func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot)
 		return a.showJSON(out)
 	}
 	return a.showText(func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, followed by %d log entries).\n"+
+		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (full backup at index %d, followed by %d log entries).\n"+
 			"It is cluster %s now, with this node as its only voter.\n",
 			restored.from.ClusterID, restored.Index, formatWallTime(restored.WallTime),
 			restored.from.Index, restored.Replayed, restored.system.GetClusterId())
@@ -358,7 +358,7 @@ func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSna
 			command, restored.from.Epoch)
 	}
 	_, _ = fmt.Fprintf(w,
-		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
+		"  4. Replication, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
 	if c.Cluster.ID != "" && c.Cluster.ID != restored.system.GetClusterId() {
 		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. "+
 			"Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, restored.system.GetClusterId())

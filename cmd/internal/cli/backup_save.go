@@ -30,21 +30,21 @@ type snapshotSaveOptions struct {
 	layers, quick, prune, acceptMissing bool
 }
 
-func newSnapshotSave(a *app) *cobra.Command {
+func newBackupSave(a *app) *cobra.Command {
 	var opts snapshotSaveOptions
 	cmd := &cobra.Command{
-		Use: "save [FILE | DIR --layers]", Short: "Save a snapshot to the backup location, to a file, or with its layers to a directory",
-		Long: "Save a snapshot of the cluster's metadata, including every acknowledged write. Without --layers, the layers\n" +
-			"remain in the object store, which keeps the layers that a snapshot needs.\n\n" +
-			"Without FILE, the leader writes the snapshot to the backup location (the backup section of the configuration) and\n" +
-			"verifies it, and the command waits for the result. With FILE, the snapshot is written to this machine. The file\n" +
+		Use: "save [FILE | DIR --layers]", Short: "Save a backup to the backup location, to a file, or with its layers to a directory",
+		Long: "Save a backup of the cluster's metadata, including every acknowledged write. Without --layers, the layers\n" +
+			"remain in the object store, which keeps the layers that a backup needs.\n\n" +
+			"Without FILE, the leader writes the backup to the backup location (the backup section of the configuration) and\n" +
+			"verifies it, and the command waits for the result. With FILE, the backup is written to this machine. The file\n" +
 			"gets its final name only after it is verified.\n\n" +
 			"With DIR and --layers, the command also copies every layer from the configured stores to DIR and verifies its\n" +
 			"digest. A restore from DIR needs no store of this cluster. When repeated, also after an interruption, the command\n" +
-			"copies only the layers that DIR lacks or that are damaged there. The snapshot appears in DIR after its last layer.\n" +
+			"copies only the layers that DIR lacks or that are damaged there. The backup appears in DIR after its last layer.\n" +
 			"Run it on a host with a node's configuration.\n\n" +
-			"If the node has backup.encryption, the snapshot is encrypted. Layers are not.\n\n" +
-			"A snapshot protects its layers according to backup.keep and backup.keepfor. For a file, only backup.keepfor\n" +
+			"If the node has backup.encryption, the backup is encrypted. Layers are not.\n\n" +
+			"A backup protects its layers according to backup.keep and backup.keepfor. For a file, only backup.keepfor\n" +
 			"applies. With --hold, it protects them until you run `pontoon backup delete`.",
 		Example: "  pontoon backup save\n" +
 			"  pontoon backup save before-upgrade.tar --hold\n" +
@@ -76,13 +76,13 @@ func newSnapshotSave(a *app) *cobra.Command {
 			return a.saveToFile(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().BoolVar(&opts.hold, "hold", false, "keep the snapshot and its layers until you delete the snapshot")
-	cmd.Flags().BoolVar(&opts.noWait, "no-wait", false, "request the snapshot from the leader without waiting for it")
-	cmd.Flags().BoolVar(&opts.layers, "layers", false, "write a self-contained backup to DIR: the snapshot and all its layers")
+	cmd.Flags().BoolVar(&opts.hold, "hold", false, "keep the backup and its layers until you delete the backup")
+	cmd.Flags().BoolVar(&opts.noWait, "no-wait", false, "request the backup from the leader without waiting for it")
+	cmd.Flags().BoolVar(&opts.layers, "layers", false, "write a self-contained backup to DIR: the metadata and all its layers")
 	cmd.Flags().BoolVar(&opts.quick, "quick", false, "with --layers, check only the size of layers that DIR already has, not their digest")
-	cmd.Flags().BoolVar(&opts.prune, "prune", false, "with --layers, delete older snapshots in DIR, and the layers that only they need")
+	cmd.Flags().BoolVar(&opts.prune, "prune", false, "with --layers, delete older backups in DIR, and the layers that only they need")
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
-		"with --layers, save the snapshot even if layers are missing or damaged in the store")
+		"with --layers, save the backup even if layers are missing or damaged in the store")
 	a.addIdentityFlag(cmd)
 	return cmd
 }
@@ -96,7 +96,7 @@ func (a *app) saveToBackupLocation(ctx context.Context, opts snapshotSaveOptions
 	untimed := snapshotService.withTimeout(noTimeout)
 	err := stream(ctx, a, untimed, snapshotClient.SaveSnapshot, req, func(m *adminv1.SaveSnapshotResponse) error {
 		last, warnings = m.GetSnapshot(), m.GetWarnings()
-		line.show(fmt.Sprintf("snapshot %s: %s", last.GetId(), words.BackupState(last.GetState())))
+		line.show(fmt.Sprintf("backup %s: %s", last.GetId(), words.BackupState(last.GetState())))
 		return nil
 	})
 	line.end()
@@ -106,7 +106,7 @@ func (a *app) saveToBackupLocation(ctx context.Context, opts snapshotSaveOptions
 	verb.Warn(a.err, warnings)
 	return a.show(last, func(w io.Writer) {
 		if last.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
-			_, _ = fmt.Fprintf(w, "requested snapshot %s\n", last.GetId())
+			_, _ = fmt.Fprintf(w, "requested backup %s\n", last.GetId())
 			return
 		}
 		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n",
@@ -126,7 +126,7 @@ func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err err
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return fmt.Errorf("save snapshot: %w", err)
+		return fmt.Errorf("save backup: %w", err)
 	}
 	id := ""
 	defer func() {
@@ -137,14 +137,14 @@ func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err err
 	}()
 	written, err := a.downloadSnapshot(ctx, opts.hold, f, &id)
 	if err != nil {
-		return fmt.Errorf("save snapshot to %s: %w", path, err)
+		return fmt.Errorf("save backup to %s: %w", path, err)
 	}
 	if err := verifySavedFile(ctx, f, written); err != nil {
-		return fmt.Errorf("save snapshot to %s: read back: %w", path, err)
+		return fmt.Errorf("save backup to %s: read back: %w", path, err)
 	}
 	// Unlike a rename, a link never replaces a file that was created in the meantime.
 	if err := os.Link(f.Name(), path); err != nil {
-		return fmt.Errorf("save snapshot: %w", err)
+		return fmt.Errorf("save backup: %w", err)
 	}
 	req := &adminv1.CompleteSnapshotRequest{Written: written, Name: path}
 	res, err := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, req)
@@ -152,7 +152,7 @@ func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err err
 		return errors.Join(err, os.Remove(path))
 	}
 	if err := errors.Join(os.Remove(f.Name()), syncDirectory(filepath.Dir(path))); err != nil {
-		return fmt.Errorf("save snapshot: %w", err)
+		return fmt.Errorf("save backup: %w", err)
 	}
 	verb.Warn(a.err, res.GetWarnings())
 	saved := res.GetSnapshot()
@@ -180,7 +180,7 @@ func (a *app) downloadSnapshot(ctx context.Context, hold bool, f *os.File, id *s
 			return err
 		}
 		total += int64(n)
-		line.show(fmt.Sprintf("snapshot %s: %s", *id, units.Bytes(total)))
+		line.show(fmt.Sprintf("backup %s: %s", *id, units.Bytes(total)))
 		written = m.GetWritten()
 		return nil
 	})
@@ -188,13 +188,13 @@ func (a *app) downloadSnapshot(ctx context.Context, hold bool, f *os.File, id *s
 		return nil, err
 	}
 	if written == nil {
-		return nil, errors.New("the node ended the transfer before the snapshot was complete")
+		return nil, errors.New("the node ended the transfer before the backup was complete")
 	}
 	return written, f.Sync()
 }
 
 // errFileDiffers reports that a saved file does not have the checksum that the node reported.
-var errFileDiffers = errors.New("the file differs from the snapshot that the node sent")
+var errFileDiffers = errors.New("the file differs from the backup that the node sent")
 
 // verifySavedFile verifies the file and compares its checksum with the one that the node reported. For an encrypted file, that is
 // the checksum of the whole file, so no key is needed.
@@ -226,7 +226,7 @@ func (a *app) discardSnapshot(ctx context.Context, id string) error {
 	req := &adminv1.RetireSnapshotRequest{Id: id, Release: true}
 	_, err := call(context.WithoutCancel(ctx), a, snapshotService, snapshotClient.RetireSnapshot, req)
 	if err != nil && exitCode(err) != exitNotFound {
-		return fmt.Errorf("discard snapshot %s (to retry, run `pontoon backup delete %s`): %w", id, id, err)
+		return fmt.Errorf("discard backup %s (to retry, run `pontoon backup delete %s`): %w", id, id, err)
 	}
 	return nil
 }

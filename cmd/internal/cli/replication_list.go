@@ -16,17 +16,17 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func newMirrorShow(a *app) *cobra.Command {
+func newReplicationShow(a *app) *cobra.Command {
 	return replaces("mirror status NAME", &cobra.Command{
-		Use: "show NAME", Short: "Show a mirror with its rule, progress and failures",
-		Example: "  pontoon replication show team/dr -o json", Args: nameArg, RunE: newMirrorList(a).RunE,
+		Use: "show NAME", Short: "Show a replication rule with its settings, progress and failures",
+		Example: "  pontoon replication show team/dr -o json", Args: nameArg, RunE: newReplicationList(a).RunE,
 	})
 }
 
-// newMirrorList returns `mirror list`. For compatibility it also accepts a name, and then does the same as `mirror show`.
-func newMirrorList(a *app) *cobra.Command {
+// newReplicationList returns `replication list`. For compatibility it also accepts a name, like `replication show`.
+func newReplicationList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Aliases: []string{"status"}, Short: "List mirrors with their state and lag",
+		Use: "list", Aliases: []string{"status"}, Short: "List replication rules with their state and lag",
 		Example: "  pontoon replication list",
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -80,7 +80,7 @@ func (a *app) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 			warnings = append(warnings, m.GetName()+": "+m.GetReason())
 		}
 		if last := cmp.Or(m.GetRunning(), m.GetLastRun()); last.GetReason() == "trimmed" {
-			warnings = append(warnings, m.GetName()+": events were trimmed before the mirror processed them, "+
+			warnings = append(warnings, m.GetName()+": events were trimmed before the rule processed them, "+
 				"so its run of "+a.formatTime(last.GetBegun())+
 				" compares all tags. Deletions among those events are not replicated")
 		}
@@ -142,6 +142,6 @@ func (a *app) writeMirrorDetails(w io.Writer, m *adminv1.Mirror) {
 }
 
 func formatMirrorCount(c *metav1.MirrorCount) string {
-	return fmt.Sprintf("%d copied (%s), %d the same, %d kept although they differ, %d deleted, %d failed",
+	return fmt.Sprintf("%d copied (%s), %d the same, %d not overwritten, %d deleted, %d failed",
 		c.GetCopied(), units.Bytes(c.GetBytes()), c.GetSame(), c.GetKept(), c.GetDeleted(), c.GetFailed())
 }

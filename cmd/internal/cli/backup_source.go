@@ -90,7 +90,7 @@ func (s *snapshotSource) notFoundError(ctx context.Context, sel backup.Selector,
 	}
 	all = slices.DeleteFunc(all, func(s backup.Stored) bool { return !s.Complete })
 	if len(all) == 0 {
-		return fmt.Errorf("%w: there is no complete snapshot", backup.ErrNoSnapshot)
+		return fmt.Errorf("%w: there is no complete backup", backup.ErrNoSnapshot)
 	}
 	first, err := backup.OpenStored(ctx, s.archive, all[0].Place)
 	if err != nil {
@@ -196,13 +196,13 @@ func (s *snapshotSource) openPath(ctx context.Context, src string) (none server.
 
 // snapshotSourceHelp explains SRC in the help of the snapshot commands.
 const snapshotSourceHelp = "SRC is one of:\n" +
-	"  latest                    the newest snapshot in the configured backup location, and the log that follows it\n" +
-	"  NAME                      a snapshot in that location, as shown by `pontoon backup list`\n" +
-	"  s3://BUCKET[/PREFIX]      the newest snapshot in another bucket; PREFIX is its rootdirectory, other settings are unchanged\n" +
+	"  latest                    the newest backup in the configured backup location, and the log that follows it\n" +
+	"  NAME                      a backup in that location, as shown by `pontoon backup list`\n" +
+	"  s3://BUCKET[/PREFIX]      the newest backup in another bucket; PREFIX is its rootdirectory, other settings are unchanged\n" +
 	"  gs://BUCKET[/PREFIX]      the same for Google Cloud Storage, and azure://CONTAINER[/PREFIX] for Azure\n" +
-	"  DIRECTORY                 the newest snapshot in a backup directory, or in one from `pontoon backup save --layers`\n" +
-	"  FILE.tar                  a snapshot that was saved to a file\n" +
-	"A bucket or directory can be followed by /pontoon-backup/CLUSTER[/INCARNATION[/full/SNAPSHOT]].\n"
+	"  DIRECTORY                 the newest backup in a backup directory, or in one from `pontoon backup save --layers`\n" +
+	"  FILE.tar                  a backup that was saved to a file\n" +
+	"A bucket or directory can be followed by /pontoon-backup/CLUSTER[/INCARNATION[/full/BACKUP]].\n"
 
 // snapshotSource is a snapshot file, a self-contained backup or a backup location.
 type snapshotSource struct {

@@ -38,7 +38,7 @@ func (a *app) warnOfMissingSecret(c *config.Config, v *meta.View) error {
 			"this node has no cluster secret, and a new one changes the authority that clients trust (`pontoon cluster ca`): "+remedy)
 	}
 	if len(encrypted) > 0 {
-		warning := fmt.Sprintf("this node lacks the cluster secret that decrypts %d of the snapshot's webhooks, "+
+		warning := fmt.Sprintf("this node lacks the cluster secret that decrypts %d of the backup's webhooks, "+
 			"passwords and client keys of remotes, and ACME keys: "+
 			"%s, or create the webhooks and set the passwords and client keys again after the restore", len(encrypted), remedy)
 		warnings = append(warnings, warning)

@@ -42,7 +42,7 @@ func (a *app) saveWithLayers(ctx context.Context, opts snapshotSaveOptions) (err
 		return err
 	}
 	if c.BackupEncryption.IdentityFile != "" && len(keys.Identities) == 0 {
-		return fmt.Errorf("no key is available to read the encrypted snapshot: %s", keys.Advice)
+		return fmt.Errorf("no key is available to read the encrypted backup: %s", keys.Advice)
 	}
 	if _, err := a.connect(ctx); err != nil { // fail before a directory is created
 		return err
@@ -56,12 +56,12 @@ func (a *app) saveWithLayers(ctx context.Context, opts snapshotSaveOptions) (err
 	}
 	dir, err := backup.LockDirectory(ctx, path)
 	if err != nil {
-		return fmt.Errorf("save snapshot: %w", err)
+		return fmt.Errorf("save backup: %w", err)
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
 	saved := &savedDirectory{}
 	if err = a.fillDirectory(ctx, c.Config, dir, keys, opts, saved); err != nil {
-		err = fmt.Errorf("save snapshot to %s: %w", path, err)
+		err = fmt.Errorf("save backup to %s: %w", path, err)
 	}
 	if saved.Name == "" {
 		return errors.Join(err, a.discardSnapshot(ctx, saved.ID))
@@ -127,7 +127,7 @@ func (a *app) fillDirectory(
 		return err
 	}
 	if saved.Pruned, err = dir.Prune(ctx, v); err != nil {
-		return fmt.Errorf("the snapshot was saved, but --prune failed: %w", err)
+		return fmt.Errorf("the backup was saved, but --prune failed: %w", err)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (a *app) saveLayers(
 		return nil, fmt.Errorf("copy the layers of %s (run the command again to continue): %w", stores.Location(), err)
 	}
 	if tally.MissingCount > 0 && !opts.acceptMissing {
-		return nil, fmt.Errorf("no snapshot was saved, because %d layers are missing or damaged. Check that %s is the cluster's store. "+
+		return nil, fmt.Errorf("no backup was saved, because %d layers are missing or damaged. Check that %s is the cluster's store. "+
 			"Then repair the layers, or use --accept-missing:%s", tally.MissingCount, stores.Location(), tally.missingList())
 	}
 	return tally, nil
@@ -188,7 +188,7 @@ func (a *app) showSavedDirectory(saved *savedDirectory, pruned bool) error {
 			saved.ID, units.Bytes(saved.written.GetSize()), saved.State.Index, saved.Name)
 		saved.Layers.write(w)
 		if pruned {
-			_, _ = fmt.Fprintf(w, "deleted older snapshots and %d layers\n", saved.Pruned)
+			_, _ = fmt.Fprintf(w, "deleted older backups and %d layers\n", saved.Pruned)
 		}
 	})
 }

@@ -77,7 +77,7 @@ func loadProgress(line *progress, purpose string) func(backup.Progress) {
 			line.count(purpose+"replaying the log, entries", p.Entries, 0, formatDecimal)
 			return
 		}
-		line.count(purpose+"reading the snapshot", p.Rows, p.Size, units.Bytes)
+		line.count(purpose+"reading the backup", p.Rows, p.Size, units.Bytes)
 	}
 }
 

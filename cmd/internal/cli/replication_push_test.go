@@ -160,7 +160,7 @@ func TestMirrorDeletePauseAndResume(t *testing.T) {
 		w.wantEqual(w.remote.Count("", ""), requests)
 
 		w.wantOutput("create dr ** far: --paused")
-		w.wantFailure("run dr", "mirror resume dr")
+		w.wantFailure("run dr", "replication resume dr")
 		w.wantFailure("verify dr", "team/app v1 missing")
 		w.wantRemoteTags("team/app", "")
 		w.wantOutput("resume dr")

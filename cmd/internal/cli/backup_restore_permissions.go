@@ -78,7 +78,7 @@ func (a *app) askToRevoke(permissions *restoredPermissions) (bool, error) {
 			return false, nil
 		}
 	}
-	return false, &usageError{text: fmt.Sprintf("nothing was restored: secrets that were revoked after the snapshot would work again. "+
+	return false, &usageError{text: fmt.Sprintf("nothing was restored: secrets that were revoked after the backup would work again. "+
 		"Use --revoke-secrets to revoke all robot secrets and personal access tokens (%d), or --keep-secrets", permissions.Secrets)}
 }
 

@@ -16,16 +16,16 @@ import (
 
 var mirrorUpdateService = newService(adminv1connect.NewMirrorUpdateServiceClient)
 
-func newMirrorUpdate(a *app) *cobra.Command {
+func newReplicationUpdate(a *app) *cobra.Command {
 	var source, target string
 	flags := &mirrorFlags{}
 	cmd := &cobra.Command{
-		Use: "update NAME", Short: "Update a mirror, keeping its queued events and failures",
-		Long: "Update a mirror. Settings that you omit do not change, and queued events and failures are kept.\n" +
+		Use: "update NAME", Short: "Update a replication rule, keeping its queued events and failures",
+		Long: "Update a replication rule. Settings that you omit do not change, and queued events and failures are kept.\n" +
 			"--tag and --except-tag replace their lists. An empty --tag, --except-tag or --schedule clears the setting,\n" +
 			"and 0 removes a limit. Use --delete=false and --no-events=false to turn those options off.\n" +
-			"A new source, target, tag selection or --overwrite mode starts a run, unless the mirror runs only on request.\n" +
-			"You need the permissions to create the updated mirror, and it uses your permissions from then on.",
+			"A new source, target, tag selection or --overwrite mode starts a run, unless the rule runs only on request.\n" +
+			"You need the permissions to create the updated rule, and it uses your permissions from then on.",
 		Example: "  pontoon replication update team/dr --bandwidth 50MiB/s --delete\n" +
 			"  pontoon replication update team/releases --tag 'v*,stable'\n" +
 			"  pontoon replication update team/dr --target 'team/standby2:backup/**'",
@@ -55,7 +55,7 @@ func newMirrorUpdate(a *app) *cobra.Command {
 			case !rule.GetEvents() && rule.GetSchedule() == "":
 				next = "; it has no schedule: start it with `pontoon replication run %[1]s`"
 			}
-			return a.showf(res, "updated mirror %s, from %s"+next, res.GetName(), res.GetRoute())
+			return a.showf(res, "updated replication rule %s, from %s"+next, res.GetName(), res.GetRoute())
 		},
 	}
 	cmd.Flags().StringVar(&source, "source", "", "the new `SOURCE`, as in pontoon replication create")
@@ -74,7 +74,7 @@ func changeMirrorRoute(rule *metav1.MirrorRule, source, target string) error {
 	}
 	err := objectfile.SetMirrorRoute(rule, cmp.Or(source, oldSource), cmp.Or(target, oldTarget))
 	if err == nil && rule.GetPull() != pull {
-		return errors.New("a mirror cannot change between push and pull: create another mirror")
+		return errors.New("a replication rule cannot change between push and pull: create another rule")
 	}
 	return err
 }

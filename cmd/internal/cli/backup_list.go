@@ -17,12 +17,12 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func newSnapshotList(a *app) *cobra.Command {
+func newBackupList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [SRC]", Short: "List the cluster's snapshots, or the snapshots in a backup location",
-		Long: "List the cluster's snapshots, oldest first. While a snapshot is listed as open or complete, the store keeps the\n" +
+		Use: "list [SRC]", Short: "List the cluster's backups, or the backups in a backup location",
+		Long: "List the cluster's backups, oldest first. While a backup is listed as open or complete, the store keeps the\n" +
 			"layers that it needs.\n\n" +
-			"With SRC, list the snapshots in that location. No running node is needed. SRC is `latest` for the configured backup\n" +
+			"With SRC, list the backups in that location. No running node is needed. SRC is `latest` for the configured backup\n" +
 			"location, a bucket as s3://, gs:// or azure://NAME[/PREFIX], or a directory.",
 		Example: "  pontoon backup list -o json\n" +
 			"  pontoon backup list latest           # after a disaster\n" +
@@ -57,7 +57,7 @@ func (a *app) writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 		}
 		rows = append(rows, []string{s.GetId(), state, s.GetPlace(), index, a.formatTime(s.GetTime()), stored, orDash(s.GetName())})
 	}
-	a.writeTable(w, "SNAPSHOT\tSTATE\tPLACE\tINDEX\tOF\tSIZE\tNAME", rows)
+	a.writeTable(w, "BACKUP\tSTATE\tPLACE\tINDEX\tOF\tSIZE\tNAME", rows)
 	if res.GetOldestRestorable() > 0 {
 		_, _ = fmt.Fprintf(w, "the store keeps the layers needed to restore index %d or later\n", res.GetOldestRestorable())
 	}
@@ -102,7 +102,7 @@ func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	if s.file != "" {
-		return &usageError{text: fmt.Sprintf("%s is a file with a single snapshot: use pontoon backup inspect to show it", src)}
+		return &usageError{text: fmt.Sprintf("%s is a file with a single backup: use pontoon backup inspect to show it", src)}
 	}
 	all, err := s.list(ctx)
 	if err != nil {

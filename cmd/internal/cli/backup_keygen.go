@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 )
 
-func newSnapshotKeygen(a *app) *cobra.Command {
+func newBackupKeygen(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "keygen FILE", Short: "Create a key for encrypted backups",
 		Long: "Write a new age key to FILE, which only you can read, and print its public key. age-keygen does the same.\n\n" +

@@ -2,7 +2,7 @@ package cli
 
 import "github.com/spf13/cobra"
 
-func newProxyUpdate(a *app) *cobra.Command {
+func newCacheUpdate(a *app) *cobra.Command {
 	flags := &proxyFlags{}
 	cmd := &cobra.Command{
 		Use: "update PREFIX", Aliases: []string{"set"}, Short: "Update a pull-through cache",

@@ -17,7 +17,7 @@ type minAgeClient = adminv1connect.MinAgeServiceClient
 
 var minAgeService = newService(adminv1connect.NewMinAgeServiceClient)
 
-func newProxyWaiting(a *app) *cobra.Command {
+func newCacheWaiting(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "waiting [PREFIX]", Short: "List the images that have not reached the minimum age of their cache",
 		Long: "List the images that a pull-through cache with --min-age does not serve yet. " +
@@ -56,7 +56,7 @@ func newProxyWaiting(a *app) *cobra.Command {
 	}
 }
 
-func newProxyRelease(a *app) *cobra.Command {
+func newCacheRelease(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:   "release " + formTag + "|" + formDigest,
 		Short: "Serve a waiting image before it reaches the minimum age",

@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-func newProxyShow(a *app) *cobra.Command {
+func newCacheShow(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "show PREFIX",
 		Short:   "Show the settings and usage of a pull-through cache",
@@ -28,7 +28,7 @@ func newProxyShow(a *app) *cobra.Command {
 				removed = "kept"
 			}
 			lines := words.Lines{
-				{Name: "proxy", Text: proxy.GetRepositories()},
+				{Name: "cache", Text: proxy.GetRepositories()},
 				{Name: "remote", Text: cmp.Or(proxy.GetRemote(), "proxy.remoteurl")},
 				{Name: "upstream", Text: orDash(proxy.GetUpstream())},
 				{Name: "allow", Text: verb.Cell(proxy.GetAllow()...)},

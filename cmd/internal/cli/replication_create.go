@@ -68,16 +68,16 @@ func (mf *mirrorFlags) applyTo(cmd *cobra.Command, rule *metav1.MirrorRule) (err
 	return err
 }
 
-func newMirrorCreate(a *app) *cobra.Command {
+func newReplicationCreate(a *app) *cobra.Command {
 	req, flags := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, &mirrorFlags{overwrite: objectfile.OverwriteModes[0]}
 	cmd := &cobra.Command{
 		Use:   "create [PROJECT/]NAME SOURCE TARGET",
-		Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
-		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
+		Short: "Create a replication rule that copies images to or from a remote registry",
+		Long: "Create a replication rule that copies images, signatures and referrers to or from a remote registry.\n\n" +
 			"Either SOURCE or TARGET is a local repository or pattern. The other is REMOTE:PATTERN, or REMOTE: to keep the same names.\n" +
-			"A push mirror replicates after every push. A pull mirror runs on its --schedule, or when you run `pontoon replication run`.\n" +
-			"The mirror belongs to the project of the local repositories. Only a mirror of ** has no project.\n" +
-			"The mirror stops if you are no longer an admin of its repositories.",
+			"A push rule replicates after every push. A pull rule runs on its --schedule, or when you run `pontoon replication run`.\n" +
+			"The rule belongs to the project of the local repositories. Only a rule for ** has no project.\n" +
+			"The rule stops if you are no longer an admin of its repositories.",
 		Example: "  pontoon replication create team/dr 'team/**' team/standby:\n" +
 			"  pontoon replication create team/releases 'team/**' 'team/quay:acme/**' --tag 'v*' --overwrite never\n" +
 			"  pontoon replication create team/alpine hub:library/alpine team/alpine --tag '3.*' --schedule @daily",
@@ -106,10 +106,10 @@ func newMirrorCreate(a *app) *cobra.Command {
 			case !req.GetRule().GetEvents() && req.GetRule().GetSchedule() == "":
 				next = "it has no schedule: start it with `pontoon replication run %[1]s`"
 			}
-			return a.showf(res, "created mirror %s, from %s; "+next, res.GetName(), res.GetRoute())
+			return a.showf(res, "created replication rule %s, from %s; "+next, res.GetName(), res.GetRoute())
 		},
 	}
 	flags.addTo(cmd)
-	cmd.Flags().BoolVar(&req.Paused, "paused", false, "create the mirror paused; start it with pontoon replication resume")
+	cmd.Flags().BoolVar(&req.Paused, "paused", false, "create the rule paused; start it with pontoon replication resume")
 	return cmd
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-func newSnapshotInspect(a *app) *cobra.Command {
+func newBackupInspect(a *app) *cobra.Command {
 	selection := snapshotSelection{}
 	tags := false
 	cmd := &cobra.Command{
-		Use: "inspect SRC [SRC2]", Short: "Show the contents of a snapshot, or compare two snapshots",
-		Long: "Show the repositories, tags and sizes in a snapshot, or the changes from SRC to SRC2. No running node is needed.\n\n" +
+		Use: "inspect SRC [SRC2]", Short: "Show the contents of a backup, or compare two backups",
+		Long: "Show the repositories, tags and sizes in a backup, or the changes from SRC to SRC2. No running node is needed.\n\n" +
 			snapshotSourceHelp + "\n" +
 			"The metadata is unpacked temporarily under $TMPDIR, where it needs as much disk space as on a node.",
 		Example: "  pontoon backup inspect latest --tags\n  pontoon backup inspect old.tar new.tar -o json",
@@ -36,15 +36,15 @@ func newSnapshotInspect(a *app) *cobra.Command {
 			selection.src = args[0]
 			if len(args) == 2 {
 				if selection.to != "" {
-					return usageErrorf(cmd, "--to cannot be used with two snapshots: select each snapshot by name")
+					return usageErrorf(cmd, "--to cannot be used with two backups: select each backup by name")
 				}
 				return a.compareSnapshots(cmd.Context(), selection, args[1])
 			}
 			return a.inspectSnapshot(cmd.Context(), selection, tags)
 		},
 	}
-	cmd.Flags().StringVar(&selection.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
-	cmd.Flags().StringVar(&selection.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().StringVar(&selection.to, "to", "", "point in time, as in backup restore (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&selection.cluster, "cluster", "", "`ID` of the cluster, if the location has backups of several clusters")
 	cmd.Flags().BoolVar(&tags, "tags", false, "also list every tag")
 	a.addIdentityFlag(cmd)
 	return cmd
@@ -105,7 +105,8 @@ func (a *app) inspectSnapshot(ctx context.Context, selection snapshotSelection, 
 }
 
 func writeSnapshotState(w io.Writer, l *backup.Loaded) {
-	_, _ = fmt.Fprintf(w, "cluster %s, incarnation %d, at index %d, %s\nsnapshot of index %d by release %s, followed by %d log entries\n\n",
+	_, _ = fmt.Fprintf(w, "cluster %s, incarnation %d, at index %d, %s\n"+
+		"full backup at index %d by release %s, followed by %d log entries\n\n",
 		l.System.GetClusterId(), l.System.GetIncarnation(), l.Index, formatWallTime(l.WallTime),
 		l.Snapshot.Index, cmp.Or(l.Snapshot.Release, "(unknown)"), l.Replayed)
 }

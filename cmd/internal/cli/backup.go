@@ -10,9 +10,9 @@ type snapshotClient = adminv1connect.SnapshotServiceClient
 
 var snapshotService = newService(adminv1connect.NewSnapshotServiceClient)
 
-func newSnapshot(a *app) *cobra.Command {
+func newBackup(a *app) *cobra.Command {
 	cmd := group("backup", "Back up and restore the cluster's metadata",
-		newSnapshotSave(a), newSnapshotList(a), newSnapshotInspect(a), newSnapshotVerify(a), newSnapshotRestore(a),
-		newSnapshotDelete(a), newSnapshotExpire(a), newSnapshotKeygen(a))
+		newBackupSave(a), newBackupList(a), newBackupInspect(a), newBackupVerify(a), newBackupRestore(a),
+		newBackupDelete(a), newBackupExpire(a), newBackupKeygen(a))
 	return renamedFrom("snapshot", withTopic("disaster-recovery", cmd))
 }

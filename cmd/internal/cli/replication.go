@@ -16,18 +16,18 @@ type mirrorClient = adminv1connect.MirrorServiceClient
 
 var mirrorService = newService(adminv1connect.NewMirrorServiceClient)
 
-func newMirror(a *app) *cobra.Command {
+func newReplication(a *app) *cobra.Command {
 	cmd := withProjectNames(group("replication", "Replicate images to and from other registries",
-		newMirrorCreate(a),
-		newMirrorUpdate(a),
-		newMirrorList(a),
-		newMirrorShow(a),
-		newMirrorRun(a),
-		newMirrorVerify(a),
-		newMirrorClearFailures(a),
-		newMirrorDelete(a),
-		newMirrorPauseOrResume(a, "pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
-		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME),
+		newReplicationCreate(a),
+		newReplicationUpdate(a),
+		newReplicationList(a),
+		newReplicationShow(a),
+		newReplicationRun(a),
+		newReplicationVerify(a),
+		newReplicationClearFailures(a),
+		newReplicationDelete(a),
+		newReplicationPauseOrResume(a, "pause", "Pause a replication rule; its events are queued", metav1.Steering_STEERING_PAUSE),
+		newReplicationPauseOrResume(a, "resume", "Resume a paused replication rule from where it stopped", metav1.Steering_STEERING_RESUME),
 	))
 	return renamedFrom("mirror", withTopic("replication-rule", cmd))
 }
@@ -36,7 +36,7 @@ func (a *app) controlMirror(cmd *cobra.Command, name string, control metav1.Stee
 	return call(cmd.Context(), a, mirrorService, mirrorClient.SteerMirror, &adminv1.SteerMirrorRequest{Name: name, Steering: control})
 }
 
-func newMirrorPauseOrResume(a *app, word, short string, control metav1.Steering) *cobra.Command {
+func newReplicationPauseOrResume(a *app, word, short string, control metav1.Steering) *cobra.Command {
 	return &cobra.Command{
 		Use: word + " NAME", Short: short, Example: "  pontoon replication " + word + " team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,7 +49,7 @@ func newMirrorPauseOrResume(a *app, word, short string, control metav1.Steering)
 					return err
 				}
 			}
-			return a.showf(res, "%sd mirror %s", word, args[0])
+			return a.showf(res, "%sd replication rule %s", word, args[0])
 		},
 	}
 }
@@ -60,7 +60,7 @@ func (a *app) checkMirrorActive(cmd *cobra.Command, name string) error {
 	res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
 	for _, m := range res.GetMirrors() {
 		if state := m.GetState(); state == "paused" || state == "stopped" {
-			return fmt.Errorf("mirror %s itself is no longer paused, but it is still %s: %s", name, state, m.GetReason())
+			return fmt.Errorf("replication rule %s itself is no longer paused, but it is still %s: %s", name, state, m.GetReason())
 		}
 	}
 	return err
@@ -78,14 +78,14 @@ func (a *app) confirmMirrorChange(cmd *cobra.Command, consent verb.Consent, name
 	})
 }
 
-func newMirrorClearFailures(a *app) *cobra.Command {
+func newReplicationClearFailures(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop retrying the failed tags and deletions of a mirror",
-		Long:    "Stop retrying the failed tags and deletions of a mirror. The next run tries the tags again if they still exist.",
+		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop retrying the failed tags and deletions of a replication rule",
+		Long:    "Stop retrying the failed tags and deletions of a rule. The next run tries the tags again if they still exist.",
 		Example: "  pontoon replication clear-failures team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], "clear the failures of this mirror"); !yes {
+			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], "clear the failures of this replication rule"); !yes {
 				return err
 			}
 			res, err := a.controlMirror(cmd, args[0], metav1.Steering_STEERING_FORGET)
@@ -99,13 +99,13 @@ func newMirrorClearFailures(a *app) *cobra.Command {
 	return cmd
 }
 
-func newMirrorDelete(a *app) *cobra.Command {
+func newReplicationDelete(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a mirror, keeping the images in both registries",
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a replication rule, keeping the images in both registries",
 		Example: "  pontoon replication delete team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			const change = "remove this mirror; the images are kept in both registries"
+			const change = "remove this replication rule; the images are kept in both registries"
 			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], change); !yes {
 				return err
 			}
@@ -113,7 +113,7 @@ func newMirrorDelete(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showf(res, "removed mirror %s", args[0])
+			return a.showf(res, "removed replication rule %s", args[0])
 		},
 	}
 	consent.Flags(cmd)

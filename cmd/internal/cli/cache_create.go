@@ -105,7 +105,7 @@ func cleanList(given []string, clean func(string) string) (out []string) {
 	return out
 }
 
-func newProxyCreate(a *app) *cobra.Command {
+func newCacheCreate(a *app) *cobra.Command {
 	flags := &proxyFlags{tagTTL: "30s", keep: "7d"}
 	cmd := &cobra.Command{
 		Use:     "create PREFIX --remote NAME --allow PATTERN",

@@ -53,7 +53,7 @@ func (t *layerTally) add(l backup.LayerResult) {
 }
 
 func (t *layerTally) lostWarning() string {
-	return fmt.Sprintf("%d layers were already lost in the cluster when the snapshot was taken: "+
+	return fmt.Sprintf("%d layers were already lost in the cluster when the backup was taken: "+
 		"`pontoon gc verify` lists them, and pushing them again repairs them", t.Lost)
 }
 

@@ -20,9 +20,9 @@ type proxyClient = adminv1connect.ProxyServiceClient
 
 var proxyService = newService(adminv1connect.NewProxyServiceClient)
 
-func newProxy(a *app) *cobra.Command {
+func newCache(a *app) *cobra.Command {
 	cmd := group("cache", "Manage pull-through caches of other registries",
-		newProxyCreate(a), newProxyUpdate(a), newProxyList(a), newProxyShow(a), newProxyDelete(a), newProxyWaiting(a), newProxyRelease(a))
+		newCacheCreate(a), newCacheUpdate(a), newCacheList(a), newCacheShow(a), newCacheDelete(a), newCacheWaiting(a), newCacheRelease(a))
 	return renamedFrom("proxy", withTopic("pull-through-cache", cmd))
 }
 
@@ -36,12 +36,12 @@ func (a *app) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, erro
 		return proxy.GetRepositories() == objectfile.CachePattern(prefix)
 	})
 	if i < 0 {
-		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon cache list`", objectfile.CachePattern(prefix))
+		return nil, fmt.Errorf("you have no cache with the pattern %q: see `pontoon cache list`", objectfile.CachePattern(prefix))
 	}
 	return res.GetProxies()[i], nil
 }
 
-func newProxyList(a *app) *cobra.Command {
+func newCacheList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List pull-through caches with their usage and upstream errors",
@@ -95,7 +95,7 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 			warnings = append(warnings, proxy.GetRepositories()+": "+proxy.GetTrouble())
 		}
 	}
-	a.writeTable(w, "PROXY\tREMOTE\tALLOWS\tNS\tFRESH\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
+	a.writeTable(w, "CACHE\tREMOTE\tALLOWS\tNS\tFRESH\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
 	for _, proxy := range all {
 		if age := proxyDuration(proxy.GetMinAge(), ""); age != "" {
 			verb.Say(w, "%s serves new images after a minimum age of %s: see `pontoon cache waiting`", proxy.GetRepositories(), age)
@@ -107,7 +107,7 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 	verb.Warn(w, warnings)
 }
 
-func newProxyDelete(a *app) *cobra.Command {
+func newCacheDelete(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use:     "delete PREFIX",
@@ -126,7 +126,7 @@ func newProxyDelete(a *app) *cobra.Command {
 			}
 			preview := func(w io.Writer) {
 				a.writeProxies(w, proxy)
-				verb.Say(w, "would remove this proxy; %s", rest)
+				verb.Say(w, "would remove this cache; %s", rest)
 			}
 			if ok, err := a.confirmChange(cmd, consent, proxy, preview); !ok {
 				return err
@@ -136,7 +136,7 @@ func newProxyDelete(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showf(res, "removed proxy %s; %s", proxy.GetRepositories(), rest)
+			return a.showf(res, "removed cache %s; %s", proxy.GetRepositories(), rest)
 		},
 	}
 	consent.Flags(cmd)

@@ -30,11 +30,11 @@ type snapshotVerifyOptions struct {
 	secondCopy bool
 }
 
-func newSnapshotVerify(a *app) *cobra.Command {
+func newBackupVerify(a *app) *cobra.Command {
 	opts := snapshotVerifyOptions{}
 	cmd := &cobra.Command{
-		Use: "verify SRC", Short: "Verify that a snapshot is complete and can be restored",
-		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
+		Use: "verify SRC", Short: "Verify that a backup is complete and can be restored",
+		Long: "Read a backup and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
 			"hash. --blobs also checks that each required layer is in the store. --deep reads every layer, which takes as long\n" +
 			"as pulling all images once. The command changes nothing and needs no running node. For a directory from\n" +
 			"`pontoon backup save --layers`, it checks the layers in that directory, also without --blobs.\n" +
@@ -49,8 +49,8 @@ func newSnapshotVerify(a *app) *cobra.Command {
 			return a.verifySnapshot(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().StringVar(&opts.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
-	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().StringVar(&opts.to, "to", "", "point in time, as in backup restore (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has backups of several clusters")
 	cmd.Flags().BoolVar(&opts.blobs, "blobs", false, "check that each layer is in the store and has the right size")
 	cmd.Flags().BoolVar(&opts.deep, "deep", false, "read each layer and verify its digest")
 	a.addIdentityFlag(cmd)
@@ -215,7 +215,7 @@ func (a *app) verifySavedLayers(
 }
 
 func (v *snapshotVerification) write(w io.Writer, prefix string) {
-	_, _ = fmt.Fprintf(w, "%svalid: cluster %s at index %d, %s (snapshot of index %d, followed by %d log entries)\n",
+	_, _ = fmt.Fprintf(w, "%svalid: cluster %s at index %d, %s (full backup at index %d, followed by %d log entries)\n",
 		prefix, v.State.Cluster, v.State.Index, formatWallTime(v.wallTime), v.State.Snapshot, v.State.Replayed)
 	if v.Layers >= 0 {
 		_, _ = fmt.Fprintf(w, "%slayers: %d, %s, %d of them missing or damaged\n", prefix, v.Layers, units.Bytes(v.Bytes), len(v.Wrong))

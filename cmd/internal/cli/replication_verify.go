@@ -15,10 +15,10 @@ import (
 // maxMirrorDifferences is the maximum number of differences that `mirror verify` lists.
 const maxMirrorDifferences = 100_000
 
-func newMirrorVerify(a *app) *cobra.Command {
+func newReplicationVerify(a *app) *cobra.Command {
 	req := &adminv1.VerifyMirrorRequest{}
 	cmd := &cobra.Command{
-		Use: "verify NAME", Short: "Check that the target of a mirror has all images of the source",
+		Use: "verify NAME", Short: "Check that the target of a replication rule has all images of the source",
 		Long: "Compare this cluster, at a single log index, with the remote: " +
 			"every source tag with its platforms, layers and signatures.\n" +
 			"Nothing is changed. The exit code is 1 if a tag is missing, different or incomplete, and 5 if the remote does not respond.\n" +

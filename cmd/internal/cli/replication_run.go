@@ -21,10 +21,10 @@ const (
 	mirrorFailureTimeout = time.Minute
 )
 
-func newMirrorRun(a *app) *cobra.Command {
+func newReplicationRun(a *app) *cobra.Command {
 	var detach bool
 	cmd := &cobra.Command{
-		Use: "run NAME", Short: "Run a mirror now: compare all tags, copy differences and retry failures",
+		Use: "run NAME", Short: "Run a replication rule now: compare all tags, copy differences and retry failures",
 		Long: "Compare all tags now, copy the differences and retry failures. If a run is in progress, the new run starts after it.\n" +
 			"The run continues on the leader if this command exits. " +
 			"The exit code is 1 if tags failed, or if the remote failed for a minute.",
@@ -72,7 +72,7 @@ func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, requestIndex uin
 		case state == "active":
 			lastHealthy = time.Now()
 		case state != "failing" || time.Since(lastHealthy) >= mirrorFailureTimeout:
-			return nil, fmt.Errorf("mirror %s is %s, and its run will continue when the mirror is active again: %s",
+			return nil, fmt.Errorf("replication rule %s is %s, and its run will continue when the rule is active again: %s",
 				name, state, m.GetReason())
 		}
 		if m.GetRunning() != nil && time.Since(lastProgress) >= mirrorProgressInterval {
