@@ -75,6 +75,9 @@ terraform-provider: ## build the Terraform and OpenTofu provider into the plugin
 	go -C deploy/terraform build -ldflags '-s -w' -o \
 		"$(abspath $(or $(PLUGINS),$(HOME)/.terraform.d/plugins))/terraform.local/pontoon-registry/pontoon/0.0.1/$$(go env GOOS)_$$(go env GOARCH)/terraform-provider-pontoon"
 
+site: install-site ## build the manual as a website in bin/site; a broken link or anchor fails
+	PYTHONDONTWRITEBYTECODE=1 mkdocs build --config-file deploy/site/mkdocs.yml
+
 faults: ## build bin/pontoon-faults, which has fault injection for tests; never release it
 	go build -tags faults -ldflags '$(LDFLAGS)' -o $(BIN)/pontoon-faults ./cmd/pontoon
 
@@ -87,7 +90,7 @@ previous: # bin/pontoon-COMMIT for each release; bin/pontoon-first and bin/ponto
 	done
 
 tools: ## install the missing tools that make check needs
-	@.ci/install test browser helm tofu lint api
+	@.ci/install test browser helm tofu lint api site
 
 e2e-tools: ## install the clients that make soak and make e2e need
 	@.ci/install test soak clients
@@ -108,6 +111,10 @@ reference: ## regenerate deploy/docs/reference after changing a setting, command
 manifests: install-helm ## regenerate deploy/kubernetes.yaml after changing the Helm chart
 	run=$$(.ci/marked manifests chaos/kube); go -C chaos/kube test -count=1 -vet=off -run "$$run" -update
 
+screenshots: install-browser install-screenshots build ## regenerate deploy/docs/images from the demo after changing the console
+	run=$$(.ci/marked screenshots chaos/browser); $(E2E) ./chaos/browser -run "$$run" -browser.images=$(CURDIR)/deploy/docs/images
+	pngquant --force --ext .png --nofs --strip --speed 1 deploy/docs/images/*.png
+
 ## Test
 
 quick: ## run the tests that start no node, in about a minute; use after each edit
@@ -118,10 +125,10 @@ test: ## test the product's packages, with real nodes (FRESH=1 ignores cached re
 	@$(STEPS) install-unit
 	@$(STEPS) test-unit
 
-check: test ## run everything that CI runs: make test, S3, Azure, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser
+check: test ## run everything that CI runs: make test, S3, Azure, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser, site
 	@$(STEPS) -j2 tools build previous faults
-	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint) \
-		test-system race-ci test-services test-stores test-mistakes terraform lint replay compatibility kube test-tools format proto-check mod-check
+	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint install-site) \
+		test-system race-ci test-services test-stores test-mistakes terraform lint replay compatibility kube test-tools site format proto-check mod-check
 
 # blobs/s3 and the tests marked //test:check need the S3 server, Azurite or root, or they test a test tool.
 # test-unit omits them, and test-services runs them.
@@ -135,8 +142,9 @@ test-services: install-test ## as root: run the tests that make test omits: thos
 		folders=$$(find $$unit -maxdepth 1 -name '*_test.go' | xargs grep -lE "^func $${run:1:-1}\(" | xargs dirname | sort -u); \
 		$(MEMORY) $(TEST) -p 2 -run "$$run" $$folders
 
+# The tests marked //test:browser are left to make browser.
 test-system:
-	$(SCRATCH) $(TEST) -count=1 -p 1 ./chaos ./chaos/{e2e,docs,upgrade,release,browser}
+	skip=$$(.ci/marked browser chaos/browser); $(SCRATCH) $(TEST) -count=1 -p 1 -skip "$$skip" ./chaos ./chaos/{e2e,docs,upgrade,release,browser}
 
 test-stores:
 	run=$$(.ci/marked stores-ci chaos/soak/drill); $(SCRATCH) $(TEST) -count=1 -parallel 2 ./chaos/soak/drill -run "$$run"
@@ -265,7 +273,7 @@ runbook: install-test install-soak build previous ## as root: run the commands o
 installs: install-test install-soak build ## as root: test make release, go install, and the Debian package on three hosts with systemd
 	$(E2E) -timeout 2h ./chaos/install
 
-browser: install-test install-browser install-accessibility build ## test the whole console with Chromium and axe-core (SHOTS=folder, STAY=10m)
+browser: install-test install-browser install-accessibility build site ## test the whole console and the site with Chromium and axe-core (SHOTS=folder, STAY=10m)
 	$(SCRATCH) $(E2E) -timeout 2h ./chaos/browser -browser.shots='$(abspath $(SHOTS))' -browser.stay=$(or $(STAY),0s)
 
 e2e-kubernetes: install-test install-helm build previous ## run the Kubernetes guide on a new cluster (root, cgroup v1) or on the throw-away cluster E2E_KUBECONFIG (ONLY=regexp)

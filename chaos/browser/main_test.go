@@ -2,7 +2,7 @@
 // in the browser fails a scene.
 //
 // With BRIEF=1, as in CI, it runs only the main path. Otherwise (make browser) it runs all scenes and checks each page with
-// axe-core, which .ci/axe downloads. Pages that another page links to are found automatically; a page that only a form leads
+// axe-core, which .ci/install downloads. Pages that another page links to are found automatically; a page that only a form leads
 // to needs a scene.
 package browser
 

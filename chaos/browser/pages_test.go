@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	axeFile      = flag.String("browser.axe", "bin/axe.min.js", "the script of axe-core, which .ci/axe fetches")
+	axeFile      = flag.String("browser.axe", "bin/axe.min.js", "the script of axe-core, which .ci/install fetches")
 	consoleShots = flag.String("browser.shots", "", "a folder that gets a picture of each page of the console in each appearance; empty: none")
 	consoleOnly  = flag.String("browser.only", "", "a regular expression: only pages of the console with such names are checked")
 )
