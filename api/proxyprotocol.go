@@ -30,7 +30,7 @@ func newProxyListener(l net.Listener, trusted []netip.Prefix, timeout time.Durat
 			},
 		},
 		untrustedHeader: newPeerLog(log, slog.LevelWarn,
-			"a PROXY protocol header came from an address that http.proxyprotocol.trusted does not have; such connections are refused"),
+			"a PROXY protocol header came from an address that http.proxyprotocol.trusted does not have; such connections are rejected"),
 		invalidHeader: newPeerLog(log, slog.LevelWarn, "a PROXY protocol header cannot be used; such connections are closed"),
 		missingHeader: newPeerLog(log, slog.LevelInfo, "no PROXY protocol header came from an address in http.proxyprotocol.trusted; "+
 			"it is treated as the client, and anyone who connects through it could send a forged header"),

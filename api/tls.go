@@ -88,7 +88,7 @@ func (c TLSConfig) minVersion() (uint16, error) {
 	case "tls1.3":
 		return tls.VersionTLS13, nil
 	case "tls1.0", "tls1.1":
-		return 0, field.Sentencef("http.tls.minimumtls", "%s: refused, it is broken (RFC 8996); expected tls1.2 or tls1.3", c.MinVersion)
+		return 0, field.Sentencef("http.tls.minimumtls", "%s: is insecure (RFC 8996); expected tls1.2 or tls1.3", c.MinVersion)
 	}
 	return 0, field.Sentencef("http.tls.minimumtls", "%q: expected tls1.2 or tls1.3", c.MinVersion)
 }

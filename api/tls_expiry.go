@@ -39,7 +39,7 @@ func checkExpiry(c *x509.Certificate, now time.Time) error {
 	notAfter, left := c.NotAfter.UTC().Format(time.RFC3339), c.NotAfter.Sub(now)
 	switch {
 	case left <= 0:
-		return fmt.Errorf("expired at %s, and clients refuse it", notAfter)
+		return fmt.Errorf("expired at %s, and clients reject it", notAfter)
 	case left < min(maxExpiryWarning, c.NotAfter.Sub(c.NotBefore)/6):
 		return fmt.Errorf("expires in %s, at %s", left.Round(time.Hour), notAfter)
 	}

@@ -294,7 +294,7 @@ func TestTLSConfigValidation(t *testing.T) {
 	}{
 		"half":      {func(c *TLSConfig) { c.KeyFile = "" }, "certificate and key are given together"},
 		"none":      {func(c *TLSConfig) { c.CertFile, c.KeyFile = "", "" }, "no certificate"},
-		"old":       {func(c *TLSConfig) { c.MinVersion = "tls1.0" }, "http.tls.minimumtls tls1.0: refused"},
+		"old":       {func(c *TLSConfig) { c.MinVersion = "tls1.0" }, "http.tls.minimumtls tls1.0: is insecure"},
 		"unknown":   {func(c *TLSConfig) { c.MinVersion = "ssl3" }, "expected tls1.2 or tls1.3"},
 		"insecure":  {func(c *TLSConfig) { c.CipherSuites = []string{"TLS_RSA_WITH_RC4_128_SHA"} }, "TLS_RSA_WITH_RC4_128_SHA is known to be insecure"},
 		"no suite":  {func(c *TLSConfig) { c.CipherSuites = []string{"TLS_FOO"} }, "is not a suite"},

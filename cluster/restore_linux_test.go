@@ -57,7 +57,7 @@ func TestRestoreReportsFullDisk(t *testing.T) {
 		if err := syscall.Statfs(cfg.DataDir, &s); err != nil || int64(s.Bfree)*s.Bsize < 79<<20 {
 			t.Errorf("%d bytes are free after it, %v", int64(s.Bfree)*s.Bsize, err)
 		}
-		if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "did not finish: run `pontoon snapshot restore` again") {
+		if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "did not finish: run `pontoon backup restore` again") {
 			t.Errorf("it starts on half a restore: %v", err)
 		}
 		if err := syscall.Mount("tmpfs", cfg.DataDir, "tmpfs", syscall.MS_REMOUNT, "size=200m"); err != nil {

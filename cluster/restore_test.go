@@ -224,7 +224,7 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 					t.Fatal(err)
 				}
 				cfg.DataDir = left
-				if n, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "did not finish: run `pontoon snapshot restore` again") {
+				if n, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "did not finish: run `pontoon backup restore` again") {
 					t.Fatalf("it starts on half a restore: %v, %v", err, errors.Join(n.Close()))
 				}
 				if _, err := OpenRecovery(left); err == nil {

@@ -72,7 +72,7 @@ func LastPeers(dataDir string) (addresses []string) {
 
 func unfinishedRestoreError(path string) error {
 	return fmt.Errorf("a restore in %s did not finish: "+
-		"run `pontoon snapshot restore` again, or empty the directory and let the node join as a new node", path)
+		"run `pontoon backup restore` again, or empty the directory and let the node join as a new node", path)
 }
 
 func otherOwnerError(owner, epoch string) error {

@@ -41,7 +41,7 @@ gc:
   grace: 1h
   delay: 24h
 
-# Metadata backups (snapshots and the log), by default in the same bucket. Set backup.s3.bucket to survive its loss.
+# Metadata backups (full backups and the log), by default in the same bucket. Set backup.s3.bucket to survive its loss.
 backup:
   schedule: "@daily"
   keep: 7

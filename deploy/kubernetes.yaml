@@ -237,7 +237,7 @@ spec:
             - {name: state, mountPath: /var/lib/pontoon}
             # Mounted without subPath, so that running nodes see changed secrets.
             - {name: config, mountPath: /etc/pontoon, readOnly: true}
-            # For `pontoon snapshot verify` and `inspect`.
+            # For `pontoon backup verify` and `inspect`.
             - {name: tmp, mountPath: /tmp}
           args: [serve, --rejoin]
           ports:

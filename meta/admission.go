@@ -53,6 +53,8 @@ type Ruling struct {
 	DenyUnscanned, Unscanned bool
 	// DenyProjectExemptions is true for a vulnerability policy that accepts only the exemptions of registry-wide admins.
 	DenyProjectExemptions bool
+	// brief, if set, replaces Why in a denial that would be too long.
+	brief string
 	// incomplete is true if the rule is not met and the search for revocations reached a limit.
 	incomplete bool
 	// wanted are the verifications and scans that would resolve Pending. If there are none, the image is in no repository
@@ -60,11 +62,13 @@ type Ruling struct {
 	wanted []*metav1.Wanted
 }
 
-func (r Ruling) String() string {
+func (r Ruling) String() string { return r.kind() + " " + r.Rule + ": " + r.Why }
+
+func (r Ruling) kind() string {
 	if r.Gate {
-		return "vulnerability policy " + r.Rule + ": " + r.Why
+		return "vulnerability policy"
 	}
-	return "signature policy " + r.Rule + ": " + r.Why
+	return "signature policy"
 }
 
 // evaluator evaluates admission rules for images in one repository, during one command or read.
@@ -207,7 +211,7 @@ func appliesToAnyTag(r admissionRule, tags []string) bool {
 func (r Ruling) failedOpen() bool { return r.Standing == Met && r.Unscanned }
 
 func (r Ruling) failOpenWarning() string {
-	return r.String() + ". This rule fails open; an admin can set 'unscanned: deny' on it"
+	return r.String() + ". This policy fails open; an admin can set 'unscanned: deny' on it"
 }
 
 func (ev *evaluator) rulings(tag string, d Digest) (all []Ruling) {
@@ -352,15 +356,13 @@ func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
 	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
 	switch {
 	case unmet:
-		e.Message = fmt.Sprintf("policy violation: %s:%s may not move onto this image: %s. %s",
-			ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
+		e.Message = formatDenial(violationPrefix, violated, ev.advice(tag, d, violated))
 	case uncheckable:
-		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newContentPrefix,
-			ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
+		e.Message = formatDenial(newContentPrefix+" this tag: ", violated, ev.advice(tag, d, violated))
 	default:
 		e.Kind, e.wanted = metav1.Kind_KIND_PENDING, wanted
 		e.Message = fmt.Sprintf("%s:%s: %s is still being verified or scanned, try again (%s)",
-			ev.repository, tag, d, formatRulings(violated))
+			ev.repository, tag, d, formatRulings(violated, maxPendingReason))
 	}
 	return e
 }
@@ -390,17 +392,4 @@ func (ev *evaluator) hadDigest(tag string, d Digest, clock int64) (found bool) {
 		return !found && n < maxStep
 	})
 	return found
-}
-
-// formatRulings joins the explanations of the first three rulings.
-func formatRulings(violated []Ruling) string {
-	const listed = 3
-	var all []string
-	for _, r := range violated[:min(len(violated), listed)] {
-		all = append(all, r.String())
-	}
-	if len(violated) > listed {
-		all = append(all, fmt.Sprintf("and %d more", len(violated)-listed))
-	}
-	return strings.Join(all, "; ")
 }

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,66 +11,56 @@ import (
 // maxSuggested limits the vulnerabilities in a suggested exemption.
 const maxSuggested = 100
 
-// advice returns the steps that get an image past the rules that denied a tag move. Each command works once the steps before it
-// are done.
-func (ev *evaluator) advice(tag string, d Digest, violated []Ruling) string {
-	source := cmp.Or(ev.from, ev.repository)
+// explainHelp is the advice for an image whose name is too long for a denial.
+const explainHelp = "See `pontoon policy explain --help`"
+
+func explainCommand(arguments string) string { return "`pontoon policy explain " + arguments + "`" }
+
+// advice returns alternative texts that say what to do about a denied tag move, longest first. Each names one command, which works
+// once the steps before it are done.
+func (ev *evaluator) advice(tag string, d Digest, violated []Ruling) []string {
 	// A denied command stores nothing, so a new image must be pushed again. A promoted image still exists in its source,
 	// and needs a push only if it can be verified or scanned only in the target.
-	needsPush := !ev.predatesCommand(d) && (ev.from == "" || violated[0].Standing == Pending)
-	var steps []string
-	if needsPush {
-		source = ev.repository
-		steps = append(steps, "the image was not stored, so push it by its digest or under a tag that no rule applies to")
+	if !ev.predatesCommand(d) && (ev.from == "" || violated[0].Standing == Pending) {
+		return ev.pushAdvice(tag, d, violated)
 	}
-	steps = append(steps, ev.remedies(tag, d, violated)...)
-	image := source + "@" + d.String()
-	var sentences []string
-	if len(steps) > 0 {
-		fix := fmt.Sprintf("To fix this: %s; then run `pontoon promote %s %s:%s`", strings.Join(steps, "; "), image, ev.repository, tag)
-		sentences = append(sentences, fix)
+	if ev.from == "" || ev.from == ev.repository {
+		image := ev.repository + "@" + d.String()
+		return []string{"Run " + explainCommand(image+" --tag "+tag), "Run " + explainCommand(image), explainHelp}
 	}
-	switch {
-	case needsPush:
-	case source == ev.repository:
-		sentences = append(sentences, fmt.Sprintf("For details, run `pontoon policy explain %s --tag %s`", image, tag))
-	default: // --tag would evaluate the rules of the source
-		sentences = append(sentences, fmt.Sprintf("To see its signatures and vulnerabilities, run `pontoon policy explain %s`", image))
+	explain := explainCommand(ev.from + "@" + d.String()) // --tag would evaluate the rules of the source
+	if slices.ContainsFunc(violated, Ruling.needsSignature) && len(ev.parents(ev.from, d, 1)) > 0 {
+		const step = "Sign it or promote its index first. " // the signature of an index is not promoted with a platform
+		return []string{step + "See " + explain, step + explainHelp}
 	}
-	return strings.Join(sentences, ". ")
+	return []string{"To inspect it, run " + explain, explainHelp}
 }
 
-// remedies returns one step for each kind of failure among the rulings.
-func (ev *evaluator) remedies(tag string, d Digest, violated []Ruling) (steps []string) {
-	if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Signers) > 0 && r.Standing == Unmet && !r.Revoked }) {
-		steps = append(steps, "sign it with cosign sign or notation sign")
-		if ev.from != "" && ev.from != ev.repository && len(ev.parents(ev.from, d, 1)) > 0 {
-			steps = append(steps, "or promote its index first, because the signature of an index is not promoted with a platform")
-		}
+// pushAdvice is like advice, for an image that the repository does not have.
+func (ev *evaluator) pushAdvice(tag string, d Digest, violated []Ruling) []string {
+	steps, image := "Push it under another tag", ev.repository+"@"+d.String()
+	coversAllTags := func(r admissionRule) bool { return len(r.GetTags()) == 0 || slices.Contains(r.GetTags(), "*") }
+	if slices.ContainsFunc(admissionRules(ev.policy, ev.system, ev.repository), coversAllTags) {
+		steps = "Push it by digest"
 	}
-	if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Findings) > 0 }) {
-		step := "rebuild it with the fixed packages"
-		if ids := ev.blocking(tag, d); len(ids) > 0 {
-			admin := "an admin"
-			if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Findings) > 0 && r.DenyProjectExemptions }) {
-				admin = "a registry-wide admin"
-			}
-			step += fmt.Sprintf(", or have %s run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
-				admin, strings.Join(ids, " "), ev.repository)
-		}
-		steps = append(steps, step)
+	if slices.ContainsFunc(violated, func(r Ruling) bool { return r.Standing == Unmet && !r.needsSignature() }) {
+		return []string{steps + ", then run " + explainCommand(image), steps + ". " + explainHelp} // a promotion would be denied too
 	}
-	if slices.ContainsFunc(violated, func(r Ruling) bool { return r.Standing == Unmet && r.DenyUnscanned && r.Unscanned }) {
-		steps = append(steps, "get each of its platforms scanned, which may need an admin to repair or add a scanner")
+	if slices.ContainsFunc(violated, Ruling.needsSignature) {
+		steps += ", sign it"
 	}
-	return steps
+	return []string{
+		fmt.Sprintf("%s, then run `pontoon promote %s %s:%s`", steps, image, ev.repository, tag),
+		steps + ", then promote it. See `pontoon promote --help`",
+	}
 }
+
+// needsSignature reports whether signing the image would meet the rule.
+func (r Ruling) needsSignature() bool { return len(r.Signers) > 0 && r.Standing == Unmet && !r.Revoked }
 
 // blocking returns the IDs of all vulnerabilities for which an image violates the rules of a tag, most severe first. It
 // returns nil if it cannot list them all, because an exemption of only some would not help.
 func (ev *evaluator) blocking(tag string, d Digest) (ids []string) {
-	defer func(budget int) { ev.budget = budget }(ev.budget) // advice must not change how the command's other tags are evaluated
-	ev.budget = maxFindingsRead
 	var found []*metav1.Finding
 	for _, rule := range admissionRules(ev.policy, ev.system, ev.repository) {
 		if g, ok := rule.(*metav1.Gate); ok && (tag == "" || appliesToTag(rule, tag)) {

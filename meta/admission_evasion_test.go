@@ -19,7 +19,7 @@ func TestSignedIndexDoesNotCoverRevokedPlatform(t *testing.T) {
 	c.must(c.move(index))
 	c.must(c.move(c.release("next")))
 	c.must(c.revoke("IMAGE", amd.Bytes(), ""))
-	c.expect(c.put(app, index, "prod-2"), "denied", amd.String()+" was revoked", "!cosign sign")
+	c.expect(c.put(app, index, "prod-2"), "denied", amd.String()[:19]+" was revoked", "!sign it")
 	c.expect(c.move(index), "denied", "revoked")
 }
 
@@ -147,15 +147,15 @@ func TestAnExemptionDoesNotEndThatOfAnotherImage(t *testing.T) {
 	c.expect(c.text(`set_exemption {exemption {name: "\033[2J" %s reason: "r" until: %d}}`, here, c.wall+1), "invalid", "one line")
 }
 
-func TestDenialSuggestsAWorkingExemption(t *testing.T) {
+func TestBlockingIDsMakeAWorkingExemption(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"), vulnerability("RHSA-2023:5455: glibc security update (Important)", "high", "2"))
-	c.expect(c.move(d), "denied", "exemption create RHSA-2023:5455 a/app")
+	c.expectBlocking(d, "RHSA-2023:5455")
 	c.expect(c.exempt(`id: "RHSA-2023:5455,CVE-1" repositories: "a/app"`), "invalid", "one vulnerability")
 	c.must(c.exempt(`id: "RHSA-2023:5455" repositories: "a/app"`))
 	c.must(c.move(d))
 	for _, id := range []string{"a;reboot;b", "$(x)", "--lift"} {
-		c.expect(c.move(c.scan(c.image(id), vulnerability(id, "high", "2"))), "denied", "exemption create ID a/app")
+		c.expectBlocking(c.scan(c.image(id), vulnerability(id, "high", "2")), "ID")
 	}
 }
 

@@ -85,7 +85,7 @@ func (ev *evaluator) unreadable(manifests ...Digest) string {
 		switch row := ev.manifest(ev.repository, d); {
 		case row == nil:
 		case ev.nature(d) == natureUnknown:
-			return fmt.Sprintf("manifest %s is larger than %d KiB and was stored without being checked: push it again",
+			return fmt.Sprintf("manifest %s is unchecked, so push it again; it is larger than %d KiB and was stored without a check",
 				d, MaxInlineBody>>10)
 		case isIndex(row) && ev.hidesManifest(row):
 			return "its index lists a manifest under the media type of a blob, so a runtime may run other content than was checked"

@@ -197,13 +197,17 @@ func TestSignatureTagCannotHideImageBehindLimitOrEscape(t *testing.T) {
 
 func TestADenialSuggestsOnlyCommandsThatCanWork(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
-	c.expect(c.move(c.build("not stored")), "denied", "push it by its digest", "!policy explain")
+	c.expect(c.move(c.build("not stored")), "denied", "Push it under another tag", "!policy explain")
 	stored := c.image("stored")
 	c.expect(c.move(stored), "denied", "`pontoon policy explain a/app@"+stored.String()+" --tag prod`")
 	c.expect(c.promote(stored, "a/other"), "denied", "`pontoon policy explain a/app@"+stored.String()+"`")
 
 	c.policy(cleanProd + `gates {name: "h" repositories: "a/**" tags: "prod" severity: SEVERITY_LOW ignore_unfixed: true}`)
 	c.scan(stored, append(vulnerabilities(12), vulnerability("CVE-low", "low", "2"), vulnerability("CVE-unfixed", "low", ""))...)
-	c.expect(c.move(stored), "denied", "exemption create CVE-00000 CVE-00001 ", " CVE-00011 CVE-low a/app --for", "!CVE-unfixed")
-	c.expect(c.move(c.scan(stored, vulnerabilities(101)...)), "denied", "rebuild it", "!exemption create")
+	var ids []string
+	for _, f := range vulnerabilities(12) {
+		ids = append(ids, f.GetId())
+	}
+	c.expectBlocking(stored, append(ids, "CVE-low")...)
+	c.expectBlocking(c.scan(stored, vulnerabilities(101)...))
 }

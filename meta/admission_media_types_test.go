@@ -12,7 +12,7 @@ func TestAnImageThatDockerUnpacksCannotPassAsAnAttestation(t *testing.T) {
 			c := newAdmissionFixture(t, failClosed)
 			c.must(c.text(`set_scanners {}`))
 			d := c.stored(c.imageOf(imageConfigs[0], layer, "image", ""))
-			c.expect(c.move(d), "denied", "denies unscanned images")
+			c.expect(c.move(d), "denied", "it is not scanned")
 			c.pulls("prod", d, "denied")
 			if platforms, err := c.view().Platforms(app, d); err != nil || len(platforms) != 1 {
 				t.Errorf("platforms to scan: got %v, %v, expected the image", platforms, err)

@@ -55,7 +55,7 @@ func CheckVerdictPolicy(p *metav1.VerdictPolicy) error {
 	if len(p.GetSigners()) > maxSigners ||
 		max(len(p.GetRequirements()), len(p.GetGates())) > maxAdmissionRules || proto.Size(p) > maxVerdictPolicy {
 		return tooLarge(metav1.Noun_NOUN_VERDICT,
-			"policy: got %d signers, %d requirements, %d gates and %d bytes; at most %d, %d, %d and %d are accepted",
+			"policy: got %d signers, %d signature policies, %d vulnerability policies and %d bytes; at most %d, %d, %d and %d are accepted",
 			len(p.GetSigners()), len(p.GetRequirements()), len(p.GetGates()), proto.Size(p),
 			maxSigners, maxAdmissionRules, maxAdmissionRules, maxVerdictPolicy)
 	}

@@ -146,7 +146,10 @@ func TestRegistryWideRuleCanDenyProjectExemptions(t *testing.T) {
 
 	as("root")
 	c.policy(strict)
-	c.expect(c.move(d), "denied", "have a registry-wide admin run")
+	c.expect(c.move(d), "denied")
+	if !c.firstRuling(d).DenyProjectExemptions {
+		t.Error("the result does not say that an exemption needs a registry-wide admin")
+	}
 	all, _ := c.view().Exemptions(c.wall)
 	if shown, _ := c.view().Exemption(app, d, d, found, c.wall); shown != nil || fmt.Sprint(c.view().IgnoredBy(all[0])) != "[g]" {
 		t.Errorf("the exemption is shown as %v", shown)

@@ -60,7 +60,7 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 		r := ev.rulingAtPull(rule, d, &projectBudget)
 		p.Evaluated = true
 		if !matches {
-			r.Why += " (the rule applies because the image has too many tags or indexes to check)"
+			r.Why += " (the policy applies because the image has too many tags or indexes to check)"
 		}
 		if r.failedOpen() {
 			p.FailOpen = r.failOpenWarning()
@@ -148,8 +148,7 @@ func (ev *evaluator) failsPull(r Ruling, d Digest) bool {
 
 // report sets the warning and the error for the rules that an image fails.
 func (p *Pull) report(image string, failed []Ruling) {
-	explain := fmt.Sprintf("See `pontoon policy explain %s`", image)
-	p.Warning = fmt.Sprintf("%s. %s", failed[0], explain)
+	p.Warning = fmt.Sprintf("%s. See `pontoon policy explain %s`", failed[0], image)
 	denying := slices.DeleteFunc(failed, func(r Ruling) bool { return !r.RefusePulls })
 	slices.SortStableFunc(denying, func(a, b Ruling) int { return cmp.Compare(b.Standing, a.Standing) })
 	p.FailClosed = slices.ContainsFunc(denying, func(r Ruling) bool { return r.DenyUnscanned })
@@ -157,14 +156,15 @@ func (p *Pull) report(image string, failed []Ruling) {
 	case len(denying) == 0:
 	case denying[0].Standing == Pending:
 		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT,
-			"%s is still being verified or scanned, try again (%s)", image, formatRulings(denying))
+			"%s is still being verified or scanned, try again (%s)", image, formatRulings(denying, maxPendingReason))
 		for _, r := range denying {
 			e.wanted = append(e.wanted, r.wanted...)
 		}
 		p.Refusal = e
 	default:
-		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
-			"policy violation: this image may not be pulled: %s. %s", formatRulings(denying), explain)
+		denying = slices.DeleteFunc(denying, func(r Ruling) bool { return r.Standing != Unmet })
+		message := formatDenial(violationPrefix, denying, []string{"Run " + explainCommand(image), explainHelp})
+		p.Refusal = &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT, Message: message}
 	}
 }
 

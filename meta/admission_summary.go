@@ -226,8 +226,8 @@ func OldDatabase(s *metav1.Scanner, now int64) bool {
 func ScannerProblem(s *metav1.Scanner, now int64) string {
 	switch {
 	case s.GetTrouble() != "":
-		return fmt.Sprintf("scanner %s is unavailable, so gates let new images pass, or deny them with 'unscanned: deny': %s",
-			s.GetName(), s.GetTrouble())
+		return fmt.Sprintf("scanner %s is unavailable, so vulnerability policies let new images pass, "+
+			"or deny them with 'unscanned: deny': %s", s.GetName(), s.GetTrouble())
 	case OldDatabase(s, now):
 		return fmt.Sprintf("the database of scanner %s was last updated at %s: update it", s.GetName(), units.Time(s.GetDatabaseTime()))
 	}

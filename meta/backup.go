@@ -139,7 +139,7 @@ func (t backups) retireBackup(c *metav1.RetireBackup) (*metav1.Result, error) {
 	}
 	if row.GetHold() && !c.GetRelease() {
 		return nil, Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP,
-			"backup %s: is on hold; `pontoon snapshot delete %[1]s` deletes it anyway", c.GetId())
+			"backup %s: is on hold; `pontoon backup delete %[1]s` deletes it anyway", c.GetId())
 	}
 	row.State, row.Retired = metav1.BackupState_BACKUP_STATE_RETIRED, t.tx.stamp()
 	t.putBackup(c.GetId(), row, metav1.Action_ACTION_RETIRE_BACKUP)

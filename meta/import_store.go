@@ -167,7 +167,7 @@ func (t imports) decideStore(c *metav1.DecideStore) (*metav1.Result, error) {
 	case metav1.StoreVerdict_STORE_VERDICT_GONE:
 		row.Gone, e.Action = decision, metav1.Action_ACTION_LOSE_STORE
 	default:
-		return nil, invalid(metav1.Noun_NOUN_STORE, "store %q: got verdict %d, expected a known one", clip(c.GetName()), c.GetVerdict())
+		return nil, invalid(metav1.Noun_NOUN_STORE, "store %q: got result %d, expected a known one", clip(c.GetName()), c.GetVerdict())
 	}
 	t.tx.event(e)
 	return nil, t.putWithLocations(c.GetName(), row, c.GetPlaces())

@@ -49,7 +49,7 @@ const (
 	maxMirrors, maxProjectMirrors, maxMirrorBytes = 200, 20, 8 << 10
 )
 
-var mirrorKind = namedKind{rangeMirror, metav1.Noun_NOUN_MIRROR, "mirrors", maxProjectMirrors, maxMirrors}
+var mirrorKind = namedKind{rangeMirror, metav1.Noun_NOUN_MIRROR, "replication rules", maxProjectMirrors, maxMirrors}
 
 // mirrors implements the commands for mirrors.
 type mirrors struct{ tx *change }
@@ -66,7 +66,7 @@ func badMirror(format string, args ...any) error {
 
 func checkMirrorRule(r *metav1.MirrorRule) error {
 	if proto.Size(r) > maxMirrorBytes {
-		return tooLarge(metav1.Noun_NOUN_MIRROR, "mirror: has more than %d bytes with its patterns", maxMirrorBytes)
+		return tooLarge(metav1.Noun_NOUN_MIRROR, "replication rule: has more than %d bytes with its patterns", maxMirrorBytes)
 	}
 	_, err := policy.NewRename(r.GetRepositories(), r.GetRemoteRepositories())
 	for _, pattern := range slices.Concat(r.GetTags(), r.GetExceptTags()) {
@@ -76,9 +76,9 @@ func checkMirrorRule(r *metav1.MirrorRule) error {
 	case err != nil:
 		return badMirror("%v", err)
 	case r.GetPull() && r.GetEvents():
-		return badMirror("a pull mirror cannot follow events, because other registries have no event feed: give it a schedule")
+		return badMirror("pull replication cannot follow events, because other registries have no event feed: give it a schedule")
 	case r.GetDeletes() && !r.GetEvents():
-		return badMirror("deletions are replicated only from events, so they need a push mirror that follows events")
+		return badMirror("deletions are replicated only from events, so they need push replication that follows events")
 	case r.GetOverwrite() < 0 || r.GetOverwrite() > metav1.Overwrite_OVERWRITE_NEVER:
 		return badMirror("overwrite: got %d, expected older, always or never", r.GetOverwrite())
 	case r.GetBytesPerSecond() != 0 && r.GetBytesPerSecond() < 1<<10:
@@ -101,13 +101,13 @@ func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 	}
 	switch base, ok := strings.CutPrefix(name, prefix); {
 	case !isNew && (!ok || ParseTag(base) != nil):
-		return badMirror("mirror %s: cannot move to %s, because its name determines its project: create another mirror",
+		return badMirror("replication rule %s: cannot move to %s, because its name determines its project: create another rule",
 			name, r.GetRepositories())
 	case !ok || ParseTag(base) != nil:
-		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -",
+		return badMirror("name of a replication rule for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -",
 			r.GetRepositories(), name, prefix)
 	case isNew && t.tx.mirror(name) != nil:
-		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
+		return conflict(metav1.Noun_NOUN_MIRROR, "replication rule %s: already exists: delete it, or choose another name", name)
 	case isNew:
 		if err := t.tx.checkRoom(mirrorKind, name); err != nil {
 			return err
@@ -115,11 +115,11 @@ func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 	}
 	if strings.HasPrefix(t.tx.rights.Subject(), policy.KindForeign) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
-			"the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
+			"the permissions of a token server's token cannot be checked later: create the rule as a user or robot")
 	}
 	if p := t.tx.proxyOf(r.GetRepositories()); p != nil {
 		return conflict(metav1.Noun_NOUN_MIRROR,
-			"%s is the pull-through cache %s: a mirror cannot write to it or copy from it", r.GetRepositories(), p.GetRepositories())
+			"%s is the pull-through cache %s: replication cannot write to it or copy from it", r.GetRepositories(), p.GetRepositories())
 	}
 	if err := t.tx.mayUseRemote(r.GetRemote(), project); err != nil {
 		return err
@@ -225,7 +225,7 @@ func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
 	switch c.GetSteering() {
 	case metav1.Steering_STEERING_RUN:
 		if err := t.tx.access().checkMirrorRunnable(m); err != nil {
-			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "mirror %s: %v", m.GetName(), err)
+			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "replication rule %s: %v", m.GetName(), err)
 		}
 		m.Asked = t.tx.stamp()
 		t.emitEvent(metav1.Action_ACTION_RUN_MIRROR, m, "")
@@ -239,7 +239,7 @@ func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
 		t.clearFailures(m)
 		t.emitEvent(metav1.Action_ACTION_STEER_MIRROR, m, " failures forgotten")
 	default:
-		return nil, badMirror("mirror action: got %d, expected run, pause, resume or forget", c.GetSteering())
+		return nil, badMirror("replication action: got %d, expected run, pause, resume or forget", c.GetSteering())
 	}
 	t.save(m)
 	return countResult(int64(had-m.GetSetbacks()), false), nil
@@ -250,7 +250,8 @@ func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
 func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
 	m := t.tx.mirror(c.GetName())
 	if m == nil || m.GetRevision() != c.GetRevision() {
-		return nil, conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: has changed since revision %d", clip(c.GetName()), c.GetRevision())
+		return nil, conflict(metav1.Noun_NOUN_MIRROR, "replication rule %s: has changed since revision %d",
+			clip(c.GetName()), c.GetRevision())
 	}
 	if err := checkLength("tasks", len(c.GetDone())+len(c.GetSetbacks())); err != nil {
 		return nil, err
@@ -293,7 +294,7 @@ func (t mirrors) checkScope(c *metav1.Command, repository string) error {
 	if !m.GetRule().GetPull() || !policy.Covers(patterns, repository) ||
 		!policy.Covers(patterns, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
-			"mirror %s: was deleted, or does not apply to %s", clip(name), clip(repository))
+			"replication rule %s: was deleted, or does not apply to %s", clip(name), clip(repository))
 	}
 	return t.tx.access().checkMirrorRunnable(m)
 }

@@ -26,9 +26,9 @@ func (t mirrors) update(c *metav1.UpdateMirror) (*metav1.Result, error) {
 	case err != nil:
 		return nil, err
 	case c.GetRuleRevision() != 0 && c.GetRuleRevision() != MirrorRuleRevision(m):
-		return nil, conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: was changed concurrently: try again", name)
+		return nil, conflict(metav1.Noun_NOUN_MIRROR, "replication rule %s: was changed concurrently: try again", name)
 	case rule.GetPull() != m.GetRule().GetPull():
-		return nil, badMirror("mirror %s: cannot change between push and pull: create another mirror", name)
+		return nil, badMirror("replication rule %s: cannot change between push and pull: create another rule", name)
 	}
 	if err := cmp.Or(t.tx.mayChangeMirror(m), t.check(name, rule, false)); err != nil {
 		return nil, err

@@ -112,7 +112,7 @@ func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
 			"the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
 	case m.GetPaused():
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR,
-			"it is paused until you run `pontoon mirror resume %s`", m.GetName())
+			"it is paused until you run `pontoon replication resume %s`", m.GetName())
 	case creatorErr != nil:
 		_, reason := field.Split(creatorErr)
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
@@ -132,7 +132,7 @@ func (r *rows) ownMirror(rights policy.Rights, name string) (*metav1.Mirror, err
 	if m := r.mirror(name); r.err != nil || (m != nil && rights.Allows(policy.Administer, m.GetRule().GetRepositories())) {
 		return m, r.err
 	}
-	return nil, unknown(metav1.Noun_NOUN_MIRROR, "mirror %.80q: not found in your projects: see `pontoon mirror list`", name)
+	return nil, unknown(metav1.Noun_NOUN_MIRROR, "replication rule %.80q: not found in your projects: see `pontoon replication list`", name)
 }
 
 func (r *rows) mirrorsUnder(prefix string) (all []*metav1.Mirror) {

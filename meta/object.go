@@ -49,6 +49,19 @@ type commandExecutor interface {
 
 // ObjectLabel describes an object for messages, such as: access rule "ci".
 func ObjectLabel(kind metav1.ObjectKind, name string) string {
+	switch kind {
+	case metav1.ObjectKind_OBJECT_KIND_MIRROR:
+		return fmt.Sprintf("replication rule %.200q", name)
+	case metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE:
+		return fmt.Sprintf("signature policy %.200q", name)
+	case metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE:
+		return fmt.Sprintf("vulnerability policy %.200q", name)
+	}
+	return storedObjectLabel(kind, name)
+}
+
+// storedObjectLabel describes an object in an event. Events are part of the replicated state, so the text must not change.
+func storedObjectLabel(kind metav1.ObjectKind, name string) string {
 	return fmt.Sprintf("%s %.200q", strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(kind.String(), "OBJECT_KIND_")), "_", " "), name)
 }
 
@@ -217,14 +230,15 @@ func (t *txn) recordClaims(claims []*metav1.ObjectClaim) error {
 		if c.GetSource() == "" || c.GetSource() == c.GetPreviousSource() {
 			continue
 		}
-		label := ObjectLabel(c.GetKind(), c.GetName())
 		if !index.exists(c.GetKind(), c.GetName()) {
-			return invalid(metav1.Noun_NOUN_NAME, "%s: its settings have no effect, so it cannot be stored", label)
+			return invalid(metav1.Noun_NOUN_NAME, "%s: its settings have no effect, so it cannot be stored",
+				ObjectLabel(c.GetKind(), c.GetName()))
 		}
 		t.put(addName(sourcePrefix(c.GetKind()), c.GetName()), &metav1.ObjectSource{Source: c.GetSource()})
 		if !c.GetExisted() {
 			continue
 		}
+		label := storedObjectLabel(c.GetKind(), c.GetName())
 		subject := fmt.Sprintf("%s from %s to %s", label, cmp.Or(c.GetPreviousSource(), "no source"), c.GetSource())
 		e := &metav1.Event{Action: metav1.Action_ACTION_TAKE_OVER_OBJECT, Subject: subject}
 		if project := policy.OnlyProject(c.GetTakeOver()); project != "" {

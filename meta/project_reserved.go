@@ -38,7 +38,7 @@ func (t *change) mayChangeMirror(m *metav1.Mirror) error {
 	if !t.isReservedRemote(m.GetRule().GetRemote(), m.GetRule().GetPull()) {
 		return nil
 	}
-	return t.denyReserved(metav1.Noun_NOUN_MIRROR, "mirror "+m.GetName()+": uses a registry-wide remote")
+	return t.denyReserved(metav1.Noun_NOUN_MIRROR, "replication rule "+m.GetName()+": uses a registry-wide remote")
 }
 
 // mayChangeProxyAt authorizes a change of the project's proxy that serves a pattern. A new proxy below that one counts as a change,
@@ -48,7 +48,7 @@ func (t *change) mayChangeProxyAt(pattern string) error {
 	if p == nil || p.GetRepositories() == policy.Everything || !t.isReservedRemote(p.GetRemote(), true) {
 		return nil
 	}
-	return t.denyReserved(metav1.Noun_NOUN_PROXY, "proxy "+p.GetRepositories()+": uses a remote that is not shared")
+	return t.denyReserved(metav1.Noun_NOUN_PROXY, "cache "+p.GetRepositories()+": uses a remote that is not shared")
 }
 
 // mayDropRemoteLogin authorizes the deletion of a remote, which may be nil, or of its ECR login.

@@ -186,7 +186,7 @@ func checkProxyFields(p *metav1.Proxy) error {
 	pattern := p.GetRepositories()
 	prefix, ok := strings.CutSuffix(pattern, "/**")
 	if pattern != policy.Everything && (!ok || ParseRepository(prefix) != nil || len(pattern) > maxName) {
-		return field.Prefixf("repositories", "repositories of a proxy: ",
+		return field.Prefixf("repositories", "repositories of a cache: ",
 			"got %q, expected all below a prefix, such as hub/**, or **", clip(pattern))
 	}
 	if p.GetUpstream() != "" && ParseRepository(p.GetUpstream()) != nil {
@@ -245,9 +245,9 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	switch current := old.GetSet().GetIndex(); {
 	case c.GetRevision() == 0 && old != nil:
 		return nil, conflict(metav1.Noun_NOUN_PROXY,
-			"proxy %s: already exists: change it with `pontoon proxy update '%[1]s'` and the flags to change", p.GetRepositories())
+			"cache %s: already exists: change it with `pontoon cache update '%[1]s'` and the flags to change", p.GetRepositories())
 	case c.GetRevision() != current:
-		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "cache %s: was changed or deleted concurrently: try again", p.GetRepositories())
 	}
 	if err := cmp.Or(t.mayChange(old, p), t.tx.mayChangeProxyAt(p.GetRepositories())); err != nil {
 		return nil, err
@@ -261,7 +261,7 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	for _, ns := range p.GetNamespaces() {
 		other := &metav1.ProxyNamespace{}
 		if t.tx.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
-			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: is already used by the proxy %s", ns, other.GetRepositories())
+			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: is already used by the cache %s", ns, other.GetRepositories())
 		}
 		t.tx.put(nameKey(nil, rangeNamespace, ns), &metav1.ProxyNamespace{Repositories: p.GetRepositories()})
 	}
@@ -287,9 +287,9 @@ func (t proxies) mayChange(old, p *metav1.Proxy) error {
 	switch {
 	case old != nil && old.GetRemote() == "" && !t.tx.fetching():
 		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY,
-			"proxy %s: is defined in the proxy section of the configuration file: change it there", old.GetRepositories())
+			"cache %s: is defined in the proxy section of the configuration file: change it there", old.GetRepositories())
 	case p != nil && p.GetRemote() == "" && !t.tx.fetching():
-		return invalid(metav1.Noun_NOUN_PROXY, "proxy %s: expected the name of a remote: see `pontoon remote list`", p.GetRepositories())
+		return invalid(metav1.Noun_NOUN_PROXY, "cache %s: expected the name of a remote: see `pontoon remote list`", p.GetRepositories())
 	case !slices.Equal(old.GetNamespaces(), p.GetNamespaces()) && !t.tx.rights.Allows(policy.Administer, policy.Everything):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
 			"only an admin of ** can add or remove a namespace, because it affects the pulls of all hosts")
@@ -305,11 +305,11 @@ func (t proxies) checkNew(pattern string) (err error) {
 	project, _, _ := strings.Cut(pattern, "/")
 	if len(t.tx.proxiesUnder("")) >= maxProxies || len(t.tx.proxiesUnder(project+"/")) >= maxProjectProxies {
 		return tooLarge(metav1.Noun_NOUN_PROXY,
-			"a project may have %d proxies, and the cluster %d: delete one", maxProjectProxies, maxProxies)
+			"a project may have %d caches, and the cluster %d: delete one", maxProjectProxies, maxProxies)
 	}
 	t.tx.repositoriesUnder(proxyPrefix(pattern), func(name string, row *metav1.Repository) bool {
 		if !isCached(row) {
-			err = conflict(metav1.Noun_NOUN_PROXY, "%s includes %s, which has pushed images: give the proxy its own prefix", pattern, name)
+			err = conflict(metav1.Noun_NOUN_PROXY, "%s includes %s, which has pushed images: give the cache its own prefix", pattern, name)
 		}
 		return err == nil
 	})
@@ -333,7 +333,7 @@ func (t proxies) deleteRows(p *metav1.Proxy) {
 func (t proxies) remove(c *metav1.RemoveProxy) (*metav1.Result, error) {
 	old := t.tx.proxyAt(proxyPrefix(c.GetRepositories()))
 	if old == nil || old.GetRepositories() != c.GetRepositories() {
-		return nil, unknown(metav1.Noun_NOUN_PROXY, "no proxy has the pattern %q: see `pontoon proxy list`", clip(c.GetRepositories()))
+		return nil, unknown(metav1.Noun_NOUN_PROXY, "no cache has the pattern %q: see `pontoon cache list`", clip(c.GetRepositories()))
 	}
 	if err := cmp.Or(t.mayChange(old, nil), t.tx.mayChangeProxyAt(old.GetRepositories())); err != nil {
 		return nil, err

@@ -123,7 +123,7 @@ func (a ages) until(d Digest) int64 {
 func (a ages) denial(d Digest) *Error {
 	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
 		"minimum age: this image is new and cannot be pulled until %s (%s after the cache first saw it). "+
-			"An admin can release it early: see `pontoon proxy waiting`",
+			"An admin can release it early: see `pontoon cache waiting`",
 		units.Time(a.until(d)), units.Duration(a.minAge))
 }
 
@@ -259,7 +259,7 @@ func (t *txn) releaseImage(c *metav1.ReleaseImage) (*metav1.Result, error) {
 
 func notWaiting(image string) *Error {
 	return unknown(metav1.Noun_NOUN_MANIFEST,
-		"%s is not waiting for a minimum age: the wait starts with the first attempt to pull it; see `pontoon proxy waiting`", image)
+		"%s is not waiting for a minimum age: the wait starts with the first attempt to pull it; see `pontoon cache waiting`", image)
 }
 
 // Wait is the effect of a minimum age on the pull of a manifest. The zero value allows the pull.

@@ -50,7 +50,7 @@ func (r *rows) proxied(repository string) (*Proxied, error) {
 	if !policy.Covers(proxy.GetAllow(), name) {
 		return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
 			"the pull-through cache %s is not allowed to fetch %s: its admin can add it to the allowed patterns, "+
-				"which `pontoon proxy list` shows",
+				"which `pontoon cache list` shows",
 			proxy.GetRepositories(), name)
 	}
 	return &Proxied{proxy, repository, name}, nil

@@ -212,8 +212,9 @@ func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
 		return nil, noRemote(name)
 	}
 	if users := t.tx.remoteUsers(name); len(users) > 0 {
+		kinds := strings.NewReplacer("mirror ", "replication rule ", "proxy ", "cache ") // the stored prefixes cannot change
 		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE,
-			"remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
+			"remote %s: is used by %s: delete those first", name, kinds.Replace(strings.Join(users, ", ")))
 	}
 	if err := t.tx.mayDropRemoteLogin(t.tx.remote(name)); err != nil {
 		return nil, err

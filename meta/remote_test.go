@@ -94,7 +94,7 @@ func TestRemotePermissions(t *testing.T) {
 	}
 	c.system = v.system
 	c.useRemote("hub", "mirror a/m")
-	if _, err := (remotes{c}).remove(&metav1.RemoveRemote{Name: "hub"}); !strings.Contains(fmt.Sprint(err), "used by mirror a/m") {
+	if _, err := (remotes{c}).remove(&metav1.RemoveRemote{Name: "hub"}); !strings.Contains(fmt.Sprint(err), "used by replication rule a/m") {
 		t.Errorf("removing one in use: %v", err)
 	}
 	c.releaseRemote("hub", "mirror a/m")

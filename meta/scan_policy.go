@@ -46,7 +46,8 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 	case reason != "":
 		sc.Standing, sc.Why = Unmet, reason
 	case gaps.missing != "" && sc.DenyUnscanned:
-		sc.Standing, sc.Why = Unmet, "it is not scanned, and the rule denies unscanned images: "+gaps.missing
+		sc.Standing, sc.Why = Unmet, "it is not scanned, and the policy denies unscanned images: "+gaps.missing
+		sc.brief = "it is not scanned: " + gaps.missing
 	case gaps.waiting != "" && (sc.DenyUnscanned || !ev.pulling):
 		sc.Standing, sc.Why = Pending, gaps.waiting
 		if !gaps.unreachable {
@@ -103,7 +104,7 @@ func (sc *scanCheck) denial() string {
 	case sc.budget < 0:
 		return "it has too many exempt or recent vulnerabilities to check"
 	case sc.truncated && sc.strict():
-		return fmt.Sprintf("it has more than %d vulnerabilities, and the report omits some that may violate the rule", MaxFindings)
+		return fmt.Sprintf("it has more than %d vulnerabilities, and the report omits some that may violate the policy", MaxFindings)
 	case !sc.pulling:
 		return sc.unreadable(all...)
 	case sc.hasBody(sc.image), len(all) > 1 && sc.nature(sc.image) != natureUnknown: // its platforms are checked when they are pulled

@@ -18,9 +18,13 @@ func cleanWith(more string) string { return strings.Replace(cleanProd, "}", " "+
 func TestDenialListsVulnerabilitiesToFix(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"), vulnerability("CVE-1", "high", ""), vulnerability("CVE-2", "critical", "5.6.2"), vulnerability("CVE-3", "medium", "1"))
-	c.expect(c.move(d), "denied", "vulnerability policy g: it has CVE-2 (critical) in xz 5.6.0, fixed in 5.6.2; CVE-1 (high) in xz 5.6.0, no fix yet", "!CVE-3", "exemption create CVE-2 CVE-1 a/app")
+	c.expect(c.move(d), "denied", "vulnerability policy g: it has CVE-2 (critical) in xz 5.6.0, fixed in 5.6.2; CVE-1 (high) in xz 5.6.0, no fix yet", "!CVE-3")
+	c.expectBlocking(d, "CVE-2", "CVE-1")
 	c.expect(c.promote(d, "a/other"), "denied", "CVE-2")
-	c.expect(c.move(c.scan(d, vulnerabilities(1000)...)), "denied", "CVE-00009", "!CVE-00010", "possibly more")
+	c.expect(c.move(c.scan(d, vulnerabilities(1000)...)), "denied", "CVE-00000", "fixed in 9…")
+	if why := c.firstRuling(d).Why; !strings.HasSuffix(why, "CVE-00009 (high) in xz 5.6.0, fixed in 9; and possibly more") {
+		t.Errorf("the full reason is %q", why)
+	}
 	believed := vulnerability("CVE-2", "critical", "5.6.2")
 	believed.VexHonoured = true
 	c.must(c.move(c.scan(d, believed, vulnerability("CVE-3", "medium", "1"))))
@@ -152,7 +156,7 @@ func TestIndexHasTheVulnerabilitiesOfItsPlatforms(t *testing.T) {
 
 func TestImpossibleScanIsNotAwaited(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
-	c.expect(c.move(c.build("new")), "denied", newContentPrefix, "push it by its digest", "pontoon promote")
+	c.expect(c.move(c.build("new")), "denied", newContentPrefix, "Push it under another tag", "pontoon promote")
 	d := c.image("one")
 	c.expect(c.promote(d, "a/other"), "pending")
 	c.must(c.text(`set_scanners {scanners {name: "s" repositories: "a/other"}}`))

@@ -39,10 +39,10 @@ func TestUnscannedImageIsDeniedOnlyIfConfigured(t *testing.T) {
 			index := c.indexOf(d)
 			happens(c, d)
 			for _, each := range []Digest{d, index} {
-				c.expect(c.move(each), "denied", "denies unscanned images", "!verdict exempt")
+				c.expect(c.move(each), "denied", "it is not scanned", "!verdict exempt")
 				c.pulls("prod", each, "denied")
 			}
-			c.expect(c.promote(d, "a/other"), "denied", "denies unscanned images")
+			c.expect(c.promote(d, "a/other"), "denied", "it is not scanned")
 
 			c.policy(cleanWith("deny_unscanned: true"))
 			c.pulls("prod", d, "warned")
@@ -98,7 +98,7 @@ func TestAnUnscannedPlatformBlocksATagMoveButNotThePullOfAnotherPlatform(t *test
 	c.pulls("", failed, "denied")
 	c.pulls("prod", c.indexOf(failed, absent), "quiet") // as in a pull-through cache
 	c.expect(c.put(app, index, "prod-2"), "denied", "failed to scan it")
-	c.expect(c.move(c.indexOf(good, absent)), "denied", absent.String()+" is not in the repository")
+	c.expect(c.move(c.indexOf(good, absent)), "denied", absent.String()[:19]+" is not in the repository")
 }
 
 // At version 9, Apply must agree with nodes that know neither the option nor the stricter limits.

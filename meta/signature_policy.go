@@ -15,6 +15,11 @@ import (
 // first maxSearched of them are also searched for signatures that have not been verified.
 const maxCovering, maxSearched = 256, 16
 
+const (
+	reasonUnsigned     = "it has no signature"
+	reasonOtherSigners = "its signatures are invalid or from other signers"
+)
+
 // signatureInfo caches what is known about the signatures of one manifest.
 type signatureInfo struct {
 	digest Digest
@@ -152,10 +157,27 @@ func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling 
 		r.Standing = Unmet
 		r.Why = fmt.Sprintf("it needs a signature by %s, and %s", signers, strings.Join(reasons, ", and "))
 		r.wanted = nil
+		r.brief = mainSignatureReason(signers, reasons, revocation)
 	case r.Revoked:
 		r.Why = revocationReason(revocation) + ", and " + r.Why
 	}
 	return r
+}
+
+// mainSignatureReason returns the most specific reason why an image lacks a valid signature. revocation may be nil.
+func mainSignatureReason(signers string, reasons []string, revocation *metav1.Revocation) string {
+	if revocation != nil {
+		return revocationReason(revocation)
+	}
+	for _, reason := range reasons {
+		if reason == reasonUnsigned {
+			return reason + " by " + signers
+		}
+		if reason != reasonOtherSigners {
+			return reason
+		}
+	}
+	return reasonOtherSigners
 }
 
 func revocationReason(r *metav1.Revocation) string {
@@ -280,16 +302,16 @@ func (ev *evaluator) evaluateSigner(s *metav1.Signer, info *signatureInfo) signe
 	case info.cut:
 		reason = cmp.Or(reason, "it has too many referrers to verify: delete the ones that are not needed")
 	case len(info.signatures) == 0:
-		reason = "it has no signature"
+		reason = reasonUnsigned
 	}
-	return signerResult{standing: Unmet, reason: cmp.Or(reason, "its signatures are invalid or from other signers")}
+	return signerResult{standing: Unmet, reason: cmp.Or(reason, reasonOtherSigners)}
 }
 
 func invalidSignatureReason(s *metav1.Signer, judgement *metav1.Judgement) string {
 	if judgement.GetResult() == metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED {
-		return "that of " + s.GetName() + " has expired"
+		return "its signature by " + s.GetName() + " has expired"
 	}
-	return "that of " + s.GetName() + " is not valid"
+	return "its signature by " + s.GetName() + " is not valid"
 }
 
 // findUnverified returns Pending if a signature has no current verification result for the signer.

@@ -38,7 +38,7 @@ func TestSignaturePolicyAppliesToEveryTagMove(t *testing.T) {
 	}{
 		"signed":     {examined("ci", nothing), []string{"ok"}},
 		"by its tag": {func(c *admissionFixture, d Digest) { c.cosign(d, "ci"); c.examine(app, d) }, []string{"ok"}},
-		"unsigned":   {func(*admissionFixture, Digest) {}, []string{"denied", "signature policy r", "no signature", "cosign sign", "pontoon promote a/app@sha256:"}},
+		"unsigned":   {func(*admissionFixture, Digest) {}, []string{"denied", "signature policy r", "no signature", "pontoon policy explain a/app@sha256:"}},
 		"by another": {examined("qa", nothing), []string{"denied", "other signers"}},
 		"unexamined": {func(c *admissionFixture, d Digest) { c.sign(d, "ci") }, []string{"pending", "still being verified or scanned, try again", "!no signature"}},
 		"expired": {examined("ci", func(_ *admissionFixture, _ Digest, j *metav1.Judgement) {
@@ -74,7 +74,7 @@ func TestSignaturePolicyChecksOnlyMatchingTagMoves(t *testing.T) {
 	c.must(c.move(old))
 	c.policy(signedProd)
 	c.must(c.move(old)) // a job that is run again
-	c.expect(c.move(d), "denied", "push it by its digest", "cosign sign", "pontoon promote a/app@"+d.String()+" a/app:prod")
+	c.expect(c.move(d), "denied", "Push it under another tag", "sign it", "pontoon promote a/app@"+d.String()+" a/app:prod")
 	c.must(c.put(app, d, "dev"))
 	c.must(c.put("b/app", d, "prod"))
 	c.policy(strings.Replace(signedProd, `tags: "prod*"`, "", 1))
@@ -135,7 +135,10 @@ func TestInvalidSignaturesDoNotHideFirstOrLastSignature(t *testing.T) {
 		c.sign(d, fmt.Sprint(i))
 	}
 	c.examine(app, d)
-	c.expect(c.move(d), "denied", "signature by qa,", "too many referrers")
+	c.expect(c.move(d), "denied", "too many referrers")
+	if why := c.firstRuling(d).Why; !strings.Contains(why, "signature by qa,") {
+		t.Errorf("the full reason is %q", why)
+	}
 	c.sign(d, "qa")
 	c.examine(app, d)
 	c.must(c.move(d))

@@ -198,7 +198,7 @@ func (t *change) putVerdict(c *metav1.PutVerdict) (*metav1.Result, error) {
 	proto.Merge(row, c.GetVerdict())
 	if len(row.GetSeen()) > MaxSignatures || len(row.GetJudgements()) > MaxJudgements || proto.Size(row) > maxVerdictBytes {
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
-			"verdict: got %d manifests, %d judgements and %d bytes; at most %d, %d and %d are accepted",
+			"verification result: got %d manifests, %d signatures and %d bytes; at most %d, %d and %d are accepted",
 			len(row.GetSeen()), len(row.GetJudgements()), proto.Size(row), MaxSignatures, MaxJudgements, maxVerdictBytes)
 	}
 	if t.manifest(repository, d) == nil {

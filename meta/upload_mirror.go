@@ -42,9 +42,9 @@ func (v *View) MirrorUpload(mirror string, id [sha256.Size]byte) ([]byte, error)
 func (t mirrorUploads) save(c *metav1.SaveMirrorUpload) (*metav1.Result, error) {
 	switch {
 	case len(c.GetId()) != sha256.Size || len(c.GetSealed()) > maxMirrorUploadSize:
-		return nil, badMirror("upload of a mirror: expected a SHA-256 and a session of at most %d bytes", maxMirrorUploadSize)
+		return nil, badMirror("upload of a replication rule: expected a SHA-256 and a session of at most %d bytes", maxMirrorUploadSize)
 	case t.tx.mirror(c.GetMirror()) == nil:
-		return nil, unknown(metav1.Noun_NOUN_MIRROR, "mirror %s: not found", clip(c.GetMirror()))
+		return nil, unknown(metav1.Noun_NOUN_MIRROR, "replication rule %s: not found", clip(c.GetMirror()))
 	}
 	key := mirrorUploadKey(c.GetMirror(), c.GetId())
 	t.tx.del(key)

@@ -163,7 +163,7 @@ func (v callerView) identityToCheck(known accounts, req *adminv1.CheckAccessRequ
 	}
 	if err == nil && req.GetFrom() != "" {
 		if v.isHiddenRobot(id.Subject) {
-			return id, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "from: %s may not review the addresses of %s",
+			return id, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "from: %s may not view the addresses of %s",
 				v.id.Subject, id.Subject)
 		}
 		if id.Address, err = netip.ParseAddr(req.GetFrom()); err != nil {

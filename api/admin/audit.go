@@ -53,7 +53,7 @@ func (a auditService) SearchAudit(
 			}
 			for _, field := range []*[]string{&out.Missing, &out.Losses} {
 				if len(*field) > 0 {
-					*field = []string{"records of one node: a registry-wide auditor can see which node"}
+					*field = []string{"some records of a node are missing; a registry-wide auditor can see which node"}
 				}
 			}
 			scope := auditScope{callerView: v, reviewed: v.reviewScope()}

@@ -28,7 +28,7 @@ func (s denialService) ListDenials(ctx context.Context, _ *adminv1.ListDenialsRe
 	switch id, _ := identityOf(ctx); {
 	case id.Subject == "", id.Subject == policy.Passerby:
 		return nil, invalid(metav1.Noun_NOUN_UNSPECIFIED, "denials are listed for the user who is logged in, and this call has no login: "+
-			"run `pontoon access denials --registry HOST`, or `pontoon audit --outcome refused` for the denials of all users")
+			"run `pontoon access denials --registry HOST`, or `pontoon audit --outcome denied` for the denials of all users")
 	case isAnonymous(ctx):
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
 			"authentication required: log in to see your denied requests")

@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The defaults of a cache, which equal those of `pontoon proxy create`.
+// The defaults of a cache, which equal those of `pontoon cache create`.
 const defaultTagTTL, defaultCacheKeep = 30 * time.Second, 7 * 24 * time.Hour
 
 func cacheObjects() objectFeature {

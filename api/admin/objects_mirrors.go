@@ -125,7 +125,7 @@ func mirrorCommands(p *objectPlan, c *objectChange) (commands []*metav1.Command,
 		}, nil
 	case row.GetRule().GetPull() != s.GetRule().GetPull():
 		return nil, invalidField(metav1.Noun_NOUN_MIRROR, "rule.pull",
-			"a mirror cannot change between push and pull: give it another name, and prune or delete this one")
+			"a replication rule cannot change between push and pull: give it another name, and prune or delete this one")
 	case c.changes("rule", creatorField):
 		commands = append(commands, updateMirrorCommand(c, row))
 	}

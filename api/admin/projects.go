@@ -324,7 +324,8 @@ func (v callerView) deletedWith(project string) (deleted, warnings []string) {
 	inFile := append(allNames(delegated.GetRules()), allNames(delegated.GetProtections())...)
 	report("its patterns in access rules and protections", inFile)
 	deleted = append(deleted,
-		"any quota, retention rules, policies, exemptions, freezes, webhooks, mirrors, remotes, caches and usage history of its own")
+		"any quota, retention rules, policies, exemptions, freezes, webhooks, replication rules, remotes, caches "+
+			"and usage history of its own")
 	if len(inFile)+len(robots) > 0 {
 		warnings = append(warnings,
 			"if you keep the access rules in a file, remove the project from it too, or the next apply restores them")

@@ -88,7 +88,7 @@ func (v callerView) checkMayKnowRobot(subject, project string) error {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
-		"%s is not a member of project %s, and %s may not review the robots of %s", subject, project, v.id.Subject, owner)
+		"%s is not a member of project %s, and %s may not view the robots of %s", subject, project, v.id.Subject, owner)
 }
 
 // visibleRobots returns the subjects of the robots that a list selects, and possibly of robots that the caller may not see.

@@ -133,7 +133,7 @@ func pauseAdvice(v *meta.View) []string {
 	outdated, _ := v.Outdated() // The job "pause" reports this, with other advice.
 	if paused, _ := v.Paused(); paused && outdated == "" {
 		return []string{
-			"the cluster was restored, and mirrors, webhooks, scans, retention and eviction are paused: " +
+			"the cluster was restored, and replication, webhooks, scans, retention and eviction are paused: " +
 				"unless this is a drill, run `pontoon cluster resume`",
 		}
 	}

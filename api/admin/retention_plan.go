@@ -285,12 +285,12 @@ func (p *planCall) addWarnings() {
 		p.warnf("no tag remains in %s", strings.Join(p.emptied, ", "))
 	}
 	if p.undated > 0 {
-		p.warnf("keep.newest keeps all tags whose push time is unknown (%d): they were imported, mirrored or cached without one. "+
+		p.warnf("keep.newest keeps all tags whose push time is unknown (%d): they were imported, replicated or cached without one. "+
 			"To remove them, use a rule without keep.newest", p.undated)
 	}
 	if p.unverified > 0 {
 		p.warnf("keep.newest may keep more tags than it names, because some push times are unverified (%d): "+
-			"give the login of the mirror or import the permission to delete, and run the mirror", p.unverified)
+			"give the login of the replication rule or import the permission to delete, and run the rule", p.unverified)
 	}
 	if p.permanent > 0 {
 		p.warnf("%d of the deletions cannot be undone: trash.keep is 0 for them", p.permanent)

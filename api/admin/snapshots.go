@@ -80,7 +80,7 @@ func (s *snapshotService) SaveSnapshot(
 		}
 		if now.GetState() == metav1.BackupState_BACKUP_STATE_RETIRED {
 			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_BACKUP,
-				"snapshot %s was given up before it was complete: see the leader's log", id)
+				"backup %s was abandoned before it was complete: see the leader's log", id)
 		}
 		if now.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE || req.GetNoWait() {
 			return nil
@@ -135,7 +135,7 @@ func (s *snapshotService) CompleteSnapshot(
 		return nil, err
 	}
 	if open.GetPlace() != filePlace {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "snapshot %s: is not a file snapshot; the leader completes it", w.GetId())
+		return nil, invalid(metav1.Noun_NOUN_BACKUP, "backup %s: is not a backup to a file; the leader completes it", w.GetId())
 	}
 	_, err = s.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),

@@ -112,7 +112,7 @@ func TestSaveSnapshotReportsAnAbandonedSnapshot(t *testing.T) {
 	for stream.Receive() {
 		continue // only the last message matters
 	}
-	if connect.CodeOf(stream.Err()) != connect.CodeAborted || !strings.Contains(stream.Err().Error(), "was given up") {
+	if connect.CodeOf(stream.Err()) != connect.CodeAborted || !strings.Contains(stream.Err().Error(), "was abandoned") {
 		t.Errorf("got %v", stream.Err())
 	}
 }

@@ -168,7 +168,7 @@ func (s *socketListener) Accept() (net.Conn, error) {
 		if err == nil {
 			return &peerConn{Conn: c, id: id}, nil
 		}
-		s.log.Warn("admin socket: connection refused", "reason", err)
+		s.log.Warn("admin socket: connection denied", "reason", err)
 		_ = c.Close()
 	}
 }

@@ -161,11 +161,11 @@ func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
 	})
 	switch {
 	case !g.GetDenyUnscanned():
-		return fmt.Sprintf("gate %s fails open: an image passes if its scan failed or no scanner is available, "+
+		return fmt.Sprintf("vulnerability policy %s fails open: an image passes if its scan failed or no scanner is available, "+
 			"and can be pulled before it is scanned. Add 'unscanned: deny' to fail closed", g.GetName())
 	case inCache && !g.GetRefusePulls():
-		return fmt.Sprintf("gate %s fails open in a pull-through cache, where only pulls are checked. Add 'pulls: refuse' to fail closed",
-			g.GetName())
+		return fmt.Sprintf("vulnerability policy %s fails open in a pull-through cache, where only pulls are checked. "+
+			"Add 'pulls: refuse' to fail closed", g.GetName())
 	}
 	return ""
 }
@@ -176,7 +176,8 @@ func noScannerWarning(g *metav1.Gate) string {
 	if g.GetDenyUnscanned() {
 		effect = "denies all images there"
 	}
-	return fmt.Sprintf("gate %s applies to repositories that have no scanner, and %s: add a scanner to the settings", g.GetName(), effect)
+	return fmt.Sprintf("vulnerability policy %s applies to repositories that have no scanner, and %s: add a scanner to the settings",
+		g.GetName(), effect)
 }
 
 // verdictAdvice returns the status warnings about gates without a scanner, unavailable scanners and outdated databases.

@@ -152,7 +152,7 @@ func (a *Authenticator) byCode(r *http.Request, trip Trip) (*login, error) {
 func (a *Authenticator) redeem(r *http.Request, trip Trip) (*IDToken, error) {
 	query := r.URL.Query()
 	if query.Get("code") == "" {
-		return nil, unauthenticated("%s refused the login: %.40q %.300q", trip.Provider, query.Get("error"), query.Get("error_description"))
+		return nil, unauthenticated("%s denied the login: %.40q %.300q", trip.Provider, query.Get("error"), query.Get("error_description"))
 	}
 	raw, accessToken, err := a.cfg.Elsewhere.redeem(r.Context(), trip, query.Get("code"))
 	if err != nil {

@@ -310,7 +310,7 @@ func TestOIDCCallbackIsBoundToBrowser(t *testing.T) {
 		} {
 			d.expect(stranger.finishOIDCLogin(d, stranger.startOIDCLogin(d, corrupt)), want)
 		}
-		d.expect(stranger.finishOIDCLogin(d, strings.Replace(stranger.startOIDCLogin(d, good), "code=", "error=access_denied&x=", 1)), `corp refused the login: "access_denied"`)
+		d.expect(stranger.finishOIDCLogin(d, strings.Replace(stranger.startOIDCLogin(d, good), "code=", "error=access_denied&x=", 1)), `corp denied the login: "access_denied"`)
 		w.fault = ErrUnavailable
 		d.expect(stranger.finishOIDCLogin(d, stranger.startOIDCLogin(d, good)), "UNAVAILABLE")
 		d.expect(len(stranger), "0")

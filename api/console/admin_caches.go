@@ -13,7 +13,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// The initial values of a new cache, which equal the defaults of `pontoon proxy create`.
+// The initial values of a new cache, which equal the defaults of `pontoon cache create`.
 const (
 	defaultTagTTL    = 30 * time.Second
 	defaultCacheKeep = 7 * 24 * time.Hour

@@ -108,13 +108,30 @@ func auditCells(r *auditv1.Record) []element {
 	}
 }
 
+// recordedNouns maps the names of features to the first part of their actions in audit records, as `pontoon audit --action` does.
+var recordedNouns = map[string]string{
+	"replication":          "mirror",
+	"cache":                "proxy",
+	"backup":               "snapshot",
+	"vulnerability":        "finding",
+	"access":               "policy",
+	"signature-policy":     "verdict",
+	"vulnerability-policy": "verdict",
+}
+
+// recordedAction translates the action of a filter to its name in audit records.
+func recordedAction(action string) string {
+	noun, _, _ := strings.Cut(action, ".")
+	return cmp.Or(recordedNouns[noun], noun) + strings.TrimPrefix(action, noun)
+}
+
 // auditQuery converts the filters to a request. The page ends before the returned position.
 func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPosition, _ error) {
 	q := &adminv1.SearchAuditRequest{
 		User:       v.query("user"),
 		Repository: v.query("repository"),
 		Tag:        v.query("tag"),
-		Action:     v.query("action"),
+		Action:     recordedAction(v.query("action")),
 		Outcome:    v.query("outcome"),
 	}
 	if at.Project != nil { // a name may be given with or without the project

@@ -65,7 +65,7 @@ func TestClusterPageLabelsTheStatus(t *testing.T) {
 		"Leader elections in the last 24 hours 3 Leader stopped responding: 3 The leader changes often", "Last election 5 minutes ago",
 		"This node Name a Ready n1 Version v1 Applied index on this node 1,495 TLS certificate expires 2026-01-02 03:04 UTC Storage s3 layers",
 		"Missing c (n3): no response from 10.0.0.3:7947", "Problem 2 bucket settings conflict")
-	p.lacks("incarnation", "swept through")
+	p.lacks("incarnation", "deletions have reached")
 	if !strings.Contains(p.body, `failed at <time datetime="2026-01-02T03:04:00Z">`) {
 		t.Errorf("times cannot be converted to the reader's time zone:\n%s", p.body)
 	}

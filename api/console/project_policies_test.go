@@ -50,7 +50,7 @@ func (d *actionFixture) shopPolicy() (p *metav1.VerdictPolicy) {
 func TestProjectAdminManagesSignersAndRules(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "one", "v1", "v2", "dev")
-	d.get(shopPolicies).has("No signers", "No registry-wide rule applies")
+	d.get(shopPolicies).has("No signers", "No registry-wide policy applies")
 	d.get(shopPolicies + "/signature-rule").has("needs a signer")
 
 	signer := d.get(shopPolicies + "/signer")
@@ -79,11 +79,11 @@ func TestProjectAdminManagesSignersAndRules(t *testing.T) {
 	d.submit(edit.form("save-signature-rule", "tags", "prod-*")).has("Tags prod-*", "sound")
 	d.submit(edit.form("save-signature-rule", "tags", "x")).wantStatus(http.StatusConflict)
 
-	d.get(shopPolicies + "/remove?kind=signer&name=release").has("These rules require the signer: signed")
+	d.get(shopPolicies + "/remove?kind=signer&name=release").has("These policies require the signer: signed")
 	for _, entry := range []string{"signature-rule&name=signed", "signer&name=release", "vulnerability-rule&name=sound"} {
 		d.submit(d.get(shopPolicies + "/remove?kind=" + entry).form("remove")).has("was removed")
 	}
-	d.get(shopPolicies).has("No signers", "No signature rules", "No vulnerability rules")
+	d.get(shopPolicies).has("No signers", "No signature policies", "No vulnerability policies")
 }
 
 func TestPoliciesTabShowsExemptionsAndRegistryWideRules(t *testing.T) {

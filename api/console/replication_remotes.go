@@ -43,7 +43,7 @@ func (c *Console) remoteList(v *visit, at place) (*page, error) {
 			group{plain(name), when(r.GetShared(), badge(info, tr("remotes.is_shared")))},
 			stacked{code(r.GetUrl()), muted(english(r.GetProblem()))},
 			group{plain(r.GetUser()), when(r.GetEcr() != nil, tr("remotes.ecr"))},
-			when(!foreign, code(r.GetUsedBy()...)),
+			when(!foreign, remoteUsers(r.GetUsedBy())),
 		},
 			action{Key: "hooks.test", Href: edit, Post: "test-remote", Hidden: foreign},
 			action{Key: "frame.button.edit", Href: edit, Hidden: foreign},
@@ -158,5 +158,15 @@ func (c *Console) remoteRemoval(v *visit, at place, r *adminv1.Remote) *page {
 			}
 			return v.done(at.URL, "remotes.removed", r.GetName())
 		},
-	}, paragraph(tr("remotes.remove.effect")), when(len(r.GetUsedBy()) > 0, note(warn, tr("remotes.in_use", code(r.GetUsedBy()...)))))
+	}, paragraph(tr("remotes.remove.effect")), when(len(r.GetUsedBy()) > 0, note(warn, tr("remotes.in_use", remoteUsers(r.GetUsedBy())))))
+}
+
+// remoteUsers shows the users of a remote, with the console's words for the API's prefixes.
+func remoteUsers(usedBy []string) element {
+	kinds := strings.NewReplacer("mirror ", "replication rule ", "proxy ", "cache ")
+	var users []string
+	for _, user := range usedBy {
+		users = append(users, kinds.Replace(user))
+	}
+	return code(users...)
 }

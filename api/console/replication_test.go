@@ -102,7 +102,7 @@ func TestProjectAdminManagesRemotesAndMirrors(t *testing.T) {
 	d.submit(d.click(list, "New replication rule").form("save-mirror", "name", "in", "direction", "pull", "repositories", "shop/base", "remote_repositories", "alpine"))
 	d.wantMirrorRule("shop/in", &metav1.MirrorRule{Repositories: "shop/base", Remote: "shop/dr", RemoteRepositories: "alpine", Pull: true})
 
-	d.submit(d.click(list, "Remove shop/dr").form("remove")).has("is used by mirror shop/copy")
+	d.submit(d.click(list, "Remove shop/dr").form("remove")).has("is used by replication rule shop/copy")
 	d.logIn("root").get("/ui/admin/replication").lists("shop/copy", "shop/in")
 	d.get("/ui/projects/shop/replication/view?name=other/copy").has("does not exist")
 	for _, name := range []string{"copy", "in"} {

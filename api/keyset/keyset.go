@@ -83,7 +83,7 @@ func ParseJWKS(body []byte) (*Set, error) {
 		}
 	}
 	if len(s.byID) == 0 {
-		return nil, errors.New("has no RSA, EC or Ed25519 key for signatures (shared secrets, as for HS256, are refused)")
+		return nil, errors.New("has no RSA, EC or Ed25519 key for signatures (shared secrets, as for HS256, are rejected)")
 	}
 	return s, nil
 }

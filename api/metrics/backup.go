@@ -29,7 +29,7 @@ func backupSteps() []string { return []string{"full", "log", "retain"} }
 
 func newBackupMetrics(r *Registry) *backupMetrics {
 	m := &backupMetrics{errors: r.counter("pontoon_backup_errors_total",
-		"Steps of backups that failed: full snapshots, the log, the removal of old ones.", "step")}
+		"Steps of backups that failed: full backups, the log, the removal of old ones.", "step")}
 	for _, step := range backupSteps() {
 		m.errors.WithLabelValues(step)
 	}
@@ -55,7 +55,7 @@ func reportBackup(out Samples, s backupStats) {
 		age = math.Inf(1)
 	}
 	out.If(s.verifiedKnown).Gauge("pontoon_backup_verified_age_seconds",
-		"On the leader: seconds since the last full snapshot was complete and read back; +Inf without one.", age)
+		"On the leader: seconds since the last full backup was complete and read back; +Inf without one.", age)
 	out.If(s.lagKnown).Gauge("pontoon_backup_log_lag_entries",
 		"On the leader: applied log entries that are not archived yet.", float64(s.lagEntries))
 	out.If(s.lagKnown).Gauge("pontoon_backup_log_lag_seconds",

@@ -12,11 +12,11 @@ type MirrorStats = struct {
 // WatchMirrors registers the metrics of mirrors. Each scrape calls source.
 func (r *Registry) WatchMirrors(source func() MirrorStats) error {
 	return watch(r, source, func(out Samples, s MirrorStats) {
-		out.Gauge("pontoon_mirror_lag_seconds", "On the leader: how far the slowest mirror is behind.", s.Lag.Seconds())
-		out.Gauge("pontoon_mirror_failed_tags", "On the leader: tags that mirrors failed to copy and will retry.", float64(s.Failed))
-		out.Gauge("pontoon_mirror_halted", "On the leader: mirrors that are stopped, or paused by a restore.", float64(s.Halted))
-		out.Counter("pontoon_mirror_tags_total", "Tags that this node has copied or deleted for mirrors.", float64(s.Copied))
+		out.Gauge("pontoon_mirror_lag_seconds", "On the leader: how far the slowest replication rule is behind.", s.Lag.Seconds())
+		out.Gauge("pontoon_mirror_failed_tags", "On the leader: tags that failed to replicate and will be retried.", float64(s.Failed))
+		out.Gauge("pontoon_mirror_halted", "On the leader: replication rules that are stopped, or paused by a restore.", float64(s.Halted))
+		out.Counter("pontoon_mirror_tags_total", "Tags that this node has copied or deleted for replication.", float64(s.Copied))
 		out.Counter("pontoon_mirror_failures_total", "Failed replication attempts of this node.", float64(s.Failures))
-		out.Counter("pontoon_mirror_bytes_total", "Bytes of layers that this node has transferred for mirrors.", float64(s.Bytes))
+		out.Counter("pontoon_mirror_bytes_total", "Bytes of layers that this node has transferred for replication.", float64(s.Bytes))
 	})
 }

@@ -69,7 +69,7 @@ func (s *Issuers) RedeemTokens(ctx context.Context, t auth.Trip, code string) (i
 	})
 	rejection, ok := errors.AsType[*oauth2.RetrieveError](err)
 	if ok && rejection.ErrorCode != "" && rejection.Response.StatusCode < http.StatusInternalServerError {
-		return "", "", fmt.Errorf("%s refused the code of this login: %.40q %.300q",
+		return "", "", fmt.Errorf("%s rejected the code of this login: %.40q %.300q",
 			f.Name, rejection.ErrorCode, strings.ReplaceAll(rejection.ErrorDescription, code, "…"))
 	} else if ok {
 		err = fmt.Errorf("its token endpoint responds with %d", rejection.Response.StatusCode) // the body is untrusted

@@ -105,7 +105,7 @@ func (p profile) check(claims map[string][]string) error {
 		}
 	}
 	return errors.New("expected a claim that tells workloads apart, such as sub, with more than * as its value: " +
-		"a refused login names the sub of its token")
+		"a denied login names the sub of its token")
 }
 
 func (r claimRequirement) isMetBy(claims map[string][]string) bool {

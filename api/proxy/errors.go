@@ -112,7 +112,7 @@ func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item stri
 	case errors.Is(err, remote.ErrDenied) && !f.known && !f.client.RefusesLogin(ctx):
 		// Not an upstream failure: a client's typo must not raise an alert.
 		f.cfg.Log.InfoContext(ctx, "an upstream denies a request", "proxy", pattern, "repository", f.from.Upstream, "error", err)
-		absent := meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy%s",
+		absent := meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the cache%s",
 			item, pattern, quoteResponse(err))
 		return notFoundError{absent, true}
 	}
@@ -121,7 +121,7 @@ func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item stri
 	case errors.Is(err, remote.ErrLimited):
 		return rateLimitedError{unavailable(f.from, "limits requests"+quoteResponse(err)), time.Now().Add(remote.RetryAfter(err))}
 	case errors.Is(err, remote.ErrDenied):
-		return unavailable(f.from, "rejects the proxy's credentials, or none are available"+quoteResponse(err))
+		return unavailable(f.from, "rejects the cache's credentials, or none are available"+quoteResponse(err))
 	case errors.Is(err, remote.ErrCorrupt), errors.Is(err, blobs.ErrCorrupt):
 		return unavailable(f.from, "sends content that does not match "+item)
 	case errors.Is(err, remote.ErrUnsupported), errors.Is(err, remote.ErrRejected):
@@ -148,7 +148,7 @@ func (f *fetcher) clientError(ctx context.Context, err error) error {
 			"repository", f.from.Repository, "error", err)
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY,
-		"the proxy %s could not fetch it now: try again", f.from.Proxy.GetRepositories())
+		"the cache %s could not fetch it now: try again", f.from.Proxy.GetRepositories())
 }
 
 // upstreamFailure describes an ongoing failure of an upstream.
@@ -199,7 +199,7 @@ func (p *Proxy) Trouble(pattern string) string {
 func (p *Proxy) upstreamErrors(all []*metav1.Proxy) (errs []error) {
 	for _, proxy := range all {
 		if text := p.Trouble(proxy.GetRepositories()); text != "" {
-			errs = append(errs, fmt.Errorf("proxy %s: %s", proxy.GetRepositories(), text))
+			errs = append(errs, fmt.Errorf("cache %s: %s", proxy.GetRepositories(), text))
 		}
 	}
 	return errs

@@ -412,7 +412,7 @@ func TestProxiedAndPushedContentCannotMix(t *testing.T) {
 		n.want(201, http.MethodPost, "team/app/blobs/uploads/?from=hub/app&mount="+image.Layers[0].Digest.String())
 		for _, pattern := range []string{"team/**", "**"} {
 			err := w.setProxy(func(p *metav1.Proxy) { p.Repositories = pattern })
-			w.equal(pattern, err, pattern+" includes team/app, which has pushed images: give the proxy its own prefix")
+			w.equal(pattern, err, pattern+" includes team/app, which has pushed images: give the cache its own prefix")
 		}
 
 		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: "hub/**"}}}))

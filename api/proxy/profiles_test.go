@@ -88,7 +88,7 @@ func pullThroughProfile(w *testCluster) {
 func pullFromPrivateUpstream(w *testCluster) {
 	w.up.AddImage("org/app", "v1", []byte("private"))
 	res := w.nodes[0].want(http.StatusNotFound, http.MethodGet, "hub/org/app/manifests/v1")
-	w.equal("the error names the cause", strings.Contains(string(res.body), "does not show it to the proxy"), true)
+	w.equal("the error names the cause", strings.Contains(string(res.body), "does not show it to the cache"), true)
 }
 
 func TestDenialOfListedTagIsUpstreamFailure(t *testing.T) {

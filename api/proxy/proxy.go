@@ -155,7 +155,7 @@ func (p *Proxy) newLister(ctx context.Context, from *meta.Proxied) (*fetcher, er
 	client, err := p.cfg.Upstream(ctx, from.Proxy.GetRemote())
 	if err != nil {
 		p.recordHealth(ctx, from.Proxy, err)
-		return nil, unavailable(from, "cannot be contacted: `pontoon proxy list` shows why")
+		return nil, unavailable(from, "cannot be contacted: `pontoon cache list` shows why")
 	}
 	return &fetcher{p, from, client, p.pusher.Into(from.Repository, systemCaller()), known}, nil
 }

@@ -25,8 +25,8 @@ var (
 
 // clientCommands are the commands that errors suggest to registry clients. Others, such as status, are meant to be run on a node.
 var clientCommands = []string{
-	"access", "freeze", "manifest", "mirror", "pin", "policy", "promote", "proxy", "quota", "repo", "retention", "robot",
-	"signature", "tag", "token", "trash", "user", "verdict", "vulnerability",
+	"access", "cache", "freeze", "manifest", "mirror", "pin", "policy", "promote", "proxy", "quota", "replication", "repo", "retention",
+	"robot", "signature", "tag", "token", "trash", "user", "verdict", "vulnerability",
 }
 
 // AddFlags adds flags to each suggested command for which applies returns true. applies receives the words after "pontoon".

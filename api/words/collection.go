@@ -43,10 +43,13 @@ func Collection(s *adminv1.GetCollectionResponse, formatTime When) (out Lines) {
 	for _, text := range Holds(s, formatTime) {
 		out.add("kept", "%s", text)
 	}
-	if m := s.GetMark(); m.GetHeld() {
-		out.add("store", "owned by this cluster, swept through index %d", m.GetSweptThrough())
-	} else {
+	switch m := s.GetMark(); {
+	case !m.GetHeld():
 		out.add("store", "NOTHING IS DELETED: %s", m.GetProblem())
+	case m.GetSweptThrough() == 0:
+		out.add("store", "owned by this cluster")
+	default:
+		out.add("store", "owned by this cluster; deletions have reached log index %d", m.GetSweptThrough())
 	}
 	if o := s.GetOldest(); o != nil {
 		out.add("restorable", "back to %s", Restorable(o, formatTime))

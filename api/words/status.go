@@ -85,10 +85,10 @@ const (
 
 // electionCauses describes the values of Election.cause, in display order.
 var electionCauses = []struct{ name, text string }{
-	{"start", "at a start"},
+	{"start", "at startup"},
 	{"silence", "after the leader stopped responding"},
 	{"late", "after late responses to the leader"},
-	{"handover", "handed over"},
+	{"handover", "by leadership transfer"},
 }
 
 // ElectionSummary counts the leader elections of the last day.

@@ -21,7 +21,7 @@ func TestElectionsSummarizesCountAndCauses(t *testing.T) {
 	}
 	for want, all := range map[string][]*adminv1.Election{
 		"none known in the last day": {won(25*time.Hour, "start", 0)},
-		"2 known in the last day: 1 at a start, 1 handed over; the last 10s ago": {
+		"2 known in the last day: 1 at startup, 1 by leadership transfer; the last 10s ago": {
 			won(10*time.Second, "handover", 0), won(time.Hour, "start", 0), won(30*time.Hour, "silence", time.Second)},
 		"3 known in the last day: 2 after the leader stopped responding, 1 after late responses to the leader; the last 1m0s ago, after a silence of 950ms. " +
 			"THAT IS MANY: see \"The leader changes often\" in deploy/docs/admin/failures.md": {

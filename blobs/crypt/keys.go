@@ -41,7 +41,7 @@ func ForNode(identities []age.Identity, offline []age.Recipient) (Keys, error) {
 	}
 	if !slices.ContainsFunc(offline, isOffline) {
 		return Keys{}, errors.New("no recipient is an offline key, because the nodes' identity file has all of them: " +
-			"create a second key with `pontoon snapshot keygen FILE`, list its public key, and keep its file away from the nodes")
+			"create a second key with `pontoon backup keygen FILE`, list its public key, and keep its file away from the nodes")
 	}
 	k := Keys{Identities: identities, recipients: append(own[:1:1], offline...)}
 	if _, err := k.Encrypt(io.Discard); err != nil { // For example, age does not mix post-quantum and classic keys.
@@ -63,7 +63,7 @@ func ParseRecipients(texts []string) (all []age.Recipient, err error) {
 		parsed, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(text)))
 		if err != nil || len(parsed) != 1 {
 			return nil, fmt.Errorf("entry %d is not an age public key: "+
-				"expected the age1… that `pontoon snapshot keygen` or age-keygen prints; "+
+				"expected the age1… that `pontoon backup keygen` or age-keygen prints; "+
 				"SSH keys and plugins are not supported", i+1)
 		}
 		all = append(all, parsed[0])

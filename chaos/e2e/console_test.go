@@ -27,7 +27,7 @@ func TestConsoleShowsOutageAndRecovery(t *testing.T) {
 		}
 	}
 	ann.WaitForPage(seen.URL()+"/ui/login", harness.LoginForm(harness.User("ann")), "Log out")
-	sees("Voters</dt><dd>3<", "1 more node can fail", " free</span>", "Storage as a table", "Pulls as a table", "There are no mirrors", "There are no webhooks")
+	sees("Voters</dt><dd>3<", "1 more node can fail", " free</span>", "Storage as a table", "Pulls as a table", "There are no replication rules", "There are no webhooks")
 	ann.WaitForPage(seen.URL()+"/ui/admin/gc", nil, "Owned by this cluster")
 
 	leader.Proc.Kill()

@@ -30,7 +30,7 @@ const (
 var errBadSegment = errors.New("the segment cannot be copied")
 
 // errBadSnapshot is like errBadSegment, for a snapshot.
-var errBadSnapshot = errors.New("the snapshot cannot be copied")
+var errBadSnapshot = errors.New("the backup cannot be copied")
 
 // Archived describes how far the log is archived. The zero value means that this is unknown.
 type Archived struct {
@@ -128,7 +128,7 @@ func (c Copier) copySegments(ctx context.Context, head uint64, at CopyPosition) 
 		return at, nil
 	}
 	at.Segment = "" // After a change of leader, the missing segment may have an earlier name.
-	gap := fmt.Errorf("the archived log has a gap after index %d: to continue from a new snapshot, run `pontoon snapshot save`", at.Index)
+	gap := fmt.Errorf("the archived log has a gap after index %d: to continue from a new backup, run `pontoon backup save`", at.Index)
 	return at, errors.Join(gap, skipped)
 }
 
@@ -143,7 +143,7 @@ func (c Copier) copySnapshot(ctx context.Context, folder string) error {
 		err = c.CopyMissing(ctx, folder, func(name string) bool { return name != folder+manifestName }, nil)
 	}
 	if err != nil {
-		return fmt.Errorf("copy the snapshot %s: %w", folder, err)
+		return fmt.Errorf("copy the backup %s: %w", folder, err)
 	}
 	return c.copyObject(ctx, folder+manifestName)
 }
@@ -275,7 +275,7 @@ func (c Copier) copyObject(ctx context.Context, name string) error {
 	if p, _ := parseName(name); p.First > 0 {
 		kind = errBadSegment
 	}
-	return fmt.Errorf("%w: the damaged copy of %s is locked; `pontoon snapshot save` supersedes it", kind, name)
+	return fmt.Errorf("%w: the damaged copy of %s is locked; `pontoon backup save` supersedes it", kind, name)
 }
 
 // putCopy creates an object in the second archive. If it exists with other content, putCopy returns that and blobs.ErrExists.
@@ -301,7 +301,7 @@ func (c Copier) putCopy(ctx context.Context, name string, body []byte) ([]byte, 
 func (c Copier) OldestToKeep(ctx context.Context, since time.Time, limit uint64) (index uint64, err error) {
 	for o, err := range c.To.List(ctx, fullFolder(c.ClusterID, c.Incarnation), "") {
 		if err != nil {
-			return 0, fmt.Errorf("list the copied snapshots: %w", err)
+			return 0, fmt.Errorf("list the copied backups: %w", err)
 		}
 		// The time of the copy is later than that of the snapshot, and can be read without a key.
 		if p, ok := parseName(o.Key); ok && p.File == manifestName && p.Index <= limit && o.Modified.Before(since) {

@@ -76,7 +76,7 @@ func TestCopyingStopsAtABadSegmentUntilTheNextSnapshot(t *testing.T) {
 				before := c.at.Index
 				c.store.Change(c.archiveWrite(1), change)
 				c.archiveWrite(2)
-				if err := c.copyNewest(); err == nil || !strings.Contains(err.Error(), "`pontoon snapshot save`") || c.at.Index != before {
+				if err := c.copyNewest(); err == nil || !strings.Contains(err.Error(), "`pontoon backup save`") || c.at.Index != before {
 					t.Errorf("CopyNewest = %+v, %v, want a gap after %d", c.at, err, before)
 				}
 				time.Sleep(time.Minute)

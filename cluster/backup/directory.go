@@ -92,7 +92,7 @@ func LockDirectory(ctx context.Context, path string) (*Directory, error) {
 		return nil, errors.Join(err, d.Close())
 	}
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		lockErr := fmt.Errorf("lock %s: is another `pontoon snapshot save` writing to it? %w", path, err)
+		lockErr := fmt.Errorf("lock %s: is another `pontoon backup save` writing to it? %w", path, err)
 		return nil, errors.Join(lockErr, lock.Close(), d.Close())
 	}
 	d.lock = lock
@@ -154,7 +154,7 @@ func (d *Directory) Newest(clusterID string) (SavedSnapshot, error) {
 	if len(all) > 0 {
 		return SavedSnapshot{}, fmt.Errorf("%w: %s has none of cluster %s", ErrNoSnapshot, d.path, clusterID)
 	}
-	return SavedSnapshot{}, fmt.Errorf("%w: %s has no complete snapshot, because `pontoon snapshot save --layers` has not finished",
+	return SavedSnapshot{}, fmt.Errorf("%w: %s has no complete backup, because `pontoon backup save --layers` has not finished",
 		ErrNoSnapshot, d.path)
 }
 
@@ -234,7 +234,7 @@ func (d *Directory) Prune(ctx context.Context, v *meta.View) (deleted int64, err
 // may be from a drill while the older ones are from the real cluster.
 func (d *Directory) checkPrunable(v *meta.View, older []SavedSnapshot) error {
 	if d.lacking > 0 && len(older) > 0 {
-		return fmt.Errorf("the new snapshot lacks %d layers, and an older one may be complete: "+
+		return fmt.Errorf("the new backup lacks %d layers, and an older one may be complete: "+
 			"push the layers again, or delete their images", d.lacking)
 	}
 	system, systemErr := v.System()
@@ -243,7 +243,7 @@ func (d *Directory) checkPrunable(v *meta.View, older []SavedSnapshot) error {
 		return err
 	}
 	if paused && slices.ContainsFunc(older, func(s SavedSnapshot) bool { return s.ClusterID != system.GetClusterId() }) {
-		return errors.New("this cluster was restored and is paused, and older snapshots belong to another cluster: " +
+		return errors.New("this cluster was restored and is paused, and older backups belong to another cluster: " +
 			"unless this is a drill, run `pontoon cluster resume`")
 	}
 	return nil

@@ -22,7 +22,7 @@ var (
 	// ErrGap means that some log entries are not in any segment.
 	ErrGap = errors.New("the log has a gap")
 	// ErrNoSnapshot means that no complete snapshot in the archive matches the request.
-	ErrNoSnapshot = errors.New("no such snapshot")
+	ErrNoSnapshot = errors.New("no such backup")
 	// ErrUnreached means that the archive ends before the requested index or time.
 	ErrUnreached = errors.New("cannot be reached")
 )

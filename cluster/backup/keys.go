@@ -35,7 +35,7 @@ func CheckKey(ctx context.Context, archive blobs.Archive, clusterID string) erro
 		case err == nil || errors.Is(err, crypt.ErrDamaged):
 			return nil
 		case errors.Is(err, crypt.ErrNoKey):
-			return health.Advise(fmt.Errorf("this node writes no backups while it cannot read the newest snapshot: %w", err), keyAdvice)
+			return health.Advise(fmt.Errorf("this node writes no backups while it cannot read the newest backup: %w", err), keyAdvice)
 		}
 	}
 	return context.Cause(ctx)

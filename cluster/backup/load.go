@@ -76,14 +76,14 @@ type Loaded struct {
 func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress func(Progress)) (_ *Loaded, err error) {
 	l := &loader{ctx: ctx, snapshot: s, to: to, progress: progress, status: Progress{Size: s.Manifest().Size}}
 	if err := l.importSnapshot(store); err != nil {
-		return nil, fmt.Errorf("load snapshot: %w", err)
+		return nil, fmt.Errorf("load backup: %w", err)
 	}
 	if l.state, err = meta.Open(store); err != nil {
-		return nil, fmt.Errorf("load snapshot: %w", err)
+		return nil, fmt.Errorf("load backup: %w", err)
 	}
 	defer func() { err = errors.Join(err, l.state.Close()) }()
 	if err := l.checkManifest(); err != nil {
-		return nil, fmt.Errorf("load snapshot: %w", err)
+		return nil, fmt.Errorf("load backup: %w", err)
 	}
 	l.lastGood = s.Manifest().Index
 	if err := l.replay(); err != nil {
@@ -128,7 +128,7 @@ type replayError struct {
 
 func (e *replayError) Error() string {
 	if e.unreadable {
-		return fmt.Sprintf("%v; everything before it is intact. A running cluster needs only a new snapshot. "+
+		return fmt.Sprintf("%v; everything before it is intact. A running cluster needs only a new backup. "+
 			"If the cluster is lost, restore to index %d instead", e.cause, e.lastGood)
 	}
 	return e.cause.Error()
@@ -323,7 +323,7 @@ func (l *loader) checkReached() error {
 	}
 	detail := "the archive ends at"
 	if l.snapshot.Log() == nil {
-		detail = "a snapshot file has no log, and this file is at"
+		detail = "a backup file has no log, and this file is at"
 	}
 	return fmt.Errorf("%s %w: %s index %d, %s", l.to, ErrUnreached, detail, at.Index, formatTime(at.WallTime))
 }

@@ -27,7 +27,7 @@ func LoadNewest(
 	ctx context.Context, s *Snapshot, current *Loaded, newStore func() (*kv.Store, error), progress func(Progress),
 ) (*Newest, error) {
 	if s.Log() == nil {
-		return &Newest{Loaded: current, Doubt: errors.New("a snapshot file has no record of changes made after it was saved")}, nil
+		return &Newest{Loaded: current, Doubt: errors.New("a backup file has no record of changes made after it was saved")}, nil
 	}
 	q := &search{log: s.Log(), current: current, newStore: newStore, progress: progress}
 	found, err := q.newest(ctx)

@@ -60,7 +60,7 @@ func (l *Log) newestSnapshot(ctx context.Context, after string) (Stored, error) 
 	var all []Stored
 	for o, err := range l.archive.List(ctx, fullFolder(l.clusterID, l.incarnation), after) {
 		if err != nil {
-			return Stored{}, fmt.Errorf("list snapshots: %w", err)
+			return Stored{}, fmt.Errorf("list backups: %w", err)
 		}
 		if p, ok := parseName(o.Key); ok {
 			all = addStored(all, p, o)
@@ -71,5 +71,5 @@ func (l *Log) newestSnapshot(ctx context.Context, after string) (Stored, error) 
 			return s, nil
 		}
 	}
-	return Stored{}, fmt.Errorf("the latest snapshot %w", ErrMissing)
+	return Stored{}, fmt.Errorf("the latest backup %w", ErrMissing)
 }

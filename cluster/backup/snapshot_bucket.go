@@ -45,7 +45,7 @@ func List(ctx context.Context, archive blobs.Archive, clusterID string) ([]Store
 		more = false
 		for o, err := range archive.List(ctx, prefix, after) {
 			if err != nil {
-				return nil, fmt.Errorf("list snapshots: %w", err)
+				return nil, fmt.Errorf("list backups: %w", err)
 			}
 			p, ok := parseName(o.Key)
 			if ok && p.First > 0 {
@@ -101,7 +101,7 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("open snapshot: %w", ErrNoSnapshot)
+	return nil, fmt.Errorf("open backup: %w", ErrNoSnapshot)
 }
 
 func checkSingleCluster(all []Stored) error {
@@ -112,7 +112,7 @@ func checkSingleCluster(all []Stored) error {
 		}
 	}
 	if len(clusters) > 1 {
-		return fmt.Errorf("open snapshot: found snapshots of %d clusters, specify one of %s", len(clusters), strings.Join(clusters, ", "))
+		return fmt.Errorf("open backup: found backups of %d clusters, specify one of %s", len(clusters), strings.Join(clusters, ", "))
 	}
 	return nil
 }
@@ -125,11 +125,11 @@ func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot,
 	}
 	m := s.Manifest()
 	if m.ClusterID != p.ClusterID || m.Incarnation != p.Incarnation {
-		return nil, fmt.Errorf("open snapshot: %w", fileError(p.Folder+manifestName, ErrOtherCluster,
+		return nil, fmt.Errorf("open backup: %w", fileError(p.Folder+manifestName, ErrOtherCluster,
 			"it names cluster %s, incarnation %d", m.ClusterID, m.Incarnation))
 	}
 	if m.Index != p.Index {
-		return nil, fmt.Errorf("open snapshot: %w", fileError(p.Folder+manifestName, ErrAltered, "it names index %d", m.Index))
+		return nil, fmt.Errorf("open backup: %w", fileError(p.Folder+manifestName, ErrAltered, "it names index %d", m.Index))
 	}
 	s.log = OpenLog(archive, p.ClusterID, p.Incarnation)
 	return s, nil

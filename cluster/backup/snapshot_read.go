@@ -33,11 +33,11 @@ type Snapshot struct {
 func open(ctx context.Context, from source) (*Snapshot, error) {
 	body, err := from.get(ctx, manifestName, maxManifest)
 	if err != nil {
-		return nil, fmt.Errorf("open snapshot: %w", err)
+		return nil, fmt.Errorf("open backup: %w", err)
 	}
 	m, err := decodeManifest(from.fullName(manifestName), body)
 	if err != nil {
-		return nil, fmt.Errorf("open snapshot: %w", err)
+		return nil, fmt.Errorf("open backup: %w", err)
 	}
 	sum := sha256.Sum256(body)
 	return &Snapshot{source: from, manifest: m, sha256: sum[:], size: m.Stored() + int64(len(body))}, nil
@@ -90,12 +90,12 @@ func (s *Snapshot) Verify(ctx context.Context, progress func(read int64)) error 
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("verify snapshot: %w", err)
+			return fmt.Errorf("verify backup: %w", err)
 		}
 	}
 	if !bytes.Equal(tail, sum.Sum(nil)) {
 		mismatch := fileError(s.source.fullName(manifestName), ErrAltered, "the checksum of all rows does not match")
-		return fmt.Errorf("verify snapshot: %w", mismatch)
+		return fmt.Errorf("verify backup: %w", mismatch)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func WriteFile(ctx context.Context, v *meta.View, release string, w io.Writer, p
 		return nil, err
 	}
 	if err := out.w.Close(); err != nil {
-		return nil, fmt.Errorf("write snapshot: %w", err)
+		return nil, fmt.Errorf("write backup: %w", err)
 	}
 	return written, nil
 }
@@ -60,11 +60,11 @@ func OpenFile(path string) (*Snapshot, error) {
 func OpenFileWithKeys(path string, keys crypt.Keys) (*Snapshot, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("open snapshot: %w", err)
+		return nil, fmt.Errorf("open backup: %w", err)
 	}
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
-		err = fmt.Errorf("open snapshot: %s is not a regular file", path)
+		err = fmt.Errorf("open backup: %s is not a regular file", path)
 	}
 	var s *Snapshot
 	if err == nil {
@@ -79,7 +79,7 @@ func OpenFileWithKeys(path string, keys crypt.Keys) (*Snapshot, error) {
 func openDecrypted(path string, f *os.File, size int64, keys crypt.Keys) (*Snapshot, error) {
 	plain, size, err := keys.DecryptAt(path, f, size)
 	if err != nil {
-		return nil, fmt.Errorf("open snapshot: %w", readError(path, err))
+		return nil, fmt.Errorf("open backup: %w", readError(path, err))
 	}
 	return OpenTar(path, struct {
 		io.ReaderAt
@@ -92,7 +92,7 @@ func openDecrypted(path string, f *os.File, size int64, keys crypt.Keys) (*Snaps
 func OpenTar(path string, r io.ReaderAt, size int64) (*Snapshot, error) {
 	t := &tarSource{path: path, r: r, files: map[string]*io.SectionReader{}}
 	if err := t.index(size); err != nil {
-		return nil, fmt.Errorf("open snapshot: %w", err)
+		return nil, fmt.Errorf("open backup: %w", err)
 	}
 	return open(context.Background(), t)
 }
@@ -118,7 +118,7 @@ func (t *tarSource) index(size int64) error {
 		}
 		h, err := tar.NewReader(bytes.NewReader(block)).Next()
 		if err != nil || h.Typeflag != tar.TypeReg || h.Format != tar.FormatUSTAR || h.Size < 0 || h.Size > maxManifest {
-			return fileError(t.path, ErrAltered, "no valid snapshot file header at byte %d", at)
+			return fileError(t.path, ErrAltered, "no valid backup file header at byte %d", at)
 		}
 		if h.Name != chunkName(n) && h.Name != manifestName {
 			return fileError(t.path, ErrAltered, "at byte %d there is %.100q, expected %s or %s", at, h.Name, chunkName(n), manifestName)

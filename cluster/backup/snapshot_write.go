@@ -64,7 +64,7 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 	packed, err := zstd.NewWriter(c,
 		zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
 	if err != nil {
-		return nil, fmt.Errorf("begin snapshot: %w", err)
+		return nil, fmt.Errorf("begin backup: %w", err)
 	}
 	stream := &countingWriter{w: packed}
 	if m.Rows, err = v.ExportRows(stream); err == nil {
@@ -74,7 +74,7 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 		err = c.flush()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("write snapshot of index %d: %w", m.Index, err)
+		return nil, fmt.Errorf("write backup of index %d: %w", m.Index, err)
 	}
 	m.Size, m.Chunks = stream.n, c.chunks
 	body, err := m.encode()
@@ -82,7 +82,7 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 		return nil, err
 	}
 	if err := to.put(ctx, manifestName, body); err != nil {
-		return nil, fmt.Errorf("write snapshot of index %d: %w", m.Index, err)
+		return nil, fmt.Errorf("write backup of index %d: %w", m.Index, err)
 	}
 	sum := sha256.Sum256(body)
 	return &Written{Manifest: m, Size: m.Stored() + int64(len(body)), SHA256: sum[:]}, nil
@@ -124,7 +124,7 @@ func (c *chunkWriter) flush() error {
 	case c.ctx.Err() != nil:
 		return context.Cause(c.ctx)
 	case len(c.chunks) == maxChunks:
-		return fmt.Errorf("a snapshot has at most %d chunks of %d bytes", maxChunks, chunkSize)
+		return fmt.Errorf("a backup has at most %d chunks of %d bytes", maxChunks, chunkSize)
 	}
 	sum := sha256.Sum256(c.buf)
 	chunk := Chunk{Name: chunkName(len(c.chunks)), Size: int64(len(c.buf)), SHA256: hex.EncodeToString(sum[:])}

@@ -255,7 +255,7 @@ func (p *pair) copy(ctx context.Context, r route, d meta.Digest, count *metav1.M
 	result, err := p.transfer(ctx, r, d)
 	count.Bytes += result.Bytes
 	if result.Changed() && len(result.Notes) > 0 {
-		p.local.m.cfg.Log.Warn("a mirror copied an image without some of its parts",
+		p.local.m.cfg.Log.Warn("a replication rule copied an image without some of its parts",
 			"mirror", p.local.row.GetName(), "repository", r.local, "digest", d.String(), "why", strings.Join(result.Notes, "; "))
 	}
 	return result.Changed(), err

@@ -131,7 +131,7 @@ func (m *Mirrors) current(v *meta.View, previous *metav1.Mirror) (*metav1.Mirror
 	case err != nil:
 		return nil, err
 	case meta.MirrorRuleRevision(row) != meta.MirrorRuleRevision(previous):
-		return nil, mirrorError(metav1.Kind_KIND_PRECONDITION, "mirror %s: was removed or updated", previous.GetName())
+		return nil, mirrorError(metav1.Kind_KIND_PRECONDITION, "replication rule %s: was removed or updated", previous.GetName())
 	}
 	return row, m.halted(v, row)
 }

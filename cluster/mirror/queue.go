@@ -107,7 +107,7 @@ func (q *queue) work(ctx context.Context, crowded *atomic.Bool) (parked bool) {
 			}
 		}
 		if err != nil && !warned && ctx.Err() == nil {
-			q.m.cfg.Log.Warn("a mirror cannot access the cluster's state; retrying", "mirror", q.row.GetName(), "error", err)
+			q.m.cfg.Log.Warn("a replication rule cannot access the cluster's state; retrying", "mirror", q.row.GetName(), "error", err)
 		}
 		warned = err != nil || (warned && !ticked)
 		ticked = false

@@ -42,7 +42,8 @@ func (q *queue) readEvents(v *meta.View) (err error) {
 		q.noteAttachments(repository, attachments, now)
 	}
 	if q.feed.trimmed && rule.GetEvents() { // even a run in progress may have passed the tags of those events (MIRROR-4)
-		q.m.cfg.Log.Warn("events were trimmed before a mirror read them: it compares all tags and deletes none", "mirror", q.row.GetName())
+		q.m.cfg.Log.Warn("events were trimmed before a replication rule read them: it compares all tags and deletes none",
+			"mirror", q.row.GetName())
 		q.startRun(metav1.RunReason_RUN_REASON_TRIMMED, now)
 	}
 	return err

@@ -92,6 +92,6 @@ func (q *queue) updateFailure() {
 		q.state.Failing = 0
 	case q.state.GetFailing() == 0:
 		q.state.Failing = time.Now().UnixNano()
-		q.m.cfg.Log.Warn("a mirror failed; retrying", "mirror", q.row.GetName(), "error", q.state.GetFailure())
+		q.m.cfg.Log.Warn("a replication rule failed; retrying", "mirror", q.row.GetName(), "error", q.state.GetFailure())
 	}
 }

@@ -120,7 +120,7 @@ func (q *queue) recordFailure(a *attempt, err error) {
 	q.m.failures.Add(1)
 	s.Tries++
 	if s.GetTries() == 1 {
-		q.m.cfg.Log.Warn("a mirror skipped a tag and will retry it later",
+		q.m.cfg.Log.Warn("a replication rule skipped a tag and will retry it later",
 			"mirror", q.row.GetName(), "repository", a.key.repository, "reference", a.key.reference, "error", err)
 	}
 }

@@ -53,7 +53,7 @@ func (s localSide) view(ctx context.Context, fn func(*meta.View) error) error {
 
 func (s localSide) read(ctx context.Context, repository string, fn func(*meta.View) error) error {
 	if !covers(s.row, repository) {
-		return mirrorError(metav1.Kind_KIND_DENIED, "mirror %s: does not apply to %s", s.row.GetName(), repository)
+		return mirrorError(metav1.Kind_KIND_DENIED, "replication rule %s: does not apply to %s", s.row.GetName(), repository)
 	}
 	return s.view(ctx, func(v *meta.View) error {
 		if v.Restoring(repository) { // the repository is hidden, and its tags would appear to be deleted

@@ -148,17 +148,17 @@ func (m *Mirrors) advice(v *meta.View, include func(*adminv1.Mirror) bool) (out 
 			parts = append(parts, "is comparing all tags, because events were trimmed before it read them")
 		}
 		if d.GetFailed() > 0 {
-			parts = append(parts, fmt.Sprintf("has failed tags (%d): see `pontoon mirror show %s`", d.GetFailed(), d.GetName()))
+			parts = append(parts, fmt.Sprintf("has failed tags (%d): see `pontoon replication show %s`", d.GetFailed(), d.GetName()))
 		}
 		if d.GetState() != stateActive {
 			parts = append(parts, "is "+d.GetState()+": "+d.GetReason())
 		}
 		if len(parts) > 0 && include(d) {
-			out = append(out, "mirror "+d.GetName()+" "+strings.Join(parts, "; it "))
+			out = append(out, "replication rule "+d.GetName()+" "+strings.Join(parts, "; it "))
 		}
 	}
 	if more := len(out) - maxAdvice; more > 0 {
-		out = append(out[:maxAdvice], fmt.Sprintf("more mirrors need attention (%d): see `pontoon mirror list`", more))
+		out = append(out[:maxAdvice], fmt.Sprintf("more replication rules need attention (%d): see `pontoon replication list`", more))
 	}
 	return out, err
 }

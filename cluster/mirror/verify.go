@@ -48,7 +48,7 @@ func (m *Mirrors) Verify(
 	ctx context.Context, v *meta.View, row *metav1.Mirror, tagsOnly bool, send func(*adminv1.VerifyMirrorResponse) error,
 ) error {
 	if _, busy := m.verifying.LoadOrStore(row.GetName(), true); busy {
-		return mirrorError(metav1.Kind_KIND_CONFLICT, "mirror %s: this node is already verifying it: wait until that finishes",
+		return mirrorError(metav1.Kind_KIND_CONFLICT, "replication rule %s: this node is already verifying it: wait until that finishes",
 			row.GetName())
 	}
 	defer m.verifying.Delete(row.GetName())
@@ -58,7 +58,7 @@ func (m *Mirrors) Verify(
 	}
 	client, err := m.cfg.Remote(ctx, row.GetRule().GetRemote())
 	if err != nil {
-		return mirrorError(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
+		return mirrorError(metav1.Kind_KIND_UNAVAILABLE, "replication rule %s: %v", row.GetName(), err)
 	}
 	s := &verification{
 		pair: newPair(localSide{m, row, &snapshot{v: v}}, client), tagsOnly: tagsOnly, send: send,
@@ -78,9 +78,9 @@ func (m *Mirrors) Verify(
 	})
 	switch err = g.Wait(); {
 	case errors.Is(err, remote.ErrDenied): // retrying would not help
-		err = mirrorError(metav1.Kind_KIND_DENIED, "mirror %s: %v", row.GetName(), err)
+		err = mirrorError(metav1.Kind_KIND_DENIED, "replication rule %s: %v", row.GetName(), err)
 	case err != nil:
-		err = mirrorError(metav1.Kind_KIND_UNAVAILABLE, "mirror %s: %v", row.GetName(), err)
+		err = mirrorError(metav1.Kind_KIND_UNAVAILABLE, "replication rule %s: %v", row.GetName(), err)
 	}
 	return cmp.Or(err, s.flush(err == nil))
 }
@@ -304,15 +304,15 @@ func (b *sideCounts) add(r *adminv1.VerifyMirrorResponse) error {
 
 func (b *sideCounts) summary(row *metav1.Mirror, err error) string {
 	var s strings.Builder
-	fmt.Fprintf(&s, "mirror %s (%s): ", row.GetName(), meta.MirrorRoute(row.GetRule()))
+	fmt.Fprintf(&s, "replication rule %s (%s): ", row.GetName(), meta.MirrorRoute(row.GetRule()))
 	fmt.Fprintf(&s, "tags that are newer at the target: %d, newer here: %d, identical: %d, unknown: %d",
 		b.remote, b.local, b.same, b.unknown)
 	if b.remote > 0 && !b.pull {
-		fmt.Fprintf(&s, ". THE TARGET IS AHEAD, for example %s; run `pontoon mirror pause %s` to avoid overwriting newer tags",
+		fmt.Fprintf(&s, ". THE TARGET IS AHEAD, for example %s; run `pontoon replication pause %s` to avoid overwriting newer tags",
 			b.example, row.GetName())
 	}
 	if err != nil {
-		fmt.Fprintf(&s, ". Not all were compared (%v): see `pontoon mirror verify %s`", err, row.GetName())
+		fmt.Fprintf(&s, ". Not all were compared (%v): see `pontoon replication verify %s`", err, row.GetName())
 	}
 	return s.String()
 }

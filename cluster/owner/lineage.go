@@ -45,7 +45,7 @@ func lineageOf(o Ownership, marked bool, s *metav1.System, index uint64) lineage
 		// point.
 		return compareSweptIndex(o, r.GetIncarnation(), r.GetIndex())
 	}
-	return lineage{fmt.Sprintf("it belongs to cluster %s, which the snapshot has no record of", o.Cluster)}
+	return lineage{fmt.Sprintf("it belongs to cluster %s, which the backup has no record of", o.Cluster)}
 }
 
 // compareSweptIndex compares the marker with a state of the same cluster. A recovery truncates the log and reuses its

@@ -159,7 +159,7 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	steps.Go(func() { t.repeat(ctx, "read the queue of layers", retryDelay, copier.dispatch) })
 	steps.Go(func() { t.repeat(ctx, "record the replica's layers", retryDelay, copier.record) })
 	steps.Go(func() { t.repeat(ctx, "copy the log to the replica", retryDelay, t.copyLog) })
-	steps.Go(func() { t.repeat(ctx, "copy snapshots to the replica", slowRetryDelay, t.copySnapshots) })
+	steps.Go(func() { t.repeat(ctx, "copy backups to the replica", slowRetryDelay, t.copySnapshots) })
 	steps.Go(func() { t.repeat(ctx, "compare and clean up the replica", slowRetryDelay, (&maintenance{term: t}).run) })
 	steps.Go(func() { t.repeat(ctx, "maintain versions and locks", slowRetryDelay, (&protector{term: t}).run) })
 	return t.publish(ctx, marker, version)

@@ -75,7 +75,7 @@ func NewSigner(s *metav1.Signer) *Signer {
 type invalidSigner struct{ err error }
 
 func (s invalidSigner) verify(context.Context, *parsedSignature) (match, error) {
-	return match{}, fmt.Errorf("cannot be verified, since this release refuses the signer: %w", s.err)
+	return match{}, fmt.Errorf("cannot be verified, since this release rejects the signer: %w", s.err)
 }
 
 func newSignerVerifier(s *metav1.Signer) (_ signerVerifier, err error) {

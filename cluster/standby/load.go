@@ -25,7 +25,7 @@ const minDamagedRetry, maxDamagedRetry = 15 * time.Second, 10 * time.Minute
 // maxOlderSnapshots limits the snapshots that are tried instead of a damaged one.
 const maxOlderSnapshots = 2
 
-var errNoNewerSnapshot = errors.New("the replica has no newer snapshot")
+var errNoNewerSnapshot = errors.New("the replica has no newer backup")
 
 // damagedSnapshot is a snapshot, identified by its hash chain, with the error of loading it and the time of the next attempt.
 type damagedSnapshot struct {
@@ -163,11 +163,11 @@ func (s *Standby) fallBack(ctx context.Context, m replica.Marker, cause error) e
 			err = errors.Join(s.load(ctx, l, snapshot, m.Backups), snapshot.Close())
 		}
 		if err == nil {
-			s.cfg.Log.WarnContext(ctx, "loaded the state from an older snapshot and the log", "snapshot", all[i].Folder, "error", cause)
+			s.cfg.Log.WarnContext(ctx, "loaded the state from an older backup and the log", "snapshot", all[i].Folder, "error", cause)
 			return s.publishAt(l, m)
 		}
 		err = errors.Join(err, l.close())
-		s.cfg.Log.WarnContext(ctx, "cannot use an older snapshot", "snapshot", all[i].Folder, "error", err)
+		s.cfg.Log.WarnContext(ctx, "cannot use an older backup", "snapshot", all[i].Folder, "error", err)
 	}
 	s.nextFallBack = retryTime(began)
 	return cause

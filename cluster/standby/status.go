@@ -126,7 +126,7 @@ func withAdvice(problem, advice string) error {
 // advise adds advice to an error about damaged backups.
 func advise(err error) error {
 	if backup.IsLost(err) {
-		return health.Advise(err, "run `pontoon snapshot save` at the primary site")
+		return health.Advise(err, "run `pontoon backup save` at the primary site")
 	}
 	return err
 }

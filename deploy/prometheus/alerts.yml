@@ -226,8 +226,8 @@ groups:
         for: 20m
         labels: {severity: warning}
         annotations:
-          summary: "Snapshots cannot be created, or old snapshots cannot be deleted."
-          description: "Creating or deleting snapshots fails repeatedly."
+          summary: "Backups cannot be created, or old backups cannot be deleted."
+          description: "Creating or deleting backups fails repeatedly."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#troubleshoot-backups
       - alert: PontoonBackupLogLags
         expr: max by (job) (pontoon_backup_log_lag_seconds{job=~"pontoon.*"}) > 60
@@ -242,8 +242,8 @@ groups:
         for: 2h
         labels: {severity: critical}
         annotations:
-          summary: "The scheduled snapshot is more than two hours late."
-          description: "A scheduled snapshot is due and has not completed."
+          summary: "The scheduled backup is more than two hours late."
+          description: "A scheduled backup is due and has not completed."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/backup.md#troubleshoot-backups
       # The timestamp is 0 while the replica is being filled.
       - alert: PontoonReplicaBehind

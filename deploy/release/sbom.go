@@ -26,7 +26,7 @@ func (r *release) sbom(p *program) ([]byte, error) {
 	parts := []cdx.Component{component("stdlib", strings.TrimPrefix(p.info.GoVersion, "go"))}
 	for _, m := range p.info.Deps {
 		if m.Replace != nil {
-			return nil, fmt.Errorf("go.mod replaces %s, so `go install` would refuse this release", m.Path)
+			return nil, fmt.Errorf("go.mod replaces %s, so `go install` would reject this release", m.Path)
 		}
 		part := component(m.Path, m.Version)
 		part.Properties = &[]cdx.Property{{Name: "go.sum", Value: m.Sum}}

@@ -20,7 +20,7 @@ const (
 
 var remoteKind = kind{
 	"remote", metav1.ObjectKind_OBJECT_KIND_REMOTE, "hub",
-	"A [connection to another registry](../admin/remotes.md), for caches and mirrors.",
+	"A [connection to another registry](../admin/remotes.md), for caches and replication.",
 	func(o *adminv1.Object) []attribute {
 		r := orNew(o.GetRemote())
 		o.Spec = &adminv1.Object_Remote{Remote: r}
@@ -76,7 +76,7 @@ var cacheKind = kind{
 var mirrorKind = kind{
 	"mirror", metav1.ObjectKind_OBJECT_KIND_MIRROR, "team/dr",
 	"A [replication rule](../admin/replication.md). One of `source` and `target` is a local pattern. The other is `REMOTE:PATTERN`, " +
-		"or `REMOTE:` for the same names. Changing the direction replaces the mirror.",
+		"or `REMOTE:` for the same names. Changing the direction replaces the rule.",
 	func(o *adminv1.Object) []attribute {
 		m := orNew(o.GetMirror())
 		r := orNew(m.GetRule())
@@ -84,7 +84,7 @@ var mirrorKind = kind{
 		events := boolean("events", &r.Events, "Replicates after every push. Defaults to `true` if `source` is local.")
 		events.derived = true
 		return []attribute{
-			objectName(o, "`PROJECT/NAME`, or `NAME` for a mirror of `**`."),
+			objectName(o, "`PROJECT/NAME`, or `NAME` for a rule of `**`."),
 			mirrorEnd("source", r, true, "The repositories to copy."),
 			mirrorEnd("target", r, false, "Where to copy them."),
 			texts("tags", &r.Tags, docTags),

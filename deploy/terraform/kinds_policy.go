@@ -18,7 +18,7 @@ import (
 const (
 	docSubject        = "The exact identity in the certificate."
 	docSubjectPattern = "A regular expression for the whole identity, as an alternative to `subject`."
-	docPulls          = "`refuse` denies pulls of images that do not meet the rule."
+	docPulls          = "`refuse` denies pulls of images that do not meet the policy."
 )
 
 var signerKind = kind{
@@ -122,7 +122,7 @@ var signatureRuleKind = kind{
 			ruleName(o, docAnyName),
 			texts("repositories", &r.Repositories, docRepositories).required(),
 			texts("tags", &r.Tags, docTags),
-			signers("signed_by", o, false, "Names of signers in the same project, or of registry-wide signers for a registry-wide rule. "+
+			signers("signed_by", o, false, "Names of signers in the same project, or of registry-wide signers for a registry-wide policy. "+
 				"One of them must have signed."),
 			signers("signed_by_all", o, true, "Like `signed_by`, but each of them must have signed."),
 			either("pulls", &r.RefusePulls, "warn", "refuse", docPulls),
@@ -180,9 +180,9 @@ var vulnerabilityRuleKind = kind{
 				return nil
 			}, "Ignores a vulnerability for this many days after it was first found, such as `7d`."),
 			either("pulls", &g.RefusePulls, "warn", "refuse", docPulls),
-			either("unscanned", &g.DenyUnscanned, "allow", "deny", "With `deny`, an image without a scan does not meet the rule."),
+			either("unscanned", &g.DenyUnscanned, "allow", "deny", "With `deny`, an image without a scan does not meet the policy."),
 			either("project_exemptions", &g.DenyProjectExemptions, "allow", "deny",
-				"With `deny`, a registry-wide rule ignores the exemptions of project admins."),
+				"With `deny`, a registry-wide policy ignores the exemptions of project admins."),
 		}
 	},
 }

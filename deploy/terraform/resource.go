@@ -244,7 +244,7 @@ func (r *objectResource) changeIn(res *adminv1.ApplyObjectsResponse) *adminv1.Ob
 func (r *objectResource) ImportState(ctx context.Context, req resource.ImportStateRequest, res *resource.ImportStateResponse) {
 	o, err := r.client.find(ctx, r.kind, req.ID)
 	if err == nil && o == nil {
-		err = fmt.Errorf("it does not exist, or you may not review it. An import ID looks like %s; `pontoon export` lists all objects",
+		err = fmt.Errorf("it does not exist, or you may not view it. An import ID looks like %s; `pontoon export` lists all objects",
 			r.kind.example)
 	}
 	if err != nil {

@@ -180,7 +180,11 @@ func (r Rights) Judge(a Access, tag string) error {
 	if tag != "" {
 		target += ":" + tag
 	}
-	denied.Message = fmt.Sprintf("%s may not %s %s: %s", caller, a.Verb, target, reason)
+	action := string(a.Verb)
+	if a.Verb == Review {
+		action = "view the settings and logs of"
+	}
+	denied.Message = fmt.Sprintf("%s may not %s %s: %s", caller, action, target, reason)
 	if roles := map[Verb]string{Review: "auditor or admin", Administer: "admin"}[a.Verb]; roles != "" && target == Everything {
 		denied.Message += ". This needs the registry-wide " + roles + " role"
 	}

@@ -179,7 +179,7 @@ func TestPushMirrorDuringKills(t *testing.T) {
 		awaitSignal(t, "the upload", reached)
 		o.Kill()
 		release()
-		d.Nodes[2].WaitForOutput("mirror team/dr is failing", "status")
+		d.Nodes[2].WaitForOutput("replication rule team/dr is failing", "status")
 		follower := d.Others(d.Leader(time.Minute))[0]
 		follower.Proc.Kill()
 		m.PushImage(client, "team/app", "latest", "overtaken")
