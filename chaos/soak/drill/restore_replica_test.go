@@ -115,7 +115,7 @@ func TestARestoreSuggestsTheReplicasCopyOfADamagedBackup(t *testing.T) {
 	n = restored.Nodes[0]
 	expectOutput(t, n, false, "snapshot restore latest --from-replica", "--cluster")
 	out := expectOutput(t, n, false, "snapshot restore latest", "first try its copy in the replica")
-	n.MustCLI(strings.Fields(regexp.MustCompile("snapshot restore [^`]*").FindString(out))...)
+	n.MustCLI(strings.Fields(regexp.MustCompile("backup restore [^`]*").FindString(out))...)
 	restored.StartFirst()
 	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
 }
