@@ -7,8 +7,10 @@ SHELL       := bash
 MAKEFLAGS   += --no-print-directory
 
 BIN     := $(CURDIR)/bin
-VERSION ?= $(shell git -c safe.directory='*' describe --tags --always --dirty 2>/dev/null || echo unknown)
-LDFLAGS := -s -w -X main.release=$(VERSION)
+GIT     := git -c safe.directory='*' 2>/dev/null
+# Without a version tag, git describe prints only the commit.
+VERSION ?= $(or $(shell $(GIT) describe --tags --match='v[0-9]*' --always --dirty | sed 's/^[^v]/v0.0.0-&/'),unknown)
+LDFLAGS := -s -w -X main.release=$(VERSION) -X github.com/pontoon-registry/pontoon/cmd/internal/cli.stampedCommit=$(shell $(GIT) rev-parse HEAD)
 
 export PATH    := $(BIN):$(shell go env GOPATH)/bin:$(PATH):/usr/sbin
 # With fewer garbage collections, large packages compile a fifth faster. -toolexec keeps the setting away from end-to-end tests.
@@ -67,7 +69,7 @@ demo: ## run three nodes and a load balancer on 127.0.0.1:5000, with logins and 
 	@$(MAKE) build
 	@$(BIN)/pontoon demo --sample $(if $(ONCE),--once)
 
-release: ## build archives, Debian packages, the image, the chart, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
+release: ## build archives, Debian packages, the image, the chart, the install script, SBOMs and checksums in dist/ (VERSION=v1.2.3, SYSTEMS=linux/amd64,...)
 	rm -rf dist
 	go run ./deploy/release $(if $(filter-out file,$(origin VERSION)),-version="$$VERSION") $(if $(SYSTEMS),-systems="$$SYSTEMS")
 
@@ -184,6 +186,10 @@ lint: install-lint ## run golangci-lint on all code, and actionlint on the workf
 	cd deploy/terraform && golangci-lint run --timeout 30m ./...
 	golangci-lint run --timeout 30m --build-tags faults $$(grep -rl --include=*.go '^//go:build.*faults' . | xargs -n1 dirname | sort -u)
 	actionlint .github/workflows/*.yml
+
+vulncheck: install-vulncheck ## fail if pontoon or the Terraform provider imports a package with a known vulnerability (VULNDB=URL replaces vuln.go.dev)
+	govulncheck -scan package $(if $(VULNDB),-db $(VULNDB)) ./cmd/pontoon
+	govulncheck -scan package $(if $(VULNDB),-db $(VULNDB)) -C deploy/terraform .
 
 compatibility: build previous ## fail if a Go name, command, flag, setting, JSON field, route or metric of a release is missing
 	@.ci/releases | go run ./cmd/released $(BIN)

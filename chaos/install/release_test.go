@@ -54,6 +54,7 @@ func TestInstallsOfAWholeRelease(t *testing.T) {
 		}
 		if goos == runtime.GOOS && arch == runtime.GOARCH { // the binary's version must match the file names
 			releasecheck.Bash(t, dir, nil, `v=$(./pontoon version | cut -d' ' -f2); ls "$1/pontoon_${v#v}_image.tar"`, dist)
+			releasecheck.Bash(t, one, nil, `"$1/pontoon" version | grep "commit $(git rev-parse HEAD | cut -c-12)"`, dir)
 		}
 	}
 	releasecheck.CheckDist(t, dist)

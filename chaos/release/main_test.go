@@ -1,5 +1,5 @@
-// Package release packages the binary under test and tests the archive, the Debian package and the image. CI runs it.
-// The slower tests of whole releases are in chaos/install.
+// Package release packages the binary under test and tests the archive, the install script, the Debian package and the image.
+// CI runs it. The slower tests of whole releases are in chaos/install.
 package release
 
 import (

@@ -13,6 +13,8 @@ func TestTheFilesOfARelease(t *testing.T) {
 	t.Parallel()
 	dist := packaged(t, harness.Binary(t), "v1.2.3-rc.1")
 	releasecheck.CheckDist(t, dist)
+	t.Run("script", func(t *testing.T) { checkInstallScript(t, dist) })
+	t.Run("script URLs", func(t *testing.T) { checkInstallURLs(t, dist) })
 	if got := releasecheck.Bash(t, dist, nil, "dpkg-deb --field *.deb Version"); got != "1.2.3~rc.1" {
 		t.Errorf("the package has version %s", got)
 	}

@@ -1,6 +1,6 @@
-// Command release builds the release artifacts: archives, Debian packages, a container image, the Helm chart and the Terraform
-// provider, with SBOMs and checksums. `make release` runs it in the repository root. It needs Go and git, but no container
-// engine and no root privileges.
+// Command release builds the release artifacts: archives, Debian packages, a container image, the Helm chart, the Terraform
+// provider and the install script, with SBOMs and checksums. `make release` runs it in the repository root. It needs Go and git,
+// but no container engine and no root privileges.
 //
 // # Guarantees
 //
@@ -35,6 +35,7 @@ const (
 // release holds the state of one build.
 type release struct {
 	version string    // such as 1.2.3
+	commit  string    // empty outside a clone
 	date    time.Time // timestamp of every file
 	out     string
 	sums    map[string][sha256.Size]byte // checksums of the files written so far
@@ -61,6 +62,9 @@ func run(ctx context.Context, out, version, systems, binary string) (err error) 
 		return err
 	}
 	if r.version, err = versionOf(ctx, version, r.date); err != nil {
+		return err
+	}
+	if r.commit, err = sourceCommit(ctx); err != nil {
 		return err
 	}
 	if existing, _ := os.ReadDir(out); len(existing) > 0 { // other errors surface at the first write
@@ -110,6 +114,9 @@ func (r *release) pack(ctx context.Context, binaries []string, work string) erro
 		}
 	}
 	if err := r.writeChart(); err != nil {
+		return err
+	}
+	if err := r.writeInstallScript(); err != nil {
 		return err
 	}
 	var list []byte

@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// commitVariable holds the commit that pontoon version prints.
+const commitVariable = "github.com/pontoon-registry/pontoon/cmd/internal/cli.stampedCommit"
+
 // program is a binary for one platform.
 type program struct {
 	os, arch string
@@ -33,7 +36,7 @@ func (r *release) build(ctx context.Context, dir, pkg string, systems []string, 
 			"GOOS=" + goos, "GOARCH=" + arch, "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false", "GOWORK=off",
 			"GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOEXPERIMENT=",
 		}
-		ldflags := "-ldflags=-s -w -X main.release=v" + r.version
+		ldflags := "-ldflags=-s -w -X main.release=v" + r.version + " -X " + commitVariable + "=" + r.commit
 		if _, err := output(ctx, env, "go", "-C", dir, "build", "-trimpath", ldflags, "-o", binary, pkg); err != nil {
 			return nil, err
 		}

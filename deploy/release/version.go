@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -34,6 +35,14 @@ func sourceDate(ctx context.Context) (_ time.Time, err error) {
 		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH is %q, expected seconds since 1970", given)
 	}
 	return time.Unix(int64(seconds), 0).UTC(), nil
+}
+
+// sourceCommit returns the current commit, or "" if the source is not a clone.
+func sourceCommit(ctx context.Context) (string, error) {
+	if _, err := os.Stat(".git"); errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	return git(ctx, "rev-parse", "HEAD")
 }
 
 // versionOf validates the given version or, if it is empty, derives one from git. Before the first tag, the date orders

@@ -5,6 +5,8 @@ import (
 	"debug/buildinfo"
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -13,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 	"github.com/pontoon-registry/pontoon/chaos/internal/promtest"
 	"github.com/pontoon-registry/pontoon/chaos/internal/testnet"
@@ -21,16 +24,24 @@ import (
 // InstallPage is the path of the installation guide.
 var InstallPage = harness.RepoPath("deploy/docs/admin/install.md")
 
-// CheckDist tests the archive, the Debian package and the image for this machine's architecture in a directory of release
-// files.
+// CheckDist tests the archive, the install script, the Debian package and the image for this machine's architecture in a
+// directory of release files.
 func CheckDist(t *testing.T, dist string) {
-	Bash(t, dist, nil, "sha256sum pontoon* | diff - SHA256SUMS")
+	Bash(t, dist, nil, "sha256sum install.sh pontoon* | diff - SHA256SUMS")
 	archive, deb := t.TempDir(), t.TempDir()
 	Bash(t, dist, nil, `tar -xzf *_linux_$1.tar.gz --strip-components=1 -C "$2"; dpkg-deb --raw-extract *_$1.deb "$3"`, runtime.GOARCH, archive, deb)
 	t.Run("archive", func(t *testing.T) {
 		ExpectPushAndPull(t, filepath.Join(archive, "pontoon"))
 		CheckSBOMAndLicenses(t, archive)
 		Bash(t, dist, nil, `cmp *_linux_$1.cdx.json "$2/sbom.cdx.json"`, runtime.GOARCH, archive)
+	})
+	t.Run("documented script", func(t *testing.T) {
+		server := httptest.NewServer(http.FileServer(http.Dir(dist)))
+		defer server.Close()
+		home := t.TempDir()
+		commands := strings.ReplaceAll(docpage.BlockUnder(t, InstallPage, "Install script"), "https://files.example.com/pontoon", server.URL)
+		Bash(t, home, []string{"no_proxy=*"}, "umask 077; "+commands+" --dir 'new folder'")
+		Bash(t, home, nil, `cd 'new folder'; cmp pontoon "$1/pontoon"; test "$(stat -c %a . pontoon | uniq)" = 755`, archive)
 	})
 	t.Run("package", func(t *testing.T) {
 		Bash(t, deb, nil, `md5sum --check DEBIAN/md5sums; for s in DEBIAN/{postinst,prerm,postrm}; do test -x $s; sh -n $s; done`)
