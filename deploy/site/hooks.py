@@ -79,7 +79,7 @@ def on_config(config):
 
     def item(path, title):
         missing.discard(path)
-        return {html.escape(title[:1].upper() + title[1:]): str(path.relative_to(DOCS))}
+        return {html.escape(title[:1].upper() + title[1:], quote=False): str(path.relative_to(DOCS))}
 
     sections = [[item(index, "Overview")]]
     for level, path, title in entries:
