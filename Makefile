@@ -144,7 +144,7 @@ test-services: install-test ## as root: run the tests that make test omits: thos
 		folders=$$(find $$unit -maxdepth 1 -name '*_test.go' | xargs grep -lE "^func $${run:1:-1}\(" | xargs dirname | sort -u); \
 		$(MEMORY) $(TEST) -p 2 -run "$$run" $$folders
 
-# The tests marked //test:browser are left to make browser.
+# The tests marked //test:browser are left to make browser and make screenshots.
 test-system:
 	skip=$$(.ci/marked browser chaos/browser); $(SCRATCH) $(TEST) -count=1 -p 1 -skip "$$skip" ./chaos ./chaos/{e2e,docs,upgrade,release,browser}
 
@@ -280,7 +280,8 @@ installs: install-test install-soak build ## as root: test make release, go inst
 	$(E2E) -timeout 2h ./chaos/install
 
 browser: install-test install-browser install-accessibility build site ## test the whole console and the site with Chromium and axe-core (SHOTS=folder, STAY=10m)
-	$(SCRATCH) $(E2E) -timeout 2h ./chaos/browser -browser.shots='$(abspath $(SHOTS))' -browser.stay=$(or $(STAY),0s)
+	skip=$$(.ci/marked screenshots chaos/browser); \
+	$(SCRATCH) $(E2E) -timeout 2h ./chaos/browser -skip "$$skip" -browser.shots='$(abspath $(SHOTS))' -browser.stay=$(or $(STAY),0s)
 
 e2e-kubernetes: install-test install-helm build previous ## run the Kubernetes guide on a new cluster (root, cgroup v1) or on the throw-away cluster E2E_KUBECONFIG (ONLY=regexp)
 	@.ci/install kubernetes-clients $(if $(E2E_KUBECONFIG),,kubernetes)

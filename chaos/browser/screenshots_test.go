@@ -161,9 +161,9 @@ func (d *sampleDemo) addIntegrations() {
 
 	remote := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true, DrainDelay: "0s"}).Nodes[0]
 	d.run("remote create shop/frankfurt", remote.URL())
-	d.run("mirror create shop/releases shop/** shop/frankfurt: --tag v*")
+	d.run("replication create shop/releases shop/** shop/frankfurt: --tag v*")
 	d.run("remote create hub", remote.URL())
-	d.run("proxy create hub --remote hub --allow library/* --size 200GiB")
+	d.run("cache create hub --remote hub --allow library/* --size 200GiB")
 	for _, repo := range []string{"library/alpine", "library/nginx", "library/postgres"} {
 		harness.NewImageSet(t).PushImage(harness.NewClient(remote.URL()), repo, "latest", repo)
 		d.pull("admin", "hub/"+repo, "latest")
@@ -202,5 +202,5 @@ func (d *sampleDemo) addActivity() {
 	push("staging", http.StatusCreated)
 	push("v1.2.0", http.StatusForbidden)
 	push("v1.3.0", http.StatusForbidden)
-	d.run("snapshot save")
+	d.run("backup save")
 }
