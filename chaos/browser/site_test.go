@@ -34,7 +34,8 @@ func TestTheSiteInABrowser(t *testing.T) {
 			t.Run(name+" "+a.String(), func(t *testing.T) {
 				u := c.newUser(t, server.URL+"/pontoon", browserProfile{appearances: []appearance{a}})
 				// The theme remembers the color scheme.
-				harness.Must(t, c.devtools("Storage.clearDataForOrigin", fields{"origin": server.URL, "storageTypes": "local_storage"}, nil))
+				storage := fields{"origin": server.URL, "storageTypes": "local_storage"}
+				harness.Must(t, c.devtools("Storage.clearDataForOrigin", storage, nil))
 				play(u)
 			})
 		}
@@ -93,7 +94,7 @@ func searchesTheSite(u *consoleUser) {
 		u.clickLabel("__search")
 	}
 	u.fill("[name=query]", "retention")
-	u.until("the result of the whole word", `document.querySelector(arguments[0] + " mark")?.textContent.toLowerCase() === "retention"`, result)
+	u.until("the final result", `document.querySelector(arguments[0] + " mark")?.textContent.toLowerCase() === "retention"`, result)
 	u.checkPage("site-search")
 	u.open(u.value("document.querySelector(arguments[0]).href", result))
 	u.until("the page of the result", `/retention/i.test(document.querySelector("main h1").textContent)`)

@@ -12,7 +12,7 @@
       nested.removeAttribute("aria-label");
       nested.role = "none";
     }
-    for (const section of all("label.md-nav__link")) {
+    for (const section of all(".md-nav__link[for]")) {
       section.tabIndex = 0;
       section.onkeydown = event => {
         if (event.key === "Enter") section.click();
