@@ -103,7 +103,7 @@ func (o operator) act(advice []string, depth int) bool {
 			if strings.Contains(command, "--new-store") && !strings.Contains(o.pair, "-emptied") {
 				continue // The advice offers this only for a store that is permanently lost.
 			}
-			if strings.HasPrefix(command, "snapshot restore") {
+			if strings.HasPrefix(command, "backup restore") {
 				o.restore(command, text)
 				return true
 			}

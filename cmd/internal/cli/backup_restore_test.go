@@ -217,7 +217,7 @@ func TestRestoreRejectsUnsafeOrInvalidInput(t *testing.T) {
 		t.Errorf("--if-empty: %v\n%s", err, out)
 	}
 	restore(exitNotFound, []string{"no such file"}, s.path("nothing.tar"))
-	restore(exitNotFound, []string{"there is no complete snapshot"}, "latest")
+	restore(exitNotFound, []string{"there is no complete backup"}, "latest")
 	restore(exitUsage, []string{"--to", "10m"}, file, "--to", "yesterday")
 	restore(exitNotFound, []string{"cannot be reached", "index"}, file, "--to", "999999")
 	restore(exitNotFound, []string{"cannot be reached", "index"}, file, "--to", "1h")

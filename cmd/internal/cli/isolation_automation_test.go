@@ -17,7 +17,7 @@ func automationPages() (pages []isolationPage) {
 		{"replication/remove?name=shop/mirror", "are not copied"},
 		{"replication/remotes/new", "save-remote"},
 		{"replication/remotes/edit?name=shop/remote", "save-remote"},
-		{"replication/remotes/remove?name=shop/remote", "mirror shop/mirror"},
+		{"replication/remotes/remove?name=shop/remote", "replication rule shop/mirror"},
 	} {
 		path := "/ui/projects/shop/" + page.request
 		pages = append(pages, isolationPage{"GET " + path, page.want}, isolationPage{"POST " + path, ""})

@@ -202,7 +202,7 @@ var commonPages = []isolationPage{
 	{"GET /ui/retention", "till-old"},
 	{"GET /ui/retention/rule?rule=till-old", "old-*"},
 	{"GET /ui/retention/plan?repositories=shop/**", "shop/**"},
-	{"GET /ui/cluster", "may not review"},
+	{"GET /ui/cluster", "may not view the settings and logs"},
 	{"GET /ui/nothing", ""},
 	{"GET /ui/login", "password"},
 	{"GET /ui/login/oidc?provider=none", ""},

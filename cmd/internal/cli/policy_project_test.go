@@ -32,7 +32,7 @@ func TestProjectAdminManagesOwnPolicy(t *testing.T) {
 		w.wantOutput("policy show", "error: ", "add --project PROJECT")
 		w.wantOutput("policy apply $own.yml --project bank --yes", "error: ", "may not")
 		w.wantOutput("policy apply $own.yml --project team --yes", "+ repositories: team/**", "team/app:v2|team/signed|", "applies to 2 existing tags, of which 1 would not pass", "set as revision 1")
-		w.wantOutput("policy show --project team", projectPolicyFile, "#   requirement signed\n#       repositories: team/**\n", "!bank", "!vault")
+		w.wantOutput("policy show --project team", projectPolicyFile, "#   signature policy signed\n#       repositories: team/**\n", "!bank", "!vault")
 		w.wantOutput("policy show --project team json", `"registry":{`, "!bank", "!vault", "!asAnnwroteit")
 		w.wantOutput("explain team/app:v2", "error: exit 4", "signature policy team/signed: unmet")
 

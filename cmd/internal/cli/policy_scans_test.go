@@ -44,7 +44,7 @@ func TestStatusNamesAProjectRuleWithoutAScanner(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
 		w.do(`set_project_policy {project: "team" policy {gates {name: "g" repositories: "team/**" severity: SEVERITY_HIGH}}}`)
 		status, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
-		if err != nil || !strings.Contains(fmt.Sprint(status.GetScanAdvice()), "gate team/g applies to repositories that have no scanner") {
+		if err != nil || !strings.Contains(fmt.Sprint(status.GetScanAdvice()), "vulnerability policy team/g applies to repositories that have no scanner") {
 			w.t.Errorf("got %v, %v", status, err)
 		}
 	})

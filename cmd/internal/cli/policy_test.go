@@ -45,9 +45,9 @@ func TestPolicyDryRunEvaluatesExistingTags(t *testing.T) {
 		w.push("team/app:prod-bare", "bare")
 		w.push("team/app:dev", "dev")
 		w.write("policy.yml", signaturePolicyFile)
-		w.wantOutput("policy apply $policy.yml --dry-run", "+ requirement signed\n    + repositories: team/**", "team/app:prod-bare|signed|", "team/app:prod-wrong|signed|",
+		w.wantOutput("policy apply $policy.yml --dry-run", "+ signature policy signed\n    + repositories: team/**", "team/app:prod-bare|signed|", "team/app:prod-wrong|signed|",
 			"!prod-good", "applies to 3 existing tags, of which 2 would not pass\n", "with a warning", "would change revision 0")
-		w.wantOutput("policy apply $policy.yml", "error: asked about + requirement")
+		w.wantOutput("policy apply $policy.yml", "error: asked about + signature policy")
 		w.wantOutput("policy show", "require: []")
 		w.apply(strings.Replace(signaturePolicyFile, "release}", "release, pulls: refuse}", 1), "PULLS OF 2 OF THEM WOULD BE DENIED", "set as revision 1")
 		w.wantOutput("list team/app", "team/app:prod-good|", "|pending|not scanned|signed pending")
@@ -72,7 +72,7 @@ func TestPolicyShowReturnsOriginalText(t *testing.T) {
 func TestIneffectivePolicyCausesWarnings(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
 		w.push("team/app:v1", "a")
-		w.apply(strings.Replace(vulnerabilityPolicyFile, "team/**", "team", 1), "warning: gate sound applies to repositories that have no scanner", "all repositories below it is 'team/**'")
+		w.apply(strings.Replace(vulnerabilityPolicyFile, "team/**", "team", 1), "warning: vulnerability policy sound applies to repositories that have no scanner", "all repositories below it is 'team/**'")
 		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(vulnerabilityPolicyFile), "no repository matches taem/**", "prod-.* is not a regular expression")
 		status := func() string {
 			res, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
@@ -80,7 +80,7 @@ func TestIneffectivePolicyCausesWarnings(t *testing.T) {
 			return strings.Join(res.GetAdvice(), "\n")
 		}
 		for scanner, want := range map[string]string{
-			`repositories: "web/**"`: "gate sound applies to", `trouble: "refused"`: "trivy is unavailable", `database_time: 1 database_age: 1`: "last updated at 1970-01-01", ``: "",
+			`repositories: "web/**"`: "vulnerability policy sound applies to", `trouble: "refused"`: "trivy is unavailable", `database_time: 1 database_age: 1`: "last updated at 1970-01-01", ``: "",
 		} {
 			w.do(`set_scanners {scanners {name: "trivy" %s}}`, scanner)
 			if got := status(); !strings.Contains(got, want) || want == "" && got != "" {

@@ -70,7 +70,7 @@ func (a *app) writeRemotes(w io.Writer, all []*adminv1.Remote) {
 			verb.Cell(user),
 			shared,
 			verb.Cell(remoteLimits(r)...),
-			verb.Cell(r.GetUsedBy()...),
+			remoteUsers(r),
 			a.formatTime(r.GetChanged()),
 		})
 		if r.GetProblem() != "" {

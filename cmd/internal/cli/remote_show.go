@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"strings"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -65,9 +66,19 @@ func (a *app) writeRemote(w io.Writer, r *adminv1.Remote) {
 		line("certificate expiry", a.formatTime(c.GetExpires()))
 	}
 	line("limits", verb.Cell(remoteLimits(r)...))
-	line("used by", verb.Cell(r.GetUsedBy()...))
+	line("used by", remoteUsers(r))
 	line("changed", a.formatTime(r.GetChanged()))
 	if r.GetProblem() != "" {
 		verb.Warn(w, []string{r.GetProblem()})
 	}
+}
+
+// remoteUsers formats the replication rules and caches that use a remote. The API has the earlier names of these kinds.
+func remoteUsers(r *adminv1.Remote) string {
+	kinds := strings.NewReplacer("mirror ", "replication rule ", "proxy ", "cache ")
+	var users []string
+	for _, user := range r.GetUsedBy() {
+		users = append(users, kinds.Replace(user))
+	}
+	return verb.Cell(users...)
 }

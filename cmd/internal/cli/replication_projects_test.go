@@ -46,10 +46,10 @@ func TestMoreMirrorsThanWorkersAllMakeProgress(t *testing.T) {
 func TestMirrorNamesMayOmitTheProject(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.do(`put_remote {remote {name: "team/standby" url: "https://standby.example.com"}}`)
-		w.wantOutput("create dr other/** far:", "created mirror other/dr")
+		w.wantOutput("create dr other/** far:", "created replication rule other/dr")
 		w.as = "ann"
-		w.wantOutput("create dr team/** standby:", "created mirror team/dr", "team/standby:")
-		w.wantOutput("update dr --tag v*", "updated mirror team/dr")
+		w.wantOutput("create dr team/** standby:", "created replication rule team/dr", "team/standby:")
+		w.wantOutput("update dr --tag v*", "updated replication rule team/dr")
 		w.wantOutput("pause dr --project team")
 		w.wantOutput("show dr", "team/dr", "paused")
 		w.wantFailure("show other/dr --project team", "not in the project team")

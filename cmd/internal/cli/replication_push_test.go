@@ -61,7 +61,7 @@ func TestPushMirrorCopiesLatestDigestsAfterOutage(t *testing.T) {
 				w.restartLeader()
 				time.Sleep(10 * time.Minute)
 				w.wantOutput("status", "failing 3 20m0s 0", "warning: dr: ")
-				w.wantContains(w.advice(), "mirror dr is 20m0s behind; it is failing")
+				w.wantContains(w.advice(), "replication rule dr is 20m0s behind; it is failing")
 				w.wantEqual(w.m.Figures().Lag, 20*time.Minute)
 				if n := w.remote.Count("", ""); n > 100 {
 					t.Errorf("%d requests in 20 minutes", n)
@@ -285,7 +285,7 @@ func TestMirrorOverwriteModes(t *testing.T) {
 			w.wantOutput("create dr ** far: --no-events --overwrite "+choice, "has no schedule")
 			w.wantRemoteTags("team/app", "v1")
 			w.wantEqual(w.remote.Count("", ""), 0)
-			w.wantOutput("run dr", map[bool]string{true: "1 copied", false: "1 kept"}[moves])
+			w.wantOutput("run dr", map[bool]string{true: "1 copied", false: "1 not overwritten"}[moves])
 			w.wantEqual(w.remote.Tag("team/app", "v1") == ours.Digest, moves)
 			w.wantEqual(w.remote.Has("team/app", ours.Layers[0].Digest), moves)
 		})

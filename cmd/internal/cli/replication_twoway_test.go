@@ -146,7 +146,7 @@ func TestOnlyOverwriteAlwaysReplacesNewerTag(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		b.push("team/app:latest", "later")
 		a.wantOutput("create older ** far: --no-events")
-		a.wantOutput("run older", "1 kept")
+		a.wantOutput("run older", "1 not overwritten")
 		a.wantFailure("verify older", "latest differs", " there -")
 		a.wantOutput("create always ** far: --no-events --overwrite always")
 		a.wantOutput("run always", "1 copied")
@@ -182,7 +182,7 @@ func TestTwoWayMirrorsWithoutWriteTimesLoseNoWrite(t *testing.T) {
 
 		clearFault := w.remote.Fail("PUT", "", 0, remotetest.Status(500))
 		ours := w.push("team/app:latest", "3")
-		w.wantOutput("run in", "1 kept")
+		w.wantOutput("run in", "1 not overwritten")
 		clearFault()
 		waitForMirrors()
 		w.wantEqual(w.remote.Tag("team/app", "latest"), ours.Digest)
