@@ -162,7 +162,7 @@ func TestReleasedCommandsUseTheCallersFunctions(t *testing.T) {
 		"project list": "own table: PROJECT", "repo list": "own table: REPOSITORY", "tag list a": "own table: TAG",
 		"manifest show a:b": "DescribeImage", "events": "WatchEvents", "quota list": "own table: PROJECT", "tag history a:b": "own table: INDEX",
 		"repo restore a --yes": "HistoryService/Restore", "tag remove a:b": "until own time", "tag remove a:b --for-ever": "does not support",
-		"tag remove a:*": "PlanRetention", "mirror remove m": "own prompt", "proxy list": "own table: PROXY", "remote list": "own table: NAME",
+		"tag remove a:*": "PlanRetention", "mirror remove m": "own prompt", "proxy list": "own table: CACHE", "remote list": "own table: NAME",
 		"resume": "not paused", "webhook list": "own table: NAME", "verdict explain a:b": "own unmet", "status": "no store has been imported",
 		"login r.test --robot ci": "own usage: --robot needs", "setup --dir " + t.TempDir(): "own usage: missing", "layout .": "own socket",
 		"prestop set --wait 0s": "own node", "doctor": "own table: LEVEL",
