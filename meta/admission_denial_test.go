@@ -98,3 +98,9 @@ func TestDenialSuggestsADigestIfNoTagIsAllowed(t *testing.T) {
 	c := newAdmissionFixture(t, twoSigners+`requirements {name: "r" repositories: "a/**" signers: "ci"}`)
 	c.expect(c.move(c.build("new")), "denied", "Push it by digest, sign it, then run")
 }
+
+func TestShortenedDenialNamesTheMissingSigner(t *testing.T) {
+	const both = `requirements {name: "signed-by-the-pipeline-and-qa" repositories: "a/**" tags: "prod" signers: ["ci", "qa"] all: true}`
+	c := newAdmissionFixture(t, twoSigners+both)
+	c.expect(c.move(c.release("one")), "denied", "it needs a signature by qa. Run")
+}

@@ -158,6 +158,9 @@ func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling 
 		r.Why = fmt.Sprintf("it needs a signature by %s, and %s", signers, strings.Join(reasons, ", and "))
 		r.wanted = nil
 		r.brief = mainSignatureReason(signers, reasons, revocation)
+		if rule.GetAll() && r.brief == reasonOtherSigners { // the other signatures may be valid and required too
+			r.brief = "it needs a signature by " + signers
+		}
 	case r.Revoked:
 		r.Why = revocationReason(revocation) + ", and " + r.Why
 	}

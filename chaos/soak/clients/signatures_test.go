@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -96,9 +97,9 @@ func TestAllSignatureFormatsAreCopiedWithTheImage(t *testing.T) {
 	m, client := harness.NewImageSet(t), harness.NewClient(n.URL())
 	image := m.Put(client, harness.TeamRepo, "dev-1", harness.Manifest{MediaType: harness.MediaIndex, Manifests: []harness.Descriptor{m.PushImage(client, harness.TeamRepo, "amd64", "amd64")}})
 	for i, tool := range tools { // each promotion directly follows a signature, so it must wait for verification
-		lacking := "a signature by " + strings.Join(names[i:], " and ") + ","
-		if _, err := n.CLI("promote", harness.TeamRepo+":dev-1", harness.TeamRepo+":prod-1"); !strings.Contains(fmt.Sprint(err), lacking) {
-			t.Fatalf("got %v, want an error that contains %q", err, lacking)
+		lacking := regexp.MustCompile("(needs a|has no) signature by " + strings.Join(names[i:], " and ") + "[,.]")
+		if _, err := n.CLI("promote", harness.TeamRepo+":dev-1", harness.TeamRepo+":prod-1"); !lacking.MatchString(fmt.Sprint(err)) {
+			t.Fatalf("got %v, want an error that matches %q", err, lacking)
 		}
 		tool.sign(image)
 	}
