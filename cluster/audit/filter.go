@@ -49,7 +49,7 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s",
 			q.GetAction(), strings.Join(actions, ", "))
 	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
-		return invalid("outcome: got %.50q, expected accepted, refused or failed", q.GetOutcome())
+		return invalid("outcome: got %.50q, expected accepted, refused (denied) or failed", q.GetOutcome())
 	case strings.Contains(q.GetUser(), "*"), !slices.Contains(userKinds, strings.TrimSuffix(q.GetUser(), withoutKind(q.GetUser()))):
 		return invalid("actor: got %.200q, expected the name of one user or robot, such as ann or robot:ci", q.GetUser())
 	case strings.Trim(withoutKind(q.GetDigest()), "0123456789abcdef") != "":
