@@ -93,6 +93,11 @@ func searchesTheSite(u *consoleUser) {
 	if u.appearances[0].narrow {
 		u.clickLabel("__search")
 	}
+	const highlighted = `[...document.querySelectorAll("mark")].some(mark => mark.textContent.endsWith(arguments[0]))`
+	u.fill("[name=query]", "--plain-names")
+	u.until("a result for a flag", highlighted, "names")
+	u.fill("[name=query]", "unscanned: deny")
+	u.until("a result for a line of YAML", highlighted, "deny")
 	u.fill("[name=query]", "retention")
 	u.until("the final result", `document.querySelector(arguments[0] + " mark")?.textContent.toLowerCase() === "retention"`, result)
 	u.checkPage("site-search")

@@ -7,6 +7,8 @@ site_dir: ../../bin/site
 use_directory_urls: false # relative links then mean the same as in the repository
 strict: true
 hooks: [hooks.py]
+plugins:
+  - search: {separator: '[\s\-:/=,;@()\[\]{}]+'}
 
 theme:
   name: material
