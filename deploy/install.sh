@@ -88,12 +88,13 @@ platform() {
 	echo "${os}_$arch"
 }
 
-# download writes a file of the release to standard output.
+# download copies a file of the release to $work. It avoids standard output, to which a .curlrc can add text.
 download() {
 	if has curl; then
-		curl --fail --silent --show-error --location --globoff --connect-timeout 60 --speed-time 60 "$url/$1"
+		curl --fail --silent --show-error --location --globoff --connect-timeout 60 --speed-time 60 \
+			--no-include --output "$work/$1" "$url/$1"
 	else
-		wget -q -O - "$url/$1" # -T crashes the wget of Debian's BusyBox
+		wget -q -O "$work/$1" "$url/$1" # -T crashes the wget of Debian's BusyBox
 	fi || fail "cannot download $url/$1: check the connection, and that the release exists"
 }
 
@@ -104,7 +105,7 @@ sha256() {
 
 # fetch_binary downloads and verifies the archive for a platform, and unpacks the binary to $work/pontoon.
 fetch_binary() {
-	download SHA256SUMS >"$work/SHA256SUMS"
+	download SHA256SUMS
 	entry=$(awk -v pattern="^pontoon_[0-9A-Za-z.-]+_$1[.]tar[.]gz\$" '
 		{ sub(/\r$/, ""); sub(/^[*]/, "", $2) }
 		$2 ~ pattern { print $1, $2; found++ }
@@ -113,10 +114,10 @@ fetch_binary() {
 	archive=${entry#* }
 
 	echo "Downloading $archive"
-	download "$archive" >"$work/archive"
-	actual=$(sha256 <"$work/archive")
+	download "$archive"
+	actual=$(sha256 <"$work/$archive")
 	[ "$actual" = "$expected" ] || fail "checksum mismatch for $archive: got $actual, expected $expected. Nothing was installed"
-	tar -xzOf - "${archive%.tar.gz}/pontoon" <"$work/archive" >"$work/pontoon" || fail "cannot unpack $archive in $dir"
+	tar -xzOf - "${archive%.tar.gz}/pontoon" <"$work/$archive" >"$work/pontoon" || fail "cannot unpack $archive in $dir"
 	chmod 755 "$work/pontoon"
 }
 

@@ -30,6 +30,7 @@ func checkInstallScript(t *testing.T, dist string) {
 	const noArchives = "sed -i /tar.gz/d www/SHA256SUMS"
 	for _, c := range []struct{ name, prepare, wantError string }{
 		{"wget and shasum", onlyWgetAndShasum, ""},
+		{"curlrc that adds output", `printf 'include\nwrite-out = done\n' > .curlrc`, ""},
 		{"entry with a longer name", `sed -i '/tar.gz/{p;s/$/.sig/}' www/SHA256SUMS`, ""},
 		// Byte 4 is in the timestamp of the gzip header, so only the checksum detects the change.
 		{"changed archive", changeArchive, "checksum mismatch"},
@@ -84,7 +85,7 @@ func checkInstallURLs(t *testing.T, dist string) {
 
 // runInstallScript runs the script in a directory that installPrelude has prepared.
 func runInstallScript(t *testing.T, dir string, options ...string) error {
-	command := []string{"env", "-i", "PATH=" + filepath.Join(dir, "tools"), "/bin/sh", "www/install.sh", "--dir", "bin"}
+	command := []string{"env", "-i", "HOME=" + dir, "PATH=" + filepath.Join(dir, "tools"), "/bin/sh", "www/install.sh", "--dir", "bin"}
 	_, err := releasecheck.Output(t, dir, nil, append(command, options...)...)
 	return err
 }
