@@ -53,6 +53,10 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
+          # The release already exists if GitHub's release form created the tag.
+          if gh release view "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" >/dev/null 2>&1; then
+            exec gh release upload "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --clobber
+          fi
           prerelease=false
           if [[ $GITHUB_REF_NAME = *-* ]]; then prerelease=true; fi
           # The install script follows "latest", so a fix of an older release must not become the latest release.
