@@ -7,7 +7,8 @@ SHELL       := bash
 MAKEFLAGS   += --no-print-directory
 
 BIN     := $(CURDIR)/bin
-GIT     := git -c safe.directory='*' 2>/dev/null
+# Without --git-dir, a source archive inside another repository would get that repository's version.
+GIT     := git --git-dir=.git -c safe.directory='*' 2>/dev/null
 # Without a version tag, git describe prints only the commit.
 VERSION ?= $(or $(shell $(GIT) describe --tags --match='v[0-9]*' --always --dirty | sed 's/^[^v]/v0.0.0-&/'),unknown)
 LDFLAGS := -s -w -X main.release=$(VERSION) -X github.com/pontoon-registry/pontoon/cmd/internal/cli.stampedCommit=$(shell $(GIT) rev-parse HEAD)

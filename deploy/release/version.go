@@ -73,8 +73,9 @@ func debianVersion(version string) string {
 	return strings.ReplaceAll(tag, "-", ".")
 }
 
+// git runs git on the repository in the working directory. It ignores a repository in a parent directory.
 func git(ctx context.Context, args ...string) (string, error) {
-	out, err := output(ctx, nil, "git", append([]string{"-c", "safe.directory=*"}, args...)...)
+	out, err := output(ctx, nil, "git", append([]string{"--git-dir=.git", "-c", "safe.directory=*"}, args...)...)
 	if err != nil {
 		return "", fmt.Errorf("%w; outside a clone, set VERSION and SOURCE_DATE_EPOCH", err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -12,6 +13,19 @@ func TestAVersionThatIsNoNameOfAFileOrTagIsRefused(t *testing.T) {
 		if got, err := versionOf(t.Context(), given, time.Time{}); err == nil {
 			t.Errorf("%q is taken for %q", given, got)
 		}
+	}
+}
+
+func TestASourceArchiveDoesNotTakeTheVersionOfAnEnclosingRepository(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	const script = "git init; git -c user.name=test -c user.email=test@example.com commit --allow-empty -m first; mkdir source"
+	if _, err := output(t.Context(), nil, "sh", "-ec", script); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir("source")
+	if version, err := versionOf(t.Context(), "", time.Time{}); err == nil {
+		t.Errorf("got the version %q, want an error", version)
 	}
 }
 
