@@ -2,11 +2,11 @@ package meta
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -64,17 +64,25 @@ func badMirror(format string, args ...any) error {
 	return invalid(metav1.Noun_NOUN_MIRROR, format, args...)
 }
 
+// checkMirrorTags validates the tag patterns of the named field.
+func checkMirrorTags(name string, patterns []string) error {
+	for _, pattern := range patterns {
+		if err := policy.CheckTagPattern(pattern); err != nil {
+			return field.Prefixf(name, "", "%w", err)
+		}
+	}
+	return nil
+}
+
 func checkMirrorRule(r *metav1.MirrorRule) error {
 	if proto.Size(r) > maxMirrorBytes {
 		return tooLarge(metav1.Noun_NOUN_MIRROR, "replication rule: has more than %d bytes with its patterns", maxMirrorBytes)
 	}
 	_, err := policy.NewRename(r.GetRepositories(), r.GetRemoteRepositories())
-	for _, pattern := range slices.Concat(r.GetTags(), r.GetExceptTags()) {
-		err = cmp.Or(err, policy.CheckTagPattern(pattern))
-	}
+	err = cmp.Or(err, checkMirrorTags("tags", r.GetTags()), checkMirrorTags("except_tags", r.GetExceptTags()))
 	switch requests := r.GetRequestsPerSecond(); {
 	case err != nil:
-		return badMirror("%v", err)
+		return badMirror("%w", err)
 	case r.GetPull() && r.GetEvents():
 		return badMirror("pull replication cannot follow events, because other registries have no event feed: give it a schedule")
 	case r.GetDeletes() && !r.GetEvents():

@@ -113,7 +113,7 @@ func (t *txn) setProjectRobot(c *metav1.SetProjectRobot) (*metav1.Result, error)
 		accounts{&t.change}.purgeSubject(subject)
 		return nil, nil
 	case invalidErr != nil:
-		return nil, invalid(metav1.Noun_NOUN_POLICY, "%v", invalidErr)
+		return nil, invalid(metav1.Noun_NOUN_POLICY, "%w", invalidErr)
 	case old == nil:
 	case c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_CREATE:
 		return nil, conflict(metav1.Noun_NOUN_POLICY,

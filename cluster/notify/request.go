@@ -24,6 +24,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
+	"github.com/pontoon-registry/pontoon/meta/field"
 )
 
 const (
@@ -161,4 +162,4 @@ func CheckTarget(address string, headers map[string][]string) error {
 	return nil
 }
 
-var errHeader = errors.New("expected each header as `Name: value`, in one line and without spaces in the name")
+var errHeader = field.Prefixf("headers", "", "expected each header as `Name: value`, in one line and without spaces in the name")

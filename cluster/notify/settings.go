@@ -44,7 +44,8 @@ func (n *Notifier) prepare(ctx context.Context, req *adminv1.CreateWebhookReques
 		err = n.checkEgress(ctx, t.URL)
 	}
 	if err != nil {
-		return nil, webhookError(metav1.Kind_KIND_INVALID, "%w", field.Prefixf("target", "receiver: ", "%w", err))
+		name := cmp.Or(field.Of(err).Field, "url")
+		return nil, webhookError(metav1.Kind_KIND_INVALID, "%w", field.Prefixf(name, "receiver: ", "%w", err))
 	}
 	plain, err := json.Marshal(t)
 	if err == nil {
@@ -164,7 +165,7 @@ func parseTarget(given *adminv1.WebhookTarget) (target, error) {
 		// that the egress filter allows.
 		reserved := []string{"Host", "Content-Length", "Transfer-Encoding", "Trailer"}
 		if canonical := http.CanonicalHeaderKey(name); slices.Contains(reserved, canonical) {
-			return t, fmt.Errorf("the header %s is set automatically: remove it", canonical)
+			return t, field.Prefixf("headers", "", "the header %s is set automatically: remove it", canonical)
 		}
 		t.Headers.Add(name, value)
 	}

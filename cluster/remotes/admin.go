@@ -87,8 +87,11 @@ func (r *Remotes) normalize(ctx context.Context, row *metav1.Remote, storedURL s
 	if err := checkUser(row.GetUser()); err != nil {
 		return err
 	}
-	if row.Ca, err = extractCertificates(row.GetCa()); err != nil || row.GetUrl() == storedURL {
-		return err
+	if row.Ca, err = extractCertificates(row.GetCa()); err != nil {
+		return field.Prefixf("ca", "", "%w", err)
+	}
+	if row.GetUrl() == storedURL {
+		return nil
 	}
 	return r.checkEgress(ctx, u.Hostname())
 }

@@ -18,7 +18,7 @@ var flagsOfField = map[string][]string{
 	"ca":                  {"ca-file", "no-ca"},
 	"client_certificate":  {"client-cert-file", "no-client-cert"},
 	"client_key":          {"client-key-file FILE (- reads a pipe)"},
-	"except_tags":         {"except-tag"},
+	"except_tags":         {"except-tag", "except-tags"},
 	"headers":             {"header", "no-headers"},
 	"namespaces":          {"ns"},
 	"password":            {"password-file", "anonymous"},
@@ -26,7 +26,7 @@ var flagsOfField = map[string][]string{
 	"secret":              {"secret-file", "no-secret"},
 	"stale":               {"max-stale"},
 	"subject":             {"as user:NAME"},
-	"tags":                {"tag"},
+	"tags":                {"tag", "tags"},
 }
 
 // seeFlags returns a suffix for the message of err that names the flags of cmd for the error's fields, or "" if there are none.
