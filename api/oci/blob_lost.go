@@ -21,7 +21,7 @@ import (
 // Changed bytes are detected by the Cache, for every whole layer, and by stores that keep a whole-object checksum (S3,
 // for single-part layers). The response is aborted before it completes. The object is then read several more times, and
 // is marked only if it has the same wrong digest each time, since corruption in transit would vary. An operator who finds
-// corruption by other means deletes the object, and the next pull marks it (deploy/docs/admin/storage.md).
+// corruption by other means runs the scrub, which marks the layer (deploy/docs/admin/storage.md).
 
 // markLost marks the blob as lost in the metadata and returns the error for the client.
 func (b storedBlob) markLost(reason string) error {

@@ -34,6 +34,7 @@ const (
 // A replica's marker changes a million times a year, so old objects must be deleted. A writer that was suspended could then
 // create a deleted number again. Checkpoints are therefore never deleted, and the rest of a block is deleted only after the
 // checkpoint of the second next block exists. Each read and write ends by checking that this checkpoint does not exist yet.
+// The store, such as Alibaba OSS or Tencent COS, thus keeps the newest 1,000 to 2,000 objects, and one of every 1,000 older ones.
 type series struct {
 	archive blobs.Archive
 	creates *proof

@@ -18,6 +18,7 @@
 // # Non-guarantees
 //
 //   - Backups, the archived audit log and layer caches are not checked.
+//   - A resumed read does not notice new damage before its checkpoint. The next pass does.
 //   - An unavailable replica does not pause the pass unless a layer needs a repair. Its copies are then not checked.
 package scrub
 

@@ -65,7 +65,7 @@ func jiraKeys(c *JiraConfig) []key {
 			path: "jira.perhour",
 			into: number{&c.PerHour, 1, meta.MaxTicketsPerHour},
 			def:  "20",
-			doc:  "Maximum number of new issues in an hour, including failed attempts.",
+			doc:  "Maximum number of new issues in an hour. Failed attempts count, except those that Jira rejects.",
 		},
 		{
 			path: "jira.interval",

@@ -13,7 +13,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestCost counts the requests that deploy/docs/admin/scrub.md publishes.
+// TestCost counts the requests that deploy/docs/reference/storage-services.md publishes.
 func TestCost(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		const layers, size = 300, 4

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Retained is promised by admin/retention.md.
+// Retained is promised by admin/retention.md and reference/retention-rules.md.
 const Retained Invariant = "retention deletes exactly the tags that both the plan and the current rules select"
 
 // RetentionRule keeps its tags, deletes them, deletes all but the newest N, or deletes them after N seconds, as Mode says.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The promises of admin/trash.md.
+// The promises of admin/trash.md and reference/restored-state.md.
 const (
 	Restorable Invariant = "deleted images stay in the trash for trash.keep, and restore completely"
 	NewerPush  Invariant = "a restore overwrites no tag unless asked to"
