@@ -76,8 +76,7 @@ func (p *objectPlan) warnOfKeptAccess(c *objectChange) {
 		p.warn("the group " + c.name + " is kept, and its members keep their access: to end it, apply the group without members")
 	}
 	if c.stored.GetProject().GetPublic() {
-		p.warn("the project " + c.name + " is kept, and stays public: " +
-			"`pontoon project update " + c.name + " --visibility private` changes that")
+		p.warn("the project " + c.name + " is kept, and stays public: make it private to change that")
 	}
 }
 

@@ -175,23 +175,22 @@ func explain(row *metav1.Remote, err error) string {
 	record, notTLS := errors.AsType[tls.RecordHeaderError](err)
 	switch {
 	case notTLS && string(record.RecordHeader[:]) == "HTTP/":
-		return fmt.Sprintf("the registry uses plain HTTP: if that is intended, run `pontoon remote update %s --url http://%s`",
-			row.GetName(), strings.TrimPrefix(row.GetUrl(), "https://"))
+		address := strings.TrimPrefix(row.GetUrl(), "https://")
+		return "the registry uses plain HTTP: if that is intended, change the remote's URL to http://" + address
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no response within %v", checkTimeout)
 	case unknownCA:
-		return fmt.Sprintf("%v; set its CA with `pontoon remote update %s --ca-file FILE`", err, row.GetName())
+		return fmt.Sprintf("%v; add the registry's CA certificate to the remote", err)
 	case isCertificateAlert(err) && row.GetClientCertificate() == nil:
-		return fmt.Sprintf("%v; if the registry requires a client certificate, set one with %s", err, uploadCommand(row))
+		return fmt.Sprintf("%v; if the registry requires a client certificate, add one to the remote", err)
 	case isCertificateAlert(err):
-		return fmt.Sprintf("%v; the registry may not accept the client certificate: replace it with %s", err, uploadCommand(row))
+		return fmt.Sprintf("%v; the registry may not accept the client certificate: replace it", err)
 	case errors.Is(err, remote.ErrDenied) && row.GetEcr() != nil:
 		return fmt.Sprintf("%v; check the AWS credentials of this node, and the IAM policies that apply to them", err)
 	case errors.Is(err, remote.ErrDenied) && row.GetUser() != "":
-		return fmt.Sprintf("%v; the credentials of %s are wrong or lack permission: "+
-			"change the password with `pontoon remote update %s --password-file FILE`", err, row.GetUser(), row.GetName())
+		return fmt.Sprintf("%v; the credentials of %s are wrong or lack permission: change the remote's password", err, row.GetUser())
 	case errors.Is(err, remote.ErrDenied):
-		return fmt.Sprintf("%v; set credentials with `pontoon remote update %s --user USER --password-file FILE`", err, row.GetName())
+		return fmt.Sprintf("%v; add a user and a password to the remote", err)
 	}
 	return err.Error()
 }

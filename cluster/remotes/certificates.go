@@ -128,14 +128,10 @@ func (r *Remotes) clientKey(row *metav1.Remote) ([]byte, error) {
 	}
 	key, _, err := r.cfg.Keys.Unseal(keyPurpose(row), row.GetClientCertificate().GetSealedKey())
 	if err != nil {
-		return nil, fmt.Errorf("the client key of remote %s is encrypted with another cluster secret: upload it again with %s, "+
-			"or add that secret as a line of cluster.secretfile", row.GetName(), uploadCommand(row))
+		return nil, fmt.Errorf("the client key of remote %s is encrypted with another cluster secret: upload it again, "+
+			"or add that secret as a line of cluster.secretfile", row.GetName())
 	}
 	return key, nil
-}
-
-func uploadCommand(row *metav1.Remote) string {
-	return fmt.Sprintf("`pontoon remote update %s --client-cert-file FILE --client-key-file FILE`", row.GetName())
 }
 
 // expiryProblem returns a warning if the remote's client certificate has expired or expires soon, and otherwise "".
@@ -152,8 +148,8 @@ func expiryProblem(row *metav1.Remote) string {
 	if left < 0 {
 		verb = "expired"
 	}
-	return fmt.Sprintf("the client certificate of remote %s %s at %s: replace it with %s",
-		row.GetName(), verb, expires.UTC().Format(time.RFC3339), uploadCommand(row))
+	return fmt.Sprintf("the client certificate of remote %s %s at %s: replace it",
+		row.GetName(), verb, expires.UTC().Format(time.RFC3339))
 }
 
 // transport is the http.RoundTripper of a stored remote.

@@ -169,7 +169,7 @@ func TestClientKeySurvivesRotationAndExpiryIsReported(t *testing.T) {
 		w.keys.Reload([]string{next, w.secret})
 		w.must(w.nodes[0].reseal(w.t.Context()))
 		w.keys.Reload([]string{next})
-		want("after the rotation", "--client-key-file", 0)
+		want("after the rotation", "upload it again", 0)
 		if plain, err := w.nodes[1].clientKey(w.row("hub")); !bytes.Equal(plain, []byte(key)) {
 			t.Errorf("the key changed: %v", err)
 		}

@@ -30,8 +30,7 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 	plain, _, err := r.cfg.Keys.Unseal(sealPurpose(row), row.GetSealed())
 	if err != nil {
 		return "", fmt.Errorf("the password of remote %s is encrypted with another cluster secret: "+
-			"set it again with `pontoon remote update %[1]s --password-file FILE`, or add that secret as a line of cluster.secretfile",
-			row.GetName())
+			"set the password again, or add that secret as a line of cluster.secretfile", row.GetName())
 	}
 	return string(plain), nil
 }

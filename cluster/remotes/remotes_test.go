@@ -176,11 +176,11 @@ func TestPasswordSurvivesRotationButNotSkippedRotation(t *testing.T) {
 		w.must(w.lookup(1, "hub"))
 
 		w.keys.Reload([]string{trust.GenerateSecret()})
-		const command = "pontoon remote update hub --password-file FILE"
+		const fix = "set the password again"
 		requested, v := len(w.upstream.Requests()), w.State().View()
 		defer v.Close()
 		err, advice := w.lookup(2, "hub"), w.nodes[2].Advice(v)
-		if !errors.Is(err, remote.ErrDenied) || strings.Count(fmt.Sprint(err, advice), command) != 2 || w.nodes[2].Figures().Locked != 1 || len(w.upstream.Requests()) != requested {
+		if !errors.Is(err, remote.ErrDenied) || strings.Count(fmt.Sprint(err, advice), fix) != 2 || w.nodes[2].Figures().Locked != 1 || len(w.upstream.Requests()) != requested {
 			t.Errorf("got %v, and the advice %q", err, advice)
 		}
 		w.must(w.set("hub", `password: "`+password+`"`))
@@ -199,7 +199,7 @@ func TestCheckVerifiesPasswordWithoutUsingPullQuota(t *testing.T) {
 			w.wantLogins(i+1, "for each check")
 		}
 		w.upstream.SetPassword("another")
-		if got := w.nodes[1].Check(w.t.Context(), w.row("hub"), ""); !strings.Contains(got.GetProblem(), "--password-file") {
+		if got := w.nodes[1].Check(w.t.Context(), w.row("hub"), ""); !strings.Contains(got.GetProblem(), "change the remote's password") {
 			t.Errorf("got %v", got)
 		}
 	})

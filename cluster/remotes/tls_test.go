@@ -28,8 +28,8 @@ func TestCheckUsesCustomCAAndDiagnosesTLSErrors(t *testing.T) {
 	for _, c := range []struct{ url, ca, want string }{
 		{secure.URL, ca, image.Digest.String()},
 		{secure.URL, "# saved by an editor\r\n" + strings.ReplaceAll(ca, "\n", "\r\n"), image.Digest.String()},
-		{secure.URL, "", "--ca-file"},
-		{plain.Listener.Addr().String(), "", "--url " + plain.URL},
+		{secure.URL, "", "CA certificate to the remote"},
+		{plain.Listener.Addr().String(), "", "URL to " + plain.URL},
 	} {
 		row, err := r.Prepare(t.Context(), &metav1.Remote{Name: "hub"}, &adminv1.RemoteSettings{Url: &c.url, Ca: &c.ca})
 		if err != nil {
