@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -108,30 +109,13 @@ func auditCells(r *auditv1.Record) []element {
 	}
 }
 
-// recordedNouns maps the names of features to the first part of their actions in audit records, as `pontoon audit --action` does.
-var recordedNouns = map[string]string{
-	"replication":          "mirror",
-	"cache":                "proxy",
-	"backup":               "snapshot",
-	"vulnerability":        "finding",
-	"access":               "policy",
-	"signature-policy":     "verdict",
-	"vulnerability-policy": "verdict",
-}
-
-// recordedAction translates the action of a filter to its name in audit records.
-func recordedAction(action string) string {
-	noun, _, _ := strings.Cut(action, ".")
-	return cmp.Or(recordedNouns[noun], noun) + strings.TrimPrefix(action, noun)
-}
-
 // auditQuery converts the filters to a request. The page ends before the returned position.
 func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPosition, _ error) {
 	q := &adminv1.SearchAuditRequest{
 		User:       v.query("user"),
 		Repository: v.query("repository"),
 		Tag:        v.query("tag"),
-		Action:     recordedAction(v.query("action")),
+		Action:     words.RecordedAction(v.query("action")),
 		Outcome:    v.query("outcome"),
 	}
 	if at.Project != nil { // a name may be given with or without the project

@@ -103,11 +103,3 @@ func TestAuditLogFilters(t *testing.T) {
 	d.get("/ui/admin/audit").has("bank/core", "shop/app")
 	d.logIn("ben").get(tab.url).wantStatus(http.StatusForbidden)
 }
-
-func TestAuditFilterAcceptsFeatureNames(t *testing.T) {
-	for action, want := range map[string]string{"": "", "tag.push": "tag.push", "cache": "proxy", "replication.create": "mirror.create"} {
-		if got := recordedAction(action); got != want {
-			t.Errorf("%q: got %q, expected %q", action, got, want)
-		}
-	}
-}

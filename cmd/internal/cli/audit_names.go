@@ -1,8 +1,7 @@
 package cli
 
 import (
-	"strings"
-
+	"github.com/pontoon-registry/pontoon/api/words"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -13,23 +12,9 @@ const auditNamesHelp = "Records use earlier names for some features. --action al
 const auditPolicyNote = "note: --action policy finds changes of access rules. " +
 	"For signature and vulnerability policies, use --action signature-policy"
 
-// recordedNouns maps the names of features to the first part of their actions in audit records.
-var recordedNouns = map[string]string{
-	"replication":          "mirror",
-	"cache":                "proxy",
-	"backup":               "snapshot",
-	"vulnerability":        "finding",
-	"access":               "policy",
-	"signature-policy":     "verdict",
-	"vulnerability-policy": "verdict",
-}
-
 // useRecordedNames translates the filters of q to the names in audit records, which nodes of every release accept.
 func useRecordedNames(q *adminv1.SearchAuditRequest) {
-	noun, _, _ := strings.Cut(q.GetAction(), ".")
-	if recorded, ok := recordedNouns[noun]; ok {
-		q.Action = recorded + strings.TrimPrefix(q.GetAction(), noun)
-	}
+	q.Action = words.RecordedAction(q.GetAction())
 	if q.GetOutcome() == "denied" {
 		q.Outcome = "refused"
 	}
