@@ -33,7 +33,9 @@ func TestRecoverFromOneVolumeAndRestoreFromNone(t *testing.T) {
 	// This policy would delete the surviving volume if the chart did not suspend it.
 	k.apply("persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}")
 	before := k.run(secrets)
-	step := func(section string, n int) string { return k.operation("Disaster recovery", 0) + k.operation(section, n) }
+	step := func(section string, n int) string {
+		return k.operation("Disaster recovery", 0) + k.operation(section, n)
+	}
 	const recovery, restore = "Recover from one volume", "Restore a backup"
 
 	k.pushSome()
