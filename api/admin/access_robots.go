@@ -64,7 +64,7 @@ func (a *accessService) addToPolicy(ctx context.Context, req *adminv1.CreateRobo
 		}
 		warnings = []string{
 			"its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), " +
-				"or the next apply removes it",
+				"or the next `pontoon access apply` removes it",
 		}
 	}
 	_, err = a.editPolicy(ctx, policyEdit{command: func(v callerView) (*metav1.ApplyPolicy, error) {

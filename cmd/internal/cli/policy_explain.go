@@ -116,9 +116,12 @@ func (a *app) writeScanReports(w io.Writer, res *adminv1.ExplainVerdictResponse)
 		outcome := strings.TrimSuffix(r.GetOutcome()+": "+reportText(r.GetTrouble()), ": -")
 		verb.Say(w, "\nscan of %s by %s: %s", shortDigest(r.GetPlatform()), r.GetScanner(), outcome)
 		if r.GetScanned() != nil {
-			verb.Say(w, "last scanned %s in %v by %s, with a database from %s",
-				a.formatTime(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond),
-				reportText(r.GetProgram()), a.formatTime(r.GetDatabaseTime()))
+			database := ""
+			if r.GetDatabaseTime() != nil {
+				database = ", with a database from " + a.formatTime(r.GetDatabaseTime())
+			}
+			verb.Say(w, "last scanned %s in %v by %s%s",
+				a.formatTime(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond), reportText(r.GetProgram()), database)
 		}
 		if len(r.GetCovered()) > 0 {
 			verb.Say(w, "scanned: %s", reportText(strings.Join(r.GetCovered(), ", ")))
