@@ -119,10 +119,11 @@ func TestAnExportRecreatesTheRegistry(t *testing.T) {
 	first, second := s.newNode(), s.newNode()
 	s.configure(first)
 	exported := first.MustCLI("export")
+	plain := first.MustCLI("export", "--plain-names")
 	// These keys name files, or appear only in hand-written files.
 	unused := []string{"file", "value", "trust_policy", "trust_store"}
 	for _, key := range regexp.MustCompile(`(?m)^ +"([a-z_]+)": \{"(description|\$ref)"`).FindAllStringSubmatch(first.MustCLI("apply", "--schema"), -1) {
-		if !slices.Contains(unused, key[1]) && !regexp.MustCompile(`\b`+key[1]+`:`).MatchString(exported) {
+		if !slices.Contains(unused, key[1]) && !regexp.MustCompile(`\b`+key[1]+`:`).MatchString(exported+plain) {
 			t.Errorf("the first registry does not use %s", key[1])
 		}
 	}
@@ -137,6 +138,7 @@ func TestAnExportRecreatesTheRegistry(t *testing.T) {
 		t.Fatalf("the first export is\n%s\nbut the second is\n%s", exported, again)
 	}
 	s.apply(second, exported, "--check", "--prune")
+	s.apply(second, plain, "--check", "--prune")
 	s.apply(second, second.MustCLI("export", "-o", "json"), "--check", "--prune")
 	if out := s.apply(first, exported, "--take-over", "--yes"); !regexp.MustCompile(`applied: \d+ taken over, \d+ unchanged`).MatchString(out) {
 		t.Errorf("the export changed its own registry:\n%s", out)

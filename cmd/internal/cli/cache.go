@@ -95,7 +95,7 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 			warnings = append(warnings, proxy.GetRepositories()+": "+proxy.GetTrouble())
 		}
 	}
-	a.writeTable(w, "CACHE\tREMOTE\tALLOWS\tNS\tFRESH\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
+	a.writeTable(w, "CACHE\tREMOTE\tALLOWS\tNS\tTAG TTL\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
 	for _, proxy := range all {
 		if age := proxyDuration(proxy.GetMinAge(), ""); age != "" {
 			verb.Say(w, "%s serves new images after a minimum age of %s: see `pontoon cache waiting`", proxy.GetRepositories(), age)
