@@ -1,6 +1,7 @@
 package model
 
 import (
+	"maps"
 	"slices"
 	"strings"
 )
@@ -47,7 +48,7 @@ func signaturesFeature() Feature {
 		},
 		DeleteProject: func(s *Site, project string) {
 			deleteKeysOf(s.Policies, project)
-			deleteKeysOf(s.Revocations, project)
+			maps.DeleteFunc(s.Revocations, func(_, owner string) bool { return projectOf(owner) == project })
 		},
 	}
 }
