@@ -11,9 +11,9 @@ import (
 // periods have expired. The view in which View.Unneeded found a blob may be stale by the time the command is applied, so
 // the command checks again (GC-3).
 
-// neededAnywhere reports whether a live manifest or a manifest in the trash needs the blob.
+// neededAnywhere reports whether a live manifest, a manifest in the trash or a scan report needs the blob.
 func (r *rows) neededAnywhere(d Digest) bool {
-	return r.referenced(d) || r.hasPrefix(digestKey(nil, rangeHold, d))
+	return r.referenced(d) || r.hasPrefix(digestKey(nil, rangeHold, d)) || r.hasPrefix(digestKey(nil, rangePackageList, d))
 }
 
 // referenced reports whether a live manifest needs the blob. A manifest's reference to itself counts only if its body is

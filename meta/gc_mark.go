@@ -15,7 +15,7 @@ type UnneededBlob struct {
 // at most visit blobs, so that the view is not held for long, and returns that number as visited. Unless done is true,
 // pass next to continue.
 //
-// It merges the ranges of blobs, references, grace periods and holds, and keeps only the digests of one call in memory.
+// It merges the ranges of blobs, references, grace periods, holds and package lists, and keeps only the digests of one call in memory.
 // It finds nothing until the backfill of links has finished (see Linking).
 func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, next Digest, done bool, visited int64, err error) {
 	if v.backfillPending(v.system, v.collection()) {
@@ -31,6 +31,7 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 		references: cursorSpanning(v, rangeReference, blobs),
 		graces:     cursorSpanning(v, rangeGrace, blobs),
 		holds:      cursorSpanning(v, rangeHold, blobs),
+		lists:      cursorSpanning(v, rangePackageList, blobs),
 		clock:      v.ClusterTime(),
 		grace:      v.settings().GetGrace(),
 	}
@@ -42,7 +43,7 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 		}
 	}
 	done = !more && int(visited) == len(blobs)
-	for _, c := range []*cursor{m.references, m.graces, m.holds} {
+	for _, c := range []*cursor{m.references, m.graces, m.holds, m.lists} {
 		c.close()
 	}
 	if v.err != nil {
@@ -53,9 +54,9 @@ func (v *View) Unneeded(after Digest, limit, visit int) (rows []UnneededBlob, ne
 
 // blobMarker merges the blobs with the rows that keep them.
 type blobMarker struct {
-	view                      *View
-	references, graces, holds *cursor
-	clock, grace              int64
+	view                             *View
+	references, graces, holds, lists *cursor
+	clock, grace                     int64
 	// prefix is a reused buffer.
 	prefix []byte
 }
@@ -80,6 +81,9 @@ func (m *blobMarker) check(d Digest) (out UnneededBlob, ok bool) {
 		m.graces.next()
 	}
 	if !out.Why.expired(m.clock, m.grace) || m.holds.advanceToPrefix(digestKey(m.prefix[:0], rangeHold, d)) {
+		return out, false
+	}
+	if m.lists.advanceToPrefix(digestKey(m.prefix[:0], rangePackageList, d)) {
 		return out, false
 	}
 	out.Digest, out.Blob = d, m.view.blob(d)

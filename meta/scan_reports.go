@@ -269,6 +269,7 @@ func (t reports) finishScan(row, scanned *metav1.Report) *metav1.Report {
 	}
 	next := proto.CloneOf(scanned)
 	next.Scanner, next.Counts, next.Suppressed = row.GetScanner(), row.GetCounts(), row.GetSuppressed()
+	next.Packages = row.GetPackages()
 	next.Tried, next.Scanned, next.Failures = t.tx.stamp(), t.tx.stamp(), 0
 	return next
 }
@@ -335,6 +336,7 @@ func (t reports) purge(d Digest) (work int) {
 	if key == nil || t.tx.has(digestKey(nil, rangeManifestBody, d)) || !t.tx.read(bytes.Clone(key), row) {
 		return 0
 	}
+	t.tx.releasePackageList(d, row)
 	batch, more, _ := t.tx.findings(d, row.GetScanner(), nil, cleanupStep) // the error is kept in rows.err
 	for _, f := range batch {
 		t.remove(d, row, f)

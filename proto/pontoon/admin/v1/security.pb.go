@@ -37,7 +37,10 @@ type SearchImagesRequest struct {
 	PageSize  int32  `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Raise the time limit of the page from a fraction of a second to some seconds.
-	Thorough      bool `protobuf:"varint,8,opt,name=thorough,proto3" json:"thorough,omitempty"`
+	Thorough bool `protobuf:"varint,8,opt,name=thorough,proto3" json:"thorough,omitempty"`
+	// See SecurityFilter.
+	Fixable       bool  `protobuf:"varint,9,opt,name=fixable,proto3" json:"fixable,omitempty"`
+	PulledDays    int32 `protobuf:"varint,10,opt,name=pulled_days,json=pulledDays,proto3" json:"pulled_days,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,6 +131,20 @@ func (x *SearchImagesRequest) GetThorough() bool {
 	return false
 }
 
+func (x *SearchImagesRequest) GetFixable() bool {
+	if x != nil {
+		return x.Fixable
+	}
+	return false
+}
+
+func (x *SearchImagesRequest) GetPulledDays() int32 {
+	if x != nil {
+		return x.PulledDays
+	}
+	return 0
+}
+
 type SearchImagesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Images        []*ScannedImage        `protobuf:"bytes,1,rep,name=images,proto3" json:"images,omitempty"`
@@ -214,8 +231,10 @@ type ScannedImage struct {
 	// there are others.
 	Vulnerabilities []*Vulnerability `protobuf:"bytes,10,rep,name=vulnerabilities,proto3" json:"vulnerabilities,omitempty"`
 	More            bool             `protobuf:"varint,11,opt,name=more,proto3" json:"more,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The last pull of the image or of a multi-platform image that contains it. Absent if there was none.
+	LastPull      *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=last_pull,json=lastPull,proto3" json:"last_pull,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScannedImage) Reset() {
@@ -330,6 +349,13 @@ func (x *ScannedImage) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *ScannedImage) GetLastPull() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastPull
+	}
+	return nil
 }
 
 type ListViolationsRequest struct {
@@ -782,7 +808,7 @@ var File_pontoon_admin_v1_security_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/admin/v1/security.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\xfd\x01\n" +
+	"\x1fpontoon/admin/v1/security.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\xb8\x02\n" +
 	"\x13SearchImagesRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x16\n" +
@@ -792,13 +818,17 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\tpage_size\x18\x06 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\a \x01(\tR\tpageToken\x12\x1a\n" +
-	"\bthorough\x18\b \x01(\bR\bthorough\"\x96\x01\n" +
+	"\bthorough\x18\b \x01(\bR\bthorough\x12\x18\n" +
+	"\afixable\x18\t \x01(\bR\afixable\x12\x1f\n" +
+	"\vpulled_days\x18\n" +
+	" \x01(\x05R\n" +
+	"pulledDays\"\x96\x01\n" +
 	"\x14SearchImagesResponse\x126\n" +
 	"\x06images\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.ScannedImageR\x06images\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x03 \x01(\bR\n" +
-	"unfinished\"\x83\x04\n" +
+	"unfinished\"\xbc\x04\n" +
 	"\fScannedImage\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -814,7 +844,8 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\bfindings\x18\t \x03(\v2,.pontoon.admin.v1.ScannedImage.FindingsEntryR\bfindings\x12I\n" +
 	"\x0fvulnerabilities\x18\n" +
 	" \x03(\v2\x1f.pontoon.admin.v1.VulnerabilityR\x0fvulnerabilities\x12\x12\n" +
-	"\x04more\x18\v \x01(\bR\x04more\x1a;\n" +
+	"\x04more\x18\v \x01(\bR\x04more\x127\n" +
+	"\tlast_pull\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\blastPull\x1a;\n" +
 	"\rFindingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"\xc9\x01\n" +
@@ -893,23 +924,24 @@ var file_pontoon_admin_v1_security_proto_depIdxs = []int32{
 	11, // 1: pontoon.admin.v1.ScannedImage.scanned:type_name -> google.protobuf.Timestamp
 	10, // 2: pontoon.admin.v1.ScannedImage.findings:type_name -> pontoon.admin.v1.ScannedImage.FindingsEntry
 	12, // 3: pontoon.admin.v1.ScannedImage.vulnerabilities:type_name -> pontoon.admin.v1.Vulnerability
-	13, // 4: pontoon.admin.v1.ListViolationsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
-	7,  // 5: pontoon.admin.v1.RequestScanResponse.scan:type_name -> pontoon.admin.v1.PendingScan
-	11, // 6: pontoon.admin.v1.PendingScan.requested:type_name -> google.protobuf.Timestamp
-	7,  // 7: pontoon.admin.v1.GetScanStatusResponse.pending:type_name -> pontoon.admin.v1.PendingScan
-	0,  // 8: pontoon.admin.v1.SecurityService.SearchImages:input_type -> pontoon.admin.v1.SearchImagesRequest
-	3,  // 9: pontoon.admin.v1.SecurityService.ListViolations:input_type -> pontoon.admin.v1.ListViolationsRequest
-	5,  // 10: pontoon.admin.v1.SecurityService.RequestScan:input_type -> pontoon.admin.v1.RequestScanRequest
-	8,  // 11: pontoon.admin.v1.SecurityService.GetScanStatus:input_type -> pontoon.admin.v1.GetScanStatusRequest
-	1,  // 12: pontoon.admin.v1.SecurityService.SearchImages:output_type -> pontoon.admin.v1.SearchImagesResponse
-	4,  // 13: pontoon.admin.v1.SecurityService.ListViolations:output_type -> pontoon.admin.v1.ListViolationsResponse
-	6,  // 14: pontoon.admin.v1.SecurityService.RequestScan:output_type -> pontoon.admin.v1.RequestScanResponse
-	9,  // 15: pontoon.admin.v1.SecurityService.GetScanStatus:output_type -> pontoon.admin.v1.GetScanStatusResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	11, // 4: pontoon.admin.v1.ScannedImage.last_pull:type_name -> google.protobuf.Timestamp
+	13, // 5: pontoon.admin.v1.ListViolationsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
+	7,  // 6: pontoon.admin.v1.RequestScanResponse.scan:type_name -> pontoon.admin.v1.PendingScan
+	11, // 7: pontoon.admin.v1.PendingScan.requested:type_name -> google.protobuf.Timestamp
+	7,  // 8: pontoon.admin.v1.GetScanStatusResponse.pending:type_name -> pontoon.admin.v1.PendingScan
+	0,  // 9: pontoon.admin.v1.SecurityService.SearchImages:input_type -> pontoon.admin.v1.SearchImagesRequest
+	3,  // 10: pontoon.admin.v1.SecurityService.ListViolations:input_type -> pontoon.admin.v1.ListViolationsRequest
+	5,  // 11: pontoon.admin.v1.SecurityService.RequestScan:input_type -> pontoon.admin.v1.RequestScanRequest
+	8,  // 12: pontoon.admin.v1.SecurityService.GetScanStatus:input_type -> pontoon.admin.v1.GetScanStatusRequest
+	1,  // 13: pontoon.admin.v1.SecurityService.SearchImages:output_type -> pontoon.admin.v1.SearchImagesResponse
+	4,  // 14: pontoon.admin.v1.SecurityService.ListViolations:output_type -> pontoon.admin.v1.ListViolationsResponse
+	6,  // 15: pontoon.admin.v1.SecurityService.RequestScan:output_type -> pontoon.admin.v1.RequestScanResponse
+	9,  // 16: pontoon.admin.v1.SecurityService.GetScanStatus:output_type -> pontoon.admin.v1.GetScanStatusResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_security_proto_init() }

@@ -1181,8 +1181,12 @@ type Vulnerability struct {
 	// The name of the exemption that applies to it.
 	Exemption string `protobuf:"bytes,9,opt,name=exemption,proto3" json:"exemption,omitempty"`
 	// Its status according to a VEX statement, and whether that statement exempts it.
-	Vex           string `protobuf:"bytes,10,opt,name=vex,proto3" json:"vex,omitempty"`
-	VexHonoured   bool   `protobuf:"varint,11,opt,name=vex_honoured,json=vexHonoured,proto3" json:"vex_honoured,omitempty"`
+	Vex         string `protobuf:"bytes,10,opt,name=vex,proto3" json:"vex,omitempty"`
+	VexHonoured bool   `protobuf:"varint,11,opt,name=vex_honoured,json=vexHonoured,proto3" json:"vex_honoured,omitempty"`
+	// The CVSS base score and the description, if the scanner sent them. In a response of SearchImages or ExplainVerdict,
+	// only the first entry of each ID has the description.
+	Cvss          float64 `protobuf:"fixed64,12,opt,name=cvss,proto3" json:"cvss,omitempty"`
+	Description   string  `protobuf:"bytes,13,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1292,6 +1296,20 @@ func (x *Vulnerability) GetVexHonoured() bool {
 		return x.VexHonoured
 	}
 	return false
+}
+
+func (x *Vulnerability) GetCvss() float64 {
+	if x != nil {
+		return x.Cvss
+	}
+	return 0
+}
+
+func (x *Vulnerability) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
 }
 
 // Attachment is an artifact other than a signature that is attached to an image or one of its platforms.
@@ -1931,7 +1949,7 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\acovered\x18\t \x03(\tR\acovered\x12;\n" +
 	"\bfindings\x18\n" +
 	" \x03(\v2\x1f.pontoon.admin.v1.VulnerabilityR\bfindings\x12\x1a\n" +
-	"\bunlisted\x18\v \x01(\x05R\bunlisted\"\xbd\x02\n" +
+	"\bunlisted\x18\v \x01(\x05R\bunlisted\"\xf3\x02\n" +
 	"\rVulnerability\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
@@ -1945,7 +1963,9 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\texemption\x18\t \x01(\tR\texemption\x12\x10\n" +
 	"\x03vex\x18\n" +
 	" \x01(\tR\x03vex\x12!\n" +
-	"\fvex_honoured\x18\v \x01(\bR\vvexHonoured\"L\n" +
+	"\fvex_honoured\x18\v \x01(\bR\vvexHonoured\x12\x12\n" +
+	"\x04cvss\x18\f \x01(\x01R\x04cvss\x12 \n" +
+	"\vdescription\x18\r \x01(\tR\vdescription\"L\n" +
 	"\n" +
 	"Attachment\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +

@@ -215,6 +215,8 @@ type Command struct {
 	//	*Command_SetRevocation
 	//	*Command_SetScanners
 	//	*Command_PutReport
+	//	*Command_PutPackageList
+	//	*Command_PutAdvisories
 	//	*Command_SetExemption
 	//	*Command_SetProjectPolicy
 	//	*Command_PutTicket
@@ -1309,6 +1311,24 @@ func (x *Command) GetPutReport() *PutReport {
 	return nil
 }
 
+func (x *Command) GetPutPackageList() *PutPackageList {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PutPackageList); ok {
+			return x.PutPackageList
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutAdvisories() *PutAdvisories {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PutAdvisories); ok {
+			return x.PutAdvisories
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetExemption() *SetExemption {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetExemption); ok {
@@ -1874,6 +1894,14 @@ type Command_PutReport struct {
 	PutReport *PutReport `protobuf:"bytes,205,opt,name=put_report,json=putReport,proto3,oneof"`
 }
 
+type Command_PutPackageList struct {
+	PutPackageList *PutPackageList `protobuf:"bytes,520,opt,name=put_package_list,json=putPackageList,proto3,oneof"` // since version 11
+}
+
+type Command_PutAdvisories struct {
+	PutAdvisories *PutAdvisories `protobuf:"bytes,521,opt,name=put_advisories,json=putAdvisories,proto3,oneof"` // since version 11
+}
+
 type Command_SetExemption struct {
 	SetExemption *SetExemption `protobuf:"bytes,206,opt,name=set_exemption,json=setExemption,proto3,oneof"`
 }
@@ -2143,6 +2171,10 @@ func (*Command_SetRevocation) isCommand_Kind() {}
 func (*Command_SetScanners) isCommand_Kind() {}
 
 func (*Command_PutReport) isCommand_Kind() {}
+
+func (*Command_PutPackageList) isCommand_Kind() {}
+
+func (*Command_PutAdvisories) isCommand_Kind() {}
 
 func (*Command_SetExemption) isCommand_Kind() {}
 
@@ -6133,7 +6165,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xf3D\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8bF\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6281,7 +6313,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0eset_revocation\x18\xcb\x01 \x01(\v2\x1e.pontoon.meta.v1.SetRevocationH\x00R\rsetRevocation\x12B\n" +
 	"\fset_scanners\x18\xcc\x01 \x01(\v2\x1c.pontoon.meta.v1.SetScannersH\x00R\vsetScanners\x12<\n" +
 	"\n" +
-	"put_report\x18\xcd\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12E\n" +
+	"put_report\x18\xcd\x01 \x01(\v2\x1a.pontoon.meta.v1.PutReportH\x00R\tputReport\x12L\n" +
+	"\x10put_package_list\x18\x88\x04 \x01(\v2\x1f.pontoon.meta.v1.PutPackageListH\x00R\x0eputPackageList\x12H\n" +
+	"\x0eput_advisories\x18\x89\x04 \x01(\v2\x1e.pontoon.meta.v1.PutAdvisoriesH\x00R\rputAdvisories\x12E\n" +
 	"\rset_exemption\x18\xce\x01 \x01(\v2\x1d.pontoon.meta.v1.SetExemptionH\x00R\fsetExemption\x12R\n" +
 	"\x12set_project_policy\x18\xc0\x02 \x01(\v2!.pontoon.meta.v1.SetProjectPolicyH\x00R\x10setProjectPolicy\x12<\n" +
 	"\n" +
@@ -6776,32 +6810,34 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetRevocation)(nil),           // 130: pontoon.meta.v1.SetRevocation
 	(*SetScanners)(nil),             // 131: pontoon.meta.v1.SetScanners
 	(*PutReport)(nil),               // 132: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),            // 133: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 134: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 135: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 136: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 137: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 138: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 139: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 140: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 141: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 142: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 143: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 144: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 145: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 146: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 147: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 148: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 149: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 150: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 151: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 152: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 153: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 154: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 155: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 156: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 157: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 158: pontoon.meta.v1.CycleOutcome
+	(*PutPackageList)(nil),          // 133: pontoon.meta.v1.PutPackageList
+	(*PutAdvisories)(nil),           // 134: pontoon.meta.v1.PutAdvisories
+	(*SetExemption)(nil),            // 135: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 136: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 137: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 138: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 139: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 140: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 141: pontoon.meta.v1.MeasureDay
+	(*RecordUpstream)(nil),          // 142: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 143: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 144: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 145: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 146: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 147: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 148: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 149: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 150: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 151: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 152: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 153: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 154: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 155: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 156: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 157: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 158: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 159: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 160: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6921,56 +6957,58 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	130, // 114: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
 	131, // 115: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
 	132, // 116: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	133, // 117: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	134, // 118: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	135, // 119: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	136, // 120: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	137, // 121: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	138, // 122: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	139, // 123: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	140, // 124: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 125: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	141, // 126: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 127: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	142, // 128: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 129: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 130: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 131: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	143, // 132: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	144, // 133: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 134: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	145, // 135: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 136: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 137: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 138: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 139: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 140: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	146, // 141: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	147, // 142: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	148, // 143: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	149, // 144: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	150, // 145: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 146: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	150, // 147: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 148: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 149: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	151, // 150: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 151: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	152, // 152: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 153: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	153, // 154: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 155: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	154, // 156: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	155, // 157: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	156, // 158: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	157, // 159: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	158, // 160: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 161: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	162, // [162:162] is the sub-list for method output_type
-	162, // [162:162] is the sub-list for method input_type
-	162, // [162:162] is the sub-list for extension type_name
-	162, // [162:162] is the sub-list for extension extendee
-	0,   // [0:162] is the sub-list for field type_name
+	133, // 117: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
+	134, // 118: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
+	135, // 119: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	136, // 120: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	137, // 121: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	138, // 122: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	139, // 123: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	140, // 124: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	141, // 125: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	142, // 126: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 127: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	143, // 128: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 129: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	144, // 130: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 131: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 132: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 133: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	145, // 134: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	146, // 135: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 136: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	147, // 137: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 138: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 139: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 140: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 141: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 142: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	148, // 143: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	149, // 144: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	150, // 145: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	151, // 146: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	152, // 147: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 148: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	152, // 149: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 150: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 151: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	153, // 152: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 153: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	154, // 154: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 155: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	155, // 156: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 157: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	156, // 158: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	157, // 159: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	158, // 160: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	159, // 161: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	160, // 162: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 163: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	164, // [164:164] is the sub-list for method output_type
+	164, // [164:164] is the sub-list for method input_type
+	164, // [164:164] is the sub-list for extension type_name
+	164, // [164:164] is the sub-list for extension extendee
+	0,   // [0:164] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7122,6 +7160,8 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SetRevocation)(nil),
 		(*Command_SetScanners)(nil),
 		(*Command_PutReport)(nil),
+		(*Command_PutPackageList)(nil),
+		(*Command_PutAdvisories)(nil),
 		(*Command_SetExemption)(nil),
 		(*Command_SetProjectPolicy)(nil),
 		(*Command_PutTicket)(nil),

@@ -1497,7 +1497,9 @@ type Report struct {
 	// The number of vulnerabilities with vex_honoured. They are not included in counts.
 	Suppressed int32 `protobuf:"varint,13,opt,name=suppressed,proto3" json:"suppressed,omitempty"`
 	// The number of consecutive failed scans.
-	Failures      int32 `protobuf:"varint,14,opt,name=failures,proto3" json:"failures,omitempty"`
+	Failures int32 `protobuf:"varint,14,opt,name=failures,proto3" json:"failures,omitempty"`
+	// The digest of the blob with the scanner's package list, in CycloneDX JSON. PutPackageList sets it. Since version 11.
+	Packages      []byte `protobuf:"bytes,520,opt,name=packages,proto3" json:"packages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1630,6 +1632,215 @@ func (x *Report) GetFailures() int32 {
 	return 0
 }
 
+func (x *Report) GetPackages() []byte {
+	if x != nil {
+		return x.Packages
+	}
+	return nil
+}
+
+// PutPackageList sets the package list of a report. Since version 11.
+type PutPackageList struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Image   []byte                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
+	Scanner string                 `protobuf:"bytes,2,opt,name=scanner,proto3" json:"scanner,omitempty"`
+	// The digest of the list.
+	Digest []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The upload of OpenCopies, and the object that it wrote. Without an upload, the blob must exist.
+	Upload        string `protobuf:"bytes,4,opt,name=upload,proto3" json:"upload,omitempty"`
+	Key           string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	Size          int64  `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutPackageList) Reset() {
+	*x = PutPackageList{}
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutPackageList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutPackageList) ProtoMessage() {}
+
+func (x *PutPackageList) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutPackageList.ProtoReflect.Descriptor instead.
+func (*PutPackageList) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *PutPackageList) GetImage() []byte {
+	if x != nil {
+		return x.Image
+	}
+	return nil
+}
+
+func (x *PutPackageList) GetScanner() string {
+	if x != nil {
+		return x.Scanner
+	}
+	return ""
+}
+
+func (x *PutPackageList) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *PutPackageList) GetUpload() string {
+	if x != nil {
+		return x.Upload
+	}
+	return ""
+}
+
+func (x *PutPackageList) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *PutPackageList) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+// Advisory is the part of a vulnerability that does not depend on the image. Since version 11.
+type Advisory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Ten times the CVSS base score, or 0 if it is unknown.
+	CvssTenths    uint32 `protobuf:"varint,2,opt,name=cvss_tenths,json=cvssTenths,proto3" json:"cvss_tenths,omitempty"`
+	Description   string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Advisory) Reset() {
+	*x = Advisory{}
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Advisory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Advisory) ProtoMessage() {}
+
+func (x *Advisory) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Advisory.ProtoReflect.Descriptor instead.
+func (*Advisory) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Advisory) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Advisory) GetCvssTenths() uint32 {
+	if x != nil {
+		return x.CvssTenths
+	}
+	return 0
+}
+
+func (x *Advisory) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+// PutAdvisories creates or replaces up to 1,000 advisories of a scanner. Since version 11.
+type PutAdvisories struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Scanner       string                 `protobuf:"bytes,1,opt,name=scanner,proto3" json:"scanner,omitempty"`
+	Advisories    []*Advisory            `protobuf:"bytes,2,rep,name=advisories,proto3" json:"advisories,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutAdvisories) Reset() {
+	*x = PutAdvisories{}
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutAdvisories) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutAdvisories) ProtoMessage() {}
+
+func (x *PutAdvisories) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutAdvisories.ProtoReflect.Descriptor instead.
+func (*PutAdvisories) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *PutAdvisories) GetScanner() string {
+	if x != nil {
+		return x.Scanner
+	}
+	return ""
+}
+
+func (x *PutAdvisories) GetAdvisories() []*Advisory {
+	if x != nil {
+		return x.Advisories
+	}
+	return nil
+}
+
 // Document is an SBOM or a VEX statement that is attached to an image.
 type Document struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1647,7 +1858,7 @@ type Document struct {
 
 func (x *Document) Reset() {
 	*x = Document{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1870,7 @@ func (x *Document) String() string {
 func (*Document) ProtoMessage() {}
 
 func (x *Document) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1883,7 @@ func (x *Document) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Document.ProtoReflect.Descriptor instead.
 func (*Document) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Document) GetKind() string {
@@ -1724,7 +1935,7 @@ type AttachmentReport struct {
 
 func (x *AttachmentReport) Reset() {
 	*x = AttachmentReport{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1947,7 @@ func (x *AttachmentReport) String() string {
 func (*AttachmentReport) ProtoMessage() {}
 
 func (x *AttachmentReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1960,7 @@ func (x *AttachmentReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachmentReport.ProtoReflect.Descriptor instead.
 func (*AttachmentReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AttachmentReport) GetDocuments() []*Document {
@@ -1787,7 +1998,7 @@ type FindingCount struct {
 
 func (x *FindingCount) Reset() {
 	*x = FindingCount{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +2010,7 @@ func (x *FindingCount) String() string {
 func (*FindingCount) ProtoMessage() {}
 
 func (x *FindingCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +2023,7 @@ func (x *FindingCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindingCount.ProtoReflect.Descriptor instead.
 func (*FindingCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FindingCount) GetSeverity() Severity {
@@ -1866,7 +2077,7 @@ type PutReport struct {
 
 func (x *PutReport) Reset() {
 	*x = PutReport{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +2089,7 @@ func (x *PutReport) String() string {
 func (*PutReport) ProtoMessage() {}
 
 func (x *PutReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +2102,7 @@ func (x *PutReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutReport.ProtoReflect.Descriptor instead.
 func (*PutReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PutReport) GetRepository() string {
@@ -1974,7 +2185,7 @@ type Exemption struct {
 
 func (x *Exemption) Reset() {
 	*x = Exemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2197,7 @@ func (x *Exemption) String() string {
 func (*Exemption) ProtoMessage() {}
 
 func (x *Exemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2210,7 @@ func (x *Exemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemption.ProtoReflect.Descriptor instead.
 func (*Exemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Exemption) GetName() string {
@@ -2075,7 +2286,7 @@ type Exemptions struct {
 
 func (x *Exemptions) Reset() {
 	*x = Exemptions{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2298,7 @@ func (x *Exemptions) String() string {
 func (*Exemptions) ProtoMessage() {}
 
 func (x *Exemptions) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2311,7 @@ func (x *Exemptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemptions.ProtoReflect.Descriptor instead.
 func (*Exemptions) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Exemptions) GetExemptions() []*Exemption {
@@ -2120,7 +2331,7 @@ type SetExemption struct {
 
 func (x *SetExemption) Reset() {
 	*x = SetExemption{}
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2343,7 @@ func (x *SetExemption) String() string {
 func (*SetExemption) ProtoMessage() {}
 
 func (x *SetExemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_verdict_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2356,7 @@ func (x *SetExemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemption.ProtoReflect.Descriptor instead.
 func (*SetExemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetExemption) GetExemption() *Exemption {
@@ -2262,7 +2473,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	" \x01(\x03R\tfirstSeen\")\n" +
 	"\bSighting\x12\x1d\n" +
 	"\n" +
-	"first_seen\x18\x01 \x01(\x03R\tfirstSeen\"\x8f\x04\n" +
+	"first_seen\x18\x01 \x01(\x03R\tfirstSeen\"\xac\x04\n" +
 	"\x06Report\x12\x18\n" +
 	"\ascanner\x18\x01 \x01(\tR\ascanner\x126\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1c.pontoon.meta.v1.ScanOutcomeR\aoutcome\x12\x18\n" +
@@ -2280,7 +2491,25 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\n" +
 	"suppressed\x18\r \x01(\x05R\n" +
 	"suppressed\x12\x1a\n" +
-	"\bfailures\x18\x0e \x01(\x05R\bfailures\"\x82\x01\n" +
+	"\bfailures\x18\x0e \x01(\x05R\bfailures\x12\x1b\n" +
+	"\bpackages\x18\x88\x04 \x01(\fR\bpackages\"\x96\x01\n" +
+	"\x0ePutPackageList\x12\x14\n" +
+	"\x05image\x18\x01 \x01(\fR\x05image\x12\x18\n" +
+	"\ascanner\x18\x02 \x01(\tR\ascanner\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\x12\x16\n" +
+	"\x06upload\x18\x04 \x01(\tR\x06upload\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\tR\x03key\x12\x12\n" +
+	"\x04size\x18\x06 \x01(\x03R\x04size\"]\n" +
+	"\bAdvisory\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
+	"\vcvss_tenths\x18\x02 \x01(\rR\n" +
+	"cvssTenths\x12 \n" +
+	"\vdescription\x18\x03 \x01(\tR\vdescription\"d\n" +
+	"\rPutAdvisories\x12\x18\n" +
+	"\ascanner\x18\x01 \x01(\tR\ascanner\x129\n" +
+	"\n" +
+	"advisories\x18\x02 \x03(\v2\x19.pontoon.meta.v1.AdvisoryR\n" +
+	"advisories\"\x82\x01\n" +
 	"\bDocument\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\tR\x06format\x12\x14\n" +
@@ -2367,7 +2596,7 @@ func file_pontoon_meta_v1_verdict_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_verdict_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_pontoon_meta_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(SignatureResult)(0),     // 0: pontoon.meta.v1.SignatureResult
 	(Examination)(0),         // 1: pontoon.meta.v1.Examination
@@ -2390,57 +2619,61 @@ var file_pontoon_meta_v1_verdict_proto_goTypes = []any{
 	(*Finding)(nil),          // 18: pontoon.meta.v1.Finding
 	(*Sighting)(nil),         // 19: pontoon.meta.v1.Sighting
 	(*Report)(nil),           // 20: pontoon.meta.v1.Report
-	(*Document)(nil),         // 21: pontoon.meta.v1.Document
-	(*AttachmentReport)(nil), // 22: pontoon.meta.v1.AttachmentReport
-	(*FindingCount)(nil),     // 23: pontoon.meta.v1.FindingCount
-	(*PutReport)(nil),        // 24: pontoon.meta.v1.PutReport
-	(*Exemption)(nil),        // 25: pontoon.meta.v1.Exemption
-	(*Exemptions)(nil),       // 26: pontoon.meta.v1.Exemptions
-	(*SetExemption)(nil),     // 27: pontoon.meta.v1.SetExemption
-	(*Signer)(nil),           // 28: pontoon.meta.v1.Signer
-	(*Stamp)(nil),            // 29: pontoon.meta.v1.Stamp
+	(*PutPackageList)(nil),   // 21: pontoon.meta.v1.PutPackageList
+	(*Advisory)(nil),         // 22: pontoon.meta.v1.Advisory
+	(*PutAdvisories)(nil),    // 23: pontoon.meta.v1.PutAdvisories
+	(*Document)(nil),         // 24: pontoon.meta.v1.Document
+	(*AttachmentReport)(nil), // 25: pontoon.meta.v1.AttachmentReport
+	(*FindingCount)(nil),     // 26: pontoon.meta.v1.FindingCount
+	(*PutReport)(nil),        // 27: pontoon.meta.v1.PutReport
+	(*Exemption)(nil),        // 28: pontoon.meta.v1.Exemption
+	(*Exemptions)(nil),       // 29: pontoon.meta.v1.Exemptions
+	(*SetExemption)(nil),     // 30: pontoon.meta.v1.SetExemption
+	(*Signer)(nil),           // 31: pontoon.meta.v1.Signer
+	(*Stamp)(nil),            // 32: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_verdict_proto_depIdxs = []int32{
-	28, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
+	31, // 0: pontoon.meta.v1.VerdictPolicy.signers:type_name -> pontoon.meta.v1.Signer
 	6,  // 1: pontoon.meta.v1.VerdictPolicy.requirements:type_name -> pontoon.meta.v1.Requirement
 	7,  // 2: pontoon.meta.v1.VerdictPolicy.gates:type_name -> pontoon.meta.v1.Gate
-	29, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
+	32, // 3: pontoon.meta.v1.VerdictPolicy.applied:type_name -> pontoon.meta.v1.Stamp
 	3,  // 4: pontoon.meta.v1.Gate.severity:type_name -> pontoon.meta.v1.Severity
 	5,  // 5: pontoon.meta.v1.SetVerdictPolicy.policy:type_name -> pontoon.meta.v1.VerdictPolicy
 	5,  // 6: pontoon.meta.v1.SetProjectPolicy.policy:type_name -> pontoon.meta.v1.VerdictPolicy
 	11, // 7: pontoon.meta.v1.Verdict.judgements:type_name -> pontoon.meta.v1.Judgement
-	29, // 8: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
+	32, // 8: pontoon.meta.v1.Verdict.examined:type_name -> pontoon.meta.v1.Stamp
 	11, // 9: pontoon.meta.v1.Verdict.former:type_name -> pontoon.meta.v1.Judgement
 	0,  // 10: pontoon.meta.v1.Judgement.result:type_name -> pontoon.meta.v1.SignatureResult
 	10, // 11: pontoon.meta.v1.PutVerdict.verdict:type_name -> pontoon.meta.v1.Verdict
 	1,  // 12: pontoon.meta.v1.Wanted.examination:type_name -> pontoon.meta.v1.Examination
-	29, // 13: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
+	32, // 13: pontoon.meta.v1.Wanted.asked:type_name -> pontoon.meta.v1.Stamp
 	13, // 14: pontoon.meta.v1.WantExaminations.wanted:type_name -> pontoon.meta.v1.Wanted
 	2,  // 15: pontoon.meta.v1.Revocation.what:type_name -> pontoon.meta.v1.Revoked
-	29, // 16: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
+	32, // 16: pontoon.meta.v1.Revocation.set:type_name -> pontoon.meta.v1.Stamp
 	15, // 17: pontoon.meta.v1.Revocations.revocations:type_name -> pontoon.meta.v1.Revocation
 	15, // 18: pontoon.meta.v1.SetRevocation.revocation:type_name -> pontoon.meta.v1.Revocation
 	3,  // 19: pontoon.meta.v1.Finding.severity:type_name -> pontoon.meta.v1.Severity
 	4,  // 20: pontoon.meta.v1.Report.outcome:type_name -> pontoon.meta.v1.ScanOutcome
-	21, // 21: pontoon.meta.v1.Report.documents:type_name -> pontoon.meta.v1.Document
-	29, // 22: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
-	29, // 23: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
-	23, // 24: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
-	21, // 25: pontoon.meta.v1.AttachmentReport.documents:type_name -> pontoon.meta.v1.Document
-	18, // 26: pontoon.meta.v1.AttachmentReport.statements:type_name -> pontoon.meta.v1.Finding
-	3,  // 27: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
-	18, // 28: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
-	18, // 29: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
-	20, // 30: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
-	22, // 31: pontoon.meta.v1.PutReport.attachments:type_name -> pontoon.meta.v1.AttachmentReport
-	29, // 32: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
-	25, // 33: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
-	25, // 34: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	24, // 21: pontoon.meta.v1.Report.documents:type_name -> pontoon.meta.v1.Document
+	32, // 22: pontoon.meta.v1.Report.tried:type_name -> pontoon.meta.v1.Stamp
+	32, // 23: pontoon.meta.v1.Report.scanned:type_name -> pontoon.meta.v1.Stamp
+	26, // 24: pontoon.meta.v1.Report.counts:type_name -> pontoon.meta.v1.FindingCount
+	22, // 25: pontoon.meta.v1.PutAdvisories.advisories:type_name -> pontoon.meta.v1.Advisory
+	24, // 26: pontoon.meta.v1.AttachmentReport.documents:type_name -> pontoon.meta.v1.Document
+	18, // 27: pontoon.meta.v1.AttachmentReport.statements:type_name -> pontoon.meta.v1.Finding
+	3,  // 28: pontoon.meta.v1.FindingCount.severity:type_name -> pontoon.meta.v1.Severity
+	18, // 29: pontoon.meta.v1.PutReport.remove:type_name -> pontoon.meta.v1.Finding
+	18, // 30: pontoon.meta.v1.PutReport.add:type_name -> pontoon.meta.v1.Finding
+	20, // 31: pontoon.meta.v1.PutReport.report:type_name -> pontoon.meta.v1.Report
+	25, // 32: pontoon.meta.v1.PutReport.attachments:type_name -> pontoon.meta.v1.AttachmentReport
+	32, // 33: pontoon.meta.v1.Exemption.set:type_name -> pontoon.meta.v1.Stamp
+	28, // 34: pontoon.meta.v1.Exemptions.exemptions:type_name -> pontoon.meta.v1.Exemption
+	28, // 35: pontoon.meta.v1.SetExemption.exemption:type_name -> pontoon.meta.v1.Exemption
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_verdict_proto_init() }
@@ -2456,7 +2689,7 @@ func file_pontoon_meta_v1_verdict_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_verdict_proto_rawDesc), len(file_pontoon_meta_v1_verdict_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   23,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
