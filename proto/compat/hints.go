@@ -17,6 +17,9 @@ var hints = map[protoreflect.FullName]bool{
 	"pontoon.admin.v1.ApplyObjectsRequest.review":         true,
 	"pontoon.admin.v1.ApplyObjectsRequest.skip_conflicts": true,
 
+	// This field is output only, and a client may send a listed object back.
+	"pontoon.admin.v1.Object.stopped": true,
+
 	// Nodes add these details to their commands at any cluster version.
 	"pontoon.meta.v1.AcmeOrder.renewal":              true,
 	"pontoon.meta.v1.Actor.workload":                 true,

@@ -2665,6 +2665,7 @@ func (x *ForgetUserRequest) GetSubject() string {
 
 type ForgetUserResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2697,6 +2698,13 @@ func (x *ForgetUserResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ForgetUserResponse.ProtoReflect.Descriptor instead.
 func (*ForgetUserResponse) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_access_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ForgetUserResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type DisableSubjectRequest struct {
@@ -3008,8 +3016,9 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\x06source\x18\a \x01(\tR\x06source\x12\x16\n" +
 	"\x06absent\x18\b \x01(\bR\x06absent\"-\n" +
 	"\x11ForgetUserRequest\x12\x18\n" +
-	"\asubject\x18\x01 \x01(\tR\asubject\"\x14\n" +
-	"\x12ForgetUserResponse\"I\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\"0\n" +
+	"\x12ForgetUserResponse\x12\x1a\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"I\n" +
 	"\x15DisableSubjectRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x16\n" +
 	"\x06enable\x18\x02 \x01(\bR\x06enable\"W\n" +

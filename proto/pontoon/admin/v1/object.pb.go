@@ -158,6 +158,8 @@ type Object struct {
 	// first the patterns of its permissions. Any other value needs a registry-wide admin, and command version 11. A response
 	// omits the value that the object would get if a registry-wide admin created it.
 	Owner []string `protobuf:"bytes,4,rep,name=owner,proto3" json:"owner,omitempty"`
+	// Output only, in lists: why a mirror or webhook has stopped. Applying the object restarts it with the caller's permissions.
+	Stopped string `protobuf:"bytes,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	// The kind and the complete settings. An omitted field gets its default, except where noted. Lists keep their order. The
 	// fields name, owner, id and since within these messages are ignored, and are returned empty.
 	//
@@ -244,6 +246,13 @@ func (x *Object) GetOwner() []string {
 		return x.Owner
 	}
 	return nil
+}
+
+func (x *Object) GetStopped() string {
+	if x != nil {
+		return x.Stopped
+	}
+	return ""
 }
 
 func (x *Object) GetSpec() isObject_Spec {
@@ -2202,13 +2211,14 @@ var File_pontoon_admin_v1_object_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xd1\t\n" +
+	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xeb\t\n" +
 	"\x06Object\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1d\n" +
 	"\n" +
 	"in_project\x18\x03 \x01(\tR\tinProject\x12\x14\n" +
-	"\x05owner\x18\x04 \x03(\tR\x05owner\x129\n" +
+	"\x05owner\x18\x04 \x03(\tR\x05owner\x12\x18\n" +
+	"\astopped\x18\x05 \x01(\tR\astopped\x129\n" +
 	"\aproject\x18\v \x01(\v2\x1d.pontoon.admin.v1.ProjectSpecH\x00R\aproject\x126\n" +
 	"\x06member\x18\f \x01(\v2\x1c.pontoon.admin.v1.MemberSpecH\x00R\x06member\x12.\n" +
 	"\x05group\x18\r \x01(\v2\x16.pontoon.meta.v1.GroupH\x00R\x05group\x128\n" +

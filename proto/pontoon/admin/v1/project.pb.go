@@ -596,8 +596,10 @@ type ListProjectMembersResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Members []*v1.ProjectMember    `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	// The other rules that grant access to the project: those of the access policy, of its robots, and of its visibility.
-	Rules         []*v1.Rule `protobuf:"bytes,2,rep,name=rules,proto3" json:"rules,omitempty"`
-	Warnings      []string   `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Rules    []*v1.Rule `protobuf:"bytes,2,rep,name=rules,proto3" json:"rules,omitempty"`
+	Warnings []string   `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The users and robots in members and rules that are disabled, or no longer in their directory.
+	Disabled      []string `protobuf:"bytes,10,rep,name=disabled,proto3" json:"disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -649,6 +651,13 @@ func (x *ListProjectMembersResponse) GetRules() []*v1.Rule {
 func (x *ListProjectMembersResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ListProjectMembersResponse) GetDisabled() []string {
+	if x != nil {
+		return x.Disabled
 	}
 	return nil
 }
@@ -934,6 +943,7 @@ func (x *SetProjectRobotRequest) GetRobot() *v1.ProjectRobot {
 
 type SetProjectRobotResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -966,6 +976,13 @@ func (x *SetProjectRobotResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SetProjectRobotResponse.ProtoReflect.Descriptor instead.
 func (*SetProjectRobotResponse) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_project_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SetProjectRobotResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type ListProjectProtectionsRequest struct {
@@ -1319,11 +1336,13 @@ const file_pontoon_admin_v1_project_proto_rawDesc = "" +
 	"\adeleted\x18\x01 \x03(\tR\adeleted\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"5\n" +
 	"\x19ListProjectMembersRequest\x12\x18\n" +
-	"\aproject\x18\x01 \x01(\tR\aproject\"\x9f\x01\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\"\xbb\x01\n" +
 	"\x1aListProjectMembersResponse\x128\n" +
 	"\amembers\x18\x01 \x03(\v2\x1e.pontoon.meta.v1.ProjectMemberR\amembers\x12+\n" +
 	"\x05rules\x18\x02 \x03(\v2\x15.pontoon.meta.v1.RuleR\x05rules\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"w\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x1a\n" +
+	"\bdisabled\x18\n" +
+	" \x03(\tR\bdisabled\"w\n" +
 	"\x17SetProjectMemberRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -1340,8 +1359,9 @@ const file_pontoon_admin_v1_project_proto_rawDesc = "" +
 	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"g\n" +
 	"\x16SetProjectRobotRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x123\n" +
-	"\x05robot\x18\x02 \x01(\v2\x1d.pontoon.meta.v1.ProjectRobotR\x05robot\"\x19\n" +
-	"\x17SetProjectRobotResponse\"9\n" +
+	"\x05robot\x18\x02 \x01(\v2\x1d.pontoon.meta.v1.ProjectRobotR\x05robot\"5\n" +
+	"\x17SetProjectRobotResponse\x12\x1a\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"9\n" +
 	"\x1dListProjectProtectionsRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\"\x9a\x01\n" +
 	"\x1eListProjectProtectionsResponse\x12=\n" +

@@ -681,8 +681,10 @@ type Secret struct {
 	Source string `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
 	// traded is true if the secret was issued in exchange for an ID token. For a CI job, trust is the ID of the mapping
 	// that matched.
-	Traded        bool   `protobuf:"varint,10,opt,name=traded,proto3" json:"traded,omitempty"`
-	Trust         string `protobuf:"bytes,11,opt,name=trust,proto3" json:"trust,omitempty"`
+	Traded bool   `protobuf:"varint,10,opt,name=traded,proto3" json:"traded,omitempty"`
+	Trust  string `protobuf:"bytes,11,opt,name=trust,proto3" json:"trust,omitempty"`
+	// After a HandOver: the subject that is responsible for a robot's secret. Since version 11.
+	Successor     string `protobuf:"bytes,20,opt,name=successor,proto3" json:"successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -790,6 +792,13 @@ func (x *Secret) GetTraded() bool {
 func (x *Secret) GetTrust() string {
 	if x != nil {
 		return x.Trust
+	}
+	return ""
+}
+
+func (x *Secret) GetSuccessor() string {
+	if x != nil {
+		return x.Successor
 	}
 	return ""
 }
@@ -1374,7 +1383,7 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\bDisabled\x12,\n" +
 	"\x05since\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\x12\x1d\n" +
 	"\n" +
-	"from_above\x18\x02 \x01(\bR\tfromAbove\"\xe7\x02\n" +
+	"from_above\x18\x02 \x01(\bR\tfromAbove\"\x85\x03\n" +
 	"\x06Secret\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x18\n" +
@@ -1387,7 +1396,8 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\x06source\x18\t \x01(\tR\x06source\x12\x16\n" +
 	"\x06traded\x18\n" +
 	" \x01(\bR\x06traded\x12\x14\n" +
-	"\x05trust\x18\v \x01(\tR\x05trust\"?\n" +
+	"\x05trust\x18\v \x01(\tR\x05trust\x12\x1c\n" +
+	"\tsuccessor\x18\x14 \x01(\tR\tsuccessor\"?\n" +
 	"\x05Limit\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\"B\n" +

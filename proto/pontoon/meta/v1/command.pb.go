@@ -224,6 +224,8 @@ type Command struct {
 	//	*Command_FinishScan
 	//	*Command_SetDescription
 	//	*Command_MeasureDay
+	//	*Command_HandOver
+	//	*Command_RemoveRoles
 	//	*Command_RecordUpstream
 	//	*Command_ChangeObjects
 	//	*Command_SaveLayerCheckpoint
@@ -1392,6 +1394,24 @@ func (x *Command) GetMeasureDay() *MeasureDay {
 	return nil
 }
 
+func (x *Command) GetHandOver() *HandOver {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_HandOver); ok {
+			return x.HandOver
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveRoles() *RemoveRoles {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveRoles); ok {
+			return x.RemoveRoles
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRecordUpstream() *RecordUpstream {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RecordUpstream); ok {
@@ -1930,6 +1950,14 @@ type Command_MeasureDay struct {
 	MeasureDay *MeasureDay `protobuf:"bytes,225,opt,name=measure_day,json=measureDay,proto3,oneof"`
 }
 
+type Command_HandOver struct {
+	HandOver *HandOver `protobuf:"bytes,490,opt,name=hand_over,json=handOver,proto3,oneof"` // since version 11
+}
+
+type Command_RemoveRoles struct {
+	RemoveRoles *RemoveRoles `protobuf:"bytes,491,opt,name=remove_roles,json=removeRoles,proto3,oneof"` // since version 11
+}
+
 type Command_RecordUpstream struct {
 	RecordUpstream *RecordUpstream `protobuf:"bytes,250,opt,name=record_upstream,json=recordUpstream,proto3,oneof"`
 }
@@ -2189,6 +2217,10 @@ func (*Command_FinishScan) isCommand_Kind() {}
 func (*Command_SetDescription) isCommand_Kind() {}
 
 func (*Command_MeasureDay) isCommand_Kind() {}
+
+func (*Command_HandOver) isCommand_Kind() {}
+
+func (*Command_RemoveRoles) isCommand_Kind() {}
 
 func (*Command_RecordUpstream) isCommand_Kind() {}
 
@@ -6160,12 +6192,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8bF\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8aG\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6325,7 +6357,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"finishScan\x12K\n" +
 	"\x0fset_description\x18\xde\x02 \x01(\v2\x1f.pontoon.meta.v1.SetDescriptionH\x00R\x0esetDescription\x12?\n" +
 	"\vmeasure_day\x18\xe1\x01 \x01(\v2\x1b.pontoon.meta.v1.MeasureDayH\x00R\n" +
-	"measureDay\x12K\n" +
+	"measureDay\x129\n" +
+	"\thand_over\x18\xea\x03 \x01(\v2\x19.pontoon.meta.v1.HandOverH\x00R\bhandOver\x12B\n" +
+	"\fremove_roles\x18\xeb\x03 \x01(\v2\x1c.pontoon.meta.v1.RemoveRolesH\x00R\vremoveRoles\x12K\n" +
 	"\x0frecord_upstream\x18\xfa\x01 \x01(\v2\x1f.pontoon.meta.v1.RecordUpstreamH\x00R\x0erecordUpstream\x12H\n" +
 	"\x0echange_objects\x18\xfc\x02 \x01(\v2\x1e.pontoon.meta.v1.ChangeObjectsH\x00R\rchangeObjects\x12[\n" +
 	"\x15save_layer_checkpoint\x18\xa4\x03 \x01(\v2$.pontoon.meta.v1.SaveLayerCheckpointH\x00R\x13saveLayerCheckpointB\x06\n" +
@@ -6819,25 +6853,27 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*FinishScan)(nil),              // 139: pontoon.meta.v1.FinishScan
 	(*SetDescription)(nil),          // 140: pontoon.meta.v1.SetDescription
 	(*MeasureDay)(nil),              // 141: pontoon.meta.v1.MeasureDay
-	(*RecordUpstream)(nil),          // 142: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 143: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 144: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 145: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 146: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 147: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 148: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 149: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 150: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 151: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 152: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 153: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 154: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 155: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 156: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 157: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 158: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 159: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 160: pontoon.meta.v1.CycleOutcome
+	(*HandOver)(nil),                // 142: pontoon.meta.v1.HandOver
+	(*RemoveRoles)(nil),             // 143: pontoon.meta.v1.RemoveRoles
+	(*RecordUpstream)(nil),          // 144: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 145: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 146: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 147: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 148: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 149: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 150: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 151: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 152: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 153: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 154: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 155: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 156: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 157: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 158: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 159: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 160: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 161: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 162: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6966,49 +7002,51 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	139, // 123: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
 	140, // 124: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
 	141, // 125: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	142, // 126: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 127: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	143, // 128: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 129: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	144, // 130: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 131: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 132: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 133: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	145, // 134: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	146, // 135: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 136: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	147, // 137: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 138: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 139: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 140: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 141: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 142: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	148, // 143: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	149, // 144: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	150, // 145: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	151, // 146: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	152, // 147: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 148: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	152, // 149: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 150: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 151: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	153, // 152: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 153: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	154, // 154: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 155: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	155, // 156: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 157: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	156, // 158: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	157, // 159: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	158, // 160: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	159, // 161: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	160, // 162: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 163: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	164, // [164:164] is the sub-list for method output_type
-	164, // [164:164] is the sub-list for method input_type
-	164, // [164:164] is the sub-list for extension type_name
-	164, // [164:164] is the sub-list for extension extendee
-	0,   // [0:164] is the sub-list for field type_name
+	142, // 126: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
+	143, // 127: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
+	144, // 128: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 129: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	145, // 130: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 131: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	146, // 132: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 133: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 134: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 135: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	147, // 136: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	148, // 137: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 138: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	149, // 139: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 140: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 141: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 142: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 143: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 144: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	150, // 145: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	151, // 146: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	152, // 147: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	153, // 148: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	154, // 149: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 150: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	154, // 151: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 152: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 153: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	155, // 154: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 155: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	156, // 156: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 157: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	157, // 158: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 159: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	158, // 160: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	159, // 161: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	160, // 162: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	161, // 163: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	162, // 164: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 165: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	166, // [166:166] is the sub-list for method output_type
+	166, // [166:166] is the sub-list for method input_type
+	166, // [166:166] is the sub-list for extension type_name
+	166, // [166:166] is the sub-list for extension extendee
+	0,   // [0:166] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7030,6 +7068,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_mirror_proto_init()
 	file_pontoon_meta_v1_mirror_upload_proto_init()
 	file_pontoon_meta_v1_object_proto_init()
+	file_pontoon_meta_v1_offboarding_proto_init()
 	file_pontoon_meta_v1_project_proto_init()
 	file_pontoon_meta_v1_proxy_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
@@ -7169,6 +7208,8 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_FinishScan)(nil),
 		(*Command_SetDescription)(nil),
 		(*Command_MeasureDay)(nil),
+		(*Command_HandOver)(nil),
+		(*Command_RemoveRoles)(nil),
 		(*Command_RecordUpstream)(nil),
 		(*Command_ChangeObjects)(nil),
 		(*Command_SaveLayerCheckpoint)(nil),

@@ -334,6 +334,8 @@ const (
 	Action_ACTION_REMOVE_PROTECTION   Action = 316
 	Action_ACTION_UPDATE_ROBOT        Action = 317
 	Action_ACTION_TAKE_OVER_OBJECT    Action = 380
+	Action_ACTION_HAND_OVER_OBJECT    Action = 490
+	Action_ACTION_STOP_OBJECT         Action = 491
 	Action_ACTION_OPEN_SESSION        Action = 146
 	Action_ACTION_END_SESSION         Action = 147
 )
@@ -429,6 +431,8 @@ var (
 		316: "ACTION_REMOVE_PROTECTION",
 		317: "ACTION_UPDATE_ROBOT",
 		380: "ACTION_TAKE_OVER_OBJECT",
+		490: "ACTION_HAND_OVER_OBJECT",
+		491: "ACTION_STOP_OBJECT",
 		146: "ACTION_OPEN_SESSION",
 		147: "ACTION_END_SESSION",
 	}
@@ -521,6 +525,8 @@ var (
 		"ACTION_REMOVE_PROTECTION":   316,
 		"ACTION_UPDATE_ROBOT":        317,
 		"ACTION_TAKE_OVER_OBJECT":    380,
+		"ACTION_HAND_OVER_OBJECT":    490,
+		"ACTION_STOP_OBJECT":         491,
 		"ACTION_OPEN_SESSION":        146,
 		"ACTION_END_SESSION":         147,
 	}
@@ -5303,7 +5309,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x90\x12\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xc7\x12\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5394,7 +5400,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x15ACTION_SET_PROTECTION\x10\xbb\x02\x12\x1d\n" +
 	"\x18ACTION_REMOVE_PROTECTION\x10\xbc\x02\x12\x18\n" +
 	"\x13ACTION_UPDATE_ROBOT\x10\xbd\x02\x12\x1c\n" +
-	"\x17ACTION_TAKE_OVER_OBJECT\x10\xfc\x02\x12\x18\n" +
+	"\x17ACTION_TAKE_OVER_OBJECT\x10\xfc\x02\x12\x1c\n" +
+	"\x17ACTION_HAND_OVER_OBJECT\x10\xea\x03\x12\x17\n" +
+	"\x12ACTION_STOP_OBJECT\x10\xeb\x03\x12\x18\n" +
 	"\x13ACTION_OPEN_SESSION\x10\x92\x01\x12\x17\n" +
 	"\x12ACTION_END_SESSION\x10\x93\x01*d\n" +
 	"\fCycleTrigger\x12\x1d\n" +

@@ -245,8 +245,10 @@ type WebhookMaker struct {
 	Trust   string `protobuf:"bytes,4,opt,name=trust,proto3" json:"trust,omitempty"`
 	Address []byte `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	Limit   *Limit `protobuf:"bytes,6,opt,name=limit,proto3" json:"limit,omitempty"`
-	// True if the robot was removed. A new robot with the same name does not inherit the webhook.
-	Gone          bool `protobuf:"varint,7,opt,name=gone,proto3" json:"gone,omitempty"`
+	// True if the subject was removed. A new subject with the same name does not inherit the webhook.
+	Gone bool `protobuf:"varint,7,opt,name=gone,proto3" json:"gone,omitempty"`
+	// After a HandOver: the subject that chose the settings. Since version 11.
+	Author        string `protobuf:"bytes,8,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -328,6 +330,13 @@ func (x *WebhookMaker) GetGone() bool {
 		return x.Gone
 	}
 	return false
+}
+
+func (x *WebhookMaker) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
 }
 
 // WebhookProgress is the state that a leader stores for its successor and for status reports.
@@ -1207,7 +1216,7 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"exceptTags\x12\x18\n" +
 	"\atimeout\x18\x03 \x01(\x03R\atimeout\x12\x1d\n" +
 	"\n" +
-	"all_pushes\x18\x04 \x01(\bR\tallPushes\"\xcc\x01\n" +
+	"all_pushes\x18\x04 \x01(\bR\tallPushes\"\xe4\x01\n" +
 	"\fWebhookMaker\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x18\n" +
@@ -1215,7 +1224,8 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\x05trust\x18\x04 \x01(\tR\x05trust\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\fR\aaddress\x12,\n" +
 	"\x05limit\x18\x06 \x01(\v2\x16.pontoon.meta.v1.LimitR\x05limit\x12\x12\n" +
-	"\x04gone\x18\a \x01(\bR\x04gone\"\x85\x02\n" +
+	"\x04gone\x18\a \x01(\bR\x04gone\x12\x16\n" +
+	"\x06author\x18\b \x01(\tR\x06author\"\x85\x02\n" +
 	"\x0fWebhookProgress\x12\x18\n" +
 	"\awaiting\x18\x01 \x01(\x03R\awaiting\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\x12\x18\n" +
