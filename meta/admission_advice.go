@@ -24,16 +24,22 @@ func (ev *evaluator) advice(tag string, d Digest, violated []Ruling) []string {
 	if !ev.predatesCommand(d) && (ev.from == "" || violated[0].Standing == Pending) {
 		return ev.pushAdvice(tag, d, violated)
 	}
-	if ev.from == "" || ev.from == ev.repository {
+	if ev.from == "" || ev.from == ev.repository || ev.predatesCommand(d) {
 		image := ev.repository + "@" + d.String()
 		return []string{"Run " + explainCommand(image+" --tag "+tag), "Run " + explainCommand(image), explainHelp}
 	}
-	explain := explainCommand(ev.from + "@" + d.String()) // --tag would evaluate the rules of the source
-	if slices.ContainsFunc(violated, Ruling.needsSignature) && len(ev.parents(ev.from, d, 1)) > 0 {
-		const step = "Sign it or promote its index first. " // the signature of an index is not promoted with a platform
-		return []string{step + "See " + explain, step + explainHelp}
+	// The target lacks the image, and `policy explain` would evaluate the rules of the source. A dry run evaluates the target's.
+	var step string
+	switch unsigned := slices.ContainsFunc(violated, Ruling.needsSignature); {
+	case unsigned && len(ev.parents(ev.from, d, 1)) > 0: // the signature of an index is not promoted with a platform
+		step = "Sign it or promote its index first. "
+	case unsigned:
+		step = "Sign it in the source. "
 	}
-	return []string{"To inspect it, run " + explain, explainHelp}
+	return []string{
+		fmt.Sprintf("%sRecheck with `pontoon promote %s@%s %s:%s --dry-run`", step, ev.from, d, ev.repository, tag),
+		step + "See `pontoon promote --help`",
+	}
 }
 
 // pushAdvice is like advice, for an image that the repository does not have.

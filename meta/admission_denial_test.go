@@ -78,7 +78,7 @@ func TestDenialIsShortAndNamesOneCommand(t *testing.T) {
 				c.must(err)
 				check(pull.Refusal, words, "policy explain ", stored, "")
 				c.expect(pull.Refusal, "denied", "policy violation: ")
-				c.expectShortDenial(c.promote(other, repository), words, "policy explain a/app@"+other.String())
+				c.expectShortDenial(c.promote(other, repository), words, "promote a/app@"+other.String()+" "+repository+":prod --dry-run", "promote --help")
 			}
 
 			gates := policies("gates", "severity: SEVERITY_HIGH")

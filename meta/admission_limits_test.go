@@ -200,7 +200,7 @@ func TestADenialSuggestsOnlyCommandsThatCanWork(t *testing.T) {
 	c.expect(c.move(c.build("not stored")), "denied", "Push it under another tag", "!policy explain")
 	stored := c.image("stored")
 	c.expect(c.move(stored), "denied", "`pontoon policy explain a/app@"+stored.String()+" --tag prod`")
-	c.expect(c.promote(stored, "a/other"), "denied", "`pontoon policy explain a/app@"+stored.String()+"`")
+	c.expect(c.promote(stored, "a/other"), "denied", "`pontoon promote a/app@"+stored.String()+" a/other:prod --dry-run`", "!policy explain")
 
 	c.policy(cleanProd + `gates {name: "h" repositories: "a/**" tags: "prod" severity: SEVERITY_LOW ignore_unfixed: true}`)
 	c.scan(stored, append(vulnerabilities(12), vulnerability("CVE-low", "low", "2"), vulnerability("CVE-unfixed", "low", ""))...)

@@ -74,6 +74,17 @@ type RepositoryItem struct {
 // Repositories returns a page of the repositories that the caller may list, limited to one project unless project is
 // empty. Sorting by time uses the creation time.
 func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], error) {
+	if q.Description == "" {
+		return b.repositories(project, q)
+	}
+	descriptions := openDescriptionSearch(b.v, keywordsOf(q))
+	q.described = descriptions.matches
+	p, err := b.repositories(project, q)
+	descriptions.close()
+	return p, cmp.Or(b.v.err, err)
+}
+
+func (b Browser) repositories(project string, q Query) (Page[RepositoryItem], error) {
 	if q.Order.byVersion() {
 		return Page[RepositoryItem]{}, versionOrderError()
 	}
@@ -211,6 +222,10 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 			rank = &metav1.Usage{Bytes: b.v.meter(name).GetUsed()}
 		}
 		all = append(all, sortedRow[*metav1.Usage]{rankedKey(q.Order, name, rank), sum})
+	}
+	if words := keywordsOf(q); len(words) > 0 {
+		rules := b.v.Access().Rules()
+		q.described = func(name []byte) bool { return words.match(rules.Project(string(name)).GetDescription()) }
 	}
 	item := func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true }
 	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, item)

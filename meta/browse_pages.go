@@ -56,6 +56,8 @@ const (
 type Query struct {
 	// Search is a case-insensitive substring of the name. An empty string matches all names.
 	Search string
+	// Description extends Search to the projects or repositories whose description contains all these words, in any case.
+	Description string
 	// WithoutAttached omits fallback tags (see SubjectOfTag).
 	WithoutAttached bool
 	Order           Order
@@ -68,6 +70,8 @@ type Query struct {
 
 	// searched and sorted override the limits of a page in tests.
 	searched, sorted int
+	// described reports whether the description of a row matches. It is nil if only names are searched.
+	described func(name []byte) bool
 }
 
 func (q Query) sortLimit() int { return cmp.Or(q.sorted, MaxSorted) }
@@ -191,14 +195,18 @@ func (l sortedList[V]) parseToken(token string) ([]byte, error) {
 type search struct {
 	part, lower     []byte
 	withoutAttached bool
+	described       func(name []byte) bool
 }
 
 func newSearch(q Query) *search {
-	return &search{part: []byte(strings.ToLower(strings.TrimSpace(q.Search))), withoutAttached: q.WithoutAttached}
+	return &search{part: []byte(strings.ToLower(strings.TrimSpace(q.Search))), withoutAttached: q.WithoutAttached, described: q.described}
 }
 
 func (s *search) matches(name []byte) bool {
-	return s.hasPart(name) && (!s.withoutAttached || !bytes.HasPrefix(name, []byte("sha256-")) || SubjectOfTag(string(name)) == "")
+	if !s.hasPart(name) {
+		return s.described != nil && s.described(name)
+	}
+	return !s.withoutAttached || !bytes.HasPrefix(name, []byte("sha256-")) || SubjectOfTag(string(name)) == ""
 }
 
 func (s *search) hasPart(name []byte) bool {

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -165,7 +166,16 @@ func (r policyReview) matchesNothing(pattern string) bool {
 		return false
 	}
 	names, _, err := r.Access().Repositories(viewerOf(pattern), "", 1)
-	return err == nil && len(names) == 0
+	return err == nil && len(names) == 0 && !inCache(r.View, pattern)
+}
+
+// inCache reports whether a pattern lies in a pull-through cache, whose repositories do not exist until their first pull. It ignores
+// a cache for the whole registry, which would hide every misspelled name.
+func inCache(v *meta.View, pattern string) bool {
+	caches, _ := v.Proxies().All() // the View retains a storage error
+	return slices.ContainsFunc(caches, func(c *metav1.Proxy) bool {
+		return c.GetRepositories() != policy.Everything && policy.Covers([]string{c.GetRepositories()}, pattern)
+	})
 }
 
 // viewerOf returns the permissions of a subject that may list exactly the given patterns.

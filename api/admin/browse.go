@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/pontoon-registry/pontoon/api/anatomy"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -166,7 +167,15 @@ func queryOf(req listRequest) (meta.Query, error) {
 		return meta.Query{}, invalidField(metav1.Noun_NOUN_CURSOR, "order", "got %d, which this release does not support", req.GetOrder())
 	}
 	n, err := pageSize(req.GetPageSize())
-	return meta.Query{Search: req.GetSearch(), Order: order, Token: req.GetPageToken(), Size: n}, err
+	q := meta.Query{Search: req.GetSearch(), Order: order, Token: req.GetPageToken(), Size: n}
+	if described, ok := req.(interface{ GetDescription() string }); ok {
+		q.Description = described.GetDescription()
+	}
+	if length := utf8.RuneCountInString(q.Description); length > meta.MaxDescriptionCharacters {
+		return q, invalidField(metav1.Noun_NOUN_CURSOR, "description",
+			"got %d characters to search for, at most %d are accepted", length, meta.MaxDescriptionCharacters)
+	}
+	return q, err
 }
 
 // checkProject validates a project name. An empty name is valid and means no project.

@@ -73,7 +73,7 @@ func (c careService) SetFreeze(ctx context.Context, req *adminv1.SetFreezeReques
 		if err != nil {
 			return err
 		}
-		if !matches && set.GetTtl() > 0 {
+		if !matches && !inCache(v, set.GetRepositories()) && set.GetTtl() > 0 {
 			out.Warnings = []string{
 				set.GetRepositories() + " matches no repository now, so the freeze only blocks new ones: is it spelled right?",
 			}

@@ -37,7 +37,7 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		if err != nil {
 			return err
 		}
-		if err := v.checkNotHostname(p.Repository); err != nil {
+		if err := cmp.Or(v.checkNotHostname(p.Repository), checkOverwrite(req, plan.Before, p.Digest)); err != nil {
 			return err
 		}
 		_, err = v.try(ctx, promoteCommands(plan.Steps[:min(len(plan.Steps), maxPreviewSteps)])...)
@@ -69,6 +69,17 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		out.Warnings = append(warnings, promotionWarnings(ctx, c.ledger, p)...)
 	}
 	return out, err
+}
+
+// checkOverwrite rejects a promotion that would overwrite an image that the caller has not confirmed. If the tag is pushed after
+// this check, the last step of the promotion fails.
+func checkOverwrite(req *adminv1.PromoteRequest, before, after meta.Digest) error {
+	if req.Overwrite == nil || before == "" || before == after || before.String() == req.GetOverwrite() {
+		return nil
+	}
+	return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_TAG,
+		"tag %s:%s points to another image, %s: choose another tag, or confirm that it is overwritten",
+		req.GetRepository(), req.GetTag(), before)
 }
 
 // ImageFetcher fetches images into pull-through caches. Package api/proxy implements it.

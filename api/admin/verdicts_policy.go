@@ -131,7 +131,7 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffe
 			switch exists, readErr := v.Matches(pattern); {
 			case readErr != nil:
 				return nil, nil, readErr
-			case exists, pattern == policy.Everything:
+			case exists, pattern == policy.Everything, inCache(v, pattern):
 			case repoPattern(pattern).name() != "" && meta.KindOf(repoPattern(pattern).checkNotProject(v)) == metav1.Kind_KIND_UNKNOWN:
 				warn(r, fmt.Sprintf("rule %s: %v", r.GetName(), repoPattern(pattern).notFoundError()))
 			case v.Access().ProjectExists(strings.SplitN(pattern, "/", 2)[0]):

@@ -68,6 +68,12 @@ func (r *Rules) For(id Identity, limit *metav1.Limit) Rights {
 // Subject returns the caller's Identity.Subject.
 func (r Rights) Subject() string { return r.subject }
 
+// Limit returns the limit of the caller's secret, or nil if it has none. The caller must not modify it.
+func (r Rights) Limit() *metav1.Limit { return r.limit }
+
+// Includes reports whether a principal of a rule, such as group:team or everybody, matches the caller.
+func (r Rights) Includes(principal string) bool { return slices.Contains(r.principals, principal) }
+
 // Rules yields the caller's rules that match repository, or all of them if repository is empty. It may yield a rule
 // twice. The AnonymousLimit is applied to the rules.
 func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
@@ -260,8 +266,7 @@ func (r Rights) Unprotected(repository, tag string, act Act) error {
 		if act == Drop {
 			allowed, verb = p.GetDelete(), "delete"
 		}
-		isCaller := func(principal string) bool { return slices.Contains(r.principals, principal) }
-		if len(allowed) == 0 || (act == Sign && allowed[0] == Nobody) || slices.ContainsFunc(allowed, isCaller) {
+		if len(allowed) == 0 || (act == Sign && allowed[0] == Nobody) || slices.ContainsFunc(allowed, r.Includes) {
 			continue
 		}
 		exempted := "only " + joinFirst(allowed)

@@ -10,6 +10,10 @@ var hints = map[protoreflect.FullName]bool{
 	"pontoon.admin.v1.ListRemotesRequest.project":  true,
 	"pontoon.admin.v1.ListWebhooksRequest.project": true,
 
+	// Without these, a search matches only names.
+	"pontoon.admin.v1.ListProjectsRequest.description":     true,
+	"pontoon.admin.v1.ListRepositoriesRequest.description": true,
+
 	// The CLI sets this by default. It applies only to entries that were added at version 10 or later.
 	"pontoon.admin.v1.ApplyPolicyRequest.keep_delegated_after": true,
 

@@ -31,7 +31,9 @@ type ListProjectsRequest struct {
 	Order  Order  `protobuf:"varint,4,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
 	// If set, only this project is listed. It is omitted if the caller sees no repository in it, unless the caller may list
 	// the whole project.
-	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// Extends search to the projects whose description contains all these words, in any case: at most 256 characters.
+	Description   string `protobuf:"bytes,530,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,6 +99,13 @@ func (x *ListProjectsRequest) GetOrder() Order {
 func (x *ListProjectsRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *ListProjectsRequest) GetDescription() string {
+	if x != nil {
+		return x.Description
 	}
 	return ""
 }
@@ -1211,14 +1220,15 @@ var File_pontoon_admin_v1_browse_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_browse_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/browse.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!pontoon/admin/v1/repository.proto\x1a pontoon/admin/v1/retention.proto\"\xac\x01\n" +
+	"\x1dpontoon/admin/v1/browse.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!pontoon/admin/v1/repository.proto\x1a pontoon/admin/v1/retention.proto\"\xcf\x01\n" +
 	"\x13ListProjectsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x16\n" +
 	"\x06search\x18\x03 \x01(\tR\x06search\x12-\n" +
 	"\x05order\x18\x04 \x01(\x0e2\x17.pontoon.admin.v1.OrderR\x05order\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xa5\x01\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12!\n" +
+	"\vdescription\x18\x92\x04 \x01(\tR\vdescription\"\xa5\x01\n" +
 	"\x14ListProjectsResponse\x125\n" +
 	"\bprojects\x18\x01 \x03(\v2\x19.pontoon.admin.v1.ProjectR\bprojects\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12.\n" +

@@ -569,8 +569,11 @@ type PromoteRequest struct {
 	Preview    bool   `protobuf:"varint,5,opt,name=preview,proto3" json:"preview,omitempty"`
 	// Replace the tags of signatures and attachments even if the target's have entries that the source's lack.
 	ReplaceAttached bool `protobuf:"varint,6,opt,name=replace_attached,json=replaceAttached,proto3" json:"replace_attached,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If set, the call returns ABORTED rather than overwrite an image with another digest than this. An empty value overwrites
+	// no image. Needs command version 11.
+	Overwrite     *string `protobuf:"bytes,530,opt,name=overwrite,proto3,oneof" json:"overwrite,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PromoteRequest) Reset() {
@@ -643,6 +646,13 @@ func (x *PromoteRequest) GetReplaceAttached() bool {
 		return x.ReplaceAttached
 	}
 	return false
+}
+
+func (x *PromoteRequest) GetOverwrite() string {
+	if x != nil && x.Overwrite != nil {
+		return *x.Overwrite
+	}
+	return ""
 }
 
 type PromoteResponse struct {
@@ -764,7 +774,7 @@ const file_pontoon_admin_v1_care_proto_rawDesc = "" +
 	"\x06shared\x18\x03 \x01(\x03R\x06shared\x12\x12\n" +
 	"\x04held\x18\x04 \x01(\x03R\x04held\x12\x14\n" +
 	"\x05frees\x18\x05 \x01(\x03R\x05frees\x12\x14\n" +
-	"\x05trash\x18\x06 \x01(\x03R\x05trash\"\xb9\x01\n" +
+	"\x05trash\x18\x06 \x01(\x03R\x05trash\"\xeb\x01\n" +
 	"\x0ePromoteRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x1c\n" +
 	"\treference\x18\x02 \x01(\tR\treference\x12\x1e\n" +
@@ -773,7 +783,10 @@ const file_pontoon_admin_v1_care_proto_rawDesc = "" +
 	"repository\x12\x10\n" +
 	"\x03tag\x18\x04 \x01(\tR\x03tag\x12\x18\n" +
 	"\apreview\x18\x05 \x01(\bR\apreview\x12)\n" +
-	"\x10replace_attached\x18\x06 \x01(\bR\x0freplaceAttached\"\xa0\x01\n" +
+	"\x10replace_attached\x18\x06 \x01(\bR\x0freplaceAttached\x12\"\n" +
+	"\toverwrite\x18\x92\x04 \x01(\tH\x00R\toverwrite\x88\x01\x01B\f\n" +
+	"\n" +
+	"_overwrite\"\xa0\x01\n" +
 	"\x0fPromoteResponse\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x1c\n" +
@@ -843,6 +856,7 @@ func file_pontoon_admin_v1_care_proto_init() {
 		return
 	}
 	file_pontoon_admin_v1_history_proto_init()
+	file_pontoon_admin_v1_care_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

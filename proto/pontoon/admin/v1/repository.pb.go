@@ -171,7 +171,9 @@ type ListRepositoriesRequest struct {
 	// Orders other than by name are available for at most 200,000 repositories.
 	Order Order `protobuf:"varint,4,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
 	// If set, only the repositories of this project are listed.
-	Project       string `protobuf:"bytes,5,opt,name=project,proto3" json:"project,omitempty"`
+	Project string `protobuf:"bytes,5,opt,name=project,proto3" json:"project,omitempty"`
+	// Extends search to the repositories whose description contains all these words, in any case: at most 256 characters.
+	Description   string `protobuf:"bytes,530,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +239,13 @@ func (x *ListRepositoriesRequest) GetOrder() Order {
 func (x *ListRepositoriesRequest) GetProject() string {
 	if x != nil {
 		return x.Project
+	}
+	return ""
+}
+
+func (x *ListRepositoriesRequest) GetDescription() string {
+	if x != nil {
+		return x.Description
 	}
 	return ""
 }
@@ -1707,14 +1716,15 @@ var File_pontoon_admin_v1_repository_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_repository_proto_rawDesc = "" +
 	"\n" +
-	"!pontoon/admin/v1/repository.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\xb6\x01\n" +
+	"!pontoon/admin/v1/repository.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/history.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\xd9\x01\n" +
 	"\x17ListRepositoriesRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x16\n" +
 	"\x06search\x18\x03 \x01(\tR\x06search\x12-\n" +
 	"\x05order\x18\x04 \x01(\x0e2\x17.pontoon.admin.v1.OrderR\x05order\x12\x18\n" +
-	"\aproject\x18\x05 \x01(\tR\aproject\"\xd4\x01\n" +
+	"\aproject\x18\x05 \x01(\tR\aproject\x12!\n" +
+	"\vdescription\x18\x92\x04 \x01(\tR\vdescription\"\xd4\x01\n" +
 	"\x18ListRepositoriesResponse\x12@\n" +
 	"\frepositories\x18\x01 \x03(\v2\x1c.pontoon.admin.v1.RepositoryR\frepositories\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12.\n" +
