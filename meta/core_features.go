@@ -12,7 +12,7 @@ type feature struct {
 // features lists every feature once. The order has no effect.
 var features = []feature{
 	// The cluster.
-	clusterFeature, nodeFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature, replicaFeature,
+	clusterFeature, nodeFeature, joinTokenFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature, replicaFeature,
 	// Content.
 	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature, descriptionFeature, activityFeature,
 	// Lifecycle of content.

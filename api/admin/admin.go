@@ -45,6 +45,8 @@ type Config struct {
 	Trust      Trust
 	Collector  Collector
 	Backups    Backups
+	// NewJoinToken generates a join token. It is nil if the node accepts no other nodes.
+	NewJoinToken func() (string, error)
 	// Storage reports the state of the replica. It may be nil.
 	Storage Storage
 	// Scrub reports the state of the scrub. It may be nil.

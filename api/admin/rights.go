@@ -34,6 +34,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewDoctorServiceHandler)(cmp.Or[Doctor](c.Doctor, adminv1connect.UnimplementedDoctorServiceHandler{})),
 		serve(adminv1connect.NewFeedServiceHandler)(newFeedService(c, history.throttle)),
 		serve(adminv1connect.NewHistoryServiceHandler)(history),
+		serve(adminv1connect.NewJoinTokenServiceHandler)(joinTokenService{c.Ledger, c.NewJoinToken}),
 		serve(adminv1connect.NewLockServiceHandler)(&lockService{c.Ledger}),
 		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership}),
 		serve(adminv1connect.NewMirrorServiceHandler)(newMirrorService(c)),
@@ -124,6 +125,11 @@ var methods = map[string]method{
 
 	adminv1connect.ResumeServiceGetPauseProcedure:      onCluster(policy.Administer),
 	adminv1connect.ResumeServiceResumeClusterProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_RESUME_WEBHOOKS),
+
+	adminv1connect.JoinTokenServiceCreateJoinTokenProcedure: onSocket().auditEvent(metav1.Action_ACTION_CREATE_JOIN_TOKEN),
+	adminv1connect.JoinTokenServiceListJoinTokensProcedure:  onCluster(policy.Review),
+	adminv1connect.JoinTokenServiceRevokeJoinTokenProcedure: onCluster(policy.Administer).
+		auditEvent(metav1.Action_ACTION_REVOKE_JOIN_TOKEN),
 
 	adminv1connect.MemberServiceListMembersProcedure:        onCluster(policy.Review).duringOutage(),
 	adminv1connect.MemberServiceRemoveMemberProcedure:       onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_NODE),

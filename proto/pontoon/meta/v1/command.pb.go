@@ -105,6 +105,9 @@ type Command struct {
 	//	*Command_RegisterOrigin
 	//	*Command_PutNode
 	//	*Command_RemoveNode
+	//	*Command_CreateJoinToken
+	//	*Command_RedeemJoinToken
+	//	*Command_RevokeJoinToken
 	//	*Command_OpenUpload
 	//	*Command_TakeUpload
 	//	*Command_SaveUpload
@@ -318,6 +321,33 @@ func (x *Command) GetRemoveNode() *RemoveNode {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RemoveNode); ok {
 			return x.RemoveNode
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCreateJoinToken() *CreateJoinToken {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreateJoinToken); ok {
+			return x.CreateJoinToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRedeemJoinToken() *RedeemJoinToken {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RedeemJoinToken); ok {
+			return x.RedeemJoinToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRevokeJoinToken() *RevokeJoinToken {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RevokeJoinToken); ok {
+			return x.RevokeJoinToken
 		}
 	}
 	return nil
@@ -1463,6 +1493,18 @@ type Command_RemoveNode struct {
 	RemoveNode *RemoveNode `protobuf:"bytes,6,opt,name=remove_node,json=removeNode,proto3,oneof"`
 }
 
+type Command_CreateJoinToken struct {
+	CreateJoinToken *CreateJoinToken `protobuf:"bytes,500,opt,name=create_join_token,json=createJoinToken,proto3,oneof"` // since version 11
+}
+
+type Command_RedeemJoinToken struct {
+	RedeemJoinToken *RedeemJoinToken `protobuf:"bytes,501,opt,name=redeem_join_token,json=redeemJoinToken,proto3,oneof"` // since version 11
+}
+
+type Command_RevokeJoinToken struct {
+	RevokeJoinToken *RevokeJoinToken `protobuf:"bytes,502,opt,name=revoke_join_token,json=revokeJoinToken,proto3,oneof"` // since version 11
+}
+
 type Command_OpenUpload struct {
 	OpenUpload *OpenUpload `protobuf:"bytes,10,opt,name=open_upload,json=openUpload,proto3,oneof"`
 }
@@ -1979,6 +2021,12 @@ func (*Command_RegisterOrigin) isCommand_Kind() {}
 func (*Command_PutNode) isCommand_Kind() {}
 
 func (*Command_RemoveNode) isCommand_Kind() {}
+
+func (*Command_CreateJoinToken) isCommand_Kind() {}
+
+func (*Command_RedeemJoinToken) isCommand_Kind() {}
+
+func (*Command_RevokeJoinToken) isCommand_Kind() {}
 
 func (*Command_OpenUpload) isCommand_Kind() {}
 
@@ -6192,12 +6240,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x8aG\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xfdH\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6205,7 +6253,10 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x0fregister_origin\x18\x04 \x01(\v2\x1f.pontoon.meta.v1.RegisterOriginH\x00R\x0eregisterOrigin\x125\n" +
 	"\bput_node\x18\x05 \x01(\v2\x18.pontoon.meta.v1.PutNodeH\x00R\aputNode\x12>\n" +
 	"\vremove_node\x18\x06 \x01(\v2\x1b.pontoon.meta.v1.RemoveNodeH\x00R\n" +
-	"removeNode\x12>\n" +
+	"removeNode\x12O\n" +
+	"\x11create_join_token\x18\xf4\x03 \x01(\v2 .pontoon.meta.v1.CreateJoinTokenH\x00R\x0fcreateJoinToken\x12O\n" +
+	"\x11redeem_join_token\x18\xf5\x03 \x01(\v2 .pontoon.meta.v1.RedeemJoinTokenH\x00R\x0fredeemJoinToken\x12O\n" +
+	"\x11revoke_join_token\x18\xf6\x03 \x01(\v2 .pontoon.meta.v1.RevokeJoinTokenH\x00R\x0frevokeJoinToken\x12>\n" +
 	"\vopen_upload\x18\n" +
 	" \x01(\v2\x1b.pontoon.meta.v1.OpenUploadH\x00R\n" +
 	"openUpload\x12>\n" +
@@ -6769,111 +6820,114 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*OptionalBlobs)(nil),           // 55: pontoon.meta.v1.OptionalBlobs
 	(*MoveCursor)(nil),              // 56: pontoon.meta.v1.MoveCursor
 	(*KeepAudit)(nil),               // 57: pontoon.meta.v1.KeepAudit
-	(*ApplyPolicy)(nil),             // 58: pontoon.meta.v1.ApplyPolicy
-	(*IssueSecret)(nil),             // 59: pontoon.meta.v1.IssueSecret
-	(*RevokeSecret)(nil),            // 60: pontoon.meta.v1.RevokeSecret
-	(*DisableSubject)(nil),          // 61: pontoon.meta.v1.DisableSubject
-	(*NotePassword)(nil),            // 62: pontoon.meta.v1.NotePassword
-	(*NoteUses)(nil),                // 63: pontoon.meta.v1.NoteUses
-	(*RestoreContent)(nil),          // 64: pontoon.meta.v1.RestoreContent
-	(*RestoreRepository)(nil),       // 65: pontoon.meta.v1.RestoreRepository
-	(*EmptyTrash)(nil),              // 66: pontoon.meta.v1.EmptyTrash
-	(*Tidy)(nil),                    // 67: pontoon.meta.v1.Tidy
-	(*SetRetention)(nil),            // 68: pontoon.meta.v1.SetRetention
-	(*BeginRun)(nil),                // 69: pontoon.meta.v1.BeginRun
-	(*ExpireTags)(nil),              // 70: pontoon.meta.v1.ExpireTags
-	(*EndRun)(nil),                  // 71: pontoon.meta.v1.EndRun
-	(*SetQuota)(nil),                // 72: pontoon.meta.v1.SetQuota
-	(*SetPin)(nil),                  // 73: pontoon.meta.v1.SetPin
-	(*NoteAccount)(nil),             // 74: pontoon.meta.v1.NoteAccount
-	(*ForgetAccount)(nil),           // 75: pontoon.meta.v1.ForgetAccount
-	(*TradeToken)(nil),              // 76: pontoon.meta.v1.TradeToken
-	(*SwapFailedBinds)(nil),         // 77: pontoon.meta.v1.SwapFailedBinds
-	(*OpenSession)(nil),             // 78: pontoon.meta.v1.OpenSession
-	(*EndSession)(nil),              // 79: pontoon.meta.v1.EndSession
-	(*CreateProject)(nil),           // 80: pontoon.meta.v1.CreateProject
-	(*CreatePersonalProject)(nil),   // 81: pontoon.meta.v1.CreatePersonalProject
-	(*UpdateProject)(nil),           // 82: pontoon.meta.v1.UpdateProject
-	(*DeleteProject)(nil),           // 83: pontoon.meta.v1.DeleteProject
-	(*SetProjectMember)(nil),        // 84: pontoon.meta.v1.SetProjectMember
-	(*SetProjectRobot)(nil),         // 85: pontoon.meta.v1.SetProjectRobot
-	(*SetProjectProtection)(nil),    // 86: pontoon.meta.v1.SetProjectProtection
-	(*SetReplica)(nil),              // 87: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 88: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 89: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SwapStores)(nil),              // 90: pontoon.meta.v1.SwapStores
-	(*RequestScrub)(nil),            // 91: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 92: pontoon.meta.v1.NoteScrub
-	(*RecordAnomalies)(nil),         // 93: pontoon.meta.v1.RecordAnomalies
-	(*SetFreeze)(nil),               // 94: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 95: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 96: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 97: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 98: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 99: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 100: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 101: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 102: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 103: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 104: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 105: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 106: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 107: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 108: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 109: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 110: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 111: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 112: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 113: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 114: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 115: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 116: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 117: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 118: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 119: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 120: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 121: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 122: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 123: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 124: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 125: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 126: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 127: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 128: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 129: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 130: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 131: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 132: pontoon.meta.v1.PutReport
-	(*PutPackageList)(nil),          // 133: pontoon.meta.v1.PutPackageList
-	(*PutAdvisories)(nil),           // 134: pontoon.meta.v1.PutAdvisories
-	(*SetExemption)(nil),            // 135: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 136: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 137: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 138: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 139: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 140: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 141: pontoon.meta.v1.MeasureDay
-	(*HandOver)(nil),                // 142: pontoon.meta.v1.HandOver
-	(*RemoveRoles)(nil),             // 143: pontoon.meta.v1.RemoveRoles
-	(*RecordUpstream)(nil),          // 144: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 145: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 146: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 147: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 148: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 149: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 150: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 151: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 152: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 153: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 154: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 155: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 156: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 157: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 158: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 159: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 160: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 161: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 162: pontoon.meta.v1.CycleOutcome
+	(*CreateJoinToken)(nil),         // 58: pontoon.meta.v1.CreateJoinToken
+	(*RedeemJoinToken)(nil),         // 59: pontoon.meta.v1.RedeemJoinToken
+	(*RevokeJoinToken)(nil),         // 60: pontoon.meta.v1.RevokeJoinToken
+	(*ApplyPolicy)(nil),             // 61: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),             // 62: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),            // 63: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),          // 64: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),            // 65: pontoon.meta.v1.NotePassword
+	(*NoteUses)(nil),                // 66: pontoon.meta.v1.NoteUses
+	(*RestoreContent)(nil),          // 67: pontoon.meta.v1.RestoreContent
+	(*RestoreRepository)(nil),       // 68: pontoon.meta.v1.RestoreRepository
+	(*EmptyTrash)(nil),              // 69: pontoon.meta.v1.EmptyTrash
+	(*Tidy)(nil),                    // 70: pontoon.meta.v1.Tidy
+	(*SetRetention)(nil),            // 71: pontoon.meta.v1.SetRetention
+	(*BeginRun)(nil),                // 72: pontoon.meta.v1.BeginRun
+	(*ExpireTags)(nil),              // 73: pontoon.meta.v1.ExpireTags
+	(*EndRun)(nil),                  // 74: pontoon.meta.v1.EndRun
+	(*SetQuota)(nil),                // 75: pontoon.meta.v1.SetQuota
+	(*SetPin)(nil),                  // 76: pontoon.meta.v1.SetPin
+	(*NoteAccount)(nil),             // 77: pontoon.meta.v1.NoteAccount
+	(*ForgetAccount)(nil),           // 78: pontoon.meta.v1.ForgetAccount
+	(*TradeToken)(nil),              // 79: pontoon.meta.v1.TradeToken
+	(*SwapFailedBinds)(nil),         // 80: pontoon.meta.v1.SwapFailedBinds
+	(*OpenSession)(nil),             // 81: pontoon.meta.v1.OpenSession
+	(*EndSession)(nil),              // 82: pontoon.meta.v1.EndSession
+	(*CreateProject)(nil),           // 83: pontoon.meta.v1.CreateProject
+	(*CreatePersonalProject)(nil),   // 84: pontoon.meta.v1.CreatePersonalProject
+	(*UpdateProject)(nil),           // 85: pontoon.meta.v1.UpdateProject
+	(*DeleteProject)(nil),           // 86: pontoon.meta.v1.DeleteProject
+	(*SetProjectMember)(nil),        // 87: pontoon.meta.v1.SetProjectMember
+	(*SetProjectRobot)(nil),         // 88: pontoon.meta.v1.SetProjectRobot
+	(*SetProjectProtection)(nil),    // 89: pontoon.meta.v1.SetProjectProtection
+	(*SetReplica)(nil),              // 90: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 91: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 92: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SwapStores)(nil),              // 93: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 94: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 95: pontoon.meta.v1.NoteScrub
+	(*RecordAnomalies)(nil),         // 96: pontoon.meta.v1.RecordAnomalies
+	(*SetFreeze)(nil),               // 97: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 98: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 99: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 100: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 101: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 102: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 103: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 104: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 105: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 106: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 107: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 108: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 109: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 110: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 111: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 112: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 113: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 114: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 115: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 116: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 117: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 118: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 119: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 120: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 121: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 122: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 123: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 124: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 125: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 126: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 127: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 128: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 129: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 130: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 131: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 132: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 133: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 134: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 135: pontoon.meta.v1.PutReport
+	(*PutPackageList)(nil),          // 136: pontoon.meta.v1.PutPackageList
+	(*PutAdvisories)(nil),           // 137: pontoon.meta.v1.PutAdvisories
+	(*SetExemption)(nil),            // 138: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 139: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 140: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 141: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 142: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 143: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 144: pontoon.meta.v1.MeasureDay
+	(*HandOver)(nil),                // 145: pontoon.meta.v1.HandOver
+	(*RemoveRoles)(nil),             // 146: pontoon.meta.v1.RemoveRoles
+	(*RecordUpstream)(nil),          // 147: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 148: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 149: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 150: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 151: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 152: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 153: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 154: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 155: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 156: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 157: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 158: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 159: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 160: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 161: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 162: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 163: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 164: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 165: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6883,170 +6937,173 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	16,  // 4: pontoon.meta.v1.Command.register_origin:type_name -> pontoon.meta.v1.RegisterOrigin
 	19,  // 5: pontoon.meta.v1.Command.put_node:type_name -> pontoon.meta.v1.PutNode
 	20,  // 6: pontoon.meta.v1.Command.remove_node:type_name -> pontoon.meta.v1.RemoveNode
-	21,  // 7: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
-	22,  // 8: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
-	23,  // 9: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
-	24,  // 10: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
-	26,  // 11: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
-	27,  // 12: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
-	28,  // 13: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
-	29,  // 14: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
-	30,  // 15: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
-	31,  // 16: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
-	32,  // 17: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
-	34,  // 18: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
-	35,  // 19: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
-	36,  // 20: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
-	37,  // 21: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
-	39,  // 22: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
-	40,  // 23: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
-	41,  // 24: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
-	42,  // 25: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
-	43,  // 26: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
-	17,  // 27: pontoon.meta.v1.Command.raise_version:type_name -> pontoon.meta.v1.RaiseVersion
-	18,  // 28: pontoon.meta.v1.Command.raise_incarnation:type_name -> pontoon.meta.v1.RaiseIncarnation
-	44,  // 29: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
-	45,  // 30: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
-	46,  // 31: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
-	47,  // 32: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
-	48,  // 33: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
-	49,  // 34: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
-	50,  // 35: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
-	51,  // 36: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
-	52,  // 37: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
-	53,  // 38: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
-	54,  // 39: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
-	58,  // 40: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
-	59,  // 41: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
-	60,  // 42: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
-	61,  // 43: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
-	62,  // 44: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
-	63,  // 45: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
-	56,  // 46: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
-	57,  // 47: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
-	64,  // 48: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
-	65,  // 49: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
-	66,  // 50: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
-	67,  // 51: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
-	68,  // 52: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
-	69,  // 53: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
-	70,  // 54: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
-	71,  // 55: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
-	72,  // 56: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
-	73,  // 57: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
-	74,  // 58: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
-	75,  // 59: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
-	76,  // 60: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
-	77,  // 61: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
-	78,  // 62: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
-	79,  // 63: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	80,  // 64: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
-	81,  // 65: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
-	82,  // 66: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
-	83,  // 67: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
-	84,  // 68: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
-	85,  // 69: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
-	86,  // 70: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
-	87,  // 71: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
-	88,  // 72: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
-	89,  // 73: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	90,  // 74: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
-	91,  // 75: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	92,  // 76: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	93,  // 77: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
-	94,  // 78: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	95,  // 79: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	96,  // 80: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	97,  // 81: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	98,  // 82: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	99,  // 83: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	100, // 84: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	101, // 85: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	102, // 86: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	103, // 87: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	104, // 88: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	105, // 89: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	106, // 90: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	107, // 91: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	108, // 92: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	109, // 93: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	110, // 94: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	111, // 95: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	112, // 96: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	113, // 97: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	114, // 98: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	115, // 99: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	116, // 100: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	117, // 101: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	118, // 102: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	119, // 103: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	120, // 104: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	121, // 105: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	122, // 106: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	123, // 107: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	124, // 108: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	125, // 109: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	126, // 110: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	127, // 111: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	128, // 112: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	129, // 113: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	130, // 114: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	131, // 115: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	132, // 116: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	133, // 117: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
-	134, // 118: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
-	135, // 119: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	136, // 120: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	137, // 121: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	138, // 122: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	139, // 123: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	140, // 124: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	141, // 125: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	142, // 126: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
-	143, // 127: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
-	144, // 128: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 129: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	145, // 130: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 131: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	146, // 132: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 133: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 134: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 135: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	147, // 136: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	148, // 137: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 138: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	149, // 139: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 140: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 141: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 142: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 143: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 144: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	150, // 145: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	151, // 146: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	152, // 147: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	153, // 148: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	154, // 149: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 150: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	154, // 151: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 152: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 153: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	155, // 154: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 155: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	156, // 156: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 157: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	157, // 158: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 159: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	158, // 160: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	159, // 161: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	160, // 162: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	161, // 163: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	162, // 164: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 165: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	166, // [166:166] is the sub-list for method output_type
-	166, // [166:166] is the sub-list for method input_type
-	166, // [166:166] is the sub-list for extension type_name
-	166, // [166:166] is the sub-list for extension extendee
-	0,   // [0:166] is the sub-list for field type_name
+	58,  // 7: pontoon.meta.v1.Command.create_join_token:type_name -> pontoon.meta.v1.CreateJoinToken
+	59,  // 8: pontoon.meta.v1.Command.redeem_join_token:type_name -> pontoon.meta.v1.RedeemJoinToken
+	60,  // 9: pontoon.meta.v1.Command.revoke_join_token:type_name -> pontoon.meta.v1.RevokeJoinToken
+	21,  // 10: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
+	22,  // 11: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
+	23,  // 12: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
+	24,  // 13: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
+	26,  // 14: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
+	27,  // 15: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
+	28,  // 16: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
+	29,  // 17: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
+	30,  // 18: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
+	31,  // 19: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
+	32,  // 20: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
+	34,  // 21: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
+	35,  // 22: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
+	36,  // 23: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
+	37,  // 24: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
+	39,  // 25: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
+	40,  // 26: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
+	41,  // 27: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
+	42,  // 28: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
+	43,  // 29: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
+	17,  // 30: pontoon.meta.v1.Command.raise_version:type_name -> pontoon.meta.v1.RaiseVersion
+	18,  // 31: pontoon.meta.v1.Command.raise_incarnation:type_name -> pontoon.meta.v1.RaiseIncarnation
+	44,  // 32: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
+	45,  // 33: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
+	46,  // 34: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
+	47,  // 35: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
+	48,  // 36: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
+	49,  // 37: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
+	50,  // 38: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
+	51,  // 39: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
+	52,  // 40: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
+	53,  // 41: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
+	54,  // 42: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
+	61,  // 43: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
+	62,  // 44: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
+	63,  // 45: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
+	64,  // 46: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
+	65,  // 47: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
+	66,  // 48: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
+	56,  // 49: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
+	57,  // 50: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
+	67,  // 51: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
+	68,  // 52: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
+	69,  // 53: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
+	70,  // 54: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
+	71,  // 55: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
+	72,  // 56: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
+	73,  // 57: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
+	74,  // 58: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
+	75,  // 59: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
+	76,  // 60: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
+	77,  // 61: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
+	78,  // 62: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
+	79,  // 63: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
+	80,  // 64: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
+	81,  // 65: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
+	82,  // 66: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
+	83,  // 67: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
+	84,  // 68: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
+	85,  // 69: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
+	86,  // 70: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
+	87,  // 71: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
+	88,  // 72: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
+	89,  // 73: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
+	90,  // 74: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	91,  // 75: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	92,  // 76: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	93,  // 77: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	94,  // 78: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	95,  // 79: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	96,  // 80: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
+	97,  // 81: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	98,  // 82: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	99,  // 83: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	100, // 84: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	101, // 85: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	102, // 86: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	103, // 87: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	104, // 88: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	105, // 89: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	106, // 90: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	107, // 91: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	108, // 92: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	109, // 93: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	110, // 94: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	111, // 95: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	112, // 96: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	113, // 97: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	114, // 98: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	115, // 99: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	116, // 100: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	117, // 101: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	118, // 102: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	119, // 103: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	120, // 104: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	121, // 105: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	122, // 106: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	123, // 107: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	124, // 108: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	125, // 109: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	126, // 110: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	127, // 111: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	128, // 112: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	129, // 113: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	130, // 114: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	131, // 115: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	132, // 116: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	133, // 117: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	134, // 118: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	135, // 119: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	136, // 120: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
+	137, // 121: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
+	138, // 122: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	139, // 123: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	140, // 124: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	141, // 125: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	142, // 126: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	143, // 127: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	144, // 128: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	145, // 129: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
+	146, // 130: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
+	147, // 131: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 132: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	148, // 133: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 134: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	149, // 135: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 136: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 137: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 138: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	150, // 139: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	151, // 140: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 141: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	152, // 142: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 143: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 144: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 145: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 146: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 147: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	153, // 148: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	154, // 149: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	155, // 150: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	156, // 151: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	157, // 152: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 153: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	157, // 154: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 155: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 156: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	158, // 157: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 158: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	159, // 159: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 160: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	160, // 161: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 162: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	161, // 163: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	162, // 164: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	163, // 165: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	164, // 166: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	165, // 167: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 168: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	169, // [169:169] is the sub-list for method output_type
+	169, // [169:169] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7064,6 +7121,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_checkpoint_proto_init()
 	file_pontoon_meta_v1_day_proto_init()
 	file_pontoon_meta_v1_description_proto_init()
+	file_pontoon_meta_v1_join_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_mirror_proto_init()
 	file_pontoon_meta_v1_mirror_upload_proto_init()
@@ -7089,6 +7147,9 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RegisterOrigin)(nil),
 		(*Command_PutNode)(nil),
 		(*Command_RemoveNode)(nil),
+		(*Command_CreateJoinToken)(nil),
+		(*Command_RedeemJoinToken)(nil),
+		(*Command_RevokeJoinToken)(nil),
 		(*Command_OpenUpload)(nil),
 		(*Command_TakeUpload)(nil),
 		(*Command_SaveUpload)(nil),

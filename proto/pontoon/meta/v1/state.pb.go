@@ -310,34 +310,38 @@ const (
 	Action_ACTION_CHANGE_REMOTE       Action = 106
 	Action_ACTION_REMOVE_REMOTE       Action = 107
 	Action_ACTION_DESCRIBE_REPOSITORY Action = 350
-	Action_ACTION_SET_PROXY           Action = 110
-	Action_ACTION_REMOVE_PROXY        Action = 111
-	Action_ACTION_RELEASE_IMAGE       Action = 112
-	Action_ACTION_CREATE_MIRROR       Action = 115
-	Action_ACTION_REMOVE_MIRROR       Action = 116
-	Action_ACTION_RUN_MIRROR          Action = 117
-	Action_ACTION_STEER_MIRROR        Action = 118
-	Action_ACTION_UPDATE_MIRROR       Action = 119
-	Action_ACTION_SET_VERDICT_POLICY  Action = 130
-	Action_ACTION_REVOKE_SIGNATURES   Action = 131
-	Action_ACTION_LIFT_REVOCATION     Action = 132
-	Action_ACTION_NEW_FINDINGS        Action = 133
-	Action_ACTION_EXEMPT              Action = 134
-	Action_ACTION_END_EXEMPTION       Action = 135
-	Action_ACTION_REQUEST_SCAN        Action = 340
-	Action_ACTION_CREATE_PROJECT      Action = 310
-	Action_ACTION_UPDATE_PROJECT      Action = 311
-	Action_ACTION_DELETE_PROJECT      Action = 312
-	Action_ACTION_SET_MEMBER          Action = 313
-	Action_ACTION_REMOVE_MEMBER       Action = 314
-	Action_ACTION_SET_PROTECTION      Action = 315
-	Action_ACTION_REMOVE_PROTECTION   Action = 316
-	Action_ACTION_UPDATE_ROBOT        Action = 317
-	Action_ACTION_TAKE_OVER_OBJECT    Action = 380
-	Action_ACTION_HAND_OVER_OBJECT    Action = 490
-	Action_ACTION_STOP_OBJECT         Action = 491
-	Action_ACTION_OPEN_SESSION        Action = 146
-	Action_ACTION_END_SESSION         Action = 147
+	// Join tokens, since version 11. Event.secret is the ID of the token.
+	Action_ACTION_CREATE_JOIN_TOKEN  Action = 500
+	Action_ACTION_REDEEM_JOIN_TOKEN  Action = 501
+	Action_ACTION_REVOKE_JOIN_TOKEN  Action = 502
+	Action_ACTION_SET_PROXY          Action = 110
+	Action_ACTION_REMOVE_PROXY       Action = 111
+	Action_ACTION_RELEASE_IMAGE      Action = 112
+	Action_ACTION_CREATE_MIRROR      Action = 115
+	Action_ACTION_REMOVE_MIRROR      Action = 116
+	Action_ACTION_RUN_MIRROR         Action = 117
+	Action_ACTION_STEER_MIRROR       Action = 118
+	Action_ACTION_UPDATE_MIRROR      Action = 119
+	Action_ACTION_SET_VERDICT_POLICY Action = 130
+	Action_ACTION_REVOKE_SIGNATURES  Action = 131
+	Action_ACTION_LIFT_REVOCATION    Action = 132
+	Action_ACTION_NEW_FINDINGS       Action = 133
+	Action_ACTION_EXEMPT             Action = 134
+	Action_ACTION_END_EXEMPTION      Action = 135
+	Action_ACTION_REQUEST_SCAN       Action = 340
+	Action_ACTION_CREATE_PROJECT     Action = 310
+	Action_ACTION_UPDATE_PROJECT     Action = 311
+	Action_ACTION_DELETE_PROJECT     Action = 312
+	Action_ACTION_SET_MEMBER         Action = 313
+	Action_ACTION_REMOVE_MEMBER      Action = 314
+	Action_ACTION_SET_PROTECTION     Action = 315
+	Action_ACTION_REMOVE_PROTECTION  Action = 316
+	Action_ACTION_UPDATE_ROBOT       Action = 317
+	Action_ACTION_TAKE_OVER_OBJECT   Action = 380
+	Action_ACTION_HAND_OVER_OBJECT   Action = 490
+	Action_ACTION_STOP_OBJECT        Action = 491
+	Action_ACTION_OPEN_SESSION       Action = 146
+	Action_ACTION_END_SESSION        Action = 147
 )
 
 // Enum value maps for Action.
@@ -407,6 +411,9 @@ var (
 		106: "ACTION_CHANGE_REMOTE",
 		107: "ACTION_REMOVE_REMOTE",
 		350: "ACTION_DESCRIBE_REPOSITORY",
+		500: "ACTION_CREATE_JOIN_TOKEN",
+		501: "ACTION_REDEEM_JOIN_TOKEN",
+		502: "ACTION_REVOKE_JOIN_TOKEN",
 		110: "ACTION_SET_PROXY",
 		111: "ACTION_REMOVE_PROXY",
 		112: "ACTION_RELEASE_IMAGE",
@@ -501,6 +508,9 @@ var (
 		"ACTION_CHANGE_REMOTE":       106,
 		"ACTION_REMOVE_REMOTE":       107,
 		"ACTION_DESCRIBE_REPOSITORY": 350,
+		"ACTION_CREATE_JOIN_TOKEN":   500,
+		"ACTION_REDEEM_JOIN_TOKEN":   501,
+		"ACTION_REVOKE_JOIN_TOKEN":   502,
 		"ACTION_SET_PROXY":           110,
 		"ACTION_REMOVE_PROXY":        111,
 		"ACTION_RELEASE_IMAGE":       112,
@@ -5309,7 +5319,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xc7\x12\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xa4\x13\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5376,7 +5386,10 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x11ACTION_ADD_REMOTE\x10i\x12\x18\n" +
 	"\x14ACTION_CHANGE_REMOTE\x10j\x12\x18\n" +
 	"\x14ACTION_REMOVE_REMOTE\x10k\x12\x1f\n" +
-	"\x1aACTION_DESCRIBE_REPOSITORY\x10\xde\x02\x12\x14\n" +
+	"\x1aACTION_DESCRIBE_REPOSITORY\x10\xde\x02\x12\x1d\n" +
+	"\x18ACTION_CREATE_JOIN_TOKEN\x10\xf4\x03\x12\x1d\n" +
+	"\x18ACTION_REDEEM_JOIN_TOKEN\x10\xf5\x03\x12\x1d\n" +
+	"\x18ACTION_REVOKE_JOIN_TOKEN\x10\xf6\x03\x12\x14\n" +
 	"\x10ACTION_SET_PROXY\x10n\x12\x17\n" +
 	"\x13ACTION_REMOVE_PROXY\x10o\x12\x18\n" +
 	"\x14ACTION_RELEASE_IMAGE\x10p\x12\x18\n" +
