@@ -2411,8 +2411,14 @@ func (x *RevokeSecretResponse) GetRevoked() int32 {
 type ListUsersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 1000; 0 means 100.
-	PageSize      int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageSize  int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// If set, only this user is listed.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// If set, only users whose name, full name or email address contains this text are listed. Case is ignored.
+	Query string `protobuf:"bytes,4,opt,name=query,proto3" json:"query,omitempty"`
+	// If true, only the local users whose state is expired, or whose password or second factor is undecryptable, are listed.
+	NeedsReset    bool `protobuf:"varint,5,opt,name=needs_reset,json=needsReset,proto3" json:"needs_reset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2459,6 +2465,27 @@ func (x *ListUsersRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListUsersRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ListUsersRequest) GetQuery() string {
+	if x != nil {
+		return x.Query
+	}
+	return ""
+}
+
+func (x *ListUsersRequest) GetNeedsReset() bool {
+	if x != nil {
+		return x.NeedsReset
+	}
+	return false
 }
 
 type ListUsersResponse struct {
@@ -2513,7 +2540,7 @@ func (x *ListUsersResponse) GetNextPageToken() string {
 	return ""
 }
 
-// User is a user who appears in the responding node's htpasswd file or in the policy, has a secret or an external
+// User is a user who appears in the responding node's htpasswd file or in the policy, has a secret or a local or external
 // account, or is disabled.
 type User struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -2527,7 +2554,9 @@ type User struct {
 	// ldap or the name of an issuer, for a user of an external identity provider.
 	Source string `protobuf:"bytes,7,opt,name=source,proto3" json:"source,omitempty"`
 	// True if the user is no longer in the directory.
-	Absent        bool `protobuf:"varint,8,opt,name=absent,proto3" json:"absent,omitempty"`
+	Absent bool `protobuf:"varint,8,opt,name=absent,proto3" json:"absent,omitempty"`
+	// Set for a local user.
+	Local         *LocalUser `protobuf:"bytes,9,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2616,6 +2645,13 @@ func (x *User) GetAbsent() bool {
 		return x.Absent
 	}
 	return false
+}
+
+func (x *User) GetLocal() *LocalUser {
+	if x != nil {
+		return x.Local
+	}
+	return nil
 }
 
 type ForgetUserRequest struct {
@@ -2817,7 +2853,7 @@ var File_pontoon_admin_v1_access_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/access.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/project.proto\"@\n" +
+	"\x1dpontoon/admin/v1/access.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bpontoon/admin/v1/user.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/project.proto\"@\n" +
 	"\x10GetPolicyRequest\x12\x1f\n" +
 	"\brevision\x18\x01 \x01(\x04H\x00R\brevision\x88\x01\x01B\v\n" +
 	"\t_revision\"\x8d\x01\n" +
@@ -2997,14 +3033,18 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"J\n" +
 	"\x14RevokeSecretResponse\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x18\n" +
-	"\arevoked\x18\x02 \x01(\x05R\arevoked\"N\n" +
+	"\arevoked\x18\x02 \x01(\x05R\arevoked\"\x99\x01\n" +
 	"\x10ListUsersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"i\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x14\n" +
+	"\x05query\x18\x04 \x01(\tR\x05query\x12\x1f\n" +
+	"\vneeds_reset\x18\x05 \x01(\bR\n" +
+	"needsReset\"i\n" +
 	"\x11ListUsersResponse\x12,\n" +
 	"\x05users\x18\x01 \x03(\v2\x16.pontoon.admin.v1.UserR\x05users\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xf0\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa3\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vin_htpasswd\x18\x02 \x01(\bR\n" +
@@ -3014,7 +3054,8 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x01(\x05R\x06tokens\x127\n" +
 	"\tlast_used\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\blastUsed\x12\x16\n" +
 	"\x06source\x18\a \x01(\tR\x06source\x12\x16\n" +
-	"\x06absent\x18\b \x01(\bR\x06absent\"-\n" +
+	"\x06absent\x18\b \x01(\bR\x06absent\x121\n" +
+	"\x05local\x18\t \x01(\v2\x1b.pontoon.admin.v1.LocalUserR\x05local\"-\n" +
 	"\x11ForgetUserRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\"0\n" +
 	"\x12ForgetUserResponse\x12\x1a\n" +
@@ -3111,6 +3152,7 @@ var file_pontoon_admin_v1_access_proto_goTypes = []any{
 	(*v1.ProjectRobot)(nil),        // 47: pontoon.meta.v1.ProjectRobot
 	(*v1.Rule)(nil),                // 48: pontoon.meta.v1.Rule
 	(*v1.Limit)(nil),               // 49: pontoon.meta.v1.Limit
+	(*LocalUser)(nil),              // 50: pontoon.admin.v1.LocalUser
 }
 var file_pontoon_admin_v1_access_proto_depIdxs = []int32{
 	43, // 0: pontoon.admin.v1.GetPolicyResponse.policy:type_name -> pontoon.meta.v1.Policy
@@ -3146,43 +3188,44 @@ var file_pontoon_admin_v1_access_proto_depIdxs = []int32{
 	29, // 30: pontoon.admin.v1.ListTokensResponse.tokens:type_name -> pontoon.admin.v1.Secret
 	38, // 31: pontoon.admin.v1.ListUsersResponse.users:type_name -> pontoon.admin.v1.User
 	44, // 32: pontoon.admin.v1.User.last_used:type_name -> google.protobuf.Timestamp
-	0,  // 33: pontoon.admin.v1.AccessService.GetPolicy:input_type -> pontoon.admin.v1.GetPolicyRequest
-	2,  // 34: pontoon.admin.v1.AccessService.ListRevisions:input_type -> pontoon.admin.v1.ListRevisionsRequest
-	9,  // 35: pontoon.admin.v1.AccessService.ApplyPolicy:input_type -> pontoon.admin.v1.ApplyPolicyRequest
-	11, // 36: pontoon.admin.v1.AccessService.CheckAccess:input_type -> pontoon.admin.v1.CheckAccessRequest
-	14, // 37: pontoon.admin.v1.AccessService.ListVerbs:input_type -> pontoon.admin.v1.ListVerbsRequest
-	16, // 38: pontoon.admin.v1.AccessService.ListGrants:input_type -> pontoon.admin.v1.ListGrantsRequest
-	19, // 39: pontoon.admin.v1.AccessService.CreateRobot:input_type -> pontoon.admin.v1.CreateRobotRequest
-	22, // 40: pontoon.admin.v1.AccessService.RotateRobot:input_type -> pontoon.admin.v1.RotateRobotRequest
-	24, // 41: pontoon.admin.v1.AccessService.RemoveRobot:input_type -> pontoon.admin.v1.RemoveRobotRequest
-	26, // 42: pontoon.admin.v1.AccessService.ListRobots:input_type -> pontoon.admin.v1.ListRobotsRequest
-	30, // 43: pontoon.admin.v1.AccessService.CreateToken:input_type -> pontoon.admin.v1.CreateTokenRequest
-	32, // 44: pontoon.admin.v1.AccessService.ListTokens:input_type -> pontoon.admin.v1.ListTokensRequest
-	34, // 45: pontoon.admin.v1.AccessService.RevokeSecret:input_type -> pontoon.admin.v1.RevokeSecretRequest
-	36, // 46: pontoon.admin.v1.AccessService.ListUsers:input_type -> pontoon.admin.v1.ListUsersRequest
-	41, // 47: pontoon.admin.v1.AccessService.DisableSubject:input_type -> pontoon.admin.v1.DisableSubjectRequest
-	39, // 48: pontoon.admin.v1.AccessService.ForgetUser:input_type -> pontoon.admin.v1.ForgetUserRequest
-	1,  // 49: pontoon.admin.v1.AccessService.GetPolicy:output_type -> pontoon.admin.v1.GetPolicyResponse
-	3,  // 50: pontoon.admin.v1.AccessService.ListRevisions:output_type -> pontoon.admin.v1.ListRevisionsResponse
-	10, // 51: pontoon.admin.v1.AccessService.ApplyPolicy:output_type -> pontoon.admin.v1.ApplyPolicyResponse
-	12, // 52: pontoon.admin.v1.AccessService.CheckAccess:output_type -> pontoon.admin.v1.CheckAccessResponse
-	15, // 53: pontoon.admin.v1.AccessService.ListVerbs:output_type -> pontoon.admin.v1.ListVerbsResponse
-	17, // 54: pontoon.admin.v1.AccessService.ListGrants:output_type -> pontoon.admin.v1.ListGrantsResponse
-	20, // 55: pontoon.admin.v1.AccessService.CreateRobot:output_type -> pontoon.admin.v1.CreateRobotResponse
-	23, // 56: pontoon.admin.v1.AccessService.RotateRobot:output_type -> pontoon.admin.v1.RotateRobotResponse
-	25, // 57: pontoon.admin.v1.AccessService.RemoveRobot:output_type -> pontoon.admin.v1.RemoveRobotResponse
-	27, // 58: pontoon.admin.v1.AccessService.ListRobots:output_type -> pontoon.admin.v1.ListRobotsResponse
-	31, // 59: pontoon.admin.v1.AccessService.CreateToken:output_type -> pontoon.admin.v1.CreateTokenResponse
-	33, // 60: pontoon.admin.v1.AccessService.ListTokens:output_type -> pontoon.admin.v1.ListTokensResponse
-	35, // 61: pontoon.admin.v1.AccessService.RevokeSecret:output_type -> pontoon.admin.v1.RevokeSecretResponse
-	37, // 62: pontoon.admin.v1.AccessService.ListUsers:output_type -> pontoon.admin.v1.ListUsersResponse
-	42, // 63: pontoon.admin.v1.AccessService.DisableSubject:output_type -> pontoon.admin.v1.DisableSubjectResponse
-	40, // 64: pontoon.admin.v1.AccessService.ForgetUser:output_type -> pontoon.admin.v1.ForgetUserResponse
-	49, // [49:65] is the sub-list for method output_type
-	33, // [33:49] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	50, // 33: pontoon.admin.v1.User.local:type_name -> pontoon.admin.v1.LocalUser
+	0,  // 34: pontoon.admin.v1.AccessService.GetPolicy:input_type -> pontoon.admin.v1.GetPolicyRequest
+	2,  // 35: pontoon.admin.v1.AccessService.ListRevisions:input_type -> pontoon.admin.v1.ListRevisionsRequest
+	9,  // 36: pontoon.admin.v1.AccessService.ApplyPolicy:input_type -> pontoon.admin.v1.ApplyPolicyRequest
+	11, // 37: pontoon.admin.v1.AccessService.CheckAccess:input_type -> pontoon.admin.v1.CheckAccessRequest
+	14, // 38: pontoon.admin.v1.AccessService.ListVerbs:input_type -> pontoon.admin.v1.ListVerbsRequest
+	16, // 39: pontoon.admin.v1.AccessService.ListGrants:input_type -> pontoon.admin.v1.ListGrantsRequest
+	19, // 40: pontoon.admin.v1.AccessService.CreateRobot:input_type -> pontoon.admin.v1.CreateRobotRequest
+	22, // 41: pontoon.admin.v1.AccessService.RotateRobot:input_type -> pontoon.admin.v1.RotateRobotRequest
+	24, // 42: pontoon.admin.v1.AccessService.RemoveRobot:input_type -> pontoon.admin.v1.RemoveRobotRequest
+	26, // 43: pontoon.admin.v1.AccessService.ListRobots:input_type -> pontoon.admin.v1.ListRobotsRequest
+	30, // 44: pontoon.admin.v1.AccessService.CreateToken:input_type -> pontoon.admin.v1.CreateTokenRequest
+	32, // 45: pontoon.admin.v1.AccessService.ListTokens:input_type -> pontoon.admin.v1.ListTokensRequest
+	34, // 46: pontoon.admin.v1.AccessService.RevokeSecret:input_type -> pontoon.admin.v1.RevokeSecretRequest
+	36, // 47: pontoon.admin.v1.AccessService.ListUsers:input_type -> pontoon.admin.v1.ListUsersRequest
+	41, // 48: pontoon.admin.v1.AccessService.DisableSubject:input_type -> pontoon.admin.v1.DisableSubjectRequest
+	39, // 49: pontoon.admin.v1.AccessService.ForgetUser:input_type -> pontoon.admin.v1.ForgetUserRequest
+	1,  // 50: pontoon.admin.v1.AccessService.GetPolicy:output_type -> pontoon.admin.v1.GetPolicyResponse
+	3,  // 51: pontoon.admin.v1.AccessService.ListRevisions:output_type -> pontoon.admin.v1.ListRevisionsResponse
+	10, // 52: pontoon.admin.v1.AccessService.ApplyPolicy:output_type -> pontoon.admin.v1.ApplyPolicyResponse
+	12, // 53: pontoon.admin.v1.AccessService.CheckAccess:output_type -> pontoon.admin.v1.CheckAccessResponse
+	15, // 54: pontoon.admin.v1.AccessService.ListVerbs:output_type -> pontoon.admin.v1.ListVerbsResponse
+	17, // 55: pontoon.admin.v1.AccessService.ListGrants:output_type -> pontoon.admin.v1.ListGrantsResponse
+	20, // 56: pontoon.admin.v1.AccessService.CreateRobot:output_type -> pontoon.admin.v1.CreateRobotResponse
+	23, // 57: pontoon.admin.v1.AccessService.RotateRobot:output_type -> pontoon.admin.v1.RotateRobotResponse
+	25, // 58: pontoon.admin.v1.AccessService.RemoveRobot:output_type -> pontoon.admin.v1.RemoveRobotResponse
+	27, // 59: pontoon.admin.v1.AccessService.ListRobots:output_type -> pontoon.admin.v1.ListRobotsResponse
+	31, // 60: pontoon.admin.v1.AccessService.CreateToken:output_type -> pontoon.admin.v1.CreateTokenResponse
+	33, // 61: pontoon.admin.v1.AccessService.ListTokens:output_type -> pontoon.admin.v1.ListTokensResponse
+	35, // 62: pontoon.admin.v1.AccessService.RevokeSecret:output_type -> pontoon.admin.v1.RevokeSecretResponse
+	37, // 63: pontoon.admin.v1.AccessService.ListUsers:output_type -> pontoon.admin.v1.ListUsersResponse
+	42, // 64: pontoon.admin.v1.AccessService.DisableSubject:output_type -> pontoon.admin.v1.DisableSubjectResponse
+	40, // 65: pontoon.admin.v1.AccessService.ForgetUser:output_type -> pontoon.admin.v1.ForgetUserResponse
+	50, // [50:66] is the sub-list for method output_type
+	34, // [34:50] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_access_proto_init() }
@@ -3190,6 +3233,7 @@ func file_pontoon_admin_v1_access_proto_init() {
 	if File_pontoon_admin_v1_access_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_user_proto_init()
 	file_pontoon_admin_v1_access_proto_msgTypes[0].OneofWrappers = []any{}
 	file_pontoon_admin_v1_access_proto_msgTypes[9].OneofWrappers = []any{}
 	file_pontoon_admin_v1_access_proto_msgTypes[22].OneofWrappers = []any{}
