@@ -45,6 +45,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
 		serve(adminv1connect.NewMinAgeServiceHandler)(minAgeService{c.Ledger}),
 		serve(adminv1connect.NewProjectServiceHandler)(newProjectService(c)),
+		serve(adminv1connect.NewProjectAccessServiceHandler)(newProjectService(c)),
 		serve(adminv1connect.NewProxyServiceHandler)(proxyService{c.Ledger, c.Fetcher}),
 		serve(adminv1connect.NewQuotaServiceHandler)(quotaService{c.Ledger}),
 		serve(adminv1connect.NewRemoteServiceHandler)(newRemoteService(c)),
@@ -186,6 +187,9 @@ var methods = map[string]method{
 
 	adminv1connect.DescriptionServiceGetDescriptionProcedure: onNamed(policy.List),
 	adminv1connect.DescriptionServiceSetDescriptionProcedure: onNamed(policy.Push).auditEvent(metav1.Action_ACTION_DESCRIBE_REPOSITORY),
+
+	adminv1connect.ProjectAccessServiceGetOwnAccessProcedure:   onOwn(),
+	adminv1connect.ProjectAccessServiceSuggestMembersProcedure: onNamed(policy.Administer),
 
 	adminv1connect.DenialServiceListDenialsProcedure: onOwn(),
 

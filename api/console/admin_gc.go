@@ -41,8 +41,12 @@ func (c *Console) collection(v *visit, at place) (*page, error) {
 		})
 	}
 	return &page{
-		Help:    tr("gc.intro"),
-		Actions: []action{{Key: "cluster.again", Icon: "history", Href: at.URL}, {Key: "gc.plan", ID: "dry-run", Href: at.link("plan")}},
+		Help: tr("gc.intro"),
+		Actions: []action{
+			{Key: "cluster.again", Icon: "history", Href: at.URL},
+			{Key: "space.title", Icon: "chart", Href: storagePath},
+			{Key: "gc.plan", ID: "dry-run", Href: at.link("plan")},
+		},
 		Body: []element{
 			section{Title: tr("cluster.status"), Body: []element{partOf("collection", &collectionState{state}), c.runCycleForm(v, at)}},
 			section{Title: tr("gc.history"), Body: []element{history}},

@@ -26,6 +26,7 @@ type apiClients struct {
 	MirrorUpdate  adminv1connect.MirrorUpdateServiceClient
 	ObjectSource  adminv1connect.ObjectSourceServiceClient
 	Project       adminv1connect.ProjectServiceClient
+	ProjectAccess adminv1connect.ProjectAccessServiceClient
 	ProjectPolicy adminv1connect.ProjectPolicyServiceClient
 	Proxy         adminv1connect.ProxyServiceClient
 	Quota         adminv1connect.QuotaServiceClient
@@ -61,6 +62,7 @@ func newAPIClients(operators http.Handler) apiClients {
 		MirrorUpdate:  newClient(t, adminv1connect.NewMirrorUpdateServiceClient),
 		ObjectSource:  newClient(t, adminv1connect.NewObjectSourceServiceClient),
 		Project:       newClient(t, adminv1connect.NewProjectServiceClient),
+		ProjectAccess: newClient(t, adminv1connect.NewProjectAccessServiceClient),
 		ProjectPolicy: newClient(t, adminv1connect.NewProjectPolicyServiceClient),
 		Proxy:         newClient(t, adminv1connect.NewProxyServiceClient),
 		Quota:         newClient(t, adminv1connect.NewQuotaServiceClient),

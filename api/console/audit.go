@@ -55,7 +55,7 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 		formField{Name: "user", Key: "audit.user"},
 		formField{Name: "repository", Key: "look.repository"},
 		formField{Name: "tag", Key: "act.tag"},
-		formField{Name: "action", Key: "audit.action"},
+		v.actionFilter(at),
 		formField{
 			Name:      "outcome",
 			Key:       "audit.outcome",
@@ -71,12 +71,16 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 		p.Body = append(p.Body, v.problem(err))
 		return p, nil
 	}
+	if v.query("export") != "" {
+		return nil, c.exportAudit(v, at, query)
+	}
 	found, err := c.searchAudit(v, query, end)
 	if hasCode(err, connect.CodeInvalidArgument, connect.CodeDeadlineExceeded, connect.CodeUnimplemented) {
 		// Keep the filters, so that the visitor can change them.
 		p.Body = append(p.Body, v.problem(err), when(hasCode(err, connect.CodeDeadlineExceeded), note(info, tr("audit.slow"))))
 		return p, nil
 	}
+	p.Actions = []action{v.auditExportButton(len(found.gaps) > 0)}
 	list := &table{Key: "tab.audit", Empty: "audit.none", Pager: pagerOf(v, "", found.older), Columns: []column{
 		{Key: "admin.time"},
 		{Key: "audit.user", Text: true},
@@ -85,13 +89,13 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 		{Key: "audit.outcome", Text: true},
 	}}
 	for _, r := range found.rows {
-		list.add("", auditCells(r.Record))
+		list.add("", v.auditCells(r.Record))
 	}
 	p.Body = append(p.Body, group(each(found.gaps, func(gap string) element { return note(warn, tr("audit.gap", english(gap))) })), list)
 	return p, err
 }
 
-func auditCells(r *auditv1.Record) []element {
+func (v *visit) auditCells(r *auditv1.Record) []element {
 	outcome := bad
 	if r.GetOutcome() == "accepted" {
 		outcome = good
@@ -103,8 +107,8 @@ func auditCells(r *auditv1.Record) []element {
 	return []element{
 		dated(r.GetTimestamp()),
 		stacked{plain(r.GetUser()), muted(plain(r.GetIp()))},
-		group{english(r.GetAction()), when(r.GetCount() > 1, muted(plain("×"+formatNumber(r.GetCount()))))},
-		stacked{plain(target), muted(group{shortened(cmp.Or(r.GetDigest(), r.GetBefore())), plain(r.GetSubject())})},
+		group{actionName(r.GetAction()), when(r.GetCount() > 1, muted(plain("×"+formatNumber(r.GetCount()))))},
+		stacked{plain(target), muted(shortened(cmp.Or(r.GetDigest(), r.GetBefore()))), v.auditDetails(r)},
 		stacked{badge(outcome, tr("audit.outcome."+r.GetOutcome())), muted(english(r.GetReason()))},
 	}
 }
@@ -138,7 +142,7 @@ func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPos
 		}
 	}
 	q.Since = timestamppb.New(until.Add(-time.Duration(length)))
-	if v.query("page") != "" {
+	if v.query("page") != "" && v.query("export") == "" {
 		if _, err := fmt.Sscanf(v.query("page"), "%d-%d", &end.unixNano, &end.nth); err != nil {
 			return nil, end, badRequest("act.bad.index")
 		}

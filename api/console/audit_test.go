@@ -90,7 +90,7 @@ func TestAuditLogFilters(t *testing.T) {
 	d.audit.add(time.Now(), &auditv1.Record{Action: "tag.push", Repository: "shop/web", Outcome: "accepted"})
 	d.audit.add(time.Now(), &auditv1.Record{Action: "tag.push", Repository: "bank/core", Outcome: "refused"})
 	tab := d.logIn("root").get("/ui/projects/shop/audit")
-	tab.has("robot:ci tag.push shop/app:v1 Denied the tag is protected", "may be incomplete: node b did not respond")
+	tab.has("robot:ci Tag push shop/app:v1 Denied the tag is protected", "may be incomplete: node b did not respond")
 	for want, filter := range map[string][]string{
 		"[shop/web shop/app]": {"repository", ""}, "[shop/app]": {"outcome", "refused"}, "[shop/web]": {"repository", "web"}, "[]": {"repository", "bank/core"},
 		"[shop/old]": {"until", old.Format(time.DateOnly)}, "[shop/web shop/app shop/old]": {"repository", "shop/*", "period", "168h"},

@@ -23,6 +23,8 @@ type imageHead struct {
 	FreezeProblem *problem
 	// TagMissing is true if the tag is known not to exist now.
 	TagMissing bool
+	// MayTag and MayCopy are true if the visitor can push to this repository, and to any repository.
+	MayTag, MayCopy bool
 	// Tab is "image", "verdict" or "history".
 	Tab string
 }
@@ -44,6 +46,8 @@ func (c *Console) imageHead(v *visit, tab string, image *adminv1.DescribeImageRe
 	if head.Permissions.Has("list") {
 		head.Freezes, head.FreezeProblem = c.coveringFreezes(v, repository)
 	}
+	head.MayTag = head.Permissions.Has("push") && len(head.Freezes) == 0 && !image.GetProxied()
+	head.MayCopy = head.Permissions.Has("push") || c.verbsOn(v, "").Has("push")
 	return head
 }
 

@@ -25,7 +25,9 @@ type projectsPage struct {
 	Results   *repositoryList
 	Advice    imageAdvice
 	MayCreate bool
-	Sources   map[string]source
+	// MayMeasure is false for an anonymous visitor.
+	MayMeasure bool
+	Sources    map[string]source
 }
 
 func (c *Console) projects(v *visit) error {
@@ -33,7 +35,7 @@ func (c *Console) projects(v *visit) error {
 	req := &adminv1.ListProjectsRequest{PageSize: listRows, PageToken: v.query("page"), Order: page.Sort.order}
 	if v.query("q") != "" {
 		page.Results = c.repositories(v, "")
-		req = &adminv1.ListProjectsRequest{PageSize: projectsFound, Search: page.Results.Query.Name}
+		req = &adminv1.ListProjectsRequest{PageSize: projectsFound, Search: page.Results.Query.Name, Description: v.searchedWords()}
 	}
 	res, err := invoke(v, c.api.Browse.ListProjects, req)
 	if err != nil {
@@ -43,7 +45,7 @@ func (c *Console) projects(v *visit) error {
 	if len(page.Projects) == 0 && page.Results == nil && v.user.CanLogIn && v.user.Name == "" {
 		return v.redirect(v.loginLink())
 	}
-	page.MayCreate = c.projectOptions(v).GetMayCreate()
+	page.MayCreate, page.MayMeasure = c.projectOptions(v).GetMayCreate(), !v.user.anonymous()
 	if len(page.Projects) == 0 {
 		freezes, _ := c.coveringFreezes(v, policy.Everything) // an error only affects the advice
 		page.Advice = c.imageAdvice(v, policy.Everything, "PROJECT/NAME", len(freezes) > 0)
@@ -122,6 +124,7 @@ type projectPage struct {
 	FreezeProblem *problem
 	Advice        imageAdvice
 	Charts        *charts
+	MayMeasure    bool
 }
 
 func (c *Console) project(v *visit) error {
@@ -134,7 +137,7 @@ func (c *Console) project(v *visit) error {
 	}
 	page := projectPage{
 		Project: at.Project, At: at, Size: projectSize(at.Project), Search: v.search("look.search.repositories", "order"),
-		List: c.repositories(v, name),
+		List: c.repositories(v, name), MayMeasure: !v.user.anonymous(),
 	}
 	page.Freezes, page.FreezeProblem = c.coveringFreezes(v, at.Pattern())
 	page.Advice = c.imageAdvice(v, at.Pattern(), name+"/NAME", len(page.Freezes) > 0)
@@ -178,11 +181,12 @@ func (c *Console) repositories(v *visit, project string) *repositoryList {
 	host, _ := c.registry(v)
 	list := &repositoryList{Query: parseSearch(v.query("q"), host), Sort: sortingOf(v, adminv1.Order_ORDER_UNSPECIFIED)}
 	req := &adminv1.ListRepositoriesRequest{
-		Project:   project,
-		Search:    list.Query.Name,
-		Order:     list.Sort.order,
-		PageSize:  listRows,
-		PageToken: v.query("page"),
+		Project:     project,
+		Search:      list.Query.Name,
+		Description: v.searchedWords(),
+		Order:       list.Sort.order,
+		PageSize:    listRows,
+		PageToken:   v.query("page"),
 	}
 	res, err := invoke(v, c.api.Repository.ListRepositories, req)
 	if shorter, ok := list.Query.withoutHost(); ok && err == nil && len(res.GetRepositories()) == 0 && !res.GetUnfinished() {

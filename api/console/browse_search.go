@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -35,6 +36,14 @@ func parseSearch(text, host string) searchQuery {
 	}
 	name, tag, _ := strings.Cut(text, ":")
 	return searchQuery{Name: strings.Join(strings.Fields(strings.Trim(name, "/*")), "/"), Reference: cmp.Or(digest, tagPart(tag))}
+}
+
+// searchedWords returns the text to find in descriptions, or "" if the search is too long for one.
+func (v *visit) searchedWords() string {
+	if utf8.RuneCountInString(v.query("q")) > meta.MaxDescriptionCharacters {
+		return ""
+	}
+	return strings.Trim(v.query("q"), "*")
 }
 
 // tagPart trims wildcards and replaces + with _, as Helm does in versions.

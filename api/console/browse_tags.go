@@ -24,13 +24,30 @@ type repositoryHead struct {
 	FreezeProblem *problem
 	// Tab is "tags", "manifests" or "readme".
 	Tab string
+	// Pull is the command for the newest tag. It is empty if there is no tag, or if the visitor may not pull.
+	Pull       string
+	MayMeasure bool
 }
 
 func (c *Console) repositoryHead(v *visit, tab string, res *adminv1.ListTagsResponse) repositoryHead {
 	name := res.GetRepository().GetName()
 	head := repositoryHead{Repository: repositoryName(name), Stats: res.GetRepository(), Permissions: res.GetVerbs(), Tab: tab}
 	head.Freezes, head.FreezeProblem = c.coveringFreezes(v, name)
+	if head.Permissions.Has("pull") {
+		head.Pull, head.MayMeasure = c.newestPullCommand(v, head.Repository), !v.user.anonymous()
+	}
 	return head
+}
+
+func (c *Console) newestPullCommand(v *visit, repository repositoryName) string {
+	res, _ := invoke(v, c.api.Repository.ListTags, &adminv1.ListTagsRequest{ // after an error, each tag still has its command
+		Repository: repository.Name(), Order: adminv1.Order_ORDER_NEWEST, PageSize: 1, Outlines: true, WithoutAttached: true,
+	})
+	if len(res.GetTags()) == 0 {
+		return ""
+	}
+	tag := res.GetTags()[0]
+	return c.pullable(v, repository, tag.GetName(), tag.GetDigest(), tag.GetOutline()).command(chosenTool(v)).Line
 }
 
 type tagsPage struct {

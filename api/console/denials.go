@@ -24,8 +24,13 @@ func (c *Console) denials(v *visit, _ place) (*page, error) {
 	}
 	p := &page{Title: v.text("denials.title"), Help: tr("denials.about"), Actions: []action{{Key: "denials.refresh", Href: denialsPath}}}
 	p.Body = append(p.Body, when(res.GetMissingNodes() > 0, note(warn, trCount("denials.missing", res.GetMissingNodes()))))
+	accessURLs := map[string]string{}
 	for _, d := range res.GetDenials() {
-		p.Body = append(p.Body, denialCard(v, d))
+		project, _, _ := strings.Cut(d.GetRepository(), "/")
+		if _, known := accessURLs[project]; !known {
+			accessURLs[project] = v.accessURLOf(project)
+		}
+		p.Body = append(p.Body, denialCard(v, d, accessURLs[project]))
 	}
 	if len(res.GetDenials()) == 0 {
 		p.Body = append(p.Body, &table{Empty: "denials.none"})
@@ -33,7 +38,7 @@ func (c *Console) denials(v *visit, _ place) (*page, error) {
 	return p, nil
 }
 
-func denialCard(v *visit, d *auditv1.Denial) element {
+func denialCard(v *visit, d *auditv1.Denial, accessURL string) element {
 	// A node of a newer release may report an operation or a cause that has no translation here.
 	translated := func(key, fallback string) element {
 		if v.language.texts[key] == "" {
@@ -60,6 +65,7 @@ func denialCard(v *visit, d *auditv1.Denial) element {
 				"denials.next",
 				group{translated("denials.advice."+d.GetCause(), d.GetAdvice()), when(d.GetOperation() == "check", tr("denials.head"))},
 			},
+			{"look.project", when(accessURL != "", anchor(accessURL, tr("own.link")))},
 			{"denials.client", group{plain(d.GetIp()), muted(plain(d.GetUserAgent()))}},
 			{"denials.request", code(d.GetRequestId())},
 		}},

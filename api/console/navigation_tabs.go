@@ -25,6 +25,7 @@ type tab struct {
 var (
 	projectTabs = []tab{
 		{"", "tab.repositories", ""},
+		{"access", "own.title", ""},
 		{"members", "tab.members", policy.Review},
 		{"robots", "nav.robots", policy.Review},
 		{"policies", "tab.policies", policy.Review},

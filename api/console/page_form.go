@@ -40,6 +40,9 @@ type formField struct {
 	// the empty value. Without a ChoiceKey, the values are shown as they are.
 	Choices   []string
 	ChoiceKey string
+	// Completes offers the Choices as suggestions for a line of text. While the user types, the script takes new Choices from the
+	// same page, which it requests with this field and the form's selects as URL parameters.
+	Completes bool
 	// Form is the ID of the enclosing form, which sets it. It keeps the IDs of controls unique within a page.
 	Form string
 }

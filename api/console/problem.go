@@ -40,6 +40,8 @@ type problem struct {
 	Advice  template.HTML
 	// FieldLabels names the form controls that the error concerns. It may be empty.
 	FieldLabels string
+	// AccessURL leads to the admins of the project in which a request was denied. It may be empty.
+	AccessURL string
 }
 
 // Tone returns warn for a missing permission or name, and bad for other problems.
@@ -71,12 +73,16 @@ func (v *visit) problem(err error) *problem {
 	if status == http.StatusGatewayTimeout && v.r.Method == http.MethodPost {
 		kind = "unknown"
 	}
-	return &problem{
+	p := &problem{
 		Status:  status,
 		Title:   v.text("problem.title." + kind),
 		Message: message,
 		Advice:  v.language.html("problem.advice." + kind),
 	}
+	if hasCode(err, connect.CodePermissionDenied) {
+		p.AccessURL = v.accessURL()
+	}
+	return p
 }
 
 func statusOf(err error) int {

@@ -8,6 +8,7 @@ const newProjectPath = home + "new-project"
 
 func (c *Console) routeProjects() {
 	c.page(newProjectPath, c.newProject)
+	c.projectTab("access", c.ownAccess)
 	c.projectTab("members", c.members)
 	c.projectTab("members/edit", c.memberForm)
 	c.projectTab("members/remove", c.memberRemoval)

@@ -81,7 +81,7 @@ func (c *Console) memberForm(v *visit, at place) (*page, error) {
 	role.Value = "developer"
 	title, fields := v.text("member.add"), formFields{
 		{Name: "kind", Key: "member.kind", Kind: selectField, Choices: []string{"user", "group", "robot"}, ChoiceKey: "member.kind."},
-		{Name: "name", Key: "member.name", Required: true},
+		c.memberNameField(v, at),
 	}
 	if old != nil {
 		title, fields, role.Value = v.text("member.edit", old.GetSubject()), nil, old.GetRole()

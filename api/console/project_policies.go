@@ -130,11 +130,7 @@ func (e *policyEditor) tables(p *metav1.VerdictPolicy, keys string, editable boo
 			actions(signerEntry, s.GetName(), s.GetKey() != nil || s.GetKeyless() != nil)...)
 	}
 	for _, r := range p.GetRequirements() {
-		requires := trCount("policies.signed.any", len(r.GetSigners()), code(r.GetSigners()...))
-		if r.GetAll() {
-			requires = tr("policies.signed.all", code(r.GetSigners()...))
-		}
-		signatureRules.addObject(e.object(p, signatureRuleEntry, r.GetName()), r.GetName(), ruleCells(r, requires),
+		signatureRules.addObject(e.object(p, signatureRuleEntry, r.GetName()), r.GetName(), ruleCells(r, requiredSigners(r)),
 			actions(signatureRuleEntry, r.GetName(), true)...)
 	}
 	for _, g := range p.GetGates() {
@@ -161,6 +157,13 @@ func ruleCells(r policyRule, requires element) []element {
 		pulls = badge(warn, tr("policies.pulls.deny"))
 	}
 	return []element{plain(r.GetName()), stacked{code(r.GetRepositories()...), muted(tags)}, requires, pulls}
+}
+
+func requiredSigners(r *metav1.Requirement) element {
+	if r.GetAll() {
+		return tr("policies.signed.all", code(r.GetSigners()...))
+	}
+	return trCount("policies.signed.any", len(r.GetSigners()), code(r.GetSigners()...))
 }
 
 func gateTerms(g *metav1.Gate) element {

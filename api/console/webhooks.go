@@ -86,7 +86,7 @@ func (c *Console) webhookList(v *visit, at place) (*page, error) {
 			anchor(view, plain(name)),
 			feedState(h.GetState(), h.GetReason()),
 			code(h.GetReceiver()),
-			code(h.GetActions()...),
+			stacked(each(h.GetActions(), actionName)),
 			ago(h.GetDelivered()),
 			number(h.GetSetAside()),
 		},
@@ -128,7 +128,7 @@ func (c *Console) webhookDetails(v *visit, at place, h *adminv1.Webhook) *page {
 		Body: []element{
 			section{Title: tr("hooks.settings"), Body: []element{facts{
 				{"act.state", feedState(h.GetState(), h.GetReason())}, {"hooks.receiver", code(h.GetReceiver())},
-				{"hooks.actions", code(h.GetActions()...)}, {"hooks.repositories", code(h.GetRepositories())},
+				{"hooks.actions", stacked(each(h.GetActions(), eventName))}, {"hooks.repositories", code(h.GetRepositories())},
 				{"hooks.option.tags", code(h.GetOptions().GetTags()...)},
 				{"hooks.option.except_tags", code(h.GetOptions().GetExceptTags()...)},
 				{"hooks.format", code(h.GetFormat())}, {"hooks.maker", plain(h.GetMaker())},
@@ -142,6 +142,9 @@ func (c *Console) webhookDetails(v *visit, at place, h *adminv1.Webhook) *page {
 		},
 	}
 }
+
+// eventName shows the name of an event together with the identifier that a receiver gets.
+func eventName(action string) element { return group{actionName(action), muted(code(action))} }
 
 func eventTable(key string) *table {
 	return &table{Key: key, Empty: "hooks.deliveries.none", Columns: []column{
@@ -161,7 +164,7 @@ func deliveryTable(h *adminv1.Webhook) *table {
 		list.add(
 			d.GetId(),
 			[]element{
-				code(d.GetAction()),
+				actionName(d.GetAction()),
 				plain(imageOfEvent(d.GetRepository(), d.GetTag())),
 				ago(d.GetTime()),
 				group{result, english(d.GetOutcome())},
@@ -178,7 +181,7 @@ func deadLetterTable(at place, h *adminv1.Webhook) *table {
 		list.add(
 			image,
 			[]element{
-				code(e.GetAction()),
+				actionName(e.GetAction()),
 				plain(image),
 				ago(e.GetTime()),
 				group{when(e.GetAgain(), badge(info, tr("hooks.retrying"))), english(e.GetReason())},
@@ -217,11 +220,12 @@ func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
 		},
 		{Name: "repositories", Key: "hooks.repositories", Value: cmp.Or(old.GetRepositories(), at.Pattern()), Required: true},
 		{
-			Name:    "actions",
-			Key:     "hooks.actions",
-			Kind:    checksField,
-			Choices: actions,
-			Value:   cmp.Or(strings.Join(old.GetActions(), " "), "tag.push"),
+			Name:      "actions",
+			Key:       "hooks.actions",
+			Kind:      checksField,
+			Choices:   actions,
+			ChoiceKey: actionKey,
+			Value:     cmp.Or(strings.Join(old.GetActions(), " "), "tag.push"),
 		},
 	}
 	if old == nil {

@@ -101,7 +101,27 @@ async function search(form) {
   }
 }
 
+// Complete names: fetch this page with the typed text as a parameter, and take the field's suggestions from it.
+
+async function complete(field) {
+  const url = new URL(location);
+  for (const control of [field, ...field.form.querySelectorAll("select")]) url.searchParams.set(control.name, control.value);
+  searching?.abort();
+  const { signal } = (searching = new AbortController());
+  try {
+    const page = new DOMParser().parseFromString(await (await fetch(url, { signal })).text(), "text/html");
+    field.list.replaceChildren(...page.getElementById(field.list.id).childNodes);
+  } catch {
+    if (!signal.aborted) field.list.replaceChildren();
+  }
+}
+
 function typed(event) {
+  const field = event.target.matches("[list], select") && event.target.form?.querySelector("[list]");
+  if (field && !event.isComposing) {
+    clearTimeout(typing);
+    typing = setTimeout(complete, 150, field);
+  }
   const form = event.target.closest("form[data-search]");
   if (!form || event.isComposing) return;
   clearTimeout(typing);

@@ -68,7 +68,10 @@ func newProjectShow(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showWarned(cmd, res, func(w io.Writer) { a.writeProject(w, res.GetProject()) })
+			return a.showWarned(cmd, res, func(w io.Writer) {
+				a.writeProject(w, res.GetProject())
+				a.writeOwnAccess(cmd.Context(), w, args[0])
+			})
 		},
 	}
 }

@@ -18,15 +18,19 @@ const maxReason, maxText = 1500, 255
 
 const causeOther = "other"
 
+// findAdmins ends the advice that refers to a project's admins.
+const findAdmins = " Members see the admins in `pontoon project show PROJECT`, and under My access in the console."
+
 // advice says what to do about each cause.
 var advice = map[string]string{
 	"login": "Check the user name and the password or secret, and log in again. Replace a secret that has expired or was revoked.",
 	"permission": "Check the repository name. Ask an admin of the project for a role: " +
-		"viewer to pull, developer to push, maintainer to delete. If the reason names a token's limit, use another token.",
-	"immutable": "The tag or image is protected. Push under a new tag, or ask an admin of the project to change the protection.",
-	"quota":     "Delete images that are no longer needed, or ask a registry admin to raise the project's quota.",
+		"viewer to pull, developer to push, maintainer to delete. If the reason names a token's limit, use another token." + findAdmins,
+	"immutable": "The tag or image is protected. Push under a new tag, " +
+		"or ask an admin of the project to change the protection." + findAdmins,
+	"quota": "Delete images that are no longer needed, or ask a registry admin to raise the project's quota.",
 	"policy": "Follow the reason: sign the image with a trusted key, or fix its vulnerabilities. " +
-		"An admin of the project can tell you which policy applies.",
+		"An admin of the project can tell you which policy applies." + findAdmins,
 	"pending": "The image is still being verified or scanned. Try again in a moment.",
 	"frozen":  "The repository is frozen or the registry is read-only. Try again when that ends.",
 	"proxy": "This repository is a pull-through cache. Push to another repository. " +

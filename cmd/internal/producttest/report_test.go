@@ -22,7 +22,8 @@ var (
 	// otherReports may name any repository, such as in a rule or in a denied request of the caller.
 	otherReports = strings.Fields(`ListRevisions CheckAccess ListGrants ListRobots ListTokens ListUsers SearchAudit VerifyAudit
 		GetAuditRetention ListDenials ListCycles PlanCycle ListMembers GetProjectOptions ListProjectMembers ListProjectProtections
-		ListProjectPolicies GetPause GetScrub ListSnapshots GetStatus GetStorage GetTrust ListExceptions ListObjects`)
+		ListProjectPolicies GetPause GetScrub ListSnapshots GetStatus GetStorage GetTrust ListExceptions ListObjects
+		GetOwnAccess SuggestMembers`)
 )
 
 func reportExecutors(executors executorTable) { executors["reports"] = requestReports }
