@@ -43,6 +43,7 @@ type backingStore struct {
 	store  *kv.Store
 	cache  rowCache
 	recent recentHashes
+	images imageJournal
 	// openSnapshots counts the open readSnapshot values. It is guarded by State.mu.
 	openSnapshots int
 	// retired is called when the last snapshot of a replaced store is closed. It is nil for the current store.

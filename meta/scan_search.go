@@ -276,6 +276,18 @@ func (s *imageSearch) describe(image *FoundImage) {
 		report, _ := v.ReportIn(repository, image.Digest, scanner) // the error is kept in v.err
 		image.Reports = append(image.Reports, report)
 	}
+	v.addNames(image)
+}
+
+// DescribeImage returns an image with its indexes, tags and platform.
+func (v *View) DescribeImage(repository string, d Digest) FoundImage {
+	image := FoundImage{Repository: repository, Digest: d}
+	v.addNames(&image)
+	return image
+}
+
+func (v *View) addNames(image *FoundImage) {
+	repository := image.Repository
 	lineage := walkRelatives(image.Digest, func(from Digest, n int) []Digest { return v.parents(repository, from, n) })
 	for _, d := range lineage.all {
 		image.Tags = append(image.Tags, v.tagsOf(repository, d, 1+maxImageNames-len(image.Tags))...)

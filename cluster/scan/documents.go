@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"google.golang.org/protobuf/proto"
@@ -201,20 +200,10 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 			place = "referrer"
 		}
 	}
-	manifestTypes := []string{row.GetArtifactType()}
-	for _, a := range row.GetAnnotations() {
-		if slices.Contains(predicateKeys(), a.GetKey()) {
-			manifestTypes = append(manifestTypes, a.GetValue())
-		}
-	}
 	m, err := manifestOf(s.v, d)
 	for _, layer := range m.Layers {
-		types := []string{layer.MediaType}
-		for _, key := range predicateKeys() {
-			types = append(types, layer.Annotations[key])
-		}
 		doc := s.template
-		doc.Document, doc.layer = classify(append(types, manifestTypes...)), layer
+		doc.Document, doc.layer = meta.DocumentOf(row, layer.MediaType, layer.Annotations), layer
 		if doc.Document == nil {
 			continue
 		}
@@ -234,27 +223,4 @@ func (s *search) isSignature(d meta.Digest) bool {
 		signatures, _ := s.v.Signatures(s.template.repository, subject) // a storage error is not lost: the view keeps it
 		return slices.Contains(signatures, d)
 	})
-}
-
-// predicateKeys returns the annotations in which BuildKit, cosign 2 and cosign 3 record an attestation's predicate type.
-func predicateKeys() []string {
-	return []string{"in-toto.io/predicate-type", "predicateType", "dev.sigstore.bundle.predicateType"}
-}
-
-// classify returns the kind and format indicated by the first recognized media type or predicate type, or nil. It matches
-// substrings, because each format has many spellings.
-func classify(types []string) *metav1.Document {
-	for _, t := range types {
-		t = strings.ToLower(t)
-		for _, format := range []string{openVEX, "csaf", "cyclonedx", "spdx", "syft", "harbor"} {
-			switch {
-			case !strings.Contains(t, format):
-			case strings.Contains(t, "vex") || format == "csaf":
-				return &metav1.Document{Kind: "vex", Format: format}
-			case format != "harbor" || strings.Contains(t, "sbom"):
-				return &metav1.Document{Kind: "sbom", Format: format}
-			}
-		}
-	}
-	return nil
 }
