@@ -66,6 +66,9 @@ func (b *bootstrapper) run(ctx context.Context) error {
 			return nil
 		}
 	}
+	if err := b.dir.clearFirstNode(); err != nil {
+		return err
+	}
 	b.phase.set("waiting for the first read index")
 	b.registration.updateGossip()
 	return b.registration.announce(ctx)
@@ -100,6 +103,9 @@ func (b *bootstrapper) attempt(ctx context.Context) error {
 	joined, err := b.tryJoin(ctx, discovered)
 	if joined || err != nil {
 		return err
+	}
+	if b.dir.isFirstNode() {
+		expect = 1
 	}
 	return b.negotiate(ctx, expect, discovered)
 }

@@ -28,7 +28,7 @@ var secretPatterns = []struct {
 	pattern *regexp.Regexp
 }{
 	{"PRIVATE KEY-", regexp.MustCompile(`(?s)-+BEGIN [A-Z ]*PRIVATE KEY-.*?(?:-END [A-Z ]*PRIVATE KEY-+|$)`)},
-	{"pontoon", regexp.MustCompile(`(pontoon(?:robot|token))[A-Z2-7]{8,}`)},
+	{"pontoon", regexp.MustCompile(`(pontoon(?:robot|token|join))[A-Z2-7]{8,}`)},
 	{"eyJ", regexp.MustCompile(`eyJ[\w-]{8,}\.eyJ[\w.-]*`)},
 	{"$2", regexp.MustCompile(`\$+2[a-z]?\$+\d\d\$+[./A-Za-z0-9]{8,}`)},
 	// A password in a URL may be an S3 key with unescaped slashes. Digits followed by a slash are a port, not a password.

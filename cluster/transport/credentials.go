@@ -54,7 +54,9 @@ type nodeCredentials struct {
 }
 
 func (h *Host) serverCredentials() credentials.TransportCredentials {
-	return &nodeCredentials{credentials.NewTLS(h.cfg.Credentials.ServerTLS()), h, nil}
+	config := h.cfg.Credentials.ServerTLS().Clone()
+	config.GetConfigForClient = h.joins.configForClient
+	return &nodeCredentials{credentials.NewTLS(config), h, nil}
 }
 
 func (h *Host) clientCredentials(n *clientConn) credentials.TransportCredentials {
@@ -86,6 +88,10 @@ func (n *nodeCredentials) ClientHandshake(ctx context.Context, authority string,
 func (n *nodeCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	localCert := n.host.cfg.Credentials.Shown()
 	conn, info, err := n.TransportCredentials.ServerHandshake(raw)
+	if t, ok := info.(credentials.TLSInfo); ok && t.State.NegotiatedProtocol == JoinProtocol {
+		n.host.joins.serve(conn, raw)
+		return nil, nil, credentials.ErrConnDispatched
+	}
 	if err == nil {
 		conn, info, err = n.identify(conn, info, localCert, time.Time{}) // gRPC has set the deadline
 	}

@@ -10,7 +10,7 @@
 //
 // # Guarantees
 //
-//   - TRANSPORT-1: Both ends of a connection hold a certificate that Credentials accepts. A connection dialed by node ID
+//   - TRANSPORT-1: Both ends of a gRPC connection hold a certificate that Credentials accepts. A connection dialed by node ID
 //     reaches only that node.
 //   - TRANSPORT-2: Every call carries the caller's cluster ID and incarnation. A mismatch is rejected with
 //     FailedPrecondition before the handler runs, except for the methods in Config.Open, which serve nodes that have not
@@ -28,6 +28,8 @@
 //     it. A connection with superseded certificates is replaced first, so no call on it fails.
 //   - TRANSPORT-9: Raft gets the response to an early append only when it sends the same entry in the same term. The
 //     leader therefore never counts an entry that is not yet on its own disk.
+//   - TRANSPORT-10: A client without a certificate reaches only the JoinHandler, and never a gRPC service. It has five seconds
+//     for the handshake and its request, and at most eight such clients are served at a time.
 //
 // # Non-guarantees
 //

@@ -23,6 +23,7 @@ type Host struct {
 	server *grpc.Server
 	raft   *Raft
 	peers  peers
+	joins  joinEndpoint
 	// authConns holds all authenticated connections. recheck wakes the goroutine that verifies them.
 	authConns authConnSet
 	recheck   chan struct{}
@@ -83,6 +84,7 @@ func (h *Host) Raft() *Raft { return h.raft }
 // down any Raft that uses an Instance before canceling ctx, because its RPCs fail afterwards.
 func (h *Host) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
+	h.joins.running = ctx
 	g.Go(func() error {
 		err := h.server.Serve(netutil.LimitListener(resilientListener{h.cfg.Listener}, h.cfg.MaxConns))
 		if err == nil || errors.Is(err, grpc.ErrServerStopped) || ctx.Err() != nil {

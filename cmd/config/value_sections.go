@@ -17,6 +17,8 @@ type sections struct {
 	blank func(section string) []key
 	node  *yaml.Node
 	shown []map[string]any
+	// entries holds the parser of each entry.
+	entries []*parser
 }
 
 func (s *sections) set(n *yaml.Node) error {
@@ -96,6 +98,7 @@ func (s *sections) merge(p *parser, section string, item *parser) {
 		into[lastOf(key.path)] = value
 	}
 	s.shown = append(s.shown, entry)
+	s.entries = append(s.entries, item)
 }
 
 // sectionsAt returns the list of sections at path.

@@ -4,6 +4,7 @@ package producttest
 var excusedMethods = []methodExcuse{
 	// The simulated sites cannot run these methods.
 	{"MemberService", "RemoveMember LeaveCluster TransferLeadership", "needs several nodes"},
+	{"JoinTokenService", "CreateJoinToken ListJoinTokens RevokeJoinToken", "needs several nodes"},
 	{"MemberService", "FinalizeUpgrade", "needs a cluster of an earlier release"},
 	{"AgentService", "ListAgents Preheat", "needs hosts with agents"},
 	{"CertificateService", "RenewCertificate", "needs an ACME server"},

@@ -50,6 +50,9 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	c.NoACME, c.Applied = !r.acme.On(), r.node.Wait
 	c.Stores, c.Adopter, c.Storage, c.Scrub = r.legacyStores, r.newAdopter(), r, r.scrubSchedule()
 	c.Preheaters = r.cfg.Agents.Preheat
+	if r.acceptsJoins() {
+		c.NewJoinToken = r.newJoinToken
+	}
 	if r.fleet != nil {
 		c.Agents = r.fleet
 	}

@@ -30,6 +30,7 @@ func (r *registry) components() []component {
 		{onMember, r.resumeFailover, nil},
 		{onMember, r.openStoreRoles, func() { r.addNodeJob(untilShutdown, "store-roles", r.watchStoreRoles) }},
 		{onMember, r.openNode, nil},
+		{onMember, r.openJoins, nil},
 		{onStandby, r.openStandby, func() {
 			r.addNodeJob(untilDrained, "standby", r.standby.follow)
 			r.addNodeJob(untilShutdown, "standby-join", r.watchOwnCluster)

@@ -1,0 +1,1 @@
+deniedCalls: [{method: CreateJoinToken}, {method: ListJoinTokens}, {method: RevokeJoinToken}]
