@@ -165,6 +165,14 @@ type Command struct {
 	//	*Command_SwapFailedBinds
 	//	*Command_OpenSession
 	//	*Command_EndSession
+	//	*Command_CreateUser
+	//	*Command_ImportUsers
+	//	*Command_UpdateUser
+	//	*Command_DeleteUser
+	//	*Command_RedeemLink
+	//	*Command_ChangeCredentials
+	//	*Command_UseCode
+	//	*Command_ResealUsers
 	//	*Command_CreateProject
 	//	*Command_CreatePersonalProject
 	//	*Command_UpdateProject
@@ -861,6 +869,78 @@ func (x *Command) GetEndSession() *EndSession {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_EndSession); ok {
 			return x.EndSession
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCreateUser() *CreateUser {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreateUser); ok {
+			return x.CreateUser
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetImportUsers() *ImportUsers {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ImportUsers); ok {
+			return x.ImportUsers
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUpdateUser() *UpdateUser {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UpdateUser); ok {
+			return x.UpdateUser
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteUser() *DeleteUser {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeleteUser); ok {
+			return x.DeleteUser
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRedeemLink() *RedeemLink {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RedeemLink); ok {
+			return x.RedeemLink
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangeCredentials() *ChangeCredentials {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ChangeCredentials); ok {
+			return x.ChangeCredentials
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUseCode() *UseCode {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UseCode); ok {
+			return x.UseCode
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetResealUsers() *ResealUsers {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ResealUsers); ok {
+			return x.ResealUsers
 		}
 	}
 	return nil
@@ -1739,6 +1819,39 @@ type Command_EndSession struct {
 	EndSession *EndSession `protobuf:"bytes,231,opt,name=end_session,json=endSession,proto3,oneof"`
 }
 
+type Command_CreateUser struct {
+	// Local users. Since version 11.
+	CreateUser *CreateUser `protobuf:"bytes,460,opt,name=create_user,json=createUser,proto3,oneof"`
+}
+
+type Command_ImportUsers struct {
+	ImportUsers *ImportUsers `protobuf:"bytes,461,opt,name=import_users,json=importUsers,proto3,oneof"`
+}
+
+type Command_UpdateUser struct {
+	UpdateUser *UpdateUser `protobuf:"bytes,462,opt,name=update_user,json=updateUser,proto3,oneof"`
+}
+
+type Command_DeleteUser struct {
+	DeleteUser *DeleteUser `protobuf:"bytes,463,opt,name=delete_user,json=deleteUser,proto3,oneof"`
+}
+
+type Command_RedeemLink struct {
+	RedeemLink *RedeemLink `protobuf:"bytes,464,opt,name=redeem_link,json=redeemLink,proto3,oneof"`
+}
+
+type Command_ChangeCredentials struct {
+	ChangeCredentials *ChangeCredentials `protobuf:"bytes,465,opt,name=change_credentials,json=changeCredentials,proto3,oneof"`
+}
+
+type Command_UseCode struct {
+	UseCode *UseCode `protobuf:"bytes,466,opt,name=use_code,json=useCode,proto3,oneof"`
+}
+
+type Command_ResealUsers struct {
+	ResealUsers *ResealUsers `protobuf:"bytes,467,opt,name=reseal_users,json=resealUsers,proto3,oneof"`
+}
+
 type Command_CreateProject struct {
 	// Projects. Since version 10.
 	CreateProject *CreateProject `protobuf:"bytes,310,opt,name=create_project,json=createProject,proto3,oneof"`
@@ -2141,6 +2254,22 @@ func (*Command_SwapFailedBinds) isCommand_Kind() {}
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_EndSession) isCommand_Kind() {}
+
+func (*Command_CreateUser) isCommand_Kind() {}
+
+func (*Command_ImportUsers) isCommand_Kind() {}
+
+func (*Command_UpdateUser) isCommand_Kind() {}
+
+func (*Command_DeleteUser) isCommand_Kind() {}
+
+func (*Command_RedeemLink) isCommand_Kind() {}
+
+func (*Command_ChangeCredentials) isCommand_Kind() {}
+
+func (*Command_UseCode) isCommand_Kind() {}
+
+func (*Command_ResealUsers) isCommand_Kind() {}
 
 func (*Command_CreateProject) isCommand_Kind() {}
 
@@ -3220,7 +3349,9 @@ type InitCluster struct {
 	// Turns the scrub on by default. Since version 10.
 	Scrub bool `protobuf:"varint,6,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	// The first revision of the access policy. Only its rules are used. Since version 10.
-	Policy        *Policy `protobuf:"bytes,7,opt,name=policy,proto3" json:"policy,omitempty"`
+	Policy *Policy `protobuf:"bytes,7,opt,name=policy,proto3" json:"policy,omitempty"`
+	// The first local user. Since version 11.
+	User          *CreateUser `protobuf:"bytes,8,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3300,6 +3431,13 @@ func (x *InitCluster) GetScrub() bool {
 func (x *InitCluster) GetPolicy() *Policy {
 	if x != nil {
 		return x.Policy
+	}
+	return nil
+}
+
+func (x *InitCluster) GetUser() *CreateUser {
+	if x != nil {
+		return x.User
 	}
 	return nil
 }
@@ -6240,12 +6378,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1apontoon/meta/v1/user.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xfdH\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x97M\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6331,7 +6469,19 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x11swap_failed_binds\x18\x85\x01 \x01(\v2 .pontoon.meta.v1.SwapFailedBindsH\x00R\x0fswapFailedBinds\x12B\n" +
 	"\fopen_session\x18\xe6\x01 \x01(\v2\x1c.pontoon.meta.v1.OpenSessionH\x00R\vopenSession\x12?\n" +
 	"\vend_session\x18\xe7\x01 \x01(\v2\x1b.pontoon.meta.v1.EndSessionH\x00R\n" +
-	"endSession\x12H\n" +
+	"endSession\x12?\n" +
+	"\vcreate_user\x18\xcc\x03 \x01(\v2\x1b.pontoon.meta.v1.CreateUserH\x00R\n" +
+	"createUser\x12B\n" +
+	"\fimport_users\x18\xcd\x03 \x01(\v2\x1c.pontoon.meta.v1.ImportUsersH\x00R\vimportUsers\x12?\n" +
+	"\vupdate_user\x18\xce\x03 \x01(\v2\x1b.pontoon.meta.v1.UpdateUserH\x00R\n" +
+	"updateUser\x12?\n" +
+	"\vdelete_user\x18\xcf\x03 \x01(\v2\x1b.pontoon.meta.v1.DeleteUserH\x00R\n" +
+	"deleteUser\x12?\n" +
+	"\vredeem_link\x18\xd0\x03 \x01(\v2\x1b.pontoon.meta.v1.RedeemLinkH\x00R\n" +
+	"redeemLink\x12T\n" +
+	"\x12change_credentials\x18\xd1\x03 \x01(\v2\".pontoon.meta.v1.ChangeCredentialsH\x00R\x11changeCredentials\x126\n" +
+	"\buse_code\x18\xd2\x03 \x01(\v2\x18.pontoon.meta.v1.UseCodeH\x00R\auseCode\x12B\n" +
+	"\freseal_users\x18\xd3\x03 \x01(\v2\x1c.pontoon.meta.v1.ResealUsersH\x00R\vresealUsers\x12H\n" +
 	"\x0ecreate_project\x18\xb6\x02 \x01(\v2\x1e.pontoon.meta.v1.CreateProjectH\x00R\rcreateProject\x12a\n" +
 	"\x17create_personal_project\x18\xb7\x02 \x01(\v2&.pontoon.meta.v1.CreatePersonalProjectH\x00R\x15createPersonalProject\x12H\n" +
 	"\x0eupdate_project\x18\xb8\x02 \x01(\v2\x1e.pontoon.meta.v1.UpdateProjectH\x00R\rupdateProject\x12H\n" +
@@ -6490,7 +6640,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x16\n" +
-	"\x06spared\x18\x04 \x03(\tR\x06spared\"\xd9\x01\n" +
+	"\x06spared\x18\x04 \x03(\tR\x06spared\"\x8a\x02\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -6499,7 +6649,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\rR\aversion\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x14\n" +
 	"\x05scrub\x18\x06 \x01(\bR\x05scrub\x12/\n" +
-	"\x06policy\x18\a \x01(\v2\x17.pontoon.meta.v1.PolicyR\x06policy\"n\n" +
+	"\x06policy\x18\a \x01(\v2\x17.pontoon.meta.v1.PolicyR\x06policy\x12/\n" +
+	"\x04user\x18\b \x01(\v2\x1b.pontoon.meta.v1.CreateUserR\x04user\"n\n" +
 	"\bOpenTerm\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x125\n" +
@@ -6845,89 +6996,97 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SwapFailedBinds)(nil),         // 80: pontoon.meta.v1.SwapFailedBinds
 	(*OpenSession)(nil),             // 81: pontoon.meta.v1.OpenSession
 	(*EndSession)(nil),              // 82: pontoon.meta.v1.EndSession
-	(*CreateProject)(nil),           // 83: pontoon.meta.v1.CreateProject
-	(*CreatePersonalProject)(nil),   // 84: pontoon.meta.v1.CreatePersonalProject
-	(*UpdateProject)(nil),           // 85: pontoon.meta.v1.UpdateProject
-	(*DeleteProject)(nil),           // 86: pontoon.meta.v1.DeleteProject
-	(*SetProjectMember)(nil),        // 87: pontoon.meta.v1.SetProjectMember
-	(*SetProjectRobot)(nil),         // 88: pontoon.meta.v1.SetProjectRobot
-	(*SetProjectProtection)(nil),    // 89: pontoon.meta.v1.SetProjectProtection
-	(*SetReplica)(nil),              // 90: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 91: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 92: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SwapStores)(nil),              // 93: pontoon.meta.v1.SwapStores
-	(*RequestScrub)(nil),            // 94: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 95: pontoon.meta.v1.NoteScrub
-	(*RecordAnomalies)(nil),         // 96: pontoon.meta.v1.RecordAnomalies
-	(*SetFreeze)(nil),               // 97: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 98: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 99: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 100: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 101: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 102: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 103: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 104: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 105: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 106: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 107: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 108: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 109: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 110: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 111: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 112: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 113: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 114: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 115: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 116: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 117: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 118: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 119: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 120: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 121: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 122: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 123: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 124: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 125: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 126: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 127: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 128: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 129: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 130: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 131: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 132: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 133: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 134: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 135: pontoon.meta.v1.PutReport
-	(*PutPackageList)(nil),          // 136: pontoon.meta.v1.PutPackageList
-	(*PutAdvisories)(nil),           // 137: pontoon.meta.v1.PutAdvisories
-	(*SetExemption)(nil),            // 138: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 139: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 140: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 141: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 142: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 143: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 144: pontoon.meta.v1.MeasureDay
-	(*HandOver)(nil),                // 145: pontoon.meta.v1.HandOver
-	(*RemoveRoles)(nil),             // 146: pontoon.meta.v1.RemoveRoles
-	(*RecordUpstream)(nil),          // 147: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 148: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 149: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 150: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 151: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 152: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 153: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 154: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 155: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 156: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 157: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 158: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 159: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 160: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 161: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 162: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 163: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 164: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 165: pontoon.meta.v1.CycleOutcome
+	(*CreateUser)(nil),              // 83: pontoon.meta.v1.CreateUser
+	(*ImportUsers)(nil),             // 84: pontoon.meta.v1.ImportUsers
+	(*UpdateUser)(nil),              // 85: pontoon.meta.v1.UpdateUser
+	(*DeleteUser)(nil),              // 86: pontoon.meta.v1.DeleteUser
+	(*RedeemLink)(nil),              // 87: pontoon.meta.v1.RedeemLink
+	(*ChangeCredentials)(nil),       // 88: pontoon.meta.v1.ChangeCredentials
+	(*UseCode)(nil),                 // 89: pontoon.meta.v1.UseCode
+	(*ResealUsers)(nil),             // 90: pontoon.meta.v1.ResealUsers
+	(*CreateProject)(nil),           // 91: pontoon.meta.v1.CreateProject
+	(*CreatePersonalProject)(nil),   // 92: pontoon.meta.v1.CreatePersonalProject
+	(*UpdateProject)(nil),           // 93: pontoon.meta.v1.UpdateProject
+	(*DeleteProject)(nil),           // 94: pontoon.meta.v1.DeleteProject
+	(*SetProjectMember)(nil),        // 95: pontoon.meta.v1.SetProjectMember
+	(*SetProjectRobot)(nil),         // 96: pontoon.meta.v1.SetProjectRobot
+	(*SetProjectProtection)(nil),    // 97: pontoon.meta.v1.SetProjectProtection
+	(*SetReplica)(nil),              // 98: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 99: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 100: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SwapStores)(nil),              // 101: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 102: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 103: pontoon.meta.v1.NoteScrub
+	(*RecordAnomalies)(nil),         // 104: pontoon.meta.v1.RecordAnomalies
+	(*SetFreeze)(nil),               // 105: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 106: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 107: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 108: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 109: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 110: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 111: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 112: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 113: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 114: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 115: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 116: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 117: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 118: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 119: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 120: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 121: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 122: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 123: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 124: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 125: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 126: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 127: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 128: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 129: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 130: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 131: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 132: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 133: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 134: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 135: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 136: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 137: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 138: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 139: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 140: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 141: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 142: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 143: pontoon.meta.v1.PutReport
+	(*PutPackageList)(nil),          // 144: pontoon.meta.v1.PutPackageList
+	(*PutAdvisories)(nil),           // 145: pontoon.meta.v1.PutAdvisories
+	(*SetExemption)(nil),            // 146: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 147: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 148: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 149: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 150: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 151: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 152: pontoon.meta.v1.MeasureDay
+	(*HandOver)(nil),                // 153: pontoon.meta.v1.HandOver
+	(*RemoveRoles)(nil),             // 154: pontoon.meta.v1.RemoveRoles
+	(*RecordUpstream)(nil),          // 155: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 156: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 157: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 158: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 159: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 160: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 161: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 162: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 163: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 164: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 165: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 166: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 167: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 168: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 169: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 170: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 171: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 172: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 173: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6997,113 +7156,122 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	80,  // 64: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
 	81,  // 65: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
 	82,  // 66: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	83,  // 67: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
-	84,  // 68: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
-	85,  // 69: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
-	86,  // 70: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
-	87,  // 71: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
-	88,  // 72: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
-	89,  // 73: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
-	90,  // 74: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
-	91,  // 75: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
-	92,  // 76: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	93,  // 77: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
-	94,  // 78: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	95,  // 79: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	96,  // 80: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
-	97,  // 81: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	98,  // 82: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	99,  // 83: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	100, // 84: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	101, // 85: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	102, // 86: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	103, // 87: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	104, // 88: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	105, // 89: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	106, // 90: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	107, // 91: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	108, // 92: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	109, // 93: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	110, // 94: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	111, // 95: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	112, // 96: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	113, // 97: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	114, // 98: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	115, // 99: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	116, // 100: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	117, // 101: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	118, // 102: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	119, // 103: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	120, // 104: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	121, // 105: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	122, // 106: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	123, // 107: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	124, // 108: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	125, // 109: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	126, // 110: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	127, // 111: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	128, // 112: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	129, // 113: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	130, // 114: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	131, // 115: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	132, // 116: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	133, // 117: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	134, // 118: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	135, // 119: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	136, // 120: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
-	137, // 121: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
-	138, // 122: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	139, // 123: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	140, // 124: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	141, // 125: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	142, // 126: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	143, // 127: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	144, // 128: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	145, // 129: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
-	146, // 130: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
-	147, // 131: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 132: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	148, // 133: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 134: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	149, // 135: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 136: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 137: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 138: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	150, // 139: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	151, // 140: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 141: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	152, // 142: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 143: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 144: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 145: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 146: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 147: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	153, // 148: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	154, // 149: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	155, // 150: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	156, // 151: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	157, // 152: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 153: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	157, // 154: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 155: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 156: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	158, // 157: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 158: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	159, // 159: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 160: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	160, // 161: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 162: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	161, // 163: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	162, // 164: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	163, // 165: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	164, // 166: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	165, // 167: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 168: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	169, // [169:169] is the sub-list for method output_type
-	169, // [169:169] is the sub-list for method input_type
-	169, // [169:169] is the sub-list for extension type_name
-	169, // [169:169] is the sub-list for extension extendee
-	0,   // [0:169] is the sub-list for field type_name
+	83,  // 67: pontoon.meta.v1.Command.create_user:type_name -> pontoon.meta.v1.CreateUser
+	84,  // 68: pontoon.meta.v1.Command.import_users:type_name -> pontoon.meta.v1.ImportUsers
+	85,  // 69: pontoon.meta.v1.Command.update_user:type_name -> pontoon.meta.v1.UpdateUser
+	86,  // 70: pontoon.meta.v1.Command.delete_user:type_name -> pontoon.meta.v1.DeleteUser
+	87,  // 71: pontoon.meta.v1.Command.redeem_link:type_name -> pontoon.meta.v1.RedeemLink
+	88,  // 72: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
+	89,  // 73: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
+	90,  // 74: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
+	91,  // 75: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
+	92,  // 76: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
+	93,  // 77: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
+	94,  // 78: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
+	95,  // 79: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
+	96,  // 80: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
+	97,  // 81: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
+	98,  // 82: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	99,  // 83: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	100, // 84: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	101, // 85: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	102, // 86: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	103, // 87: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	104, // 88: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
+	105, // 89: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	106, // 90: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	107, // 91: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	108, // 92: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	109, // 93: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	110, // 94: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	111, // 95: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	112, // 96: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	113, // 97: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	114, // 98: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	115, // 99: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	116, // 100: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	117, // 101: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	118, // 102: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	119, // 103: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	120, // 104: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	121, // 105: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	122, // 106: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	123, // 107: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	124, // 108: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	125, // 109: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	126, // 110: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	127, // 111: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	128, // 112: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	129, // 113: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	130, // 114: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	131, // 115: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	132, // 116: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	133, // 117: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	134, // 118: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	135, // 119: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	136, // 120: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	137, // 121: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	138, // 122: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	139, // 123: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	140, // 124: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	141, // 125: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	142, // 126: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	143, // 127: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	144, // 128: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
+	145, // 129: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
+	146, // 130: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	147, // 131: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	148, // 132: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	149, // 133: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	150, // 134: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	151, // 135: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	152, // 136: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	153, // 137: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
+	154, // 138: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
+	155, // 139: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 140: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	156, // 141: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 142: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	157, // 143: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 144: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 145: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 146: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	158, // 147: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	159, // 148: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 149: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	160, // 150: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 151: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 152: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 153: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 154: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 155: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	161, // 156: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	83,  // 157: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
+	162, // 158: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	163, // 159: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	164, // 160: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	165, // 161: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 162: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	165, // 163: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 164: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 165: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	166, // 166: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 167: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	167, // 168: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 169: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	168, // 170: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 171: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	169, // 172: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	170, // 173: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	171, // 174: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	172, // 175: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	173, // 176: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 177: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	178, // [178:178] is the sub-list for method output_type
+	178, // [178:178] is the sub-list for method input_type
+	178, // [178:178] is the sub-list for extension type_name
+	178, // [178:178] is the sub-list for extension extendee
+	0,   // [0:178] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7139,6 +7307,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_ticket_proto_init()
 	file_pontoon_meta_v1_upstream_proto_init()
+	file_pontoon_meta_v1_user_proto_init()
 	file_pontoon_meta_v1_verdict_proto_init()
 	file_pontoon_meta_v1_webhook_proto_init()
 	file_pontoon_meta_v1_command_proto_msgTypes[1].OneofWrappers = []any{
@@ -7207,6 +7376,14 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SwapFailedBinds)(nil),
 		(*Command_OpenSession)(nil),
 		(*Command_EndSession)(nil),
+		(*Command_CreateUser)(nil),
+		(*Command_ImportUsers)(nil),
+		(*Command_UpdateUser)(nil),
+		(*Command_DeleteUser)(nil),
+		(*Command_RedeemLink)(nil),
+		(*Command_ChangeCredentials)(nil),
+		(*Command_UseCode)(nil),
+		(*Command_ResealUsers)(nil),
 		(*Command_CreateProject)(nil),
 		(*Command_CreatePersonalProject)(nil),
 		(*Command_UpdateProject)(nil),
