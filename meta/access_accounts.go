@@ -127,6 +127,9 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	if err := CheckAccount(subject, given); err != nil {
 		return nil, err
 	}
+	if t.tx.access().User(subject) != nil {
+		return nil, unauthenticated("the name %s belongs to a local user, so %s cannot use it", subject, given.GetSource())
+	}
 	old := t.tx.account(subject)
 	if err := checkAccountUnchanged(subject, old, c.GetSeen()); err != nil || SameAccount(old, given) {
 		return nil, err

@@ -135,7 +135,8 @@ func (t accounts) mayManage(subject string, patterns []string) error {
 func (t accounts) isInteractiveLogin(subject string) bool {
 	actor := t.tx.env.GetActor()
 	method, fromIssuer := actor.GetMethod(), actor.GetSession() != "" && actor.GetSecret() == ""
-	interactive := method == "htpasswd" || method == policy.SourceLDAP || (method == policy.MethodOIDC && fromIssuer)
+	byPassword := method == "htpasswd" || method == policy.MethodLocal || method == policy.SourceLDAP
+	interactive := byPassword || (method == policy.MethodOIDC && fromIssuer)
 	return t.tx.rights.Subject() == subject && interactive
 }
 

@@ -106,7 +106,7 @@ func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 	disabled, robot := a.IsDisabled(id.Subject), a.rules.Robot(id.Subject)
 	var err error
 	id.Source, id.Trust = cmp.Or(id.Source, secret.GetSource()), cmp.Or(id.Trust, secret.GetTrust())
-	loginErr := cmp.Or(a.checkExternalLogin(&id), a.checkSession(id))
+	loginErr := cmp.Or(a.checkExternalLogin(&id), a.checkSession(id), a.checkLocalLogin(id))
 	switch {
 	case a.r.err != nil:
 		err = a.r.err
@@ -207,6 +207,7 @@ func (t accounts) issueSecret(c *metav1.IssueSecret) (*metav1.Result, error) {
 	}
 	if t.isInteractiveLogin(c.GetSubject()) {
 		row.Source = t.tx.env.GetActor().GetSource()
+		row.Traded = s.GetTraded() && t.tx.env.GetActor().GetMethod() == policy.MethodLocal
 	}
 	if row.GetSource() != "" && t.tx.account(c.GetSubject()).GetSource() != row.GetSource() {
 		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no account of %s", clip(c.GetSubject()), clip(row.GetSource()))
@@ -278,10 +279,13 @@ func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
 	if len(secrets) == 0 && jobs == 0 && c.GetId() != "" {
 		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no secret with that id", c.GetSubject())
 	}
-	if c.GetId() == "" {
-		sessions(t).endAll(c.GetSubject())
+	if c.GetId() != "" {
+		return countResult(jobs+t.revoke(secrets...), false), nil
 	}
-	return countResult(jobs+t.revoke(secrets...), false), nil
+	sessions(t).endAll(c.GetSubject())
+	revoked := t.revoke(secrets...)
+	localUsers(t).revokeLogins(c.GetSubject())
+	return countResult(jobs+revoked, false), nil
 }
 
 func (t accounts) revoke(secrets ...SecretItem) (n int64) {
@@ -322,6 +326,7 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 	if t.tx.rules.Robot(subject) == nil {
 		t.revoke(t.secretsOf(subject)...)
 		sessions(t).endAll(subject)
+		localUsers(t).revokeLogins(subject)
 	}
 	return nil, nil
 }
@@ -354,6 +359,9 @@ func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	if t.tx.access().IgnoresHtpasswd(subject) {
+		return nil, credentialsChanged(subject)
+	}
 	row := &metav1.Secret{Created: t.tx.stamp(), LastUsed: t.tx.wall}
 	if !t.tx.read(secretKey(nil, subject, c.GetId()), row) {
 		lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() })
@@ -379,6 +387,8 @@ func (t accounts) noteUses(c *metav1.NoteUses) (*metav1.Result, error) {
 		} else if account := t.tx.account(s.GetSubject()); account != nil && s.GetId() == "" {
 			account.LastUsed = t.tx.wall
 			t.tx.put(nameKey(nil, rangeAccount, s.GetSubject()), account)
+		} else if s.GetId() == "" {
+			localUsers(t).noteUse(s.GetSubject())
 		}
 	}
 	return nil, nil

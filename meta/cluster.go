@@ -103,6 +103,9 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 		t.tx.rules = t.tx.rules.WithPolicy(first)
 		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: "1"})
 	}
+	if c.GetUser() != nil && c.GetVersion() >= versionOfRevocations {
+		return localUsers(t).create(c.GetUser())
+	}
 	return nil, nil
 }
 

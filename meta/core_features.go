@@ -18,7 +18,7 @@ var features = []feature{
 	// Lifecycle of content.
 	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature, checkpointFeature,
 	// Access control.
-	accessFeature, accountFeature, sessionFeature, projectFeature, anomalyFeature,
+	accessFeature, accountFeature, userFeature, sessionFeature, projectFeature, anomalyFeature,
 	// Declarative configuration.
 	objectFeature,
 	// Other systems.
@@ -49,7 +49,7 @@ const NewestVersion = 11
 //	   deletion of whole images, and Tidy finishing interrupted repository deletions
 //	10 push times of tags, retention of replaced images, restores into a reused name, except_tags,
 //	   fail-closed policies, attachments by repository, failed LDAP binds
-//	11 revocations outlive their robot; corrections to projects, pull-through caches and duplicate layers
+//	11 local users; revocations outlive their robot; corrections to projects, pull-through caches and duplicate layers
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2

@@ -123,6 +123,7 @@ func (v *View) Sealed() (values [][]byte, err error) {
 	if sealed := v.acme().GetSealed(); len(sealed) > 0 {
 		values = append(values, sealed)
 	}
+	values = append(values, v.Access().sealedCredentials()...)
 	return values, v.err
 }
 

@@ -26,7 +26,7 @@ import (
 type Identity struct {
 	// Name identifies the caller in logs and events. It is empty for an anonymous caller.
 	Name string
-	// Method is the authentication method: anonymous, htpasswd, ldap, oidc, personal, robot, workload, foreign, socket or
+	// Method is the authentication method: anonymous, local, htpasswd, ldap, oidc, personal, robot, workload, foreign, socket or
 	// scan.
 	Method string
 	// Groups are the groups reported by the identity provider, in addition to those defined in the policy.
@@ -39,8 +39,8 @@ type Identity struct {
 	// was created.
 	Secret string
 	Issued uint64
-	// Source is the user's identity provider: SourceLDAP, the name of an issuer, or empty for the htpasswd file. If
-	// Secret is empty, Issued refers to the user's account.
+	// Source is the user's identity provider: SourceLDAP, the name of an issuer, or empty for local users and the
+	// htpasswd file. If Secret is empty, Issued refers to the user's account, or is the generation of a local user.
 	Source string
 	// Trust is the ID of the trust mapping that mapped the caller's ID token to a robot.
 	Trust string
@@ -79,6 +79,9 @@ const (
 	SourceLDAP = "ldap"
 	MethodOIDC = "oidc"
 )
+
+// MethodLocal is the Identity.Method of a login with the password of a local user.
+const MethodLocal = "local"
 
 // MethodScan is the Identity.Method of a scanner that may pull a single image, and KindScanner is the prefix of its
 // Subject. Rules cannot refer to scanners.
@@ -154,7 +157,7 @@ const (
 	Everybody = "everybody"
 	// Anonymous is an unauthenticated caller. Its permissions apply to all callers, so logging in never removes access.
 	Anonymous = "anonymous"
-	// Htpasswd matches every user of the htpasswd file.
+	// Htpasswd matches every local user and every user of the htpasswd file.
 	Htpasswd = "login:htpasswd"
 	// Nobody matches no caller. It is valid only in a protection, as the only principal of its list.
 	Nobody = "nobody"
