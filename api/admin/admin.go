@@ -59,6 +59,8 @@ type Config struct {
 	Audit Audit
 	// Anomalies detects unusual pulls. If nil, detection is reported as disabled and rules cannot be tested.
 	Anomalies Anomalies
+	// Packages finds packages in images. If nil, PackageService is unimplemented.
+	Packages Packages
 	// Denials holds the recent denials of each user. If nil, DenialService lists none.
 	Denials Denials
 	// Notifier delivers webhooks. If nil, WebhookService is unimplemented.

@@ -42,6 +42,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewObjectServiceHandler)(newObjectService(c)),
 		serve(adminv1connect.NewObjectSourceServiceHandler)(newObjectService(c)),
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
+		serve(adminv1connect.NewPackageServiceHandler)(newPackageService(c)),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
 		serve(adminv1connect.NewMinAgeServiceHandler)(minAgeService{c.Ledger}),
 		serve(adminv1connect.NewProjectServiceHandler)(newProjectService(c)),
@@ -242,6 +243,9 @@ var methods = map[string]method{
 	adminv1connect.ProjectPolicyServiceListProjectPoliciesProcedure: onNamed(policy.Review),
 	adminv1connect.ProjectPolicyServiceSetProjectPolicyProcedure: onNamed(policy.Administer).
 		auditEvent(metav1.Action_ACTION_SET_VERDICT_POLICY).accepting(maxPolicyBytes),
+
+	adminv1connect.PackageServiceSearchPackagesProcedure: onOwn(),
+	adminv1connect.PackageServiceListPackagesProcedure:   onNamed(policy.Pull),
 
 	adminv1connect.SecurityServiceSearchImagesProcedure:   onOwn(),
 	adminv1connect.SecurityServiceListViolationsProcedure: onOwn(),

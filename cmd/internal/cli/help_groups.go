@@ -26,7 +26,7 @@ var helpGroups = []helpGroup{
 	{"Images", "repo tag manifest promote import"},
 	{"Storage space", "du usage quota retention trash pin gc"},
 	{"Access control", "login logout project access user robot token credential-provider"},
-	{"Security", "policy signature vulnerability audit anomaly"},
+	{"Security", "policy signature vulnerability package audit anomaly"},
 	{"Distribution", "remote replication cache agent preheat"},
 	{"Automation", "webhook events lock"},
 	{"Cluster", "status doctor cluster backup storage standby freeze certificate"},

@@ -53,7 +53,7 @@ func newRoot(a *app) *cobra.Command {
 		newProject(a), newRepo(a), newTag(a), newManifest(a), newPromote(a), newPreheat(a), newImport(a), newEvents(a),
 		newDu(a), newUsage(a), newQuota(a), newRetention(a), newTrash(a), newPin(a), newFreeze(a), newGC(a), newGarbageCollect(),
 		newAccess(a), newUser(a), newRobot(a), newToken(a), newAudit(a), newAnomaly(a), newCredentialProvider(a),
-		newPolicy(a), newSignature(a), newVulnerability(a), newVerdict(a),
+		newPolicy(a), newSignature(a), newVulnerability(a), newPackage(a), newVerdict(a),
 		newApply(a), newExport(a),
 		newRemote(a), newReplication(a), newCache(a), newAgent(a), newWebhook(a), newLock(a),
 		newStatus(a), newDoctor(a), newCluster(a), newBackup(a), newStorage(a),

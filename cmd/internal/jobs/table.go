@@ -83,6 +83,7 @@ var table = map[string]kind{
 	"issuers":        {"Fetches the keys of token issuers", "check that the node can reach the issuer", 0},
 	"ldap":           {"Checks the LDAP servers", checkLDAP, warns},
 	"ldap-recheck":   {"Updates the groups of LDAP users", checkLDAP, warns},
+	"packages":       {"Indexes the packages in SBOMs", checkDisk, warns},
 	"scans":          {"Scans images for vulnerabilities", "check the scanner; see `pontoon policy status`", warns},
 
 	// Other systems.

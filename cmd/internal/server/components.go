@@ -80,6 +80,7 @@ func (r *registry) components() []component {
 		{onMember, r.openFleet, func() { r.addNodeJob(untilShutdown, "agent-tracker", r.runFleet) }},
 		{onMember, r.openVerifier, nil},
 		{onMember, r.openScans, nil},
+		{onMember, r.openPackages, func() { r.addNodeJob(untilDrained, "packages", r.packages.Run) }},
 		{onMember, r.openJira, nil},
 		{onMember, r.openMirrors, nil},
 		{onMember, r.openComplianceStats, nil},

@@ -34,6 +34,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
+	"github.com/pontoon-registry/pontoon/cmd/internal/pkgindex"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -87,6 +88,7 @@ type registry struct {
 	providers *identityProviders
 	proxy     *proxy.Proxy
 	remotes   *remotes.Remotes
+	packages  *pkgindex.Index
 	scans     *scan.Scans
 	verifier  *examine.Examiner // verifies signatures and records the results
 

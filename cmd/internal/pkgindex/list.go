@@ -1,0 +1,118 @@
+package pkgindex
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/sbom"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// List returns a page of at most size packages of the image d, and all its documents. It does not check permissions.
+func (x *Index) List(
+	ctx context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, size int,
+) (*adminv1.ListPackagesResponse, error) {
+	token, err := base64.RawURLEncoding.DecodeString(req.GetPageToken())
+	after := decodePackage(string(token))
+	if err != nil || (len(token) > 0 && encodePackage(after) != string(token)) {
+		return nil, invalidToken(req.GetPageToken())
+	}
+	platforms, err := v.Platforms(req.GetRepository(), d)
+	if err := cmp.Or(err, checkText("search", req.GetSearch())); err != nil {
+		return nil, err
+	}
+	out, text := &adminv1.ListPackagesResponse{Digest: d.String()}, strings.ToLower(strings.TrimSpace(req.GetSearch()))
+	state, err := x.read(ctx, v, func(r *reader) error {
+		var ids idSet
+		for _, platform := range platforms {
+			documents, err := r.documentsOf(v, meta.ManifestName{Repository: req.GetRepository(), Digest: platform}, &ids)
+			if err := cmp.Or(err, ctx.Err()); err != nil {
+				return err
+			}
+			out.Documents = append(out.Documents, documents...)
+		}
+		packages, more := r.firstPackages(ids, size, func(p sbom.Package) bool {
+			return sbom.Compare(p, after) > 0 && strings.Contains(strings.ToLower(p.Name+"\n"+p.PURL+"\n"+p.License), text)
+		})
+		out.Packages = messagesOf(packages)
+		if more {
+			out.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(encodePackage(packages[size-1])))
+		}
+		out.Indexing = r.err != nil || slices.ContainsFunc(out.GetDocuments(), (*adminv1.PackageDocument).GetPending)
+		return nil
+	})
+	if out.GetIndexing() {
+		out.Problem = state.problem
+		if !state.indexing {
+			out.Problem = problemStore
+		}
+	}
+	return out, err
+}
+
+// documentsOf describes the sources of a single-platform image, and adds their packages to ids.
+func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) (out []*adminv1.PackageDocument, _ error) {
+	platform := v.DescribeImage(image.Repository, image.Digest).Platform
+	sources, _, err := v.PackageSources(image)
+	for _, source := range sources {
+		d := r.document(source)
+		r.eachPackage(d.id, ids.add)
+		if d.id == 0 && source.Blob == nil {
+			d.problem = cmp.Or(d.problem, "the document is missing from the store: push it again")
+		}
+		out = append(out, &adminv1.PackageDocument{
+			Digest: source.Digest.String(), Size: source.Blob.GetSize(), MediaType: source.MediaType, Source: source.Place,
+			Format: d.format, Image: image.Digest.String(), Platform: platform, Packages: int32(d.packages),
+			Problem: d.problem, Pending: d.id == 0 && d.problem == "", FileName: fileName(source, d.format),
+		})
+	}
+	return out, err
+}
+
+// fileName returns "" for a source that cannot be downloaded.
+func fileName(source meta.PackageSource, format string) string {
+	if source.Blob == nil {
+		return ""
+	}
+	_, digits, _ := strings.Cut(source.Digest.String(), ":")
+	name := "sbom-" + digits[:12] + map[string]string{"spdx": ".spdx", "cyclonedx": ".cdx"}[format]
+	switch {
+	case source.MediaType == "text/spdx":
+		return name
+	case strings.Contains(source.MediaType, "xml"):
+		return name + ".xml"
+	}
+	return name + ".json"
+}
+
+// firstPackages returns the first n packages by name among those that keep accepts, and whether there are more.
+func (r *reader) firstPackages(ids idSet, n int, keep func(sbom.Package) bool) (first []sbom.Package, more bool) {
+	r.iterate([]byte{rowPackage}, func(it *pebble.Iterator) {
+		for id := range ids.all() {
+			if !it.SeekGE(idKey(rowPackage, id)) {
+				return
+			}
+			if p := decodePackage(string(it.Value())); keep(p) {
+				i, _ := slices.BinarySearchFunc(first, p, sbom.Compare)
+				first = slices.Insert(first, i, p)
+			}
+			if len(first) > n {
+				first, more = first[:n], true
+			}
+		}
+	})
+	return first, more
+}
+
+func messagesOf(packages []sbom.Package) (out []*adminv1.Package) {
+	for _, p := range packages {
+		out = append(out, &adminv1.Package{Name: p.Name, Version: p.Version, Purl: p.PURL, License: p.License})
+	}
+	return out
+}

@@ -1,0 +1,40 @@
+package sbom
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+)
+
+const (
+	// maxEntryBytes limits a value that is decoded as a whole, such as a package with its nested components.
+	maxEntryBytes = 4 << 20
+	// maxXMLEntryBytes is lower, because attributes take ten times their size once decoded.
+	maxXMLEntryBytes = 512 << 10
+	// maxEntryValues limits the values in a package, because an empty component takes hundreds of bytes once decoded.
+	maxEntryValues = 20_000
+)
+
+var errEntry = fmt.Errorf("%w: the limit of one entry is %d MiB (%d KiB in XML) and %d values",
+	errLimit, maxEntryBytes>>20, maxXMLEntryBytes>>10, maxEntryValues)
+
+// entryReader limits what a decoder reads for one entry. The limits are approximate, because decoders read ahead.
+type entryReader struct {
+	r io.Reader
+	// separator occurs once for each value.
+	separator     byte
+	bytes, values int
+}
+
+// begin starts an entry that may have the given number of values.
+func (e *entryReader) begin(values int) { e.bytes, e.values = maxEntryBytes, values }
+
+func (e *entryReader) Read(b []byte) (int, error) {
+	if e.bytes < 0 || e.values < 0 {
+		return 0, errEntry
+	}
+	n, err := e.r.Read(b[:min(len(b), 4096)])
+	e.bytes -= n
+	e.values -= bytes.Count(b[:n], []byte{e.separator})
+	return n, err
+}
