@@ -29,11 +29,12 @@ func TestPullCommandsDependOnArtifactKind(t *testing.T) {
 	file.Annotations = map[string]string{v1.AnnotationTitle: "README"}
 	s.manifest("shop/app", v1.MediaTypeImageManifest, map[string]any{"config": s.blob("shop/app", "a/b", []byte("{}")), "layers": []v1.Descriptor{file}}, "file")
 	others := []string{"oras pull HOST/shop/app:file", "oras copy HOST/shop/app:model --to-oci-layout app:model", "helm pull oci://HOST/shop/app@" + chart, "helm pull oci://HOST/shop/app --version 1.2.0+7"}
+	others = append([]string{others[0]}, others...) // The page starts with the command for the newest tag.
 	tags := s.get(shopApp.URL())
 	s.copies(tags, append(others, "docker pull HOST/shop/app:v1")...)
 	s.copies(s.click(tags, "podman"), append(others, "podman pull HOST/shop/app:v1")...)
 	s.plain("shop/db", "a", "v2")
-	s.copies(s.get("/ui/repositories/shop/db"), "podman pull HOST/shop/db:v2")
+	s.copies(s.get("/ui/repositories/shop/db"), "podman pull HOST/shop/db:v2", "podman pull HOST/shop/db:v2")
 	tags.has("Artifact application/x-model")
 	s.click(s.get(shopApp.ImageURL("v1")), "Pull by digest").has("docker pull", "shop/app@"+image)
 }

@@ -79,7 +79,7 @@ func (v *visit) problem(err error) *problem {
 		Message: message,
 		Advice:  v.language.html("problem.advice." + kind),
 	}
-	if hasCode(err, connect.CodePermissionDenied) {
+	if deniedByRule(err) {
 		p.AccessURL = v.accessURL()
 	}
 	return p

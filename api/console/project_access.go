@@ -2,7 +2,11 @@ package console
 
 import (
 	"cmp"
+	"errors"
+	"slices"
 	"strings"
+
+	"connectrpc.com/connect"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -115,4 +119,15 @@ func (v *visit) accessURLOf(project string) string {
 	}
 	at, _ := v.console.projectPlace(v, project, "access") // an error only removes the link
 	return at.URL
+}
+
+// deniedByRule reports whether a role, a policy, an immutable tag, a freeze or a quota caused an error of the API.
+func deniedByRule(err error) bool {
+	apiErr, ok := errors.AsType[*connect.Error](err)
+	kinds := []metav1.Kind{metav1.Kind_KIND_DENIED, metav1.Kind_KIND_IMMUTABLE, metav1.Kind_KIND_FROZEN, metav1.Kind_KIND_QUOTA}
+	return ok && slices.ContainsFunc(apiErr.Details(), func(detail *connect.ErrorDetail) bool {
+		value, _ := detail.Value() // nil for an unknown type
+		refusal, _ := value.(*metav1.Refusal)
+		return slices.Contains(kinds, refusal.GetKind())
+	})
 }

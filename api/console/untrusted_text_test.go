@@ -76,6 +76,9 @@ func foreignFixture(t *testing.T) *actionFixture {
 // isText fails if untrusted text became markup, a script link or hidden characters. It returns the page's console links.
 func (p testPage) isText() (links []string) {
 	p.t.Helper()
+	if strings.HasPrefix(p.header.Get("Content-Disposition"), "attachment") { // Browsers do not render a download.
+		return nil
+	}
 	if i := strings.IndexAny(p.body, "\u202E\u2066\u200B\x1b"); i >= 0 {
 		p.t.Errorf("%s has a hidden character after %q", p.url, p.body[max(0, i-80):i])
 	}

@@ -56,6 +56,9 @@ func requestReport(ctx context.Context, c *call, method protoreflect.MethodDescr
 	arguments := map[protoreflect.Name]string{
 		"project": c.Project, "repository": c.Repo, "tag": c.Tag, "reference": digestOf(c.Image), "verb": "pull", "by": "repository",
 	}
+	if method.Name() == "SuggestMembers" {
+		arguments["kind"], arguments["prefix"] = "user", "an"
+	}
 	req := dynamicpb.NewMessage(method.Input())
 	for name, value := range arguments {
 		if field := method.Input().Fields().ByName(name); field != nil {
