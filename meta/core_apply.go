@@ -268,6 +268,7 @@ func (b *applyBatch) flushWrites() error {
 		}
 	}
 	b.state.backing.cache.invalidate(writes, b.index+1)
+	b.state.backing.overview.invalidate(writes, b.index+1)
 	b.state.backing.images.record(writes, t.index)
 	return nil
 }

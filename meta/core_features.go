@@ -24,7 +24,7 @@ var features = []feature{
 	// Other systems.
 	webhookFeature, ticketFeature, remoteFeature, proxyFeature, upstreamFeature, mirrorFeature, mirrorUploadFeature, adoptionFeature,
 	// Signatures and vulnerabilities.
-	verdictFeature, reportFeature, searchFeature, scanRequestFeature,
+	verdictFeature, reportFeature, searchFeature, scanRequestFeature, packageListFeature, advisoryFeature,
 }
 
 // NewestVersion is the newest cluster version that this code supports (META-7).

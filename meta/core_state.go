@@ -40,10 +40,11 @@ type State struct {
 
 // backingStore is the store that holds the state, or held it before a Swap.
 type backingStore struct {
-	store  *kv.Store
-	cache  rowCache
-	recent recentHashes
-	images imageJournal
+	store    *kv.Store
+	cache    rowCache
+	recent   recentHashes
+	overview overviewCache
+	images   imageJournal
 	// openSnapshots counts the open readSnapshot values. It is guarded by State.mu.
 	openSnapshots int
 	// retired is called when the last snapshot of a replaced store is closed. It is nil for the current store.

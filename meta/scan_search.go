@@ -33,6 +33,9 @@ type ImageQuery struct {
 	Severity metav1.Severity
 	// Unscanned selects the images without a completed scan instead.
 	Unscanned bool
+	// Fixable and PulledSince are as in OverviewQuery.
+	Fixable     bool
+	PulledSince int64
 
 	// lookups and steps override directLookups and the steps for all candidates in tests.
 	lookups, steps int
@@ -48,6 +51,8 @@ type FoundImage struct {
 	Truncated bool
 	// Platform is the name that an index gives the image, such as linux/arm64.
 	Platform string
+	// LastPull is the wall time of the last pull of the image or of one of its indexes, or 0.
+	LastPull int64
 	// Reports has an entry for each scanner that covers the repository, as View.ReportIn returns it.
 	Reports []*metav1.Report
 	// Matches are the most severe matching vulnerabilities. More is true if there are others.
@@ -59,6 +64,8 @@ type FoundImage struct {
 type Match struct {
 	*metav1.Finding
 	Exemption string
+	// Scanner is the first scanner that reported it.
+	Scanner string
 }
 
 // imageSearch holds the state of one call of Browser.Images.
@@ -205,7 +212,7 @@ func (s *imageSearch) examine(repository string, d Digest) bool {
 		if found {
 			s.describe(&image)
 		}
-		return image, found
+		return image, found && image.LastPull >= s.query.PulledSince
 	})
 }
 
@@ -230,22 +237,25 @@ func (s *imageSearch) addMatches(image *FoundImage) {
 	if s.filter.words == "" {
 		limit = maxPreviewed
 	}
-	var all []*metav1.Finding
+	var all []Match
 	for _, scanner := range s.scannersOf(image.Repository) {
 		terms, found := s.v.raw(reportKey(nil, rangeSearchTerms, image.Digest, scanner))
 		if (found && s.filter.mayMatch(terms)) || (!found && !s.indexed) {
-			all = append(all, s.matching(image, scanner, limit+1)...)
+			for _, f := range s.matching(image, scanner, limit+1) {
+				all = append(all, Match{Finding: f, Scanner: scanner})
+			}
 		}
 	}
-	slices.SortStableFunc(all, bySeverity)
-	for _, f := range all {
+	slices.SortStableFunc(all, func(a, b Match) int { return bySeverity(a.Finding, b.Finding) })
+	for _, match := range all {
+		f := match.Finding
 		switch {
 		case slices.ContainsFunc(image.Matches, func(m Match) bool { return compareFindingNames(m.Finding, f) == 0 }):
 		case len(image.Matches) == limit:
 			image.More = true
 		default:
 			exemption, _ := s.v.Exemption(image.Repository, image.Digest, image.Digest, f, s.now) // the error is kept in v.err
-			image.Matches = append(image.Matches, Match{f, exemption.GetName()})
+			image.Matches = append(image.Matches, Match{f, exemption.GetName(), match.Scanner})
 		}
 	}
 }
@@ -259,6 +269,9 @@ func (s *imageSearch) matching(image *FoundImage, scanner string, n int) (all []
 		}
 		f := &metav1.Finding{}
 		s.v.decode(k, value, f)
+		if s.query.Fixable && f.GetFixed() == "" {
+			return true
+		}
 		statement := WithStatement(statements, f)
 		f.Vex, f.VexHonoured = statement.GetVex(), statement.GetVexHonoured()
 		if s.filter.words != "" || !f.GetVexHonoured() {
@@ -290,6 +303,7 @@ func (v *View) addNames(image *FoundImage) {
 	repository := image.Repository
 	lineage := walkRelatives(image.Digest, func(from Digest, n int) []Digest { return v.parents(repository, from, n) })
 	for _, d := range lineage.all {
+		image.LastPull = max(image.LastPull, v.pulls(repository, d).GetLastWallTime())
 		image.Tags = append(image.Tags, v.tagsOf(repository, d, 1+maxImageNames-len(image.Tags))...)
 	}
 	image.Indexes = lineage.all[1:]

@@ -54,6 +54,8 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewResumeServiceHandler)(resumeService{c.Ledger, c.Sides, c.Members}),
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
 		serve(adminv1connect.NewSecurityServiceHandler)(newSecurityService(c)),
+		serve(adminv1connect.NewSecurityOverviewServiceHandler)(newOverviewService(c)),
+		serve(adminv1connect.NewSbomServiceHandler)(newSbomService(c)),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{
 			c.Members,
@@ -251,6 +253,10 @@ var methods = map[string]method{
 	adminv1connect.SecurityServiceListViolationsProcedure: onOwn(),
 	adminv1connect.SecurityServiceGetScanStatusProcedure:  onOwn(),
 	adminv1connect.SecurityServiceRequestScanProcedure:    onNamed(policy.Push).auditEvent(metav1.Action_ACTION_REQUEST_SCAN),
+
+	adminv1connect.SecurityOverviewServiceGetSecurityOverviewProcedure:    onOwn(),
+	adminv1connect.SecurityOverviewServiceExportSecurityOverviewProcedure: onOwn(),
+	adminv1connect.SbomServiceDownloadSbomProcedure:                       onNamed(policy.Pull),
 
 	adminv1connect.FeedServiceWatchEventsProcedure: onNamed(policy.Pull),
 

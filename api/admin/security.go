@@ -76,12 +76,19 @@ func (s securityService) SearchImages(ctx context.Context, req *adminv1.SearchIm
 	if req.GetUnscanned() && req.GetSearch()+req.GetSeverity() != "" {
 		return nil, invalidField(metav1.Noun_NOUN_SCANNER, "unscanned", "cannot be combined with a search or a severity")
 	}
-	out := &adminv1.SearchImagesResponse{}
+	since, err := pulledSince(req.GetPulledDays())
+	if err != nil {
+		return nil, err
+	}
+	out, described := &adminv1.SearchImagesResponse{}, advisories{}
 	return out, s.search(ctx, req, func(v callerView, q meta.SearchQuery, severity metav1.Severity) error {
 		query := meta.ImageQuery{SearchQuery: q, Text: req.GetSearch(), Severity: severity, Unscanned: req.GetUnscanned()}
+		query.Fixable, query.PulledSince = req.GetFixable(), since
 		page, err := v.Browse(v.rights).Images(query, time.Now().UnixNano())
 		for _, image := range page.Items {
-			out.Images = append(out.Images, scannedImageOf(image))
+			converted, describeErr := described.imageOf(v.View, image)
+			err = cmp.Or(err, describeErr)
+			out.Images = append(out.Images, converted)
 		}
 		out.NextPageToken, out.Unfinished = page.Next, page.Unfinished
 		return err
@@ -105,7 +112,7 @@ func scannedImageOf(image meta.FoundImage) *adminv1.ScannedImage {
 	out := &adminv1.ScannedImage{
 		Repository: image.Repository, Digest: image.Digest.String(), Tags: image.Tags, Truncated: image.Truncated, Platform: image.Platform,
 		Outcome: worstOutcome(image.Reports), Findings: map[string]int32{}, More: image.More,
-		Encrypted: slices.ContainsFunc(image.Reports, meta.IsEncryptedReport),
+		Encrypted: slices.ContainsFunc(image.Reports, meta.IsEncryptedReport), LastPull: timestampOf(image.LastPull),
 	}
 	for _, index := range image.Indexes {
 		out.Indexes = append(out.Indexes, index.String())

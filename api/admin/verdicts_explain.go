@@ -30,6 +30,7 @@ type explanation struct {
 	now         int64
 	minSeverity metav1.Severity
 	listed      int
+	described   advisories
 	throttle    func() error
 }
 
@@ -43,6 +44,7 @@ func (s verdictService) ExplainVerdict(ctx context.Context, req *adminv1.Explain
 		repository:  req.GetRepository(),
 		now:         time.Now().UnixNano(),
 		minSeverity: minSeverity,
+		described:   advisories{},
 		throttle:    s.throttle(ctx),
 	}
 	tag := req.GetTag()
@@ -162,7 +164,11 @@ func (e *explanation) addFindings(platform meta.Digest, r *adminv1.ScanReport) e
 				return err
 			}
 			e.listed++
-			r.Findings = append(r.Findings, vulnerabilityOf(f, meta.WithStatement(attachments, f), exemption.GetName()))
+			listed := vulnerabilityOf(f, meta.WithStatement(attachments, f), exemption.GetName())
+			if err := e.described.add(e.View, r.GetScanner(), listed); err != nil {
+				return err
+			}
+			r.Findings = append(r.Findings, listed)
 		}
 		more = next
 	}

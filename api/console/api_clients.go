@@ -25,6 +25,8 @@ type apiClients struct {
 	Mirror        adminv1connect.MirrorServiceClient
 	MirrorUpdate  adminv1connect.MirrorUpdateServiceClient
 	ObjectSource  adminv1connect.ObjectSourceServiceClient
+	Overview      adminv1connect.SecurityOverviewServiceClient
+	Package       adminv1connect.PackageServiceClient
 	Project       adminv1connect.ProjectServiceClient
 	ProjectAccess adminv1connect.ProjectAccessServiceClient
 	ProjectPolicy adminv1connect.ProjectPolicyServiceClient
@@ -33,6 +35,7 @@ type apiClients struct {
 	Remote        adminv1connect.RemoteServiceClient
 	Repository    adminv1connect.RepositoryServiceClient
 	Retention     adminv1connect.RetentionServiceClient
+	Sbom          adminv1connect.SbomServiceClient
 	Security      adminv1connect.SecurityServiceClient
 	Snapshot      adminv1connect.SnapshotServiceClient
 	Status        adminv1connect.StatusServiceClient
@@ -61,6 +64,8 @@ func newAPIClients(operators http.Handler) apiClients {
 		Mirror:        newClient(t, adminv1connect.NewMirrorServiceClient),
 		MirrorUpdate:  newClient(t, adminv1connect.NewMirrorUpdateServiceClient),
 		ObjectSource:  newClient(t, adminv1connect.NewObjectSourceServiceClient),
+		Overview:      newClient(t, adminv1connect.NewSecurityOverviewServiceClient),
+		Package:       newClient(t, adminv1connect.NewPackageServiceClient),
 		Project:       newClient(t, adminv1connect.NewProjectServiceClient),
 		ProjectAccess: newClient(t, adminv1connect.NewProjectAccessServiceClient),
 		ProjectPolicy: newClient(t, adminv1connect.NewProjectPolicyServiceClient),
@@ -69,6 +74,7 @@ func newAPIClients(operators http.Handler) apiClients {
 		Remote:        newClient(t, adminv1connect.NewRemoteServiceClient),
 		Repository:    newClient(t, adminv1connect.NewRepositoryServiceClient),
 		Retention:     newClient(t, adminv1connect.NewRetentionServiceClient),
+		Sbom:          newClient(t, adminv1connect.NewSbomServiceClient),
 		Security:      newClient(t, adminv1connect.NewSecurityServiceClient),
 		Snapshot:      newClient(t, adminv1connect.NewSnapshotServiceClient),
 		Status:        newClient(t, adminv1connect.NewStatusServiceClient),

@@ -25,7 +25,7 @@ type imageHead struct {
 	TagMissing bool
 	// MayTag and MayCopy are true if the visitor can push to this repository, and to any repository.
 	MayTag, MayCopy bool
-	// Tab is "image", "verdict" or "history".
+	// Tab is "image", "verdict", "packages" or "history".
 	Tab string
 }
 

@@ -156,10 +156,12 @@ func (c *Console) verdict(v *visit) error {
 
 // findings returns the vulnerabilities whose ID or package contains search, most severe first.
 func (p verdictPage) findings(search string) (rows []*findingRow) {
-	seen := map[[7]string]*findingRow{}
+	seen, descriptions := map[[7]string]*findingRow{}, map[string]string{}
 	for _, report := range p.GetReports() {
 		platform := p.PlatformName(report.GetPlatform())
 		for _, f := range report.GetFindings() {
+			f.Description = cmp.Or(f.GetDescription(), descriptions[f.GetId()]) // the API sends it once
+			descriptions[f.GetId()] = f.GetDescription()
 			if !strings.Contains(strings.ToLower(f.GetId()+"\n"+f.GetPackage()), search) {
 				continue
 			}
@@ -222,3 +224,6 @@ func (f *findingRow) rank() metav1.Severity {
 
 // URL returns the scanner's link if it is safe to link to, and otherwise "".
 func (f *findingRow) URL() string { return externalLink(f.GetLink()) }
+
+// Score returns the CVSS score, or "".
+func (f *findingRow) Score() string { return cvssText(f.Vulnerability) }

@@ -153,7 +153,11 @@ func (c *Console) route(pattern string, h handler, open bool) {
 			console: c, w: w, r: r.WithContext(ctx), language: c.languages.of(r), releaseSlot: func() {},
 			clientGone: func() bool { return errors.Is(r.Context().Err(), context.Canceled) },
 		}
-		if err := v.recovering(func() error { return c.serve(v, h, open) }); err != nil {
+		err := v.recovering(func() error { return c.serve(v, h, open) })
+		if errors.Is(err, http.ErrAbortHandler) {
+			panic(http.ErrAbortHandler) // the way to make net/http abort a download that has begun
+		}
+		if err != nil {
 			v.fail(err)
 		}
 	})

@@ -45,9 +45,8 @@ func (v *visit) sendFile(name, contentType string, write func(*bufio.Writer) err
 	_ = out.Flush()
 	if err != nil {
 		v.w.Write([]byte("\r\nERROR: this file is incomplete. Try again or narrow the filters.\r\n"))
-		control := http.NewResponseController(v.w)
-		_ = control.Flush()
-		_ = control.SetWriteDeadline(time.Unix(1, 0))
+		_ = http.NewResponseController(v.w).Flush()
+		return http.ErrAbortHandler
 	}
 	return nil
 }

@@ -50,6 +50,7 @@ func imageFixtureOn(t testing.TB, open func(testing.TB, ...func(*admin.Config)) 
 	s, store := &imageFixture{}, mem.New(0)
 	s.harness = open(t, func(c *admin.Config) {
 		c.Ledger = viewsCounted{c.Ledger, &s.views}
+		c.Packages = unfinishedIndex{}
 		c.Store = func(ctx context.Context, b *metav1.Blob) (io.ReadCloser, error) {
 			if s.storeDown.Load() {
 				return nil, io.ErrUnexpectedEOF

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"flag"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -46,6 +49,7 @@ func BenchmarkManyProjects(b *testing.B) {
 		}
 	})
 	g := newHarnessWith(b, withUsers(b), func(c *admin.Config) { c.Ledger = ledger })
+	prepareOverview(b, ledger)
 	project := scaleProject(memberProject(*scaleProjects))
 	type benchPage struct{ name, path, want string }
 	pages := []benchPage{
@@ -56,6 +60,9 @@ func BenchmarkManyProjects(b *testing.B) {
 		{"security", securityPath, commonCVE[:4]},
 		{"security-project", securityPath + "?project=" + project, "Policy violations"},
 		{"security-critical", securityPath + "?severity=critical", rareCVE},
+		{"security-fixable", securityPath + "?fixable=on", rareCVE},
+		{"security-fixable-pulled", securityPath + "?fixable=on&pulled=on", rareCVE},
+		{"security-images", securityPath + "?show=images", rareCVE},
 		{"violations", securityPath + "?show=violations", "Policy violations"},
 		{"unscanned", securityPath + "?show=unscanned", "Not scanned"},
 		{"search-rare", securityPath + "?q=" + rareCVE, project + "/service-0"},
@@ -75,7 +82,49 @@ func BenchmarkManyProjects(b *testing.B) {
 		for _, p := range pages {
 			b.Run(visitor[0]+"/"+p.name, func(b *testing.B) { measurePage(b, g, p.path, p.want) })
 		}
+		b.Run(visitor[0]+"/security-export", func(b *testing.B) {
+			for b.Loop() {
+				b.ReportMetric(float64(len(g.get(securityExportPath).csvColumns())), "rows")
+			}
+		})
 	}
+}
+
+// overviewMemoryTarget limits the live heap of the security overview, in bytes. The garbage collector may double it.
+const overviewMemoryTarget = 35 << 20 / 2
+
+// prepareOverview does the work that a node does in the background after its start, and reports its time and memory.
+func prepareOverview(b *testing.B, ledger meta.Ledger) {
+	liveHeap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties the pools
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	heap, cpu, began := liveHeap(), processTime(b), time.Now()
+	err := ledger.View(b.Context(), meta.Read{}, func(v *meta.View) error {
+		_, err := v.PrepareOverview("", math.MaxInt)
+		return err
+	})
+	took, cpu := time.Since(began), processTime(b)-cpu
+	heap = liveHeap() - heap
+	if err != nil || heap > overviewMemoryTarget {
+		b.Errorf("the overview needs %d bytes, expected at most %d: %v", heap, overviewMemoryTarget, err)
+	}
+	b.Run("start/security", func(b *testing.B) {
+		b.ReportMetric(float64(took), "ns/op")
+		b.ReportMetric(cpu.Seconds()*1000, "cpu-ms")
+		b.ReportMetric(float64(heap)/(1<<20), "heap-MiB")
+	})
+}
+
+func processTime(b *testing.B) time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // measurePage calls the console's handler with the session of the harness's client.
@@ -86,6 +135,7 @@ func measurePage(b *testing.B, g *harness, path, want string) {
 	}
 	var times []time.Duration
 	var last *httptest.ResponseRecorder
+	cpu := processTime(b)
 	for b.Loop() {
 		r := httptest.NewRequestWithContext(b.Context(), http.MethodGet, address.String(), nil)
 		for _, cookie := range g.client.Jar.Cookies(address) {
@@ -96,10 +146,12 @@ func measurePage(b *testing.B, g *harness, path, want string) {
 		g.console.ServeHTTP(last, r)
 		times = append(times, time.Since(began))
 	}
+	b.ReportMetric((processTime(b)-cpu).Seconds()*1000/float64(len(times)), "cpu-ms")
 	p := testPage{t: b, url: path, status: last.Code, body: last.Body.String()}
 	if p.wantStatus(http.StatusOK).has(want); strings.Contains(path, "?q=") {
 		p.lacks("The search is not complete")
 	}
+	p.lacks("still reading scan results")
 	slices.Sort(times)
 	median := times[len(times)/2]
 	b.ReportMetric(median.Seconds()*1000, "median-ms")

@@ -23,7 +23,7 @@ import (
 )
 
 // Each generated project has 5 repositories of 20 images. Four images of a repository are signed releases, and four are
-// the platforms of two indexes. One release in 500 is unsigned.
+// the platforms of two indexes. One release in 500 is unsigned. Half of the images have been pulled.
 const (
 	scaleRepositories, scaleImages, scaleReleases, scalePlatforms = 5, 20, 4, 4
 	// commonCVE is in every image. rareCVE is in one image of every hundredth project, and of the member's project. lateCVE
@@ -163,9 +163,13 @@ func (s *scaleData) addRepository(project, r, projects int, signer *metav1.Signe
 		} else if i >= scaleImages-scalePlatforms {
 			tags = nil
 		}
-		id, base := fmt.Sprint(repository, i), (project*scaleRepositories+r)*7%scaleBases
+		id, base := fmt.Sprint(repository, i), ((project*scaleRepositories+r)*7+i)%scaleBases
 		d := s.manifest(repository, meta.MediaTypeImage, fmt.Sprintf(`"config":%s,"layers":[%s,%s]`, scaleBlob("application/vnd.oci.image.config.v1+json", id),
 			scaleBlob(scaleLayer, fmt.Sprint(base)), scaleBlob(scaleLayer, "app"+id)), tags...)
+		if i%2 == 0 {
+			pulls := []*metav1.PullCount{{Repository: repository, Digest: d.Bytes(), Count: 1}}
+			s.queue(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: pulls}}})
+		}
 		rare := r == 0 && i == 0 && (project%100 == 99 || project == memberProject(projects))
 		s.images = append(s.images, scaleImage{meta.ImageRef{Repository: repository, Digest: d}, scaleReport{base, rare, project >= projects-projects/20}})
 		if i < scaleReleases && len(s.images)%2500 != 1 {

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -13,59 +14,95 @@ import (
 
 const scanPath = securityPath + "/scan"
 
-// The values of the parameter "show". Without it, the page lists vulnerable images.
-const showViolations, showUnscanned, showAlerts = "violations", "unscanned", "alerts"
+// The values of the parameter "show". Without it, the page shows the overview or the results of a search.
+const (
+	showViolations, showUnscanned, showAlerts, showPackages = "violations", "unscanned", "alerts", "packages"
+	// These are also the API's names of the overview's rankings.
+	showImages, showVulnerabilities, showProjects = "images", "vulnerabilities", "projects"
+)
 
-// violationsInOverview is the number of violations that the first page shows above the vulnerable images.
-const violationsInOverview = 5
+// recentPullDays is the period of the filter "pulled".
+const recentPullDays = 30
 
 func (c *Console) routeSecurity() {
 	c.page(securityPath, c.securityPage)
+	c.get(securityExportPath, c.exportSecurity)
 	c.page(scanPath, c.scanPage)
+	c.routePackages()
 }
 
 // securityList builds the lists of the Security page.
 type securityList struct {
 	*visit
-	client                          adminv1connect.SecurityServiceClient
-	show, project, search, severity string
+	client       adminv1connect.SecurityServiceClient
+	show, search string
+	filter       *adminv1.SecurityFilter
 	// seesAlerts is true for registry-wide admins and auditors.
 	seesAlerts bool
 }
 
+func (c *Console) securityList(v *visit) securityList {
+	l := securityList{visit: v, client: c.api.Security, search: v.query("q"), seesAlerts: v.mayReview(policy.Everything)}
+	l.filter = &adminv1.SecurityFilter{
+		Project: strings.ToLower(v.query("project")), Severity: v.query("severity"), Fixable: v.query("fixable") != "",
+	}
+	if v.query("pulled") != "" {
+		l.filter.PulledDays = recentPullDays
+	}
+	lists := []string{showViolations, showUnscanned, showImages, showVulnerabilities, showProjects}
+	if l.search == "" && slices.Contains(lists, v.query("show")) {
+		l.show = v.query("show")
+	}
+	return l
+}
+
+// filterValues returns the parameters that are kept between the lists.
+func (l securityList) filterValues() url.Values {
+	kept := url.Values{}
+	for _, name := range []string{"project", "severity", "fixable", "pulled"} {
+		if value := l.query(name); value != "" {
+			kept.Set(name, value)
+		}
+	}
+	return kept
+}
+
+// link returns the URL of the Security page with the current filters and the given name and value pairs.
+func (l securityList) link(pairs ...string) string {
+	return linkWith(securityPath, l.filterValues(), pairs)
+}
+
 func (c *Console) securityPage(v *visit, _ place) (*page, error) {
-	l := securityList{
-		visit:    v,
-		client:   c.api.Security,
-		project:  strings.ToLower(v.query("project")),
-		search:   v.query("q"),
-		severity: v.query("severity"),
-	}
-	if show := v.query("show"); l.search == "" && (show == showViolations || show == showUnscanned) {
-		l.show = show
-	}
-	l.seesAlerts = v.mayReview(policy.Everything)
+	l := c.securityList(v)
 	if v.query("show") == showAlerts {
 		return c.alertsPage(l)
 	}
+	project := l.filter.GetProject()
 	p := &page{Title: v.text("nav.security"), Help: tr("security.help"), Body: []element{l.tabs(), l.filters()}}
-	status, err := invoke(v, l.client.GetScanStatus, &adminv1.GetScanStatusRequest{Project: l.project})
+	status, err := invoke(v, l.client.GetScanStatus, &adminv1.GetScanStatusRequest{Project: project})
 	var lists []element
 	if err == nil {
 		lists, err = l.lists()
 	}
 	if err != nil {
-		if failure := v.problem(err); failure.Status == http.StatusBadRequest { // keep the filters, so that the visitor can correct them
-			p.Body = append(p.Body, failure)
-			return nil, p.render(v, place{}, failure)
-		}
-		return nil, err
+		return nil, p.renderRejected(v, err)
 	}
 	p.Body = slices.Concat(p.Body, scanNotes(status), c.recentAlerts(l), lists)
 	p.Actions = []action{
-		{Key: "security.scan", ID: "to-scan", Icon: "shield", Href: link(scanPath, "project", l.project), Hidden: !c.mayScan(v, l.project)},
+		{Key: "security.scan", ID: "to-scan", Icon: "shield", Href: link(scanPath, "project", project), Hidden: !c.mayScan(v, project)},
 	}
 	return p, nil
+}
+
+// renderRejected shows the error of an invalid search below its filters, so that the visitor can correct them. It returns other
+// errors.
+func (p *page) renderRejected(v *visit, err error) error {
+	failure := v.problem(err)
+	if failure.Status != http.StatusBadRequest {
+		return err
+	}
+	p.Body = append(p.Body, failure)
+	return p.render(v, place{}, failure)
 }
 
 // mayScan reports whether the visitor may push to the project, or to any repository if project is empty.
@@ -78,21 +115,16 @@ func (c *Console) mayScan(v *visit, project string) bool {
 }
 
 func (l securityList) tabs() element {
-	tab := func(key, show, severity string) navItem {
-		return navItem{
-			Key:     key,
-			Href:    link(securityPath, "show", show, "project", l.project, "severity", severity),
-			Current: show == l.show,
-		}
-	}
 	all := []navItem{
-		tab("look.findings", "", l.severity),
-		tab("security.violations", showViolations, l.severity),
-		tab("look.not_scanned", showUnscanned, ""),
+		{Key: "look.findings", Href: l.link()},
+		{Key: "packages.title", Href: link(packageSearchPath, "project", l.filter.GetProject()), Current: l.show == showPackages},
+		{Key: "security.violations", Href: l.link("show", showViolations), Current: l.show == showViolations},
+		{Key: "look.not_scanned", Href: l.link("show", showUnscanned), Current: l.show == showUnscanned},
 	}
 	if l.seesAlerts {
 		all = append(all, navItem{Key: "security.alerts", Href: link(securityPath, "show", showAlerts), Current: l.show == showAlerts})
 	}
+	all[0].Current = !slices.ContainsFunc(all, func(tab navItem) bool { return tab.Current })
 	return partOf("security.tabs", all)
 }
 
@@ -106,11 +138,26 @@ func (l securityList) filters() element {
 		Choices:   []string{"", "low", "medium", "high", "critical"},
 		ChoiceKey: "security.least.",
 	}
-	fields := map[string]formFields{"": {search, project, severity}, showViolations: {project, severity}, showUnscanned: {project}}[l.show]
+	fixable := formField{Name: "fixable", Key: "security.fixable", Kind: checkField}
+	pulled := formField{Name: "pulled", Key: "security.pulled", Kind: checkField}
+	fields := formFields{search, project, severity, fixable, pulled}
+	switch l.show {
+	case showViolations:
+		fields = formFields{project, severity}
+	case showUnscanned:
+		fields = formFields{project, pulled}
+	}
+	if l.show != "" {
+		fields = append(fields, formField{Name: "show", Kind: hiddenField})
+	}
+	return l.filterForm(securityPath, fields)
+}
+
+func (l securityList) filterForm(path string, fields formFields) element {
 	return partOf("security.filters", struct {
-		Show   string
+		Path   string
 		Fields formFields
-	}{l.show, fields.fill(l.r.URL.Query()).in("filter")})
+	}{path, fields.fill(l.r.URL.Query()).in("filter")})
 }
 
 func scanNotes(status *adminv1.GetScanStatusResponse) []element {
@@ -123,62 +170,62 @@ func scanNotes(status *adminv1.GetScanStatusResponse) []element {
 }
 
 func (l securityList) lists() ([]element, error) {
-	switch l.show {
-	case showViolations:
-		res, err := l.violations(listRows)
-		return l.paged(violationTable(res.GetTags()), res), err
-	case showUnscanned:
-		res, err := l.images()
-		return l.paged(unscannedTable(res.GetImages()), res), err
+	token, thorough := l.query("page"), l.query("thorough") != ""
+	card := func(list *table, res searchResponse, help element) element {
+		return section{Title: tr(list.Key), Help: help, Actions: []action{l.exportAction(l.show)}, Body: l.paged(list, res)}
 	}
-	res, err := l.images()
-	list := vulnerableTable(res.GetImages(), l.project)
-	if l.search != "" {
+	switch {
+	case l.show == showViolations:
+		res, err := l.violations(rankingRows, token, thorough)
+		return []element{card(violationTable(res.GetTags()), res, nil)}, err
+	case l.show == showUnscanned:
+		res, err := l.images(rankingRows, token, thorough)
+		return []element{card(unscannedTable(res.GetImages()), res, nil)}, err
+	case l.search != "":
+		res, err := l.images(rankingRows, token, thorough)
+		list := l.imageTable("security.images", res.GetImages())
 		list.Empty = "security.none.matches"
+		help := tr("security.coverage", anchor(l.link("show", showUnscanned), tr("security.coverage_link")))
+		return []element{searchedVulnerability(l.search, res.GetImages()), card(list, res, help)}, err
 	}
-	unscanned := anchor(link(securityPath, "show", showUnscanned, "project", l.project), tr("security.coverage_link"))
-	images := section{Title: tr("security.images"), Help: tr("security.coverage", unscanned), Body: l.paged(list, res)}
-	if err != nil || l.search != "" || l.query("page") != "" {
-		return []element{images}, err
+	body, err := l.overview()
+	if err != nil || l.show != "" || l.filter.GetFixable() || l.filter.GetPulledDays() > 0 { // violations lack these filters
+		return body, err
 	}
-	first, err := l.violations(violationsInOverview)
+	violations, err := l.firstViolations()
+	return append(body, violations), err
+}
+
+func (l securityList) firstViolations() (element, error) {
+	first, err := l.violations(overviewRows, "", false)
 	none := muted(tr("security.none.violations"))
 	if first.GetUnfinished() {
 		none = muted(tr("security.none.so_far"))
 	}
 	top := violationTable(first.GetTags())
 	top.Empty = ""
-	return []element{section{
-		Title: tr("security.violations"),
-		Body:  []element{top, when(len(top.Rows) == 0, paragraph(none))},
-		Actions: []action{
-			{
-				Key:    "security.all",
-				ID:     "all-violations",
-				Href:   l.with("show", showViolations, "thorough", "1"),
-				Hidden: first.GetNextPageToken() == "",
-			},
-		},
-	}, images}, err
+	all := l.link("show", showViolations, "thorough", "1")
+	return section{
+		Title:   tr("security.violations"),
+		Body:    []element{top, when(len(top.Rows) == 0, paragraph(none))},
+		Actions: []action{{Key: "security.all", ID: "all-violations", Href: all, Hidden: first.GetNextPageToken() == ""}},
+	}, err
 }
 
-func (l securityList) images() (*adminv1.SearchImagesResponse, error) {
+func (l securityList) images(n int32, token string, thorough bool) (*adminv1.SearchImagesResponse, error) {
 	req := &adminv1.SearchImagesRequest{
-		Project:   l.project,
-		PageSize:  listRows,
-		PageToken: l.query("page"),
-		Thorough:  l.query("thorough") != "",
+		Project: l.filter.GetProject(), PulledDays: l.filter.GetPulledDays(), Unscanned: l.show == showUnscanned,
+		PageSize: n, PageToken: token, Thorough: thorough,
 	}
-	req.Unscanned = l.show == showUnscanned
 	if !req.GetUnscanned() {
-		req.Search, req.Severity = l.search, l.severity
+		req.Search, req.Severity, req.Fixable = l.search, l.filter.GetSeverity(), l.filter.GetFixable()
 	}
 	return invoke(l.visit, l.client.SearchImages, req)
 }
 
-func (l securityList) violations(n int32) (*adminv1.ListViolationsResponse, error) {
+func (l securityList) violations(n int32, token string, thorough bool) (*adminv1.ListViolationsResponse, error) {
 	return invoke(l.visit, l.client.ListViolations, &adminv1.ListViolationsRequest{
-		Project: l.project, Severity: l.severity, PageSize: n, PageToken: l.query("page"), Thorough: l.query("thorough") != "",
+		Project: l.filter.GetProject(), Severity: l.filter.GetSeverity(), PageSize: n, PageToken: token, Thorough: thorough,
 	})
 }
 

@@ -25,7 +25,7 @@ func (c *Console) alertsPage(l securityList) (*page, error) {
 
 // recentAlerts returns the section with the newest alerts, if the page is the unfiltered overview and there are any.
 func (c *Console) recentAlerts(l securityList) []element {
-	if !l.seesAlerts || l.show != "" || l.search != "" || l.project != "" || l.query("page") != "" {
+	if !l.seesAlerts || l.show != "" || l.search != "" || l.filter.GetProject() != "" || l.query("page") != "" {
 		return nil
 	}
 	res, _ := invoke(l.visit, c.api.Anomaly.ListAnomalies, &adminv1.ListAnomaliesRequest{Limit: alertsInOverview}) // the tab shows an error

@@ -1,11 +1,17 @@
 package console
 
 import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 // tagsInRow and findingsInRow limit the tags and vulnerabilities that a row shows before the collapsed rest.
-const tagsInRow, findingsInRow = 5, 3
+const tagsInRow, findingsInRow = 1, 1
 
 // collapsed shows the first n elements, and the others after a click.
 func collapsed(all []element, n int) element {
@@ -20,60 +26,89 @@ func wordBadge(word string) element {
 	return badge(b.Tone, tr(b.Key))
 }
 
-// severityCounts shows the number of vulnerabilities of each severity.
-func severityCounts(findings map[string]int32) group {
-	return each(badgesOf(&adminv1.TagVerdict{Findings: findings}).Counts, func(c severityCount) element {
-		return badge(c.Badge.Tone, group{number(c.Count), tr(c.Badge.Key)})
-	})
+// listedImage is a result of a vulnerability or package search.
+type listedImage interface {
+	GetRepository() string
+	GetDigest() string
+	GetPlatform() string
+	GetTags() []string
+	GetTruncated() bool
+	GetLastPull() *timestamppb.Timestamp
 }
 
-// imageCells returns the cells with an image's name and its tags.
-func imageCells(image *adminv1.ScannedImage) (name, tags element) {
+// imageCells returns the cells with an image's name and its tags, which link to the page that pageOf returns.
+func imageCells(image listedImage, pageOf func(repositoryName, string) string) (name, tags element) {
 	repository := repositoryName(image.GetRepository())
 	name = group{
-		anchor(repository.SecurityURL(image.GetDigest()), plain(repository.Name())),
+		anchor(pageOf(repository, image.GetDigest()), plain(repository.Name())),
 		hint(group{shortened(image.GetDigest()), plain(image.GetPlatform())}),
 	}
-	tags = collapsed(each(image.GetTags(), func(tag string) element { return anchor(repository.SecurityURL(tag), plain(tag)) }), tagsInRow)
+	tags = collapsed(each(image.GetTags(), func(tag string) element { return anchor(pageOf(repository, tag), plain(tag)) }), tagsInRow)
 	if tags == nil {
 		tags = muted(tr("look.untagged"))
 	}
-	indexes := len(image.GetIndexes())
-	return name, group{
-		tags,
-		when(indexes > 0, hint(trCount("security.platform_of", indexes))),
-		when(image.GetTruncated(), hint(tr("security.truncated"))),
-	}
+	return name, group{tags, when(image.GetTruncated(), hint(tr("security.truncated")))}
 }
 
-func vulnerableTable(images []*adminv1.ScannedImage, project string) *table {
-	list := &table{Key: "security.images", Empty: "security.none.images", Columns: []column{
-		{Key: "security.image"},
-		{Key: "look.tags"},
-		{Key: "look.findings", Text: true},
-		{Key: "security.total", Wide: true},
-		{Key: "look.scanned", Wide: true},
+// imageTable lists images with the vulnerabilities that match the search, or else with their most severe one.
+func (l securityList) imageTable(key string, images []*adminv1.ScannedImage) *table {
+	list := &table{Key: key, Empty: "security.none.images", Columns: []column{
+		{Key: "security.image"}, {Key: "look.tags"}, {Key: "look.last_pull", Wide: true},
 	}}
+	if l.search == "" {
+		list.Columns = slices.Concat(list.Columns, []column{{Key: "security.most_severe", Text: true, Wide: true}}, severityColumns())
+	} else {
+		list.Columns = append(list.Columns, column{Key: "look.findings", Text: true})
+	}
 	for _, image := range images {
-		name, tags := imageCells(image)
-		lines := each(image.GetVulnerabilities(), func(f *adminv1.Vulnerability) element { return findingLine(f, project) })
-		found := collapsed(lines, findingsInRow)
-		findingsURL := repositoryName(image.GetRepository()).SecurityURL(image.GetDigest()) + "#findings"
-		more := when(image.GetMore(), hint(anchor(findingsURL, tr("security.all"))))
-		scanned := group{ago(image.GetScanned()), when(image.GetOutcome() != "done", wordBadge(image.GetOutcome()))}
-		list.add(image.GetRepository(), []element{name, tags, group{found, more}, severityCounts(image.GetFindings()), scanned})
+		name, tags := imageCells(image, repositoryName.SecurityURL)
+		outcome := when(image.GetOutcome() != "done", wordBadge(image.GetOutcome()))
+		cells := []element{group{name, outcome}, tags, ago(image.GetLastPull())}
+		lines := each(image.GetVulnerabilities(), l.findingLine)
+		if l.search == "" {
+			cells = append(cells, group(lines[:min(1, len(lines))]))
+			cells = append(cells, severityCells(image.GetFindings())...)
+		} else {
+			all := anchor(repositoryName(image.GetRepository()).SecurityURL(image.GetDigest())+"#findings", tr("security.all"))
+			cells = append(cells, group{collapsed(lines, findingsInRow), when(image.GetMore(), hint(all))})
+		}
+		list.add(image.GetRepository(), cells)
 	}
 	return list
 }
 
-// findingLine shows a vulnerability, with a link to all images that have it.
-func findingLine(f *adminv1.Vulnerability, project string) element {
-	id, fix := plain(f.GetId()), tr("look.no_fix")
+// searchedVulnerability describes the vulnerability whose ID was searched for, if the scanner has.
+func searchedVulnerability(id string, images []*adminv1.ScannedImage) element {
+	for _, image := range images {
+		for _, f := range image.GetVulnerabilities() {
+			if strings.EqualFold(f.GetId(), id) && f.GetDescription() != "" {
+				return section{Title: plain(f.GetId()), Body: []element{paragraph(plain(f.GetDescription()))}}
+			}
+		}
+	}
+	return nil
+}
+
+// cvssText returns a vulnerability's score, or "" if it has none.
+func cvssText(f *adminv1.Vulnerability) string {
+	if f.GetCvss() == 0 {
+		return ""
+	}
+	return strconv.FormatFloat(f.GetCvss(), 'f', 1, 64)
+}
+
+// findingLink links to all images that have a vulnerability.
+func (l securityList) findingLink(f *adminv1.Vulnerability) element {
+	return anchor(l.link("q", f.GetId()), plain(f.GetId()))
+}
+
+func (l securityList) findingLine(f *adminv1.Vulnerability) element {
+	fix := tr("look.no_fix")
 	if f.GetFixed() != "" {
 		fix = tr("security.fixed", plain(f.GetFixed()))
 	}
 	return group{
-		wordBadge(f.GetSeverity()), anchor(link(securityPath, "q", f.GetId(), "project", project), id),
+		wordBadge(f.GetSeverity()), l.findingLink(f), when(f.GetCvss() > 0, muted(tr("security.score", plain(cvssText(f))))),
 		hint(group{plain(f.GetPackage() + " " + f.GetVersion() + " ·"), fix}),
 		when(f.GetExemption() != "", hint(tr("look.exempt", plain(f.GetExemption())))),
 		when(f.GetVexHonoured(), hint(tr("look.vex_honoured", plain(f.GetVex())))),
@@ -87,7 +122,7 @@ func unscannedTable(images []*adminv1.ScannedImage) *table {
 		Columns: []column{{Key: "security.image"}, {Key: "look.tags"}, {Key: "look.why", Text: true}},
 	}
 	for _, image := range images {
-		name, tags := imageCells(image)
+		name, tags := imageCells(image, repositoryName.SecurityURL)
 		why := tr("security.unscanned." + image.GetOutcome())
 		if image.GetEncrypted() {
 			why = tr("look.encrypted_unscannable")

@@ -29,14 +29,13 @@ func TestSecurityPageFindsImagesByVulnerabilityAndPackage(t *testing.T) {
 	d.plain("shop/new", "d", "v1")
 	d.chart("shop/chart", "1.0")
 
-	d.get(securityPath).lists("shop/app", "shop/web")
 	for _, search := range []string{"CVE-2024-3094", " cve-2024-3094\t", "CVE\u20112024\u20113094", "XZ", "xz-utils"} {
 		p := d.get(securityPath + "?q=" + url.QueryEscape(search))
 		p.lists("shop/app")
-		p.has("linux/arm64 latest v1 Platform of 1 multi-platform image", "Critical CVE-2024-3094 xz-utils 1.0 · fixed in 1.1")
+		p.has("linux/arm64 latest v1", "Critical CVE-2024-3094 xz-utils 1.0 · fixed in 1.1")
 	}
 	d.get(securityPath+"?q=curl").has("shop/web", "No tag")
-	d.get(securityPath + "?severity=high").lists("shop/app")
+	d.get(securityPath + "?show=images&severity=high").lists("shop/app")
 	none := d.get(securityPath + "?q=cur")
 	none.has("No scanned image matches")
 	unscanned := d.click(none, "Show the images that are not scanned")
@@ -55,12 +54,12 @@ func TestSecurityPageFindsImagesByVulnerabilityAndPackage(t *testing.T) {
 
 func TestSecurityPageHasPages(t *testing.T) {
 	d := newActionFixture(t)
-	for i := range listRows + 1 {
+	for i := range rankingRows + 1 {
 		repository := fmt.Sprintf("shop/app%03d", i)
 		d.scanned(repository, d.plain(repository, "a"), vulnerable("CVE-1", "xz", metav1.Severity_SEVERITY_HIGH))
 	}
 	last := d.click(d.get(securityPath+"?q=cve-1"), "Next")
-	if last.lists(fmt.Sprintf("shop/app%03d", listRows)); last.linkOf("Next") != "" {
+	if last.lists(fmt.Sprintf("shop/app%03d", rankingRows)); last.linkOf("Next") != "" {
 		t.Error("the last page links to another")
 	}
 }
@@ -74,10 +73,11 @@ func TestViolationsAreDistinctFromUnsignedTags(t *testing.T) {
 		Signers:      []*metav1.Signer{{Name: "release", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}},
 		Requirements: []*metav1.Requirement{{Name: "signed", Repositories: []string{"**"}, Tags: []string{"v*"}, Signers: []string{"release"}}},
 	}}}})
-	d.get(securityPath).lists("shop/app:v1", "shop/app:v2", "shop/app")
+	d.get(securityPath).lists("shop/app", "CVE-1", "shop", "shop/app:v1", "shop/app:v2")
 	p := d.click(d.get(securityPath), "Policy violations")
 	p.lists("shop/app:v1", "shop/app:v2")
 	p.has("signed signature policy it needs a signature by release", "1 Medium", "Not scanned")
+	d.click(p, "Export CSV").exports("tag rule", "v1|signed, v2|signed")
 	p.lacks("No vulnerabilities")
 	d.get(securityPath + "?show=violations&severity=medium").lists("shop/app:v1")
 	d.get(shopApp.URL() + "?q=v1").has("Policy violation")

@@ -97,10 +97,17 @@ scan:
 
 // cannedScanner writes a scanner script that reports fixed results for each project, and returns its path.
 func cannedScanner(t *testing.T) string {
+	scores := map[string]float64{"CVE-2024-3094": 10, "CVE-2023-44487": 7.5, "CVE-2023-5678": 5.3}
+	descriptions := map[string]string{
+		"CVE-2024-3094":  "The release archives of xz 5.6.0 and 5.6.1 add a backdoor to liblzma, which affects every program that is linked with it.",
+		"CVE-2023-44487": "An HTTP/2 client can overload a server by resetting many streams.",
+		planted:          plantedAtLength,
+	}
 	report := func(scanner string, found ...[5]string) string {
 		var all []fields
 		for _, f := range found {
-			all = append(all, fields{"id": f[0], "severity": f[1], "package": f[2], "version": f[3], "fix_version": f[4]})
+			all = append(all, fields{"id": f[0], "severity": f[1], "package": f[2], "version": f[3], "fix_version": f[4],
+				"description": descriptions[f[0]], "preferred_cvss": fields{"score_v3": scores[f[0]]}})
 		}
 		return harness.AsJSON(fields{"scanner": fields{"name": scanner, "version": "1.0"}, "vulnerabilities": all,
 			"properties": fields{"harbor.scanner-adapter/vulnerability-database-updated-at": time.Now().UTC().Format(time.RFC3339)}})

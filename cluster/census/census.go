@@ -1,5 +1,5 @@
 // Package census computes compliance statistics for metrics: the signature status of tagged images, their
-// vulnerabilities, and whether they satisfy the policy.
+// vulnerabilities, and whether they satisfy the policy. PrepareOverview is a separate job, to which the lists below do not apply.
 //
 // # Guarantees
 //

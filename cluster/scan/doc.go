@@ -30,10 +30,13 @@
 //   - SCAN-10: A user's request stays in the metadata store until each scanner has tried each of its images once. Only
 //     images that lack a layer are skipped.
 //   - SCAN-11: An image with an encrypted layer is given to no scanner. It is reported as unscannable, never as clean.
+//   - SCAN-12: Trivy's package list is stored as a blob that its report keeps. A scan replaces a missing blob. A list that
+//     cannot be stored fails no scan.
 //
 // # Non-guarantees
 //
 //   - A well-formed report is trusted.
 //   - There is no sandbox. A program runs as the node's user, and a process that leaves its process group is not killed.
-//   - The package does not verify signatures of VEX statements and does not generate SBOMs.
+//   - The package does not verify signatures of VEX statements.
+//   - After a failure of the store or a change of the leader, an image may lack its package list until its next scan.
 package scan

@@ -85,8 +85,11 @@ func (t target) authorization(bearer bool) string {
 
 // result is a parsed scan report.
 type result struct {
-	findings []*metav1.Finding
-	coverage []string
+	findings   []*metav1.Finding
+	advisories []*metav1.Advisory
+	coverage   []string
+	// packages is the package list as a CycloneDX document, or nil.
+	packages []byte
 	// product and database are empty unless the report contains them.
 	product  string
 	database time.Time
@@ -123,6 +126,12 @@ type harborFinding struct {
 	ID, Package, Version, Severity string
 	Fixed                          string `json:"fix_version"`
 	Links                          [1]string
+	Description                    optional[string]
+	Preferred                      optional[struct {
+		V3 float64 `json:"score_v3"`
+		V2 float64 `json:"score_v2"`
+	}] `json:"preferred_cvss"`
+	Vendor optional[struct{ CVSS vendorScores }] `json:"vendor_attributes"`
 }
 
 func (f harborFinding) isValid() bool { return f.ID != "" || f.Package != "" }
@@ -143,6 +152,8 @@ func (r harborReport) result(t target) (result, error) {
 	out.database, _ = time.Parse(time.RFC3339, r.Properties.Database) // the property is optional
 	for _, f := range r.Vulnerabilities {
 		out.findings = append(out.findings, newFinding(f.ID, f.Package, f.Version, f.Fixed, f.Severity, f.Links[0]))
+		score := cmp.Or(f.Preferred.value.V3, f.Vendor.value.CVSS.preferred(), f.Preferred.value.V2)
+		out.advisories = append(out.advisories, newAdvisory(f.ID, f.Description.value, score))
 	}
 	return out, nil
 }
@@ -192,6 +203,8 @@ func decode(body []byte, value any) error {
 	return nil
 }
 
+var errOutputLimit = errors.New("the output exceeds the limit")
+
 // limitedBuffer is a writer that keeps up to limit bytes. Beyond that it fails, and calls onFull if it is set.
 type limitedBuffer struct {
 	bytes  []byte
@@ -204,7 +217,7 @@ func (c *limitedBuffer) Write(p []byte) (int, error) {
 		c.bytes = append(c.bytes, p...)
 		return len(p), nil
 	}
-	err := fmt.Errorf("the output exceeds the limit of %d KiB", c.limit>>10)
+	err := fmt.Errorf("%w of %d KiB", errOutputLimit, c.limit>>10)
 	if c.onFull != nil {
 		c.onFull(err)
 	}

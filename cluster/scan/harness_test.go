@@ -41,7 +41,7 @@ type harness struct {
 	// scanned lists the names of the images that the scanner was asked to scan.
 	scanned             []string
 	database, updateDue time.Time
-	warning             string
+	warning, packages   string
 	down, fails         error
 	// scanTime is the duration of a scan, and checkTime that of a health check.
 	scanTime, checkTime time.Duration
@@ -158,7 +158,7 @@ func (w *harness) info(ctx context.Context) (scannerInfo, error) {
 func (w *harness) scan(ctx context.Context, _ scannerInfo, t target) (result, error) {
 	w.mu.Lock()
 	w.scanned = append(w.scanned, w.names[t.digest])
-	takes, err := w.scanTime, w.fails
+	takes, packages, err := w.scanTime, w.packages, w.fails
 	w.mu.Unlock()
 	select {
 	case <-time.After(takes):
@@ -168,7 +168,10 @@ func (w *harness) scan(ctx context.Context, _ scannerInfo, t target) (result, er
 	if err != nil {
 		return result{}, fmt.Errorf("%w, with %s", err, t.token)
 	}
-	return result{findings: []*metav1.Finding{newFinding("CVE-1", "drip", "1.0", "1.1", "High", "")}, coverage: []string{"debian 12"}}, nil
+	return result{
+		advisories: []*metav1.Advisory{newAdvisory("CVE-1", "It\nleaks.", 7.5)}, packages: []byte(packages),
+		findings: []*metav1.Finding{newFinding("CVE-1", "drip", "1.0", "1.1", "High", "")}, coverage: []string{"debian 12"},
+	}, nil
 }
 
 // wantScans waits, and checks which images were scanned since the last call.

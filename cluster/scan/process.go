@@ -131,7 +131,7 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 		return nil
 	}
 	began := time.Now()
-	report, findings := p.buildReport(ctx, m, h)
+	report, found := p.buildReport(ctx, m, h)
 	if ctx.Err() != nil {
 		return nil // the next leader scans it
 	}
@@ -141,7 +141,7 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 		if report.GetOutcome() == outcomeDone {
 			p.refresher.setSample(item, true)
 		}
-		return p.record(ctx, item, report, findings)
+		return p.storeResult(ctx, item, report, found)
 	}
 	p.Log.Warn("a scan has failed",
 		"scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", report.GetTrouble())
@@ -156,8 +156,23 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 	return p.reevaluate(ctx, m) // the vulnerabilities of an earlier scan remain, and the statements about them may have changed
 }
 
+// storeResult stores a completed scan. The package list comes last, so that the layer store cannot delay a policy's decision.
+func (p *pipeline) storeResult(ctx context.Context, item workItem, report *metav1.Report, found result) error {
+	if err := p.storeAdvisories(ctx, found.advisories); err != nil {
+		return err
+	}
+	if err := p.record(ctx, item, report, found.findings); err != nil {
+		return err
+	}
+	if err := p.storePackages(ctx, item.digest, found.packages); err != nil && ctx.Err() == nil {
+		p.Log.Warn("failed to store a package list; the next scan of the image tries again",
+			"scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", err)
+	}
+	return nil
+}
+
 // buildReport scans an image. It always returns a report, which records any failure.
-func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (*metav1.Report, []*metav1.Finding) {
+func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (*metav1.Report, result) {
 	r := &metav1.Report{Scanner: p.Name, Outcome: outcomeFailed, Program: meta.Line(h.product, maxProduct)}
 	parsed, err := p.parseManifest(ctx, m)
 	switch {
@@ -175,25 +190,25 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (
 		r.Trouble = fmt.Sprintf("layer %s is not in %s", m.missingBlob, m.repository)
 	}
 	if r.GetTrouble() != "" {
-		return r, nil
+		return r, result{}
 	}
 	if err := p.checkNoForeignLayers(ctx, m, parsed); err != nil {
 		r.Trouble = err.Error()
-		return r, nil
+		return r, result{}
 	}
 	t := target{repository: m.repository, digest: m.digest, mediaType: m.row.GetMediaType(), user: p.User}
 	found, err := p.scan(ctx, h.scannerInfo, &t)
 	p.failures.recordScan(m, err == nil)
 	if err != nil {
 		r.Trouble = redact(err, append(p.secrets(), t.token, t.authorization(false)))
-		return r, nil
+		return r, result{}
 	}
 	r.Outcome, r.Program, r.Covered = outcomeDone, meta.Line(cmp.Or(found.product, h.product), maxProduct), found.coverage
 	if database := cmp.Or(h.database, plausibleDate(found.database)); !database.IsZero() {
 		r.DatabaseTime = database.UnixNano()
 		p.reportedDatabase.Store(r.GetDatabaseTime())
 	}
-	return r, found.findings
+	return r, found
 }
 
 // fetchLayers completes an image in a pull-through cache, and returns the reason if it cannot. The reason names no proxy, project or

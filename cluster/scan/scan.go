@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -53,7 +54,7 @@ type Scanner struct {
 	Timeout, Check, DatabaseAge time.Duration
 }
 
-// Config configures Scans. All fields except Scanners, HonourVEX, HonourCopiedVEX, Loopback, Bearer and Cache are required.
+// Config configures Scans. All fields except Scanners, HonourVEX, HonourCopiedVEX, Loopback, Bearer, Store and Cache are required.
 type Config struct {
 	Scanners []Scanner
 	// InUse is how long after its last push or pull an image keeps being rescanned.
@@ -84,6 +85,11 @@ type Config struct {
 	Transport func() *http.Transport
 	// Open reads a blob, starting at offset.
 	Open func(ctx context.Context, blob *metav1.Blob, offset int64) (io.ReadCloser, error)
+	// Store receives package lists, and StoreName is its name in the metadata. Admit returns an error while the store is not
+	// the cluster's. If Store is nil, the other two are unused.
+	Store     blobs.Store
+	StoreName string
+	Admit     func(context.Context) error
 	// Cache fetches the missing content of images in pull-through caches.
 	Cache Cache
 	// Scanned is called after each scan, with the outcome "done", "failed" or "unscannable". It must not block.

@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,7 +150,7 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 	// Use the memory cache, because only one process at a time can use the disk cache.
 	argv := y.imageCommand("--format", "json", "--scanners", "vuln", "--image-src", "remote",
 		"--cache-backend", "memory", "--skip-db-update",
-		"--offline-scan", "--list-all-pkgs=false", "--exit-code", "0", "--timeout", "24h")
+		"--offline-scan", "--exit-code", "0", "--timeout", "24h")
 	if y.env["TRIVY_JAVA_DB_REPOSITORY"] != "" {
 		argv = append(argv, "--skip-java-db-update")
 	}
@@ -168,7 +169,10 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 	}
 	lock.Lock()
 	defer lock.Unlock()
-	out, err := r.run(ctx, append(argv, "--", t.reference()), &t)
+	out, err := r.run(ctx, append(argv, "--list-all-pkgs=true", "--", t.reference()), &t)
+	if errors.Is(err, errOutputLimit) { // a huge package list must not keep an image from being scanned
+		out, err = r.run(ctx, append(argv, "--list-all-pkgs=false", "--", t.reference()), &t)
+	}
 	var report trivyReport
 	if err == nil {
 		err = decode(out, &report)
@@ -189,9 +193,14 @@ type trivyReport struct {
 type trivyResult struct {
 	Target, Class, Type string
 	Vulnerabilities     checkedList[trivyFinding]
+	Packages            checkedList[trivyPackage]
 }
 
-type trivyFinding struct{ VulnerabilityID, PkgName, InstalledVersion, FixedVersion, Severity, PrimaryURL string }
+type trivyFinding struct {
+	VulnerabilityID, PkgName, InstalledVersion, FixedVersion, Severity, PrimaryURL string
+	Title, Description                                                             string
+	CVSS                                                                           optional[vendorScores]
+}
 
 func (r trivyResult) isValid() bool  { return r.Class != "" }
 func (f trivyFinding) isValid() bool { return f.VulnerabilityID != "" }
@@ -201,7 +210,9 @@ func (r trivyReport) result(t target) (out result, err error) {
 		return out, fmt.Errorf("got a report of schema %d about %q, expected schema 2 and %s",
 			r.SchemaVersion, r.ArtifactName, t.reference())
 	}
+	var packages []trivyPackage
 	for _, part := range r.Results {
+		packages = append(packages, part.Packages...)
 		// The target of operating system packages has the form "IMAGE (debian 12.1)".
 		if system, ok := strings.CutPrefix(part.Target, t.reference()+" ("); ok {
 			out.coverage = append(out.coverage, strings.TrimSuffix(system, ")"))
@@ -211,7 +222,10 @@ func (r trivyReport) result(t target) (out result, err error) {
 		for _, f := range part.Vulnerabilities {
 			finding := newFinding(f.VulnerabilityID, f.PkgName, f.InstalledVersion, f.FixedVersion, f.Severity, f.PrimaryURL)
 			out.findings = append(out.findings, finding)
+			advisory := newAdvisory(f.VulnerabilityID, cmp.Or(f.Description, f.Title), f.CVSS.value.preferred())
+			out.advisories = append(out.advisories, advisory)
 		}
 	}
-	return out, nil
+	out.packages, err = encodePackages(packages)
+	return out, err
 }

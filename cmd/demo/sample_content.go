@@ -24,14 +24,16 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// pushContent pushes the images, signatures and chart of the sample, each with the account that would push it.
+// pushContent pushes the images, signatures, SBOMs and chart of the sample, each with the account that would push it.
 func (s *sample) pushContent(ctx context.Context, lead, developer, robot *Client, key *signer) {
 	bases := map[string]layer{"amd64": s.newLayer("base image for amd64"), "arm64": s.newLayer("base image for arm64")}
 	s.pushIndex(ctx, lead, "platform/base", bases, "2026.1", "latest")
 	s.pushChart(ctx, lead, "platform/charts/service", "service", "0.3.0")
-	s.pushIndex(ctx, robot, "shop/api", bases, "v1.0.0")
+	s.pushSBOM(ctx, robot, "shop/api", s.pushIndex(ctx, robot, "shop/api", bases, "v1.0.0"), "2.14.1")
 	s.pushSignature(ctx, robot, "shop/api", s.pushIndex(ctx, robot, "shop/api", bases, "v1.1.0"), key)
-	s.pushSignature(ctx, robot, "shop/api", s.pushIndex(ctx, robot, "shop/api", bases, "v1.2.0", "latest"), key)
+	latest := s.pushIndex(ctx, robot, "shop/api", bases, "v1.2.0", "latest")
+	s.pushSignature(ctx, robot, "shop/api", latest, key)
+	s.pushSBOM(ctx, robot, "shop/api", latest, "2.24.3")
 	s.pushSignature(ctx, robot, "shop/web", s.pushIndex(ctx, robot, "shop/web", bases, "v2.0.0", "latest"), key)
 	s.pushIndex(ctx, developer, "shop/api", bases, "dev-checkout")
 }

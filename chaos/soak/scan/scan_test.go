@@ -7,10 +7,13 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"html"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -128,7 +131,7 @@ func trivyDatabase(t *testing.T) []byte {
 			{"go::GitHub Security Advisory Go", vulnerableModule, planted.ID, `{"VulnerableVersions":["<1.0.1"],"PatchedVersions":["1.0.1"]}`},
 			{"debian 12", "drip", "CVE-2026-0002", `{"FixedVersion":"1.1-1"}`},
 			{"vulnerability", planted.ID, `{"Severity":"CRITICAL"}`},
-			{"vulnerability", "CVE-2026-0002", `{"Severity":"HIGH"}`},
+			{"vulnerability", "CVE-2026-0002", `{"Severity":"HIGH","Description":"It drips.","CVSS":{"nvd":{"V3Score":7.5}}}`},
 		} {
 			bucket, err := tx.CreateBucketIfNotExists([]byte(row[0]))
 			if err == nil && len(row) == 4 {
@@ -170,7 +173,7 @@ func trivyScans(t *testing.T, secure bool) {
 	g := harness.NewCluster(t, harness.NewBucket(t), harness.Options{InitialNodes: 1, NoBalancer: true, TLS: secure, Env: []string{"REGISTRY_AUTH_HTPASSWD_PATH=" + users}, BeforeStart: func(d *harness.Cluster) {
 		m := docpage.ReadGuide(t, "admin/vulnerability-scanning", "registry.example.com", d.Nodes[0].Addr, "TRIVY_USERNAME: trivy", "TRIVY_USERNAME: "+ann.Name, "SECRET", ann.Password)
 		harness.ReplaceFile(t, users, harness.Htpasswd(t, ann))
-		d.Options.ExtraYAML = m.Block("TRIVY_DB_REPOSITORY:")
+		d.Options.ExtraYAML = m.Block("TRIVY_DB_REPOSITORY:") + "console: {enabled: true}\n"
 		m.UnusedBlocks = nil // the next test uses the others, except the one that needs the internet
 		d.WriteConfig(d.Nodes[0])
 	}})
@@ -186,8 +189,10 @@ func trivyScans(t *testing.T, secure bool) {
 	}
 	client = client.WithAuth(ann.BasicAuth())
 	image, err := harness.PushLayers(ctx, client, "team/app", "v1", "", vulnerableLayer(t, "v1.0.0"), tarOfFiles(t, map[string]string{
-		"etc/debian_version":  "12.5\n",
-		"var/lib/dpkg/status": "Package: drip\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n",
+		"etc/debian_version": "12.5\n",
+		"var/lib/dpkg/status": "Package: drip\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n" +
+			"Package: sound\nStatus: install ok installed\nArchitecture: amd64\nVersion: 2:3.0-4\n\n",
+		"usr/share/doc/sound/copyright": "License: MIT\n",
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -213,6 +218,25 @@ func trivyScans(t *testing.T, secure bool) {
 	if age, err := n.Metric("pontoon_scanner_database_age_seconds"); age < 3600 || age > 7200 {
 		t.Errorf("the database is %v s old, want an hour: %v", age, err)
 	}
+	n.WaitForOutput("It drips.", "verdict", "explain", "team/app:v1", "--json")
+	checkTrivyPackages(t, n, client, ann)
+}
+
+// checkTrivyPackages finds a package without a vulnerability, and downloads Trivy's list after a garbage collection.
+func checkTrivyPackages(t *testing.T, n *harness.Node, client *harness.Client, user harness.Account) {
+	n.WaitForOutput("2:3.0-4", "package", "search", "sound", "--license", "MIT")
+	n.MustCLI("gc", "run")
+	n.MustCLI("gc", "verify")
+	console := harness.NewConsoleClient(t)
+	console.Transport = client.HTTP.Transport
+	console.WaitForPage(client.BaseURL+"/ui/login", harness.LoginForm(user), "Log out")
+	res, err := console.Get(client.BaseURL + "/ui/packages?repository=team/app&reference=v1")
+	harness.Must(t, err)
+	defer res.Body.Close()
+	page, err := io.ReadAll(res.Body)
+	harness.Must(t, err)
+	download := html.UnescapeString(regexp.MustCompile(`/ui/sbom\?[^"]*`).FindString(string(page)))
+	harness.Must(t, console.CheckPage(client.BaseURL+download, nil, `"purl":"pkg:deb/debian/sound@`))
 }
 
 // TestAttestationsAreListedAndTrustedVEXApplies verifies that attestations are listed and that only trusted VEX

@@ -103,5 +103,6 @@ var table = map[string]kind{
 	"compliance":        {"Computes compliance statistics", readLog, warns},
 	"local-pull-counts": {"Records pulls through the admin socket", readLog, warns},
 	"pull-counts":       {"Records pull counts", readLog, warns},
+	"security-overview": {"Summarizes scan results for the security overview", readLog, warns},
 	"usage":             {"Records each project's daily storage usage", readLog, warns},
 }

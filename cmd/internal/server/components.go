@@ -79,7 +79,7 @@ func (r *registry) components() []component {
 		}},
 		{onMember, r.openFleet, func() { r.addNodeJob(untilShutdown, "agent-tracker", r.runFleet) }},
 		{onMember, r.openVerifier, nil},
-		{onMember, r.openScans, nil},
+		{onMember, r.openScans, func() { r.addNodeJob(untilShutdown, "security-overview", r.prepareOverview) }},
 		{onMember, r.openPackages, func() { r.addNodeJob(untilDrained, "packages", r.packages.Run) }},
 		{onMember, r.openJira, nil},
 		{onMember, r.openMirrors, nil},

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/cluster/census"
 	"github.com/pontoon-registry/pontoon/cluster/scan"
 )
 
@@ -21,6 +22,7 @@ func (r *registry) openScans(context.Context) error {
 	c.Open, c.Scanned = r.blobReader(r.clientStore), r.metrics.ScanCounter()
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
 	c.Cache = r.proxy
+	c.Store, c.StoreName, c.Admit = r.clientStore, r.store.name, r.storeIdentity.Admit
 	if r.cfg.ScansNeedCertificate() {
 		c.Loopback = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			r.server.ServeHTTP(w, req) // The server is created later.
@@ -37,4 +39,8 @@ func (r *registry) openScans(context.Context) error {
 	}
 	addLeaderJob(r.node, "scans", r.scans.Lead)
 	return errors.Join(r.metrics.WatchScanners(r.scans.Figures), r.metrics.WatchScanFailures(r.scans.Failures))
+}
+
+func (r *registry) prepareOverview(ctx context.Context) error {
+	return census.PrepareOverview(ctx, r.ledger)
 }

@@ -335,7 +335,8 @@ type SecurityRankings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Projects and images are ordered by their critical vulnerabilities, then by the high ones, and so on.
 	Projects []*SecurityTotals `protobuf:"bytes,1,rep,name=projects,proto3" json:"projects,omitempty"`
-	// The findings of an image include only the selected vulnerabilities. Its list of vulnerabilities is empty.
+	// The findings of an image include only the selected vulnerabilities. Its list of vulnerabilities has the three most
+	// severe, and is empty in an export.
 	Images []*ScannedImage `protobuf:"bytes,2,rep,name=images,proto3" json:"images,omitempty"`
 	// Ordered by the number of images, then by severity.
 	Vulnerabilities []*WidespreadVulnerability `protobuf:"bytes,3,rep,name=vulnerabilities,proto3" json:"vulnerabilities,omitempty"`
@@ -460,7 +461,7 @@ func (x *WidespreadVulnerability) GetFixable() int64 {
 type ExportSecurityOverviewRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Filter *SecurityFilter        `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
-	// One of projects, images and vulnerabilities.
+	// One of projects, images (the default) and vulnerabilities.
 	Ranking       string `protobuf:"bytes,2,opt,name=ranking,proto3" json:"ranking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

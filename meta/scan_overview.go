@@ -1,0 +1,207 @@
+package meta
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const severityCount = int(metav1.Severity_SEVERITY_CRITICAL) + 1
+
+// SeverityCounts counts vulnerabilities. It is indexed by metav1.Severity.
+type SeverityCounts [severityCount]int64
+
+// OverviewQuery selects the images and vulnerabilities of the security overview.
+type OverviewQuery struct {
+	Scope
+	// Severity is the lowest severity to count. Fixable counts only vulnerabilities that have a fix.
+	Severity metav1.Severity
+	Fixable  bool
+	// PulledSince, unless it is 0, selects the images that were pulled at or after this wall time.
+	PulledSince int64
+	// Spent is called before reading what is not in memory. Once it returns true, the overview is incomplete.
+	Spent func() bool
+}
+
+// Overview adds up scan results. It stays valid after its view is closed.
+type Overview struct {
+	Totals OverviewTotals
+	// Projects has the worst project first, and Findings the most widespread vulnerability.
+	Projects []*OverviewTotals
+	Findings []WidespreadFinding
+	// Incomplete is true if some images are not counted.
+	Incomplete bool
+
+	query        OverviewQuery
+	repositories []*repositorySummary
+	images       []rankedImage
+}
+
+// OverviewTotals counts the images of one project or of all, and their vulnerabilities.
+type OverviewTotals struct {
+	Project                       string
+	Images, Vulnerable, Unscanned int64
+	Findings                      SeverityCounts
+}
+
+// WidespreadFinding is a vulnerability ID with its highest severity, and one of the packages and scanners with that severity.
+type WidespreadFinding struct {
+	ID, Package, Scanner string
+	Severity             metav1.Severity
+	// Images counts the images that have it, and Fixable those for which there is a fix.
+	Images, Fixable int32
+}
+
+// rankedImage locates a manifestSummary. It is small, because a request sorts one for each vulnerable image.
+type rankedImage struct {
+	weight               uint64
+	repository, manifest int32
+}
+
+// Overview returns the security overview of the repositories that the caller may pull from.
+func (b Browser) Overview(q OverviewQuery) (*Overview, error) {
+	o, s := &Overview{query: q}, b.v.summarizer(q.Spent)
+	manifests := 0
+	b.scanPullable(rangeRepository, q.Scope, nil, func(name string, _, _ []byte) (skip, more bool) {
+		r := s.repository(name)
+		o.repositories = append(o.repositories, r)
+		o.Incomplete = o.Incomplete || r.incomplete
+		manifests += len(r.manifests)
+		return false, true
+	})
+	s.mu.Lock()
+	variants := s.variants
+	s.mu.Unlock()
+	o.images = make([]rankedImage, 0, manifests)
+	counters := make([]int32, len(variants))
+	o.countImages(counters)
+	o.rankFindings(variants, counters)
+	return o, b.v.err
+}
+
+func (o *Overview) countImages(counters []int32) {
+	projects := map[string]*OverviewTotals{}
+	for i, r := range o.repositories {
+		name := ProjectOf(r.name)
+		project := cmp.Or(projects[name], &OverviewTotals{Project: name})
+		for j := range r.manifests {
+			m := &r.manifests[j]
+			if m.state <= summaryNoImage || int64(m.pulled) < o.query.PulledSince/units.Second {
+				continue
+			}
+			counts := o.selected(m)
+			project.add(m, &counts)
+			o.Totals.add(m, &counts)
+			if counts != (SeverityCounts{}) {
+				o.images = append(o.images, rankedImage{counts.weight(), int32(i), int32(j)})
+				m.countVariants(counters)
+			}
+		}
+		if project.Images > 0 {
+			projects[name] = project
+		}
+	}
+	slices.SortFunc(o.images, func(a, b rankedImage) int {
+		if a.weight != b.weight {
+			return cmp.Compare(b.weight, a.weight)
+		}
+		return int(cmp.Or(a.repository-b.repository, a.manifest-b.manifest))
+	})
+	o.Projects = slices.SortedFunc(maps.Values(projects), func(a, b *OverviewTotals) int {
+		for i := severityCount - 1; i >= 0; i-- {
+			if a.Findings[i] != b.Findings[i] {
+				return cmp.Compare(b.Findings[i], a.Findings[i])
+			}
+		}
+		return cmp.Or(cmp.Compare(b.Unscanned, a.Unscanned), strings.Compare(a.Project, b.Project))
+	})
+}
+
+// selected returns the counts of the vulnerabilities that the query selects.
+func (o *Overview) selected(m *manifestSummary) (out SeverityCounts) {
+	counts := &m.counts
+	if o.query.Fixable {
+		counts = &m.fixable
+	}
+	for i := int(o.query.Severity); i < severityCount; i++ {
+		out[i] = int64(counts[i])
+	}
+	return out
+}
+
+// weight orders the counts of images by the critical, high, medium and remaining vulnerabilities.
+func (c *SeverityCounts) weight() uint64 {
+	rest := c[metav1.Severity_SEVERITY_LOW] + c[metav1.Severity_SEVERITY_NEGLIGIBLE] + c[metav1.Severity_SEVERITY_UNSPECIFIED]
+	return uint64(c[metav1.Severity_SEVERITY_CRITICAL]<<48 | c[metav1.Severity_SEVERITY_HIGH]<<32 |
+		c[metav1.Severity_SEVERITY_MEDIUM]<<16 | min(rest, math.MaxUint16))
+}
+
+func (t *OverviewTotals) add(m *manifestSummary, counts *SeverityCounts) {
+	t.Images++
+	if m.state != summaryScanned {
+		t.Unscanned++
+	}
+	if *counts != (SeverityCounts{}) {
+		t.Vulnerable++
+	}
+	for i, n := range counts {
+		t.Findings[i] += n
+	}
+}
+
+// rankFindings merges the variants of each ID. counters has the number of images for each variant.
+func (o *Overview) rankFindings(variants []findingVariant, counters []int32) {
+	positions := map[string]int{}
+	for i, variant := range variants {
+		severity := metav1.Severity(variant.rank) - 1
+		if o.query.Fixable {
+			severity = metav1.Severity(variant.fixableRank) - 1
+		}
+		if counters[i] == 0 || severity < o.query.Severity {
+			continue
+		}
+		names := strings.Split(variant.names, "\x00")
+		id, name, scanner := names[0], names[1], names[2]
+		if _, found := positions[id]; !found {
+			positions[id] = len(o.Findings)
+			o.Findings = append(o.Findings, WidespreadFinding{ID: id, Severity: -1})
+		}
+		f := &o.Findings[positions[id]]
+		if cmp.Or(cmp.Compare(f.Severity, severity), strings.Compare(name, f.Package), strings.Compare(scanner, f.Scanner)) < 0 {
+			f.Severity, f.Package, f.Scanner = severity, name, scanner
+		}
+		f.Images += counters[i]
+		if metav1.Severity(variant.fixableRank) > o.query.Severity {
+			f.Fixable += counters[i]
+		}
+	}
+	slices.SortFunc(o.Findings, func(a, b WidespreadFinding) int {
+		return cmp.Or(cmp.Compare(b.Images, a.Images), cmp.Compare(b.Severity, a.Severity), strings.Compare(a.ID, b.ID))
+	})
+}
+
+// Image returns the vulnerable image at a position below Totals.Vulnerable, worst first, with the counts of its selected
+// vulnerabilities. It reads the tags and reports from v, which may be newer than the overview.
+func (o *Overview) Image(v *View, position int) (FoundImage, SeverityCounts, error) {
+	r := o.repositories[o.images[position].repository]
+	m := &r.manifests[o.images[position].manifest]
+	image := v.DescribeImage(r.name, m.digest)
+	for _, scanner := range r.scanners {
+		image.Reports = append(image.Reports, v.effectiveReport(m.digest, scanner))
+	}
+	return image, o.selected(m), v.err
+}
+
+// AddWorst sets the Matches of an image to its most severe selected vulnerabilities, with the exemptions at the wall time now.
+func (o *Overview) AddWorst(v *View, image *FoundImage, now int64) error {
+	s := imageSearch{
+		Browser: Browser{v: v}, query: ImageQuery{Fixable: o.query.Fixable}, filter: newFindingFilter("", o.query.Severity), now: now,
+	}
+	s.addMatches(image)
+	return v.err
+}
