@@ -20,6 +20,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/sts v1.51.8 // ECR logins: assumes a role
 	github.com/aws/smithy-go v1.28.8 // S3: error codes
 	github.com/bufbuild/protocompile v0.14.1 // make reference: reads the .proto files with their comments, without protoc or buf
+	github.com/ccojocar/zxcvbn-go v1.0.4 // local users: only its list of common passwords
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the metadata store: ordered keys, cheap checkpoints, and recovery to a prefix of the writes without fsync
 	github.com/digitorus/timestamp v0.0.0-20231217203849-220c5c2851b7 // tests: a timestamp authority for Notation signatures
 	github.com/docker/cli v29.7.2+incompatible // login: stores a secret as docker does, also through credential helpers
@@ -42,6 +43,7 @@ require (
 	github.com/opencontainers/image-spec v1.1.1 // the types of manifests and indexes
 	github.com/package-url/packageurl-go v0.1.7 // package search: parses and normalizes package URLs
 	github.com/pires/go-proxyproto v0.15.0 // PROXY protocol, versions 1 and 2. Hold at v0.15.0: v0.16.0 requires Go 1.26.9
+	github.com/pquerna/otp v1.5.0 // local users: TOTP codes, otpauth URLs and QR codes
 	github.com/prometheus/client_golang v1.25.0 // metrics
 	github.com/prometheus/client_model v0.6.3 // tests: decodes metrics
 	github.com/robfig/cron/v3 v3.0.1 // the schedule type in the first release's Go API; tests: schedules are due at the same times as in that release
@@ -65,7 +67,7 @@ require (
 	go.opentelemetry.io/proto/otlp v1.11.0 // tests: decodes exported spans
 	go.uber.org/goleak v1.3.0 // tests: detects goroutine leaks
 	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with line numbers for keys
-	golang.org/x/crypto v0.58.0 // bcrypt for htpasswd; the ACME client
+	golang.org/x/crypto v0.58.0 // Argon2id and bcrypt for passwords; the ACME client
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // make release: Mozilla's CA certificates for the image, identical on every machine. Update it before a release
 	golang.org/x/net v0.62.0 // HTTP/2 server settings, and connection limits
 	golang.org/x/oauth2 v0.38.0 // OIDC login: the authorization code flow and the device flow
@@ -109,6 +111,7 @@ require (
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/blang/semver v3.5.1+incompatible // indirect
 	github.com/boltdb/bolt v1.3.1 // indirect
+	github.com/boombuler/barcode v1.2.0 // indirect
 	github.com/cenkalti/backoff/v5 v5.0.3 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/cncf/xds/go v0.0.0-20260202195803-dba9d589def2 // indirect

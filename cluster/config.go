@@ -95,6 +95,8 @@ type Config struct {
 	ClusterName string
 	// FirstPolicy holds the access rules of a cluster that this node creates. If it is nil, the only rule is "initial".
 	FirstPolicy *metav1.Policy
+	// FirstUser, if not nil, is the first local user of a cluster that this node creates.
+	FirstUser *metav1.CreateUser
 	// ClusterID restricts the node to joining and starting in this cluster. It is needed only if gossip finds two
 	// clusters.
 	ClusterID string

@@ -205,6 +205,6 @@ func runRecovering(ctx context.Context, d Duty, l Leadership) (err error) {
 func (l *leaderLoop) initCluster(f *founding) *metav1.Command {
 	return systemCommand(l.id, &metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
 		ClusterId: f.ClusterID, Epoch: f.Epoch, Incarnation: 1, Version: l.cfg.maxVersion, Name: l.cfg.ClusterName, Scrub: true,
-		Policy: l.cfg.FirstPolicy,
+		Policy: l.cfg.FirstPolicy, User: l.cfg.FirstUser,
 	}}})
 }

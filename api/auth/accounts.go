@@ -30,10 +30,13 @@ func (a *Authenticator) providers() []Provider {
 	return a.cfg.Elsewhere.Issuers.Providers()
 }
 
-// checkSource rejects a user whose provider is not configured on this node, or whose name is in the htpasswd file
+// checkSource rejects a user whose provider is not configured on this node, or whose name belongs to another source
 // (AUTH-10).
-func (a *Authenticator) checkSource(name, source string) error {
-	if a.users.snapshot().lines[name] != "" {
+func (a *Authenticator) checkSource(access meta.Access, name, source string) error {
+	if access.User(policy.KindUser+name) != nil {
+		return unauthenticated("the name %s belongs to a local user, so %s cannot use it", name, source)
+	}
+	if a.inHtpasswd(access, name) {
 		return unauthenticated("the name %s belongs to a user of the htpasswd file, so %s cannot use it", name, source)
 	}
 	if !slices.Contains(a.Sources(), source) {
@@ -54,9 +57,10 @@ func (a *Authenticator) checkAccount(name string, account *metav1.Account) error
 	if err := meta.CheckAccount(policy.KindUser+name, account); err != nil {
 		return unauthenticated("%v", err)
 	}
-	return cmp.Or(a.checkSource(name, account.GetSource()), a.viewLocal(func(v *meta.View) error {
-		return cmp.Or(checkExternalLoginsSupported(v.Access()), checkNotPreDisabled(v.Access(), policy.KindUser+name))
-	}))
+	return a.viewLocal(func(v *meta.View) error {
+		return cmp.Or(a.checkSource(v.Access(), name, account.GetSource()),
+			checkExternalLoginsSupported(v.Access()), checkNotPreDisabled(v.Access(), policy.KindUser+name))
+	})
 }
 
 // checkNotPreDisabled rejects the first login of a user who was disabled in advance. It ignores case, because the

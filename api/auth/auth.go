@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // Values of Config.Mode and of policy.Identity.Method. ModeHtpasswd is both.
@@ -24,7 +24,7 @@ const (
 	ModeNone = "none"
 	// ModeHtpasswd authenticates the users of an htpasswd file.
 	ModeHtpasswd = "htpasswd"
-	// ModeElsewhere uses no htpasswd file, only the external identity providers in Config.Elsewhere.
+	// ModeElsewhere uses no htpasswd file, only local users and the external identity providers in Config.Elsewhere.
 	ModeElsewhere = "elsewhere"
 
 	methodAnonymous = "anonymous"
@@ -32,6 +32,7 @@ const (
 	methodRobot     = "robot"
 	methodWorkload  = "workload"
 	methodForeign   = "foreign"
+	methodLink      = "link"
 	// These appear only in failed logins: an invalid registry token, and unparsable credentials.
 	methodToken   = "token"
 	methodUnknown = "unknown"
@@ -64,6 +65,10 @@ type Config struct {
 	NodeID        string
 	Keys          func() []Key
 	ClientAddress func(*http.Request) netip.Addr
+	// Sealer encrypts the credentials of local users. If it is nil, they cannot log in with a password.
+	Sealer Sealer
+	// RequireTOTP selects the local users who must have a second factor (auth.local.requiretotp). The default is TOTPForNone.
+	RequireTOTP string
 	// Host is the registry's external URL (http.host), used for the token realm. The default is the request's host.
 	Host string
 	// TokenLifetime is the lifetime of a registry token (access.tokenlifetime), from 1 minute to 24 hours. The default is
@@ -80,7 +85,7 @@ type Config struct {
 	// Remember is how long a verified password stays cached after its last use. The default is 1 minute and the maximum 1
 	// hour. A change of the htpasswd file clears the cache.
 	Remember time.Duration
-	// Wait limits how long a login waits for a bcrypt slot. It is also the delay before a suspicious login fails. The
+	// Wait limits how long a login waits for a hashing slot. It is also the delay before a suspicious login fails. The
 	// default is 3 seconds and the maximum 1 minute.
 	Wait time.Duration
 
@@ -127,6 +132,9 @@ func (c Config) Validate() error {
 	if c.Path == "" && c.Mode == ModeHtpasswd {
 		return field.Errorf("auth.htpasswd.path", "required")
 	}
+	if !slices.Contains([]string{"", TOTPForNone, TOTPForAdmins, TOTPForAll}, c.RequireTOTP) {
+		return field.Errorf("auth.local.requiretotp", "got %q, expected none, admins or all", c.RequireTOTP)
+	}
 	if c.Remember < 0 || c.Remember > time.Hour {
 		return field.Errorf("auth", "Remember %v is not between 0 and 1h", c.Remember)
 	}
@@ -154,6 +162,7 @@ type Authenticator struct {
 	uses      pendingUses
 	streaks   streaks
 	directory directory
+	rehashes  chan *metav1.ResealedValue
 }
 
 // New validates c and returns an Authenticator. With ModeHtpasswd it reads the file, which must contain a valid user
@@ -195,6 +204,7 @@ func New(c Config) (*Authenticator, error) {
 		return nil, field.Errorf("auth.htpasswd.path", "%w", err)
 	}
 	a.directory.open(c)
+	a.rehashes = make(chan *metav1.ResealedValue, maxRehashes)
 	a.users, a.challenge = users, basicChallenge(c.Realm)
 	return a, nil
 }
@@ -221,17 +231,4 @@ func (a *Authenticator) Unusable() []string {
 	a.users.mu.Lock()
 	defer a.users.mu.Unlock()
 	return a.users.seen.skipped
-}
-
-// Users returns the sorted names in this node's htpasswd file, or nil with ModeNone.
-func (a *Authenticator) Users() []string {
-	if a.users == nil {
-		return nil
-	}
-	return slices.Sorted(maps.Keys(a.users.snapshot().hashes))
-}
-
-// HasUser reports whether name is in this node's htpasswd file.
-func (a *Authenticator) HasUser(name string) bool {
-	return a.users != nil && a.users.snapshot().lines[name] != ""
 }

@@ -412,18 +412,10 @@ func TestConcurrentLoginsShareOneHashComputation(t *testing.T) {
 	})
 }
 
-// TestUnknownUserCostsAComparison verifies that timing does not reveal whether a user exists. An unknown user is compared
-// with the most expensive hash.
+// TestUnknownUserCostsAComparison verifies that timing does not reveal whether a user exists. An unknown user waits
+// for a hashing slot too.
 func TestUnknownUserCostsAComparison(t *testing.T) {
 	cheap := entry(t, "alice", "pw")
-	expensive, err := bcrypt.GenerateFromPassword([]byte("pw"), bcrypt.MinCost+2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	u := newUserSet(map[string][]byte{"alice": []byte(strings.TrimSpace(cheap)[len("alice:"):]), "bob": expensive}, time.Minute, nil)
-	if string(u.decoy) != string(expensive) {
-		t.Error("the decoy is not the dearest hash")
-	}
 	a := open(t, file(t, cheap), nil)
 	for range cap(a.users.queue.gates[laneNormal]) {
 		a.users.queue.gates[laneNormal] <- struct{}{}

@@ -36,6 +36,11 @@ type login struct {
 	idToken             *IDToken
 	// certificateExpires is the expiry of the client certificate behind the login or its token, and zero if there is none.
 	certificateExpires time.Time
+	// user is the row of a local user. passwordGeneration identifies the local password that the request presented, or is 0.
+	user               *metav1.User
+	passwordGeneration uint64
+	// firstFactorOnly is true while checkFirstFactor runs.
+	firstFactorOnly bool
 	// needsNewToken is true if the client can fix the error by fetching another token.
 	needsNewToken bool
 }
@@ -160,7 +165,7 @@ func (a *Authenticator) authorizeLogin(r *http.Request, l *login, required []pol
 	if authenticated && a.cfg.OnIdentity != nil {
 		a.cfg.OnIdentity(r.Context(), l.Identity)
 	}
-	if err == nil && ((l.recorded && l.Trust == "") || l.personID != "") {
+	if err == nil && ((l.recorded && l.Trust == "") || l.personID != "" || l.Method == policy.MethodLocal) {
 		a.queueUse(l)
 	}
 	return err
@@ -182,8 +187,8 @@ func (a *Authenticator) checkLogin(r *http.Request, l *login, required []policy.
 	if localErr == nil && len(required) > 0 {
 		return nil
 	}
-	// Secrets and tokens may depend on state that this node lacks.
-	initial = initial && l.secretHash == nil && l.Scopes == nil && l.personID == "" && l.idToken == nil
+	// Secrets, tokens and local users may depend on state that this node lacks.
+	initial = initial && l.secretHash == nil && l.Scopes == nil && l.personID == "" && l.idToken == nil && l.Method != policy.MethodLocal
 	if initial {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, freshStateTimeout)
@@ -224,7 +229,7 @@ func (a *Authenticator) evaluate(v *meta.View, r *http.Request, l *login, requir
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node cannot verify a new login")
 		}
 	}
-	if err := cmp.Or(l.checkSecret(), a.checkUser(l), a.checkMapping(access, l)); err != nil {
+	if err := cmp.Or(l.checkSecret(), a.checkUser(access, l), a.checkMapping(access, l)); err != nil {
 		return err
 	}
 	if err := l.checkToken(v, r, required, a.cfg.Keys); err != nil {

@@ -57,7 +57,7 @@ func (s site) newTrip(provider, seed string) Trip {
 
 // Doors lists the login methods that the login page can offer. Personal tokens are always accepted.
 type Doors struct {
-	// Password is true if there is an htpasswd file or an LDAP directory.
+	// Password is true if there is a local user with a password, an htpasswd file or an LDAP directory.
 	Password bool
 	// Providers holds the names of the OIDC issuers for people.
 	Providers []string
@@ -65,7 +65,7 @@ type Doors struct {
 
 // Doors returns this node's login methods.
 func (a *Authenticator) Doors() Doors {
-	d := Doors{Password: a.cfg.Path != "" || a.cfg.Elsewhere.Directory != nil}
+	d := Doors{Password: a.cfg.Path != "" || a.cfg.Elsewhere.Directory != nil || len(a.localSchemes()) > 0}
 	if a.cfg.Elsewhere.CodeFlow != nil {
 		for _, p := range a.providers() {
 			d.Providers = append(d.Providers, p.Name)

@@ -31,6 +31,16 @@ type Visitor struct {
 	policy.Identity
 	// Ended is the reason why an anonymous visitor's session cookie is no longer valid.
 	Ended error
+	// Local is nil unless the visitor is a local user.
+	Local *LocalUser
+}
+
+// LocalUser describes the second factor of a local user.
+type LocalUser struct {
+	// TOTP is true if the user has a second factor, and TOTPRequired if the user may not remove it.
+	TOTP, TOTPRequired bool
+	// RecoveryCodes is the number of unused recovery codes.
+	RecoveryCodes int
 }
 
 // LoggedIn reports whether the visitor has a session.
@@ -77,7 +87,12 @@ func (a *Authenticator) Visitor(r *http.Request) (Visitor, error) {
 	if l.recorded {
 		a.queueUse(l)
 	}
-	return Visitor{Identity: l.Identity}, nil
+	visitor := Visitor{Identity: l.Identity}
+	if l.user != nil {
+		visitor.Local = &LocalUser{TOTP: l.user.GetTotp() != nil, RecoveryCodes: len(l.user.GetTotp().GetRecoverySha256())}
+		a.readLocal(func(access meta.Access) { visitor.Local.TOTPRequired = a.RequiresTOTP(access, l.Subject) })
+	}
+	return visitor, nil
 }
 
 // noAuthIdentity returns the console identity for a registry without authentication. It may view everything, and do what
@@ -141,13 +156,17 @@ func (a *Authenticator) resumeSession(v *meta.View, r *http.Request, c sessionRe
 
 // LogIn verifies a password or personal token, with the usual throttling, and sets the cookie of a new session. It
 // returns the errors of Authorize without a challenge, KIND_PRECONDITION on plain HTTP other than loopback, and
-// KIND_UNSUPPORTED until an upgrade is finalized.
+// KIND_UNSUPPORTED until an upgrade is finalized. After ErrCodeRequired, the login continues with LogInWithCode, and after
+// ErrEnrollmentRequired with BeginTOTP.
 func (a *Authenticator) LogIn(w http.ResponseWriter, r *http.Request, user, password string) error {
 	s, err := a.loginSite(r)
 	if err != nil {
 		return err
 	}
 	l, err := a.byForm(r, user, password)
+	if err == nil && l.Method == policy.MethodLocal {
+		err = a.askForCode(w, r, s, l)
+	}
 	return a.finishLogin(w, r, s, l, err)
 }
 

@@ -62,7 +62,6 @@ func foldName(username string) string {
 
 func (a *Authenticator) byDirectory(r *http.Request, username, password string) (*login, error) {
 	p, err := a.verifyInDirectory(r, username, password)
-	a.countLogin(resultOf(err))
 	name := cmp.Or(p.Name, username)
 	return &login{personID: p.ID, Identity: policy.Identity{
 		Name: name, Subject: policy.KindUser + name, Method: policy.SourceLDAP, Source: policy.SourceLDAP,

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,7 +18,7 @@ func unverifiedLogin(method string) *login { return &login{Identity: policy.Iden
 
 // failed reports whether err rejects the credentials, as opposed to the requested access.
 func (l *login) failed(err error) bool {
-	if err == nil || l == nil || l.Subject == policy.Anonymous || l.needsNewToken {
+	if err == nil || l == nil || l.Subject == policy.Anonymous || l.needsNewToken || errors.Is(err, ErrCodeRequired) {
 		return false
 	}
 	kind := meta.KindOf(err)
@@ -47,6 +48,7 @@ func (a *Authenticator) loggableIdentity(l *login) policy.Identity {
 		_ = a.viewLocal(func(v *meta.View) error { // on error, no robot is named
 			rules := v.Access().Rules()
 			name, exists = nameOf(l.Subject, rules), exists || rules.Robot(l.Subject) != nil || v.Access().Account(l.Subject) != nil
+			exists = v.Access().User(l.Subject) != nil || exists
 			return nil
 		})
 	}

@@ -27,6 +27,11 @@ const (
 // because people append to the file. It returns the valid users and, by line number, the problems of the other lines. The
 // problems never contain hashes.
 func parseHtpasswd(file []byte) (users map[string][]byte, problems []string) {
+	return parseHtpasswdLines(file, maxReportedLines)
+}
+
+// parseHtpasswdLines is like parseHtpasswd, with a given limit on the problems that are reported individually.
+func parseHtpasswdLines(file []byte, maxProblems int) (users map[string][]byte, problems []string) {
 	users = map[string][]byte{}
 	text, _, err := transform.Bytes(utf16.BOMOverride(transform.Nop), file) // PowerShell's > writes UTF-16
 	if err != nil {
@@ -44,7 +49,7 @@ func parseHtpasswd(file []byte) (users map[string][]byte, problems []string) {
 		switch {
 		case err == nil:
 			users[user] = hash
-		case len(problems) < maxReportedLines:
+		case len(problems) < maxProblems:
 			problems = append(problems, fmt.Sprintf("line %d: %v", line, err))
 		default:
 			unreported++

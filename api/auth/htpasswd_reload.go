@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"math"
-	"net/http"
 	"os"
 	"runtime"
 	"strings"
@@ -17,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/api/internal/passwords"
 )
 
 // reloadInterval is the minimum time between checks of the file. Requests and Run trigger the checks.
@@ -35,6 +34,8 @@ type htpasswdFile struct {
 	throttle *throttle
 	key      [32]byte // keys the hashes in the login cache (AUTH-3)
 	ttl      time.Duration
+	// matches compares a password with a hash. Tests wrap it to measure the work of a login.
+	matches func(passwords.Hash, string) bool
 
 	current atomic.Pointer[userSet]
 	next    atomic.Int64 // time of the next check, in nanoseconds since start
@@ -47,16 +48,6 @@ type htpasswdFile struct {
 
 	mu   sync.Mutex // guards seen and serializes reloads
 	seen fileState
-}
-
-func (a *Authenticator) byPassword(r *http.Request, user, password string) (*login, error) {
-	set := a.users.snapshot()
-	if set.lines[user] == "" && a.cfg.Elsewhere.Directory != nil {
-		return a.byDirectory(r, user, password)
-	}
-	err := a.users.verify(r, a.network(r), set, user, password)
-	a.countLogin(resultOf(err))
-	return &login{line: set.lines[user], Identity: policy.Identity{Name: user, Subject: policy.KindUser + user, Method: ModeHtpasswd}}, err
 }
 
 // fileState describes the file as it was last read.
@@ -73,7 +64,7 @@ type fileState struct {
 func openHtpasswd(c Config) (*htpasswdFile, error) {
 	p := &htpasswdFile{
 		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
-		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1),
+		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1), matches: passwords.Hash.Matches,
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
 	if c.Path == "" {

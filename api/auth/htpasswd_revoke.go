@@ -27,15 +27,17 @@ func (a *Authenticator) isLineRemoved(set *userSet, line meta.SecretItem) bool {
 		(set.former[line.ID] || slices.Contains(line.GetNodes(), a.cfg.NodeID))
 }
 
-// checkUser rejects registry and personal tokens of a user who is not in this node's file, or whose line has changed.
-func (a *Authenticator) checkUser(l *login) error {
+// checkUser rejects registry and personal tokens of a user who no longer exists, or whose htpasswd line has changed.
+func (a *Authenticator) checkUser(access meta.Access, l *login) error {
 	name, isUser := strings.CutPrefix(l.Subject, policy.KindUser)
 	if !isUser {
 		return nil
 	}
 	switch set := a.users.snapshot(); {
 	case l.Source != "":
-		return a.checkSource(name, l.Source)
+		return a.checkSource(access, name, l.Source)
+	case access.IgnoresHtpasswd(l.Subject):
+		return a.checkLocalUser(access, l)
 	case set.lines[name] == "":
 		return unauthenticated("%s is not in the htpasswd file", l.Subject)
 	case l.line == "" || l.line == set.lines[name]:

@@ -7,13 +7,14 @@ import (
 	"encoding/binary"
 	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/crypto/bcrypt"
 	"golang.org/x/sync/singleflight"
 
+	"github.com/pontoon-registry/pontoon/api/internal/passwords"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -30,19 +31,19 @@ const (
 	// failedTTL is how long a failed login is cached, so that many machines with an old password neither occupy cores nor
 	// use up the attempts of those with the new one.
 	failedTTL = 10 * time.Minute
-	// bcryptMaxLen is the number of password bytes that bcrypt uses.
-	bcryptMaxLen = 72
+	// maxCachedLogins limits the cache of correct passwords.
+	maxCachedLogins = 16384
 	// maxFormer limits the removed lines that wait for a quorum to be revoked.
 	maxFormer = 100_000
 )
 
-// userSet is one version of the htpasswd file with its login cache. A new version starts with an empty cache.
+// userSet is one version of the htpasswd file with the login cache, which local users share. A new version
+// starts with an empty cache.
 type userSet struct {
 	hashes map[string][]byte
-	// decoy is the hash with the highest cost. Unknown users are compared against it to equalize timing, and always fail
-	// (AUTH-2).
-	decoy []byte
-	valid *ttlCache[struct{}]
+	// schemes holds the distinct schemes of the hashes.
+	schemes []string
+	valid   *ttlCache[struct{}]
 	// failed caches wrong passwords. The value is true if a client received ErrWrongLogin for the password. Entries with
 	// the value false exist only for known names, so they must not affect responses (AUTH-2).
 	failed *ttlCache[bool]
@@ -62,13 +63,12 @@ type userSet struct {
 
 // newUserSet returns the version that follows before, which is nil for the first.
 func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *userSet {
-	u := &userSet{hashes: hashes, valid: newTTLCache[struct{}](ttl, maxCached), failed: newTTLCache[bool](failedTTL, maxCached),
+	u := &userSet{hashes: hashes, valid: newTTLCache[struct{}](ttl, maxCachedLogins), failed: newTTLCache[bool](failedTTL, maxCached),
 		lines: map[string]string{}, former: map[string]bool{}, changed: map[string]int64{}}
-	highest := 0
 	for user, hash := range hashes {
 		u.lines[user] = fingerprint(user, hash)
-		if cost, _ := bcrypt.Cost(hash); cost > highest {
-			u.decoy, highest = hash, cost
+		if scheme := passwords.Hash(hash).Scheme(); !slices.Contains(u.schemes, scheme) {
+			u.schemes = append(u.schemes, scheme)
 		}
 	}
 	if before == nil {
@@ -105,17 +105,33 @@ func (p *htpasswdFile) credential(user, password string) credential {
 	return credential(mac.Sum(nil))
 }
 
+// passwordCheck is a password login of a local user, a user of the htpasswd file, or an unknown name.
+type passwordCheck struct {
+	user, password string
+	// version is part of the cache keys, so that cached results end when a local user's password changes.
+	version string
+	// hash returns the user's hash, or "" if no password is correct.
+	hash func() passwords.Hash
+	// otherSchemes returns the schemes that are in use outside the htpasswd file.
+	otherSchemes func() []string
+	// rehash, if not nil, is called for a correct password while the login holds its slot.
+	rehash func()
+}
+
 // verify throttles and checks one password login.
-func (p *htpasswdFile) verify(r *http.Request, network string, set *userSet, user, password string) error {
-	c := p.credential(user, password)
+func (p *htpasswdFile) verify(r *http.Request, network string, set *userSet, check passwordCheck) error {
+	c := p.credential(check.user, check.password)
+	if check.version != "" {
+		c = keyOf(check.version, string(c[:]))
+	}
 	if reported, failed := set.failed.get(c); failed && reported {
 		return ErrWrongLogin
 	}
-	at, cached := newAttempt(r, network, user, c, len(password) >= longPassword), set.valid.has(c)
+	at, cached := newAttempt(r, network, check.user, c, len(check.password) >= longPassword), set.valid.has(c)
 	in, err := p.throttle.admit(at, cached)
 	// Clients open many connections at once, so identical credentials share one computation.
 	flight := string(append(c[:], byte(in)))
-	compute := func() (any, error) { return nil, set.compute(p.queue, in, c, user, password) }
+	compute := func() (any, error) { return nil, p.compute(set, in, c, check) }
 	switch {
 	case err != nil:
 	case cached:
@@ -149,32 +165,58 @@ func awaitSuspect(ctx context.Context, wait time.Duration, result <-chan singlef
 	}
 }
 
-func (u *userSet) compute(queue *verifyQueue, in lane, c credential, user, password string) error {
-	hash, known := u.hashes[user]
-	if in != laneNormal && (!known || u.failed.has(c) || u.ruledOut(c, user)) {
+func (p *htpasswdFile) compute(set *userSet, in lane, c credential, check passwordCheck) error {
+	hash := check.hash()
+	hint := passwordHint{check.version, p.credential(check.user, passwords.Normalize(check.password))[0]}
+	if in != laneNormal && (hash == "" || set.failed.has(c) || set.ruledOut(check.user, hint)) {
 		return ErrWrongLogin // awaitSuspect hides that no hash was computed, so these need no slot
 	}
-	if !known {
-		hash = u.decoy
-	}
-	match, err := queue.run(in, func() bool { return bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil })
+	match, err := p.queue.run(in, func() bool {
+		match := hash != "" && p.matches(hash, check.password)
+		if match && check.rehash != nil && !hash.Truncates(check.password) {
+			check.rehash()
+		}
+		if !match && in == laneNormal {
+			p.compareDecoys(set, check, hash.Scheme())
+		}
+		return match
+	})
 	if err != nil {
 		return err
 	}
-	if match && known {
-		u.valid.add(c, struct{}{})
-		if len(password) < bcryptMaxLen { // otherwise bcrypt also accepts other passwords
-			u.hints.Store(user, c[0])
-		}
-		return nil
+	if !match {
+		set.failed.add(c, in == laneNormal)
+		return ErrWrongLogin
 	}
-	u.failed.add(c, in == laneNormal)
-	return ErrWrongLogin
+	set.valid.add(c, struct{}{})
+	if !hash.Truncates(check.password) {
+		set.hints.Store(check.user, hint)
+	}
+	return nil
 }
 
-func (u *userSet) ruledOut(c credential, user string) bool {
-	hint, ok := u.hints.Load(user)
-	return ok && hint != c[0]
+// compareDecoys computes a hash of each scheme in use, except the scheme that was already computed. Every failed login
+// therefore does the same work, whether or not the user exists (AUTH-2).
+func (p *htpasswdFile) compareDecoys(set *userSet, check passwordCheck, computed string) {
+	schemes := slices.Concat(set.schemes, check.otherSchemes())
+	slices.Sort(schemes)
+	for _, scheme := range slices.Compact(schemes) {
+		if scheme != computed {
+			p.matches(passwords.Decoy(scheme), check.password)
+		}
+	}
+}
+
+// passwordHint is one byte of the credential that was correct for a passwordCheck.version.
+type passwordHint struct {
+	version string
+	first   byte
+}
+
+func (u *userSet) ruledOut(user string, guess passwordHint) bool {
+	stored, _ := u.hints.Load(user)
+	hint, ok := stored.(passwordHint)
+	return ok && hint.version == guess.version && hint.first != guess.first
 }
 
 // resultOf maps a login's error to the result for Config.OnLogin.

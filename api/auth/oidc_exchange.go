@@ -20,13 +20,16 @@ import (
 //
 //	GET     responds with Providers
 //	POST    takes a form with id_token, and optionally username (the robot), expires_in (seconds), description and
-//	        access_token (for the issuer's userinfo endpoint); responds with a Session
+//	        access_token (for the issuer's userinfo endpoint); responds with a Session. A local user sends username,
+//	        password and code instead of the tokens
 //	DELETE  revokes the secret that is sent as Basic credentials
 const LoginPath = "/auth/login"
 
 // Providers is the response to a GET of LoginPath.
 type Providers struct {
 	Providers []Provider `json:"providers"`
+	// Local is true if any local user has a password.
+	Local bool `json:"local,omitempty"`
 }
 
 // Session holds the credentials for docker login that an ID token was exchanged for: a robot secret or a personal token.
@@ -43,7 +46,7 @@ const maxExpiry = 1 << 33
 func (a *Authenticator) serveLogin(r *http.Request) (any, error) {
 	switch r.Method {
 	case http.MethodGet:
-		return Providers{append([]Provider{}, a.providers()...)}, nil
+		return Providers{append([]Provider{}, a.providers()...), len(a.localSchemes()) > 0}, nil
 	case http.MethodDelete:
 		return struct{}{}, a.revokeExchangedSecret(r)
 	case http.MethodPost:
@@ -53,13 +56,17 @@ func (a *Authenticator) serveLogin(r *http.Request) (any, error) {
 }
 
 func (a *Authenticator) handleExchange(r *http.Request) (s *Session, err error) {
-	if r.ParseForm() != nil || r.PostForm.Get("id_token") == "" {
-		return nil, badRequest("expected a form of at most %d bytes with id_token, of the type application/x-www-form-urlencoded", maxForm)
+	if r.ParseForm() != nil || (r.PostForm.Get("id_token") == "" && !r.PostForm.Has("password")) {
+		return nil, badRequest("expected a form of at most %d bytes with id_token or password, "+
+			"of the type application/x-www-form-urlencoded", maxForm)
 	}
 	token, description := trimSecret(r.PostForm.Get("id_token")), r.PostForm.Get("description")
 	seconds, err := strconv.ParseUint(cmp.Or(r.PostForm.Get("expires_in"), "0"), 10, 32)
 	if err != nil || policy.CheckDescription(description) != nil {
 		return nil, badRequest("expected seconds as expires_in, and one short line as description")
+	}
+	if r.PostForm.Get("id_token") == "" {
+		return a.exchangePassword(r, time.Duration(seconds)*time.Second, description)
 	}
 	l, err := a.byIDToken(r, r.PostForm.Get("username"), token, r.PostForm.Get("access_token"))
 	if err == nil && a.cfg.Standby {

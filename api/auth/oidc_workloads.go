@@ -7,12 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/internal/passwords"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
 func looksLikeJWT(s string) bool {
-	return (strings.HasPrefix(s, "ey") || strings.HasPrefix(s, "ew")) && strings.Count(s, ".") == 2 && len(s) > bcryptMaxLen
+	return (strings.HasPrefix(s, "ey") || strings.HasPrefix(s, "ew")) && strings.Count(s, ".") == 2 && len(s) > passwords.BcryptMaxLen
 }
 
 // byIDToken verifies an ID token. Its subject is resolved later, against the metadata. accessToken may be empty.

@@ -43,7 +43,7 @@ func (l *login) checkSecret() error {
 		l.Source, l.Trust = l.row.GetSource(), l.row.GetTrust()
 		if l.Trust != "" {
 			l.Method = methodWorkload
-		} else if l.row.GetTraded() {
+		} else if l.row.GetTraded() && l.Source != "" {
 			l.Method = policy.MethodOIDC
 		}
 	}

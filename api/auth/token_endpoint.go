@@ -33,17 +33,20 @@ type tokenResponse struct {
 	IssuedAt    string `json:"issued_at"`
 }
 
-// ServeHTTP serves TokenPath and LoginPath. TokenPath accepts GET with Basic credentials or none, and POST with the OAuth
-// password grant.
+// ServeHTTP serves TokenPath, LoginPath and PasswordPath. TokenPath accepts GET with Basic credentials or none, and POST
+// with the OAuth password grant.
 func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	isEndpoint := r.URL.Path == TokenPath || r.URL.Path == LoginPath
+	isEndpoint := r.URL.Path == TokenPath || r.URL.Path == LoginPath || r.URL.Path == PasswordPath
 	if !isEndpoint || a.users == nil || a.cfg.Ledger == nil {
 		http.NotFound(w, r)
 		return
 	}
 	handle, allow := a.issueToken, "GET, OPTIONS, POST"
-	if r.URL.Path == LoginPath {
+	switch r.URL.Path {
+	case LoginPath:
 		handle, allow = a.serveLogin, "DELETE, "+allow
+	case PasswordPath:
+		handle, allow = a.servePassword, "OPTIONS, POST"
 	}
 	w.Header().Set("Allow", allow)
 	if r.Method == http.MethodOptions { // CORS preflight
@@ -141,13 +144,16 @@ func (a *Authenticator) clusterID() (id string, err error) {
 func (a *Authenticator) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	status, code, message := http.StatusInternalServerError, "UNKNOWN", suggest.ForHost(redact.Text(err.Error()), r.Host)
 	switch meta.KindOf(err) {
-	case metav1.Kind_KIND_INVALID:
+	case metav1.Kind_KIND_INVALID, metav1.Kind_KIND_PRECONDITION:
 		status, code = http.StatusBadRequest, "UNSUPPORTED"
 	case metav1.Kind_KIND_UNSUPPORTED:
 		status, code = http.StatusMethodNotAllowed, "UNSUPPORTED"
 	case metav1.Kind_KIND_UNAUTHENTICATED:
 		status, code = http.StatusUnauthorized, "UNAUTHORIZED"
 		w.Header().Set("WWW-Authenticate", a.challenge)
+		if errors.Is(err, ErrCodeRequired) {
+			w.Header().Set(CodeHeader, "required")
+		}
 		if hasCertificate(r) { // a client can present a renewed certificate only on a new connection
 			w.Header().Set("Connection", "close")
 		}

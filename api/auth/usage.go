@@ -37,8 +37,8 @@ func (u *pendingUses) remove(subject, id string) {
 	delete(u.pending, [2]string{subject, id})
 }
 
-// Run records the use of secrets and revokes removed htpasswd lines until ctx is done. It retries failures and always
-// returns nil.
+// Run records the use of secrets, stores new hashes and revokes removed htpasswd lines until ctx is done. It retries
+// failures and always returns nil.
 func (a *Authenticator) Run(ctx context.Context) error {
 	if a.users == nil || a.cfg.Ledger == nil {
 		return nil
@@ -52,7 +52,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-tick.C:
 		case <-a.users.changed:
 		}
-		err := errors.Join(a.revokeLines(ctx), a.flushUses(ctx))
+		err := errors.Join(a.revokeLines(ctx), a.flushUses(ctx), a.flushRehashes(ctx))
 		if meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED { // the uses stay queued until the upgrade is finalized
 			err = nil
 		}
@@ -61,13 +61,17 @@ func (a *Authenticator) Run(ctx context.Context) error {
 }
 
 func (a *Authenticator) queueUse(l *login) {
-	if l.Time-l.row.GetLastUsed() < int64(lastUsedResolution) {
+	lastUsed := l.row.GetLastUsed()
+	if l.Method == policy.MethodLocal {
+		lastUsed = l.user.GetLastUsed()
+	}
+	if l.Time-lastUsed < int64(lastUsedResolution) {
 		return
 	}
 	a.uses.mu.Lock()
 	defer a.uses.mu.Unlock()
 	if len(a.uses.pending) < maxUses {
-		a.uses.pending[[2]string{l.Subject, cmp.Or(l.Secret, l.line)}] = l.row == nil
+		a.uses.pending[[2]string{l.Subject, cmp.Or(l.Secret, l.line)}] = l.row == nil && l.line != ""
 	}
 }
 
@@ -106,12 +110,16 @@ func (a *Authenticator) propose(ctx context.Context, c *metav1.Command) error {
 }
 
 func (a *Authenticator) proposeAs(ctx context.Context, id policy.Identity, c *metav1.Command) error {
+	_, err := a.commit(ctx, id, c)
+	return err
+}
+
+func (a *Authenticator) commit(ctx context.Context, id policy.Identity, c *metav1.Command) (*metav1.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	c.Envelope = &metav1.Envelope{Actor: meta.ActorOf(id), NodeId: a.cfg.NodeID}
 	if id.Address.IsValid() {
 		c.Envelope.ClientAddress = id.Address.String()
 	}
-	_, err := a.cfg.Ledger.Propose(ctx, c)
-	return err
+	return a.cfg.Ledger.Propose(ctx, c)
 }

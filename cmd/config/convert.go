@@ -61,6 +61,7 @@ func (c *Config) ForAuth(m *metrics.Registry, log *slog.Logger) auth.Config {
 		Mode:              cmp.Or(c.Auth.Kind, auth.ModeNone),
 		Realm:             c.Auth.Realm,
 		Path:              c.Auth.Path,
+		RequireTOTP:       c.Auth.RequireTOTP,
 		Host:              c.HTTP.Host,
 		TokenLifetime:     c.Access.TokenLifetime,
 		SessionLifetime:   c.Access.SessionLifetime,

@@ -79,8 +79,9 @@ func generalKeys(c *Config) []key {
 
 		{
 			path: "auth",
-			into: text{&c.Auth.Kind, oneOf("none", "htpasswd", "ldap", "oidc", "token")},
-			doc: "Authentication method: none, htpasswd, ldap, oidc or token. The sections of several methods can be combined. " +
+			into: text{&c.Auth.Kind, oneOf("none", "local", "htpasswd", "ldap", "oidc", "token")},
+			doc: "Authentication method: none, local, htpasswd, ldap, oidc or token. The sections of several methods can be combined. " +
+				"Every method except none includes local users. " +
 				"To listen beyond loopback without authentication, set none explicitly.",
 		},
 		{
@@ -88,6 +89,9 @@ func generalKeys(c *Config) []key {
 			into: presenceFlag{},
 			doc:  "The same as `auth: none`: every client has all permissions. Tag protection still applies.",
 		},
+		{path: "auth.local.requiretotp", into: text{&c.Auth.RequireTOTP, oneOf("none", "admins", "all")}, def: "none",
+			doc: "Local users who must have a second factor: none, admins (registry-wide) or all. " +
+				"Their passwords, sessions and tokens are rejected until they have set it up. Use the same value on all nodes."},
 		{path: "auth.htpasswd.realm", into: text{&c.Auth.Realm, nil}, def: "Pontoon", doc: "Realm in the Basic authentication challenge."},
 		{path: "auth.htpasswd.path", into: text{&c.Auth.Path, nil}, file: "create it with `htpasswd -Bc FILE USER`",
 			doc: "Path of the htpasswd file with bcrypt password hashes. It is reloaded when it changes."},

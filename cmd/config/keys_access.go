@@ -20,7 +20,7 @@ func (a AdminConfig) Ranges() ([]netip.Prefix, error) { return prefixes("admin.a
 func (c *Config) checkAdmin(p *parser) {
 	if len(c.Admin.Allow) > 0 && !c.Auth.Login() {
 		p.problem("admin.allow", "requires authentication, or anyone in these ranges could administer the cluster: "+
-			"set auth.htpasswd.path, or remove admin.allow")
+			"set `auth: local`, or remove admin.allow")
 	}
 }
 

@@ -19,6 +19,8 @@ type AuthConfig struct {
 	LDAP        LDAPConfig
 	OIDC        oidc.Config
 	Token       tokenserver.Config
+	// RequireTOTP is auth.local.requiretotp.
+	RequireTOTP string
 	// methods lists the enabled authentication methods.
 	methods []string
 }
@@ -26,7 +28,7 @@ type AuthConfig struct {
 // Login reports whether any authentication method is enabled.
 func (a AuthConfig) Login() bool { return a.Kind != "" && a.Kind != auth.ModeNone }
 
-// Has reports whether an authentication method is enabled: "htpasswd", "ldap", "oidc" or "token".
+// Has reports whether an authentication method is configured: "local", "htpasswd", "ldap", "oidc" or "token".
 func (a AuthConfig) Has(method string) bool { return slices.Contains(a.methods, method) }
 
 // resolve determines the enabled authentication methods, which can be combined. REGISTRY_AUTH=none disables all of them.
@@ -37,7 +39,7 @@ func (a *AuthConfig) resolve(p *parser) {
 		return
 	}
 	rival := map[string]string{"htpasswd": "token", "token": "htpasswd"}[given]
-	for _, method := range []string{"htpasswd", "ldap", "oidc", "token"} {
+	for _, method := range []string{"htpasswd", "ldap", "oidc", "token", "local"} {
 		switch path := join("auth", method); {
 		case method != given && !p.named(path):
 		case fromVariable && method == rival:

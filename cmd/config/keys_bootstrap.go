@@ -3,6 +3,7 @@ package config
 import (
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -13,6 +14,8 @@ type BootstrapConfig struct {
 	Admins []string
 	// KeepInitial is true if the cluster also gets the rule "initial".
 	KeepInitial bool
+	// PasswordHash, if set, makes the first of Admins a local user.
+	PasswordHash string
 }
 
 func bootstrapKeys(c *BootstrapConfig) []key {
@@ -24,10 +27,17 @@ func bootstrapKeys(c *BootstrapConfig) []key {
 				"The setting has no effect on an existing or restored cluster.",
 		},
 		{
+			path:   "bootstrap.passwordhash",
+			into:   text{&c.PasswordHash, nil},
+			secret: true,
+			doc: "Creates the first of bootstrap.admins as a local user with this password hash, from `pontoon setup` or bcrypt. " +
+				"The setting has no effect on an existing or restored cluster.",
+		},
+		{
 			path: "bootstrap.keepinitial",
 			into: flag{&c.KeepInitial},
 			def:  "true",
-			doc: "Gives a new cluster the access rule `initial`, which makes every htpasswd user a maintainer of all repositories. " +
+			doc: "Gives a new cluster the access rule `initial`, which makes every local or htpasswd user a maintainer of all repositories. " +
 				"false requires bootstrap.admins.",
 		},
 	}
@@ -52,14 +62,42 @@ func (b BootstrapConfig) policy() *metav1.Policy {
 	return p
 }
 
+// firstAdmin returns the first of Admins with its kind, or "".
+func (b BootstrapConfig) firstAdmin() string {
+	if len(b.Admins) == 0 {
+		return ""
+	}
+	return b.policy().GetRules()[0].GetWho()[0]
+}
+
+// FirstUser returns the local user of a new cluster, or nil if it has none.
+func (b BootstrapConfig) FirstUser(sealer auth.Sealer) (*metav1.CreateUser, error) {
+	if b.PasswordHash == "" {
+		return nil, nil
+	}
+	password, err := auth.SealHash(sealer, b.firstAdmin(), b.PasswordHash)
+	return &metav1.CreateUser{Subject: b.firstAdmin(), Password: password}, err
+}
+
+func (b BootstrapConfig) checkPasswordHash(p *parser) {
+	switch err := auth.CheckHash(b.PasswordHash); {
+	case b.PasswordHash == "":
+	case err != nil:
+		p.problem("bootstrap.passwordhash", "%v", err)
+	case !strings.HasPrefix(b.firstAdmin(), policy.KindUser):
+		p.problem("bootstrap.passwordhash", "requires a user as the first entry of bootstrap.admins")
+	}
+}
+
 func (c *Config) checkBootstrap(p *parser) {
+	c.Bootstrap.checkPasswordHash(p)
 	first := c.Bootstrap.policy()
 	switch {
 	case first == nil && !c.Bootstrap.KeepInitial:
 		p.problem("bootstrap.keepinitial", "false requires bootstrap.admins, or nobody could use the registry")
 	case first == nil:
 	case !c.Auth.Login():
-		p.problem("bootstrap.admins", "requires authentication: set auth.htpasswd.path, or remove bootstrap.admins")
+		p.problem("bootstrap.admins", "requires authentication: set `auth: local`, or remove bootstrap.admins")
 	default:
 		for _, subject := range first.GetRules()[0].GetWho() {
 			if !strings.HasPrefix(subject, policy.KindUser) && !strings.HasPrefix(subject, policy.KindGroup) {

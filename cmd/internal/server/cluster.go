@@ -20,6 +20,9 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 	if r.store.objects != nil {
 		c.Mark = bootstrapMark{r.store.mark(r.log), r.store}
 	}
+	if c.FirstUser, err = r.cfg.Bootstrap.FirstUser(r.trust); err != nil {
+		return err
+	}
 	if r.node, err = cluster.Open(ctx, c); err != nil {
 		return err
 	}

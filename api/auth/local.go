@@ -1,0 +1,156 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/pontoon-registry/pontoon/api/internal/passwords"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Sealer encrypts values with the cluster secret. A value can be decrypted only with the same purpose.
+type Sealer interface {
+	Seal(purpose string, plain []byte) ([]byte, error)
+	Unseal(purpose string, sealed []byte) (plain []byte, stale bool, err error)
+}
+
+// maxImportProblems limits the invalid lines that ReadHtpasswd reports individually.
+const maxImportProblems = 1000
+
+var errNoLocalUsers = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_UNSPECIFIED,
+	"this registry has no authentication: set `auth: local` on every node")
+
+// supportsLocal reports whether this node is configured for local users.
+func (a *Authenticator) supportsLocal() bool {
+	return a.users != nil && a.cfg.Ledger != nil && a.cfg.Sealer != nil
+}
+
+// readLocal calls fn with this node's state, if the node supports local users. If the state is unreadable, it does
+// nothing: no login succeeds then, because evaluate reads the state too.
+func (a *Authenticator) readLocal(fn func(meta.Access)) {
+	if a.supportsLocal() {
+		_ = a.viewLocal(func(v *meta.View) error {
+			fn(v.Access())
+			return nil
+		})
+	}
+}
+
+// localSchemes returns the schemes of the local users' passwords.
+func (a *Authenticator) localSchemes() (schemes []string) {
+	a.readLocal(func(access meta.Access) { schemes = access.PasswordSchemes() })
+	return schemes
+}
+
+// Users returns the sorted names of the local users and of the users of this node's htpasswd file, or nil with ModeNone.
+func (a *Authenticator) Users() []string {
+	if a.users == nil {
+		return nil
+	}
+	names := slices.Collect(maps.Keys(a.users.snapshot().hashes))
+	a.readLocal(func(access meta.Access) {
+		names = slices.DeleteFunc(names, func(name string) bool { return access.IgnoresHtpasswd(policy.KindUser + name) })
+		_ = access.EachUser(func(subject string, _ *metav1.User) bool { // see readLocal
+			names = append(names, strings.TrimPrefix(subject, policy.KindUser))
+			return true
+		})
+	})
+	slices.Sort(names)
+	return names
+}
+
+// HasUser reports whether Users contains name.
+func (a *Authenticator) HasUser(name string) bool {
+	has := a.users != nil && a.users.snapshot().lines[name] != ""
+	a.readLocal(func(access meta.Access) { has = a.inHtpasswd(access, name) || access.User(policy.KindUser+name) != nil })
+	return has
+}
+
+// inHtpasswd reports whether name has a line in this node's htpasswd file that is not ignored (AUTH-10).
+func (a *Authenticator) inHtpasswd(access meta.Access, name string) bool {
+	return a.users.snapshot().lines[name] != "" && !access.IgnoresHtpasswd(policy.KindUser+name)
+}
+
+// CheckNewUser rejects a name for a new local user that is invalid, or belongs to a user whom the metadata may not know yet.
+// An unavailable LDAP directory is no error, because operators need a local user most during such an outage.
+func (a *Authenticator) CheckNewUser(ctx context.Context, name string) error {
+	if !a.supportsLocal() {
+		return errNoLocalUsers
+	}
+	isInvisible := func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
+	if !validUser(name) || policy.CheckSubject(policy.KindUser+name) != nil || strings.ContainsFunc(name, isInvisible) {
+		return badRequest("%w", field.Errorf("name", "got %.80q, expected 1 to %d bytes without spaces or colons", name, maxUser))
+	}
+	inFile := false
+	a.readLocal(func(access meta.Access) { inFile = a.inHtpasswd(access, name) })
+	if inFile {
+		return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_SECRET,
+			"the name %s belongs to a user of the htpasswd file: import the file, or choose another name", name)
+	}
+	if directory := a.cfg.Elsewhere.Directory; directory != nil {
+		if _, err := directory.Lookup(ctx, name); err == nil {
+			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_SECRET,
+				"the name %s belongs to a user of the LDAP directory: choose another name", name)
+		}
+	}
+	return nil
+}
+
+// ReadHtpasswd converts an htpasswd file to users for an import, sorted by name, and describes the unusable lines. If file
+// is nil, it reads this node's file.
+func (a *Authenticator) ReadHtpasswd(file []byte) (users []*metav1.ImportedUser, problems []string, err error) {
+	var hashes map[string][]byte
+	switch {
+	case !a.supportsLocal():
+		return nil, nil, errNoLocalUsers
+	case len(file) > maxFile:
+		return nil, nil, badRequest("the htpasswd file is longer than %d bytes: import it in parts", maxFile)
+	case file != nil:
+		hashes, problems = parseHtpasswdLines(file, maxImportProblems)
+	case a.cfg.Path == "":
+		return nil, nil, badRequest("this node has no htpasswd file: name the file to import")
+	default:
+		a.users.reloadIfChanged()
+		if err := a.Unread(); err != nil {
+			return nil, nil, badRequest("%v", err)
+		}
+		hashes, problems = a.users.snapshot().hashes, slices.Clone(a.Unusable())
+	}
+	for _, name := range slices.Sorted(maps.Keys(hashes)) {
+		user := &metav1.ImportedUser{Subject: policy.KindUser + name}
+		if err := errors.Join(policy.CheckSubject(user.GetSubject()), CheckHash(string(hashes[name]))); err != nil {
+			problems = append(problems, fmt.Sprintf("user %q: %v", name, err))
+			continue
+		}
+		if user.Password, err = SealHash(a.cfg.Sealer, user.GetSubject(), string(hashes[name])); err != nil {
+			return nil, nil, err
+		}
+		users = append(users, user)
+	}
+	return users, problems, nil
+}
+
+// CheckHash returns an error unless hash is a result of HashPassword or a bcrypt hash. The error does not contain the hash.
+func CheckHash(hash string) error {
+	if passwords.Hash(hash).Scheme() == "" {
+		return errors.New("expected a hash that `pontoon setup` wrote, or a bcrypt hash ($2y$…) with a cost from 4 to 16")
+	}
+	return nil
+}
+
+// SealHash encrypts a hash that CheckHash accepts, for the row of a local user.
+func SealHash(sealer Sealer, subject, hash string) (*metav1.Password, error) {
+	sealed, err := sealer.Seal(meta.PasswordPurpose(subject), []byte(hash))
+	if err != nil {
+		return nil, fmt.Errorf("encrypt the password hash of %s: %w", subject, err)
+	}
+	return &metav1.Password{Scheme: passwords.Hash(hash).Scheme(), Sealed: sealed}, nil
+}
