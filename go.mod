@@ -19,6 +19,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.114.8 // the S3 client
 	github.com/aws/aws-sdk-go-v2/service/sts v1.51.8 // ECR logins: assumes a role
 	github.com/aws/smithy-go v1.28.8 // S3: error codes
+	github.com/boombuler/barcode v1.2.0 // account totp enroll: the QR code in a terminal; otp uses it too
 	github.com/bufbuild/protocompile v0.14.1 // make reference: reads the .proto files with their comments, without protoc or buf
 	github.com/ccojocar/zxcvbn-go v1.0.4 // local users: only its list of common passwords
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the metadata store: ordered keys, cheap checkpoints, and recovery to a prefix of the writes without fsync
@@ -111,7 +112,6 @@ require (
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/blang/semver v3.5.1+incompatible // indirect
 	github.com/boltdb/bolt v1.3.1 // indirect
-	github.com/boombuler/barcode v1.2.0 // indirect
 	github.com/cenkalti/backoff/v5 v5.0.3 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/cncf/xds/go v0.0.0-20260202195803-dba9d589def2 // indirect

@@ -27,7 +27,7 @@ func classify(path string) route {
 		return route{handler: metrics.HandlerHealth}
 	case path == auth.SearchPath:
 		return route{handler: metrics.HandlerCatalog}
-	case path == auth.TokenPath || path == auth.LoginPath || path == auth.PasswordPath:
+	case path == auth.TokenPath || path == auth.LoginPath || path == auth.PasswordPath || path == auth.TOTPPath:
 		return route{handler: metrics.HandlerToken}
 	case strings.HasPrefix(path, admin.PathPrefix):
 		return route{handler: metrics.HandlerMount}

@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/state"
@@ -51,7 +53,7 @@ func (r *Restoration) LiveSecrets(wall time.Time) (n int, err error) {
 	return n, err
 }
 
-// RevokeSecrets revokes all secrets and records the corresponding events. Call it after Found.
+// RevokeSecrets revokes all secrets and the passwords of local users, and records the corresponding events. Call it after Found.
 func (r *Restoration) RevokeSecrets(wall time.Time) error {
 	v := r.View()
 	defer v.Close()
@@ -64,5 +66,31 @@ func (r *Restoration) RevokeSecrets(wall time.Time) error {
 		}
 		return failed == nil
 	})
-	return cmp.Or(err, failed)
+	if err := cmp.Or(err, failed); err != nil {
+		return err
+	}
+	return r.revokePasswords(v.Access(), wall)
+}
+
+// revokePasswords resets each password with a link that has expired and has no token.
+func (r *Restoration) revokePasswords(access meta.Access, wall time.Time) error {
+	const resetsPerEntry = 500
+	unusable := &metav1.PasswordLink{Sha256: make([]byte, sha256.Size), Expires: wall.UnixNano()}
+	var resets []*metav1.Command
+	err := access.EachUser(func(subject string, u *metav1.User) bool {
+		if u.GetPassword() != nil {
+			reset := &metav1.UpdateUser{Subject: subject, Link: unusable}
+			resets = append(resets, &metav1.Command{Kind: &metav1.Command_UpdateUser{UpdateUser: reset}})
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(resets, resetsPerEntry) {
+		if err := r.Record(wall, batch...); err != nil {
+			return err
+		}
+	}
+	return nil
 }

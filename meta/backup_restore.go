@@ -243,6 +243,7 @@ func (r *restorer) copyNewestRanges() {
 	}
 	// A lower version would not enforce these rows and settings.
 	needsRevocations := newest.hasPrefix(prefixKey(nil, rangeRetiredSecret)) || anonymousLimit(m.system) != policy.AnonymousUnlimited
+	needsRevocations = needsRevocations || newest.hasPrefix(prefixKey(nil, rangeUser))
 	needsSafeguards := needsRevocations || newest.hasPrefix(prefixKey(nil, rangeProjectRules))
 	for _, prefix := range prefixesRestoredBy(restoreNewest) {
 		r.drop(prefix)

@@ -232,25 +232,3 @@ func (a *accessService) ListTokens(ctx context.Context, req *adminv1.ListTokensR
 		return err
 	})
 }
-
-func (a *accessService) ListUsers(ctx context.Context, req *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
-	out := &adminv1.ListUsersResponse{}
-	return out, a.viewAccounts(ctx, policy.Everything, func(v callerView, known accounts) (err error) {
-		members := groupsOf(v.rules().Policy())
-		in := members.byMember(slices.Sorted(maps.Keys(members)))
-		out.NextPageToken, err = v.pageSubjects(req, policy.KindUser, known.knownSubjects(), func(subject string) {
-			account := known.externalAccount(subject)
-			out.Users = append(out.Users, &adminv1.User{
-				Name:       strings.TrimPrefix(subject, policy.KindUser),
-				InHtpasswd: known.inHtpasswd(subject),
-				Disabled:   known.isDisabled(subject),
-				Source:     account.GetSource(),
-				Absent:     account.GetAbsent(),
-				Groups:     distinct(slices.Concat(in[subject], known.referencedGroups(account))),
-				Tokens:     int32(len(known.validSecrets(subject))),
-				LastUsed:   timestampOf(max(known.lastUsed[subject], account.GetLastUsed())),
-			})
-		})
-		return err
-	})
-}

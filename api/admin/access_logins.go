@@ -19,15 +19,16 @@ type Elsewhere interface {
 	CheckTrust(issuer string, claims map[string][]string) error
 }
 
-// loginMethods describes how users log in to this node. users holds the names in its htpasswd file, sorted.
+// loginMethods describes how users log in to this node. users holds the sorted names of the local and htpasswd users.
 type loginMethods struct {
 	required       bool
 	users, sources []string
 	providers      Elsewhere
+	local          LocalUsers
 }
 
 func (c Config) loginMethods() loginMethods {
-	l := loginMethods{required: c.Users != nil, providers: c.Elsewhere}
+	l := loginMethods{required: c.Users != nil, providers: c.Elsewhere, local: c.LocalUsers}
 	if c.Users != nil {
 		l.users = c.Users()
 	}
@@ -37,7 +38,7 @@ func (c Config) loginMethods() loginMethods {
 	return l
 }
 
-// subjects returns the users of the htpasswd file as subjects, such as "user:ann".
+// subjects returns the local and htpasswd users as subjects, such as "user:ann".
 func (l loginMethods) subjects() (out []string) {
 	for _, user := range l.users {
 		out = append(out, policy.KindUser+user)
@@ -45,6 +46,7 @@ func (l loginMethods) subjects() (out []string) {
 	return out
 }
 
+// inHtpasswd reports whether a subject matches login:htpasswd, which includes the local users.
 func (l loginMethods) inHtpasswd(subject string) bool {
 	_, found := slices.BinarySearch(l.users, strings.TrimPrefix(subject, policy.KindUser))
 	return found
@@ -61,7 +63,7 @@ func (l loginMethods) unknownUserText() string {
 	if len(l.sources) > 0 {
 		return "has not logged in by " + joinFirst(l.sources) + " yet"
 	}
-	return "is not in this node's htpasswd file"
+	return "is not a local or htpasswd user"
 }
 
 func (l loginMethods) unknownGroupText() string {

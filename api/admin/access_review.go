@@ -43,14 +43,14 @@ func (r policyReview) warnings(removeInitial string) []string {
 		}
 	}
 	if hasInitial(r.after) && !hasInitial(r.before) {
-		out = append(out, "the rule initial is restored, so every user of the htpasswd file may pull, push and delete everywhere again: "+
+		out = append(out, "the rule initial is restored, so every local and htpasswd user may pull, push and delete everywhere again: "+
 			"prevent that with "+removeInitial)
 	} else if hasInitial(r.after) && !r.after.OnlyInitial() && len(r.accounts.users) > 0 {
-		out = append(out, "the rule initial is still active, so every user of the htpasswd file may pull, push and delete everywhere: "+
+		out = append(out, "the rule initial is still active, so every local and htpasswd user may pull, push and delete everywhere: "+
 			"remove it with "+removeInitial)
 	}
 	principals, members := r.addedFirst(principalsOf(r.shown)), groupsOf(r.shown)
-	unknownUsers, undefined := "users who are not in this node's htpasswd file", "groups that are not defined, and match nobody"
+	unknownUsers, undefined := "names that are not local or htpasswd users", "groups that are not defined, and match nobody"
 	if len(r.accounts.sources) > 0 {
 		unknownUsers = "users who have not logged in yet (names are case-sensitive)"
 		undefined = "groups that nobody has logged in with yet (names are case-sensitive)"

@@ -67,7 +67,7 @@ func TestPreviewWarnsOfLikelyMistakes(t *testing.T) {
 	f.secret("root", "RotateRobot", "{'name':'hidden'}")
 	f.want("root", "ApplyPolicy", same, "!warnings")
 	for rule, warning := range map[string]string{
-		"'who':['user:rot'],'repositories':['pay/*']":                  "htpasswd file: user:rot'",
+		"'who':['user:rot'],'repositories':['pay/*']":                  "htpasswd users: user:rot'",
 		"'who':['group:pya'],'repositories':['pay/*']":                 "match nobody: group:pya'",
 		"'who':['user:dev'],'repositories':['pay','pay/a*']":           "no repository now: pay'",
 		"'who':['anonymous'],'repositories':['pay/*']":                 "without any login: new'",

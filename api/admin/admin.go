@@ -91,8 +91,10 @@ type Config struct {
 	Store anatomy.Open
 	// Holds adds to a response what keeps untagged content from being deleted. If nil, this is not reported.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
-	// Users returns the names in this node's htpasswd file, sorted. Nil means that the node requires no login.
+	// Users returns the names of the local users and of this node's htpasswd file, sorted. Nil means that the node requires no login.
 	Users func() []string
+	// LocalUsers is nil if the node has no logins of its own.
+	LocalUsers LocalUsers
 	// Elsewhere describes the external identity providers. Nil means that there are none.
 	Elsewhere Elsewhere
 	// NoRules, if set, explains why this node cannot issue registry tokens and what to configure. New access rules are

@@ -111,6 +111,10 @@ func describeCall(r *auditv1.Record, request any) {
 		if q.GetLift() {
 			r.Action = "revocation.end"
 		}
+	case *adminv1.UpdateUserRequest:
+		if q.GetRemoveSecondFactor() {
+			r.Action = "totp.remove"
+		}
 	case *adminv1.DisableSubjectRequest:
 		if q.GetEnable() {
 			r.Action = "account.enable"
@@ -122,6 +126,9 @@ func describeCall(r *auditv1.Record, request any) {
 	}
 	for m, i := q.ProtoReflect(), 0; i < m.Descriptor().Fields().Len(); i++ {
 		f := m.Descriptor().Fields().Get(i)
+		if f.Name() == "password" {
+			continue
+		}
 		if m.Has(f) && !f.IsList() && (f.Kind() == protoreflect.StringKind || f.Kind() == protoreflect.BoolKind) {
 			r.Subject += fmt.Sprintf(" %s: %v", f.Name(), m.Get(f))
 		}

@@ -229,7 +229,7 @@ func (s projectService) exposureWarnings(v callerView, name string) []string {
 	warnings := s.logins().warnings()
 	if hasInitial(v.rules()) && s.logins().required {
 		warnings = append(warnings, "no project is private while the rule initial exists: "+
-			"every user of the htpasswd file may pull, push and delete everywhere. "+
+			"every local and htpasswd user may pull, push and delete everywhere. "+
 			"A registry-wide admin removes it with `pontoon access apply FILE --remove-rule initial`")
 	}
 	mayBePublic := v.rules().AnonymousLimit() != policy.AnonymousNoAccess

@@ -73,6 +73,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewTagBatchServiceHandler)(tagBatchService{&repositoryService{history, images, c.ReadOnly}, c.Audit}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
+		serve(adminv1connect.NewUserServiceHandler)(userService{c.Ledger, c.LocalUsers}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
 		serve(adminv1connect.NewProjectPolicyServiceHandler)(newProjectPolicyService(c, history)),
 		serve(adminv1connect.NewWebhookServiceHandler)(newWebhookService(c)),
@@ -219,6 +220,12 @@ var methods = map[string]method{
 	adminv1connect.QuotaServiceSetQuotaProcedure:   onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SET_QUOTA),
 
 	adminv1connect.UsageServiceGetUsageProcedure: onNamed(policy.List),
+
+	adminv1connect.UserServiceCreateUserProcedure:    onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_CREATE_USER),
+	adminv1connect.UserServiceUpdateUserProcedure:    onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_USER),
+	adminv1connect.UserServiceResetPasswordProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_RESET_PASSWORD),
+	adminv1connect.UserServiceImportUsersProcedure: onCluster(policy.Administer).
+		auditEvent(metav1.Action_ACTION_IMPORT_USER).accepting(maxImportBytes),
 
 	adminv1connect.AdoptServiceAdoptProcedure: onCluster(policy.Administer).auditCall("store.adopt"),
 

@@ -40,7 +40,8 @@ var (
 	// ErrWrongCode rejects a TOTP code or a recovery code.
 	ErrWrongCode = unauthenticated("the code is wrong or was already used")
 	// ErrEnrollmentRequired rejects every login of a user who must have a second factor and has none.
-	ErrEnrollmentRequired = unauthenticated("this user must set up a second factor first: log in to the web console with the password")
+	ErrEnrollmentRequired = unauthenticated("this user must set up a second factor first: " +
+		"log in to the web console with the password, or run `pontoon account totp enroll HOST`")
 )
 
 // RequiresTOTP reports whether this node requires a second factor of a local user. The admins of projects do not count as

@@ -33,10 +33,10 @@ type tokenResponse struct {
 	IssuedAt    string `json:"issued_at"`
 }
 
-// ServeHTTP serves TokenPath, LoginPath and PasswordPath. TokenPath accepts GET with Basic credentials or none, and POST
-// with the OAuth password grant.
+// ServeHTTP serves TokenPath, LoginPath, PasswordPath and TOTPPath. TokenPath accepts GET with Basic credentials or none,
+// and POST with the OAuth password grant.
 func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	isEndpoint := r.URL.Path == TokenPath || r.URL.Path == LoginPath || r.URL.Path == PasswordPath
+	isEndpoint := r.URL.Path == TokenPath || r.URL.Path == LoginPath || r.URL.Path == PasswordPath || r.URL.Path == TOTPPath
 	if !isEndpoint || a.users == nil || a.cfg.Ledger == nil {
 		http.NotFound(w, r)
 		return
@@ -45,6 +45,8 @@ func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case LoginPath:
 		handle, allow = a.serveLogin, "DELETE, "+allow
+	case TOTPPath:
+		handle, allow = a.serveTOTP, "OPTIONS, POST"
 	case PasswordPath:
 		handle, allow = a.servePassword, "OPTIONS, POST"
 	}

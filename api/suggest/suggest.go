@@ -56,6 +56,7 @@ func ForHost(text, host string) string {
 	}
 	host = ShellWord(host)
 	text = strings.ReplaceAll(text, "`pontoon login`", "`pontoon login "+host+"`")
+	text = strings.ReplaceAll(text, "`pontoon account totp enroll HOST`", "`pontoon account totp enroll "+host+"`")
 	return AddFlags(text, "--registry "+host, func(words []string) bool { return slices.Contains(clientCommands, words[0]) })
 }
 

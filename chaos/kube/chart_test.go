@@ -216,6 +216,15 @@ func TestOnlyTheGeneratedUserBecomesAnAdministrator(t *testing.T) {
 	}
 }
 
+func TestLocalUsersKeepTheGeneratedAdmin(t *testing.T) {
+	t.Parallel()
+	for _, values := range []string{"configData.auth=local", "configData.auth.local.requiretotp=all"} {
+		r := render(t, bucket, "--set="+values)
+		config := named[*core.ConfigMap](t, r, r.set().Name).Data["config.yml"]
+		must(t, unless(strings.Contains(config, "/etc/pontoon/htpasswd"), "%s: got %s", values, config))
+	}
+}
+
 func TestInvalidServiceNameIsRejected(t *testing.T) {
 	t.Parallel()
 	_, err := helm(t, "template", "1st", chart, bucket, "--kube-version=1.34.3")

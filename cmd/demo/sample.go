@@ -23,12 +23,11 @@ const (
 	developerUser = "developer"
 )
 
-// sampleConfig is added to the configuration of each node. Its argument is the htpasswd file.
-const sampleConfig = `auth:
-  htpasswd:
-    path: %q
+// sampleConfig is added to the configuration of each node. Its argument is the admin's password hash.
+const sampleConfig = `auth: local
 bootstrap:
   admins: [` + adminUser + `]
+  passwordhash: %q
   keepinitial: false
 admin:
   allow: [127.0.0.0/8, "::1/128"]
@@ -53,25 +52,23 @@ func (l login) RoundTrip(req *http.Request) (*http.Response, error) {
 
 func (l login) client() *Client { return &Client{&http.Client{Timeout: requestTimeout, Transport: l}} }
 
-// createUsers writes an htpasswd file with random passwords, and returns the settings that use it.
+func (l login) hash() ([]byte, error) {
+	return bcrypt.GenerateFromPassword([]byte(l.Password), bcrypt.DefaultCost)
+}
+
+// createUsers chooses random passwords, and returns the settings that create the admin.
 func (d *demo) createUsers() (settings string, err error) {
-	var lines []byte
 	for _, user := range []login{
 		{Name: adminUser, Role: "administers the registry"},
 		{Name: leadUser, Role: "administers the projects shop and platform"},
 		{Name: developerUser, Role: "pushes to shop"},
 	} {
-		user.Password = strings.ToLower(rand.Text()[:12])
-		hash, err := bcrypt.GenerateFromPassword([]byte(user.Password), bcrypt.DefaultCost)
-		if err != nil {
-			return "", err
-		}
-		lines = fmt.Appendf(lines, "%s:%s\n", user.Name, hash)
+		user.Password = strings.ToLower(rand.Text()[:16])
 		d.logins = append(d.logins, user)
 	}
 	d.client = d.logins[0].client()
-	path := filepath.Join(d.dir, "htpasswd")
-	return fmt.Sprintf(sampleConfig, path), os.WriteFile(path, lines, 0o600)
+	hash, err := d.logins[0].hash()
+	return fmt.Sprintf(sampleConfig, hash), err
 }
 
 // sample creates the sample projects through the load balancer, with the API calls that any client could make. After an
@@ -89,10 +86,19 @@ func call[Req, Res any](ctx context.Context, s *sample, method func(context.Cont
 	return res
 }
 
-// addSample creates three projects with members, a robot, images, a chart, signatures and a policy.
+// addSample creates the other users, three projects with members, a robot, images, a chart, signatures and a policy.
 func (d *demo) addSample(ctx context.Context) error {
 	s, admin, lead := &sample{url: "http://" + d.addr}, d.logins[0].client(), d.logins[1].client()
 	asAdmin, asLead := adminv1connect.NewProjectServiceClient(admin.HTTP, s.url), adminv1connect.NewProjectServiceClient(lead.HTTP, s.url)
+	users := &adminv1.ImportUsersRequest{}
+	for _, user := range d.logins[1:] {
+		hash, err := user.hash()
+		if err != nil {
+			return err
+		}
+		users.Htpasswd = fmt.Appendf(users.Htpasswd, "%s:%s\n", user.Name, hash)
+	}
+	call(ctx, s, adminv1connect.NewUserServiceClient(admin.HTTP, s.url).ImportUsers, users)
 	call(ctx, s, asAdmin.UpdateProject, &adminv1.UpdateProjectRequest{
 		Project:     "demo",
 		Description: new("The images of the failover demonstration"),

@@ -55,6 +55,9 @@ func (c Config) tls(host string) (_ *tls.Config, hasCA bool, err error) {
 	return out, len(authorities) > 0, nil
 }
 
+// HasCA reports whether a CA is configured for HOST[:PORT], in addition to or instead of the system's CAs.
+func (c Config) HasCA(host string) bool { return c.CA != "" || len(c.files(host, ".crt")) > 0 }
+
 func (c Config) files(host, extension string) (paths []string) {
 	for _, dir := range c.CertDirs {
 		entries, _ := os.ReadDir(filepath.Join(dir, host)) // most are missing or readable only by root

@@ -72,7 +72,7 @@ func newAccessApply(a *app) *cobra.Command {
 	c.Flags(cmd)
 	cmd.Flags().Uint64("revision", 0, "apply only if the rules are still at this revision, which --dry-run prints")
 	cmd.Flags().StringVar(&removeRule, "remove-rule", "",
-		"remove the rule `initial`, which gives every user in the htpasswd file full access")
+		"remove the rule `initial`, which gives every local and htpasswd user full access")
 	cmd.Flags().BoolVar(&removeDelegated, "remove-delegated", false, "also remove the entries of project admins that the file omits")
 	flagAlias(cmd, "end", "remove-rule")
 	return cmd

@@ -46,7 +46,7 @@ func newBackupRestore(a *app) *cobra.Command {
 			"layers had not arrived.\n\n" +
 			"A directory from `pontoon backup save --layers` needs no store of the old cluster. The command copies its layers\n" +
 			"into the configured store, which should be empty and then belongs to the new cluster.\n\n" +
-			"A restore to an earlier time restores images, but not permissions. Access rules, secrets and disabled accounts come\n" +
+			"A restore to an earlier time restores images, but not permissions. Access rules, secrets and users come\n" +
 			"from the cluster's newest state in the backup location. Revocations after that state are lost. If the newest state\n" +
 			"is unavailable (SRC is a file, or the backup has a gap or is damaged) and secrets exist, the command asks whether\n" +
 			"to revoke all secrets. In scripts, use --revoke-secrets or --keep-secrets.\n\n" +
@@ -72,7 +72,7 @@ func newBackupRestore(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
 		"check every layer, list the missing ones, mark them as lost, and continue")
 	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false,
-		"revoke all robot secrets and personal access tokens, even if the newest permissions are available")
+		"revoke all robot secrets, personal access tokens and passwords of local users, even if the newest permissions are available")
 	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false,
 		"keep all secrets without asking if the newest permissions are unavailable")
 	cmd.Flags().BoolVar(&opts.fromReplica, "from-replica", false, "read the replica's copy of the backup, and keep the primary store")
@@ -142,7 +142,8 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err := a.revokeSecretsIfRequested(into, opts, result.permissions); err != nil {
 		return err
 	}
-	if err := a.warnOfMissingSecret(c.Config, into.View()); err != nil {
+	result.permissions.Undecryptable, err = a.warnOfMissingSecret(c.Config, into.View())
+	if err != nil {
 		return err
 	}
 	switch {

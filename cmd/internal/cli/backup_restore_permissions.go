@@ -10,6 +10,8 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // restoredPermissions describes the state that a restored cluster took its access rules and secrets from.
@@ -22,6 +24,10 @@ type restoredPermissions struct {
 	Revision uint64 `json:"revision"`
 	Secrets  int    `json:"secrets"`
 	Revoked  bool   `json:"revoked"`
+	// Passwords counts the passwords of local users, to which Revoked applies too. Invited counts the users without a password.
+	Passwords     int                    `json:"passwords"`
+	Invited       int                    `json:"invited"`
+	Undecryptable userkeys.Undecryptable `json:"undecryptable"`
 }
 
 // bootstrapWithPermissions turns the loaded state into a new cluster, with the permissions of the newest state that can
@@ -45,6 +51,17 @@ func (a *app) bootstrapWithPermissions(
 	if newest.Doubt != nil {
 		permissions.Doubt = newest.Doubt.Error()
 	}
+	err = v.Access().EachUser(func(_ string, u *metav1.User) bool {
+		if u.GetPassword() == nil {
+			permissions.Invited++
+		} else {
+			permissions.Passwords++
+		}
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
 	permissions.Secrets, err = into.LiveSecrets(time.Now())
 	return permissions, err
 }
@@ -55,7 +72,7 @@ func (a *app) revokeSecretsIfRequested(
 	into *cluster.Restoration, opts snapshotRestoreOptions, permissions *restoredPermissions,
 ) (err error) {
 	permissions.Revoked = opts.revokeSecrets
-	if permissions.Doubt != "" && permissions.Secrets > 0 && !opts.revokeSecrets && !opts.keepSecrets {
+	if permissions.Doubt != "" && permissions.Secrets+permissions.Passwords > 0 && !opts.revokeSecrets && !opts.keepSecrets {
 		permissions.Revoked, err = a.askToRevoke(permissions)
 	}
 	if err != nil || !permissions.Revoked {
@@ -69,7 +86,7 @@ func (a *app) revokeSecretsIfRequested(
 func (a *app) askToRevoke(permissions *restoredPermissions) (bool, error) {
 	_, _ = io.WriteString(a.err, permissions.origin()) // only the reply matters, so a write error is ignored
 	if isTerminal(a.in) && isTerminal(a.raw.err) {
-		_, _ = fmt.Fprintf(a.err, "Revoke all robot secrets and personal access tokens (%d)? [y/n] ", permissions.Secrets)
+		_, _ = fmt.Fprintf(a.err, "Revoke %s? [y/n] ", permissions.revocable())
 		line, _ := bufio.NewReader(io.LimitReader(a.in, 1024)).ReadString('\n')
 		switch strings.ToLower(strings.TrimSpace(line)) {
 		case "y", "yes":
@@ -79,7 +96,16 @@ func (a *app) askToRevoke(permissions *restoredPermissions) (bool, error) {
 		}
 	}
 	return false, &usageError{text: fmt.Sprintf("nothing was restored: secrets that were revoked after the backup would work again. "+
-		"Use --revoke-secrets to revoke all robot secrets and personal access tokens (%d), or --keep-secrets", permissions.Secrets)}
+		"Use --revoke-secrets to revoke %s, or --keep-secrets", permissions.revocable())}
+}
+
+// revocable describes the credentials that --revoke-secrets revokes.
+func (p *restoredPermissions) revocable() string {
+	text := fmt.Sprintf("all robot secrets and personal access tokens (%d)", p.Secrets)
+	if p.Passwords > 0 {
+		text += fmt.Sprintf(" and the passwords of all local users (%d)", p.Passwords)
+	}
+	return text
 }
 
 // origin describes the point in time that the permissions come from.
@@ -88,8 +114,8 @@ func (p *restoredPermissions) origin() string {
 	if p.Doubt != "" {
 		text = "The newest permissions may be missing: " + p.Doubt + "."
 	}
-	return fmt.Sprintf("%s\nAccess rules (revision %d), secrets and disabled accounts are as of index %d, %s.\n"+
-		"If you revoked a secret, disabled an account or removed a permission after that, do it again.\n",
+	return fmt.Sprintf("%s\nAccess rules (revision %d), secrets and users are as of index %d, %s.\n"+
+		"If you revoked a secret, changed a password, disabled an account or removed a permission after that, do it again.\n",
 		text, p.Revision, p.From.Index, p.From.Time.Format(time.RFC3339))
 }
 
@@ -102,5 +128,13 @@ func (p *restoredPermissions) write(w io.Writer) {
 			p.Secrets)
 	default:
 		_, _ = fmt.Fprintf(w, "Valid secrets: %d. `pontoon robot list` and `pontoon token list` show them.\n", p.Secrets)
+	}
+	if p.Revoked && p.Passwords > 0 {
+		_, _ = fmt.Fprintf(w, "All passwords of local users are revoked (%d). On a node, run `pontoon user reset NAME` for each user.\n",
+			p.Passwords)
+	}
+	if p.Invited > 0 {
+		_, _ = fmt.Fprintf(w, "Invitation and reset links no longer work. Users who need a new link: %d. "+
+			"`pontoon user list --needs-reset` shows them.\n", p.Invited)
 	}
 }

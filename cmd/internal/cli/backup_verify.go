@@ -117,7 +117,7 @@ func (a *app) verifySource(ctx context.Context, c *config.Config, opts snapshotV
 	}
 	defer func() { err = errors.Join(err, state.Close()) }()
 	if !opts.secondCopy {
-		if err := a.warnOfMissingSecret(c, state.View()); err != nil {
+		if _, err := a.warnOfMissingSecret(c, state.View()); err != nil {
 			return nil, err
 		}
 	}

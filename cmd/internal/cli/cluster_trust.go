@@ -201,7 +201,7 @@ func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv
 		return strings.Join(parts, ", ") + ": all nodes trust both; make the new one sign on the remaining nodes"
 	}
 	if r.staleEncrypted > 0 {
-		return fmt.Sprintf("wait: stored values (%d), such as webhook URLs, are encrypted with a secret that no node signs with. "+
+		return fmt.Sprintf("wait: stored values (%d), such as password hashes, are encrypted with a secret that no node signs with. "+
 			"The leader is encrypting them again: check again in a minute", r.staleEncrypted)
 	}
 	if len(r.tokenNeeds) > 0 {

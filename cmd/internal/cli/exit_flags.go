@@ -20,6 +20,7 @@ var flagsOfField = map[string][]string{
 	"client_key":          {"client-key-file FILE (- reads a pipe)"},
 	"except_tags":         {"except-tag", "except-tags"},
 	"headers":             {"header", "no-headers"},
+	"link_lifetime":       {"expires"},
 	"namespaces":          {"ns"},
 	"password":            {"password-file", "anonymous"},
 	"requests_per_second": {"requests"},

@@ -25,7 +25,7 @@ var helpGroups = []helpGroup{
 	{"Setup", "demo serve setup config apply export"},
 	{"Images", "repo tag manifest promote import"},
 	{"Storage space", "du usage quota retention trash pin gc"},
-	{"Access control", "login logout project access user robot token credential-provider"},
+	{"Access control", "login logout account project access user robot token credential-provider"},
 	{"Security", "policy signature vulnerability package audit anomaly"},
 	{"Distribution", "remote replication cache agent preheat"},
 	{"Automation", "webhook events lock"},

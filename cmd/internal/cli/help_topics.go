@@ -66,16 +66,20 @@ If the local disk of a node is full, pontoon status reports it.`},
   pontoon freeze create '**' --for 2h --reason 'moving the bucket'
   pontoon freeze delete '**'
   pontoon status       # shows why writes fail: a freeze, no quorum, a full disk or a storage error`},
-	{"password users passwd credentials htpasswd authentication auth",
-		"auth.htpasswd; token create, user disable", "admin/auth/README.md user/login.md",
-		`Local users are listed in the file that auth.htpasswd.path sets. A running node reloads the file when it changes.
+	{"password users passwd credentials htpasswd authentication auth totp 2fa mfa invite",
+		"user create, user reset, account password, token create", "admin/auth/local-users.md user/account.md",
+		`Local users are stored in the cluster. They choose their password with a single-use link.
 
-  htpasswd -Bc FILE alice              # create the file with its first user
-  htpasswd -B FILE bob                 # add a user
+  pontoon user create alice            # print the link for a new user
+  pontoon user reset alice             # print a new link; on a node, this needs no login
+  pontoon user import                  # import the users of auth.htpasswd.path
+  pontoon account password HOST        # change your own password
+  pontoon account totp enroll HOST     # set up your second factor
   pontoon token create --user alice    # create a personal access token to use instead of a password
   pontoon user disable alice           # disable a user on all nodes immediately
 
-Clients log in with docker login HOST. The --registry flag uses the same credentials.
+Clients log in with docker login HOST, or with pontoon login HOST if they have a second factor.
+The --registry flag uses the same credentials.
 See also pontoon help sso, pontoon help ldap and pontoon help robot-account.`},
 	{"sso oidc single-sign-on openid openid-connect", "auth.oidc; login", "admin/auth/README.md admin/auth/oidc.md",
 		`For single sign-on (SSO), add your OpenID Connect (OIDC) provider to auth.oidc in the configuration.

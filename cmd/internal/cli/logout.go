@@ -10,7 +10,7 @@ func newLogout(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "logout HOST[:PORT]", Short: "Log out: revoke and remove the stored credentials",
 		Long: "Remove the stored credentials, even if the registry is unreachable. " +
-			"A secret that was issued for an ID token is also revoked.\n" +
+			"A secret from `pontoon login` is also revoked.\n" +
 			"Other secrets stay valid, because they may be shared.",
 		Example: "  pontoon logout registry.example.com",
 		Args:    exactArgs(1),
@@ -33,7 +33,7 @@ func (a *app) logOut(cmd *cobra.Command, host string) error {
 		verb.Say(cmd.OutOrStdout(), "Logged out of %s. The secret was revoked.", r.Host())
 	case removed:
 		verb.Say(cmd.OutOrStdout(), "Logged out of %s. "+
-			"Nothing was revoked: the secret was no longer valid, or was not issued for an ID token.", r.Host())
+			"Nothing was revoked: the secret was no longer valid, or was not issued by `pontoon login`.", r.Host())
 	default:
 		verb.Say(cmd.OutOrStdout(), "No login is stored for %s.", r.Host())
 	}

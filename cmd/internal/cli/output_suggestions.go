@@ -68,7 +68,7 @@ func (a *app) connectionFlags() string {
 func callsNode(cmd *cobra.Command) bool {
 	path := commandPath(cmd)
 	withoutNode := []string{"login", "logout", "credential-provider", "setup", "help", "version", "config keys", "robot generate-secret"}
-	return cmd.HasParent() && !slices.Contains(localCommands, path) && !slices.Contains(withoutNode, path)
+	return cmd.HasParent() && !slices.Contains(localCommands, path) && !slices.Contains(withoutNode, path) && !isAccountCommand(cmd)
 }
 
 // commandPath returns the words of a command without the name of the program.

@@ -49,7 +49,7 @@ func newRoot(a *app) *cobra.Command {
 	flags.StringVarP(&a.format, "output", "o", "text", "output format: text or json")
 	root.Flags().BoolVarP(&version, "version", "v", false, "show the version")
 	root.AddCommand(
-		newServe(a), newDemo(a), newSetup(a), newLogin(a), newLogout(a),
+		newServe(a), newDemo(a), newSetup(a), newLogin(a), newLogout(a), newAccount(a),
 		newProject(a), newRepo(a), newTag(a), newManifest(a), newPromote(a), newPreheat(a), newImport(a), newEvents(a),
 		newDu(a), newUsage(a), newQuota(a), newRetention(a), newTrash(a), newPin(a), newFreeze(a), newGC(a), newGarbageCollect(),
 		newAccess(a), newUser(a), newRobot(a), newToken(a), newAudit(a), newAnomaly(a), newCredentialProvider(a),
@@ -99,7 +99,7 @@ var localCommands = []string{
 func (a *app) checkRegistryFlag(cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed("registry"); {
 	case !given && a.registry.CA == "":
-	case slices.Contains([]string{"login", "logout", "credential-provider"}, cmd.Name()):
+	case slices.Contains([]string{"login", "logout", "credential-provider"}, cmd.Name()), isAccountCommand(cmd):
 		if given {
 			return usageErrorf(cmd, "got --registry, expected the registry as the argument")
 		}

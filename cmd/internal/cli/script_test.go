@@ -80,6 +80,9 @@ func runScripts(t *testing.T, withS3OrMounts bool) {
 			"pull":       pullImage,
 			"ports":      ports,
 			"bucket":     bucket,
+			"totp":       totpCode,
+			"leaks":      leaks,
+			"replies":    replies,
 		},
 	})
 }

@@ -84,6 +84,7 @@ var table = map[string]kind{
 	"ldap":           {"Checks the LDAP servers", checkLDAP, warns},
 	"ldap-recheck":   {"Updates the groups of LDAP users", checkLDAP, warns},
 	"packages":       {"Indexes the packages in SBOMs", checkDisk, warns},
+	"local-users":    {"Re-encrypts the credentials of local users", checkMembers, warns},
 	"scans":          {"Scans images for vulnerabilities", "check the scanner; see `pontoon policy status`", warns},
 
 	// Other systems.

@@ -29,12 +29,8 @@ type tokens struct{ id, access string }
 
 // interactiveToken lets the user log in at one of the registry's issuers. It returns the access token only if the ID token
 // lacks a claim that the registry expects.
-func (o Options) interactiveToken(ctx context.Context, r Registry, prompts io.Writer) (tokens, error) {
-	var offered auth.Providers
-	if err := r.call(ctx, http.MethodGet, nil, nil, &offered); err != nil {
-		return tokens{}, err
-	}
-	p, err := chooseProvider(offered.Providers, o.Provider)
+func (o Options) interactiveToken(ctx context.Context, r Registry, providers []auth.Provider, prompts io.Writer) (tokens, error) {
+	p, err := chooseProvider(providers, o.Provider)
 	if err != nil {
 		return tokens{}, err
 	}

@@ -1,9 +1,10 @@
-// Package login implements the client side of single sign-on. It exchanges an OIDC ID token for a registry secret, stores
-// the secret for docker and podman, and responds to the kubelet's credential provider requests.
+// Package login implements the client side of logins. It exchanges a password or an OIDC ID token for a registry secret,
+// stores the secret for docker and podman, and responds to the kubelet's credential provider requests. It also changes a
+// local user's password and second factor.
 //
 // # Guarantees
 //
-//   - An ID token is sent only to the named registry, and is never stored. The same applies to the issuer's access
+//   - A password or ID token is sent only to the named registry, and is never stored. The same applies to the issuer's access
 //     token, which is sent only if the ID token lacks a claim that the registry expects.
 //   - Requests use TLS, except on loopback, and never follow a redirect.
 //   - A secret is printed only on request.
@@ -27,9 +28,14 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-// Options selects how Login obtains an ID token and what it does with the secret. Without TokenFile and Audience, the user logs
+// Options selects how Login obtains credentials and what it does with the secret. Without TokenFile and Audience, the user logs
 // in interactively.
 type Options struct {
+	// User selects a login as a local user, which is also the default if the registry has no issuer.
+	User, Password string
+	// Prompter asks for a missing name or password, and for a code. Required.
+	Prompter *Prompter
+
 	// Provider names the issuer for an interactive login, if the registry has several.
 	Provider string
 	// Device selects the device flow instead of a browser on this machine.
@@ -44,13 +50,13 @@ type Options struct {
 	// Robot names the robot account, if several trust the job.
 	Robot string
 
-	// Lifetime is the lifetime of the secret. Zero means the lifetime that is configured for the issuer.
+	// Lifetime is the lifetime of the secret. Zero means the longest lifetime that the registry allows.
 	Lifetime time.Duration
 	// Print leaves the credential files unchanged, for a caller that prints the secret instead.
 	Print bool
 }
 
-// Login exchanges an ID token for a secret and stores the secret for docker and podman. It returns the session and the names
+// Login exchanges credentials for a secret and stores the secret for docker and podman. It returns the session and the names
 // of the credential files. Instructions for an interactive login are written to prompts.
 func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts io.Writer) (s auth.Session, stored []string, err error) {
 	var files credentialFiles
@@ -59,19 +65,15 @@ func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts
 			return s, nil, err
 		}
 	}
-	token, err := o.idToken(ctx, r, stdin, prompts)
-	if err != nil {
-		return s, nil, err
-	}
 	machine, _ := os.Hostname() // the name only helps to tell tokens apart
 	form := url.Values{
-		"id_token": {token.id}, "username": {o.Robot}, "expires_in": {strconv.FormatInt(int64(o.Lifetime/time.Second), 10)},
+		"expires_in":  {strconv.FormatInt(int64(o.Lifetime/time.Second), 10)},
 		"description": {fmt.Sprintf("login on %.64s", Printable(machine))},
 	}
-	if token.access != "" {
-		form.Set("access_token", token.access)
+	if err := o.addCredentials(ctx, r, form, stdin, prompts); err != nil {
+		return s, nil, err
 	}
-	if err := r.call(ctx, http.MethodPost, form, nil, &s); err != nil {
+	if err := r.postWithCode(ctx, o.Prompter, auth.LoginPath, form, &s); err != nil {
 		return s, nil, err
 	}
 	if err := o.storeSession(ctx, r, files, s); err != nil {
@@ -82,16 +84,33 @@ func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts
 	return s, files.names(), nil
 }
 
-func (o Options) idToken(ctx context.Context, r Registry, stdin io.Reader, prompts io.Writer) (t tokens, err error) {
+// addCredentials adds a password or an ID token to the form of a login.
+func (o Options) addCredentials(ctx context.Context, r Registry, form url.Values, stdin io.Reader, prompts io.Writer) (err error) {
+	var t tokens
 	switch {
+	case o.User != "":
+		return askCredentials(o.Prompter, form, o.User, o.Password)
 	case o.TokenFile != "":
 		t.id, err = readToken(stdin, o.TokenFile)
 	case o.Audience != "":
 		t.id, err = tokenFromGitHub(ctx, o.Audience)
 	default:
-		t, err = o.interactiveToken(ctx, r, prompts)
+		var offered auth.Providers
+		if err := r.call(ctx, http.MethodGet, nil, nil, &offered); err != nil {
+			return err
+		}
+		wantsIssuer := o.Provider != "" || o.Device || o.Port != 0
+		if offered.Local && len(offered.Providers) == 0 && !wantsIssuer {
+			return askCredentials(o.Prompter, form, "", "")
+		}
+		t, err = o.interactiveToken(ctx, r, offered.Providers, prompts)
 	}
-	return t, err
+	form.Set("id_token", t.id)
+	form.Set("username", o.Robot)
+	if t.access != "" {
+		form.Set("access_token", t.access)
+	}
+	return err
 }
 
 func (o Options) storeSession(ctx context.Context, r Registry, files credentialFiles, s auth.Session) error {
@@ -113,8 +132,8 @@ func (o Options) storeSession(ctx context.Context, r Registry, files credentialF
 	return err
 }
 
-// Logout removes the stored credentials, even if the registry is unreachable, and revokes a secret that was issued for an ID
-// token. It reports whether it removed and revoked anything.
+// Logout removes the stored credentials, even if the registry is unreachable, and revokes a secret that was issued by
+// Login. It reports whether it removed and revoked anything.
 func (r Registry) Logout(ctx context.Context) (removed, revoked bool, err error) {
 	files, err := openCredentialFiles(r.Host())
 	if err != nil {

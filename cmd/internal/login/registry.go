@@ -27,7 +27,7 @@ const (
 	maxInput       = 1 << 20
 )
 
-// Registry is a client of a registry's login endpoint, auth.LoginPath.
+// Registry is a client of a registry's endpoints for logins, passwords and second factors.
 type Registry struct{ *remote.Client }
 
 type credential struct {
@@ -45,6 +45,8 @@ func Connect(ctx context.Context, host, caFile string) (Registry, error) {
 type statusError struct {
 	status int
 	reason string
+	// needsCode is true if the request must be repeated with the code of a second factor.
+	needsCode bool
 }
 
 func (e *statusError) Error() string {
@@ -52,9 +54,13 @@ func (e *statusError) Error() string {
 }
 
 func (r Registry) call(ctx context.Context, method string, form url.Values, as *credential, response any) error {
+	return r.callPath(ctx, method, auth.LoginPath, form, as, response)
+}
+
+func (r Registry) callPath(ctx context.Context, method, path string, form url.Values, as *credential, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, r.URL()+auth.LoginPath, strings.NewReader(form.Encode()))
+	req, err := http.NewRequestWithContext(ctx, method, r.URL()+path, strings.NewReader(form.Encode()))
 	if err != nil {
 		return err
 	}
@@ -74,15 +80,15 @@ func (r Registry) call(ctx context.Context, method string, form url.Values, as *
 	_ = decode(res.Body, "", &body) // an error from a proxy has no details
 	switch {
 	case res.StatusCode == http.StatusNotFound:
-		body.Details = "auth.oidc is not configured, or a proxy does not forward " + auth.LoginPath
+		body.Details = "auth.local or auth.oidc is not configured, or a proxy does not forward " + path
 	case res.StatusCode > http.StatusInternalServerError:
-		return connect.NewError(connect.CodeUnavailable, &statusError{res.StatusCode, body.Details})
+		return connect.NewError(connect.CodeUnavailable, &statusError{status: res.StatusCode, reason: body.Details})
 	}
-	return &statusError{res.StatusCode, body.Details}
+	return &statusError{res.StatusCode, body.Details, res.Header.Get(auth.CodeHeader) != ""}
 }
 
-// revoke revokes a secret and reports whether it did. A secret that is no longer valid, or was not issued for an ID
-// token, is not an error. An ordinary password is never sent.
+// revoke revokes a secret and reports whether it did. A secret that is no longer valid, or was not issued by
+// Login, is not an error. An ordinary password is never sent.
 func (r Registry) revoke(ctx context.Context, c credential) (bool, error) {
 	if _, _, isSecret := policy.ParseSecret(c.Password); !isSecret {
 		return false, nil

@@ -56,6 +56,7 @@ func (r *registry) components() []component {
 		{onMember, r.openAudit, func() { r.addNodeJob(untilLast, "audit", r.audit.Run) }},
 		{onMember, r.openAnomalies, nil},
 		{onMember, r.openRemotes, nil},
+		{onMember, r.openUserKeys, nil},
 
 		// The registry API, and the features that use its authentication, proxy or write path.
 		{onBoth, r.openAuth, func() {

@@ -35,6 +35,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
 	"github.com/pontoon-registry/pontoon/cmd/internal/pkgindex"
+	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -88,6 +89,7 @@ type registry struct {
 	providers *identityProviders
 	proxy     *proxy.Proxy
 	remotes   *remotes.Remotes
+	userKeys  *userkeys.Job
 	packages  *pkgindex.Index
 	scans     *scan.Scans
 	verifier  *examine.Examiner // verifies signatures and records the results

@@ -133,7 +133,7 @@ func (r *registry) reloadSecrets() error {
 		r.standby.SetSecretIDs(r.trust.SecretIDs())
 		return nil
 	}
-	return r.node.SetSecrets(secrets)
+	return errors.Join(r.node.SetSecrets(secrets), r.rememberSecrets(secrets))
 }
 
 // reloadOperatorCA reloads the files of cluster.tls, which a standby does not use.

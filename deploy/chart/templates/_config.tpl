@@ -52,7 +52,12 @@
 {{- if ($v.standby).enabled }}
   {{- $_ := set $config "standby" (dict "enabled" true) }}
 {{- end }}
-{{- $config = mustMergeOverwrite $config (deepCopy ($v.configData | default dict)) }}
+{{- $given := deepCopy ($v.configData | default dict) }}
+{{- if eq (toString $given.auth) "local" }}
+  {{- /* Local users work beside the htpasswd file, which has the first admin. */}}
+  {{- $_ := unset $given "auth" }}
+{{- end }}
+{{- $config = mustMergeOverwrite $config $given }}
 {{- with ($v.credentialProvider).audience }}
   {{- /* Discovery would return the API server's IP address, to which the node does not send its token. */}}
   {{- $account := "/var/run/secrets/kubernetes.io/serviceaccount" }}

@@ -1,0 +1,1 @@
+deniedCalls: [{method: CreateUser}, {method: UpdateUser}, {method: ResetPassword}, {method: ImportUsers}]
