@@ -12,41 +12,62 @@ import (
 // membersShown is the number of a group's members that its row lists.
 const membersShown = 10
 
-func (c *Console) usersAndGroups(v *visit, at place) (*page, error) {
-	res, err := invoke(v, c.api.Access.ListUsers, &adminv1.ListUsersRequest{PageSize: listRows, PageToken: v.query("page")})
+func (c *Console) userTable(v *visit, at place) (*table, error) {
+	res, err := invoke(v, c.api.Access.ListUsers, &adminv1.ListUsersRequest{
+		Query: v.query("q"), PageSize: listRows, PageToken: v.query("page"),
+	})
 	if err != nil {
 		return nil, err
 	}
 	users := &table{Key: "admin.users", Empty: "admin.users.none", Pager: pagerOf(v, "", res.GetNextPageToken()), Columns: []column{
-		{Key: "act.name"}, {Key: "act.state"}, {Key: "admin.user.source", Wide: true}, {Key: "admin.groups", Text: true, Wide: true},
-		{Key: "nav.tokens", Number: true, Wide: true}, {Key: "act.secret.used", Wide: true},
+		{Key: "act.name"}, {Key: "act.state"}, {Key: "admin.user.source", Wide: true}, {Key: "account.totp", Wide: true},
+		{Key: "admin.groups", Text: true, Wide: true}, {Key: "nav.tokens", Number: true, Wide: true}, {Key: "act.secret.used", Wide: true},
 	}}
 	for _, u := range res.GetUsers() {
-		source, toggle := u.GetSource(), action{
-			Key:    "admin.user.disable",
-			Href:   at.link("state", "name", u.GetName()),
-			Hidden: at.readOnly(),
+		name := u.GetName()
+		toggle := action{Key: "admin.user.disable", Href: at.link("state", "name", name), Hidden: at.readOnly()}
+		if u.GetDisabled() {
+			toggle.Key, toggle.Href = "admin.user.enable", at.link("state", "name", name, "enable", "1")
 		}
-		if u.GetInHtpasswd() {
-			source = cmp.Or(source, "htpasswd")
-		}
-		state := badge(good, tr("act.state.active"))
-		switch {
-		case u.GetDisabled():
-			state = badge(bad, tr("act.robot.disabled"))
-			toggle.Key = "admin.user.enable"
-			toggle.Href = at.link("state", "name", u.GetName(), "enable", "1")
-		case u.GetAbsent():
-			state = badge(warn, tr("admin.user.absent"))
-		case source == "":
-			state = badge(neutral, tr("admin.user.unknown"))
-		}
-		users.add(
-			u.GetName(),
-			[]element{plain(u.GetName()), state, plain(source), code(u.GetGroups()...), number(u.GetTokens()), ago(u.GetLastUsed())},
-			toggle,
-		)
+		users.add(name, []element{
+			group{anchor(at.link("show", "name", name), plain(name)), hint(plain(u.GetLocal().GetFullName()))},
+			userBadge(u), userSource(u), secondFactorBadge(u.GetLocal()), code(u.GetGroups()...), number(u.GetTokens()), ago(u.GetLastUsed()),
+		}, toggle)
 	}
+	return users, nil
+}
+
+func userBadge(u *adminv1.User) element {
+	switch {
+	case u.GetDisabled():
+		return badge(bad, tr("act.robot.disabled"))
+	case u.GetLocal() != nil:
+		return passwordBadge(u.GetLocal())
+	case u.GetAbsent():
+		return badge(warn, tr("admin.user.absent"))
+	case userSource(u) == nil:
+		return badge(neutral, tr("admin.user.unknown"))
+	}
+	return badge(good, tr("act.state.active"))
+}
+
+// userSource returns nil for a name without a known login.
+func userSource(u *adminv1.User) element {
+	switch {
+	case u.GetLocal() != nil:
+		return tr("user.local")
+	case u.GetInHtpasswd():
+		return plain(cmp.Or(u.GetSource(), "htpasswd"))
+	}
+	return plain(u.GetSource())
+}
+
+func (c *Console) usersAndGroups(v *visit, at place) (*page, error) {
+	users, err := c.userTable(v, at)
+	if err != nil {
+		return nil, err
+	}
+	search := v.filters("search-users", "frame.search", formField{Name: "q", Key: "user.search"})
 	current, err := c.accessPolicy(v)
 	groups := &table{
 		Key:     "admin.groups",
@@ -63,7 +84,9 @@ func (c *Console) usersAndGroups(v *visit, at place) (*page, error) {
 			action{Key: "frame.button.remove", Href: at.link("group/remove", "name", g.GetName()), Hidden: at.readOnly()})
 	}
 	return &page{Body: []element{
-		section{Title: tr("admin.users"), Help: tr("admin.users.intro"), Body: []element{users}},
+		section{Title: tr("admin.users"), Help: tr("admin.users.intro"), Body: []element{search, users}, Actions: []action{
+			{Key: "user.new", ID: "new-user", Icon: "plus", Href: at.link("new"), Primary: true, Hidden: at.readOnly()},
+		}},
 		section{Title: tr("admin.groups"), Help: tr("admin.groups.intro"), Body: []element{groups}, Actions: []action{
 			{Key: "admin.group.new", ID: "new-group", Icon: "plus", Href: at.link("group"), Hidden: at.readOnly()},
 		}},

@@ -42,6 +42,7 @@ type apiClients struct {
 	Storage       adminv1connect.StorageServiceClient
 	TagBatch      adminv1connect.TagBatchServiceClient
 	Usage         adminv1connect.UsageServiceClient
+	User          adminv1connect.UserServiceClient
 	Verdict       adminv1connect.VerdictServiceClient
 	Webhook       adminv1connect.WebhookServiceClient
 	WebhookUpdate adminv1connect.WebhookUpdateServiceClient
@@ -81,6 +82,7 @@ func newAPIClients(operators http.Handler) apiClients {
 		Storage:       newClient(t, adminv1connect.NewStorageServiceClient),
 		TagBatch:      newClient(t, adminv1connect.NewTagBatchServiceClient),
 		Usage:         newClient(t, adminv1connect.NewUsageServiceClient),
+		User:          newClient(t, adminv1connect.NewUserServiceClient),
 		Verdict:       newClient(t, adminv1connect.NewVerdictServiceClient),
 		Webhook:       newClient(t, adminv1connect.NewWebhookServiceClient),
 		WebhookUpdate: newClient(t, adminv1connect.NewWebhookUpdateServiceClient),

@@ -97,10 +97,12 @@ func (c *Console) Routes() []string { return slices.Clone(c.patterns) }
 func (c *Console) routes() {
 	c.routeFrame()
 	c.routeLogin()
+	c.routeAccount()
 	c.routeBrowse()
 	c.routeActions()
 	c.routeCluster()
 	c.routeAdmin()
+	c.routeLocalUsers()
 	c.routeAudit()
 	c.routeRetentionTab()
 	c.routeProjects()

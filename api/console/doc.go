@@ -9,6 +9,7 @@
 //
 //   - CONSOLE-1: Pages read and change data only through the API calls that the CLI also uses, with the visitor's
 //     identity. The console accesses neither the metadata nor the layer store, and makes no authorization decisions.
+//     Logins and changes of the visitor's own credentials go to auth.Authenticator.
 //   - CONSOLE-2: GET requests change nothing, except that the OIDC callback starts a session. Cross-origin forms are
 //     rejected.
 //   - CONSOLE-3: Untrusted text cannot run scripts, load resources, add forms or take the ID of a page element. Only a
@@ -21,6 +22,8 @@
 //   - CONSOLE-6: All of the console's own text is in texts/, in every language. Server messages remain in English.
 //   - CONSOLE-7: An object that `pontoon apply` manages is marked with its source, and cannot be changed or deleted
 //     (managed.go). Operations that leave its settings alone, such as running a mirror, stay available.
+//   - CONSOLE-8: Passwords, codes, keys and the secrets of password links never appear in a request's URL, so they reach
+//     no access log, trace or Referer header.
 //   - No state is kept between requests, so any node can serve the next request.
 //
 // # Non-guarantees

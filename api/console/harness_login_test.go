@@ -1,6 +1,8 @@
 package console
 
 import (
+	"crypto/aes"
+	"crypto/cipher"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -61,16 +63,38 @@ func withUsers(t testing.TB) auth.Config {
 	return auth.Config{Mode: auth.ModeHtpasswd, Realm: "Pontoon", Path: path, SessionLifetime: auth.MaxSession}
 }
 
+// gcmSealer follows cluster/trust/seal.go, which this layer cannot import.
+type gcmSealer struct{ gcm cipher.AEAD }
+
+func (s gcmSealer) Seal(purpose string, plain []byte) ([]byte, error) {
+	return s.gcm.Seal(nil, nil, plain, []byte(purpose)), nil
+}
+
+func (s gcmSealer) Unseal(purpose string, sealed []byte) ([]byte, bool, error) {
+	plain, err := s.gcm.Open(nil, nil, sealed, []byte(purpose))
+	return plain, false, err
+}
+
+// localUsers belongs to a registry whose key never changes.
+type localUsers struct{ *auth.Authenticator }
+
+func (localUsers) CanDecrypt([]byte) bool { return true }
+
 // openLogins creates the authenticator and connects the admin API to it.
 func (g *harness) openLogins(c auth.Config, services *admin.Config) {
 	g.t.Helper()
 	c.Ledger, c.NodeID, c.Keys = services.Ledger, "n1", func() []auth.Key { return []auth.Key{{ID: "k", Key: make([]byte, 32)}} }
 	c.ClientAddress = func(r *http.Request) netip.Addr { return netip.MustParseAddrPort(r.RemoteAddr).Addr() }
-	var err error
+	block, err := aes.NewCipher(make([]byte, 32))
+	g.must(err)
+	gcm, err := cipher.NewGCMWithRandomNonce(block)
+	g.must(err)
+	c.Sealer = gcmSealer{gcm}
 	g.logins, err = auth.New(c)
 	g.must(err)
 	if c.Mode != auth.ModeNone {
 		services.Users, services.Elsewhere = g.logins.Users, g.logins
+		services.LocalUsers = localUsers{g.logins}
 	}
 }
 

@@ -3,6 +3,8 @@ package console
 import (
 	"errors"
 	"net/http"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -12,6 +14,7 @@ import (
 func (c *Console) routeLogin() {
 	c.open("GET "+loginPath, c.offerLogin)
 	c.open("POST "+loginPath, c.logIn)
+	c.open("POST "+loginPath+"/code", c.logInWithCode)
 	c.open("GET /ui/login/oidc", c.goToIssuer)
 	c.open("GET "+auth.CallbackPath+"{provider}", c.backFromIssuer)
 	c.open("POST /ui/logout", c.logOut)
@@ -21,6 +24,8 @@ type loginPage struct {
 	auth.Doors
 	// Next is the page to open after the login, and User is the name that was entered.
 	Next, User string
+	// AskForCode is true if the password was correct and the user has a second factor.
+	AskForCode bool
 	// SessionEnded is true if the visitor's session is no longer valid. EndReason may hold the reason.
 	SessionEnded bool
 	EndReason    string
@@ -40,8 +45,34 @@ func (c *Console) offerLogin(v *visit) error {
 
 func (c *Console) logIn(v *visit) error {
 	page := loginPage{Next: v.form("next"), User: v.form("user")}
-	if err := c.cfg.Logins.LogIn(v.w, v.r, page.User, v.r.PostForm.Get("password")); err != nil { // do not trim a password
+	password := v.r.PostForm.Get("password") // do not trim a password
+	switch err := c.cfg.Logins.LogIn(v.w, v.r, page.User, password); {
+	case errors.Is(err, auth.ErrCodeRequired):
+		page.AskForCode = true
+		return c.showLogin(v, page, nil)
+	case errors.Is(err, auth.ErrEnrollmentRequired):
+		enrollment, err := c.cfg.Logins.BeginTOTP(v.r, auth.Proof{User: page.User, Password: password})
+		if err != nil {
+			return c.showLogin(v, page, err)
+		}
+		return showEnrollment(v, enrollment, page.Next, nil)
+	case err != nil:
 		return c.showLogin(v, page, err)
+	}
+	return v.redirect(localPath(page.Next))
+}
+
+func (c *Console) logInWithCode(v *visit) error {
+	const totpDigits = 6
+	page := loginPage{Next: v.form("next"), AskForCode: true}
+	code := strings.Join(strings.Fields(v.form("code")), "")
+	switch err := c.cfg.Logins.LogInWithCode(v.w, v.r, code); {
+	case errors.Is(err, auth.ErrLoginExpired):
+		return v.redirectWith(link(loginPath, "next", localPath(page.Next)), notice{Tone: warn, Key: "login.expired"})
+	case err != nil:
+		return c.showLogin(v, page, err)
+	case utf8.RuneCountInString(code) > totpDigits:
+		return v.redirectWith(localPath(page.Next), notice{Tone: info, Key: "login.recovered", Link: accountPath, LinkKey: "account.title"})
 	}
 	return v.redirect(localPath(page.Next))
 }
@@ -78,18 +109,24 @@ func (c *Console) logOut(v *visit) error {
 	return v.redirectWith(loginPath, notice{Tone: good, Key: "login.out"})
 }
 
+// loginUnavailableKey returns the translation key of the reason why no form may ask for credentials, or "".
+func (c *Console) loginUnavailableKey(v *visit) string {
+	switch meta.KindOf(c.cfg.Logins.Entrance(v.r)) {
+	case metav1.Kind_KIND_PRECONDITION:
+		return "login.plain"
+	case metav1.Kind_KIND_UNSUPPORTED:
+		return "login.upgrade"
+	}
+	return ""
+}
+
 // showLogin renders the login form, with the reason if a login failed.
 func (c *Console) showLogin(v *visit, page loginPage, loginErr error) error {
 	if !v.user.CanLogIn {
 		return v.redirect(home)
 	}
 	page.Doors, page.Next = c.cfg.Logins.Doors(), localPath(page.Next)
-	switch meta.KindOf(c.cfg.Logins.Entrance(v.r)) {
-	case metav1.Kind_KIND_PRECONDITION:
-		page.UnavailableKey = "login.plain"
-	case metav1.Kind_KIND_UNSUPPORTED:
-		page.UnavailableKey = "login.upgrade"
-	}
+	page.UnavailableKey = c.loginUnavailableKey(v)
 	switch {
 	case loginErr == nil:
 		return v.render("login", page)
@@ -105,6 +142,9 @@ func (c *Console) showLogin(v *visit, page loginPage, loginErr error) error {
 		page.Problem.Message, page.Problem.Advice = auth.Reason(loginErr), v.language.html("login.advice.refused")
 		if errors.Is(loginErr, auth.ErrWrongLogin) {
 			page.Problem.Message, page.Problem.Advice = "", v.language.html("login.advice.wrong")
+		}
+		if errors.Is(loginErr, auth.ErrWrongCode) {
+			page.Problem.Message, page.Problem.Advice = "", v.language.html("account.bad.code")
 		}
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
 		page.Problem.Advice = v.language.html("login.advice.later")

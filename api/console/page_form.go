@@ -29,6 +29,11 @@ const (
 	checksField = "checks"
 	hiddenField = "hidden"
 	dateField   = "date"
+	// passwordField and codeField ask for the visitor's own credentials, and never show their values either.
+	passwordField = "password"
+	codeField     = "code"
+	// usernameField is invisible. Password managers use it to select the account.
+	usernameField = "username"
 )
 
 // formField is a form control. Key is the translation key of its label, and Key+".hint" that of an optional hint.
@@ -97,6 +102,8 @@ type inputForm struct {
 	Confirm string
 	// Operation marks a form that changes no setting, so that it stays available for a managed object.
 	Operation bool
+	// Action is the URL of the handler, for a form that another route handles. Such a form has no Do.
+	Action string
 	// Cancel is the URL of an optional Cancel button.
 	Cancel string
 	// Preview adds a button with the ID ID-preview, which shows the returned element above the form.

@@ -136,7 +136,9 @@ func TestUntrustedTextIsEscapedOnEveryPage(t *testing.T) {
 	d := foreignFixture(t)
 	pages := d.crawl()
 	for _, route := range d.console.patterns {
-		if strings.HasPrefix(route, "GET ") && !strings.HasPrefix(route, "GET "+loginPath) && pages[route] == nil {
+		// Root is no local user. The tests in account_test.go open the pages for credentials.
+		credentials := strings.HasPrefix(route, "GET "+loginPath) || strings.HasPrefix(route, "GET "+accountPath+"/") || route == "GET /ui/password"
+		if strings.HasPrefix(route, "GET ") && !credentials && pages[route] == nil {
 			t.Errorf("no link leads to %s: add a seed for that page", route)
 		}
 	}

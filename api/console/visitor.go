@@ -4,6 +4,7 @@ import (
 	"net/url"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
 // visitor is the user who makes a request.
@@ -16,6 +17,8 @@ type visitor struct {
 	CanCreateTokens bool
 	// Site holds the scheme and host at which clients reach the registry.
 	Site url.URL
+	// local is nil unless the visitor is a local user.
+	local *auth.LocalUser
 	// ended is the reason why the request's session cookie is no longer valid.
 	ended error
 }
@@ -28,7 +31,7 @@ func (c *Console) identify(v *visit) error {
 	caller, err := c.cfg.Logins.Visitor(v.r)
 	v.user = visitor{CanLogIn: !caller.Open(), CanCreateTokens: caller.MakesTokens(), Site: c.cfg.Logins.Site(v.r), ended: caller.Ended}
 	if caller.LoggedIn() {
-		v.user.Name, v.user.Subject = caller.Name, caller.Subject
+		v.user.Name, v.user.Subject, v.user.local = caller.Name, caller.Subject, caller.Local
 	}
 	v.r = v.r.WithContext(admin.Visit(v.r, v.w.Header().Get(requestIDHeader), caller.Identity))
 	return err

@@ -158,6 +158,19 @@ if (announcer.dataset.site && new URL(announcer.dataset.site).origin !== locatio
   document.getElementById("main").prepend(Object.assign(document.createElement("p"), { className: "note warn", textContent: announcer.dataset.elsewhere }));
 }
 
+// A password link has its secret in the fragment, which is never sent. Submit it, and remove it from the address bar.
+
+function openPasswordLink() {
+  const field = document.getElementById("open-link-link");
+  if (!field || location.hash === "" || location.hash === "#main") return;
+  field.value = location.hash;
+  history.replaceState(null, "", location.pathname);
+  field.form.submit();
+}
+
+addEventListener("hashchange", openPasswordLink);
+
+openPasswordLink();
 localize(document);
 loosen(document);
 document.querySelector("[data-focus]")?.focus();

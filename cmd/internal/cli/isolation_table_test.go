@@ -154,7 +154,7 @@ type isolationPage struct {
 }
 
 // isolationPages lists the requests to the console. The last of commonPages logs out.
-var isolationPages = slices.Concat(policyPages(), projectPages(), automationPages(), administrationPages(), commonPages)
+var isolationPages = slices.Concat(policyPages(), projectPages(), automationPages(), administrationPages(), accountPages(), commonPages)
 
 var commonPages = []isolationPage{
 	{"GET /ui/", "shop"},
