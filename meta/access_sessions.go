@@ -130,12 +130,14 @@ func (t sessions) endAll(subject string) {
 }
 
 // list returns the sessions of a subject, oldest first.
-func (t sessions) list(subject string) (out []sessionItem) {
+func (t sessions) list(subject string) []sessionItem { return t.tx.sessionsOf(subject) }
+
+func (r *rows) sessionsOf(subject string) (out []sessionItem) {
 	prefix := nameKey(nil, rangeSession, subject)
-	t.tx.scan(prefix, nil, func(k, value []byte) bool {
+	r.scan(prefix, nil, func(k, value []byte) bool {
 		id, _ := cutName(k[len(prefix):])
 		out = append(out, sessionItem{subject, id, &metav1.Session{}})
-		return t.tx.decode(k, value, out[len(out)-1].Session)
+		return r.decode(k, value, out[len(out)-1].Session)
 	})
 	slices.SortStableFunc(out, func(a, b sessionItem) int { return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex()) })
 	return out

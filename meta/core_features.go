@@ -18,7 +18,7 @@ var features = []feature{
 	// Lifecycle of content.
 	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature, checkpointFeature,
 	// Access control.
-	accessFeature, accountFeature, userFeature, sessionFeature, projectFeature, anomalyFeature,
+	accessFeature, accountFeature, userFeature, sessionFeature, projectFeature, anomalyFeature, offboardingFeature,
 	// Declarative configuration.
 	objectFeature,
 	// Other systems.

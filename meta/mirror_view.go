@@ -100,13 +100,17 @@ func AskedFor(e *metav1.Event) bool {
 	return false
 }
 
-func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
-	rights, creatorErr := a.creatorRights(m.GetMaker(), m.GetRule().GetRepositories())
+func (a Access) checkMirrorCreator(m *metav1.Mirror) error {
+	rights, err := a.creatorRights(m.GetMaker(), m.GetRule().GetRepositories())
 	owners := RemoteOwners(m.GetRule().GetRemote())
-	if creatorErr == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
-		creatorErr = fmt.Errorf("only an admin of %s can push with the credentials of remote %s", owners, m.GetRule().GetRemote())
+	if err == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
+		return fmt.Errorf("only an admin of %s can push with the credentials of remote %s", owners, m.GetRule().GetRemote())
 	}
-	switch {
+	return err
+}
+
+func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
+	switch creatorErr := a.checkMirrorCreator(m); {
 	case paused(a.system):
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR,
 			"the cluster was restored: unless this is a drill, run `pontoon cluster resume`")

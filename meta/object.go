@@ -153,7 +153,7 @@ func (t *txn) executeStep(step *metav1.ObjectStep) (result *metav1.Result, err e
 		return nil, t.setProjectMembers(members...)
 	}
 	for _, nested := range step.GetCommands() {
-		if !changesSettings(nested) {
+		if !changesSettings(nested) && !t.offboards(nested) {
 			return nil, invalid(metav1.Noun_NOUN_UNSPECIFIED, "objects: got a command that does not change a setting")
 		}
 		if c := nested.GetDeleteProject(); c != nil && t.hasUnclaimedObjects(c.GetProject(), step.GetClaims()) {

@@ -188,7 +188,15 @@ func WithoutRobots(p *metav1.Policy, names ...string) *metav1.Policy {
 	for _, name := range names {
 		subjects[KindRobot+name] = true
 	}
-	gone := func(principal string) bool { return subjects[principal] }
+	return withoutPrincipals(p, func(principal string) bool { return subjects[principal] })
+}
+
+// WithoutUser is like WithoutRobots, for the subject of a user.
+func WithoutUser(p *metav1.Policy, subject string) *metav1.Policy {
+	return withoutPrincipals(p, func(principal string) bool { return principal == subject })
+}
+
+func withoutPrincipals(p *metav1.Policy, gone func(principal string) bool) *metav1.Policy {
 	p = proto.CloneOf(p)
 	for _, g := range p.GetGroups() {
 		g.Members = slices.DeleteFunc(g.Members, gone)

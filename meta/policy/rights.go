@@ -74,6 +74,9 @@ func (r Rights) Limit() *metav1.Limit { return r.limit }
 // Includes reports whether a principal of a rule, such as group:team or everybody, matches the caller.
 func (r Rights) Includes(principal string) bool { return slices.Contains(r.principals, principal) }
 
+// Matches reports whether an entry of a rule, such as group:sre, applies to the caller.
+func (r Rights) Matches(principal string) bool { return slices.Contains(r.principals, principal) }
+
 // Rules yields the caller's rules that match repository, or all of them if repository is empty. It may yield a rule
 // twice. The AnonymousLimit is applied to the rules.
 func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
