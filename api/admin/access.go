@@ -107,7 +107,11 @@ func (a *accessService) editPolicy(ctx context.Context, e policyEdit) (*adminv1.
 				return err
 			}
 			c.Revision = *cmp.Or(e.revision, new(v.rules().Policy().GetRevision()))
-			out, err = a.preview(v, c, e.warn)
+			if out, err = a.preview(v, c, e.warn); err != nil {
+				return err
+			}
+			stops, err := a.previewStops(ctx, v, &metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: c}})
+			out.Warnings = append(stops, out.GetWarnings()...)
 			return err
 		})
 		if err != nil || e.dryRun {

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -137,18 +136,4 @@ func (t checkTarget) groupOrigins(v callerView, known accounts, subject, decidin
 		add(group, account)
 	}
 	return out
-}
-
-func (a *accessService) ForgetUser(ctx context.Context, req *adminv1.ForgetUserRequest) (*adminv1.ForgetUserResponse, error) {
-	if err := checkSubject(req.GetSubject()); err != nil {
-		return nil, err
-	}
-	checkCase := func(v callerView) error { return v.checkNameCase(a.logins(), req.GetSubject()) }
-	if err := viewAsCaller(ctx, a.ledger, "", checkCase); err != nil {
-		return nil, err
-	}
-	_, err := propose(ctx, a.ledger, &metav1.Command{
-		Kind: &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: req.GetSubject()}},
-	})
-	return &adminv1.ForgetUserResponse{}, err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -171,78 +170,64 @@ func (v callerView) subjectOfSecret(id string) (subject string, err error) {
 func (a *accessService) DisableSubject(ctx context.Context, req *adminv1.DisableSubjectRequest) (*adminv1.DisableSubjectResponse, error) {
 	subject := req.GetSubject()
 	out := &adminv1.DisableSubjectResponse{Warnings: a.logins().warnings()}
+	var managesUser bool
 	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
 		if subject, err = v.resolveRobot(subject); err != nil {
 			return err
 		}
-		if req.GetEnable() && v.rules().Robot(subject).GetRetired() {
-			out.Warnings = append(out.Warnings, subject+" still cannot log in: it is not in the access rules")
-		}
-		if !req.GetEnable() && subject == v.id.Subject {
-			out.Warnings = append(out.Warnings,
-				"you have locked yourself out: another admin can enable you again, or use the admin socket of a node")
+		if err := checkSubject(subject); err != nil {
+			return err
 		}
 		// Apply rejects an unknown robot, and a caller who may not see users.
-		err = checkSubject(subject)
-		if err != nil || !strings.HasPrefix(subject, policy.KindUser) || !v.rights.Allows(policy.Administer, policy.Everything) {
-			return err
+		managesUser = strings.HasPrefix(subject, policy.KindUser) && v.rights.Allows(policy.Administer, policy.Everything)
+		var warnings []string
+		switch {
+		case managesUser && req.GetEnable():
+			warnings, err = a.reviewEnabling(v, subject)
+		case req.GetEnable() && v.rules().Robot(subject).GetRetired():
+			warnings = []string{subject + " still cannot log in: it is not in the access rules"}
+		case !req.GetEnable() && !managesUser:
+			warnings, err = a.previewStops(ctx, v, disabling(subject, true))
+			if subject == v.id.Subject {
+				warnings = append(warnings, selfLockoutWarning)
+			}
 		}
-		known, err := readAccounts(v.Access(), a.logins)
-		if err != nil {
-			return err
-		}
-		out.Warnings = append(out.Warnings, known.unknownUserWarnings(subject)...)
-		if req.GetEnable() && known.isDisabled(subject) {
-			return nil
-		}
-		return cmp.Or(v.checkNameCase(known.loginMethods, subject), known.previewDisable(req, out))
+		out.Warnings = append(out.Warnings, warnings...)
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx),
-		Kind: &metav1.Command_DisableSubject{DisableSubject: &metav1.DisableSubject{Subject: subject, Disabled: !req.GetEnable()}}})
+	if managesUser && !req.GetEnable() {
+		disable := &adminv1.OffboardRequest{Subject: subject, Action: adminv1.OffboardAction_OFFBOARD_ACTION_DISABLE}
+		res, err := offboardingService{a}.Offboard(ctx, disable)
+		return &adminv1.DisableSubjectResponse{Warnings: res.GetWarnings(), EndedTokens: res.GetEndedTokens()}, err
+	}
+	_, err = propose(ctx, a.ledger, disabling(subject, !req.GetEnable()))
 	return out, err
 }
 
-// previewDisable rejects an unknown user. When a user is being disabled, it adds to out the number of tokens that end,
-// and warnings about the robot credentials that stay valid.
-func (a accounts) previewDisable(req *adminv1.DisableSubjectRequest, out *adminv1.DisableSubjectResponse) error {
-	user, verb := req.GetSubject(), "disable"
-	if req.GetEnable() {
-		verb = "enable"
+// reviewEnabling rejects an unknown user, and warns about a user who still cannot log in.
+func (a *accessService) reviewEnabling(v callerView, user string) ([]string, error) {
+	known, err := readAccounts(v.Access(), a.logins)
+	if err == nil && !known.isDisabled(user) {
+		err = cmp.Or(v.checkNameCase(known.loginMethods, user), known.checkKnownUser(user, "enable"))
 	}
+	return known.unknownUserWarnings(user), err
+}
+
+// checkKnownUser rejects an unknown user. verb, unless empty, is the robot command to suggest if a robot has the name.
+func (a accounts) checkKnownUser(user, verb string) error {
 	known := a.knownSubjects()
 	caseHint := caseHintAmong(known, user)
-	beforeFirstLogin := len(a.sources) > 0 && caseHint == "" && !req.GetEnable() // an external user can be blocked before the first login
-	if !slices.Contains(known, user) && !beforeFirstLogin {
+	beforeFirstLogin := len(a.sources) > 0 && caseHint == "" && verb == "disable" // an external user can be blocked before the first login
+	if !slices.Contains(known, user) && !a.rules.Names(user) && !beforeFirstLogin {
 		hint := cmp.Or(caseHint, "`pontoon user list` shows the names")
-		if name := strings.TrimPrefix(user, policy.KindUser); a.rules.Robot(policy.KindRobot+name) != nil {
+		if name := strings.TrimPrefix(user, policy.KindUser); verb != "" && a.rules.Robot(policy.KindRobot+name) != nil {
 			hint = "for the robot, run `pontoon robot " + verb + " " + name + "`"
 		}
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret refers to them: %s",
 			user, a.unknownUserText(), hint)
-	}
-	if req.GetEnable() {
-		return nil
-	}
-	out.EndedTokens = int32(len(a.validSecrets(user)))
-	out.Warnings = append(out.Warnings, a.soleAdminWarnings(user)...)
-	var robots []string
-	for _, subject := range slices.Sorted(maps.Keys(a.secrets)) {
-		createdByUser := func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user }
-		if robot := a.rules.Robot(subject); robot != nil && slices.ContainsFunc(a.validSecrets(subject), createdByUser) {
-			robots = append(robots, robot.GetName())
-		}
-	}
-	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings,
-			"robots with valid secrets that "+user+" created (`pontoon robot rotate NAME` revokes them): "+joinFirst(robots))
-	}
-	robots = namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool { return slices.Contains(a.trustAuthors(r), user) })
-	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings,
-			"robots that trust ID tokens that "+user+" configured (see `pontoon access show`): "+joinFirst(robots))
 	}
 	return nil
 }

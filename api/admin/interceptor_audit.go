@@ -115,6 +115,10 @@ func describeCall(r *auditv1.Record, request any) {
 		if q.GetRemoveSecondFactor() {
 			r.Action = "totp.remove"
 		}
+	case *adminv1.OffboardRequest:
+		if event, ok := offboardingEvents[q.GetAction()]; ok {
+			r.Action = meta.ActionName(event)
+		}
 	case *adminv1.DisableSubjectRequest:
 		if q.GetEnable() {
 			r.Action = "account.enable"

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -113,7 +114,7 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 	}
 	out, last, size := &adminv1.ListObjectsResponse{}, objectRef{metav1.ObjectKind(number), name}, 0
 	return out, viewAsCaller(ctx, s.projects.ledger, "", func(v callerView) error {
-		reader := s.newReader(v.View)
+		reader, logins := s.newReader(v.View), sync.OnceValue(s.projects.logins)
 		for _, kind := range slices.Sorted(maps.Keys(s.kinds)) {
 			if kind < last.kind || (len(req.GetKinds()) > 0 && !slices.Contains(req.GetKinds(), kind)) {
 				continue
@@ -131,7 +132,11 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 					out.NextPageToken = strconv.Itoa(int(last.kind)) + ":" + last.name
 					return reader.err
 				}
-				out.Objects, last, size = append(out.Objects, reader.show(objects[name], v.rights)), ref, size+proto.Size(objects[name])
+				shown := reader.show(objects[name], v.rights)
+				if x, ok := v.Access().Automation(kind, name); ok && !x.Paused() {
+					shown.Stopped = logins().stopReason(v.Access(), x)
+				}
+				out.Objects, last, size = append(out.Objects, shown), ref, size+proto.Size(objects[name])
 			}
 		}
 		return reader.err

@@ -131,7 +131,7 @@ func (p *objectPlan) build(ctx context.Context) error {
 	for _, stage := range p.stages {
 		phases = append(phases, stage.run)
 	}
-	for _, phase := range append(phases, reviewAccess, describeChanges, previewConsequences) {
+	for _, phase := range append(phases, reviewAccess, reviewStops, describeChanges, previewConsequences) {
 		err := phase(ctx, p)
 		err = cmp.Or(err, p.reader.err, p.err, ctx.Err())
 		if err != nil || len(p.problems) > 0 {

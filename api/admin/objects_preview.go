@@ -164,3 +164,13 @@ func formatExamples(names []string, total int64) string {
 	}
 	return " (" + text + ")"
 }
+
+// reviewStops warns about the mirrors and webhooks that the plan stops. These warnings are first, so they are never cut off.
+func reviewStops(_ context.Context, p *objectPlan) error {
+	if p.before.rules() == p.view.rules() && len(p.changesOf(metav1.ObjectKind_OBJECT_KIND_ROBOT)) == 0 {
+		return nil
+	}
+	stops, err := p.before.stopWarnings(p.projects.logins(), p.view.View)
+	p.out.Warnings = append(stops, p.out.GetWarnings()...)
+	return err
+}

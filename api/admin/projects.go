@@ -293,7 +293,9 @@ func (s projectService) DeleteProject(ctx context.Context, req *adminv1.DeletePr
 			if !after.Access().MayRecreateProject(name, v.id.Subject) {
 				out.Warnings = append(out.Warnings, "afterwards, only a registry-wide admin can create a project of this name")
 			}
-			return nil
+			stops, err := v.stopWarnings(s.logins(), after) // the project's robots may be admins of other projects
+			out.Warnings = append(stops, out.GetWarnings()...)
+			return err
 		},
 	})
 	for more := err == nil && !req.GetDryRun(); more; {

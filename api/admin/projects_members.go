@@ -29,6 +29,8 @@ func (s projectService) ListProjectMembers(
 		out.Members = v.rules().Project(name).GetMembers()
 		out.Rules = append(own, v.policyRulesOn(name)...)
 		out.Warnings = s.exposureWarnings(v, name)
+		named := principalsOf(&metav1.Policy{Rules: slices.Concat(v.rules().ProjectPolicy(name).GetRules(), out.GetRules())})
+		out.Disabled = accounts{loginMethods: s.logins(), state: v.Access()}.disabledAmong(named)
 		return nil
 	})
 }
@@ -51,26 +53,34 @@ func (s projectService) SetProjectMember(
 func (s projectService) RemoveProjectMember(
 	ctx context.Context, req *adminv1.RemoveProjectMemberRequest,
 ) (*adminv1.RemoveProjectMemberResponse, error) {
-	warnings, err := s.changeMember(ctx, &metav1.SetProjectMember{
+	res, err := offboardingService{s.accessService}.Offboard(ctx, &adminv1.OffboardRequest{
+		Action:  adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER,
 		Project: req.GetProject(),
 		Subject: req.GetSubject(),
 		Force:   req.GetForce(),
 	})
-	return &adminv1.RemoveProjectMemberResponse{Warnings: warnings}, err
+	return &adminv1.RemoveProjectMemberResponse{Warnings: res.GetWarnings()}, err
 }
 
-// changeMember proposes c. If its subject is the short name of one of the project's robots, it sets the full name.
+func checkMemberName(subject string) error {
+	if redact.Finds(subject) { // a subject is stored and listed
+		return invalid(metav1.Noun_NOUN_PROJECT, "got a secret, expected the name of a user, group or robot")
+	}
+	return nil
+}
+
+// changeMember proposes c, which sets a role. If its subject is the short name of one of the project's robots, it sets the full name.
 func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMember) (warnings []string, err error) {
 	name := c.GetProject()
-	if redact.Finds(c.GetSubject()) { // a subject is stored and listed
-		return nil, invalid(metav1.Noun_NOUN_PROJECT, "got a secret, expected the name of a user, group or robot")
+	if err := checkMemberName(c.GetSubject()); err != nil {
+		return nil, err
 	}
 	if err := s.viewProject(ctx, name, func(v callerView) error { c.Subject = v.ownRobot(name, c.GetSubject()); return nil }); err != nil {
 		return nil, err
 	}
 	change := projectChange{
 		project: name,
-		grants:  c.GetRole() != "",
+		grants:  true,
 		command: &metav1.Command{Kind: &metav1.Command_SetProjectMember{SetProjectMember: c}},
 	}
 	change.inspect = func(v callerView, after *meta.View) error {
@@ -79,16 +89,10 @@ func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMe
 		if !c.GetForce() && known.losesLastAdmin(v.rules(), rules, name) {
 			return meta.LastAdminError(name, c.GetSubject())
 		}
-		if c.GetRole() != "" {
-			holders, err := v.secretHolderWarnings(name, c.GetSubject())
-			warnings = slices.Concat(holders, known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name))
-			return err
-		}
-		rights := rules.For(v.simulateLogin(known, c.GetSubject()), nil)
-		if left := allNames(slices.Collect(rights.Rules(policy.ProjectPattern(name)))); len(left) > 0 {
-			warnings = append(warnings, c.GetSubject()+" still has access through these rules: "+joinFirst(distinct(left)))
-		}
-		return nil
+		lost, err := departure{v, s.logins(), c.GetSubject(), name, after.Access()}.demotionWarnings()
+		holders, holdersErr := v.secretHolderWarnings(name, c.GetSubject())
+		warnings = slices.Concat(lost, holders, known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name))
+		return cmp.Or(err, holdersErr)
 	}
 	err = s.changeProject(ctx, change)
 	return warnings, err

@@ -24,7 +24,12 @@ func (s projectService) SetProjectRobot(
 		return nil, err
 	}
 	change := robotChange(req.GetProject(), req.GetRobot(), metav1.EntryEdit_ENTRY_EDIT_UNSPECIFIED)
-	return &adminv1.SetProjectRobotResponse{}, s.changeProject(ctx, change)
+	out := &adminv1.SetProjectRobotResponse{}
+	change.inspect = func(v callerView, after *meta.View) (err error) {
+		out.Warnings, err = v.stopWarnings(s.logins(), after)
+		return err
+	}
+	return out, s.changeProject(ctx, change)
 }
 
 // nameForNewRobot returns the name under which a robot is created. That is PROJECT/NAME if another team or a registry-wide
@@ -50,9 +55,10 @@ func (a *accessService) removeProjectRobot(ctx context.Context, project, name st
 		Changes: []*adminv1.EntryChange{{Section: policy.SectionRobots, Name: project + "/" + name, Kind: removed}},
 	}
 	change := robotChange(project, &metav1.ProjectRobot{Name: name}, metav1.EntryEdit_ENTRY_EDIT_DELETE)
-	change.dryRun, change.inspect = dryRun, func(v callerView, _ *meta.View) error {
+	change.dryRun, change.inspect = dryRun, func(v callerView, after *meta.View) (err error) {
 		out.Revision = v.rules().Policy().GetRevision()
-		return nil
+		out.Warnings, err = v.stopWarnings(a.logins(), after)
+		return err
 	}
 	return &adminv1.RemoveRobotResponse{Change: out}, a.changeProject(ctx, change)
 }

@@ -41,6 +41,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewMirrorUpdateServiceHandler)(newMirrorUpdateService(c)),
 		serve(adminv1connect.NewObjectServiceHandler)(newObjectService(c)),
 		serve(adminv1connect.NewObjectSourceServiceHandler)(newObjectService(c)),
+		serve(adminv1connect.NewOffboardingServiceHandler)(offboardingService{newAccessService(c)}),
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
 		serve(adminv1connect.NewPackageServiceHandler)(newPackageService(c)),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
@@ -97,6 +98,9 @@ var methods = map[string]method{
 
 	adminv1connect.AnomalyServiceListAnomaliesProcedure:    onCluster(policy.Review),
 	adminv1connect.AnomalyServiceTestAnomalyRulesProcedure: onCluster(policy.Review).auditCall("anomaly.test"),
+
+	adminv1connect.OffboardingServiceDescribeUserProcedure: onCluster(policy.Review),
+	adminv1connect.OffboardingServiceOffboardProcedure:     onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_HAND_OVER_OBJECT),
 
 	adminv1connect.TrustServiceGetTrustProcedure: onCluster(policy.Review),
 

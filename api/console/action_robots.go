@@ -117,7 +117,7 @@ func (c *Console) findRobot(v *visit, name string) (*adminv1.Robot, error) {
 }
 
 func (c *Console) showNewRobot(v *visit) error {
-	form := url.Values{"role": {"developer"}, "repositories": {v.query("repositories")}, "lifetime": {"never"}}
+	form := url.Values{"role": {"developer"}, "repositories": {v.query("repositories")}, "lifetime": {"2160h"}}
 	if project := v.query("project"); project != "" {
 		form["project"], form["repositories"] = []string{project}, []string{policy.ProjectPattern(project)}
 	}

@@ -11,7 +11,10 @@ import (
 func (c *Console) routeAdmin() {
 	c.get(adminPath, func(v *visit) error { return v.redirect(adminPath + "/" + adminTabs[0].Path) })
 	c.adminTab("users", c.usersAndGroups)
+	c.adminTab("users/show", c.userDetails)
 	c.adminTab("users/state", c.userState)
+	c.adminTab("users/delete", c.userDeletion)
+	c.adminTab("users/hand-over", c.userHandOver)
 	c.adminTab("users/group", c.groupForm)
 	c.adminTab("users/group/remove", c.groupRemoval)
 	c.adminTab("access", c.accessRules)

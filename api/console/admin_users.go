@@ -93,25 +93,6 @@ func (c *Console) usersAndGroups(v *visit, at place) (*page, error) {
 	}}, err
 }
 
-// userState disables or enables a user.
-func (c *Console) userState(v *visit, at place) (*page, error) {
-	name, enable, key := entryName(v), v.query("enable") != "", "admin.user.disable"
-	if enable {
-		key = "admin.user.enable"
-	}
-	return &page{Title: v.text(key+".title", name), Body: []element{
-		paragraph(tr(key + ".help")), when(!enable && policy.KindUser+name == v.user.Subject, note(warn, tr("admin.user.self"))),
-		&inputForm{ID: "set-state", Key: key, Danger: !enable, Cancel: at.URL, Do: func() error {
-			req := &adminv1.DisableSubjectRequest{Subject: policy.KindUser + name, Enable: enable}
-			res, err := invoke(v, c.api.Access.DisableSubject, req)
-			if err != nil {
-				return err
-			}
-			return v.doneWith(at.URL, res.GetWarnings(), "admin.saved", name)
-		}},
-	}}, nil
-}
-
 func (c *Console) groupForm(v *visit, at place) (*page, error) {
 	current, err := c.accessPolicy(v)
 	if err != nil {

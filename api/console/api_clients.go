@@ -25,6 +25,7 @@ type apiClients struct {
 	Mirror        adminv1connect.MirrorServiceClient
 	MirrorUpdate  adminv1connect.MirrorUpdateServiceClient
 	ObjectSource  adminv1connect.ObjectSourceServiceClient
+	Offboarding   adminv1connect.OffboardingServiceClient
 	Overview      adminv1connect.SecurityOverviewServiceClient
 	Package       adminv1connect.PackageServiceClient
 	Project       adminv1connect.ProjectServiceClient
@@ -65,6 +66,7 @@ func newAPIClients(operators http.Handler) apiClients {
 		Mirror:        newClient(t, adminv1connect.NewMirrorServiceClient),
 		MirrorUpdate:  newClient(t, adminv1connect.NewMirrorUpdateServiceClient),
 		ObjectSource:  newClient(t, adminv1connect.NewObjectSourceServiceClient),
+		Offboarding:   newClient(t, adminv1connect.NewOffboardingServiceClient),
 		Overview:      newClient(t, adminv1connect.NewSecurityOverviewServiceClient),
 		Package:       newClient(t, adminv1connect.NewPackageServiceClient),
 		Project:       newClient(t, adminv1connect.NewProjectServiceClient),

@@ -24,8 +24,9 @@ func (c *Console) members(v *visit, at place) (*page, error) {
 	}
 	for _, m := range res.GetMembers() {
 		subject := m.GetSubject()
+		name := markDisabled(plain(subject), subject, res.GetDisabled())
 		members.addObject(objectRef{memberKind, at.Name() + "/" + subject}, subject,
-			[]element{plain(subject), code(m.GetRole()), group{ago(m.GetAdded().GetWallTime()), muted(plain(m.GetAdded().GetActor()))}},
+			[]element{name, code(m.GetRole()), group{ago(m.GetAdded().GetWallTime()), muted(plain(m.GetAdded().GetActor()))}},
 			action{Key: "frame.button.edit", Href: at.link("edit", "subject", subject), Hidden: at.readOnly()},
 			action{Key: "frame.button.remove", Href: at.link("remove", "subject", subject), Hidden: at.readOnly()})
 	}
@@ -41,7 +42,7 @@ func (c *Console) members(v *visit, at place) (*page, error) {
 	for _, r := range res.GetRules() {
 		rules.addObject(objectRef{accessRuleKind, r.GetName()}, r.GetName(), []element{
 			plain(r.GetName()),
-			code(r.GetWho()...),
+			group(each(r.GetWho(), func(who string) element { return markDisabled(code(who), who, res.GetDisabled()) })),
 			code(r.GetRole()),
 			group{code(r.GetRepositories()...), when(len(r.GetTags()) > 0, group{muted(tr("act.tags")), code(r.GetTags()...)})},
 		})
@@ -137,15 +138,20 @@ func (c *Console) memberRemoval(v *visit, at place) (*page, error) {
 	if m == nil {
 		return v.gone(at.URL, v.query("subject"))
 	}
-	return confirmation(v.text("member.remove", m.GetSubject()), &inputForm{
-		ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Seen: fingerprint(m.GetRole()), Fields: c.forceField(v, m),
-		Do: func() error {
-			res, err := invoke(v, c.api.Project.RemoveProjectMember,
-				&adminv1.RemoveProjectMemberRequest{Project: at.Name(), Subject: m.GetSubject(), Force: v.form("force") != ""})
-			if err != nil {
-				return err
-			}
-			return v.doneWith(c.afterMemberChange(v, at), res.GetWarnings(), "member.removed", m.GetSubject())
+	subject := m.GetSubject()
+	p, err := c.offboardingPage(v, offboardingForm{
+		title:   v.text("member.remove", subject),
+		intro:   paragraph(tr("member.remove.text", code(subject), code(m.GetRole()))),
+		request: &adminv1.OffboardRequest{Subject: subject, Project: at.Name(), Action: adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER},
+		form: &inputForm{
+			ID: "remove", Key: "frame.button.remove", Danger: true, Cancel: at.URL, Seen: fingerprint(m.GetRole()), Fields: c.forceField(v, m),
 		},
-	}, paragraph(tr("member.remove.text", code(m.GetSubject()), code(m.GetRole())))).about(memberKind, at.Name()+"/"+m.GetSubject()), nil
+		done: func(warnings []string) error {
+			return v.doneWith(c.afterMemberChange(v, at), warnings, "member.removed", subject)
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return p.about(memberKind, at.Name()+"/"+subject), nil
 }

@@ -54,7 +54,11 @@ func (at place) shortName(name string) string { return strings.TrimPrefix(name, 
 
 // feedState shows the state of a webhook or mirror with its reason.
 func feedState(state, reason string) element {
-	return stacked{badge(new(clusterPage).StateTone(state), tr("cluster.feed_state."+state)), muted(english(reason))}
+	lines := stacked{badge(new(clusterPage).StateTone(state), tr("cluster.feed_state."+state)), muted(english(reason))}
+	if state == "stopped" {
+		lines = append(lines, muted(tr("offboard.restart")))
+	}
+	return lines
 }
 
 // button returns a form without fields, for an operation that changes no setting.

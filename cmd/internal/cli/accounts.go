@@ -88,7 +88,7 @@ func (a *app) revokeSecret(cmd *cobra.Command, subject, id string) error {
 	})
 }
 
-// newEnableOrDisable returns the command "enable" or "disable" for users or for robot accounts.
+// newEnableOrDisable returns the command "enable" for users, or "enable" or "disable" for robot accounts.
 func newEnableOrDisable(a *app, kind, name, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: name + " NAME", Short: short,
@@ -104,9 +104,6 @@ func newEnableOrDisable(a *app, kind, name, short string) *cobra.Command {
 			return a.show(res, func(w io.Writer) {
 				verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
 				verb.Say(w, "%s is %s", subject, loginState(name != "enable"))
-				if kind == policy.KindUser && name == "disable" {
-					verb.Say(w, "personal access tokens revoked: %d", res.GetEndedTokens())
-				}
 			})
 		},
 	}

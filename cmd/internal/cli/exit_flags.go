@@ -19,6 +19,7 @@ var flagsOfField = map[string][]string{
 	"client_certificate":  {"client-cert-file", "no-client-cert"},
 	"client_key":          {"client-key-file FILE (- reads a pipe)"},
 	"except_tags":         {"except-tag", "except-tags"},
+	"hand_over":           {"hand-over", "to"},
 	"headers":             {"header", "no-headers"},
 	"link_lifetime":       {"expires"},
 	"namespaces":          {"ns"},

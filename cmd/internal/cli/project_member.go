@@ -2,6 +2,7 @@ package cli
 
 import (
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -64,7 +65,7 @@ func newProjectMemberList(a *app) *cobra.Command {
 				var members, rules [][]string
 				for _, m := range res.GetMembers() {
 					members = append(members, []string{
-						m.GetSubject(),
+						markDisabled(res.GetDisabled(), m.GetSubject()),
 						m.GetRole(),
 						policy.MemberRule(args[0], m.GetRole()),
 						orDash(m.GetAdded().GetActor()),
@@ -75,7 +76,7 @@ func newProjectMemberList(a *app) *cobra.Command {
 					rules = append(rules, []string{
 						r.GetName(),
 						r.GetRole(),
-						verb.Cell(r.GetWho()...),
+						markDisabled(res.GetDisabled(), r.GetWho()...),
 						verb.Cell(r.GetRepositories()...),
 						verb.Cell(r.GetTags()...),
 					})
@@ -89,21 +90,33 @@ func newProjectMemberList(a *app) *cobra.Command {
 	}
 }
 
+// markDisabled returns a table cell with the subjects, and marks those that are disabled.
+func markDisabled(disabled []string, subjects ...string) string {
+	marked := slices.Clone(subjects)
+	for i, subject := range subjects {
+		if slices.Contains(disabled, subject) {
+			marked[i] += " (disabled)"
+		}
+	}
+	return verb.Cell(marked...)
+}
+
 func newProjectMemberRemove(a *app) *cobra.Command {
-	req := &adminv1.RemoveProjectMemberRequest{}
+	var f offboardFlags
 	cmd := &cobra.Command{
 		Use: "remove PROJECT SUBJECT", Aliases: []string{"delete"}, Short: "Remove a member from a project",
-		Example: "  pontoon project member remove payments user:ann",
+		Long:    "Remove a member from a project.\n\n" + offboardHelp,
+		Example: "  pontoon project member remove payments user:ann\n  pontoon project member remove payments user:ann --hand-over bob",
 		Args:    exactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			req.Project, req.Subject = args[0], args[1]
-			res, err := call(cmd.Context(), a, projectService, projectClient.RemoveProjectMember, req)
-			if err != nil {
-				return err
-			}
-			return a.showWarned(cmd, res, func(w io.Writer) { verb.Say(w, "removed %s from project %s", args[1], args[0]) })
+			f.req.Project, f.req.Subject, f.req.Action = args[0], args[1], adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER
+			return a.offboard(cmd, &f, "removed "+args[1]+" from project "+args[0], func() (warned, error) {
+				req := &adminv1.RemoveProjectMemberRequest{Project: args[0], Subject: args[1], Force: f.req.GetForce()}
+				return call(cmd.Context(), a, projectService, projectClient.RemoveProjectMember, req)
+			})
 		},
 	}
-	cmd.Flags().BoolVar(&req.Force, "force", false, forceLastAdminUsage)
+	f.addTo(cmd)
+	cmd.Flags().BoolVar(&f.req.Force, "force", false, forceLastAdminUsage)
 	return cmd
 }

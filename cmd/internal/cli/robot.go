@@ -203,7 +203,8 @@ func newRobotDelete(a *app) *cobra.Command {
 			name = only.GetName() // a project's robot is not part of any revision of the access rules
 			remove := func(dryRun bool) (*adminv1.PolicyChange, error) { return send(nil, dryRun) }
 			return previewAndDelete(a, cmd, deleteFlags{c.Yes, c.Dry}, remove,
-				func(w io.Writer, action string, _ *adminv1.PolicyChange) {
+				func(w io.Writer, action string, change *adminv1.PolicyChange) {
+					verb.Warn(cmd.ErrOrStderr(), change.GetWarnings())
 					verb.Say(w, "%s robot %s with its secrets and roles", action, name)
 				})
 		},

@@ -9,6 +9,8 @@ import (
 func newUser(a *app) *cobra.Command {
 	return group("user", "Create, list, disable and delete users",
 		newUserCreate(a), newUserUpdate(a), newUserReset(a), newUserImport(a), newUserList(a), newUserDelete(a),
-		newEnableOrDisable(a, policy.KindUser, "disable", "Disable a user and revoke the user's personal access tokens"),
+		newUserShow(a),
+		newUserHandOver(a),
+		newUserDisable(a),
 		newEnableOrDisable(a, policy.KindUser, "enable", "Enable a disabled user (revoked tokens stay revoked)"))
 }

@@ -10,19 +10,23 @@ import (
 )
 
 func newUserDelete(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "delete NAME", Aliases: []string{"forget"}, Short: "Delete an LDAP or OIDC user and the user's personal access tokens",
-		Long: "Delete an LDAP or OIDC user and the user's personal access tokens. The next person who logs in with this name gets the\n" +
-			"permissions that the access rules give to the name. To block a user, run `pontoon user disable` instead.",
-		Example: "  pontoon user delete ann@example.com",
+	var f offboardFlags
+	cmd := &cobra.Command{
+		Use: "delete NAME", Aliases: []string{"forget"}, Short: "Delete a user and the user's personal access tokens",
+		Long: "Delete a user and the user's personal access tokens. A local user is also removed from all projects, groups and rules.\n" +
+			"For other users that needs --remove-roles: otherwise the next person who logs in with the name gets its roles.\n" +
+			"To block an LDAP, OIDC or htpasswd user, run `pontoon user disable` instead.\n\n" + offboardHelp,
+		Example: "  pontoon user delete ann --hand-over bob\n  pontoon user delete ann@example.com --remove-roles",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			subject := policy.KindUser + strings.TrimPrefix(args[0], policy.KindUser)
-			res, err := call(cmd.Context(), a, accessService, accessClient.ForgetUser, &adminv1.ForgetUserRequest{Subject: subject})
-			if err != nil {
-				return err
-			}
-			return a.showf(res, "deleted %s", subject)
+			f.req.Subject, f.req.Action = subject, adminv1.OffboardAction_OFFBOARD_ACTION_DELETE
+			return a.offboard(cmd, &f, "deleted "+subject, func() (warned, error) {
+				return call(cmd.Context(), a, accessService, accessClient.ForgetUser, &adminv1.ForgetUserRequest{Subject: subject})
+			})
 		},
 	}
+	f.addTo(cmd)
+	cmd.Flags().BoolVar(&f.req.RemoveRoles, "remove-roles", false, "also remove the name from all projects, groups and rules")
+	return cmd
 }
