@@ -178,15 +178,15 @@ func (t accounts) handOverSecret(c *metav1.HandOver, name *metav1.SecretName) er
 	if err := t.mayManage(robot, owner); err != nil {
 		return fromPolicyError(t.tx.rights, err)
 	}
-	key, row := secretKey(nil, robot, name.GetId()), &metav1.Secret{}
-	if t.tx.rules.Robot(robot) == nil || !t.tx.read(key, row) {
+	row := &metav1.Secret{}
+	if t.tx.rules.Robot(robot) == nil || !t.tx.read(secretKey(nil, robot, name.GetId()), row) {
 		return unknown(metav1.Noun_NOUN_SECRET, "%s: is not a robot with that secret", clip(robot))
 	}
 	if _, err := t.successor(c, owner); err != nil {
 		return err
 	}
 	row.Successor = c.GetSuccessor()
-	t.tx.put(key, row)
+	t.tx.put(secretKey(nil, robot, name.GetId()), row)
 	t.tx.event(&metav1.Event{
 		Action:     metav1.Action_ACTION_HAND_OVER_OBJECT,
 		Repository: namePrefix(policy.OnlyProject(owner)) + policy.Everything,
