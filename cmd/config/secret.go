@@ -40,7 +40,7 @@ func (c *Config) SecretAtRisk() string {
 		remedy = "create one outside that directory with `pontoon cluster secret FILE`, and set cluster.secretfile to it"
 	}
 	return fmt.Sprintf("the cluster secret %s is inside cluster.datadir, and backups do not include it. "+
-		"A restore without it loses webhooks, "+
+		"A restore without it loses the passwords and second factors of local users, webhooks, "+
 		"passwords of remotes, ACME keys and the cluster's certificate authority: %s", path, remedy)
 }
 

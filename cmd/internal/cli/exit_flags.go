@@ -21,7 +21,7 @@ var flagsOfField = map[string][]string{
 	"except_tags":         {"except-tag", "except-tags"},
 	"hand_over":           {"hand-over", "to"},
 	"headers":             {"header", "no-headers"},
-	"link_lifetime":       {"expires"},
+	"lifetime":            {"expires"},
 	"namespaces":          {"ns"},
 	"password":            {"password-file", "anonymous"},
 	"requests_per_second": {"requests"},

@@ -67,7 +67,7 @@ If the local disk of a node is full, pontoon status reports it.`},
   pontoon freeze delete '**'
   pontoon status       # shows why writes fail: a freeze, no quorum, a full disk or a storage error`},
 	{"password users passwd credentials htpasswd authentication auth totp 2fa mfa invite",
-		"user create, user reset, account password, token create", "admin/auth/local-users.md user/account.md",
+		"user create, user reset, account password; auth.htpasswd", "admin/auth/local-users.md user/account.md",
 		`Local users are stored in the cluster. They choose their password with a single-use link.
 
   pontoon user create alice            # print the link for a new user

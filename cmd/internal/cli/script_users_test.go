@@ -41,6 +41,7 @@ func totpCode(ts *testscript.TestScript, _ bool, args []string) {
 		return
 	}
 	cmd := exec.Command("pontoon", "account", "totp", "enroll", ts.Getenv("REGISTRY_HTTP_ADDR"), "-u", args[0])
+	cmd.Env = append(os.Environ(), "SSL_CERT_FILE="+ts.Getenv("SSL_CERT_FILE"))
 	cmd.Stdout = ts.Stdout()
 	stdin, inErr := cmd.StdinPipe()
 	stderr, outErr := cmd.StderrPipe()
