@@ -24,9 +24,9 @@ var joinTokenFeature = feature{
 	},
 	ranges: []keyRange{{rangeJoinToken, "join token", restoreDrop}}, // a restore must not revive a used token
 	actions: actionNames{
-		metav1.Action_ACTION_CREATE_JOIN_TOKEN: "node.token.create",
-		metav1.Action_ACTION_REDEEM_JOIN_TOKEN: "node.token.redeem",
-		metav1.Action_ACTION_REVOKE_JOIN_TOKEN: "node.token.revoke",
+		metav1.Action_ACTION_CREATE_JOIN_TOKEN: "jointoken.create",
+		metav1.Action_ACTION_REDEEM_JOIN_TOKEN: "jointoken.redeem",
+		metav1.Action_ACTION_REVOKE_JOIN_TOKEN: "jointoken.revoke",
 	},
 }
 

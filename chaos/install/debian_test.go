@@ -1,11 +1,8 @@
 package install
 
 import (
-	"regexp"
 	"runtime"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
@@ -20,7 +17,7 @@ const (
 	nodePID   = "systemctl show --property MainPID --value pontoon"
 )
 
-// TestInstallsOnThreeBareHosts follows the installation documentation with real apt, ssh, systemd and HAProxy. It covers
+// TestInstallsOnThreeBareHosts follows the installation documentation with real apt, systemd and HAProxy. It covers
 // installing the package, a first push, an upgrade, systemd credentials, a purge, and installing from the archive
 // instead.
 func TestInstallsOnThreeBareHosts(t *testing.T) {
@@ -28,13 +25,11 @@ func TestInstallsOnThreeBareHosts(t *testing.T) {
 	for dist, version := range map[string]string{first: "v1.0.0", next: "v1.1.0"} {
 		releasecheck.Bash(t, harness.RepoPath("."), nil, `go run ./deploy/release -systems "linux/$1" -version "$2" -out "$3"`, runtime.GOARCH, version, dist)
 	}
-	hosts := bareHosts(t)
-	hosts[0].receive(first, "*.deb")
-	hosts[0].run("mv *.deb pontoon.deb")
-	pushed := runTutorial(t, hosts[0])
+	hosts, client := bareHosts(t)
+	pushed := runTutorial(t, hosts, client, first)
 	pull := func() {
 		t.Helper()
-		hosts[0].prints("rm -rf back; skopeo copy -q "+pushed+" dir:back; tar -xzOf back/$(ls -S back | sed -n 1p) hello | cmp - hello", "")
+		client.prints("rm -rf back; skopeo copy -q "+pushed+" dir:back; tar -xzOf back/$(ls -S back | sed -n 1p) hello | cmp - hello", "")
 	}
 	pull()
 
@@ -59,14 +54,13 @@ func TestInstallsOnThreeBareHosts(t *testing.T) {
 	pull()
 }
 
-// bareHosts starts three hosts with the documented addresses, and an S3 server. The first host has SSH access to the
-// others and an image to push.
-func bareHosts(t *testing.T) (hosts []*debianHost) {
+// bareHosts starts three hosts with the documented addresses, an S3 server, and a client with an image to push.
+func bareHosts(t *testing.T) (hosts []*debianHost, client *debianHost) {
 	logs, s := harness.LogDir(t), testnet.NewIsolated(t, "192.0.2")
 	s.Plug("store")
 	s.SetAddr("store", 10)
-	releasecheck.Bash(t, logs, nil, `mkdir -p s3/my-layers; echo "$1" > key
-		head -c 1000000 /dev/urandom > hello; tar -cf hello.tar hello; "$2" append -f hello.tar -t hello -o image.tar`, harness.SecretKey, harness.RequireProgram(t, "crane"))
+	releasecheck.Bash(t, logs, nil, `mkdir -p s3/my-layers
+		head -c 1000000 /dev/urandom > hello; tar -cf hello.tar hello; "$1" append -f hello.tar -t hello -o image.tar`, harness.RequireProgram(t, "crane"))
 	harness.StartProcess(t, logs, "versitygw", nil, harness.RequireProgram(t, "ip"), "netns", "exec", s.Prefix+"store", harness.RequireProgram(t, "versitygw"),
 		"--port", "192.0.2.10:9000", "--access", harness.AccessKey, "--secret", harness.SecretKey, "--quiet", "posix", logs+"/s3")
 	for i, name := range []string{"host1", "host2", "host3"} {
@@ -74,34 +68,9 @@ func bareHosts(t *testing.T) (hosts []*debianHost) {
 		h.prints("command -v go pontoon haproxy || getent passwd pontoon || echo bare", "bare")
 		hosts = append(hosts, h)
 	}
-	hosts[0].receive(logs, "key hello image.tar")
-	key := hosts[0].run("mkdir -p .ssh; ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; echo StrictHostKeyChecking accept-new > .ssh/config; cat .ssh/*.pub")
-	for _, h := range hosts[1:] {
-		h.run("mkdir -p .ssh; echo '" + key + "' > .ssh/authorized_keys")
-	}
-	return hosts
-}
-
-// runTutorial runs the tutorial's commands and returns the destination of the final push. It adds the store's address
-// and keys, and supplies the password.
-func runTutorial(t *testing.T, h *debianHost) string {
-	commands := docpage.Read(t, harness.RepoPath("deploy/docs/tutorials/production-cluster.md")).Commands
-	if len(commands) > 10 {
-		t.Errorf("the page has %d commands, want ten at most", len(commands))
-	}
-	began, password := time.Now(), ""
-	for _, command := range commands {
-		out := h.run(strings.NewReplacer(
-			"pontoon setup", "pontoon setup --endpoint http://192.0.2.10:9000 --access-key "+harness.AccessKey+" --secret-key-file key",
-			"skopeo login", "echo '"+password+"' | skopeo login --password-stdin",
-		).Replace(command))
-		if told := regexp.MustCompile(`password: +(\S+)`).FindStringSubmatch(out); told != nil {
-			password = told[1]
-		}
-		t.Logf("%4.0f s  %s", time.Since(began).Seconds(), command)
-	}
-	t.Logf("from three bare hosts to a push through HAProxy: %d commands, %.1f minutes", len(commands), time.Since(began).Minutes())
-	return regexp.MustCompile(`docker://\S+`).FindString(commands[len(commands)-1])
+	client = bootDebian(t, s, logs, "client", 20)
+	client.receive(logs, "hello image.tar")
+	return hosts, client
 }
 
 // purgeAndReinstall verifies that purging the package removes its own files and nothing else, and then reinstalls the node

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -55,9 +54,6 @@ func (s *sharing) addCloudCredentials(h Host) error {
 }
 
 func (s *sharing) addAWSCredentials(h Host, section string, store S3Config) {
-	if region := cmp.Or(h.Getenv("AWS_REGION"), h.Getenv("AWS_DEFAULT_REGION")); region != "" && store.Region == "" {
-		s.put(section+".region", literal(region))
-	}
 	if store.RegionEndpoint == "" {
 		s.need(h, "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
 	}

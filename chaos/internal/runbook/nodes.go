@@ -26,8 +26,9 @@ func addTwoNodes(s *Site, p *docpage.Page) {
 	s.bootstrap()
 	for i, voters := range []int{3, 5} {
 		h := s.addHost(14 + i)
-		h.MustRun(p.Command(1))
-		h.MustRun(p.Command(2))
+		token := strings.TrimSpace(s.Hosts[i].MustRun(p.Command(1) + " 2>/dev/null"))
+		// These hosts only emulate systemd. TestProductionTutorial lets the command start the real unit.
+		h.MustRun("echo " + token + " | " + p.Command(2) + " --no-start && systemctl enable --now pontoon")
 		s.Hosts = append(s.Hosts, h)
 		s.ExpectServing(voters, s.Hosts...)
 	}

@@ -13,7 +13,7 @@ var memberService = newService(adminv1connect.NewMemberServiceClient, connect.Wi
 
 func newCluster(a *app) *cobra.Command {
 	return group("cluster", "Manage cluster members, the cluster secret and upgrades",
-		newClusterSecret(a), newClusterCA(a), newClusterTrust(a),
+		newClusterSecret(a), newClusterCA(a), newClusterTrust(a), newClusterToken(a), newClusterJoin(a),
 		newClusterMembers(a), newClusterLeave(a), newClusterRemove(a), newClusterTransfer(a), newClusterFinalize(a), newClusterRecover(a),
 		newClusterResume(a), newClusterPrestop(a), newClusterInitSecrets(a),
 	)

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 
@@ -9,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/setup"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 func newSetup(a *app) *cobra.Command {
@@ -18,8 +21,11 @@ func newSetup(a *app) *cobra.Command {
 		Long: "Generate the configuration, cluster secret, certificates, " +
 			"first user and load balancer configuration, and print the installation\n" +
 			"steps. Run it once, on one of the hosts. In a terminal, it prompts for missing values.\n\n" +
-			"It starts no services and makes no network connections. If any of its files exists, it writes nothing and exits with code 4.",
-		Example: "  pontoon setup\n" +
+			"With --start, it also tests the storage, starts the first node, creates the first admin in the cluster, and prints a\n" +
+			"join token for each other host. Without --start, it uses no network, the first user is in an htpasswd file, and you\n" +
+			"copy the files to the other hosts.\n\n" +
+			"If any of its files exists, it writes nothing and exits with code 4.",
+		Example: "  pontoon setup --start\n" +
 			"  pontoon setup --hosts 192.0.2.11,192.0.2.12,192.0.2.13 --name registry.example.com \\\n" +
 			"    --balancer-from 192.0.2.10 --bucket my-layers --region us-east-1 \\\n" +
 			"    --admin ann --admin-allow 192.0.2.0/24 --console --url https://registry.example.com",
@@ -36,6 +42,7 @@ func newSetup(a *app) *cobra.Command {
 	cmd.SetErr(a.raw.err) // the prompts control the terminal
 	f := cmd.Flags()
 	f.SortFlags = false
+	f.BoolVar(&p.Start, "start", false, "start the first node on this host, and print join tokens for the other hosts")
 	f.StringSliceVar(&p.Hosts, "hosts", nil, "comma-separated `ADDRESSES` or names that the hosts use to reach each other")
 	f.StringSliceVar(&p.Names, "name", nil,
 		"one or more `HOST[:PORT]` names that clients use; the load balancer listens on PORT (default 443)")
@@ -57,7 +64,7 @@ func newSetup(a *app) *cobra.Command {
 	addOtherStoreFlags(cmd, &p.Marker, "marker", "the ownership marker, if the S3 service has no conditional writes")
 	f.BoolVar(&p.Standby, "standby", false, "set up a read-only standby site; --bucket or --mount names the replica of the primary site")
 	f.StringVar(&p.ClusterSecretFile, "cluster-secret-file", "", "`FILE` with the cluster secret of the primary site, for --standby")
-	f.StringVar(&p.HtpasswdFile, "htpasswd-file", "", "`FILE` with the users of the primary site, for --standby")
+	f.StringVar(&p.HtpasswdFile, "htpasswd-file", "", "htpasswd `FILE` of the primary site, if it has one, for --standby")
 	f.StringVar(&p.CertificateFile, "certificate", "", "`FILE` with your certificate for --name (default: the cluster issues one)")
 	f.StringVar(&p.KeyFile, "key", "", "`FILE` with the private key of the certificate")
 	f.StringVar(&p.User, "user", "", "`NAME` of the first user")
@@ -111,8 +118,33 @@ func (a *app) runSetup(cmd *cobra.Command, p *setup.Plan) error {
 		return usageErrorf(cmd, "%s", err)
 	case err != nil:
 		return err
-	case a.wantsJSON():
-		return a.showJSON(report)
 	}
-	return report.Print(cmd.OutOrStdout())
+	var startErr error
+	if p.Start {
+		if report.Node, err = p.FirstNode(cmd.Context(), report, a.process.Host); err != nil {
+			return err
+		}
+		if err := a.startCluster(cmd.Context(), p, report); err != nil { // the report still has the password
+			startErr = fmt.Errorf("%w\nWhen the node is ready, run `pontoon cluster token create` for each other host", err)
+		}
+	}
+	if a.wantsJSON() {
+		return errors.Join(a.showJSON(report), startErr)
+	}
+	return errors.Join(report.Print(cmd.OutOrStdout()), startErr)
+}
+
+// startCluster starts the first node, and creates a join token for each other host.
+func (a *app) startCluster(ctx context.Context, p *setup.Plan, report *setup.Report) error {
+	if _, err := a.startNode(ctx, report.Node, defaultStartWait); err != nil {
+		return err
+	}
+	for range len(p.Hosts) - 1 {
+		res, err := call(ctx, a, joinTokenService, joinTokenClient.CreateJoinToken, &adminv1.CreateJoinTokenRequest{})
+		if err != nil {
+			return err
+		}
+		report.Tokens = append(report.Tokens, res.GetToken())
+	}
+	return nil
 }

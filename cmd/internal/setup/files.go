@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"crypto/rand"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -41,6 +40,11 @@ type file struct {
 
 // files generates all files in memory.
 func (p *Plan) files() (all []file, err error) {
+	if p.Start {
+		if err := p.deriveFirstAdmin(); err != nil {
+			return nil, err
+		}
+	}
 	parts := []func() ([]file, error){p.configuration, p.secret, p.login, p.userCertificate, p.storeFiles, p.loginFiles, p.balancerFile}
 	for _, part := range parts {
 		files, err := part()
@@ -88,16 +92,14 @@ func (p *Plan) secret() ([]file, error) {
 }
 
 func (p *Plan) login() (_ []file, err error) {
+	if !p.UsesHtpasswd() {
+		return nil, nil
+	}
 	if p.Standby {
 		return p.primaryUsers()
 	}
-	if p.PasswordFile != "" {
-		if p.password, err = readLine(p.PasswordFile); err != nil {
-			return nil, flagError("--password-file", err)
-		}
-	}
-	if p.password == "" {
-		p.password, p.passwordGenerated = rand.Text(), true
+	if err := p.choosePassword(); err != nil {
+		return nil, err
 	}
 	hash, err := bcrypt.GenerateFromPassword([]byte(p.password), bcrypt.DefaultCost)
 	return []file{{usersFile, fmt.Appendf(nil, "%s:%s\n", p.User, hash), true}}, err
@@ -138,7 +140,12 @@ func (p *Plan) balancerFile() ([]file, error) {
 		return nil, nil
 	}
 	content, err := p.render(b.file)
-	return []file{{b.file, content, false}}, err
+	files := []file{{b.file, content, false}}
+	if err != nil || !p.Start || p.Balancer != HAProxy {
+		return files, err
+	}
+	content, err = p.render(haproxyUnit)
+	return append(files, file{haproxyUnit, content, false}), err
 }
 
 func readFile(path string) ([]byte, error) {

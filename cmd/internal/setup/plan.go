@@ -61,6 +61,10 @@ type Plan struct {
 	OIDC OIDC
 	// Dir is the directory of the generated files on every host.
 	Dir string
+	// Start means that the first node starts on this host, and the others join with tokens. The first user is then stored in
+	// the cluster instead of an htpasswd file, and Run sets PasswordHash.
+	Start        bool
+	PasswordHash string
 
 	password          string
 	passwordGenerated bool
@@ -73,7 +77,6 @@ func (p *Plan) missingFlags() (flags []string) {
 		"--name":                len(p.Names) == 0,
 		"--user":                !p.Standby && p.User == "",
 		"--cluster-secret-file": p.Standby && p.ClusterSecretFile == "",
-		"--htpasswd-file":       p.Standby && p.HtpasswdFile == "",
 		"--balancer-from":       len(p.Names) > 0 && p.Balancer != none && len(p.From) == 0 && p.namedAddress() == "",
 		"--certificate":         p.CertificateFile == "" && (p.KeyFile != "" || p.EndsTLS()),
 		"--key":                 p.KeyFile == "" && (p.CertificateFile != "" || p.EndsTLS()),

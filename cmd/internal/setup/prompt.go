@@ -11,15 +11,25 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
 // promptForMissing prompts for the values that a plan lacks. It does nothing unless stdin is a terminal.
-func promptForMissing(stdin io.Reader, prompts io.Writer, p *Plan, balancerChosen bool) (err error) {
-	in, ok := stdin.(*os.File)
-	if !ok || len(p.missingFlags()) == 0 || !term.IsTerminal(int(in.Fd())) {
+func promptForMissing(stdin io.Reader, prompts io.Writer, p *Plan, balancerChosen bool) error {
+	if len(p.missingFlags()) == 0 || !isTerminal(stdin) {
 		return nil
 	}
+	return withPrompter(stdin.(*os.File), prompts, func(pr *prompter) error { return pr.complete(p, balancerChosen) })
+}
+
+func isTerminal(stdin io.Reader) bool {
+	in, ok := stdin.(*os.File)
+	return ok && term.IsTerminal(int(in.Fd()))
+}
+
+// withPrompter calls ask with a prompter for the terminal in.
+func withPrompter(in *os.File, prompts io.Writer, ask func(*prompter) error) (err error) {
 	oldState, err := term.MakeRaw(int(in.Fd())) // in raw mode Ctrl-C ends the input, so the terminal is always restored
 	if err != nil {
 		return fmt.Errorf("ask at the terminal: %w", err)
@@ -29,7 +39,7 @@ func promptForMissing(stdin io.Reader, prompts io.Writer, p *Plan, balancerChose
 	if width, height, err := term.GetSize(int(in.Fd())); err == nil && width > 0 {
 		pr.err = pr.terminal.SetSize(width, height)
 	}
-	return pr.complete(p, balancerChosen)
+	return ask(pr)
 }
 
 // prompter repeats each question until the reply is valid. After a read or write error, it asks no further questions.
@@ -69,12 +79,18 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 	}
 	if p.Standby {
 		pr.askText(&p.ClusterSecretFile, "Cluster secret file of the primary site", "", checkExists)
-		pr.askText(&p.HtpasswdFile, "htpasswd file of the primary site", "", checkExists)
+		pr.askText(&p.HtpasswdFile, "htpasswd file of the primary site (empty: it has none)", "", optional(checkExists))
 	} else {
 		pr.askText(&p.User, "First user", "", checkUser)
 	}
 	for !p.Standby && p.PasswordFile == "" && pr.err == nil {
 		p.password = pr.askSecret("Password (empty: one is generated)")
+		if p.Start && p.password != "" {
+			if _, err := auth.HashPassword(p.User, p.password); err != nil {
+				pr.reject(err)
+				continue
+			}
+		}
 		if p.password == "" || p.password == pr.askSecret("Again") {
 			break
 		}
@@ -91,7 +107,7 @@ func (pr *prompter) complete(p *Plan, balancerChosen bool) error {
 
 // askAccess prompts for the first admin, the console, remote administration, the public URL and an identity provider.
 func (pr *prompter) askAccess(p *Plan) {
-	if !p.Standby && len(p.Admins) == 0 &&
+	if !p.Standby && !p.Start && len(p.Admins) == 0 &&
 		pr.confirm("Make "+p.User+" the first admin, so that other users need a project or an access rule") {
 		p.Admins = []string{p.User}
 	}

@@ -21,6 +21,9 @@ type Report struct {
 	User     string   `json:"user"`
 	Password string   `json:"password,omitempty"`
 	Steps    []step   `json:"steps"`
+	// Node and Tokens are the first node and the join tokens of a plan with Start. The caller sets them.
+	Node   *Node    `json:"node,omitempty"`
+	Tokens []string `json:"tokens,omitempty"`
 }
 
 type step struct {
@@ -40,6 +43,10 @@ func (p *Plan) report(files []file, groupReadable bool) Report {
 		if f.forNodes {
 			forNodes = append(forNodes, f.name)
 		}
+	}
+	if p.Start {
+		r.Steps = p.stepsAfterStart()
+		return r
 	}
 	names := strings.Join(forNodes, " ")
 	r.Steps = []step{
@@ -203,6 +210,10 @@ func (r Report) Print(w io.Writer) error {
 	}
 	if r.Password != "" {
 		fmt.Fprintf(&text, "password: %s\nSave this password now: it is not stored in any file.\n", r.Password)
+	}
+	if len(r.Tokens) > 0 {
+		fmt.Fprintf(&text, "\n%s\nEach of these join tokens admits one host within an hour:\n\n%s\n",
+			r.Node.Describe(), strings.Join(r.Tokens, "\n\n"))
 	}
 	for i, s := range r.Steps {
 		if len(s.Commands) == 0 {

@@ -1,18 +1,18 @@
 // Package setup generates the files that the hosts of a new cluster or standby site share, and the configuration of their
-// load balancer. It implements `pontoon setup`.
+// load balancer. It also configures and starts the node on this host. It implements `pontoon setup` and `pontoon cluster join`.
 //
 // The load balancer examples in deploy/ come from the same templates. To regenerate them, run `go test
 // ./cmd/internal/setup -update`.
 //
 // # Guarantees
 //
-//   - No file is overwritten, and a failed run removes the files that it wrote.
+//   - No file is overwritten, and a failed Plan.Run removes the files that it wrote.
 //   - A node can parse the generated configuration.
 //   - Input is quoted or validated, so it stays a plain value in every file and printed command.
 //
 // # Non-guarantees
 //
-//   - The package starts nothing and uses no network, so it does not check that the hosts, the mount or the bucket exist.
+//   - Plan.Run starts nothing and uses no network, so it does not check that the hosts, the mount or the bucket exist.
 package setup
 
 import (
@@ -31,6 +31,9 @@ type InvalidError struct{ error }
 func (p *Plan) Run(in io.Reader, prompts io.Writer, balancerChosen bool) (*Report, error) {
 	if err := checkAbsent(p.Dir, configFile, secretFile, usersFile); err != nil { // fail before the first prompt
 		return nil, err
+	}
+	if p.Start && p.Standby {
+		return nil, &InvalidError{errors.New("--start cannot be used with --standby, because the nodes of a standby form no cluster")}
 	}
 	p.deriveFirstUser()
 	for _, s := range p.Stores() {

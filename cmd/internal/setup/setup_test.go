@@ -128,7 +128,7 @@ func TestInvalidReplicaAndStandbyFlagsAreNamed(t *testing.T) {
 		"--replica-mount is inside the data directory":    func(p *Plan) { p.Replica.Mount = "/var/lib/pontoon/copy" },
 		"--replica-endpoint-ca":                           func(p *Plan) { p.Replica = Store{Bucket: "copy", Region: "eu-west-1", EndpointCA: secret} },
 		"overlaps the storage":                            func(p *Plan) { p.Replica = p.Store },
-		"missing: --cluster-secret-file, --htpasswd-file": func(p *Plan) { p.Standby = true },
+		"missing: --cluster-secret-file":                  func(p *Plan) { p.Standby = true },
 		"require --standby":                               func(p *Plan) { p.ClusterSecretFile = secret },
 		"cannot be used with --standby":                   func(p *Plan) { asStandby(p); p.User = "ann" },
 		"--cluster-secret-file: ":                         func(p *Plan) { asStandby(p); p.ClusterSecretFile = os.DevNull },

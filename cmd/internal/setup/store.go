@@ -143,7 +143,7 @@ func (p *Plan) storeFiles() (files []file, err error) {
 	if len(p.Mounts()) == 0 {
 		return files, nil
 	}
-	content, err := p.render(mountFile)
+	content, err := renderMounts(p.Mounts())
 	return append(files, file{mountFile, content, true}), err
 }
 

@@ -67,6 +67,22 @@ func (p *Plan) render(name string) ([]byte, error) {
 	return out.Bytes(), err
 }
 
+// renderMounts returns the systemd drop-in that gives the node access to shared directories.
+func renderMounts(mounts []string) ([]byte, error) {
+	for _, mount := range mounts {
+		if err := checkPath(mount); err != nil {
+			return nil, err
+		}
+	}
+	t, err := template.ParseFS(templates, "templates/"+mountFile)
+	if err != nil {
+		return nil, err
+	}
+	var out bytes.Buffer
+	err = t.Execute(&out, struct{ Mounts []string }{mounts})
+	return out.Bytes(), err
+}
+
 func quotedList(list []string) string {
 	quoted := make([]string, len(list))
 	for i, entry := range list {
@@ -77,6 +93,9 @@ func quotedList(list []string) string {
 
 // Path returns the path of a generated file, which is the same on every host.
 func (p *Plan) Path(name string) string { return filepath.Join(p.Dir, name) }
+
+// UsesHtpasswd reports whether the nodes read an htpasswd file, in addition to the users that the cluster stores.
+func (p *Plan) UsesHtpasswd() bool { return p.HtpasswdFile != "" || (!p.Start && !p.Standby) }
 
 // EndsTLS reports whether the load balancer terminates TLS, so that clients see its certificate rather than the nodes'.
 func (p *Plan) EndsTLS() bool { return p.Balancer == nginxHTTP }

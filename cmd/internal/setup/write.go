@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
 // noGroup makes the files readable only by their owner.
@@ -46,7 +49,7 @@ func writeFiles(dir string, files []file, group int) (err error) {
 	var created []string
 	defer func() {
 		if errors.Is(err, fs.ErrPermission) {
-			err = fmt.Errorf("%w: run setup as root, or choose another --dir", err)
+			err = fmt.Errorf("%w: run the command as root, or choose another --dir", err)
 		}
 		if err != nil {
 			for _, path := range created {
@@ -92,4 +95,23 @@ func (f file) setPermissions(out *os.File, group int) error {
 		return nil
 	}
 	return out.Chmod(0o644)
+}
+
+// installFile creates a file atomically. It accepts an existing file with the same content, and never replaces a file.
+func installFile(dir string, f file) error {
+	path := filepath.Join(dir, f.name)
+	partial := file{"." + f.name + ".partial", f.content, f.forNodes}
+	partialPath := filepath.Join(dir, partial.name)
+	_ = os.Remove(partialPath) // from an interrupted run; writeFiles reports if it still exists
+	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, f.content) {
+		return nil
+	}
+	if err := writeFiles(dir, []file{partial}, nodesGroup()); err != nil {
+		return err
+	}
+	err := os.Link(partialPath, path) // unlike a rename, this fails if the file exists
+	if errors.Is(err, fs.ErrExist) {
+		err = fmt.Errorf("%s differs from the cluster's file, and is never overwritten: move it away: %w", path, fs.ErrExist)
+	}
+	return errors.Join(err, os.Remove(partialPath), disk.SyncFolder(dir))
 }

@@ -37,8 +37,13 @@ http:
     key: {{quote (.Path "tls.key")}}
 {{- end}}
 auth:
+{{- if not .UsesHtpasswd}}
+  local:
+    requiretotp: none
+{{- else}}
   htpasswd:
     path: {{quote (.Path "htpasswd")}}
+{{- end}}
 {{- with .LDAP}}{{if .URLs}}
   ldap:
     url: {{list .URLs}}
@@ -80,6 +85,9 @@ auth:
 bootstrap: # applied once, when the cluster is created
   admins: {{list .}}
   keepinitial: false
+{{- with $.PasswordHash}}
+  passwordhash: {{quote .}}
+{{- end}}
 {{- end}}
 projects:
   forbidanonymouspush: true

@@ -1,3 +1,3 @@
-node.token.create: A join token was created.
-node.token.redeem: A host used a join token, and received the configuration and the cluster secret. Each retry is recorded too.
-node.token.revoke: A join token was revoked.
+jointoken.create: A join token was created.
+jointoken.redeem: A host used a join token, and received the configuration and the cluster secret. Each retry is recorded too.
+jointoken.revoke: A join token was revoked.
