@@ -86,6 +86,7 @@ func (c *Console) confirmEnrollment(v *visit) error {
 	ticket, next := v.form("ticket"), localPath(v.form("next"))
 	codes, codeErr := c.cfg.Logins.ConfirmTOTP(v.w, v.r, ticket, v.form("code"))
 	if codeErr == nil {
+		_ = c.identify(v) // the enrollment has outdated the identity; the codes must be shown even after an error
 		return showRecoveryCodes(v, codes, next)
 	}
 	enrollment, err := c.cfg.Logins.Enrollment(v.r, ticket)
