@@ -28,6 +28,7 @@ func allExecutors() executorTable {
 		accessExecutors, contentExecutors, trashExecutors, secretsExecutors, protectionExecutors,
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
 		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors,
+		userExecutors,
 	} {
 		add(executors)
 	}
@@ -74,12 +75,13 @@ func siteConfig(ops []model.Op) site.Config {
 			"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String(),
 		}
 	}
-	config := site.Config{Users: []string{"ann", "ben"}, Settings: settings(), PeerSettings: settings()}
+	config := site.Config{Users: []string{"ann", "ben", model.FileUser}, Settings: settings(), PeerSettings: settings()}
 	uses := func(kind string) bool {
 		return slices.ContainsFunc(ops, func(op model.Op) bool { return op.Kind == kind })
 	}
 	config.Scanner = uses("set-vulnerability-rule")
 	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup"))
+	config.Settings["console.enabled"] = "true"
 	return config
 }
 

@@ -28,7 +28,6 @@ var excusedMethods = []methodExcuse{
 	{"VerdictService", "ExplainVerdict", "the model checks the decisions, not their explanations"},
 
 	// These methods are gaps in the model.
-	{"AccessService", "ForgetUser", "the users are fixed"},
 	{"ProjectService", "SetProjectRobot", "only apply changes the role of a robot"},
 	{"RemoteService", "ChangeRemote CheckRemote RemoveRemote", "all remotes name the second site, with a fixed login"},
 	{"MinAgeService", "ReleaseImage", "the caches have no minimum age"},

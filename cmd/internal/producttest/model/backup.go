@@ -62,6 +62,9 @@ func restoreBackup(s *Site, p *Prediction, op Op) {
 				delete(s.Tombstones, key)
 			}
 		}
+		for _, a := range s.Accounts {
+			a.Link = ""
+		}
 		lost := s.world.Now - s.backup.taken
 		s.postpone(lost)
 		for key, f := range s.Freezes {

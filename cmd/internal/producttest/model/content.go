@@ -1,6 +1,9 @@
 package model
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // The promises of concepts/guarantees.md for pushes and pulls.
 const (
@@ -210,6 +213,9 @@ func (s *Site) touchAs(user, feature, repo, image string) {
 	s.touch(feature, repo, image)
 	if user != "" && s.subject(user) != "user:"+Operator {
 		s.touch("access", repo, image)
+	}
+	if s.account(strings.TrimPrefix(s.subject(user), "user:")) != nil {
+		s.touch("users", repo, image)
 	}
 	if s.Secrets[user] != nil {
 		s.touch("secrets", repo, image)

@@ -10,6 +10,8 @@ type Feature struct {
 	Name   string
 	Always bool // enabled for every seed
 	Kinds  []Kind
+	// FirstSeed is the lowest seed that may enable the feature. Lower seeds generate the same operations as without it.
+	FirstSeed uint64
 
 	// Setup returns the operations with which a run starts if the feature is enabled.
 	Setup func(g *Gen) []Op
@@ -53,6 +55,7 @@ func Features() []Feature {
 		accessFeature(), contentFeature(), trashFeature(), timeFeature(), secretsFeature(), protectionFeature(),
 		pinsFeature(), freezesFeature(), quotasFeature(), retentionFeature(), collectionFeature(),
 		signaturesFeature(), scansFeature(), promotionFeature(), mirrorsFeature(), applyFeature(), backupFeature(),
+		usersFeature(),
 	}
 }
 

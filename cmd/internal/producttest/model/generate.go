@@ -22,7 +22,7 @@ func Generate(seed uint64, steps int) []Op {
 	g := &Gen{Rand: rand.New(rand.NewPCG(seed, 0)), Site: w.Sites[0], enabled: map[string]bool{}}
 	share := pick(g, 25, 50, 75)
 	for _, f := range w.features {
-		g.enabled[f.Name] = f.Always || g.chance(share)
+		g.enabled[f.Name] = seed >= f.FirstSeed && (f.Always || g.chance(share))
 	}
 	var weighted []Kind
 	for _, f := range w.features {

@@ -31,6 +31,9 @@ type Op struct {
 	Mode    string `json:"mode,omitempty"`
 	N       int    `json:"n,omitempty"`
 	Via     string `json:"via,omitempty"` // the executor, if it is not that of Kind
+
+	Password    string `json:"password,omitempty"`
+	NewPassword string `json:"new_password,omitempty"`
 }
 
 func (op Op) String() string { return string(marshal(op)) }

@@ -65,6 +65,7 @@ type Access struct {
 	Tombstones  map[string]string        // the last image of a deleted immutable REPOSITORY:TAG
 	Robots      map[string]string        // roles by PROJECT/NAME
 	Secrets     map[string]*Secret       // by the name that Op.User and Op.Secret use
+	Accounts    map[string]*Account      // local users by name
 	Disabled    map[string]string        // by subject: the pattern whose admins may enable it
 	Policies    map[string]PolicyRule    // by PROJECT/KIND, or /KIND for the registry
 	Revocations map[string]string        // by "PATTERN NAME": the pattern whose admins may delete the revocation
@@ -74,7 +75,7 @@ type Access struct {
 func newAccess() Access {
 	return Access{
 		Projects: map[string]bool{}, Rules: map[string]Rule{}, Protections: map[string]Protection{}, Tombstones: map[string]string{},
-		Robots: map[string]string{}, Secrets: map[string]*Secret{}, Disabled: map[string]string{},
+		Robots: map[string]string{}, Secrets: map[string]*Secret{}, Disabled: map[string]string{}, Accounts: map[string]*Account{},
 		Policies: map[string]PolicyRule{}, Revocations: map[string]string{}, Exemptions: map[string]time.Duration{},
 	}
 }
@@ -97,6 +98,7 @@ type Secret struct {
 	Until       time.Duration // 0 means no expiry
 	Revoked     bool
 	Deleted     bool // with its robot
+	Login       bool // from `pontoon login`
 }
 
 // Quota limits a project. 0 means no limit.
