@@ -10,10 +10,10 @@ func TestMembersSeeTheirRoleAndAdminsAndOthersSeeNoNames(t *testing.T) {
 	f, _ := newProjectFixture(t)
 	const open = "{'project':'open'}"
 	f.want("socket", "CreateProject", "{'project':'open','visibility':'public'}", "'name':'open'")
-	for subject, role := range map[string]string{"user:lead": "admin", "user:left": "admin", "user:dev": "viewer", "user:peer": "viewer"} {
+	for subject, role := range map[string]string{"user:lead": "admin", "user:auditor": "admin", "user:dev": "viewer", "user:peer": "viewer"} {
 		f.want("root", "SetProjectMember", member("open", subject, role), "!'code'")
 	}
-	f.want("root", "DisableSubject", "{'subject':'user:left'}", "!'code'")
+	f.want("root", "DisableSubject", "{'subject':'user:auditor'}", "!'code'")
 	f.want("root", "SetProjectProtection", "{'project':'open','protection':{'name':'stable','tags':['v*'],'move':['user:lead']}}", "!'code'")
 	f.want("root", "SetVerdictPolicy", `{'policy':{'gates':[
 		{'name':'wide','repositories':['open/**','hidden/**'],'severity':'SEVERITY_HIGH'},
@@ -52,7 +52,7 @@ func TestMemberNamesAreCompletedAmongTenThousandUsers(t *testing.T) {
 	}
 	want("dev", "user", "us", "permission_denied")
 	want("lead", "login", "us", "invalid_argument")
-	want("lead", "user", strings.Repeat("u", maxMemberPrefixBytes+1), "at most 255")
+	want("lead", "user", strings.Repeat("u", maxMemberPrefixBytes+1), "invalid_argument", "at most 255")
 }
 
 func TestPersonalProjectCompletesNoNames(t *testing.T) {

@@ -82,6 +82,9 @@ func (v *visit) problem(err error) *problem {
 	if deniedByRule(err) {
 		p.AccessURL = v.accessURL()
 	}
+	if p.AccessURL != "" && v.r.Method == http.MethodPost {
+		p.Advice = v.language.html("own.admins.help")
+	}
 	return p
 }
 

@@ -33,14 +33,19 @@ func (c *Console) storage(v *visit, _ place) (*page, error) {
 	in := scope(cmp.Or(v.query("repositories"), policy.Everything))
 	p := &page{Title: v.text("space.title"), Help: tr("space.help"), Body: []element{v.filters("measure", "space.measure",
 		formField{Name: "repositories", Key: "space.pattern"},
-		formField{Name: "by", Key: "space.by", Kind: selectField, Choices: []string{"", "project", "repository", "tag"}, ChoiceKey: "space.by."},
+		formField{
+			Name: "by", Key: "space.by", Kind: selectField, Choices: []string{"", "project", "repository", "tag"}, ChoiceKey: "space.by.",
+		},
 	)}}
 	m, err := c.measureSpace(v, in)
 	if err != nil { // keep the filters, and the section for auditors, who may not measure
 		p.Body = append(p.Body, v.problem(err))
 	} else {
 		p.Body = append(p.Body, m.summary(), m.table(), hint(tr("space.columns")), c.otherSizes(v, in, m))
-		p.Actions = []action{{Key: "look.to.trash", Icon: "undo", Href: link("/ui/trash", "repositories", in.Text())}}
+		p.Actions = []action{
+			{Key: "space.browse", Icon: "folder", Href: in.Home()},
+			{Key: "look.to.trash", Icon: "undo", Href: link("/ui/trash", "repositories", in.Text())},
+		}
 	}
 	if in == policy.Everything && v.mayReview(policy.Everything) {
 		p.Body = append(p.Body, c.keptSpace(v))
@@ -95,7 +100,7 @@ func (m measurement) table() element {
 		{Key: "look.size", Number: true},
 		{Key: "space.shared", Number: true, Wide: true},
 		{Key: "space.kept", Number: true, Wide: true},
-		{Key: "space.frees", Number: true},
+		{Key: "space.frees", Number: true, Wide: true},
 		{Key: "look.held", Number: true, Wide: true},
 	}}
 	by := meta.Grain(m.GetBy())
@@ -127,9 +132,7 @@ func spaceLink(by meta.Grain, name string) element {
 // otherSizes compares the measurement with the sizes that other pages and commands show. It omits a size that the visitor may not
 // read.
 func (c *Console) otherSizes(v *visit, in scope, m measurement) element {
-	t := &table{Key: "space.other", Columns: []column{
-		{Key: "space.where"}, {Key: "look.size", Number: true}, {Key: "space.why", Text: true},
-	}}
+	var sizes facts
 	add := func(key string, size, measured int64) {
 		why := tr("space.same")
 		if size > measured {
@@ -137,13 +140,13 @@ func (c *Console) otherSizes(v *visit, in scope, m measurement) element {
 		} else if size < measured {
 			why = tr("space.changed")
 		}
-		t.add("", []element{tr(key), byteSize(size), why})
+		sizes = append(sizes, fact{key, group{badge(neutral, byteSize(size)), why}})
 	}
 	total := m.GetTotal()
 	add("space.du", total.GetSize(), total.GetSize())
 	project, isProject := strings.CutSuffix(in.Text(), "/**")
 	switch {
-	case in == policy.Everything && !m.GetPartial():
+	case in == policy.Everything && !m.GetPartial() && v.mayReview(policy.Everything):
 		if res, err := invoke(v, c.api.Usage.GetUsage, &adminv1.GetUsageRequest{Days: 1}); err == nil {
 			add("space.usage", res.GetDays()[0].GetUsed(), total.GetSize())
 			add("space.usage_trash", res.GetDays()[0].GetHeld(), total.GetTrash())
@@ -161,23 +164,26 @@ func (c *Console) otherSizes(v *visit, in scope, m measurement) element {
 		}
 	}
 	notes := each(m.GetNotes(), func(text string) element { return hint(english(text)) })
-	return section{Title: tr("space.other"), Body: append([]element{t}, notes...)}
+	return section{Title: tr("space.other"), Body: append([]element{sizes}, notes...)}
 }
 
 // keptSpace lists the reasons why the store keeps bytes that no tag needs.
 func (c *Console) keptSpace(v *visit) element {
 	res, err := invoke(v, c.api.Collection.GetCollection, &adminv1.GetCollectionRequest{Holds: true})
-	t := &table{Key: "space.holds", Empty: "space.holds.none", Columns: []column{
-		{Key: "admin.check.reason"}, {Key: "look.size", Number: true}, {Key: "space.way", Text: true},
-	}}
+	var holds facts
 	for _, h := range res.GetHolds() {
 		until := when(h.GetUntil() != nil, muted(tr("space.until", dated(h.GetUntil()))))
-		t.add("", []element{tr("space.hold." + h.GetBy()), byteSize(h.GetBytes()), lines(english(h.GetWay()), until)})
+		way := group{badge(neutral, byteSize(h.GetBytes())), english(h.GetWay())}
+		holds = append(holds, fact{"space.hold." + h.GetBy(), lines(way, until)})
 	}
 	return section{
 		Title: tr("space.holds"), Help: tr("space.holds.help"), Actions: []action{{Key: "tab.gc", Href: adminPath + "/gc"}},
 		Body: []element{
-			v.problem(err), when(res.GetHoldsPartial(), note(warn, tr("space.holds.partial"))), when(err == nil, t), hint(tr("space.bucket")),
+			v.problem(err),
+			when(res.GetHoldsPartial(), note(warn, tr("space.holds.partial"))),
+			when(len(holds) > 0, holds),
+			when(len(holds) == 0 && err == nil, paragraph(tr("space.holds.none"))),
+			hint(tr("space.bucket")),
 		},
 	}
 }

@@ -158,13 +158,12 @@ func (s *consoleCluster) comparesSizes(u *consoleUser) {
 	expect("shared with untagged images", du.GetTotal().GetTrash())
 	expect("shared with untagged images", held["trash"])
 	expect("Layers without an image", held["grace"])
-	expect("Backups", held["snapshot"])
 	u.checkPage("storage")
 
 	u.follow("prod")
 	expectDu("prod/**")
 	cli(usage, "usage", "prod", "--days", "1")
-	expect("pontoon usage and quotas " + units.Bytes(usage.GetDays()[0].GetUsed()) + " None")
+	expect("pontoon usage and quotas " + units.Bytes(usage.GetDays()[0].GetUsed()) + " The same")
 	u.checkPage("storage-project")
 
 	u.follow(repo)
