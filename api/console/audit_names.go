@@ -18,7 +18,7 @@ var actionGroups = []string{"push", "pull", "delete"}
 
 // registryNouns start the actions that never appear in the audit log of a project.
 var registryNouns = strings.Fields(
-	"admin audit certificate cluster gc join lock login node replica scrub session snapshot storage store user")
+	"admin audit certificate cluster gc jointoken lock login node replica scrub session snapshot storage store totp user")
 
 func actionName(action string) element { return tr(actionKey + action) }
 

@@ -24,7 +24,7 @@ func TestDailyWorkInABrowser(t *testing.T) {
 	s := newConsoleCluster(t)
 	for _, command := range []string{
 		"project create prod", "project member add prod user:ben --role developer", "project member add shop user:carla --role admin",
-		"repo update shop/search --description Catalogue",
+		"repo update shop/search --description Catalogue", "user create frida",
 	} {
 		s.Nodes[0].MustCLI(strings.Fields(command)...)
 	}
@@ -87,7 +87,7 @@ func (s *consoleCluster) tagsAndCopies(u *consoleUser) {
 func (s *consoleCluster) completesAndExports(u *consoleUser) {
 	u.open("/ui/projects/shop/members/edit")
 	u.fill("Name", "FR")
-	u.until("the suggestion", `[...document.activeElement.list.options].map(o => o.value).join() === "fred"`)
+	u.until("an htpasswd user and a local user", `[...document.activeElement.list.options].map(o => o.value).join() === "fred,frida"`)
 	u.checkPage("member-completed")
 	u.submitForm("#save-member", "name", "fred")
 
