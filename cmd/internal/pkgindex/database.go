@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -37,6 +38,9 @@ type database struct {
 
 func openDatabase(fs vfs.FS, dir string) (_ *database, err error) {
 	defer recoverInto(&err)
+	if err := removeLogs(fs, dir); err != nil {
+		return nil, err
+	}
 	state, fail := context.WithCancelCause(context.Background())
 	db := &database{fail: fail, failed: state.Done(), err: func() error { return context.Cause(state) }}
 	o := &pebble.Options{
@@ -54,6 +58,18 @@ func openDatabase(fs vfs.FS, dir string) (_ *database, err error) {
 	o.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	db.DB, err = pebble.Open(dir, o)
 	return db, err
+}
+
+// removeLogs deletes the empty write-ahead logs that Pebble creates in any case. Open would flush them, and would retry forever
+// on a full disk.
+func removeLogs(fs vfs.FS, dir string) (err error) {
+	names, _ := fs.List(dir) // Open creates the directory, or reports the error
+	for _, name := range names {
+		if strings.HasSuffix(name, ".log") {
+			err = cmp.Or(err, fs.Remove(fs.PathJoin(dir, name)))
+		}
+	}
+	return err
 }
 
 // recoverInto turns a panic of Pebble into an error.

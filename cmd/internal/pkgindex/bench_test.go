@@ -1,0 +1,221 @@
+package pkgindex
+
+import (
+	"bytes"
+	"encoding/base64"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/sbom"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+var benchImages = flag.Int("packages.images", 100_000, "the images of BenchmarkPackageSearch; a multiple of 1,000")
+
+// generatedSBOM returns the 300 packages of an image. There are five package versions for each image, and ten for each
+// name. An image has one of the versions of openssl, five rare versions, and others that are the more common the lower
+// their number is.
+func generatedSBOM(image int) []byte {
+	versions := 5 * *benchImages
+	chosen := []int{image % 10}
+	add := func(n int) {
+		if n >= 10 && !slices.Contains(chosen, n) {
+			chosen = append(chosen, n)
+		}
+	}
+	for i := range 5 {
+		add(5*image + i)
+	}
+	for random := rand.New(rand.NewPCG(1, uint64(image))); len(chosen) < 300; {
+		add(random.IntN(versions >> (1 + random.IntN(10))))
+	}
+	out := bytes.NewBuffer(make([]byte, 0, 56<<10))
+	out.WriteString(`{"bomFormat":"CycloneDX","specVersion":"1.6","components":[`)
+	for _, n := range chosen {
+		name, version := generatedName(n), strconv.Itoa(n%10)+"."+strconv.Itoa(n%37)+"."+strconv.Itoa(n%101)
+		for _, text := range []string{
+			`{"type":"library","name":"`, name, `","version":"`, version, `","purl":"pkg:npm/`, name, "@", version,
+			`","licenses":[{"expression":"`, []string{"Apache-2.0", "MIT", "MIT OR BSD-3-Clause", "GPL-2.0-only"}[n/10%4], `"}]},`,
+		} {
+			out.WriteString(text)
+		}
+	}
+	return append(out.Bytes()[:out.Len()-1], "]}"...)
+}
+
+func generatedName(n int) string {
+	if n < 10 {
+		return "openssl"
+	}
+	return "vendor" + strconv.Itoa(n/10%997) + "-" + strconv.FormatUint(uint64(n/10)*2654435761, 36) + "-core"
+}
+
+// pushLargest pushes a signed document that is close to the limits of its size, its packages, their texts and one entry.
+func (r *registry) pushLargest() {
+	var text bytes.Buffer
+	fmt.Fprintf(&text, `{"predicate":{"bomFormat":"CycloneDX","components":[`)
+	for i := range sbom.MaxPackages - 1 {
+		fmt.Fprintf(&text, `{"name":"large-%048d","version":"1","purl":"pkg:npm/large-%048d@1","description":"%750d"},`, i, i, i)
+	}
+	fmt.Fprintf(&text, `{"name":"largest","description":"%s"}]}}`, strings.Repeat("a", 4<<20-100))
+	content := `{"payload":"` + base64.StdEncoding.EncodeToString(text.Bytes()) + `"}`
+	content += strings.Repeat(" ", sbom.MaxSize-len(content))
+	f, err := os.Create(r.TempDir() + "/largest")
+	r.must(err)
+	r.Cleanup(func() { f.Close() })
+	_, err = f.WriteString(content)
+	r.must(err)
+	read := func() io.Reader { return io.NewSectionReader(f, 0, sbom.MaxSize) }
+	r.refer("z/last", r.image("z/last", "v1"), r.upload("z/last", describeText(cycloneDX, content), read)) // when the caches are full
+}
+
+// cost is the time and the peak memory of the process during some work. Without cgo, that includes Pebble's memory.
+type cost struct {
+	wall, cpu time.Duration
+	// memory is what the runtime holds, and live the heap after a collection. Both are in MiB.
+	memory, live float64
+}
+
+func measure(work func()) (c cost) {
+	cpu := func() time.Duration {
+		var usage syscall.Rusage
+		syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	done := make(chan struct{})
+	go func() {
+		s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/heap/live:bytes"}}
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(20 * time.Millisecond):
+			}
+			metrics.Read(s)
+			c.memory, c.live = max(c.memory, float64(s[0].Value.Uint64()-s[1].Value.Uint64())/(1<<20)), max(c.live, float64(s[2].Value.Uint64())/(1<<20))
+		}
+	}()
+	began, used := time.Now(), cpu()
+	defer func() {
+		c.wall, c.cpu = time.Since(began), cpu()-used
+		done <- struct{}{}
+	}()
+	work()
+	return
+}
+
+// complete starts the index, and waits until it covers the registry.
+func (r *registry) complete() {
+	r.start()
+	r.index.wakeJob()
+	v := r.ledger.State().View()
+	defer v.Close()
+	for p := r.index.progress.Load(); !p.covers(v); p = r.index.progress.Load() {
+		if p.failed {
+			r.Fatal("the job has failed")
+		}
+		<-p.outdated
+	}
+}
+
+// firstPage does the work of the admin API for a logged-in user, and checks the number of results.
+func (r *registry) firstPage(user string, req *adminv1.SearchPackagesRequest, want int) {
+	v := r.ledger.State().View()
+	defer v.Close()
+	rights, err := v.Access().Rights(policy.Identity{Subject: "user:" + user})
+	r.must(err)
+	res, err := r.index.Search(r.Context(), v, func(name string) bool { return v.Browse(rights).Covers(meta.Scope{}, name) }, req, 50)
+	r.must(err)
+	_, err = protojson.Marshal(res)
+	if c := res.GetCoverage(); err != nil || len(res.GetImages()) != want || c.GetIndexing() || c.GetUnlisted() == 0 {
+		r.Fatalf("%v: got %d images, %v and %v, want %d", req, len(res.GetImages()), c, err, want)
+	}
+}
+
+// BenchmarkPackageSearch builds the index of images in 100 projects with 10 repositories each, and searches it. Each image has
+// its own SBOM. Each repository has one more image, without an SBOM.
+//
+//test:bench
+func BenchmarkPackageSearch(b *testing.B) {
+	r, n := newRegistry(b, kv.Options{}), *benchImages
+	for i := range n + 1000 {
+		repository := fmt.Sprintf("p%02d/app%d", i%100, i/100%10)
+		if image := r.image(repository, fmt.Sprint("v", i)); i < n {
+			read := func() io.Reader { return bytes.NewReader(generatedSBOM(i)) }
+			r.refer(repository, image, r.upload(repository, describeText(cycloneDX, string(generatedSBOM(i))), read))
+		}
+	}
+	r.pushLargest()
+	r.do(`apply_policy {sections: "rules" policy {rules {name: "admins" who: "user:admin" role: "admin" repositories: "**"}
+		rules {name: "members" who: "user:member" role: "viewer" repositories: "p99/**"}}}`)
+
+	defer debug.SetGCPercent(debug.SetGCPercent(50)) // as on a node
+	debug.FreeOSMemory()
+	without := measure(func() { // a busy process without an index
+		v := r.ledger.State().View()
+		defer v.Close()
+		v.SkipHotRows()
+		for range 3 {
+			r.must(v.EachManifest(func(string, meta.Digest, *metav1.Manifest) error { return nil }))
+		}
+	})
+	rebuild := measure(r.complete)
+	r.stop()
+	restart := measure(r.complete)
+	r.firstPage("admin", &adminv1.SearchPackagesRequest{Name: "largest"}, 1)
+	searches := measure(func() { benchmarkSearches(b, r) })
+	b.Run("index", func(b *testing.B) {
+		for unit, value := range map[string]float64{
+			"ns/op": 0, "rebuild-s": rebuild.wall.Seconds(), "rebuild-cpu-s": rebuild.cpu.Seconds(), "restart-cpu-s": restart.cpu.Seconds(),
+			"disk-MiB": float64(r.index.Stats().Bytes) / (1 << 20), "versions": float64(newWriter(r.index.db, nil).lastPackage),
+			"more-memory-MiB": max(rebuild.memory, restart.memory, searches.memory) - without.memory,
+			"more-heap-MiB":   max(rebuild.live, restart.live, searches.live) - without.live,
+		} {
+			b.ReportMetric(value, unit)
+		}
+	})
+}
+
+func benchmarkSearches(b *testing.B, r *registry) {
+	n := *benchImages
+	common := map[string]int{"admin": 50, "member": min(50, n/100)}
+	for _, c := range []struct {
+		name string
+		req  *adminv1.SearchPackagesRequest
+		want map[string]int
+	}{
+		{"rare", &adminv1.SearchPackagesRequest{Name: generatedName(5*n - 1)}, map[string]int{"admin": 2, "member": 1}},
+		{"ubiquitous", &adminv1.SearchPackagesRequest{Name: "openssl"}, common},
+		{"version", &adminv1.SearchPackagesRequest{Name: "openssl", Version: "9.*"}, common},
+		{"license", &adminv1.SearchPackagesRequest{License: "MIT"}, common},
+	} {
+		for _, user := range []string{"admin", "member"} {
+			b.Run(c.name+"/"+user, func(b *testing.B) {
+				var slowest cost
+				for b.Loop() {
+					took := measure(func() { r.firstPage(user, c.req, c.want[user]) })
+					slowest.wall, slowest.cpu = max(slowest.wall, took.wall), max(slowest.cpu, took.cpu)
+				}
+				b.ReportMetric(slowest.wall.Seconds()*1000, "max-ms")
+				b.ReportMetric(slowest.cpu.Seconds()*1000, "max-cpu-ms")
+			})
+		}
+	}
+}

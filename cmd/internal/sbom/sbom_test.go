@@ -1,0 +1,137 @@
+package sbom
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+)
+
+// fixture returns an SBOM that Syft or Trivy wrote; see testdata/generate.sh.
+func fixture(t testing.TB, name string) string {
+	t.Helper()
+	content, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(content)
+}
+
+// statement follows https://github.com/in-toto/attestation/blob/main/spec/v1/statement.md.
+func statement(predicate string) string {
+	return `{"_type":"https://in-toto.io/Statement/v1","subject":[{"digest":{"sha256":"00"}}],"predicate":` + predicate + `}`
+}
+
+// envelope follows https://github.com/secure-systems-lab/dsse/blob/master/envelope.md.
+func envelope(e *base64.Encoding, payload string) string {
+	return `{"payloadType":"application/vnd.in-toto+json", "payload" : "` + e.EncodeToString([]byte(payload)) + `","signatures":[]}`
+}
+
+func wantFixturePackages(t *testing.T, name, content string) {
+	t.Helper()
+	d, err := Parse(strings.NewReader(content))
+	if err != nil || (d.Format == "spdx") != strings.Contains(name, "spdx") {
+		t.Fatalf("%s: got the format %q and %v", name, d.Format, err)
+	}
+	got := slices.DeleteFunc(d.Packages, func(p Package) bool { return p.Name == "alpine" })
+	want := []Package{
+		{"@acme/ui", "2.0.0", "pkg:npm/%40acme/ui@2.0.0", "MIT OR Apache-2.0"},
+		{"left-pad", "1.3.0", "pkg:npm/left-pad@1.3.0", "WTFPL"},
+		{"xz-libs", "5.6.1-r3", "pkg:apk/alpine/xz-libs@5.6.1-r3", "GPL-2.0-or-later"},
+	}
+	if !slices.EqualFunc(got, want, func(a, b Package) bool {
+		return a.Name == b.Name && a.Version == b.Version && a.PURL == b.PURL && strings.Contains(a.License, b.License)
+	}) {
+		t.Errorf("%s: got %q, want %q", name, got, want)
+	}
+}
+
+func TestDocumentsOfSyftAndTrivyAreReadInEveryWrapping(t *testing.T) {
+	for _, name := range []string{"syft.spdx.json", "syft.spdx", "syft.cdx.json", "syft.cdx.xml", "trivy.spdx.json", "trivy.cdx.json"} {
+		plain := fixture(t, name)
+		predicate := plain
+		if !strings.HasSuffix(name, ".json") {
+			predicate = fmt.Sprintf("%q", plain)
+		}
+		utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(plain)
+		payload := `{"comment":"???>>>",` + statement(predicate)[1:] // needs the last two digits of base64
+		signed := envelope(base64.StdEncoding, payload)
+		for wrapping, content := range map[string]string{
+			"plain":        plain,
+			"BOM and CRLF": "\ufeff" + strings.ReplaceAll(plain, "\n", "\r\n"),
+			"UTF-16":       utf16,
+			"statement":    statement(predicate),
+			"cosign 1":     statement(`{"Data":` + predicate + `}`),
+			"DSSE":         signed,
+			"URL-safe":     envelope(base64.RawURLEncoding, payload),
+			"escaped":      strings.NewReplacer("/", `\/`, "+", `\u002B`, "=", `\u003d`).Replace(signed),
+			"bundle":       `{"verificationMaterial":{"publicKey":{"hint":"x"},"tlogEntries":[]},"dsseEnvelope":` + signed + `}`,
+		} {
+			wantFixturePackages(t, name+", "+wrapping, content)
+		}
+	}
+}
+
+func TestMavenPackagesAreNamedWithTheirGroup(t *testing.T) {
+	for _, name := range []string{"java-syft.spdx.json", "java-trivy.cdx.json"} {
+		d, err := Parse(strings.NewReader(fixture(t, name)))
+		if !slices.ContainsFunc(d.Packages, func(p Package) bool { return p.Name == "org.apache.logging.log4j:log4j-core" }) {
+			t.Errorf("%s: got %q and %v", name, d.Packages, err)
+		}
+	}
+}
+
+func TestUnusualAndUnusableDocuments(t *testing.T) {
+	components := func(list string) string { return `{"bomFormat":"CycloneDX","components":[` + list + `]}` }
+	var many strings.Builder
+	for i := range MaxPackages {
+		fmt.Fprintf(&many, `{"name":"p%d"},`, i)
+	}
+	for _, c := range []struct{ content, want string }{
+		{components(`{"name":"a","components":[{"name":"b\u001b\u0000c"}]},{"name":"a"},null`), "[{a   } {b  c   }]"},
+		{`{"packages":[{"name":"a","SPDXID":"a","supplier":"Acme","externalRefs":[null]}],"spdxVersion":"SPDX-2.2"}`, "[{a   }]"},
+		{"SPDXVersion: SPDX-2.3\nPackageName: a\nPackageComment: <text>\nPackageName: b\n</text>\nPackageVersion: 1", "[{a 1  }]"},
+		{`{"bomFormat":"CycloneDX","components":null}`, "[] <nil>"},
+		{components(many.String() + `{"name":"p0"}`), "{p9999   }] <nil>"},
+		{components(many.String() + `{"name":"more"}`), "the limit is 50000 packages"},
+		{components(`{"name":"` + strings.Repeat("a", maxEntryBytes+1<<16) + `"}`), "components[0]: the document is too large"},
+		{components(`{"components":[` + strings.Repeat("{},", 2*maxEntryValues) + `{}]}`), "the limit of one entry"},
+		{"<bom><components><component>" + strings.Repeat("<a/>", 2*maxEntryValues), "the limit of one entry"},
+		{components(`{"name":"a","version":1}`), `malformed: components[0]: unexpected number in the field "version"`},
+		{`{"bomFormat":"CycloneDX","components":{}}`, "malformed: components: expected a list"},
+		{"", "empty or truncated"},
+		{fixture(t, "syft.spdx.json")[:3000], "empty or truncated"},
+		{strings.TrimSuffix(components(`{"name":"a"}`), "}"), "empty or truncated"},
+		{fixture(t, "syft.cdx.xml")[:3000], "malformed"},
+		{`{"payload":"!!!!"}`, "malformed"},
+		{`{"@context":"https://spdx.org/rdf/3.0.1/spdx-context.jsonld","@graph":[]}`, "unsupported format"},
+		{"<html></html>", "unsupported format"},
+		{"\x1f\x8b\x08", "without compression"},
+		{strings.Repeat(`{"predicate":`, 100), "unsupported format"},
+	} {
+		d, err := Parse(strings.NewReader(c.content))
+		if got := fmt.Sprint(d.Packages, err); !strings.Contains(got, c.want) {
+			t.Errorf("%.80q: got %.200q, want %q", c.content, got, c.want)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	for _, name := range []string{"syft.spdx", "syft.cdx.xml", "java-syft.spdx.json", "java-trivy.cdx.json"} {
+		f.Add([]byte(fixture(f, name)))
+		f.Add([]byte(envelope(base64.StdEncoding, statement(fixture(f, name)))))
+	}
+	f.Fuzz(func(t *testing.T, content []byte) {
+		d, _ := Parse(bytes.NewReader(content))
+		for _, p := range d.Packages {
+			if p.Name == "" || strings.ContainsAny(fmt.Sprint(p), "\x00\x1b\n") {
+				t.Errorf("got %q", p)
+			}
+		}
+	})
+}
