@@ -85,6 +85,7 @@ func (f *accessFixture) serve(change func(*Config)) {
 	c.Adopter = idleAdopter{}
 	c.Remotes = fakeRemotes{}
 	c.Mirrors = noMirrors{}
+	c.Packages = noPackages{}
 	c.Storage, c.Protection = idleStorage{}, idleStorage{}
 	c.Signatures = &Signatures{Check: func(*metav1.Signer) error { return nil }}
 	c.Notifier, c.Applied = fakeNotifier{}, f.ledger.State().Wait

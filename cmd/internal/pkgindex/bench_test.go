@@ -163,7 +163,7 @@ func BenchmarkPackageSearch(b *testing.B) {
 		}
 	}
 	r.pushLargest()
-	r.do(`apply_policy {sections: "rules" policy {rules {name: "admins" who: "user:admin" role: "admin" repositories: "**"}
+	r.do(`apply_policy {end_initial: true sections: "rules" policy {rules {name: "admins" who: "user:admin" role: "admin" repositories: "**"}
 		rules {name: "members" who: "user:member" role: "viewer" repositories: "p99/**"}}}`)
 
 	defer debug.SetGCPercent(debug.SetGCPercent(50)) // as on a node
