@@ -3,7 +3,8 @@
 //
 // Each authentication method has its own files:
 //
-//   - htpasswd*.go: users of the htpasswd file.
+//   - local*.go: local users, who are stored in the metadata, with their links and second factors.
+//   - htpasswd*.go: users of the htpasswd file, and the password verification that local users share.
 //   - secrets.go: robot secrets and personal tokens.
 //   - token*.go: registry tokens, which are issued at TokenPath, and the tokens of an external token server.
 //   - directory*.go: LDAP users.
@@ -20,10 +21,11 @@
 //   - AUTH-1: An unauthenticated request is rejected with KIND_UNAUTHENTICATED and a challenge, unless a rule allows
 //     anonymous access. No denial depends on whether the requested resource exists.
 //   - AUTH-2: An unknown user is rejected and throttled with the same message, after the same time, as a known one. Only
-//     a caller who presents a secret learns why it is no longer valid.
+//     a caller who presents a secret learns why it is no longer valid. A wrong password costs one hash of each scheme
+//     that is in use, whichever scheme the user has.
 //   - AUTH-3: Passwords are never stored. The login cache holds hashes keyed with a per-process key, and is discarded
 //     when the htpasswd file changes. No error or hook contains a password, a token or an unknown name.
-//   - AUTH-4: Logins cannot exhaust the machine. bcrypt uses at most half of the cores, and suspicious logins yield to
+//   - AUTH-4: Logins cannot exhaust the machine. Hashing uses at most half of the cores, and suspicious logins yield to
 //     others. The number of waiting logins and their wait are limited.
 //   - AUTH-5: An invalid htpasswd line is reported with its number and user, and affects no other user. A file without a
 //     valid user is rejected at startup, and never replaces a valid file later.
@@ -33,10 +35,10 @@
 //     password there.
 //   - AUTH-8: Password guessing is rate limited. A password over the limit is rejected with KIND_QUOTA even if it is
 //     correct. Random secrets and registry tokens cannot be guessed and are never throttled.
-//   - AUTH-9: No name or address is ever locked out, except by AUTH-16. Wrong passwords use up only the attempts of that
-//     name at that address, and a repeated password counts once.
-//   - AUTH-10: A user name belongs to one source. The htpasswd file takes precedence; otherwise it is the source of the
-//     name's account.
+//   - AUTH-9: No name or address is ever locked out, except by AUTH-16 and AUTH-19. Wrong passwords use up only the
+//     attempts of that name at that address, and a repeated password counts once.
+//   - AUTH-10: A user name belongs to one source. A local user takes precedence, then the htpasswd file, then the source
+//     of the name's account. The htpasswd lines of a local user stay ignored after the user is deleted.
 //   - AUTH-11: An ID token that matches no trust mapping is a failed login. An ID token can be exchanged only once.
 //   - AUTH-12: The LDAP directory is tried last, and never with an empty password or one that looks like a token. Logins that
 //     wait for it do not block other logins, and a directory failure never revokes a token.
@@ -54,6 +56,17 @@
 //     present it unasked. It is verified for each such request. Its registry token is rejected as soon as the certificate
 //     expires. No header can take the place of a certificate. A certificate that is invalid or has no robot is ignored
 //     for pulls of public repositories, and rejected otherwise.
+//   - AUTH-18: The password hashes and TOTP seeds of local users are encrypted with the cluster secret, and bound to the
+//     user, before they are proposed. A value that cannot be decrypted matches nothing. A login replaces a hash of an older
+//     scheme without ending any session.
+//   - AUTH-19: A link, a TOTP code and a recovery code work once in the whole cluster. A code is checked only after a correct
+//     password, and the attempt is committed before its result is revealed. Too many wrong codes block the user's codes. A
+//     link only sets a password: it opens no session and keeps the second factor.
+//   - AUTH-20: Local users change their password or second factor only by presenting both. The change ends, on all nodes at
+//     one log index, their other sessions, the password's registry tokens and cache entries, and their tokens from LoginPath.
+//     Other personal tokens stay valid.
+//   - AUTH-21: The password of a user with a second factor is never enough. Every login of a local user who lacks a required
+//     second factor is rejected, and the password only starts an enrollment.
 //
 // # Non-guarantees
 //
@@ -65,10 +78,11 @@
 //
 //   - Weak passwords. Throttling only slows guessing. Its limits are per node and per address, and reset on restart.
 //   - An attacker who shares a client's name and address and keeps opening connections, or who has hundreds of addresses.
-//     During such an attack, the client's password may be throttled or may not get a bcrypt slot (see throttle.go).
-//   - A stolen password, secret, token or cookie, until it is revoked or expires. There is no second factor.
+//     During such an attack, the client's password may be throttled or may not get a hashing slot (see throttle.go).
+//   - A stolen password, secret, token or cookie, until it is revoked or expires. A second factor protects only the
+//     password of a local user, and not against phishing. A registry-wide admin can reset the credentials of any other user.
 //   - An attacker who can read the process's memory. It contains the token keys, and fast hashes of recent passwords.
-//   - User enumeration through other timing channels, such as the CPU load of a hash, or an htpasswd file with mixed
-//     costs, where an unknown name takes as long as the highest cost. With a directory, response times also reveal names.
+//   - User enumeration through other timing channels, such as the CPU load of a hash, or the microseconds that it takes
+//     to read and decrypt a user's row. With a directory, response times also reveal names.
 //   - A trusted proxy that forges addresses, a network without TLS, or a connection flood.
 package auth

@@ -148,7 +148,7 @@ func newRequest(method, path, authorization string) *http.Request {
 }
 
 func post(form string) *http.Request {
-	r := httptest.NewRequest(http.MethodPost, TokenPath, strings.NewReader(form))
+	r := httptest.NewRequest(http.MethodPost, "https://registry.test"+TokenPath, strings.NewReader(form))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
 	return r
 }

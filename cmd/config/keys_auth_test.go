@@ -21,6 +21,9 @@ func TestAuthMethodsCanBeCombined(t *testing.T) {
 		{withOIDC + "admin: {allow: 10.0.0.0/8}", "", "elsewhere: oidc"},
 		{withFile + withOIDC + withToken, "", "htpasswd: htpasswd, oidc, token"},
 		{withFile + withOIDC + withToken, "htpasswd", "htpasswd: htpasswd, oidc"},
+		{"  local:\n", "", "elsewhere: local"},
+		{"", "local", "elsewhere: local"},
+		{withFile + "  local: {requiretotp: all}\n", "", "htpasswd: htpasswd, local"},
 		{withFile + withToken, "token", "elsewhere: token"},
 		{withFile + withOIDC + withToken, "none", "none: none"},
 	} {

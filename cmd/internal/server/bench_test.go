@@ -21,7 +21,7 @@ import (
 //
 //test:bench
 func BenchmarkRead(b *testing.B) {
-	node := benchNode(b)
+	node := benchNode(b, "").server
 	empty := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("{}")))
 	manifest := `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","artifactType":"bench/read","layers":[],` +
 		`"config":{"mediaType":"application/vnd.oci.empty.v1+json","size":2,"digest":"` + empty + `"},` +
@@ -66,15 +66,15 @@ func (f *discardResponse) WriteHeader(status int)           { f.status = status 
 func (f *discardResponse) Write(p []byte) (int, error)      { return len(p), nil }
 func (f *discardResponse) SetWriteDeadline(time.Time) error { return nil }
 
-// benchNode runs a node with the default settings until the benchmark ends.
-func benchNode(b *testing.B) http.Handler {
+// benchNode runs a node with additional settings until the benchmark ends.
+func benchNode(b *testing.B, settings string) *registry {
 	dir, lines := b.TempDir(), logging.OpenQueue(io.Discard)
 	b.Cleanup(lines.Close)
 	c, err := config.Parse("p.yml", fmt.Appendf(nil, `version: 0.1
 http: {addr: "127.0.0.1:0", debug: {addr: none}}
 storage: {filesystem: {rootdirectory: %s}}
 cluster: {datadir: %s}
-`, filepath.Join(dir, "layers"), filepath.Join(dir, "data")), testProcess().Host)
+%s`, filepath.Join(dir, "layers"), filepath.Join(dir, "data"), settings), testProcess().Host)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -107,5 +107,5 @@ cluster: {datadir: %s}
 			b.Error(err)
 		}
 	})
-	return r.server
+	return r
 }
