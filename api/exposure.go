@@ -33,7 +33,7 @@ func (e Exposure) Check() error {
 	}
 	if !e.Login && !e.LoginNone {
 		errs = append(errs, field.Sentencef("http.addr", "%s can be reached from other machines, so anybody there could push and delete: "+
-			"set auth.htpasswd.realm and auth.htpasswd.path, or set `auth: none` if that is intended "+
+			"set `auth: local` or auth.htpasswd.path, or set `auth: none` if that is intended "+
 			"(as variables: REGISTRY_AUTH_HTPASSWD_PATH=FILE, made with `htpasswd -Bc FILE USER`, or REGISTRY_AUTH=none)", e.Addr))
 	}
 	return errors.Join(errs...)

@@ -16,7 +16,7 @@ func TestTheFirstUserNeedsLoginsAnAdminAndAValidHash(t *testing.T) {
 		"bootstrap: {admins: [ann], passwordhash: " + hash + "}":                      "requires authentication",
 		"auth: {none: , local: {requiretotp: all}}":                                   "both none",
 	} {
-		_, err := parse("version: 0.1\n" + body)
+		_, err := Parse("p.yml", []byte("version: 0.1\n"+body), testHost())
 		if got := fmt.Sprint(err); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 			t.Errorf("%s: got %s, expected %q in it", body, got, want)
 		}

@@ -173,6 +173,9 @@ func (l *Loaded) Shared() map[string]string {
 	if l.HTTP.TLS.Mode == "acme" {
 		shared = append(shared, acmePath+".hosts", acmePath+".directoryurl")
 	}
+	if l.Auth.Has("local") {
+		shared = append(shared, "auth.local")
+	}
 	if l.Auth.Has("ldap") {
 		shared = append(shared, "auth.ldap.profile", "auth.ldap.users", "auth.ldap.groups",
 			"auth.ldap.recheck", "auth.ldap.maxfailures", "auth.ldap.failurewindow")
