@@ -89,7 +89,7 @@ func (n *nodeCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.A
 	localCert := n.host.cfg.Credentials.Shown()
 	conn, info, err := n.TransportCredentials.ServerHandshake(raw)
 	if t, ok := info.(credentials.TLSInfo); ok && t.State.NegotiatedProtocol == JoinProtocol {
-		n.host.joins.serve(conn, raw)
+		n.host.joins.serve(conn, raw, n.host.cfg.Log)
 		return nil, nil, credentials.ErrConnDispatched
 	}
 	if err == nil {

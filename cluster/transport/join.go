@@ -3,7 +3,9 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"log/slog"
 	"net"
+	"runtime/debug"
 	"slices"
 	"time"
 )
@@ -53,8 +55,13 @@ func (j *joinEndpoint) configForClient(hello *tls.ClientHelloInfo) (*tls.Config,
 }
 
 // serve handles and closes one connection. raw is the connection below TLS, whose Close does not wait for the client.
-func (j *joinEndpoint) serve(conn, raw net.Conn) {
+func (j *joinEndpoint) serve(conn, raw net.Conn, log *slog.Logger) {
 	defer raw.Close()
+	defer func() { // TRANSPORT-7
+		if p := recover(); p != nil {
+			log.Error("panic in a join request", "panic", p, "stack", string(debug.Stack()))
+		}
+	}()
 	select {
 	case j.slots <- struct{}{}:
 		defer func() { <-j.slots }()

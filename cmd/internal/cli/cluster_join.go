@@ -104,6 +104,7 @@ func (a *app) joinCluster(ctx context.Context, j *joinFlags) error {
 // startNode starts a node unless it is running, and waits until it is ready. Later calls go to that node.
 func (a *app) startNode(ctx context.Context, node *setup.Node, wait time.Duration) (*adminv1.GetStatusResponse, error) {
 	a.socket, a.registry.Registry = node.Socket(), ""
+	verb.Warn(a.err, node.Warnings())
 	if _, err := a.connect(ctx); err != nil && !isDataDirLocked(filepath.Dir(a.socket)) {
 		if err := node.Start(ctx); err != nil {
 			return nil, err

@@ -193,9 +193,11 @@ one of them fails.
   pontoon setup                   # generate the configuration of the nodes and the load balancer
   pontoon status --tolerance 1    # check that the cluster tolerates a node failure
   pontoon cluster members`},
-	{"join node nodes scale", "cluster members, leave, remove", "admin/cluster-operations.md",
-		`To add a node, start it with the cluster secret and with cluster.join set.
+	{"join node nodes scale", "cluster join, members, leave, remove", "runbooks/join.md admin/cluster-operations.md",
+		`To add a node, create a token on a node, and use it on the new host.
 
+  pontoon cluster token create   # on a node
+  pontoon cluster join           # on the new host
   pontoon cluster members        # list the nodes
   pontoon cluster leave          # remove this node permanently
   pontoon cluster remove NODE    # remove another node permanently`},

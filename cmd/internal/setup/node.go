@@ -62,6 +62,9 @@ func systemctl(ctx context.Context, args ...string) error {
 // Socket returns the path of the node's admin socket.
 func (n *Node) Socket() string { return filepath.Join(n.settings.Cluster.DataDir, config.SocketName) }
 
+// Warnings returns the probable mistakes in the configuration, such as a file that the node's user cannot read.
+func (n *Node) Warnings() []string { return n.settings.Warnings }
+
 // checkNew validates the configuration against this host, which must have no data of an earlier node.
 func (n *Node) checkNew(ctx context.Context, occasion config.Occasion) error {
 	dir := n.settings.Cluster.DataDir
