@@ -25,7 +25,7 @@ type executorTable map[string]func(context.Context, *call) ([]string, error)
 func allExecutors() executorTable {
 	executors := executorTable{}
 	for _, add := range []func(executorTable){
-		accessExecutors, contentExecutors, trashExecutors, secretsExecutors, protectionExecutors,
+		accessExecutors, contentExecutors, packageExecutors, trashExecutors, secretsExecutors, protectionExecutors,
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
 		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors,
 		userExecutors,

@@ -68,6 +68,9 @@ func buildArtifact(name string) *artifact {
 const layerNameWidth = 8
 
 func layerOf(name string) []byte {
+	if name == "sbom" {
+		return fmt.Appendf(nil, "%-*s", model.LayerSize, sbomDocument)
+	}
 	return bytes.Repeat(fmt.Appendf(nil, "%*s", layerNameWidth, name), model.LayerSize/layerNameWidth)
 }
 

@@ -135,6 +135,9 @@ func layerFiles(dir string) (map[string][]string, error) {
 			return err
 		}
 		name := string(bytes.TrimSpace(stored[:layerNameWidth]))
+		if stored[0] == '{' {
+			name = "sbom"
+		}
 		if bytes.Equal(stored, layerOf(name)) {
 			files[name] = append(files[name], path)
 		}

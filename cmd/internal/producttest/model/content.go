@@ -30,6 +30,7 @@ func contentFeature() Feature {
 			{Name: "list-tags", Read: true, Predict: listTags},
 			{Name: "referrers", Read: true, Predict: listReferrers},
 			{Name: "catalog", Read: true, Predict: catalog},
+			{Name: "search-packages", Read: true, Predict: searchPackages},
 		},
 		Probes: contentProbes,
 	}
@@ -87,7 +88,7 @@ func contentProbes(s *Site) (ops []Op) {
 			ops = append(ops, Op{Kind: "referrers", User: Operator, Repo: repo, Image: image})
 		}
 	}
-	return ops
+	return append(ops, packageProbes()...)
 }
 
 // Parts returns the requests that a client sends for op, which succeed or fail separately. It pushes platforms before their index, and
