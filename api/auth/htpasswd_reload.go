@@ -90,8 +90,8 @@ func (p *htpasswdFile) install(users map[string][]byte, seen fileState) {
 	}
 }
 
-// read reads and parses the whole file.
-func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
+// readBytes reads the whole file.
+func (p *htpasswdFile) readBytes() ([]byte, fileState, error) {
 	info, err := os.Stat(p.path) // check before opening: opening a pipe would block requests
 	if err != nil {
 		return nil, fileState{}, err
@@ -117,6 +117,15 @@ func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
 		return nil, s, fmt.Errorf("the file is longer than %d bytes", maxFile)
 	}
 	s.sum = sha256.Sum256(body)
+	return body, s, nil
+}
+
+// read reads and parses the whole file.
+func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
+	body, s, err := p.readBytes()
+	if err != nil {
+		return nil, s, err
+	}
 	users, problems := parseHtpasswd(body)
 	s.skipped = problems
 	switch {

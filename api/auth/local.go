@@ -107,23 +107,21 @@ func (a *Authenticator) CheckNewUser(ctx context.Context, name string) error {
 // ReadHtpasswd converts an htpasswd file to users for an import, sorted by name, and describes the unusable lines. If file
 // is nil, it reads this node's file.
 func (a *Authenticator) ReadHtpasswd(file []byte) (users []*metav1.ImportedUser, problems []string, err error) {
-	var hashes map[string][]byte
 	switch {
 	case !a.supportsLocal():
 		return nil, nil, errNoLocalUsers
 	case len(file) > maxFile:
 		return nil, nil, badRequest("the htpasswd file is longer than %d bytes: import it in parts", maxFile)
 	case file != nil:
-		hashes, problems = parseHtpasswdLines(file, maxImportProblems)
 	case a.cfg.Path == "":
 		return nil, nil, badRequest("this node has no htpasswd file: name the file to import")
 	default:
-		a.users.reloadIfChanged()
-		if err := a.Unread(); err != nil {
-			return nil, nil, badRequest("%v", err)
+		file, _, err = a.users.readBytes()
+		if err != nil {
+			return nil, nil, badRequest("read this node's htpasswd file: %v", err)
 		}
-		hashes, problems = a.users.snapshot().hashes, slices.Clone(a.Unusable())
 	}
+	hashes, problems := parseHtpasswdLines(file, maxImportProblems)
 	for _, name := range slices.Sorted(maps.Keys(hashes)) {
 		user := &metav1.ImportedUser{Subject: policy.KindUser + name}
 		if err := errors.Join(policy.CheckSubject(user.GetSubject()), CheckHash(string(hashes[name]))); err != nil {
