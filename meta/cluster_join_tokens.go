@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -32,7 +31,7 @@ var joinTokenFeature = feature{
 
 const (
 	maxJoinTokens        = 100
-	maxJoinTokenLifetime = 24 * time.Hour
+	maxJoinTokenLifetime = 24 * hour
 	maxJoiningHostBytes  = 253
 )
 
@@ -59,8 +58,8 @@ func (t *txn) createJoinToken(c *metav1.CreateJoinToken) (*metav1.Result, error)
 	if len(c.GetSha256()) != sha256.Size {
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "join token: expected a SHA-256")
 	}
-	if lifetime := time.Duration(c.GetLifetime()); lifetime < time.Second || lifetime > maxJoinTokenLifetime {
-		return nil, invalidField(metav1.Noun_NOUN_SECRET, "lifetime", "got %v, expected 1s to 24h", lifetime)
+	if lifetime := c.GetLifetime(); lifetime < second || lifetime > maxJoinTokenLifetime {
+		return nil, invalidField(metav1.Noun_NOUN_SECRET, "lifetime", "must be from 1s to 24h")
 	}
 	id := SecretID([sha256.Size]byte(c.GetSha256()))
 	if t.has(joinTokenKey(id)) {
@@ -138,8 +137,8 @@ func (v *View) JoinTokens() ([]JoinTokenItem, error) {
 	return all, v.err
 }
 
-// CheckJoinToken returns the error with which Apply would reject c at the given time.
-func (v *View) CheckJoinToken(c *metav1.RedeemJoinToken, now time.Time) error {
-	_, err := v.redeemableJoinToken(c, now.UnixNano())
+// CheckJoinToken returns the error with which Apply would reject c at the given wall time, in Unix nanoseconds.
+func (v *View) CheckJoinToken(c *metav1.RedeemJoinToken, wall int64) error {
+	_, err := v.redeemableJoinToken(c, wall)
 	return cmp.Or(v.err, err)
 }

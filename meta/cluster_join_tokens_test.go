@@ -3,7 +3,6 @@ package meta
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -14,7 +13,7 @@ func joinTimeline(t *testing.T) timeline {
 	return l
 }
 
-func createJoinToken(n int, lifetime time.Duration) string {
+func createJoinToken(n int, lifetime int64) string {
 	return fmt.Sprintf(`create_join_token {sha256: "%-32d" lifetime: %d}`, n, lifetime)
 }
 
@@ -23,8 +22,8 @@ func TestRestoreVoidsJoinTokens(t *testing.T) {
 	redeem := func(n int) string {
 		return fmt.Sprintf(`redeem_join_token {sha256: "%-32d" claim: "%32d" host: "h"}`, n, 0)
 	}
-	l.do(createJoinToken(1, time.Hour))
-	after := l.back(redeem(1), createJoinToken(2, time.Hour))
+	l.do(createJoinToken(1, hour))
+	after := l.back(redeem(1), createJoinToken(2, hour))
 	v := after.View()
 	defer v.Close()
 	if tokens, err := v.JoinTokens(); err != nil || len(tokens) > 0 {
@@ -39,5 +38,5 @@ func TestJoinTokensAreLimited(t *testing.T) {
 	for n := range maxJoinTokens {
 		l.do(createJoinToken(n, maxJoinTokenLifetime))
 	}
-	l.expect(metav1.Kind_KIND_TOO_LARGE, createJoinToken(maxJoinTokens, time.Hour))
+	l.expect(metav1.Kind_KIND_TOO_LARGE, createJoinToken(maxJoinTokens, hour))
 }

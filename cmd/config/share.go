@@ -17,19 +17,19 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 )
 
-// Shared is the part of a node's configuration that a joining node needs. It contains secrets.
-type Shared struct {
+// Bundle is the part of a node's configuration that a joining node needs. It contains secrets.
+type Bundle struct {
 	// Settings is YAML with the effective values of the settings that the file or the environment sets.
 	Settings string       `json:"settings"`
-	Files    []SharedFile `json:"files"`
+	Files    []BundleFile `json:"files"`
 	// Omitted lists the settings that are set, but apply only to the node that they came from.
 	Omitted []string `json:"omitted"`
 	// Needed names the variables and files of cloud SDKs that the node uses, and that cannot be passed along.
 	Needed []string `json:"needed"`
 }
 
-// SharedFile is a file that a setting refers to.
-type SharedFile struct {
+// BundleFile is a file that a setting refers to.
+type BundleFile struct {
 	// Key is the path of the setting, with the indexes of lists. Name is the file's name, without a directory.
 	Key     string `json:"key"`
 	Name    string `json:"name"`
@@ -49,13 +49,13 @@ var (
 
 // sharing holds the state of one call to Share.
 type sharing struct {
-	Shared
+	Bundle
 	from *Loaded
 	root *yaml.Node
 }
 
 // Share returns the configuration for a joining node. h is the host of this node, and gossip its gossip address.
-func (l *Loaded) Share(h Host, gossip string) (*Shared, error) {
+func (l *Loaded) Share(h Host, gossip string) (*Bundle, error) {
 	s := &sharing{from: l}
 	s.put("version", scalar("0.1"))
 	if err := s.addKeys(l.keys); err != nil {
@@ -70,7 +70,7 @@ func (l *Loaded) Share(h Host, gossip string) (*Shared, error) {
 	}
 	settings, err := yaml.Marshal(s.root)
 	s.Settings = string(settings)
-	return &s.Shared, err
+	return &s.Bundle, err
 }
 
 // literal returns a scalar that stays a string, whatever it looks like.
@@ -165,23 +165,23 @@ func (s *sharing) addFile(key, path string) error {
 	}
 	content, err := os.ReadFile(path)
 	name := filepath.Base(path)
-	taken := slices.ContainsFunc(s.Files, func(f SharedFile) bool { return f.Name == name })
+	taken := slices.ContainsFunc(s.Files, func(f BundleFile) bool { return f.Name == name })
 	if taken || name == filepath.Base(SystemConfig) || strings.HasPrefix(name, ".") {
 		name = key + "-" + name
 	}
-	s.Files = append(s.Files, SharedFile{key, name, content})
+	s.Files = append(s.Files, BundleFile{key, name, content})
 	return err
 }
 
 // Localize returns the configuration file of a joining host, and the files that it refers to in dir. A listener that was bound
 // to one address of the other host is bound to address. overrides have the form KEY=VALUE.
-func (s *Shared) Localize(dir, address string, overrides []string) (body []byte, files []SharedFile, err error) {
-	root, problem := Document("the cluster's configuration", []byte(s.Settings), "settings")
+func (b *Bundle) Localize(dir, address string, overrides []string) (body []byte, files []BundleFile, err error) {
+	root, problem := Document("the cluster's configuration", []byte(b.Settings), "settings")
 	if problem != nil {
 		return nil, nil, &Error{Problems: []Problem{*problem}}
 	}
 	local := &sharing{root: root}
-	for _, f := range s.Files {
+	for _, f := range b.Files {
 		if filepath.Base(f.Name) != f.Name || !filepath.IsLocal(f.Name) {
 			return nil, nil, fmt.Errorf("the cluster sent a file with the invalid name %q", f.Name)
 		}
@@ -204,7 +204,7 @@ func (s *Shared) Localize(dir, address string, overrides []string) (body []byte,
 		}
 		local.put(path, n)
 	}
-	for _, f := range s.Files {
+	for _, f := range b.Files {
 		overridden := slices.ContainsFunc(overrides, func(o string) bool {
 			return strings.HasPrefix(o, f.Key+"=") || strings.HasPrefix(o, parentOf(f.Key)+"=")
 		})

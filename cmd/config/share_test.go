@@ -14,7 +14,7 @@ const sharedCluster = "version: 0.1\ncluster: {join: [a, b, c], secretfile: DIR/
 
 // shareAndLocalize returns the configurations of a node and of a host that joins it. DIR in the file and the environment stands
 // for a directory, in which each file that they mention contains its own path.
-func shareAndLocalize(t *testing.T, file string, env []string, overrides ...string) (first, joined *Loaded, shared *Shared) {
+func shareAndLocalize(t *testing.T, file string, env []string, overrides ...string) (first, joined *Loaded, shared *Bundle) {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()

@@ -75,7 +75,8 @@ func newClusterTokenRevoke(a *app) *cobra.Command {
 		Example: "  pontoon cluster token revoke 5f1c0a9e7b3d2c48",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := call(cmd.Context(), a, joinTokenService, joinTokenClient.RevokeJoinToken, &adminv1.RevokeJoinTokenRequest{Id: args[0]})
+			req := &adminv1.RevokeJoinTokenRequest{Id: args[0]}
+			res, err := call(cmd.Context(), a, joinTokenService, joinTokenClient.RevokeJoinToken, req)
 			if err != nil {
 				return err
 			}

@@ -18,7 +18,7 @@ var ErrDenied = errors.New("run `pontoon cluster token create` on a node for a n
 
 // Redeem exchanges the token for the cluster's configuration. raw is a connection to the cluster port of a node, which the
 // caller must close.
-func (t Token) Redeem(ctx context.Context, raw net.Conn, host Host) (*config.Shared, error) {
+func (t Token) Redeem(ctx context.Context, raw net.Conn, host Host) (*config.Bundle, error) {
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	defer stop()
 	conn := tls.Client(raw, t.ca.JoinTLS())

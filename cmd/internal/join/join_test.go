@@ -45,7 +45,7 @@ func newTestNode(t *testing.T) *testNode {
 	n.Trust, err = trust.New([]string{n.secret}, "node", nil)
 	must(t, err)
 	n.Ledger, n.Log = solo, slog.New(slog.DiscardHandler)
-	n.Share = func() (*config.Shared, error) { return &config.Shared{Settings: "shared"}, nil }
+	n.Share = func() (*config.Bundle, error) { return &config.Bundle{Settings: "shared"}, nil }
 	return n
 }
 
@@ -114,8 +114,8 @@ func TestOnlyTheSameHostCanRetryUntilTheTokenExpires(t *testing.T) {
 func TestApplyDecidesBetweenHostsThatBothSawAnUnusedToken(t *testing.T) {
 	n := newTestNode(t)
 	token, other := n.newToken(), *n
-	n.Share = func() (*config.Shared, error) { // runs between the check and the proposal
-		return &config.Shared{}, other.join(token, hostNamed("b"))
+	n.Share = func() (*config.Bundle, error) { // runs between the check and the proposal
+		return &config.Bundle{}, other.join(token, hostNamed("b"))
 	}
 	wantDenied(t, n.join(token, hostNamed("a")), "already used by the host b")
 }

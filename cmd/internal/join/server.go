@@ -41,7 +41,7 @@ type request struct {
 }
 
 type response struct {
-	Config *config.Shared `json:"config,omitempty"`
+	Config *config.Bundle `json:"config,omitempty"`
 	Error  string         `json:"error,omitempty"`
 	// Denied is true if a retry with this token cannot succeed.
 	Denied bool `json:"denied,omitempty"`
@@ -52,7 +52,7 @@ type Server struct {
 	Ledger meta.Ledger
 	Trust  *trust.Trust
 	// Share returns the configuration for a joining host.
-	Share func() (*config.Shared, error)
+	Share func() (*config.Bundle, error)
 	Log   *slog.Logger
 }
 
@@ -80,7 +80,7 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
-func (s *Server) redeem(ctx context.Context, req request, remote string) (*config.Shared, error) {
+func (s *Server) redeem(ctx context.Context, req request, remote string) (*config.Bundle, error) {
 	token, err := ParseToken(req.Token)
 	switch {
 	case err != nil:
@@ -94,7 +94,8 @@ func (s *Server) redeem(ctx context.Context, req request, remote string) (*confi
 	defer cancel()
 	sum, claim := sha256.Sum256([]byte(token.Encode())), sha256.Sum256([]byte(req.Host.Claim))
 	redeem := &metav1.RedeemJoinToken{Sha256: sum[:], Claim: claim[:], Host: req.Host.Name}
-	if err := s.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error { return v.CheckJoinToken(redeem, time.Now()) }); err != nil {
+	check := func(v *meta.View) error { return v.CheckJoinToken(redeem, time.Now().UnixNano()) }
+	if err := s.Ledger.View(ctx, meta.Read{}, check); err != nil {
 		return nil, err
 	}
 	shared, err := s.Share()

@@ -30,7 +30,7 @@ func (r *registry) newJoinToken() (string, error) {
 }
 
 // sharedConfig reads the configuration again if it can, because credentials may have changed since the start.
-func (r *registry) sharedConfig() (_ *config.Shared, err error) {
+func (r *registry) sharedConfig() (_ *config.Bundle, err error) {
 	current := r.settings.First
 	if r.settings.Once() == "" {
 		if current, err = r.settings.Read(); err != nil {

@@ -17,6 +17,7 @@ import (
 	encoding "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/join"
 )
@@ -84,7 +85,7 @@ func (j *Join) validate() (err error) {
 }
 
 // fetch redeems the token. It also returns the address from which this host reaches the cluster.
-func (j *Join) fetch(ctx context.Context, token join.Token) (_ *config.Shared, localAddress string, err error) {
+func (j *Join) fetch(ctx context.Context, token join.Token) (_ *config.Bundle, localAddress string, err error) {
 	claim, err := readFile(filepath.Join(j.Dir, claimFile))
 	if err != nil {
 		return nil, "", err
@@ -92,7 +93,7 @@ func (j *Join) fetch(ctx context.Context, token join.Token) (_ *config.Shared, l
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	address := cmp.Or(j.Address, token.Address)
-	conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, "tcp", address)
+	conn, err := outbound.Dialer(10*time.Second).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, "", fmt.Errorf("%w: open that port for this host, or name another node with --address", err)
 	}
@@ -110,7 +111,7 @@ func (j *Join) sets(key string) bool {
 	return slices.ContainsFunc(j.Settings, func(setting string) bool { return strings.HasPrefix(setting, key+"=") })
 }
 
-func (j *Join) install(ctx context.Context, shared *config.Shared, localAddress string) (*Node, error) {
+func (j *Join) install(ctx context.Context, shared *config.Bundle, localAddress string) (*Node, error) {
 	j.Omitted = slices.DeleteFunc(slices.Clone(shared.Omitted), func(key string) bool { return j.sets(key) || key == "cluster.datadir" })
 	if slices.Contains(j.Omitted, "cluster.tls.certificate") || slices.Contains(j.Omitted, "cluster.tls.key") {
 		return nil, errors.New("the cluster uses cluster.tls, so this host needs its own certificate from that CA: " +

@@ -53,9 +53,9 @@ func TestJoinAsksForCredentialsAndThenContinuesWithoutAToken(t *testing.T) {
 	if err := writeFiles(j.Dir, []file{{claimFile, []byte("claim"), true}, {".secret.partial", []byte("half"), true}}, noGroup); err != nil {
 		t.Fatal(err)
 	}
-	_, err := j.install(t.Context(), &config.Shared{
+	_, err := j.install(t.Context(), &config.Bundle{
 		Settings: "version: 0.1\ncluster: {join: [127.0.0.1, 127.0.0.2]}\nstorage: {filesystem: {rootdirectory: /layers, shared: true}}",
-		Files:    []config.SharedFile{{Key: "cluster.secretfile", Name: secretFile, Content: []byte(cluster.GenerateSecret())}},
+		Files:    []config.BundleFile{{Key: "cluster.secretfile", Name: secretFile, Content: []byte(cluster.GenerateSecret())}},
 		Needed:   []string{"$AWS_PROFILE"},
 	}, "127.0.0.2")
 	if err == nil || !strings.Contains(err.Error(), "$AWS_PROFILE") {
