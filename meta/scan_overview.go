@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -57,34 +58,48 @@ type WidespreadFinding struct {
 	Images, Fixable int32
 }
 
-// rankedImage locates a manifestSummary. It is small, because a request sorts one for each vulnerable image.
+// rankedImage locates a manifestSummary. It is small, because a request has one for each vulnerable image.
 type rankedImage struct {
-	weight               uint64
 	repository, manifest int32
 }
 
 // Overview returns the security overview of the repositories that the caller may pull from.
 func (b Browser) Overview(q OverviewQuery) (*Overview, error) {
 	o, s := &Overview{query: q}, b.v.summarizer(q.Spent)
-	manifests := 0
-	b.scanPullable(rangeRepository, q.Scope, nil, func(name string, _, _ []byte) (skip, more bool) {
+	for _, name := range b.pullableRepositories(q.Scope) {
 		r := s.repository(name)
 		o.repositories = append(o.repositories, r)
 		o.Incomplete = o.Incomplete || r.incomplete
-		manifests += len(r.manifests)
-		return false, true
-	})
+	}
 	s.mu.Lock()
 	variants := s.variants
 	s.mu.Unlock()
-	o.images = make([]rankedImage, 0, manifests)
 	counters := make([]int32, len(variants))
 	o.countImages(counters)
 	o.rankFindings(variants, counters)
 	return o, b.v.err
 }
 
+// pullableRepositories returns the repositories for which mayPull is true, without a lookup for each.
+func (b Browser) pullableRepositories(scope Scope) (names []string) {
+	row := &metav1.Repository{}
+	visit := func(k, value []byte) bool {
+		name, _ := cutName(k[1:])
+		if scope.covers(name) && b.rights.Allows(policy.Pull, name) && b.v.decode(k, value, row) && !row.GetDeleting() {
+			names = append(names, name)
+		}
+		return true
+	}
+	for _, prefix := range patternPrefixes(b.rights.Reach(policy.Pull)) {
+		if begin, ok := scope.narrow(prefix); ok {
+			b.v.scan(append(prefixKey(nil, rangeRepository), begin...), nil, visit)
+		}
+	}
+	return names
+}
+
 func (o *Overview) countImages(counters []int32) {
+	byWeight := map[uint64][]rankedImage{} // there are far fewer weights to sort than images
 	projects := map[string]*OverviewTotals{}
 	for i, r := range o.repositories {
 		name := ProjectOf(r.name)
@@ -98,7 +113,8 @@ func (o *Overview) countImages(counters []int32) {
 			project.add(m, &counts)
 			o.Totals.add(m, &counts)
 			if counts != (SeverityCounts{}) {
-				o.images = append(o.images, rankedImage{counts.weight(), int32(i), int32(j)})
+				weight := counts.weight()
+				byWeight[weight] = append(byWeight[weight], rankedImage{int32(i), int32(j)})
 				m.countVariants(counters)
 			}
 		}
@@ -106,12 +122,10 @@ func (o *Overview) countImages(counters []int32) {
 			projects[name] = project
 		}
 	}
-	slices.SortFunc(o.images, func(a, b rankedImage) int {
-		if a.weight != b.weight {
-			return cmp.Compare(b.weight, a.weight)
-		}
-		return int(cmp.Or(a.repository-b.repository, a.manifest-b.manifest))
-	})
+	o.images = make([]rankedImage, 0, o.Totals.Vulnerable)
+	for _, weight := range slices.Backward(slices.Sorted(maps.Keys(byWeight))) {
+		o.images = append(o.images, byWeight[weight]...)
+	}
 	o.Projects = slices.SortedFunc(maps.Values(projects), func(a, b *OverviewTotals) int {
 		for i := severityCount - 1; i >= 0; i-- {
 			if a.Findings[i] != b.Findings[i] {
@@ -186,22 +200,27 @@ func (o *Overview) rankFindings(variants []findingVariant, counters []int32) {
 }
 
 // Image returns the vulnerable image at a position below Totals.Vulnerable, worst first, with the counts of its selected
-// vulnerabilities. It reads the tags and reports from v, which may be newer than the overview.
+// vulnerabilities. It reads the tags from v, which may be newer than the overview. If the image has been deleted
+// since, the result is zero.
 func (o *Overview) Image(v *View, position int) (FoundImage, SeverityCounts, error) {
 	r := o.repositories[o.images[position].repository]
 	m := &r.manifests[o.images[position].manifest]
-	image := v.DescribeImage(r.name, m.digest)
-	for _, scanner := range r.scanners {
-		image.Reports = append(image.Reports, v.effectiveReport(m.digest, scanner))
+	prefix := inRepository(nil, rangeManifest, r.name, Digest(m.digest[:]))
+	_, d := cutName(v.first(prefix, prefixEnd(prefix)))
+	if len(d) == 0 {
+		return FoundImage{}, SeverityCounts{}, v.err
 	}
-	return image, o.selected(m), v.err
+	return v.DescribeImage(r.name, Digest(d)), o.selected(m), v.err
 }
 
-// AddWorst sets the Matches of an image to its most severe selected vulnerabilities, with the exemptions at the wall time now.
+// AddWorst adds the reports of an image and its most severe selected vulnerabilities, with the exemptions at the wall time now.
 func (o *Overview) AddWorst(v *View, image *FoundImage, now int64) error {
 	s := imageSearch{
 		Browser: Browser{v: v}, query: ImageQuery{Fixable: o.query.Fixable}, filter: newFindingFilter("", o.query.Severity), now: now,
 	}
 	s.addMatches(image)
+	for _, scanner := range s.scannersOf(image.Repository) {
+		image.Reports = append(image.Reports, v.effectiveReport(image.Digest, scanner))
+	}
 	return v.err
 }

@@ -1,9 +1,11 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"maps"
+	"math/bits"
 	"slices"
 	"strings"
 	"sync"
@@ -18,7 +20,8 @@ import (
 // summaries whose slots have been written, so the overview is never older than its view.
 type overviewCache struct {
 	// contents has the writes to the manifests and pulls of repositories, and results those to the scan results of digests.
-	contents, results [cacheSlots]atomic.Uint64
+	contents [cacheSlots]atomic.Uint64
+	results  [1 << 16]atomic.Uint64
 
 	mu           sync.Mutex // guards the fields below
 	repositories map[string]*repositorySummary
@@ -46,16 +49,26 @@ type repositorySummary struct {
 }
 
 type manifestSummary struct {
-	digest Digest
-	// variants has the ascending numbers of its findingVariants, as differences in varint encoding.
+	digest digestPrefix
+	// variants is a sparse bit set of the numbers of its findingVariants. Each nonzero byte follows its distance from the previous
+	// one, as a varint.
 	variants string
 	// counts and fixable are indexed by severity.
 	counts, fixable [severityCount]uint16
 	// pulled is the last pull in Unix seconds, including those of the indexes that contain the manifest.
 	pulled uint32
-	slot   uint16
 	state  summaryState
 }
+
+// digestPrefix is the start of a packed digest. It identifies a manifest in a quarter of the memory.
+type digestPrefix [16]byte
+
+func digestPrefixOf(d Digest) (p digestPrefix) {
+	copy(p[:], d)
+	return p
+}
+
+func (p digestPrefix) slot() uint16 { return binary.BigEndian.Uint16(p[1:]) }
 
 type summaryState uint8
 
@@ -79,8 +92,7 @@ func (c *overviewCache) invalidate(writes []write, index uint64) {
 			_, rest, _ = strings.Cut(rest, "\x00")
 			fallthrough
 		case rangeReport: // written by every command that changes a vulnerability
-			d, _ := cutDigest([]byte(rest))
-			c.results[slotOf(string(d))].Store(index)
+			c.results[digestPrefixOf(Digest(rest)).slot()].Store(index)
 		}
 	}
 }
@@ -119,7 +131,7 @@ func (s summarizer) repository(name string) *repositorySummary {
 	case old == nil || !slices.Equal(old.scanners, next.scanners):
 		old = &repositorySummary{incomplete: true}
 	}
-	isOutdated := func(m manifestSummary) bool { return s.results[m.slot].Load() > old.index }
+	isOutdated := func(m manifestSummary) bool { return s.results[m.digest.slot()].Load() > old.index }
 	if !old.incomplete && s.contents[slotOf(name)].Load() <= old.index && !slices.ContainsFunc(old.manifests, isOutdated) {
 		return old
 	}
@@ -136,7 +148,9 @@ func (s summarizer) repository(name string) *repositorySummary {
 }
 
 func (r *repositorySummary) find(d Digest) *manifestSummary {
-	i, found := slices.BinarySearchFunc(r.manifests, d, func(m manifestSummary, d Digest) int { return cmp.Compare(m.digest, d) })
+	i, found := slices.BinarySearchFunc(r.manifests, digestPrefixOf(d), func(m manifestSummary, p digestPrefix) int {
+		return bytes.Compare(m.digest[:], p[:])
+	})
 	if !found {
 		return nil
 	}
@@ -147,15 +161,16 @@ func (s summarizer) readManifests(next, old *repositorySummary, isOutdated func(
 	prefix := nameKey(nil, rangeManifest, next.name)
 	shared := map[string]string{} // builds on one base image have the same vulnerabilities
 	s.v.scan(prefix, nil, func(k, _ []byte) bool {
-		m := manifestSummary{digest: Digest(k[len(prefix):]), slot: uint16(slotOf(k[len(prefix):]))}
-		switch known := old.find(m.digest); {
+		d := Digest(k[len(prefix):])
+		m := manifestSummary{digest: digestPrefixOf(d)}
+		switch known := old.find(d); {
 		case known != nil && known.state != summaryUnread && !isOutdated(*known):
 			m = *known
 			m.pulled = 0
 		case s.spent():
 			next.incomplete = true
 		default:
-			s.readResults(next, &m)
+			s.readResults(next, d, &m)
 		}
 		if m.state == summaryEmptyIndex {
 			m.state = summaryNoImage // readIndexes checks it again
@@ -168,20 +183,20 @@ func (s summarizer) readManifests(next, old *repositorySummary, isOutdated func(
 	next.manifests = slices.Clone(next.manifests) // drops the spare capacity
 }
 
-func (s summarizer) readResults(r *repositorySummary, m *manifestSummary) {
+func (s summarizer) readResults(r *repositorySummary, d Digest, m *manifestSummary) {
 	var results []scanResult
 	byID := map[string]findingVariant{}
 	for _, scanner := range r.scanners {
-		report := s.v.effectiveReport(m.digest, scanner)
+		report := s.v.effectiveReport(d, scanner)
 		results = append(results, scanResult{report: report})
 		if len(report.GetCounts()) > 0 {
-			s.readFindings(r.name, scanner, m, byID)
+			s.readFindings(r.name, scanner, d, m, byID)
 		}
 	}
 	switch {
 	case isScanned(results):
 		m.state = summaryScanned
-	case len(s.v.manifest(r.name, m.digest).GetChildren()) == 0 && s.v.natureIn(r.name, m.digest).runnable():
+	case len(s.v.manifest(r.name, d).GetChildren()) == 0 && s.v.natureIn(r.name, d).runnable():
 		m.state = summaryUnscanned
 	default:
 		m.state = summaryNoImage
@@ -191,13 +206,13 @@ func (s summarizer) readResults(r *repositorySummary, m *manifestSummary) {
 
 // readFindings adds the vulnerabilities of one report that no VEX statement suppresses. As in Summary, each count is the maximum
 // over the reports.
-func (s summarizer) readFindings(repository, scanner string, m *manifestSummary, byID map[string]findingVariant) {
+func (s summarizer) readFindings(repository, scanner string, d Digest, m *manifestSummary, byID map[string]findingVariant) {
 	suppressed := map[string]bool{}
-	for _, f := range s.v.attachments(repository, m.digest, scanner).GetStatements() {
+	for _, f := range s.v.attachments(repository, d, scanner).GetStatements() {
 		suppressed[findingName(f)] = f.GetVexHonoured()
 	}
 	var counts, fixable [severityCount]uint16
-	prefix := reportKey(nil, rangeFinding, m.digest, scanner)
+	prefix := reportKey(nil, rangeFinding, d, scanner)
 	s.v.scan(prefix, nil, func(k, _ []byte) bool {
 		rest := k[len(prefix):]
 		class := rest[1]
@@ -237,23 +252,26 @@ func (s summarizer) encode(byID map[string]findingVariant) string {
 	slices.Sort(numbers)
 	var out []byte
 	var last uint32
-	for _, n := range numbers {
-		out = binary.AppendUvarint(out, uint64(n-last))
-		last = n
+	for i, n := range numbers {
+		if i == 0 || n/8 != last {
+			out = append(binary.AppendUvarint(out, uint64(n/8-last)), 0)
+			last = n / 8
+		}
+		out[len(out)-1] |= 1 << (n % 8)
 	}
 	return string(out)
 }
 
 // countVariants increments the counter of each of the manifest's variants.
 func (m *manifestSummary) countVariants(counters []int32) {
-	var n, shift uint32
-	for _, b := range []byte(m.variants) {
-		n += uint32(b&0x7f) << shift
-		shift += 7
-		if b < 0x80 {
-			counters[n]++
-			shift = 0
+	first := 0
+	for rest := []byte(m.variants); len(rest) > 0; {
+		distance, size := binary.Uvarint(rest)
+		first += 8 * int(distance)
+		for set := rest[size]; set != 0; set &= set - 1 {
+			counters[first+bits.TrailingZeros8(set)]++
 		}
+		rest = rest[size+1:]
 	}
 }
 

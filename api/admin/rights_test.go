@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -86,6 +87,7 @@ func (f *accessFixture) serve(change func(*Config)) {
 	c.Remotes = fakeRemotes{}
 	c.Mirrors = noMirrors{}
 	c.Packages = noPackages{}
+	c.Store = func(context.Context, *metav1.Blob) (io.ReadCloser, error) { return nil, os.ErrNotExist }
 	c.Storage, c.Protection = idleStorage{}, idleStorage{}
 	c.Signatures = &Signatures{Check: func(*metav1.Signer) error { return nil }}
 	c.Notifier, c.Applied = fakeNotifier{}, f.ledger.State().Wait

@@ -154,12 +154,18 @@ func (s overviewService) page(
 		described := advisories{}
 		for i := from; i < end(rankImages); i++ {
 			found, counts, err := o.Image(v.View, i)
+			if err == nil && found.Digest == "" {
+				continue
+			}
 			if err == nil && !exporting {
 				err = o.AddWorst(v.View, &found, time.Now().UnixNano())
 			}
 			image, describeErr := described.imageOf(v.View, found)
 			if err := cmp.Or(err, describeErr); err != nil {
 				return err
+			}
+			if exporting {
+				image.Outcome = "" // reading the reports would take most of the time
 			}
 			image.Findings = bySeverityName[int32](counts)
 			out.Images = append(out.Images, image)

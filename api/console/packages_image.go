@@ -57,7 +57,16 @@ func documentTable(head imageHead, documents []*adminv1.PackageDocument) *table 
 		{Key: "packages.source"}, {Key: "look.platform", Wide: true}, {Key: "look.size", Number: true, Wide: true},
 		{Key: "packages.title", Text: true},
 	}}
+	platforms := map[string][]string{} // the document of an index is listed for each platform
+	var distinct []*adminv1.PackageDocument
 	for _, d := range documents {
+		if platforms[d.GetDigest()] == nil {
+			distinct = append(distinct, d)
+		}
+		platforms[d.GetDigest()] = append(platforms[d.GetDigest()], d.GetPlatform())
+	}
+	for _, d := range distinct {
+		names := slices.Compact(slices.Sorted(slices.Values(platforms[d.GetDigest()])))
 		content := number(d.GetPackages())
 		switch {
 		case d.GetProblem() != "":
@@ -68,7 +77,7 @@ func documentTable(head imageHead, documents []*adminv1.PackageDocument) *table 
 		format := map[string]string{"spdx": "SPDX", "cyclonedx": "CycloneDX"}[d.GetFormat()]
 		source := group{tr("packages.source." + d.GetSource()), hint(group{plain(format), shortened(d.GetDigest())})}
 		download := link(sbomPath, "repository", head.Repository.Name(), "reference", head.Digest, "document", d.GetDigest())
-		list.add(d.GetFileName(), []element{source, plain(d.GetPlatform()), byteSize(d.GetSize()), content},
+		list.add(d.GetFileName(), []element{source, stacked(each(names, plain)), byteSize(d.GetSize()), content},
 			action{Key: "packages.download", Href: download, Hidden: d.GetFileName() == ""})
 	}
 	return list

@@ -56,7 +56,9 @@ func TestPackageSearchSaysWhatItHasNotCovered(t *testing.T) {
 }
 
 func TestOnlyTheDocumentsOfAReadableImageAreDownloaded(t *testing.T) {
-	d, content := newActionFixture(t), strings.Repeat("<html>", 100_000)
+	d, content := imageFixtureOn(t, newLoginHarness), strings.Repeat("<html>", 100_000)
+	d.grant("user:ann", "viewer", "shop/**")
+	d.logIn("ann")
 	download := func(repository, content string) testPage {
 		return d.get(link(sbomPath, "repository", repository, "reference", "v1", "document", digest.FromString(content).String()))
 	}

@@ -49,6 +49,7 @@ func BenchmarkManyProjects(b *testing.B) {
 		}
 	})
 	g := newHarnessWith(b, withUsers(b), func(c *admin.Config) { c.Ledger = ledger })
+	fillBlockCache(b, store)
 	prepareOverview(b, ledger)
 	project := scaleProject(memberProject(*scaleProjects))
 	type benchPage struct{ name, path, want string }
@@ -82,10 +83,12 @@ func BenchmarkManyProjects(b *testing.B) {
 		for _, p := range pages {
 			b.Run(visitor[0]+"/"+p.name, func(b *testing.B) { measurePage(b, g, p.path, p.want) })
 		}
-		b.Run(visitor[0]+"/security-export", func(b *testing.B) {
+		b.Run(visitor[0]+"/export", func(b *testing.B) {
+			cpu := processTime(b)
 			for b.Loop() {
 				b.ReportMetric(float64(len(g.get(securityExportPath).csvColumns())), "rows")
 			}
+			b.ReportMetric((processTime(b)-cpu).Seconds()*1000/float64(b.N), "cpu-ms")
 		})
 	}
 }
@@ -119,6 +122,20 @@ func prepareOverview(b *testing.B, ledger meta.Ledger) {
 	})
 }
 
+// fillBlockCache reads all rows. Without cgo the store's cache is on the heap, and must not count as memory of the overview.
+func fillBlockCache(b *testing.B, store *kv.Store) {
+	it, err := store.Iterate([]byte{0}, []byte{0xff})
+	if err != nil {
+		b.Fatal(err)
+	}
+	for ok := it.First(); ok; {
+		ok = it.Next()
+	}
+	if err := it.Close(); err != nil {
+		b.Fatal(err)
+	}
+}
+
 func processTime(b *testing.B) time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
@@ -146,7 +163,8 @@ func measurePage(b *testing.B, g *harness, path, want string) {
 		g.console.ServeHTTP(last, r)
 		times = append(times, time.Since(began))
 	}
-	b.ReportMetric((processTime(b)-cpu).Seconds()*1000/float64(len(times)), "cpu-ms")
+	cpu = (processTime(b) - cpu) / time.Duration(len(times))
+	b.ReportMetric(cpu.Seconds()*1000, "cpu-ms")
 	p := testPage{t: b, url: path, status: last.Code, body: last.Body.String()}
 	if p.wantStatus(http.StatusOK).has(want); strings.Contains(path, "?q=") {
 		p.lacks("The search is not complete")
@@ -158,6 +176,6 @@ func measurePage(b *testing.B, g *harness, path, want string) {
 	b.ReportMetric(times[len(times)-1].Seconds()*1000, "max-ms")
 	b.ReportMetric(float64(len(p.rowNames())), "rows")
 	if median > pageTarget {
-		b.Errorf("%s takes %v, expected at most %v", path, median, pageTarget)
+		b.Errorf("%s takes %v with %v of CPU time, expected at most %v", path, median, cpu, pageTarget)
 	}
 }

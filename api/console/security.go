@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -186,14 +187,23 @@ func (l securityList) lists() ([]element, error) {
 		list := l.imageTable("security.images", res.GetImages())
 		list.Empty = "security.none.matches"
 		help := tr("security.coverage", anchor(l.link("show", showUnscanned), tr("security.coverage_link")))
+		packages := anchor(link(packageSearchPath, "name", l.search, "project", l.filter.GetProject()), tr("security.all_packages"))
+		if !strings.HasPrefix(strings.ToUpper(l.search), "CVE") {
+			help = group{help, plain("·"), packages}
+		}
 		return []element{searchedVulnerability(l.search, res.GetImages()), card(list, res, help)}, err
 	}
-	body, err := l.overview()
-	if err != nil || l.show != "" || l.filter.GetFixable() || l.filter.GetPulledDays() > 0 { // violations lack these filters
-		return body, err
+	var (
+		parts         sync.WaitGroup
+		violations    element
+		violationsErr error
+	)
+	if l.show == "" && !l.filter.GetFixable() && l.filter.GetPulledDays() == 0 { // violations lack these filters
+		l.goPart(&parts, func() { violations, violationsErr = l.firstViolations() })
 	}
-	violations, err := l.firstViolations()
-	return append(body, violations), err
+	body, err := l.overview()
+	parts.Wait()
+	return append(body, violations), cmp.Or(err, violationsErr)
 }
 
 func (l securityList) firstViolations() (element, error) {

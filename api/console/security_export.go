@@ -69,14 +69,14 @@ func withSeverities[N int32 | int64](findings map[string]N, record ...string) []
 
 func (l securityList) exportRanking(ranking string) error {
 	header := map[string][]string{
-		showImages:          slices.Concat(imageHeader, []string{"scan", "scanned"}, severityHeader),
+		showImages:          slices.Concat(imageHeader, severityHeader),
 		showProjects:        slices.Concat([]string{"project", "images", "vulnerable_images", "unscanned_images"}, severityHeader),
 		showVulnerabilities: {"id", "severity", "cvss", "package", "images", "images_with_fix", "description"},
 	}[ranking]
 	return l.sendCSV("security-"+ranking, header, func(row csvRow) error {
 		write := func(res *adminv1.ExportSecurityOverviewResponse) bool {
 			for _, image := range res.GetRankings().GetImages() {
-				row(imageRecord(image, withSeverities(image.GetFindings(), image.GetOutcome(), csvTime(image.GetScanned()))...)...)
+				row(imageRecord(image, withSeverities(image.GetFindings())...)...)
 			}
 			for _, p := range res.GetRankings().GetProjects() {
 				row(withSeverities(p.GetFindings(),

@@ -76,10 +76,14 @@ func TestOverviewFiltersByRecentPulls(t *testing.T) {
 
 func TestOverviewFollowsEachChange(t *testing.T) {
 	s := newImageFixture(t)
-	image := s.plain("shop/app", "a", "v1")
+	pushTo := func(repository string) v1.Descriptor {
+		config := s.blob(repository, v1.MediaTypeImageConfig, []byte("{}"))
+		return s.manifest(repository, v1.MediaTypeImageManifest, map[string]any{"config": config, "layers": []string{}}, "v1")
+	}
+	image := pushTo("shop/app")
 	s.wantProjectTotals("", "shop|1|1|0|0")
 	s.scanned("shop/app", image, inLibc)
-	s.plain("bank/app", "a", "v1")
+	pushTo("bank/app")
 	s.wantProjectTotals("", "bank|1|0|0|1, shop|1|0|0|1")
 	s.scanned("shop/app", image, log4Shell)
 	s.wantProjectTotals("", "bank|1|0|1|0, shop|1|0|1|0")
@@ -121,7 +125,7 @@ func TestRankingsArePagedAndExportedInFull(t *testing.T) {
 		t.Errorf("the export has %d of %d vulnerabilities", len(got), len(ids))
 	}
 	s.scanned("shop/web", s.plain("shop/web", "b"), found[500], found[900])
-	s.get(securityPath+"?show=vulnerabilities&project=shop").has("CVE-0500 Low", "CVE-0900 Low")
+	s.get(securityPath).lists("shop/app", "shop/web", "CVE-0500", "CVE-0900", "CVE-0000", "CVE-0001", "CVE-0002", "shop")
 	if got := s.get(securityExportPath + "?q=xz").csvColumns("more_matches_omitted"); got[0] != "true" {
 		t.Errorf("the export does not say that it omits matches: %q", got)
 	}

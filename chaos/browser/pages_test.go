@@ -141,6 +141,7 @@ func consolePages() []consolePage {
 		{name: "admin-access-check", path: "/ui/admin/access/check?subject=user:ben&verb=delete&repository=" + shopRepo + "&tag=v1.4.0"},
 		{name: "security-odd", path: "/ui/security?project=odd&q=" + url.QueryEscape(planted)},
 		{name: "security", path: "/ui/security"},
+		{name: "security-widespread-odd", path: "/ui/security?show=vulnerabilities"},
 		{name: "security-violations", path: "/ui/security?show=violations"},
 		{name: "security-unscanned", path: "/ui/security?show=unscanned"},
 		{name: "audit-odd", path: "/ui/projects/odd/audit"},
@@ -189,6 +190,9 @@ func (u *consoleUser) checkLinkedPages(pages []consolePage, wanted func(route st
 		var links []string
 		harness.Must(u.t, u.evaluate(&links, `return [...document.links].filter(a => a.origin === location.origin).map(a => a.pathname + a.search)`))
 		for _, link := range links {
+			if route := routeOf(link); route == "sbom" || strings.HasSuffix(route, "/export") {
+				continue // a download
+			}
 			if route := routeOf(link); !known[route] && wanted(route) && strings.HasPrefix(link, "/ui/") {
 				known[route] = true
 				pages = append(pages, consolePage{name: strings.ReplaceAll(route, "/", "-"), path: link})

@@ -33,6 +33,8 @@ func TestTheManualsScreenshotsHaveContent(t *testing.T) {
 	for _, page := range []struct{ name, user, path, text string }{
 		{"audit", "lead", "/ui/projects/shop/audit?action=push", "shop/api"},
 		{"security", "lead", "/ui/security", "CVE-2024-3094"},
+		{"package-search", "lead", "/ui/security/packages?name=log4j", "2.14.1"},
+		{"image-packages", "lead", "/ui/packages?repository=shop/api&reference=v1.2.0", "axios"},
 		{"denials", "developer", "/ui/denials", "v1.2.0"},
 		{"my-access", "developer", "/ui/projects/shop/access", "user:lead"},
 		{"copy", "lead", "/ui/copy?repository=shop/api&tag=v1.2.0&digest=" + harness.DigestOf(d.index("v1.2.0")), "Target project"},

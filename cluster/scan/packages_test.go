@@ -61,6 +61,7 @@ func (w *harness) wantCollected(cycle uint64, list string, want bool) {
 func TestPackageListIsKeptAsLongAsAReportNeedsIt(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		a, b := w.image("team/app", "a"), w.image("team/app", "b")
+		w.do(`link_manifests {done: true}`)
 		cycle := w.do(`begin_cycle {trigger: CYCLE_TRIGGER_SCHEDULE}`)
 		w.wait(5 * time.Second)
 		w.rescanWith("first")

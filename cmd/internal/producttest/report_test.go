@@ -18,7 +18,7 @@ import (
 var (
 	// contentReports list repositories or their images.
 	contentReports = strings.Fields(`ListRepositories ListProjects DescribeImage MeasureSpace SearchImages ListViolations ListHistory
-		ListWaitingImages ListPackages GetScanStatus GetUsage GetDescription GetProject`)
+		ListWaitingImages ListPackages GetScanStatus GetUsage GetDescription GetProject GetSecurityOverview ExportSecurityOverview DownloadSbom`)
 	// otherReports may name any repository, such as in a rule or in a denied request of the caller.
 	otherReports = strings.Fields(`ListRevisions CheckAccess ListGrants ListRobots ListTokens ListUsers SearchAudit VerifyAudit
 		GetAuditRetention ListDenials ListCycles PlanCycle ListMembers GetProjectOptions ListProjectMembers ListProjectProtections

@@ -336,7 +336,7 @@ type SecurityRankings struct {
 	// Projects and images are ordered by their critical vulnerabilities, then by the high ones, and so on.
 	Projects []*SecurityTotals `protobuf:"bytes,1,rep,name=projects,proto3" json:"projects,omitempty"`
 	// The findings of an image include only the selected vulnerabilities. Its list of vulnerabilities has the three most
-	// severe, and is empty in an export.
+	// severe. An export omits that list, and the outcome and time of the scan.
 	Images []*ScannedImage `protobuf:"bytes,2,rep,name=images,proto3" json:"images,omitempty"`
 	// Ordered by the number of images, then by severity.
 	Vulnerabilities []*WidespreadVulnerability `protobuf:"bytes,3,rep,name=vulnerabilities,proto3" json:"vulnerabilities,omitempty"`

@@ -3,3 +3,5 @@ auditorReads:
   - {method: GetSecurityOverview, request: "{'filter':{'project':'shop'}}", want: $image}
   - {method: ExportSecurityOverview, request: "{}", want: $image}
   - {method: ExportSecurityOverview, request: "{'ranking':'vulnerabilities'}", want: CVE-2024-3094}
+deniedCalls:
+  - {method: DownloadSbom, request: "{'repository':'bank/app','reference':'v1'}"}
