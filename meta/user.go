@@ -19,7 +19,7 @@ const (
 var userFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRevocations, mayCreateUser, withChange(localUsers.create)),
-		command(versionOfRevocations, adminOfAll, withChange(localUsers.importAll)),
+		command(versionOfRevocations, mayImportUsers, withChange(localUsers.importAll)),
 		command(versionOfRevocations, mayUpdateUser, withChange(localUsers.update)),
 		command(versionOfRevocations, mayDeleteUser, withChange(localUsers.delete)),
 		command(versionOfRevocations, nodesOnly, withChange(localUsers.redeemLink)),
@@ -73,6 +73,20 @@ func mayUpdateUser(t accounts, c *metav1.UpdateUser) error {
 			"change it with your current password, ask another admin, or use the admin socket of a node"}
 	}
 	return nil
+}
+
+// mayImportUsers requires the password of an admin who is among the new users, because the import replaces that password.
+func mayImportUsers(t accounts, c *metav1.ImportUsers) error {
+	self := t.tx.rights.Subject()
+	isListed := slices.ContainsFunc(c.GetUsers(), func(u *metav1.ImportedUser) bool { return u.GetSubject() == self })
+	importsSelf := isListed && t.tx.user(self) == nil && t.tx.account(self) == nil
+	byPassword := t.isInteractiveLogin(self) && t.tx.env.GetActor().GetSession() == ""
+	if err := adminOfAll(t, c); err != nil || !importsSelf || byPassword {
+		return err
+	}
+	return &policy.DeniedError{
+		Message: "a token or console session cannot import its own user: run the import with your password, or on a node",
+	}
 }
 
 func mayDeleteUser(t accounts, c *metav1.DeleteUser) error {

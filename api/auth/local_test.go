@@ -135,6 +135,22 @@ func TestATokenOrSessionCannotChangeCredentials(t *testing.T) {
 	})
 }
 
+func TestAdminsImportThemselvesOnlyWithTheirPassword(t *testing.T) {
+	withLocalUsers(t, func(c localCluster, one, _ *testNode) {
+		const importUser = "import_users {users {subject: 'user:%s' password {scheme: 's' sealed: 'x'}}}"
+		c.do(strings.Replace(leaIsAdmin, "user:lea", "user:ann", 1))
+		session, _ := one.Visitor(one.browser("ann", "ann").at("/ui/"))
+		token, _ := one.Authorize(request(as("ann", c.issue("user:ann", ""))))
+		for _, id := range []policy.Identity{session.Identity, token} {
+			one.expect(c.try(id, importUser, "ann"), "its own user")
+			c.must(c.try(id, importUser, "ben"))
+		}
+		password, err := one.Authorize(request(as("ann", "ann")))
+		c.must(err)
+		c.must(c.try(password, importUser, "ann"))
+	})
+}
+
 func TestLoginsDoNotReturnWithTheName(t *testing.T) {
 	withLocalUsers(t, func(c localCluster, one, two *testNode) {
 		for _, endAndReturn := range []func(){

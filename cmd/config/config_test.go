@@ -118,7 +118,7 @@ func TestErrorsIncludeLocationKeyAndRemedy(t *testing.T) {
 		"even voters":         {"version: 0.1\ncluster: {voters: 4}\n", nil, `p.yml:2: cluster.voters: got "4", expected an odd number from 1 to 9`},
 		"text for section":    {"version: 0.1\nhttp: yes\n", nil, `p.yml:2: http: got "yes", expected a section with keys such as addr, host, relativeurls`},
 		"section for text":    {"version: 0.1\nhttp: {addr: {a: b}}\n", nil, "p.yml:2: http.addr: got a section, expected text"},
-		"wrong scalar":        {"version: 0.1\nauth: silly\n", nil, `p.yml:2: auth: got "silly", expected none or htpasswd`},
+		"wrong scalar":        {"version: 0.1\nauth: silly\n", nil, `p.yml:2: auth: got "silly", expected none or local or htpasswd`},
 		"refused":             {"version: 0.1\nmiddleware:\n  storage: [{name: x}]\n", nil, "p.yml:2: middleware: not supported: Pontoon has no middleware or plugins"},
 		"refused driver":      {"version: 0.1\nstorage: {swift: {container: x}}\n", nil, "p.yml:2: storage.swift: not supported: use Swift's S3 API"},
 		"refused by variable": {"", []string{"REGISTRY_HTTP_PREFIX=/x/"}, "$REGISTRY_HTTP_PREFIX: http.prefix: not supported"},

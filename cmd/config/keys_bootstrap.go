@@ -37,8 +37,8 @@ func bootstrapKeys(c *BootstrapConfig) []key {
 			path: "bootstrap.keepinitial",
 			into: flag{&c.KeepInitial},
 			def:  "true",
-			doc: "Gives a new cluster the access rule `initial`, which makes every local or htpasswd user a maintainer of all repositories. " +
-				"false requires bootstrap.admins.",
+			doc: "Gives a new cluster the access rule `initial`, which makes every local or htpasswd user a maintainer " +
+				"of all repositories. false requires bootstrap.admins.",
 		},
 	}
 }
