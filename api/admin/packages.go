@@ -18,7 +18,9 @@ type Packages interface {
 		ctx context.Context, v *meta.View, covers func(repository string) bool, req *adminv1.SearchPackagesRequest, size int,
 	) (*adminv1.SearchPackagesResponse, error)
 	// List returns at most size packages of the image d, which the request's reference resolves to.
-	List(ctx context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, size int) (*adminv1.ListPackagesResponse, error)
+	List(
+		ctx context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, size int,
+	) (*adminv1.ListPackagesResponse, error)
 }
 
 // packageService implements PackageService.

@@ -101,7 +101,7 @@ func writeCoverage(w io.Writer, res *adminv1.SearchPackagesResponse, unlisted bo
 
 func warnIfIndexing(w io.Writer, indexing bool, problem string) {
 	if indexing {
-		verb.Say(w, "warning: the node is still indexing, so the result may be incomplete: %s", reportText(cmp.Or(problem, "try again soon")))
+		verb.Say(w, "warning: the node is still indexing, so the result may be incomplete: %s", cmp.Or(problem, "try again soon"))
 	}
 }
 
@@ -133,7 +133,9 @@ func newPackageList(a *app) *cobra.Command {
 			return a.show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, p := range all.GetPackages() {
-					rows = append(rows, []string{reportText(p.GetName()), reportText(p.GetVersion()), reportText(p.GetPurl()), reportText(p.GetLicense())})
+					rows = append(rows, []string{
+						reportText(p.GetName()), reportText(p.GetVersion()), reportText(p.GetPurl()), reportText(p.GetLicense()),
+					})
 				}
 				a.writeTable(w, "PACKAGE\tVERSION\tPURL\tLICENSE", rows)
 			})

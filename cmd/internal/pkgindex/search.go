@@ -55,7 +55,8 @@ func (x *Index) Search(
 		return nil, err
 	}
 	coverage := &adminv1.PackageCoverage{}
-	s := search{v: v, unlisted: req.GetUnlisted(), size: size, bytes: maxPageBytes, out: &adminv1.SearchPackagesResponse{Coverage: coverage}}
+	s := search{v: v, unlisted: req.GetUnlisted(), size: size, bytes: maxPageBytes}
+	s.out = &adminv1.SearchPackagesResponse{Coverage: coverage}
 	if token := req.GetPageToken(); token != "" {
 		repository, digest, _ := strings.Cut(token, "@")
 		d, err := meta.ParseDigest(digest)

@@ -67,7 +67,7 @@ func TestNamesVersionsURLsAndLicensesAreMatched(t *testing.T) {
 	})
 }
 
-// The manifests follow cosign's specs/SBOM_SPEC.md, ATTESTATION_SPEC.md and BUNDLE_SPEC.md.
+// The manifests follow https://github.com/sigstore/cosign/tree/main/specs.
 func TestCosignAttachmentsAreFoundUntilTheyAreDeleted(t *testing.T) {
 	simulate(t, func(r *registry) {
 		const spdx, search = "https://spdx.dev/Document", `name: "left-pad"`
@@ -87,7 +87,8 @@ func TestCosignAttachmentsAreFoundUntilTheyAreDeleted(t *testing.T) {
 	})
 }
 
-// The index follows BuildKit's docs/attestations/attestation-storage.md. Its parts arrive late, as in a pull-through cache.
+// The index follows https://github.com/moby/buildkit/blob/master/docs/attestations/attestation-storage.md.
+// Its parts arrive late, as in a pull-through cache.
 func TestPlatformsHaveTheAttestationsTagsAndPullsOfTheirIndex(t *testing.T) {
 	simulate(t, func(r *registry) {
 		statement := `{"predicate":` + bom("zlib") + "}"

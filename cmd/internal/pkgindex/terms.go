@@ -46,7 +46,8 @@ func termsOf(p sbom.Package) (terms []string) {
 	}
 	for _, license := range licensesOf(p.License) {
 		base := strings.TrimPrefix(license, "licenseref-")
-		add(termLicense, license, base, strings.TrimSuffix(base, "-only"), strings.TrimSuffix(base, "-or-later"), strings.TrimSuffix(base, "+"))
+		add(termLicense, license, base)
+		add(termLicense, strings.TrimSuffix(base, "-only"), strings.TrimSuffix(base, "-or-later"), strings.TrimSuffix(base, "+"))
 	}
 	slices.Sort(terms)
 	return slices.Compact(terms)

@@ -26,14 +26,14 @@ const (
 // required. Case is ignored.
 type SearchPackagesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whole words of the package's name: log4j finds org.apache.logging.log4j:log4j-core. A * at the end completes the
-	// last word. A name that starts with pkg: is read as purl.
+	// Whole words of the package's name: log4j finds org.apache.logging.log4j:log4j-core. A * matches any part of
+	// a word. A name that starts with pkg: is read as purl.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// A version, in which * matches any text: 2.14.*.
 	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	// A package URL, with or without a version: pkg:npm/axios@1.6.0. Qualifiers are ignored.
 	Purl string `protobuf:"bytes,3,opt,name=purl,proto3" json:"purl,omitempty"`
-	// A license, which is also found inside SPDX expressions. * matches any text, except at the start: GPL-*.
+	// A license, which is also found inside SPDX expressions. * matches any text: GPL-*.
 	License string `protobuf:"bytes,4,opt,name=license,proto3" json:"license,omitempty"`
 	// Optional filters: a project, and a repository name or pattern.
 	Project      string `protobuf:"bytes,5,opt,name=project,proto3" json:"project,omitempty"`
