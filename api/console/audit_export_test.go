@@ -55,6 +55,7 @@ func TestAuditRowsShowNoMethodOrFieldNames(t *testing.T) {
 		{Action: "audit.read", Subject: "SearchAudit repository: payments/** action: blob.mount"},
 		{Action: "admin.read", Subject: "ListProjectMembers project: shop"},
 		{Action: "tag.push", Repository: "a/b", Subject: "Promote from: c/d repository: a/b replace_attached: true overwrite: "},
+		{Action: "retention.set", Subject: "3", Revision: 6},
 		{Action: "lock.acquire", Subject: "NightlyBuild", Revision: 7},
 	} {
 		r.Outcome = "accepted"
@@ -64,5 +65,6 @@ func TestAuditRowsShowNoMethodOrFieldNames(t *testing.T) {
 		"Audit log search or export Repository: payments/** Action: Layer reuse from another repository Succeeded",
 		"Read request List project members Project: shop Succeeded",
 		"Tag push a/b Source: c/d Replace attached Succeeded",
+		"Retention rule change Revision 3 Succeeded",
 		"Lock acquisition NightlyBuild Succeeded")
 }

@@ -20,6 +20,9 @@ var actionGroups = []string{"push", "pull", "delete"}
 var registryNouns = strings.Fields(
 	"admin audit certificate cluster gc jointoken lock login node replica scrub session snapshot storage store totp user")
 
+// revisedActions have the revision of the changed rules as their subject.
+var revisedActions = []string{"policy.apply", "retention.set", "verdict.apply"}
+
 func actionName(action string) element { return tr(actionKey + action) }
 
 // actionFilter returns the list of actions, sorted by their names in the visitor's language.
@@ -48,6 +51,7 @@ func (v *visit) actionFilter(at place) formField {
 var (
 	recordedCall  = regexp.MustCompile(`^([A-Z][A-Za-z]+)(?:$| [a-z_]+: )`)
 	recordedField = regexp.MustCompile(` ([a-z_]+): `)
+	onlyDigits    = regexp.MustCompile(`^[0-9]+$`)
 	wordStart     = regexp.MustCompile(`([a-z])([A-Z])`)
 )
 
@@ -57,6 +61,8 @@ func (v *visit) auditDetails(r *auditv1.Record) element {
 	switch {
 	case r.GetUser() == "system:audit" && r.GetAction() != "audit.gap":
 		return nil
+	case slices.Contains(revisedActions, r.GetAction()) && onlyDigits.MatchString(r.GetSubject()):
+		return muted(tr("audit.revision", plain(r.GetSubject())))
 	case call == nil || r.GetRevision() != 0:
 		return muted(plain(r.GetSubject()))
 	}
@@ -75,6 +81,8 @@ func (v *visit) auditDetails(r *auditv1.Record) element {
 		case value == "", name == "page_token", slices.Contains(shown, value):
 		case value == "true":
 			details = append(details, muted(label))
+		case strings.HasPrefix(value, "sha256:"):
+			details = append(details, muted(tr("audit.detail", label, shortened(value))))
 		case name == "action" && v.language.texts[actionKey+value] != "":
 			details = append(details, muted(tr("audit.detail", label, actionName(value))))
 		default:

@@ -57,7 +57,7 @@ func roleTable(rules []*metav1.Rule) element {
 
 // pushRulesSection lists everything that can deny a push, or delete the pushed tag later.
 func (c *Console) pushRulesSection(v *visit, at place, res *adminv1.GetOwnAccessResponse) element {
-	t := &table{Key: "own.rules", Empty: "own.rules.none", Columns: []column{{Key: "audit.rule"}, {Key: "own.effect"}}}
+	t := &table{Key: "own.rules", Empty: "own.rules.none", Columns: []column{{Key: "audit.rule"}, {Key: "own.effect", Text: true}}}
 	add := func(kind, name string, scope element, effects ...element) {
 		t.add("", []element{lines(tr("own.kind."+kind), muted(plain(name))), lines(append(effects, muted(scope))...)})
 	}

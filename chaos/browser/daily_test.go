@@ -2,6 +2,7 @@ package browser
 
 import (
 	"encoding/csv"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,12 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
-
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
-	"github.com/pontoon-registry/pontoon/meta/units"
-	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 // TestDailyWorkInABrowser does the everyday tasks of a developer, a project admin and an operator. With BRIEF=1 it omits axe-core.
@@ -113,6 +109,27 @@ func (s *consoleCluster) completesAndExports(u *consoleUser) {
 	})
 }
 
+// sizeReport has the JSON fields of du, usage and gc status.
+type sizeReport struct {
+	Total             sizeRow
+	Rows, Days, Holds []sizeRow
+}
+
+type sizeRow struct {
+	Name, By                                      string
+	Size, Shared, Held, Frees, Trash, Used, Bytes int64 `json:",string"`
+}
+
+func sizeText(n int64) string {
+	switch {
+	case n >= 1<<20:
+		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	case n >= 1<<10:
+		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
+	}
+	return fmt.Sprint(n, " B")
+}
+
 // comparesSizes overwrites a tag nine times and fills the trash. It then compares the page with du, usage and gc status.
 func (s *consoleCluster) comparesSizes(u *consoleUser) {
 	const repo = "prod/worker"
@@ -122,56 +139,57 @@ func (s *consoleCluster) comparesSizes(u *consoleUser) {
 	}
 	n.MustCLI("manifest", "delete", repo+"@"+s.image(ann, repo, "deleted", "amd64", "deleted", nil).Digest, "--yes")
 	s.blob(ann, repo, harness.MediaLayer, harness.RandomBytes("unfinished", 70_000))
-	cli := func(into proto.Message, args ...string) {
-		harness.Must(t, protojson.Unmarshal([]byte(n.MustCLI(append(args, "-o", "json")...)), into))
+	cli := func(args ...string) (report sizeReport) {
+		harness.Must(t, json.Unmarshal([]byte(n.MustCLI(append(args, "-o", "json")...)), &report))
+		return report
 	}
 	expect := func(label string, sizes ...int64) {
 		t.Helper()
 		for _, size := range sizes {
-			label += " " + units.Bytes(size)
+			label += " " + sizeText(size)
 		}
 		if !strings.Contains(strings.Join(strings.Fields(u.text()), " "), label) {
 			t.Errorf("%s does not show %q", u.location(), label)
 		}
 	}
-	du, usage, gc := &adminv1.MeasureSpaceResponse{}, &adminv1.GetUsageResponse{}, &adminv1.GetCollectionResponse{}
+	var du sizeReport
 	expectDu := func(pattern string) {
-		cli(du, "du", pattern)
-		expect("Images, tagged or not", du.GetTotal().GetSize())
-		expect("In the trash", du.GetTotal().GetTrash())
-		for _, row := range du.GetRows() {
-			expect(strings.TrimSuffix(row.GetName(), " (untagged)"), row.GetSize(), row.GetShared(), row.GetHeld(), row.GetFrees())
+		du = cli("du", pattern)
+		expect("Images, tagged or not", du.Total.Size)
+		expect("In the trash", du.Total.Trash)
+		for _, row := range du.Rows {
+			expect(strings.TrimSuffix(row.Name, " (untagged)"), row.Size, row.Shared, row.Held, row.Frees)
 		}
 	}
 
 	u.follow("#to-storage")
 	expectDu("**")
-	cli(usage, "usage", "--days", "1")
-	used := usage.GetDays()[0].GetUsed()
-	expect("pontoon usage and quotas", used, used-du.GetTotal().GetSize())
-	cli(gc, "gc", "status")
+	usage := cli("usage", "--days", "1")
+	used := usage.Days[0].Used
+	expect("pontoon usage and quotas", used, used-du.Total.Size)
+	gc := cli("gc", "status")
 	held := map[string]int64{}
-	for _, h := range gc.GetHolds() {
-		held[h.GetBy()] = h.GetBytes()
+	for _, h := range gc.Holds {
+		held[h.By] = h.Bytes
 	}
 	expect("Untagged images", held["untagged"])
-	expect("shared with untagged images", du.GetTotal().GetTrash())
+	expect("shared with untagged images", du.Total.Trash)
 	expect("shared with untagged images", held["trash"])
 	expect("Layers without an image", held["grace"])
 	u.checkPage("storage")
 
 	u.follow("prod")
 	expectDu("prod/**")
-	cli(usage, "usage", "prod", "--days", "1")
-	expect("pontoon usage and quotas " + units.Bytes(usage.GetDays()[0].GetUsed()) + " The same")
+	usage = cli("usage", "prod", "--days", "1")
+	expect("pontoon usage and quotas " + sizeText(usage.Days[0].Used) + " The same")
 	u.checkPage("storage-project")
 
 	u.follow(repo)
 	expectDu(repo)
-	total, tagged := du.GetTotal(), du.GetRows()[1]
-	expect("only untagged images", total.GetSize()-tagged.GetSize())
-	unused := total.GetTrash() + 70_000
-	expect("Repository page", total.GetSize()+unused, unused)
+	total, tagged := du.Total, du.Rows[1]
+	expect("only untagged images", total.Size-tagged.Size)
+	unused := total.Trash + 70_000
+	expect("Repository page", total.Size+unused, unused)
 	u.expectText("When a tag is overwritten")
 	u.checkPage("storage-repository")
 }
