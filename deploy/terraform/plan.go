@@ -45,6 +45,7 @@ func (r *objectResource) refresh(
 	previous, _ := r.kind.canonical(state) // an invalid value differs, and is replaced
 	current := r.kind.encode(stored)
 	state[managerAttribute] = textValue(r.client.managerOf(stored))
+	r.refreshStopped(state, stored, diags)
 	for _, a := range r.kind.bind(stored) {
 		v, next := state[a.name], current[a.name]
 		switch {
@@ -153,12 +154,13 @@ func (r *objectResource) planValues(ctx context.Context, req resource.ModifyPlan
 		}
 	}
 	plan[idAttribute], plan[managerAttribute] = unknown(tftypes.String), unknown(tftypes.String)
+	r.kind.setStopped(plan, "")
 	if r.client != nil {
 		plan[managerAttribute] = textValue(r.client.source)
 	}
 	if !req.State.Raw.IsNull() {
 		plan[idAttribute] = prior[idAttribute]
-		unchanged := true
+		unchanged := prior[stoppedAttribute].IsNull()
 		for _, a := range r.kind.attributes() {
 			unchanged = unchanged && plan[a.name].Equal(prior[a.name])
 			if a.renames {

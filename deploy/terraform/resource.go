@@ -50,6 +50,9 @@ func (r *objectResource) Schema(_ context.Context, _ resource.SchemaRequest, res
 		Computed:            true,
 		MarkdownDescription: "The source that manages the object, or empty if none does.",
 	}
+	if r.kind.canStop() {
+		attributes[stoppedAttribute] = schema.StringAttribute{Computed: true, MarkdownDescription: docStopped}
+	}
 	res.Schema = schema.Schema{Attributes: attributes, MarkdownDescription: r.kind.doc}
 }
 
@@ -253,6 +256,7 @@ func (r *objectResource) ImportState(ctx context.Context, req resource.ImportSta
 	}
 	state := r.kind.encode(o)
 	state[idAttribute], state[managerAttribute] = textValue(o.GetName()), textValue(r.client.managerOf(o))
+	r.kind.setStopped(state, o.GetStopped())
 	res.State.Raw = state.as(res.State.Raw.Type())
 	if slices.ContainsFunc(r.kind.attributes(), func(a attribute) bool { return a.generate != nil && a.is(state[a.name], imported) }) {
 		res.Diagnostics.AddWarning("The secret cannot be imported", fmt.Sprintf(
