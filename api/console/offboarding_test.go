@@ -45,5 +45,5 @@ func TestOffboardingAMemberRevokesOnlyWhatWasShown(t *testing.T) {
 
 func TestNewRobotExpiresByDefault(t *testing.T) {
 	robot := newOffboardingFixture(t).get("/ui/robots/secrets?name=shop/ci")
-	robot.has("in 2 months")
+	robot.has("in 90 days")
 }

@@ -40,6 +40,7 @@ func TestTheManualsScreenshotsHaveContent(t *testing.T) {
 		{"copy", "lead", "/ui/copy?repository=shop/api&tag=v1.2.0&digest=" + harness.DigestOf(d.index("v1.2.0")), "Target project"},
 		{"storage", "admin", "/ui/storage", "pontoon usage"},
 		{"members", "lead", "/ui/projects/shop/members", "maria"},
+		{"offboarding", "admin", "/ui/admin/users/state?name=lead", "shop/releases"},
 		{"robots", "lead", "/ui/projects/shop/robots", "deploy"},
 		{"retention", "lead", "/ui/projects/shop/retention", "dev-*"},
 		{"replication", "lead", "/ui/projects/shop/replication", "releases"},
@@ -161,12 +162,12 @@ func (d *sampleDemo) client(account string) *harness.Client {
 func (d *sampleDemo) addIntegrations() {
 	t := d.t
 	receiver := fakes.NewReceiver(t, func(string) int { return http.StatusOK })
-	d.run("webhook create shop/deploy --action tag.push", receiver.URL+"/deploy")
+	d.runAs("lead", "webhook create shop/deploy --action tag.push", receiver.URL+"/deploy")
 	d.run("webhook create shop/slack --format slack --action tag.push,finding.new", receiver.URL+"/slack")
 
 	remote := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true, DrainDelay: "0s"}).Nodes[0]
 	d.run("remote create shop/frankfurt", remote.URL())
-	d.run("replication create shop/releases shop/** shop/frankfurt: --tag v*")
+	d.runAs("lead", "replication create shop/releases shop/** shop/frankfurt: --tag v*")
 	d.run("remote create hub", remote.URL())
 	d.run("cache create hub --remote hub --allow library/* --size 200GiB")
 	for _, repo := range []string{"library/alpine", "library/nginx", "library/postgres"} {

@@ -27,7 +27,7 @@ func allExecutors() executorTable {
 	for _, add := range []func(executorTable){
 		accessExecutors, contentExecutors, packageExecutors, trashExecutors, secretsExecutors, protectionExecutors,
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
-		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors,
+		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors, offboardingExecutors,
 		userExecutors,
 	} {
 		add(executors)

@@ -84,7 +84,7 @@ func applyRobot(s *Site, p *Prediction, op Op) {
 		s.Robots[op.Name] = op.Role
 		if old == nil || old.Deleted {
 			s.revokeAll("robot:" + op.Name)
-			s.issue(op.Secret, Secret{Subject: "robot:" + op.Name})
+			s.issue(op.Secret, Secret{Subject: "robot:" + op.Name, Creator: s.subject(op.User)})
 		}
 	}
 }
@@ -103,7 +103,7 @@ func applyExport(s *Site, p *Prediction, op Op) {
 			s.Rules[name] = rule
 		}
 		for _, project := range stopped {
-			s.Mirrors[project].Creator = op.User
+			s.Mirrors[project].setCreator(op.User)
 		}
 	}
 }

@@ -9,6 +9,7 @@ const MirrorOwned Invariant = "a mirror is stopped exactly while its creator lac
 type Mirror struct {
 	Remote, Tags, Creator string
 	Deletes, Paused       bool
+	Revoked               bool              // by an offboarding, until the mirror gets a creator again
 	Queue                 map[string]Change // the last change of each REPOSITORY:TAG
 }
 
@@ -52,6 +53,8 @@ func mirrorsFeature() Feature {
 	}
 }
 
+func (m *Mirror) setCreator(user string) { m.Creator, m.Revoked = user, false }
+
 func (m *Mirror) selects(tag string) bool { return m.Tags == "" || match(m.Tags, tag) }
 
 func (s *Site) stopped(project string) bool {
@@ -59,7 +62,7 @@ func (s *Site) stopped(project string) bool {
 	var creation Prediction
 	s.authorize(&creation, m.Creator, "administer", project+"/**")
 	s.checkRemote(&creation, m.Creator, m.Remote)
-	return creation.Refused()
+	return creation.Refused() || m.Revoked
 }
 
 // restartable reports whether an apply takes over a mirror without changing its rule.
@@ -85,7 +88,7 @@ func setMirror(s *Site, p *Prediction, op Op) {
 		remote, tags, deletes := op.Name, op.Tag, op.Mode == "delete"
 		unchanged := m.Remote == remote && m.Tags == tags && m.Deletes == deletes
 		if op.Via == "" || !unchanged || s.restartable(op.Project) {
-			m.Creator = op.User
+			m.setCreator(op.User)
 		}
 		m.Remote, m.Tags, m.Deletes = remote, tags, deletes
 		if len(s.Mirrors) == 0 {

@@ -109,7 +109,7 @@ func createRobot(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) {
 		s.Projects[projectOf(op.Name)] = true
 		s.Robots[op.Name] = op.Role
-		s.issue(op.Secret, Secret{Subject: "robot:" + op.Name, Until: s.expiry(op)})
+		s.issue(op.Secret, Secret{Subject: "robot:" + op.Name, Creator: s.subject(op.User), Until: s.expiry(op)})
 	}
 }
 
@@ -124,7 +124,7 @@ func rotateRobot(s *Site, p *Prediction, op Op) {
 				old.Until = until
 			}
 		}
-		s.issue(op.Secret, Secret{Subject: "robot:" + op.Name})
+		s.issue(op.Secret, Secret{Subject: "robot:" + op.Name, Creator: s.subject(op.User)})
 	}
 }
 

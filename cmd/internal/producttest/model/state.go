@@ -98,7 +98,9 @@ type Secret struct {
 	Until       time.Duration // 0 means no expiry
 	Revoked     bool
 	Deleted     bool // with its robot
-	Login       bool // from `pontoon login`
+	// Creator and Successor are the subjects that issued a robot's secret, and that it was handed over to.
+	Creator, Successor string
+	Login              bool // from `pontoon login`
 }
 
 // Quota limits a project. 0 means no limit.

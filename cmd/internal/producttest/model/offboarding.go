@@ -1,0 +1,122 @@
+package model
+
+import "strings"
+
+// HandOver is promised by admin/offboarding.md.
+const HandOver Invariant = "only an admin takes over a user's objects, and a user's page lists them"
+
+func offboardingFeature() Feature {
+	generate := func(g *Gen) Op {
+		project, creators := prefer(g, keys(g.Site.Mirrors), Projects...), []string{}
+		if m := g.Site.Mirrors[project]; m != nil {
+			creators = append(creators, m.Creator)
+		}
+		op := Op{
+			Project: project, Subject: "user:" + prefer(g, creators, "ann", "ben"),
+			Name: pick(g, "", Operator, "ann", "ben"), N: pick(g, 0, 0, 1), Mode: pick(g, "", "", "remove", "disable"),
+		}
+		if op.Mode == "disable" {
+			op.Project, op.Subject = "", pick(g, "user:ann", "user:ben")
+		}
+		return op
+	}
+	return Feature{
+		Name: "offboarding", FirstSeed: 20_000,
+		Kinds: []Kind{
+			{Name: "offboard", Weight: 4, Predict: offboard, Generate: generate},
+			{Name: "list-dependents", Read: true, Predict: listDependents},
+		},
+		Probes: func(s *Site) (ops []Op) {
+			if len(s.Mirrors) > 0 {
+				ops = append(ops, Op{Kind: "list-dependents", User: Operator, Name: "ann"})
+			}
+			return ops
+		},
+	}
+}
+
+// offboard hands the objects of Subject in Project over to Name, and revokes them if N is 1. Mode remove also removes the member,
+// and Mode disable disables the user in all projects.
+func offboard(s *Site, p *Prediction, op Op) {
+	switch op.Mode {
+	case "remove":
+		changeMember(s, p, op)
+	case "disable":
+		disable(s, p, op)
+	default:
+		s.authorizeCall(p, op.User, "administer", op.Project+"/**")
+	}
+	if "user:"+op.Name == op.Subject {
+		p.Refuse(HandOver, Refused)
+	}
+	mirrors, secrets := s.dependents(p, op)
+	change := p.Commit
+	p.Commit = func(r Result) {
+		if len(mirrors)+len(secrets) > 0 {
+			s.touchAll("offboarding")
+		}
+		for _, m := range mirrors {
+			if op.Name != "" {
+				m.setCreator(op.Name)
+			} else if op.N == 1 {
+				m.Revoked = true
+			}
+		}
+		for _, secret := range secrets {
+			if op.N == 1 {
+				secret.Revoked = true
+			} else if op.Name != "" {
+				secret.Successor = "user:" + op.Name
+			}
+		}
+		if change != nil {
+			change(r)
+		}
+	}
+}
+
+// dependents returns the objects that an offboarding changes, and predicts an error unless the successor administers them.
+func (s *Site) dependents(p *Prediction, op Op) (mirrors []*Mirror, secrets []*Secret) {
+	inScope := func(project string) bool { return op.Project == "" || op.Project == project }
+	checkSuccessor := func(pattern string) {
+		if op.Name != "" && !s.can(op.Name, "administer", pattern) {
+			p.Refuse(HandOver, Refused)
+		}
+	}
+	for _, project := range filter(keys(s.Mirrors), inScope) {
+		m, pattern := s.Mirrors[project], project+"/**"
+		if m.Remote == Remote {
+			pattern = "**"
+		}
+		if "user:"+m.Creator == op.Subject && s.can(op.User, "administer", pattern) {
+			checkSuccessor(pattern)
+			mirrors = append(mirrors, m)
+		}
+	}
+	for _, name := range keys(s.Secrets) {
+		secret := s.Secrets[name]
+		project := projectOf(strings.TrimPrefix(secret.Subject, "robot:"))
+		asCreator := secret.Creator == op.Subject && (secret.Successor == "" || op.N == 1)
+		if (asCreator || secret.Successor == op.Subject) && inScope(project) && s.valid(secret) {
+			if op.N == 0 {
+				checkSuccessor(project + "/**")
+			}
+			secrets = append(secrets, secret)
+		}
+	}
+	return mirrors, secrets
+}
+
+// listDependents lists "PROJECT STATE" for the mirrors that run with the permissions of Name.
+func listDependents(s *Site, p *Prediction, op Op) {
+	p.Expect(HandOver)
+	for _, project := range keys(s.Mirrors) {
+		switch {
+		case s.Mirrors[project].Creator != op.Name:
+		case s.stopped(project):
+			p.Expect(HandOver, project+" stopped")
+		default:
+			p.Expect(HandOver, project+" active")
+		}
+	}
+}
