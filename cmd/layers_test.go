@@ -206,6 +206,8 @@ var allowedTestImports = map[string][]string{
 	"cluster/standby":        {"blobs/*", "cluster/state"},
 	"chaos/perf":             {"blobs/blobstest"},
 	"cmd/internal/p2p/fleet": {"cluster/signtest"},
+	"cmd/internal/login":     {"cluster/trust"},
+	"cmd/internal/userkeys":  {"meta/healthtest"},
 	"cmd/internal/outdated":  {"blobs/mem", "cluster/signtest"},
 	"chaos/soak":             {"blobs", "blobs/blobstest", "blobs/gcs"},
 	"chaos/soak/drill":       {"blobs/blobstest"},

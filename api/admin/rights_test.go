@@ -86,6 +86,7 @@ func (f *accessFixture) serve(change func(*Config)) {
 	c.Adopter = idleAdopter{}
 	c.Remotes = fakeRemotes{}
 	c.Mirrors = noMirrors{}
+	c.LocalUsers = plainUsers{}
 	c.Packages = noPackages{}
 	c.Store = func(context.Context, *metav1.Blob) (io.ReadCloser, error) { return nil, os.ErrNotExist }
 	c.Storage, c.Protection = idleStorage{}, idleStorage{}

@@ -50,9 +50,11 @@ func (s userService) ImportUsers(ctx context.Context, req *adminv1.ImportUsersRe
 	return out, nil
 }
 
-// selectNewUsers returns the users that an import would create, and reports the others in out.
+// selectNewUsers returns the users that an import would create, and reports the others in out. The caller comes last,
+// because the import ends the htpasswd login that later batches would need.
 func (v callerView) selectNewUsers(users []*metav1.ImportedUser, out *adminv1.ImportUsersResponse) (selected []*metav1.ImportedUser) {
 	var deleted []string
+	var caller []*metav1.ImportedUser
 	for _, u := range users {
 		subject := u.GetSubject()
 		account := v.Access().Account(subject)
@@ -64,6 +66,8 @@ func (v callerView) selectNewUsers(users []*metav1.ImportedUser, out *adminv1.Im
 			deleted = append(deleted, subject)
 		case account != nil:
 			out.Problems = append(out.Problems, fmt.Sprintf("%s: the name belongs to a user of %s", subject, account.GetSource()))
+		case subject == v.id.Subject:
+			caller = append(caller, u)
 		default:
 			selected = append(selected, u)
 		}
@@ -71,5 +75,5 @@ func (v callerView) selectNewUsers(users []*metav1.ImportedUser, out *adminv1.Im
 	if len(deleted) > 0 {
 		out.Warnings = append(out.Warnings, "deleted users are not imported again (use `pontoon user create NAME`): "+joinFirst(deleted))
 	}
-	return selected
+	return append(selected, caller...)
 }
