@@ -84,6 +84,7 @@ func (f *accessFixture) serve(change func(*Config)) {
 	c.Doctor, c.Audit = f, &f.auditLog
 	c.Stores = fakeStores{f.ledger}
 	c.Adopter = idleAdopter{}
+	c.NewJoinToken = func() (string, error) { return "token", nil }
 	c.Remotes = fakeRemotes{}
 	c.Mirrors = noMirrors{}
 	c.LocalUsers = plainUsers{}
