@@ -154,7 +154,7 @@ func (r *registry) firstPage(user string, req *adminv1.SearchPackagesRequest, wa
 //
 //test:bench
 func BenchmarkPackageSearch(b *testing.B) {
-	r, n := newRegistry(b, kv.Options{}), *benchImages
+	r, n := newRegistry(b, kv.Options{Cache: 1 << 30, Memtable: 128 << 20}), *benchImages // only to push faster
 	for i := range n + 1000 {
 		repository := fmt.Sprintf("p%02d/app%d", i%100, i/100%10)
 		if image := r.image(repository, fmt.Sprint("v", i)); i < n {
@@ -165,6 +165,8 @@ func BenchmarkPackageSearch(b *testing.B) {
 	r.pushLargest()
 	r.do(`apply_policy {end_initial: true sections: "rules" policy {rules {name: "admins" who: "user:admin" role: "admin" repositories: "**"}
 		rules {name: "members" who: "user:member" role: "viewer" repositories: "p99/**"}}}`)
+	r.closeState()
+	r.openState(kv.Options{}) // the defaults are those of a node
 
 	defer debug.SetGCPercent(debug.SetGCPercent(50)) // as on a node
 	debug.FreeOSMemory()

@@ -19,7 +19,7 @@ import (
 
 const (
 	// cacheSize includes the memtables.
-	cacheSize, memtableSize = 14 << 20, 4 << 20
+	cacheSize, memtableSize = 18 << 20, 4 << 20
 	// maxSublevels limits the flushes that wait for a compaction.
 	maxSublevels = 24
 	// diskTimeout limits a wait for flushes and compactions.

@@ -32,6 +32,7 @@ import (
 type registry struct {
 	testing.TB
 	ledger  *meta.Solo
+	store   *kv.Store
 	uploads int
 	// contents has a func() io.Reader for each storage key.
 	contents sync.Map
@@ -47,16 +48,23 @@ type registry struct {
 
 func newRegistry(t testing.TB, o kv.Options) *registry {
 	r := &registry{TB: t, dir: t.TempDir() + "/packages"}
-	store, err := kv.Open(t.TempDir(), o)
-	r.must(err)
-	r.ledger, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-	r.must(err)
-	t.Cleanup(func() { r.must(errors.Join(r.ledger.Close(), store.Close())) })
+	r.openState(o)
+	t.Cleanup(r.closeState)
 	settings := meta.DefaultSettings()
 	settings.SparseImages, settings.SparseIndexes = true, true
 	r.must(r.ledger.Configure(t.Context(), settings))
 	return r
 }
+
+func (r *registry) openState(o kv.Options) {
+	var err error
+	r.store, err = kv.Open(r.dir+"-state", o)
+	r.must(err)
+	r.ledger, err = meta.NewSolo(r.store, func() int64 { return time.Now().UnixNano() })
+	r.must(err)
+}
+
+func (r *registry) closeState() { r.must(errors.Join(r.ledger.Close(), r.store.Close())) }
 
 // simulate runs a test with a running index, in simulated time.
 func simulate(t *testing.T, test func(*registry)) {
