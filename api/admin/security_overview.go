@@ -131,7 +131,8 @@ func (s overviewService) ExportSecurityOverview(
 }
 
 func rankingLength(o *meta.Overview, ranking string) int {
-	return map[string]int{rankProjects: len(o.Projects), rankImages: int(o.Totals.Vulnerable), rankVulnerabilities: len(o.Findings)}[ranking]
+	lengths := map[string]int{rankProjects: len(o.Projects), rankImages: int(o.Totals.Vulnerable), rankVulnerabilities: len(o.Findings)}
+	return lengths[ranking]
 }
 
 // page returns n entries of one ranking, or of each if ranking is empty. It opens its own view, so that a slow reader of an

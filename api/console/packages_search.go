@@ -23,7 +23,8 @@ func (c *Console) routePackages() {
 func packageQuery(v *visit) *adminv1.SearchPackagesRequest {
 	return &adminv1.SearchPackagesRequest{
 		Name: v.query("name"), Version: v.query("version"), License: v.query("license"), Exact: v.query("exact") != "",
-		Project: strings.ToLower(v.query("project")), Unlisted: v.query("unlisted") != "", PageSize: rankingRows, PageToken: v.query("page"),
+		Project: strings.ToLower(v.query("project")), Unlisted: v.query("unlisted") != "",
+		PageSize: rankingRows, PageToken: v.query("page"),
 	}
 }
 

@@ -34,7 +34,9 @@ func (c *Console) exportSecurity(v *visit) error {
 	case l.show == showViolations:
 		return l.exportViolations()
 	case l.show == showUnscanned:
-		return l.exportImages("unscanned-images", []string{"scan"}, func(row csvRow, image *adminv1.ScannedImage) { row(image.GetOutcome()) })
+		return l.exportImages("unscanned-images", []string{"scan"}, func(row csvRow, image *adminv1.ScannedImage) {
+			row(image.GetOutcome())
+		})
 	}
 	return l.exportRanking(cmp.Or(l.show, showImages))
 }
@@ -118,7 +120,8 @@ func (l securityList) exportMatches() error {
 }
 
 func (l securityList) exportViolations() error {
-	return l.sendCSV("policy-violations", []string{"repository", "tag", "digest", "rule", "blocks_pulls", "reason"}, func(row csvRow) error {
+	header := []string{"repository", "tag", "digest", "rule", "blocks_pulls", "reason"}
+	return l.sendCSV("policy-violations", header, func(row csvRow) error {
 		return eachPage(func(token string) (string, error) {
 			res, err := l.violations(exportRows, token, true)
 			for _, tag := range res.GetTags() {

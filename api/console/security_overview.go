@@ -22,7 +22,8 @@ func (l securityList) overview() ([]element, error) {
 	if err != nil {
 		return nil, err
 	}
-	body := []element{when(res.GetIncomplete(), note(warn, tr("security.incomplete"))), l.totals(res.GetTotals()), hint(tr("security.counting"))}
+	incomplete := when(res.GetIncomplete(), note(warn, tr("security.incomplete")))
+	body := []element{incomplete, l.totals(res.GetTotals()), hint(tr("security.counting"))}
 	add := func(ranking string, total int64, list *table) {
 		if l.show != "" && l.show != ranking {
 			return

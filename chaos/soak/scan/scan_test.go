@@ -218,7 +218,7 @@ func trivyScans(t *testing.T, secure bool) {
 	if age, err := n.Metric("pontoon_scanner_database_age_seconds"); age < 3600 || age > 7200 {
 		t.Errorf("the database is %v s old, want an hour: %v", age, err)
 	}
-	n.WaitForOutput("It drips.", "verdict", "explain", "team/app:v1", "--json")
+	n.WaitForOutput("It drips.", "verdict", "explain", "team/app:v1", "-o", "json")
 	checkTrivyPackages(t, n, client, ann)
 }
 

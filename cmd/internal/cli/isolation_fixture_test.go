@@ -269,6 +269,9 @@ func (reg *tenantRegistry) fill(p *tenant) {
 		do(admin, c[0], c[1])
 	}
 	do(clusterAdmin, "RemoveRepository", "{'name':'shop/$marker-removed'}")
+	waitFor(reg.t, "all images are scanned", func() bool {
+		return !strings.Contains(do(admin, "SearchImages", "{'unscanned':true}"), `"pending"`)
+	})
 	waitFor(reg.t, "the images are indexed", func() bool {
 		return !strings.Contains(do(admin, "SearchPackages", "{'unlisted':true}"), `"indexing"`)
 	})
