@@ -92,6 +92,9 @@ func (c *call) postForm(ctx context.Context, path, cookie string, form url.Value
 	if res.Status == http.StatusSeeOther {
 		return res, err
 	}
+	if alert := regexp.MustCompile(`(?s)role="alert".*?</div>`).Find(res.Body); alert != nil { // keeps failure messages short
+		res.Body = alert
+	}
 	return checkStatus(res, err)
 }
 

@@ -83,6 +83,9 @@ func (s *Site) revokeAll(subject string) {
 	for _, secret := range s.secretsOf(subject) {
 		secret.Revoked = true
 	}
+	if a := s.account(strings.TrimPrefix(subject, "user:")); a != nil {
+		a.Link = ""
+	}
 }
 
 func (s *Site) deleteRobot(name string) {

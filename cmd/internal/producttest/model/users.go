@@ -9,7 +9,7 @@ import (
 // The promises of admin/auth/local-users.md.
 const (
 	OnePassword  Invariant = "only a user's current password works"
-	SingleUse    Invariant = "a password link works once, and ends with its expiry, a reset or a restore"
+	SingleUse    Invariant = "a password link works once, and ends with its expiry, a reset, disabling or a restore"
 	SecondFactor Invariant = "a user with a second factor needs an unused code"
 	NoTakeover   Invariant = "no account takes over another of the same name"
 )
@@ -58,6 +58,7 @@ func usersFeature() Feature {
 			{Name: "remove-second-factor", Weight: 1, Predict: removeSecondFactor, Generate: aboutLocalUser},
 			{Name: "delete-user", Weight: 1, Predict: deleteUser, Generate: aboutLocalUser},
 			{Name: "change-user-access", Weight: 3, Generate: generateUserAccess},
+			{Name: "onboard-user", Weight: 4, Workflow: onboardUser},
 			{Name: "restore-users", Weight: 1, Workflow: restoreUsers},
 		}),
 		Probes: credentialProbes,
@@ -81,6 +82,21 @@ func generateUserAccess(g *Gen) Op {
 		op.Project, op.Role = g.project(), pick(g, "maintainer", "developer")
 	}
 	return op
+}
+
+// onboardUser gives a user a password. Without it, most operations after a reset or deletion would be rejected.
+func onboardUser(g *Gen) {
+	op := generatePasswordLink(g)
+	op.User = Operator
+	switch a := g.Site.account(op.Name); {
+	case a == nil && !g.Site.inFile(op.Name):
+		op.Kind = "create-user"
+	case a != nil && a.Password == "":
+		op.Kind = "reset-password"
+	default:
+		return
+	}
+	g.emit(op, Op{Kind: "use-link", User: Anonymous, Name: op.Name, From: op.From, NewPassword: pick(g, passwords...)})
 }
 
 // restoreUsers restores a backup that has older credentials.

@@ -39,7 +39,8 @@ func credentialKinds() []Kind {
 }
 
 func generateProof(g *Gen) Op {
-	op := Op{User: Anonymous, Name: pick(g, localUsers...), Password: pick(g, passwords...)}
+	active := filter(keys(g.Site.Accounts), func(name string) bool { return g.Site.Accounts[name].Password != "" })
+	op := Op{User: Anonymous, Name: prefer(g, active, localUsers...), Password: pick(g, passwords...)}
 	a := g.Site.account(op.Name)
 	if a != nil && a.Password != "" && g.chance(90) {
 		op.Password = a.Password
