@@ -11,6 +11,7 @@ func (c *Console) askForLink(v *visit, linkErr error) error {
 		return v.redirect(home)
 	}
 	p := &page{Title: v.text("account.link.title")}
+	p.Actions = []action{{Key: "frame.login", Href: loginPath, Hidden: linkErr == nil}} // users return through their used link
 	failure := v.problem(linkErr)
 	if key := c.loginUnavailableKey(v); key != "" {
 		p.Body = []element{note(warn, tr(key))}

@@ -51,7 +51,7 @@ func (v *visit) navItems(status int) []navItem {
 			Href: clusterPath,
 		})
 	}
-	for i := len(all) - 1; i >= 0 && !at(loginPath); i-- {
+	for i := len(all) - 1; i >= 0 && !at(loginPath) && !at(accountPath); i-- {
 		all[i].Current = at(all[i].Href)
 		if all[i].Current {
 			break

@@ -44,6 +44,7 @@ func TestTheManualsScreenshotsHaveContent(t *testing.T) {
 		{"robots", "lead", "/ui/projects/shop/robots", "deploy"},
 		{"retention", "lead", "/ui/projects/shop/retention", "dev-*"},
 		{"replication", "lead", "/ui/projects/shop/replication", "releases"},
+		{"users", "admin", "/ui/admin/users", "Maria Silva"},
 		{"cache", "admin", "/ui/admin/caches", "library/*"},
 		{"webhooks", "lead", "/ui/projects/shop/webhooks", "deploy"},
 		{"console", "lead", "/ui/repositories/shop/api", "v1.2.0"},
@@ -63,6 +64,12 @@ func TestTheManualsScreenshotsHaveContent(t *testing.T) {
 		})
 		u.savePicture(filepath.Join(folder, page.name+".png"))
 	}
+	u := c.newUser(t, d.url, browserProfile{})
+	u.open("/ui/account/totp")
+	u.logIn(d.accounts["developer"])
+	u.submitForm("#begin-totp", "current", d.accounts["developer"].Password)
+	u.expectText("Setup key")
+	u.savePicture(filepath.Join(folder, "second-factor.png"))
 }
 
 // savePicture saves the top of the page, in a font that does not depend on the system's default.
@@ -187,6 +194,7 @@ func (d *sampleDemo) pull(account, repo, tag string) {
 // addActivity adds members, rules, pushes, pulls and denied requests to the project shop, and takes a backup.
 func (d *sampleDemo) addActivity() {
 	t := d.t
+	d.run("user create maria --full-name", "Maria Silva")
 	d.run("project member add shop user:maria --role maintainer")
 	d.run("project member add shop group:support --role viewer")
 	d.run("robot create deploy --project shop --role viewer --description", "Pulls to production")
