@@ -42,6 +42,8 @@ tags:
     description: FeedService streams the changes to repositories in log order. Every node returns the same events.
   - name: HistoryService
     description: HistoryService lists and restores the previous values of tags. A "repositories" field is a name, or a pattern as in access rules. A pattern selects only the repositories for which the caller has permission.
+  - name: JoinTokenService
+    description: JoinTokenService manages join tokens. With a token, one new host can fetch the configuration and the cluster secret from the cluster port of a node.
   - name: LockService
     description: LockService grants named locks for a limited time. A paused client may still assume that it holds an expired lock. Two holders never have the same fencing token, and tokens only increase. Pass the token to the guarded resource, and reject lower tokens there (CLUSTER-4).
   - name: MemberService
@@ -56,10 +58,16 @@ tags:
     description: 'ObjectService manages the registry''s settings declaratively: the caller sends the objects that should exist, and the server works out the changes. `pontoon apply`, `pontoon export` and the Terraform provider use it. Each object records the source that manages it, such as a git repository. An object that was created by another call has no source. Other calls can still change a managed object, and the next apply reverts that. If they delete the object, it loses its source.'
   - name: ObjectSourceService
     description: ObjectSourceService reports which sources manage objects, without reading their settings.
+  - name: OffboardingService
+    description: OffboardingService shows what depends on a user, and hands it over or revokes it when the user leaves.
   - name: OldStoreService
     description: 'OldStoreService manages legacy stores: the buckets and directories of other registries whose layers were imported in place.'
+  - name: PackageService
+    description: PackageService finds software packages and licenses in images. Its sources are attached SPDX and CycloneDX documents, attestations that contain them, and Trivy's package lists. It covers only the repositories that the caller may pull from. Each node responds from its own index, and accepts the page tokens of the other nodes.
   - name: PinService
     description: PinService protects images from deletion for a limited time.
+  - name: ProjectAccessService
+    description: ProjectAccessService describes the caller's access to a project, and completes the names of new members.
   - name: ProjectPolicyService
     description: ProjectPolicyService manages a project's own signers, signature rules and vulnerability rules. They apply in addition to the registry-wide policy of VerdictService. Results of other calls name them PROJECT/NAME.
   - name: ProjectService
@@ -80,8 +88,12 @@ tags:
     description: ResumeService ends the pause of a cluster that was restored or is outdated. It requires an admin of **.
   - name: RetentionService
     description: RetentionService deletes tags according to retention rules. HistoryService.Restore undoes a run.
+  - name: SbomService
+    description: SbomService serves the SBOMs of images, including the package lists of scanners, which are in no repository.
   - name: ScrubService
     description: ScrubService manages the scrub, which reads every layer and verifies its digest.
+  - name: SecurityOverviewService
+    description: SecurityOverviewService adds up the scan results of the repositories that the caller may pull from. Each platform of an image counts once for each repository, tagged or not. As in an image's report, exempted vulnerabilities are counted, and those that a trusted VEX statement suppresses are not.
   - name: SecurityService
     description: SecurityService finds vulnerable images and policy violations across projects, and starts scans. Lists cover only the repositories that the caller may pull from, ordered by name. A page ends early when its time limit is reached, so it may be empty and still be followed by another page.
   - name: SnapshotService
@@ -96,6 +108,8 @@ tags:
     description: TrustService reports the certificates that nodes present and the keys that they trust, for rotating the cluster secret or replacing certificates. It never returns a secret.
   - name: UsageService
     description: UsageService reports the history of storage use and pulls.
+  - name: UserService
+    description: UserService manages local users, whose passwords are stored in the cluster. AccessService lists, disables and deletes users of all kinds. No response contains a password hash or the seed of a second factor.
   - name: VerdictService
     description: VerdictService reports the signatures and vulnerabilities of images, and manages the policies that control which images may be tagged. Package names, titles, identities and reasons are untrusted input from scanners and certificates. They are single lines, but their content is not verified.
   - name: WebhookService
@@ -1159,6 +1173,72 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.JoinTokenService/CreateJoinToken:
+    post:
+      operationId: JoinTokenService_CreateJoinToken
+      tags: [JoinTokenService]
+      summary: CreateJoinToken
+      description: CreateJoinToken is available only on the admin socket. Available only on a node's admin socket.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.CreateJoinTokenRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.CreateJoinTokenResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.JoinTokenService/ListJoinTokens:
+    post:
+      operationId: JoinTokenService_ListJoinTokens
+      tags: [JoinTokenService]
+      summary: ListJoinTokens
+      description: 'ListJoinTokens lists the tokens that have not expired, oldest first. Permission: `review` on all repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListJoinTokensRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListJoinTokensResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.JoinTokenService/RevokeJoinToken:
+    post:
+      operationId: JoinTokenService_RevokeJoinToken
+      tags: [JoinTokenService]
+      summary: RevokeJoinToken
+      description: 'RevokeJoinToken deletes a token. It does not remove a node that has already used the token. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.RevokeJoinTokenRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.RevokeJoinTokenResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.LockService/AcquireLock:
     post:
       operationId: LockService_AcquireLock
@@ -1599,6 +1679,50 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.OffboardingService/DescribeUser:
+    post:
+      operationId: OffboardingService_DescribeUser
+      tags: [OffboardingService]
+      summary: DescribeUser
+      description: 'DescribeUser returns a user''s roles, groups, tokens, sessions, robots, replication rules and webhooks. Permission: `review` on all repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.DescribeUserRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.DescribeUserResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.OffboardingService/Offboard:
+    post:
+      operationId: OffboardingService_Offboard
+      tags: [OffboardingService]
+      summary: Offboard
+      description: 'Offboard disables or deletes a user, or removes a member, and hands over or revokes the dependent objects in the same atomic change. Disabling and deleting need a registry-wide admin. The response lists only objects that the caller may see. Permission: `administer` on the affected repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.OffboardRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.OffboardResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.OldStoreService/DecideOldStore:
     post:
       operationId: OldStoreService_DecideOldStore
@@ -1643,6 +1767,50 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.PackageService/ListPackages:
+    post:
+      operationId: PackageService_ListPackages
+      tags: [PackageService]
+      summary: ListPackages
+      description: 'ListPackages lists the packages of an image by name, and the documents that they come from. For a multi-platform image it merges all platforms. Permission: `pull` on the affected repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListPackagesRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListPackagesResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.PackageService/SearchPackages:
+    post:
+      operationId: PackageService_SearchPackages
+      tags: [PackageService]
+      summary: SearchPackages
+      description: 'SearchPackages lists the images that contain a package, tagged or not, ordered by repository and digest. Each platform of a multi-platform image is listed separately. Only the last page has no next_page_token; another page may be short or empty. Permission: any login; results and changes are limited by the caller''s access. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.SearchPackagesRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.SearchPackagesResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.PinService/ListPins:
     post:
       operationId: PinService_ListPins
@@ -1682,6 +1850,50 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/pontoon.admin.v1.SetPinResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ProjectAccessService/GetOwnAccess:
+    post:
+      operationId: ProjectAccessService_GetOwnAccess
+      tags: [ProjectAccessService]
+      summary: GetOwnAccess
+      description: 'GetOwnAccess returns the caller''s roles in a project. Members also get the project''s admins and the rules for pushes. It returns NOT_FOUND for a project that the caller may not see. Permission: any login; results and changes are limited by the caller''s access. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.GetOwnAccessRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.GetOwnAccessResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ProjectAccessService/SuggestMembers:
+    post:
+      operationId: ProjectAccessService_SuggestMembers
+      tags: [ProjectAccessService]
+      summary: SuggestMembers
+      description: 'SuggestMembers returns up to 20 users, groups and robots that are not members yet. Unless the caller may review the whole registry, it omits other admins'' robots and groups that the caller is not in, and returns nothing for a personal project. Permission: `administer` on the affected repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.SuggestMembersRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.SuggestMembersResponse'}
         default:
           description: Error
           content:
@@ -2589,6 +2801,28 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.SbomService/DownloadSbom:
+    post:
+      operationId: SbomService_DownloadSbom
+      tags: [SbomService]
+      summary: DownloadSbom
+      description: 'DownloadSbom streams a document that ListPackages lists for an image, exactly as it is stored. Permission: `pull` on the affected repositories. Read-only. The response is a stream, which needs a Connect or gRPC client.'
+      requestBody:
+        required: true
+        content:
+          application/connect+json:
+            schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.DownloadSbomRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+      responses:
+        "200":
+          description: The stream has started. Its last frame has the error, if any.
+          content:
+            application/connect+json:
+              schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.DownloadSbomResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.ScrubService/CancelScrub:
     post:
       operationId: ScrubService_CancelScrub
@@ -2650,6 +2884,50 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/pontoon.admin.v1.StartScrubResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.SecurityOverviewService/ExportSecurityOverview:
+    post:
+      operationId: SecurityOverviewService_ExportSecurityOverview
+      tags: [SecurityOverviewService]
+      summary: ExportSecurityOverview
+      description: 'ExportSecurityOverview streams a whole ranking, as it was at the start of the call. It fails while the overview is incomplete. Permission: any login; results and changes are limited by the caller''s access. Read-only. The response is a stream, which needs a Connect or gRPC client.'
+      requestBody:
+        required: true
+        content:
+          application/connect+json:
+            schema: {type: string, format: binary, description: 'One frame with a pontoon.admin.v1.ExportSecurityOverviewRequest. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+      responses:
+        "200":
+          description: The stream has started. Its last frame has the error, if any.
+          content:
+            application/connect+json:
+              schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.ExportSecurityOverviewResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.SecurityOverviewService/GetSecurityOverview:
+    post:
+      operationId: SecurityOverviewService_GetSecurityOverview
+      tags: [SecurityOverviewService]
+      summary: GetSecurityOverview
+      description: 'GetSecurityOverview returns the totals, and one page of each ranking. Permission: any login; results and changes are limited by the caller''s access. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.GetSecurityOverviewRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.GetSecurityOverviewResponse'}
         default:
           description: Error
           content:
@@ -3002,6 +3280,94 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/pontoon.admin.v1.GetUsageResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.UserService/CreateUser:
+    post:
+      operationId: UserService_CreateUser
+      tags: [UserService]
+      summary: CreateUser
+      description: 'CreateUser creates a local user, and returns the link with which the user chooses a password. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.CreateUserRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.CreateUserResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.UserService/ImportUsers:
+    post:
+      operationId: UserService_ImportUsers
+      tags: [UserService]
+      summary: ImportUsers
+      description: 'ImportUsers creates local users from an htpasswd file. It changes no existing user, so it can be repeated. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ImportUsersRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ImportUsersResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.UserService/ResetPassword:
+    post:
+      operationId: UserService_ResetPassword
+      tags: [UserService]
+      summary: ResetPassword
+      description: 'ResetPassword revokes a local user''s password, sessions and earlier link, and returns a new link. It keeps the second factor. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ResetPasswordRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ResetPasswordResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.UserService/UpdateUser:
+    post:
+      operationId: UserService_UpdateUser
+      tags: [UserService]
+      summary: UpdateUser
+      description: 'UpdateUser changes a local user''s details, or removes the second factor. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.UpdateUserRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.UpdateUserResponse'}
         default:
           description: Error
           content:
@@ -4098,6 +4464,25 @@ components:
           items: {type: string}
         workingDirectory:
           type: string
+    pontoon.admin.v1.CreateJoinTokenRequest:
+      type: object
+      properties:
+        lifetime:
+          type: string
+          format: google-duration
+          description: 'From 1 second to 24 hours. Default: 1 hour.'
+          example: 3600s
+    pontoon.admin.v1.CreateJoinTokenResponse:
+      type: object
+      properties:
+        expires:
+          type: string
+          format: date-time
+        id:
+          type: string
+        token:
+          type: string
+          description: The token. It cannot be retrieved later.
     pontoon.admin.v1.CreateMirrorRequest:
       type: object
       properties:
@@ -4192,6 +4577,32 @@ components:
       properties:
         issued:
           $ref: '#/components/schemas/pontoon.admin.v1.IssuedSecret'
+    pontoon.admin.v1.CreateUserRequest:
+      type: object
+      properties:
+        email:
+          type: string
+        fullName:
+          type: string
+        linkLifetime:
+          type: string
+          format: google-duration
+          description: 1 minute to 30 days. Defaults to 72 hours.
+          example: 3600s
+        name:
+          type: string
+        password:
+          type: string
+          description: If set, the user gets this password instead of a link. Allowed only on the admin socket.
+    pontoon.admin.v1.CreateUserResponse:
+      type: object
+      properties:
+        link:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.IssuedLink'}]
+          description: Absent if the request had a password.
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.CreateWebhookRequest:
       type: object
       properties:
@@ -4305,6 +4716,28 @@ components:
         warnings:
           type: array
           items: {type: string}
+    pontoon.admin.v1.Dependent:
+      type: object
+      description: Dependent is an object that runs with a user's permissions, or whose credentials or target the user knows or chose.
+      properties:
+        detail:
+          type: string
+          description: The repositories of a replication rule or webhook, the ID of a secret, the claims of a mapping, or the URL of a remote.
+        kind:
+          type: string
+          description: 'One of: - mirror, webhook: a replication rule or a webhook. - secret: a robot''s secret. - trust: a robot''s mapping of ID tokens. - remote: a remote with a password or a client certificate.'
+        name:
+          type: string
+          description: The name of the object. For a secret or a mapping, the name of the robot.
+        owner:
+          type: string
+          description: The subject whose permissions a replication rule or webhook uses, or who is responsible for a credential.
+        reason:
+          type: string
+          description: Why the object is stopped.
+        state:
+          type: string
+          description: One of active, stopped, handed_over or revoked. Offboard returns the state after the change.
     pontoon.admin.v1.DescribeImageRequest:
       type: object
       properties:
@@ -4357,6 +4790,32 @@ components:
           type: array
           description: See ListTagsResponse.verbs.
           items: {type: string}
+    pontoon.admin.v1.DescribeUserRequest:
+      type: object
+      properties:
+        name:
+          type: string
+          description: The user's name, without the prefix "user:".
+    pontoon.admin.v1.DescribeUserResponse:
+      type: object
+      properties:
+        dependents:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Dependent'}
+        roles:
+          type: array
+          description: Sorted by project. Roles that need no login are omitted.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.UserRole'}
+        sessions:
+          type: array
+          description: The valid console sessions, oldest first.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.UserSession'}
+        tokens:
+          type: array
+          description: The personal access tokens that are neither expired nor revoked.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Secret'}
+        user:
+          $ref: '#/components/schemas/pontoon.admin.v1.User'
     pontoon.admin.v1.Diagnosis:
       type: object
       description: Diagnosis is one result of a check.
@@ -4424,6 +4883,24 @@ components:
           type: string
           format: int64
           description: Sizes in bytes.
+    pontoon.admin.v1.DownloadSbomRequest:
+      type: object
+      properties:
+        document:
+          type: string
+          description: The digest of a PackageDocument.
+        reference:
+          type: string
+          description: The tag or digest of the image.
+        repository:
+          type: string
+    pontoon.admin.v1.DownloadSbomResponse:
+      type: object
+      properties:
+        data:
+          type: string
+          format: byte
+          description: The next part of the document.
     pontoon.admin.v1.Election:
       type: object
       description: Election describes how a node became the leader.
@@ -4600,6 +5077,19 @@ components:
         standing:
           type: string
           description: One of met, pending or unmet. It is the result for the tag move if one was requested, and otherwise the worst result of all rules.
+    pontoon.admin.v1.ExportSecurityOverviewRequest:
+      type: object
+      properties:
+        filter:
+          $ref: '#/components/schemas/pontoon.admin.v1.SecurityFilter'
+        ranking:
+          type: string
+          description: One of projects, images (the default) and vulnerabilities.
+    pontoon.admin.v1.ExportSecurityOverviewResponse:
+      type: object
+      properties:
+        rankings:
+          $ref: '#/components/schemas/pontoon.admin.v1.SecurityRankings'
     pontoon.admin.v1.FieldChange:
       type: object
       properties:
@@ -4643,6 +5133,10 @@ components:
           description: The user, as user:NAME.
     pontoon.admin.v1.ForgetUserResponse:
       type: object
+      properties:
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.Freeze:
       type: object
       properties:
@@ -4766,6 +5260,41 @@ components:
           type: array
           description: One entry for each object, in the order of the request. It is empty if no source manages the object, or if the caller may not review it.
           items: {type: string}
+    pontoon.admin.v1.GetOwnAccessRequest:
+      type: object
+      properties:
+        project:
+          type: string
+    pontoon.admin.v1.GetOwnAccessResponse:
+      type: object
+      properties:
+        admins:
+          type: array
+          description: The users and groups that administer the project, except disabled users and registry-wide admins.
+          items: {type: string}
+        member:
+          type: boolean
+          description: True if the caller has logged in, and has a role that anonymous visitors lack. Otherwise the following fields are empty.
+        protections:
+          type: array
+          description: This and the following fields have the rules of the project and of the registry that apply to the caller's repositories.
+          items: {$ref: '#/components/schemas/pontoon.meta.v1.Protection'}
+        retentionRules:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.meta.v1.RetentionRule'}
+        roles:
+          type: array
+          description: The rules that give the caller a role in the project. who lists only the principals that match the caller.
+          items: {$ref: '#/components/schemas/pontoon.meta.v1.Rule'}
+        signatureRules:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.meta.v1.Requirement'}
+        tokenRole:
+          type: string
+          description: The maximum role of the caller's token. Empty if the token has no limit.
+        vulnerabilityRules:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.meta.v1.Gate'}
     pontoon.admin.v1.GetPauseRequest:
       type: object
     pontoon.admin.v1.GetPauseResponse:
@@ -4915,6 +5444,39 @@ components:
       properties:
         scrub:
           $ref: '#/components/schemas/pontoon.admin.v1.ScrubStatus'
+    pontoon.admin.v1.GetSecurityOverviewRequest:
+      type: object
+      properties:
+        filter:
+          $ref: '#/components/schemas/pontoon.admin.v1.SecurityFilter'
+        pageSize:
+          type: integer
+          format: int32
+          description: Pages are positions in the current ranking, so an entry can move to another page between two calls.
+        pageToken:
+          type: string
+        ranking:
+          type: string
+          description: One of projects, images and vulnerabilities. If it is empty, the first page of each is returned, without a token.
+    pontoon.admin.v1.GetSecurityOverviewResponse:
+      type: object
+      properties:
+        incomplete:
+          type: boolean
+          description: True if this node is still reading scan results, as after its start. The counts are then too low.
+        nextPageToken:
+          type: string
+        projects:
+          type: string
+          format: int64
+          description: The numbers of projects with an image, and of distinct vulnerability IDs.
+        rankings:
+          $ref: '#/components/schemas/pontoon.admin.v1.SecurityRankings'
+        totals:
+          $ref: '#/components/schemas/pontoon.admin.v1.SecurityTotals'
+        vulnerabilities:
+          type: string
+          format: int64
     pontoon.admin.v1.GetStatusRequest:
       type: object
     pontoon.admin.v1.GetStatusResponse:
@@ -5153,6 +5715,33 @@ components:
         until:
           type: string
           format: date-time
+    pontoon.admin.v1.ImportUsersRequest:
+      type: object
+      properties:
+        dryRun:
+          type: boolean
+        htpasswd:
+          type: string
+          format: byte
+          description: The content of an htpasswd file, at most 4 MiB. Defaults to the responding node's file.
+    pontoon.admin.v1.ImportUsersResponse:
+      type: object
+      properties:
+        imported:
+          type: integer
+          format: int32
+          description: The number of users that were created, or would be in a dry run.
+        problems:
+          type: array
+          description: The lines and names that cannot be imported, each with the reason.
+          items: {type: string}
+        unchanged:
+          type: integer
+          format: int32
+          description: The number of names that have or had a local user.
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.InitialRuleSpec:
       type: object
       description: InitialRuleSpec removes the access rule "initial", which lets every user of the htpasswd file pull, push and delete everywhere. The object exists once the rule is removed. It has no source, and cannot be deleted.
@@ -5160,6 +5749,16 @@ components:
         removed:
           type: boolean
           description: Must be true.
+    pontoon.admin.v1.IssuedLink:
+      type: object
+      description: IssuedLink is a single-use link for choosing a password. It cannot be retrieved again.
+      properties:
+        expires:
+          type: string
+          format: date-time
+        url:
+          type: string
+          description: Starts with / if http.host is not set. Put the registry's address in front of it then.
     pontoon.admin.v1.IssuedSecret:
       type: object
       description: IssuedSecret contains a new secret. The secret cannot be retrieved again.
@@ -5213,6 +5812,27 @@ components:
           description: What the operator should do.
         message:
           type: string
+    pontoon.admin.v1.JoinToken:
+      type: object
+      description: JoinToken describes a join token without revealing it.
+      properties:
+        created:
+          type: string
+          format: date-time
+        createdBy:
+          type: string
+        expires:
+          type: string
+          format: date-time
+        id:
+          type: string
+        used:
+          type: string
+          format: date-time
+          description: Absent if the token is unused.
+        usedBy:
+          type: string
+          description: The name that the joining host reported.
     pontoon.admin.v1.KeptObject:
       type: object
       description: KeptObject is an object that pruning did not delete.
@@ -5429,6 +6049,14 @@ components:
         values:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Value'}
+    pontoon.admin.v1.ListJoinTokensRequest:
+      type: object
+    pontoon.admin.v1.ListJoinTokensResponse:
+      type: object
+      properties:
+        tokens:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.JoinToken'}
     pontoon.admin.v1.ListLocksRequest:
       type: object
       properties:
@@ -5535,6 +6163,43 @@ components:
         stores:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.OldStore'}
+    pontoon.admin.v1.ListPackagesRequest:
+      type: object
+      properties:
+        pageSize:
+          type: integer
+          format: int32
+          description: The default is 50, and the maximum 1,000.
+        pageToken:
+          type: string
+        reference:
+          type: string
+          description: A tag or a digest.
+        repository:
+          type: string
+        search:
+          type: string
+          description: If set, list only packages whose name, package URL or license contains this text. Case is ignored.
+    pontoon.admin.v1.ListPackagesResponse:
+      type: object
+      properties:
+        digest:
+          type: string
+          description: The digest that the reference resolves to.
+        documents:
+          type: array
+          description: The documents of the image. If it is empty, the image has no package list.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.PackageDocument'}
+        indexing:
+          type: boolean
+          description: See PackageCoverage.
+        nextPageToken:
+          type: string
+        packages:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Package'}
+        problem:
+          type: string
     pontoon.admin.v1.ListPinsRequest:
       type: object
       properties:
@@ -5556,6 +6221,10 @@ components:
       type: object
       description: ListProjectMembersResponse is not paged. A project has at most 1,000 members.
       properties:
+        disabled:
+          type: array
+          description: The users and robots in members and rules that are disabled, or no longer in their directory.
+          items: {type: string}
         members:
           type: array
           items: {$ref: '#/components/schemas/pontoon.meta.v1.ProjectMember'}
@@ -5601,6 +6270,9 @@ components:
     pontoon.admin.v1.ListProjectsRequest:
       type: object
       properties:
+        description:
+          type: string
+          description: 'Extends search to the projects whose description contains all these words, in any case: at most 256 characters.'
         name:
           type: string
           description: If set, only this project is listed. It is omitted if the caller sees no repository in it, unless the caller may list the whole project.
@@ -5669,6 +6341,9 @@ components:
     pontoon.admin.v1.ListRepositoriesRequest:
       type: object
       properties:
+        description:
+          type: string
+          description: 'Extends search to the repositories whose description contains all these words, in any case: at most 256 characters.'
         order:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.Order'}]
           description: Orders other than by name are available for at most 200,000 repositories.
@@ -5839,12 +6514,21 @@ components:
     pontoon.admin.v1.ListUsersRequest:
       type: object
       properties:
+        name:
+          type: string
+          description: If set, only this user is listed.
+        needsReset:
+          type: boolean
+          description: If true, only the local users whose state is expired, or whose password or second factor is undecryptable, are listed.
         pageSize:
           type: integer
           format: int32
           description: 1 to 1000; 0 means 100.
         pageToken:
           type: string
+        query:
+          type: string
+          description: If set, only users whose name, full name or email address contains this text are listed. Case is ignored.
     pontoon.admin.v1.ListUsersResponse:
       type: object
       properties:
@@ -5959,6 +6643,37 @@ components:
         webhooks:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Webhook'}
+    pontoon.admin.v1.LocalUser:
+      type: object
+      description: LocalUser describes a user whose password is stored in the cluster.
+      properties:
+        created:
+          type: string
+          format: date-time
+        createdBy:
+          type: string
+        email:
+          type: string
+        fullName:
+          type: string
+        linkExpires:
+          type: string
+          format: date-time
+          description: Absent if the user has no link.
+        passwordChanged:
+          type: string
+          format: date-time
+          description: Absent if the user has no password.
+        recoveryCodes:
+          type: integer
+          format: int32
+          description: The number of unused recovery codes.
+        secondFactor:
+          type: string
+          description: One of none, required (but not enrolled), enrolled or undecryptable (only recovery codes work).
+        state:
+          type: string
+          description: One of active, invited (no password, and a valid link), expired (no password, and no valid link) or undecryptable (the responding node lacks the cluster secret that encrypted the password). The last two need a password reset.
     pontoon.admin.v1.Lock:
       type: object
       properties:
@@ -6456,6 +7171,9 @@ components:
         source:
           type: string
           description: 'Output only: the source that manages the object, or empty if none does.'
+        stopped:
+          type: string
+          description: 'Output only, in lists: why a mirror or webhook has stopped. Applying the object restarts it with the caller''s permissions.'
         tagProtection:
           allOf: [{$ref: '#/components/schemas/pontoon.meta.v1.Protection'}]
           description: One of the alternatives for spec.
@@ -6569,6 +7287,61 @@ components:
         value:
           type: string
           description: Input only.
+    pontoon.admin.v1.OffboardAction:
+      type: string
+      description: |-
+        OffboardAction is the change of the subject itself.
+        - OFFBOARD_ACTION_UNSPECIFIED: The subject does not change. Its objects are handed over or revoked, even if it no longer exists.
+      enum:
+        - OFFBOARD_ACTION_UNSPECIFIED
+        - OFFBOARD_ACTION_DISABLE
+        - OFFBOARD_ACTION_DELETE
+        - OFFBOARD_ACTION_REMOVE_MEMBER
+    pontoon.admin.v1.OffboardRequest:
+      type: object
+      properties:
+        action:
+          $ref: '#/components/schemas/pontoon.admin.v1.OffboardAction'
+        dryRun:
+          type: boolean
+        force:
+          type: boolean
+          description: 'For removing a member: allow the project to lose its last admin.'
+        handOver:
+          type: string
+          description: The name of the user who takes over the objects. The user must already administer them, and gains no role.
+        project:
+          type: string
+          description: Limits the change to one project. It is required for removing a member, and not allowed for disabling and deleting.
+        removeRoles:
+          type: boolean
+          description: 'For deleting: also remove the name from all projects, groups and rules. A local user''s roles are always removed.'
+        revoke:
+          type: boolean
+          description: Revoke the robot secrets and mappings that the subject created. Without hand_over, also stop the subject's replication rules and webhooks until an admin updates them or hands them over.
+        subject:
+          type: string
+          description: user:NAME, or any member that is to be removed.
+    pontoon.admin.v1.OffboardResponse:
+      type: object
+      properties:
+        dependents:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Dependent'}
+        endedSessions:
+          type: integer
+          format: int32
+        endedTokens:
+          type: integer
+          format: int32
+          description: The number of personal access tokens and console sessions that end.
+        successors:
+          type: array
+          description: 'For a dry run: the names of up to 100 users who could take over the objects.'
+          items: {type: string}
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.OldStore:
       type: object
       properties:
@@ -6699,6 +7472,106 @@ components:
           type: string
           format: uint64
           description: The log index up to which keys marked for deletion may have been deleted. A restore to an earlier index may lack layers.
+    pontoon.admin.v1.Package:
+      type: object
+      description: Package is a software package in an image.
+      properties:
+        license:
+          type: string
+          description: An SPDX expression, or the names that the document uses. Empty if it is unknown.
+        name:
+          type: string
+        purl:
+          type: string
+          description: The package URL, without qualifiers. Empty if the document has none.
+        version:
+          type: string
+    pontoon.admin.v1.PackageCoverage:
+      type: object
+      description: PackageCoverage says how complete a search is. It counts the images that the caller may pull and that match the request's project and repositories.
+      properties:
+        images:
+          type: string
+          format: int64
+        indexing:
+          type: boolean
+          description: True if this node has not indexed all changes or documents yet, so that results and counts may be incomplete.
+        partial:
+          type: string
+          format: int64
+          description: The images that have a package list, and also a document that is malformed, too large or not read yet.
+        problem:
+          type: string
+          description: Why indexing is delayed, if it is.
+        unlisted:
+          type: string
+          format: int64
+          description: The images without a package list. A search cannot find their packages.
+    pontoon.admin.v1.PackageDocument:
+      type: object
+      description: PackageDocument is an SBOM or a scanner's package list.
+      properties:
+        digest:
+          type: string
+          description: The digest and size of the blob. Unless source is scanner, GET /v2/REPOSITORY/blobs/DIGEST downloads it.
+        fileName:
+          type: string
+          description: A file name for the download, such as sbom-0a1b2c3d4e5f.spdx.json.
+        format:
+          type: string
+          description: spdx or cyclonedx. Empty if the document has not been read.
+        image:
+          type: string
+          description: The digest of the image that the document describes, and its platform if a multi-platform image names it.
+        mediaType:
+          type: string
+        packages:
+          type: integer
+          format: int32
+          description: The number of distinct packages.
+        pending:
+          type: boolean
+          description: True if this node has not read the document yet.
+        platform:
+          type: string
+        problem:
+          type: string
+          description: 'Why the document cannot be used: it is malformed, too large, in an unsupported format or not stored.'
+        size:
+          type: string
+          format: int64
+        source:
+          type: string
+          description: One of referrer, tag (cosign's .sbom and .att tags), index (a BuildKit attestation) and scanner.
+    pontoon.admin.v1.PackageImage:
+      type: object
+      description: PackageImage is a single-platform image in a repository, with the packages that match a search.
+      properties:
+        digest:
+          type: string
+        indexes:
+          type: array
+          items: {type: string}
+        lastPull:
+          type: string
+          format: date-time
+          description: The last pull of the image or of a multi-platform image that contains it. Absent if there was none.
+        more:
+          type: boolean
+        packages:
+          type: array
+          description: At most 20 packages. more is true if others match too.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Package'}
+        platform:
+          type: string
+        repository:
+          type: string
+        tags:
+          type: array
+          description: See ScannedImage.
+          items: {type: string}
+        truncated:
+          type: boolean
     pontoon.admin.v1.PendingScan:
       type: object
       description: PendingScan is a requested scan that has not ended.
@@ -7041,6 +7914,9 @@ components:
       properties:
         from:
           type: string
+        overwrite:
+          type: string
+          description: If set, the call returns ABORTED rather than overwrite an image with another digest than this. An empty value overwrites no image. Needs command version 11.
         preview:
           type: boolean
         reference:
@@ -7735,6 +8611,28 @@ components:
         events:
           type: integer
           format: int32
+    pontoon.admin.v1.ResetPasswordRequest:
+      type: object
+      properties:
+        linkLifetime:
+          type: string
+          format: google-duration
+          description: See CreateUserRequest.link_lifetime.
+          example: 3600s
+        name:
+          type: string
+        password:
+          type: string
+          description: See CreateUserRequest.password.
+    pontoon.admin.v1.ResetPasswordResponse:
+      type: object
+      properties:
+        link:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.IssuedLink'}]
+          description: Absent if the request had a password.
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.Restorable:
       type: object
       description: Restorable is a point to which the cluster can be restored.
@@ -7915,6 +8813,13 @@ components:
         what:
           type: string
           description: One of image, signature or key.
+    pontoon.admin.v1.RevokeJoinTokenRequest:
+      type: object
+      properties:
+        id:
+          type: string
+    pontoon.admin.v1.RevokeJoinTokenResponse:
+      type: object
     pontoon.admin.v1.RevokeSecretRequest:
       type: object
       description: RevokeSecretRequest selects one secret by ID, all secrets of a subject, or one secret by both.
@@ -8178,6 +9083,10 @@ components:
         indexes:
           type: array
           items: {type: string}
+        lastPull:
+          type: string
+          format: date-time
+          description: The last pull of the image or of a multi-platform image that contains it. Absent if there was none.
         more:
           type: boolean
         outcome:
@@ -8321,6 +9230,9 @@ components:
     pontoon.admin.v1.SearchImagesRequest:
       type: object
       properties:
+        fixable:
+          type: boolean
+          description: See SecurityFilter.
         pageSize:
           type: integer
           format: int32
@@ -8329,6 +9241,9 @@ components:
         project:
           type: string
           description: 'Optional filters: a project, and a repository name or pattern.'
+        pulledDays:
+          type: integer
+          format: int32
         repositories:
           type: string
         search:
@@ -8354,6 +9269,49 @@ components:
         unfinished:
           type: boolean
           description: True if the page ended at its time limit.
+    pontoon.admin.v1.SearchPackagesRequest:
+      type: object
+      description: A package must match all of name, version, purl and license that are set. One of name, purl, license and unlisted is required. Case is ignored.
+      properties:
+        exact:
+          type: boolean
+          description: Match name only against the whole name, with or without its group.
+        license:
+          type: string
+          description: 'A license, which is also found inside SPDX expressions. * matches any text: GPL-*.'
+        name:
+          type: string
+          description: 'Whole words of the package''s name: log4j finds org.apache.logging.log4j:log4j-core. A * matches any part of a word. A name that starts with pkg: is read as purl.'
+        pageSize:
+          type: integer
+          format: int32
+          description: The default is 50, and the maximum 1,000.
+        pageToken:
+          type: string
+        project:
+          type: string
+          description: 'Optional filters: a project, and a repository name or pattern.'
+        purl:
+          type: string
+          description: 'A package URL, with or without a version: pkg:npm/axios@1.6.0. Qualifiers are ignored.'
+        repositories:
+          type: string
+        unlisted:
+          type: boolean
+          description: List the images that have no package list instead. It cannot be combined with name, version, purl or license.
+        version:
+          type: string
+          description: 'A version, in which * matches any text: 2.14.*.'
+    pontoon.admin.v1.SearchPackagesResponse:
+      type: object
+      properties:
+        coverage:
+          $ref: '#/components/schemas/pontoon.admin.v1.PackageCoverage'
+        images:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.PackageImage'}
+        nextPageToken:
+          type: string
     pontoon.admin.v1.Secret:
       type: object
       description: Secret is the metadata of a robot's secret or a personal token.
@@ -8384,6 +9342,59 @@ components:
           description: One of active, replaced (still valid, but the robot has a newer secret), suspended (the user is no longer in the directory), expired or revoked.
         subject:
           type: string
+    pontoon.admin.v1.SecurityFilter:
+      type: object
+      description: SecurityFilter selects the images and vulnerabilities of an overview. All fields are optional.
+      properties:
+        fixable:
+          type: boolean
+          description: Count only vulnerabilities that have a fix.
+        project:
+          type: string
+        pulledDays:
+          type: integer
+          format: int32
+          description: Count only images that were pulled within this number of days, at most 3,650. The pull of a multi-platform image counts for all its platforms.
+        severity:
+          type: string
+          description: The lowest severity to count.
+    pontoon.admin.v1.SecurityRankings:
+      type: object
+      description: SecurityRankings holds entries of the overview's lists.
+      properties:
+        images:
+          type: array
+          description: The findings of an image include only the selected vulnerabilities. Its list of vulnerabilities has the three most severe. An export omits that list, and the outcome and time of the scan.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.ScannedImage'}
+        projects:
+          type: array
+          description: Projects and images are ordered by their critical vulnerabilities, then by the high ones, and so on.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.SecurityTotals'}
+        vulnerabilities:
+          type: array
+          description: Ordered by the number of images, then by severity.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.WidespreadVulnerability'}
+    pontoon.admin.v1.SecurityTotals:
+      type: object
+      description: SecurityTotals counts images and their vulnerabilities.
+      properties:
+        findings:
+          type: object
+          description: The sums of the images' vulnerability counts, by severity.
+          additionalProperties: {type: string, format: int64}
+        images:
+          type: string
+          format: int64
+        project:
+          type: string
+          description: Empty in the totals of all projects.
+        unscanned:
+          type: string
+          format: int64
+        vulnerable:
+          type: string
+          format: int64
+          description: The images with a selected vulnerability, and those without a completed scan.
     pontoon.admin.v1.SetAsideEvent:
       type: object
       properties:
@@ -8570,6 +9581,10 @@ components:
           $ref: '#/components/schemas/pontoon.meta.v1.ProjectRobot'
     pontoon.admin.v1.SetProjectRobotResponse:
       type: object
+      properties:
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.SetProxyRequest:
       type: object
       properties:
@@ -8807,6 +9822,24 @@ components:
         scrubOffByDefault:
           type: boolean
           description: True if the scrub is off because the cluster was upgraded and scrub.enabled is not set.
+    pontoon.admin.v1.SuggestMembersRequest:
+      type: object
+      properties:
+        kind:
+          type: string
+          description: user, group or robot.
+        prefix:
+          type: string
+          description: 'The case-insensitive start of a name, without its kind: at most 255 bytes. Fewer than two characters match nothing.'
+        project:
+          type: string
+    pontoon.admin.v1.SuggestMembersResponse:
+      type: object
+      properties:
+        names:
+          type: array
+          description: Sorted, and without their kind.
+          items: {type: string}
     pontoon.admin.v1.SwapStoresRequest:
       type: object
       properties:
@@ -9029,6 +10062,25 @@ components:
         warnings:
           type: array
           items: {type: string}
+    pontoon.admin.v1.UpdateUserRequest:
+      type: object
+      description: UpdateUserRequest leaves absent fields unchanged.
+      properties:
+        email:
+          type: string
+        fullName:
+          type: string
+        name:
+          type: string
+        removeSecondFactor:
+          type: boolean
+          description: Also deletes the recovery codes, and ends the user's sessions.
+    pontoon.admin.v1.UpdateUserResponse:
+      type: object
+      properties:
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.UpdateWebhookRequest:
       type: object
       properties:
@@ -9076,7 +10128,7 @@ components:
           description: The bytes that manifests reference (used) and that only the trash references (held), at the end of the day. A layer is counted once per project.
     pontoon.admin.v1.User:
       type: object
-      description: User is a user who appears in the responding node's htpasswd file or in the policy, has a secret or an external account, or is disabled.
+      description: User is a user who appears in the responding node's htpasswd file or in the policy, has a secret or a local or external account, or is disabled.
       properties:
         absent:
           type: boolean
@@ -9091,6 +10143,9 @@ components:
         lastUsed:
           type: string
           format: date-time
+        local:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.LocalUser'}]
+          description: Set for a local user.
         name:
           type: string
         source:
@@ -9100,6 +10155,43 @@ components:
           type: integer
           format: int32
           description: The number of personal tokens that have not expired or been revoked.
+    pontoon.admin.v1.UserRole:
+      type: object
+      description: UserRole is a role that one rule or membership gives to a user.
+      properties:
+        project:
+          type: string
+          description: Empty for repositories that are not in a single project.
+        repositories:
+          type: array
+          items: {type: string}
+        role:
+          type: string
+        rule:
+          type: string
+        tags:
+          type: array
+          description: If not empty, only matching tags may be pushed and deleted.
+          items: {type: string}
+        through:
+          type: array
+          description: The entries of the rule that match the user, such as user:ann, group:sre or everybody.
+          items: {type: string}
+    pontoon.admin.v1.UserSession:
+      type: object
+      description: UserSession is a login to the console.
+      properties:
+        created:
+          type: string
+          format: date-time
+        expires:
+          type: string
+          format: date-time
+        id:
+          type: string
+        method:
+          type: string
+          description: How the user logged in, as in the audit log.
     pontoon.admin.v1.Value:
       type: object
       description: Value is the current or a previous digest of a tag.
@@ -9294,6 +10386,12 @@ components:
     pontoon.admin.v1.Vulnerability:
       type: object
       properties:
+        cvss:
+          type: number
+          format: double
+          description: The CVSS base score and the description, if the scanner sent them. In a response of SearchImages or ExplainVerdict, only the first entry of each ID has the description.
+        description:
+          type: string
         exemption:
           type: string
           description: The name of the exemption that applies to it.
@@ -9504,6 +10602,20 @@ components:
           description: The key for signing requests. If empty, requests are not signed.
         url:
           type: string
+    pontoon.admin.v1.WidespreadVulnerability:
+      type: object
+      description: WidespreadVulnerability is a vulnerability with the number of images that have it.
+      properties:
+        fixable:
+          type: string
+          format: int64
+          description: The images for which there is a fix.
+        images:
+          type: string
+          format: int64
+        vulnerability:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.Vulnerability'}]
+          description: The ID, the highest severity, one of the affected packages, the CVSS score and the description.
     pontoon.admin.v1.WrittenSnapshot:
       type: object
       description: WrittenSnapshot describes the streamed file. The caller passes it to CompleteSnapshot.
