@@ -52,7 +52,8 @@ func describeRoles(rights policy.Rights) (roles []*adminv1.UserRole) {
 		}
 		for project, patterns := range byProject {
 			roles = append(roles, &adminv1.UserRole{
-				Project: project, Role: rule.GetRole(), Repositories: patterns, Tags: rule.GetTags(), Rule: rule.GetName(), Through: through,
+				Project: project, Role: rule.GetRole(), Repositories: patterns, Tags: rule.GetTags(),
+				Rule: rule.GetName(), Through: through,
 			})
 		}
 	}

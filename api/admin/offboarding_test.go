@@ -243,3 +243,16 @@ func TestOffboardingRejectsBadRequests(t *testing.T) {
 	}
 	f.want("root", "DescribeUser", "{'name':'Dev'}", "not_found", "there is user:dev")
 }
+
+func TestOffboardingWarnsBeforeTheUpgradeIsFinalized(t *testing.T) {
+	f := newAccessFixture(t)
+	ledger := ledgerOfVersion(t, 10).(*meta.Solo)
+	if err := ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
+		t.Fatal(err)
+	}
+	f.serve(func(c *Config) { c.Ledger = ledger })
+	f.want("socket", "ApplyPolicy", rulesOf(fixtureRules, "{'name':'web','who':['user:dev'],'role':'admin','repositories':['web/**']}"))
+	f.createWebhook("dev", "web/w")
+	f.want("root", "Offboard", "{'handOver':'root',"+disableDev+"}", "failed_precondition", "finalize")
+	f.want("root", "DisableSubject", "{'subject':'user:dev'}", stopsHook)
+}

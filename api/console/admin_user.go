@@ -52,7 +52,8 @@ func userSection(t *table, actions ...action) element {
 
 func userRoles(roles []*adminv1.UserRole) *table {
 	t := &table{Key: "offboard.roles", Columns: []column{
-		{Key: "look.repositories", Text: true}, {Key: "member.role"}, {Key: "offboard.through", Text: true}, {Key: "offboard.rule", Wide: true},
+		{Key: "look.repositories", Text: true}, {Key: "member.role"},
+		{Key: "offboard.through", Text: true}, {Key: "offboard.rule", Wide: true},
 	}}
 	for _, r := range roles {
 		scope := code(r.GetRepositories()...)

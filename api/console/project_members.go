@@ -140,11 +140,14 @@ func (c *Console) memberRemoval(v *visit, at place) (*page, error) {
 	}
 	subject := m.GetSubject()
 	p, err := c.offboardingPage(v, offboardingForm{
-		title:   v.text("member.remove", subject),
-		intro:   paragraph(tr("member.remove.text", code(subject), code(m.GetRole()))),
-		request: &adminv1.OffboardRequest{Subject: subject, Project: at.Name(), Action: adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER},
+		title: v.text("member.remove", subject),
+		intro: paragraph(tr("member.remove.text", code(subject), code(m.GetRole()))),
+		request: &adminv1.OffboardRequest{
+			Subject: subject, Project: at.Name(), Action: adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER,
+		},
 		form: &inputForm{
-			ID: "remove", Key: "frame.button.remove", Danger: true, Cancel: at.URL, Seen: fingerprint(m.GetRole()), Fields: c.forceField(v, m),
+			ID: "remove", Key: "frame.button.remove", Danger: true, Cancel: at.URL,
+			Seen: fingerprint(m.GetRole()), Fields: c.forceField(v, m),
 		},
 		done: func(warnings []string) error {
 			return v.doneWith(c.afterMemberChange(v, at), warnings, "member.removed", subject)

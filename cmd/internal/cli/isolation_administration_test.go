@@ -11,6 +11,7 @@ func administrationPages() []isolationPage {
 	for _, path := range []string{
 		"users", "users/state?name=" + shopAuditor + "&form=set-state", "users/group", "users/group/remove", "access", "access/rule", "access/remove",
 		"access/check?subject=everybody&verb=pull&repository=shop/app", "caches", "caches/edit", "caches/remove", "caches/release",
+		"users/show?name=" + shopAuditor, "users/delete?name=" + shopAuditor, "users/hand-over?name=" + shopAuditor,
 		"agents", "quotas", "quotas/edit?project=shop", "gc", "gc/plan", "backups", "audit",
 	} {
 		const denied = "requires the registry-wide admin or auditor role"
