@@ -107,6 +107,9 @@ func (o *offboarding) suppose(commands ...*metav1.Command) (meta.Access, error) 
 	if len(commands) == 0 {
 		return o.Access(), nil
 	}
+	if err := o.Access().LocalUsers(); err != nil && len(commands) > 1 { // older versions cannot combine these commands either
+		return meta.Access{}, err
+	}
 	command := atomically(commands)
 	command.Envelope = o.envelope
 	after, err := o.Suppose(command)
