@@ -2,7 +2,9 @@ package sbom
 
 import (
 	"cmp"
+	"encoding/json"
 	"encoding/xml"
+	"errors"
 	"io"
 	"strings"
 
@@ -43,10 +45,31 @@ func (p *parser) addComponent(c *cdx.Component) error {
 	return p.add(name, c.Version, c.PackageURL, licenses)
 }
 
+// addSubject adds the component that the document describes, with its nested components. Build tools name the application only
+// there. Without a package URL, it is just the scanned directory or file.
+func (p *parser) addSubject(c *cdx.Component) error {
+	if c.PackageURL == "" {
+		c.Type = cdx.ComponentTypeFile
+	}
+	return p.addComponent(c)
+}
+
+// parseMetadata ignores values of the wrong type, because they must not hide the document's other components.
+func (p *parser) parseMetadata(s jsonStream) error {
+	var metadata struct{ Component cdx.Component }
+	s.entry.begin(maxEntryValues)
+	err := s.Decode(&metadata)
+	if _, wrongType := errors.AsType[*json.UnmarshalTypeError](err); err != nil && !wrongType {
+		return err
+	}
+	return p.addSubject(&metadata.Component)
+}
+
 func (p *parser) parseXML(r io.Reader) error {
-	entry := &entryReader{r: r, separator: '<'}
+	entry := &entryReader{r: r, separators: "<"}
 	d := xml.NewDecoder(entry)
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil } // parse has decoded UTF-16
+	adders := map[string]func(*cdx.Component) error{"components": p.addComponent, "metadata": p.addSubject}
 	var path []string
 	for p.Format == "" || len(path) > 0 {
 		entry.begin(maxEntryValues)
@@ -59,9 +82,9 @@ func (p *parser) parseXML(r io.Reader) error {
 		case xml.EndElement:
 			path = path[:len(path)-1]
 		case xml.StartElement:
-			if len(path) == 2 && path[1] == "components" {
+			if len(path) == 2 && adders[path[1]] != nil && element.Name.Local == "component" {
 				var c cdx.Component
-				if err := cmp.Or(d.DecodeElement(&c, &element), p.addComponent(&c)); err != nil {
+				if err := cmp.Or(d.DecodeElement(&c, &element), adders[path[1]](&c)); err != nil {
 					return err
 				}
 				continue

@@ -21,8 +21,8 @@ var errEntry = fmt.Errorf("%w: the limit of one entry is %d MiB (%d KiB in XML) 
 // entryReader limits what a decoder reads for one entry. The limits are approximate, because decoders read ahead.
 type entryReader struct {
 	r io.Reader
-	// separator occurs once for each value.
-	separator     byte
+	// separators has the characters of which at least one precedes each value.
+	separators    string
 	bytes, values int
 }
 
@@ -35,6 +35,8 @@ func (e *entryReader) Read(b []byte) (int, error) {
 	}
 	n, err := e.r.Read(b[:min(len(b), 4096)])
 	e.bytes -= n
-	e.values -= bytes.Count(b[:n], []byte{e.separator})
+	for _, separator := range []byte(e.separators) {
+		e.values -= bytes.Count(b[:n], []byte{separator})
+	}
 	return n, err
 }

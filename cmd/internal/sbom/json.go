@@ -26,7 +26,7 @@ func (s jsonStream) token() (json.Token, error) {
 }
 
 func (p *parser) parseJSON(r io.Reader) error {
-	entry := &entryReader{r: r, separator: ','}
+	entry := &entryReader{r: r, separators: ",[{"}
 	err := p.parseValue(jsonStream{json.NewDecoder(entry), entry})
 	if errors.Is(err, errPayloadRead) {
 		return nil
@@ -69,6 +69,8 @@ func (p *parser) parseMember(s jsonStream, key string) error {
 		return decodeEach(s, key, p.addSPDXJSON)
 	case "components":
 		return decodeEach(s, key, p.addComponent)
+	case "metadata":
+		return p.parseMetadata(s)
 	case "dsseEnvelope", "predicate", "Data": // cosign 1 puts the document into predicate.Data
 		return p.parseValue(s)
 	case "payload":

@@ -81,9 +81,15 @@ type parser struct {
 }
 
 // Parse reads a document, not necessarily to its end. The error's text is meant for the document's author.
-func Parse(r io.Reader) (Document, error) {
+func Parse(r io.Reader) (_ Document, err error) {
+	// Every node reads every document, so a panic in a library would stop all nodes, and again after each restart.
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("the document cannot be parsed: %v", cause)
+		}
+	}()
 	var p parser
-	err := cmp.Or(p.parse(r), p.compact())
+	err = cmp.Or(p.parse(r), p.compact())
 	switch {
 	case errors.Is(err, errFormat), errors.Is(err, errLimit):
 		return Document{}, err

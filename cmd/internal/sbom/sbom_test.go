@@ -88,6 +88,7 @@ func TestMavenPackagesAreNamedWithTheirGroup(t *testing.T) {
 
 func TestUnusualAndUnusableDocuments(t *testing.T) {
 	components := func(list string) string { return `{"bomFormat":"CycloneDX","components":[` + list + `]}` }
+	nested := strings.Repeat(`{"components":[`, 1000) + strings.Repeat("]}", 1000)
 	var many strings.Builder
 	for i := range MaxPackages {
 		fmt.Fprintf(&many, `{"name":"p%d"},`, i)
@@ -104,6 +105,11 @@ func TestUnusualAndUnusableDocuments(t *testing.T) {
 		{"<bom><components><component>" + strings.Repeat("<a/>", 2*maxEntryValues), "the limit of one entry"},
 		{components(`{"name":"a","version":1}`), `malformed: components[0]: unexpected number in the field "version"`},
 		{`{"bomFormat":"CycloneDX","components":{}}`, "malformed: components: expected a list"},
+		{components(`{"components":[` + strings.Repeat(nested+",", maxEntryValues/500) + `{}]}`), "the limit of one entry"},
+		{`{"bomFormat":"CycloneDX","metadata":{"component":{"name":"a","purl":"pkg:npm/a"}}}`, "[{a  pkg:npm/a }]"},
+		{`{"bomFormat":"CycloneDX","metadata":{"component":{"name":".","components":[{"name":"b"}]}}}`, "[{b   }]"},
+		{"<bom><metadata><component><name>a</name><purl>pkg:npm/a</purl></component></metadata></bom>", "[{a  pkg:npm/a }]"},
+		{`{"bomFormat":"CycloneDX","specVersion":"1.99","metadata":[],"components":[{"name":"a"}]}`, "[{a   }]"},
 		{"", "empty or truncated"},
 		{fixture(t, "syft.spdx.json")[:3000], "empty or truncated"},
 		{strings.TrimSuffix(components(`{"name":"a"}`), "}"), "empty or truncated"},
@@ -118,6 +124,16 @@ func TestUnusualAndUnusableDocuments(t *testing.T) {
 		if got := fmt.Sprint(d.Packages, err); !strings.Contains(got, c.want) {
 			t.Errorf("%.80q: got %.200q, want %q", c.content, got, c.want)
 		}
+	}
+}
+
+type panickingReader struct{}
+
+func (panickingReader) Read([]byte) (int, error) { panic("index out of range") }
+
+func TestAPanicRejectsTheDocument(t *testing.T) {
+	if _, err := Parse(panickingReader{}); err == nil {
+		t.Error("the document is accepted")
 	}
 }
 
