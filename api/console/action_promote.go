@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -84,33 +82,22 @@ func (f *promotionForm) promote(to repositoryName, doneKey string) error {
 	target := to.Name() + ":" + tag
 	req := &adminv1.PromoteRequest{
 		From: f.from.Name(), Reference: f.digest, Repository: to.Name(), Tag: tag,
-		ReplaceAttached: v.form("replace_attached") != "", Overwrite: new(""),
+		ReplaceAttached: v.form("replace_attached") != "", Preview: true,
 	}
-	if digest, confirmed := strings.CutPrefix(v.form("overwrite"), target+"@"); confirmed {
-		req.Overwrite = &digest
-	}
+	// The preview finds an existing tag without a rejected call, which the audit log would record.
 	res, err := invoke(v, v.console.api.Care.Promote, req)
-	if hasCode(err, connect.CodeAborted) {
-		return f.askToOverwrite(req, target, err)
+	if err != nil {
+		return err
 	}
+	before := res.GetBefore()
+	if existing := target + "@" + before; before != "" && before != f.digest && v.form("overwrite") != existing {
+		f.Fields = append(f.Fields, formField{Name: "overwrite", Key: "promote.overwrite", Kind: checksField, Choices: []string{existing}})
+		return newConsoleError(http.StatusUnprocessableEntity, "promote.exists", target)
+	}
+	req.Preview, req.Overwrite = false, &before
+	res, err = invoke(v, v.console.api.Care.Promote, req)
 	if err != nil {
 		return err
 	}
 	return v.doneWith(to.ImageURL(tag), res.GetWarnings(), doneKey, target)
-}
-
-// askToOverwrite adds a checkbox to the form if the conflict is an existing tag, and no policy would deny the promotion.
-func (f *promotionForm) askToOverwrite(req *adminv1.PromoteRequest, target string, conflict error) error {
-	req.Preview, req.Overwrite = true, nil
-	res, err := invoke(f.v, f.v.console.api.Care.Promote, req)
-	if err != nil {
-		return err
-	}
-	if res.GetBefore() == "" || res.GetBefore() == f.digest {
-		return conflict
-	}
-	f.Fields = append(f.Fields, formField{
-		Name: "overwrite", Key: "promote.overwrite", Kind: checksField, Choices: []string{target + "@" + res.GetBefore()},
-	})
-	return newConsoleError(http.StatusUnprocessableEntity, "promote.exists", target)
 }

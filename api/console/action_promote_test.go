@@ -18,6 +18,7 @@ func TestAddingATagOverwritesOnlyTheConfirmedImage(t *testing.T) {
 	d.wantTag("new", first)
 	d.submit(page.form("add-tag", "tag", "no tag")).wantStatus(http.StatusBadRequest)
 
+	rejected := d.audit.rejected.Load()
 	asked := d.submit(page.form("add-tag", "tag", "stable")).wantStatus(http.StatusUnprocessableEntity)
 	confirmed := "shop/app:stable@" + second
 	asked.has("already points to another image", confirmed)
@@ -31,6 +32,9 @@ func TestAddingATagOverwritesOnlyTheConfirmedImage(t *testing.T) {
 	d.wantTag("stable", third)
 	d.submit(asked.form("add-tag", "overwrite", "shop/app:stable@"+third)).has("Added")
 	d.wantTag("stable", first)
+	if n := d.audit.rejected.Load() - rejected; n != 0 {
+		t.Errorf("the prompts left %d rejected calls in the audit log", n)
+	}
 
 	d.between(func() { d.plain("shop/app", "2", "raced") })
 	d.submit(page.form("add-tag", "tag", "raced")).wantStatus(http.StatusConflict)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,9 +32,15 @@ type memoryAudit struct {
 	mu      sync.Mutex
 	records []*auditv1.Record
 	missing []string
+	// rejected counts the failed calls that the API has recorded. Search does not return them.
+	rejected atomic.Int64
 }
 
-func (a *memoryAudit) Record(*auditv1.Record) {}
+func (a *memoryAudit) Record(r *auditv1.Record) {
+	if r.GetOutcome() != "accepted" {
+		a.rejected.Add(1)
+	}
+}
 
 func (a *memoryAudit) add(at time.Time, r *auditv1.Record) {
 	a.mu.Lock()
