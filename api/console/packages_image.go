@@ -59,23 +59,26 @@ func documentTable(head imageHead, documents []*adminv1.PackageDocument) *table 
 	}}
 	platforms := map[string][]string{} // the document of an index is listed for each platform
 	var distinct []*adminv1.PackageDocument
+	key := func(d *adminv1.PackageDocument) string { return d.GetDigest() + d.GetProblem() }
 	for _, d := range documents {
-		if platforms[d.GetDigest()] == nil {
+		if platforms[key(d)] == nil {
 			distinct = append(distinct, d)
 		}
-		platforms[d.GetDigest()] = append(platforms[d.GetDigest()], d.GetPlatform())
+		platforms[key(d)] = append(platforms[key(d)], d.GetPlatform())
 	}
 	for _, d := range distinct {
-		names := slices.Compact(slices.Sorted(slices.Values(platforms[d.GetDigest()])))
+		names := slices.Compact(slices.Sorted(slices.Values(platforms[key(d)])))
 		content := number(d.GetPackages())
 		switch {
+		case d.GetSource() == "":
+			content = badge(warn, tr("packages.none.platform", plain(cmp.Or(d.GetPlatform(), shortDigest(d.GetImage())))))
 		case d.GetProblem() != "":
 			content = group{badge(bad, tr("packages.unreadable")), hint(english(d.GetProblem()))}
 		case d.GetPending():
 			content = badge(info, tr("packages.pending"))
 		}
 		format := map[string]string{"spdx": "SPDX", "cyclonedx": "CycloneDX"}[d.GetFormat()]
-		source := group{tr("packages.source." + d.GetSource()), hint(group{plain(format), shortened(d.GetDigest())})}
+		source := group{tr("packages.source." + cmp.Or(d.GetSource(), "none")), hint(group{plain(format), shortened(d.GetDigest())})}
 		download := link(sbomPath, "repository", head.Repository.Name(), "reference", head.Digest, "document", d.GetDigest())
 		list.add(d.GetFileName(), []element{source, stacked(each(names, plain)), byteSize(d.GetSize()), content},
 			action{Key: "packages.download", Href: download, Hidden: d.GetFileName() == ""})

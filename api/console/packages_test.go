@@ -37,6 +37,7 @@ func (unfinishedIndex) List(
 	_ context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, _ int,
 ) (*adminv1.ListPackagesResponse, error) {
 	res := &adminv1.ListPackagesResponse{Digest: d.String(), Packages: onlyPackage, Indexing: true}
+	res.Documents = []*adminv1.PackageDocument{{Platform: "linux/s390x", Problem: "the platform linux/s390x has no package list"}}
 	row, err := v.Manifest(req.GetRepository(), d)
 	for _, blob := range row.GetBlobs() {
 		res.Documents = append(res.Documents,
@@ -53,6 +54,15 @@ func TestPackageSearchSaysWhatItHasNotCovered(t *testing.T) {
 	s.click(s.get(packageSearchPath+"?name=pad"), "Export CSV").exports("package note",
 		"'@scope/pad|, |Images without a package list: 2 of 7., |This node is still indexing packages. Results may be incomplete.")
 	s.get(packageSearchPath + "?name=pad&project=a/b").wantStatus(http.StatusBadRequest).has("Name or package URL")
+}
+
+func TestThePackagesOfAnImageNameAPlatformWithoutAList(t *testing.T) {
+	s := newImageFixture(t)
+	s.plain("shop/app", "a", "v1")
+	p := s.get(shopApp.PackagesURL("v1"))
+	p.has("No list for linux/s390x")
+	s.click(p, "Export CSV").exports("package note",
+		"'@scope/pad|, |An SBOM of this image is missing or was not read. The list may be incomplete.")
 }
 
 func TestOnlyTheDocumentsOfAReadableImageAreDownloaded(t *testing.T) {

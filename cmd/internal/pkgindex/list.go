@@ -37,6 +37,9 @@ func (x *Index) List(
 			}
 			out.Documents = append(out.Documents, documents...)
 		}
+		if !slices.ContainsFunc(out.GetDocuments(), func(d *adminv1.PackageDocument) bool { return d.GetSource() != "" }) {
+			out.Documents = nil // no platform has a list
+		}
 		packages, more := r.firstPackages(ids, size, func(p sbom.Package) bool {
 			return sbom.Compare(p, after) > 0 && strings.Contains(strings.ToLower(p.Name+"\n"+p.PURL+"\n"+p.License), text)
 		})
@@ -56,15 +59,20 @@ func (x *Index) List(
 	return out, err
 }
 
-// documentsOf describes the sources of a single-platform image, and adds their packages to ids.
+// documentsOf describes the sources of a single-platform image, and adds their packages to ids. An image without a source gets
+// an entry with only a problem, so that the list of a multi-platform image does not look complete.
 func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) (out []*adminv1.PackageDocument, _ error) {
 	platform := v.DescribeImage(image.Repository, image.Digest).Platform
-	sources, _, err := v.PackageSources(image)
+	sources, isImage, err := v.PackageSources(image)
+	if isImage && len(sources) == 0 {
+		problem := "the platform " + cmp.Or(platform, image.Digest.String()) + " has no package list"
+		return []*adminv1.PackageDocument{{Image: image.Digest.String(), Platform: platform, Problem: problem}}, err
+	}
 	for _, source := range sources {
 		d := r.document(source)
 		r.eachPackage(d.id, ids.add)
 		if d.id == 0 && source.Blob == nil {
-			d.problem = cmp.Or(d.problem, "the document is missing from the store: push it again")
+			d.problem = cmp.Or(d.problem, "the document is missing from the store: push it again, or scan the image again")
 		}
 		out = append(out, &adminv1.PackageDocument{
 			Digest: source.Digest.String(), Size: source.Blob.GetSize(), MediaType: source.MediaType, Source: source.Place,

@@ -67,6 +67,54 @@ func TestNamesVersionsURLsAndLicensesAreMatched(t *testing.T) {
 	})
 }
 
+func TestSearchesAsAdvisoriesWriteThemAreMatchedOrRejected(t *testing.T) {
+	simulate(t, func(r *registry) {
+		r.attach("app", r.image("app", "v1"), `{"bomFormat":"CycloneDX","components":[
+			{"name":"spring-beans","version":"5.2.19.RELEASE","purl":"pkg:maven/org.springframework/spring-beans@5.2.19.RELEASE"},
+			{"name":"openssl","version":"1.1.1k-1","purl":"pkg:deb/debian/openssl@1.1.1k-1","licenses":[{"license":{"name":"GPLv2+"}}]},
+			{"name":"@ctrl/tinycolor","version":"4.1.1","purl":"pkg:npm/%40ctrl/tinycolor@4.1.1","licenses":[{"expression":"AGPL-3.0-only"}]},
+			{"name":"libusb-1.0-0","version":"2"}, {"name":"Runtime 4.8","version":"2"}]}`)
+		for _, request := range []string{
+			`name: "@ctrl/tinycolor@4.1.1"`, `name: "tinycolor@4" exact: true`, `name: "tinycolor == 4.1.1"`, `name: "tinycolor v4.1.1"`,
+			`name: "org.springframework:spring-beans:5.2.19"`, `name: "spring-beans-5.2.19.RELEASE.jar"`,
+			`name: "libusb-1.0-0"`, `name: "Runtime 4.8" exact: true`,
+			`name: "spring" version: "5.2.19"`, `name: "spring" version: "5.2"`, `name: "spring" version: "5.x"`,
+			`name: "openssl" version: "1.1.1"`, `purl: "pkg:deb/openssl@1.1.1"`, `purl: "pkg:maven/spring-beans"`,
+			`license: "AGPL"`, `license: "GPL"`,
+		} {
+			r.finds(request, "[app:v1] 1/0/0")
+		}
+		for _, request := range []string{
+			`name: "tinycolor@4.1.2"`, `name: "spring" version: "5.2.1"`, `purl: "pkg:npm/tinycolor"`, `license: "AG"`,
+			`name: "tinycolor" license: "GPL"`,
+		} {
+			r.finds(request, "[] 1/0/0")
+		}
+		for _, request := range []string{
+			`name: "spring" version: "<5.2.20"`, `name: "spring" version: "5.2.18,5.2.19"`, `name: "spring" version: "5.0 - 5.3"`,
+			`name: "spring" version: "~5.2"`, `name: "spring >= 5"`, `name: "tinycolor@^4.1"`, `purl: "pkg:deb/debian/openssl@<3"`,
+			`name: "openssl, spring"`, `license: "AGPL-3.0 OR SSPL-1.0"`,
+		} {
+			if res, err := r.search(request, 1); err == nil {
+				r.Errorf("%s: got %v, want an error", request, res)
+			}
+		}
+	})
+}
+
+func TestAMergedListNamesThePlatformsThatItLacks(t *testing.T) {
+	simulate(t, func(r *registry) {
+		amd, arm := r.image("app", "amd"), r.image("app", "arm")
+		arm.more = `,"platform":{"os":"linux","architecture":"arm64"}`
+		index := r.push("app", "v1", meta.MediaTypeIndex, fmt.Sprintf(`"manifests":[%s,%s]`, amd, arm))
+		if res := r.list(index, &adminv1.ListPackagesRequest{Repository: "app"}, 1); len(res.GetDocuments()) > 0 {
+			r.Errorf("got %v, want no documents", res)
+		}
+		r.attach("app", amd, bom("zlib"))
+		r.shows(index, "the platform linux/arm64 has no package list")
+	})
+}
+
 // The manifests follow https://github.com/sigstore/cosign/tree/main/specs.
 func TestCosignAttachmentsAreFoundUntilTheyAreDeleted(t *testing.T) {
 	simulate(t, func(r *registry) {

@@ -1,6 +1,8 @@
 package pkgindex
 
 import (
+	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -41,13 +43,11 @@ func termsOf(p sbom.Package) (terms []string) {
 	version := normalizeVersion(p.Version)
 	withoutEpoch := version[strings.IndexByte(version, ':')+1:]
 	add(termVersion, version, withoutEpoch, urlVersion)
-	if i := strings.IndexAny(withoutEpoch, "-+~"); i > 0 { // 5.6.0 finds 1:5.6.0-0.2
+	if i := strings.IndexAny(withoutEpoch, "-+~"); i > 0 { // 5.*.0 finds 1:5.6.0-2
 		add(termVersion, withoutEpoch[:i])
 	}
 	for _, license := range licensesOf(p.License) {
-		base := strings.TrimPrefix(license, "licenseref-")
-		add(termLicense, license, base)
-		add(termLicense, strings.TrimSuffix(base, "-only"), strings.TrimSuffix(base, "-or-later"), strings.TrimSuffix(base, "+"))
+		add(termLicense, license, strings.TrimPrefix(license, "licenseref-"))
 	}
 	slices.Sort(terms)
 	return slices.Compact(terms)
@@ -88,8 +88,17 @@ func licensesOf(expression string) (licenses []string) {
 // pattern matches terms. It is the text between the stars.
 type pattern []string
 
+// suffixes matches the text that may follow a searched version or license: 5.2 finds 5.2.19.RELEASE but not 5.21, and GPL finds
+// GPL-2.0-only and GPLv2.
+var suffixes = map[string]*regexp.Regexp{
+	termVersion: regexp.MustCompile(`^\D`),
+	termLicense: regexp.MustCompile(`^(\PL|v\d)`),
+}
+
+func (p pattern) suffix() *regexp.Regexp { return suffixes[p[0][:1]] }
+
 func (p pattern) keyPrefix() []byte {
-	if len(p) == 1 {
+	if len(p) == 1 && p.suffix() == nil {
 		return []byte(string(rowTerm) + p[0] + "\x00")
 	}
 	return []byte(string(rowTerm) + p[0])
@@ -98,7 +107,7 @@ func (p pattern) keyPrefix() []byte {
 // matches reports whether the pattern matches a term whose key has keyPrefix.
 func (p pattern) matches(term string) bool {
 	if len(p) == 1 {
-		return true
+		return term == p[0] || p.suffix().MatchString(term[len(p[0]):])
 	}
 	rest, ok := strings.CutSuffix(term[len(p[0]):], p[len(p)-1])
 	for i := 1; ok && i < len(p)-1; i++ {
@@ -136,9 +145,9 @@ func patternsOf(req *adminv1.SearchPackagesRequest) (patterns []pattern, _ error
 		if req.GetUnlisted() {
 			return nil, invalid("unlisted", "cannot be combined with a name, a version, a package URL or a license")
 		}
-		terms, example := searchTerms(name, text, req.GetExact())
-		if len(terms) == 0 {
-			return nil, invalid(name, "got %.80q, expected a value such as %s", text, example)
+		terms, err := searchTerms(name, strings.ToLower(text), req.GetExact())
+		if err != nil {
+			return nil, invalid(name, "got %.80q, %w", text, err)
 		}
 		if len(terms) > maxPatterns {
 			return nil, invalid(name, "got %d words, expected at most %d", len(terms), maxPatterns)
@@ -150,27 +159,90 @@ func patternsOf(req *adminv1.SearchPackagesRequest) (patterns []pattern, _ error
 	return patterns, nil
 }
 
-// searchTerms returns the terms for one field of a search. If the text is invalid, it returns only an example.
-func searchTerms(name, text string, exact bool) (terms []string, example string) {
-	prefixed := func(prefix string, texts ...string) (out []string) {
-		for _, text := range texts {
-			if text != "" {
-				out = append(out, prefix+text)
-			}
-		}
-		return out
-	}
-	lower := strings.ToLower(text)
+// searchTerms returns at least one term for a field of a search. It rejects ranges and lists, because their empty result would be
+// read as "not found".
+func searchTerms(name, text string, exact bool) ([]string, error) {
 	switch {
 	case name == "version":
-		return prefixed(termVersion, normalizeVersion(text)), "2.14.1 or 2.*"
+		return withVersion(nil, text)
 	case name == "license":
-		return prefixed(termLicense, licensesOf(text)...), "MIT or GPL-*"
-	case name == "purl" || strings.HasPrefix(lower, "pkg:"):
-		url, version, _ := parseURL(strings.Replace(text, "/@", "/%40", 1)) // both are empty after an error
-		return append(prefixed(termURL, url), prefixed(termVersion, version)...), "pkg:npm/axios@1.6.0"
-	case exact:
-		return prefixed(termName, lower), ""
+		return licenseTerms(text)
+	case name == "purl" || strings.HasPrefix(text, "pkg:"):
+		return urlTerms(text)
 	}
-	return prefixed(termWord, wordsOf(lower)...), "log4j"
+	text, version := cutVersion(text, exact)
+	if exact {
+		return withVersion([]string{termName + text}, version)
+	}
+	words := wordsOf(text)
+	if len(words) == 0 || strings.ContainsAny(text, ",|") {
+		return nil, errors.New("expected one name, such as log4j")
+	}
+	return withVersion(prefixed(termWord, words), version)
+}
+
+func prefixed(prefix string, texts []string) (terms []string) {
+	for _, text := range texts {
+		terms = append(terms, prefix+text)
+	}
+	return terms
+}
+
+// versionedNames match a name and a version as advisories write them. An exact name may itself have one of the loose forms.
+var versionedNames = []struct {
+	*regexp.Regexp
+	loose bool
+}{
+	{regexp.MustCompile(`^(.+?) *([<>^~!]=? *v?\d.*)$`), false}, // a range
+	{regexp.MustCompile(`^(.+?) *(?:@|=+) *(v?[\d*].*)$`), false},
+	{regexp.MustCompile(`^(\S+):(v?\d+\..*)$`), false},
+	{regexp.MustCompile(`^(.+?) +(v?\d+[.:].*)$`), true},
+	{regexp.MustCompile(`^(.+)-(\d+\..*)\.jar$`), true},
+}
+
+func cutVersion(text string, exact bool) (name, version string) {
+	for _, form := range versionedNames {
+		if match := form.FindStringSubmatch(text); match != nil && (!exact || !form.loose) {
+			return match[1], match[2]
+		}
+	}
+	return text, ""
+}
+
+var (
+	versionRange = regexp.MustCompile(`^[~^!]|[<>=,|?\[ ]|\.\.`)
+	// anyMinor matches the end of 2.x.
+	anyMinor = regexp.MustCompile(`(\.x?)+$`)
+)
+
+// withVersion appends the term for a version, unless the version is empty.
+func withVersion(terms []string, version string) ([]string, error) {
+	if version == "" {
+		return terms, nil
+	}
+	version = anyMinor.ReplaceAllString(normalizeVersion(version), "")
+	if version == "" || versionRange.MatchString(version) {
+		return nil, errors.New("expected one version or pattern, such as 2.14.1 or 2.*: ranges and lists are not supported")
+	}
+	return append(terms, termVersion+version), nil
+}
+
+func licenseTerms(text string) ([]string, error) {
+	licenses := licensesOf(text)
+	if len(licenses) == 0 || strings.Contains(text, " or ") {
+		return nil, errors.New("expected one license, such as MIT or GPL-*: search for each alternative separately")
+	}
+	return prefixed(termLicense, licenses), nil
+}
+
+func urlTerms(text string) ([]string, error) {
+	url, version, err := parseURL(strings.Replace(text, "/@", "/%40", 1))
+	if err != nil {
+		return nil, errors.New("expected a package URL such as pkg:npm/axios@1.6.0")
+	}
+	// Packages of these types always have a namespace, so a search without one means any.
+	if kind, name, _ := strings.Cut(url, "//"); slices.Contains([]string{"apk", "deb", "maven", "rpm"}, kind) {
+		url = kind + "/*/" + name
+	}
+	return withVersion([]string{termURL + url}, version)
 }
