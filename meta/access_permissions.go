@@ -151,20 +151,31 @@ func (t accounts) mayIssue(c *metav1.IssueSecret) error {
 		return nil
 	}
 	return &policy.DeniedError{
-		Message: "to create a personal access token, log in with your password or with `pontoon login`, or use the admin socket of a node",
+		Message: "only its user can create a personal access token, and not with another token: " +
+			"use the web console, `docker login` with your password, or the admin socket of a node",
 	}
 }
 
-// mayRevoke authorizes a revocation. Any secret may revoke itself. OIDC users have no password, so they may revoke their
-// other tokens with the token of their login.
+// mayRevoke authorizes a revocation. Any secret may revoke itself. OIDC and local users may revoke their other tokens
+// with the token of their login, because a password is missing or may not be enough.
 func (t accounts) mayRevoke(c *metav1.RevokeSecret) error {
 	actor := t.tx.env.GetActor()
 	ownSecret := c.GetId() != "" && c.GetId() == actor.GetSecret()
-	selfService := ownSecret || actor.GetMethod() == policy.MethodOIDC
+	selfService := ownSecret || actor.GetMethod() == policy.MethodOIDC || t.isLocalLoginToken(actor)
 	if (selfService && t.tx.rights.Subject() == c.GetSubject()) || t.isInteractiveLogin(c.GetSubject()) {
 		return nil
 	}
 	return t.mayManage(c.GetSubject(), t.tx.rules.Owner(c.GetSubject()))
+}
+
+// isLocalLoginToken reports whether the actor is a local user with a token from `pontoon login`.
+func (t accounts) isLocalLoginToken(actor *metav1.Actor) bool {
+	access := t.tx.access()
+	if actor.GetSecret() == "" || access.User(actor.GetSubject()) == nil {
+		return false
+	}
+	secret, _ := access.Secret(actor.GetSubject(), actor.GetSecret()) // the error is kept in rows.err
+	return secret.GetTraded()
 }
 
 // mayDisable lets the owners of a robot disable it, whatever others have granted it. Enabling it requires an admin of

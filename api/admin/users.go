@@ -25,7 +25,7 @@ type LocalUsers interface {
 	// NewPassword validates, hashes and encrypts a password.
 	NewPassword(name, password string) (*metav1.Password, error)
 	// ReadHtpasswd returns the users of a file with encrypted hashes, and its unusable lines. nil selects this node's file.
-	ReadHtpasswd(file []byte) (users []*metav1.ImportedUser, problems []string, err error)
+	ReadHtpasswd(ctx context.Context, file []byte) (users []*metav1.ImportedUser, problems []string, err error)
 	// RequiresTOTP reports whether a user must have a second factor.
 	RequiresTOTP(access meta.Access, subject string) bool
 	// CanDecrypt reports whether this node has the cluster secret that encrypted a value.

@@ -19,7 +19,7 @@ func (s userService) ImportUsers(ctx context.Context, req *adminv1.ImportUsersRe
 	if err := s.view(ctx, func(callerView) error { return nil }); err != nil {
 		return nil, err
 	}
-	users, problems, err := s.local.ReadHtpasswd(req.GetHtpasswd())
+	users, problems, err := s.local.ReadHtpasswd(ctx, req.GetHtpasswd())
 	if err != nil {
 		return nil, err
 	}

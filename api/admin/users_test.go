@@ -25,7 +25,7 @@ func (plainUsers) NewPassword(_, password string) (*metav1.Password, error) {
 	return &metav1.Password{Scheme: "bcrypt$10", Sealed: []byte(password)}, nil
 }
 
-func (plainUsers) ReadHtpasswd([]byte) ([]*metav1.ImportedUser, []string, error) {
+func (plainUsers) ReadHtpasswd(context.Context, []byte) ([]*metav1.ImportedUser, []string, error) {
 	return nil, nil, nil
 }
 

@@ -22,9 +22,6 @@ type Sealer interface {
 	Unseal(purpose string, sealed []byte) (plain []byte, stale bool, err error)
 }
 
-// maxImportProblems limits the invalid lines that ReadHtpasswd reports individually.
-const maxImportProblems = 1000
-
 var errNoLocalUsers = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_UNSPECIFIED,
 	"this registry has no authentication: set `auth: local` on every node")
 
@@ -52,18 +49,30 @@ func (a *Authenticator) localSchemes() (schemes []string) {
 
 // Users returns the sorted names of the local users and of the users of this node's htpasswd file, or nil with ModeNone.
 func (a *Authenticator) Users() []string {
-	if a.users == nil {
-		return nil
-	}
-	names := slices.Collect(maps.Keys(a.users.snapshot().hashes))
+	names := a.HtpasswdUsers()
 	a.readLocal(func(access meta.Access) {
-		names = slices.DeleteFunc(names, func(name string) bool { return access.IgnoresHtpasswd(policy.KindUser + name) })
 		_ = access.EachUser(func(subject string, _ *metav1.User) bool { // see readLocal
 			names = append(names, strings.TrimPrefix(subject, policy.KindUser))
 			return true
 		})
 	})
 	slices.Sort(names)
+	return slices.Compact(names) // a user may have been imported between the two reads
+}
+
+// HtpasswdUsers returns the sorted names in this node's htpasswd file, except those whose lines are ignored.
+func (a *Authenticator) HtpasswdUsers() []string {
+	if a.users == nil {
+		return nil
+	}
+	return a.withoutIgnored(slices.Sorted(maps.Keys(a.users.snapshot().hashes)))
+}
+
+// withoutIgnored deletes the names that have or had a local user.
+func (a *Authenticator) withoutIgnored(names []string) []string {
+	a.readLocal(func(access meta.Access) {
+		names = slices.DeleteFunc(names, func(name string) bool { return access.IgnoresHtpasswd(policy.KindUser + name) })
+	})
 	return names
 }
 
@@ -102,38 +111,6 @@ func (a *Authenticator) CheckNewUser(ctx context.Context, name string) error {
 		}
 	}
 	return nil
-}
-
-// ReadHtpasswd converts an htpasswd file to users for an import, sorted by name, and describes the unusable lines. If file
-// is nil, it reads this node's file.
-func (a *Authenticator) ReadHtpasswd(file []byte) (users []*metav1.ImportedUser, problems []string, err error) {
-	switch {
-	case !a.supportsLocal():
-		return nil, nil, errNoLocalUsers
-	case len(file) > maxFile:
-		return nil, nil, badRequest("the htpasswd file is longer than %d bytes: import it in parts", maxFile)
-	case file != nil:
-	case a.cfg.Path == "":
-		return nil, nil, badRequest("this node has no htpasswd file: name the file to import")
-	default:
-		file, _, err = a.users.readBytes()
-		if err != nil {
-			return nil, nil, badRequest("read this node's htpasswd file: %v", err)
-		}
-	}
-	hashes, problems := parseHtpasswdLines(file, maxImportProblems)
-	for _, name := range slices.Sorted(maps.Keys(hashes)) {
-		user := &metav1.ImportedUser{Subject: policy.KindUser + name}
-		if err := errors.Join(policy.CheckSubject(user.GetSubject()), CheckHash(string(hashes[name]))); err != nil {
-			problems = append(problems, fmt.Sprintf("user %q: %v", name, err))
-			continue
-		}
-		if user.Password, err = SealHash(a.cfg.Sealer, user.GetSubject(), string(hashes[name])); err != nil {
-			return nil, nil, err
-		}
-		users = append(users, user)
-	}
-	return users, problems, nil
 }
 
 // CheckHash returns an error unless hash is a result of HashPassword or a bcrypt hash. The error does not contain the hash.

@@ -59,7 +59,7 @@ func (a *Authenticator) BeginTOTP(r *http.Request, p Proof) (Enrollment, error) 
 		return Enrollment{}, err
 	}
 	origin := a.Site(r)
-	issuer := fmt.Sprintf("Pontoon %.100s", strings.ReplaceAll(origin.Hostname(), ":", "-")) // apps split the label at a colon
+	issuer := fmt.Sprintf("%.100s", strings.ReplaceAll(origin.Hostname(), ":", "-")) // some apps reject colons and spaces
 	key, err := totp.Generate(totp.GenerateOpts{Issuer: issuer, AccountName: p.User, Period: totpPeriod})
 	if err != nil {
 		return Enrollment{}, fmt.Errorf("create a second factor: %w", err)

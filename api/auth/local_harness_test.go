@@ -76,7 +76,7 @@ func (c localCluster) link(command, name string) string {
 }
 
 func (c localCluster) importFile(file []byte) {
-	users, _, err := c.one.ReadHtpasswd(file)
+	users, _, err := c.one.ReadHtpasswd(c.t.Context(), file)
 	c.must(err)
 	c.do("import_users {}", func(command *metav1.Command) { command.GetImportUsers().Users = users })
 }

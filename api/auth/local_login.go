@@ -34,9 +34,10 @@ func localEntryOf(access meta.Access, name string) localEntry {
 	return localEntry{access.User(subject), access.IgnoresHtpasswd(subject)}
 }
 
-// version changes whenever another password becomes the correct one.
+// version changes whenever another password becomes the correct one, and whenever the hash is encrypted again.
 func (e localEntry) version() string {
-	return strconv.FormatBool(e.ignoresHtpasswd) + strconv.FormatUint(e.user.GetPassword().GetGeneration(), 10)
+	stored := e.user.GetPassword()
+	return strconv.FormatBool(e.ignoresHtpasswd) + strconv.FormatUint(stored.GetGeneration(), 10) + string(stored.GetSealed())
 }
 
 // byPassword verifies a password with the source that owns the name (AUTH-10).
@@ -72,8 +73,10 @@ func (a *Authenticator) verifyPassword(r *http.Request, entry localEntry, name, 
 	}
 	check := passwordCheck{user: name, password: password, otherSchemes: a.localSchemes, hash: func() passwords.Hash { return "" }}
 	if a.supportsLocal() {
-		// An additional cluster secret may decrypt a hash for which failures are cached.
-		check.version = strconv.Itoa(len(a.cfg.Keys())) + entry.version()
+		check.version = entry.version()
+		for _, key := range a.cfg.Keys() { // another cluster secret may decrypt a hash for which failures are cached
+			check.version += key.ID
+		}
 	}
 	switch stored := entry.user.GetPassword(); {
 	case stored != nil:

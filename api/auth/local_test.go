@@ -255,6 +255,41 @@ func TestUndecryptablePasswordsAreWrong(t *testing.T) {
 	})
 }
 
+// If the cluster secret is replaced in one step, a node may get the new secret before or after the re-encrypted hash.
+func TestAPasswordWorksAsSoonAsItsHashIsDecryptable(t *testing.T) {
+	withLocalUsers(t, func(c localCluster, early, late *testNode) {
+		early.cfg.Sealer, early.keys = sealerOf(newKey), []Key{newKey}
+		early.wantPull(as("lea", firstPassword), "is wrong")
+		next, err := early.NewPassword("lea", firstPassword)
+		c.must(err)
+		value := &metav1.ResealedValue{Subject: "user:lea", Old: c.user("lea").GetPassword().GetSealed(), Sealed: next.GetSealed()}
+		c.do("reseal_users {}", func(command *metav1.Command) { command.GetResealUsers().Values = []*metav1.ResealedValue{value} })
+		early.wantPull(as("lea", firstPassword), "yes user:lea")
+
+		late.wantPull(as("lea", firstPassword), "is wrong")
+		late.cfg.Sealer, late.keys = sealerOf(newKey), []Key{newKey}
+		late.wantPull(as("lea", firstPassword), "yes user:lea")
+	})
+}
+
+func TestAnImportedFileTakesOverNoName(t *testing.T) {
+	withLocalUsers(t, func(c localCluster, one, _ *testNode) {
+		w := &fakeProviders{people: map[string]Person{"ben": {"ben", "b", nil}, "dan": {"dan", "d", nil}}}
+		one.cfg.Elsewhere = Elsewhere{Directory: w}
+		c.importFile([]byte(entry(c.t, "ann", "other") + entry(c.t, "dan", "other") + entry(c.t, "max", "other")))
+		one.wantPull(as("ann", "ann"), "yes user:ann")
+		one.wantPull(as("dan", "d"), "yes user:dan")
+		one.wantPull(as("max", "other"), "yes user:max")
+		one.expect(one.HtpasswdUsers(), "[ann ben]")
+
+		w.fault = ErrUnavailable
+		_, _, err := one.ReadHtpasswd(c.t.Context(), []byte(entry(c.t, "new", "other")))
+		one.expect(err, "LDAP directory")
+		c.importFile(nil) // ben's line already has precedence over the directory
+		one.expect(one.HtpasswdUsers(), "[]")
+	})
+}
+
 func TestLocalUsersPullWithoutAQuorum(t *testing.T) {
 	withLocalUsers(t, func(c localCluster, _, two *testNode) {
 		c.noQuorum = true
@@ -268,7 +303,8 @@ func TestLocalUsersPullWithoutAQuorum(t *testing.T) {
 func TestFailedLoginsAreIndistinguishable(t *testing.T) {
 	withLocalUsers(t, func(c localCluster, one, _ *testNode) {
 		costly, _ := bcrypt.GenerateFromPassword([]byte("pw"), 6)
-		c.importFile([]byte("imported:" + string(costly) + "\n" + entry(c.t, "ben", "ben") + entry(c.t, "disabled", "pw")))
+		c.importFile([]byte("imported:" + string(costly) + "\n" + entry(c.t, "disabled", "pw")))
+		c.importFile(append([]byte("ben:"), one.users.snapshot().hashes["ben"]...))
 		c.do("delete_user {subject: 'user:ben'}")
 		c.do("disable_subject {subject: 'user:disabled' disabled: true}")
 		c.do("create_user {subject: 'user:undecryptable' password {scheme: 'bcrypt$06' sealed: 'x'}}")

@@ -3,6 +3,7 @@ package auth
 import (
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -163,5 +164,31 @@ func TestAUserWhoNeedsASecondFactorCanOnlyEnroll(t *testing.T) {
 		one.expect(one.visitor(b), "is user:lea")
 		one.wantPull(token, "yes user:lea")
 		one.expect(one.RemoveTOTP(post(""), proof), "requires a second factor")
+	})
+}
+
+// The password of such a user does not work in the admin API, so nothing else could revoke the token on a lost laptop.
+func TestTheTokenOfALoginRevokesOnlyItsUsersTokens(t *testing.T) {
+	withLocalUsers(t, func(c localCluster, one, two *testNode) {
+		seed, _ := c.enroll()
+		lost := as("lea", c.issue("user:lea", ""))
+		ordinary, err := one.Authorize(request(lost))
+		c.must(err)
+		ofLogin, err := one.Authorize(request(one.cliLogin(firstPassword, codeAt(seed, 0))))
+		c.must(err)
+		one.expect(c.try(ordinary, "revoke_secret {subject: 'user:lea' id: '%s'}", ofLogin.Secret), "may not manage")
+		one.expect(c.try(ofLogin, "revoke_secret {subject: 'user:ann'}"), "may not manage")
+		one.expect(c.try(ofLogin, "issue_secret {subject: 'user:lea'}"), "web console")
+		c.must(c.try(ofLogin, "revoke_secret {subject: 'user:lea' id: '%s'}", ordinary.Secret))
+		two.wantPull(lost, "was revoked")
+	})
+}
+
+func TestTheIssuerOfAKeyHasNoSpaceOrColon(t *testing.T) {
+	withLocalUsers(t, func(c localCluster, one, _ *testNode) {
+		r := httptest.NewRequest(http.MethodPost, "https://[2001:db8::1]:5000/", nil)
+		e, err := one.BeginTOTP(r, Proof{"lea", firstPassword, ""})
+		c.must(err)
+		one.expect(e.URL, "otpauth://totp/2001-db8--1:lea?")
 	})
 }

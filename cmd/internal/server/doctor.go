@@ -9,7 +9,8 @@ import (
 // openDoctor creates the node's side of `pontoon doctor`.
 func (r *registry) openDoctor(context.Context) error {
 	c := doctor.Config{
-		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status, Users: r.auth.Users, Remotes: r.remotes.Warnings,
+		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status,
+		Users: r.auth.HtpasswdUsers, Remotes: r.remotes.Warnings,
 		LayerBucket: r.store.bucket, BackupBucket: r.backup.bucket, Now: r.faults.Now(), NodeStatus: r.nodeStatus,
 	}
 	if r.hasReplica() {
