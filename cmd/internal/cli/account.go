@@ -30,7 +30,8 @@ func newAccountActivate(a *app) *cobra.Command {
 			"of your shell's history. The command asks for the link, the new password and, if you have a second factor, a code.\n" +
 			promptHelp + "\n\n" +
 			"If the cluster issues its own certificate, the link contains the fingerprint of its CA. The command verifies the\n" +
-			"registry with it, and saves the CA in certs.d, where it applies only to this registry.",
+			"registry with it, and saves the CA in certs.d, where it applies only to this registry. At a terminal, it asks\n" +
+			"first. It saves no CA for a registry that already has a CA or a login on this machine.",
 		Example: "  pontoon account activate",
 		Args:    maxArgs(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return a.activateAccount(cmd, optionalArg(args)) },
@@ -49,7 +50,7 @@ func (a *app) activateAccount(cmd *cobra.Command, text string) (err error) {
 	if err != nil {
 		return usageErrorf(cmd, "%v", err)
 	}
-	r, savedCA, err := link.Connect(cmd.Context(), a.registry, login.CADirs(a.getenv("HOME")))
+	r, savedCA, err := link.Connect(cmd.Context(), a.registry, login.CADirs(a.getenv("HOME")), opts.Prompter.Confirm)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/docker/cli/cli/config/types"
+
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/cmd/remote"
 )
@@ -61,7 +63,12 @@ func fingerprint(c *x509.Certificate) string {
 //
 // If c has no CA for the registry, and the registry's CA is unknown but has the link's fingerprint, Connect saves that CA
 // below the first writable directory of saveIn, and returns the file's path. The file applies only to this registry.
-func (l Link) Connect(ctx context.Context, c remote.Config, saveIn []string) (r Registry, savedCA string, err error) {
+//
+// Anyone can write a link with any host and fingerprint. So Connect calls confirm first, and saves no CA for a registry that
+// the user has logged in to, whose stored password would then go to the server of the link's author.
+func (l Link) Connect(
+	ctx context.Context, c remote.Config, saveIn []string, confirm func(question string) error,
+) (r Registry, savedCA string, err error) {
 	c.Registry = l.registry.String()
 	r.Client, err = remote.Reach(ctx, c)
 	if err != nil {
@@ -76,12 +83,41 @@ func (l Link) Connect(ctx context.Context, c remote.Config, saveIn []string) (r 
 	if err != nil {
 		return r, "", fmt.Errorf("%s cannot be verified, so nothing was sent: %w", r.Host(), err)
 	}
+	if err := checkNoLogin(ctx, r.Host()); err != nil {
+		return r, "", err
+	}
+	if err := confirm("The link adds a certificate authority for " + Printable(r.Host()) + ". Is it from that registry's admin?"); err != nil {
+		return r, "", err
+	}
 	c.CA, err = saveCA(saveIn, r.Host(), ca)
 	if err != nil {
 		return r, "", fmt.Errorf("save the CA certificate of %s: %w", r.Host(), err)
 	}
 	r.Client, err = remote.Reach(ctx, c)
 	return r, c.CA, err
+}
+
+// checkNoLogin returns an error if docker or podman has credentials for host.
+func checkNoLogin(ctx context.Context, host string) error {
+	files, err := openCredentialFiles(host)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		var stored types.AuthConfig
+		err := remote.WithHelper(ctx, func() (err error) {
+			stored, err = f.GetCredentialsStore(host).Get(host)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("read the logins in %s: %w", f.Filename, err)
+		}
+		if stored.Password != "" || stored.IdentityToken != "" {
+			return fmt.Errorf("%s has a certificate from an unknown CA, so nothing was sent. A link cannot add a CA for a registry that "+
+				"you have logged in to: get the CA certificate from your admin, and specify it with --registry-ca", host)
+		}
+	}
+	return nil
 }
 
 // findCA returns the certificate of a server's chain that has the link's fingerprint and has signed the first certificate.

@@ -38,6 +38,8 @@ func TestOnlyTheCAOfTheLinkIsSaved(t *testing.T) {
 		query, configured, failure string
 	}{
 		"matching":           {valid, query, "", ""},
+		"declined":           {valid, query, "", "declined"},
+		"logged in":          {valid, query, "", "you have logged in"},
 		"no fingerprint":     {valid, "", "", "--registry-ca"},
 		"configured CA":      {valid, query, otherCA, "unknown authority"},
 		"other cluster":      {issue(other, "127.0.0.1"), query, "", "not the one in the link"},
@@ -53,16 +55,30 @@ func TestOnlyTheCAOfTheLinkIsSaved(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			logins := filepath.Join(t.TempDir(), "auth.json")
+			t.Setenv("DOCKER_CONFIG", "")
+			t.Setenv("REGISTRY_AUTH_FILE", logins)
+			if name == "logged in" {
+				if err := os.WriteFile(logins, []byte(`{"auths":{"`+link.registry.Host+`":{"auth":"YTpi"}}}`), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			confirm := func(string) error {
+				if name == "declined" {
+					return errors.New(name)
+				}
+				return nil
+			}
 			dirs := []string{filepath.Join(otherCA, "unwritable"), t.TempDir()}
 			config := remote.Config{CA: c.configured, CertDirs: dirs}
-			_, saved, err := link.Connect(t.Context(), config, dirs)
+			_, saved, err := link.Connect(t.Context(), config, dirs, confirm)
 			if c.failure != "" {
 				if files, _ := os.ReadDir(dirs[1]); err == nil || !strings.Contains(err.Error(), c.failure) || len(files) > 0 {
 					t.Fatalf("got the error %v and the files %v, want %q and none", err, files, c.failure)
 				}
 				return
 			}
-			_, again, againErr := link.Connect(t.Context(), config, dirs)
+			_, again, againErr := link.Connect(t.Context(), config, dirs, confirm)
 			if err != nil || againErr != nil || !strings.HasPrefix(saved, dirs[1]) || again != "" {
 				t.Fatalf("saved %q (%v), and then %q (%v)", saved, err, again, againErr)
 			}

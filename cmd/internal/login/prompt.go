@@ -44,6 +44,18 @@ func (p *Prompter) Ask(label string) (string, error) {
 	return strings.TrimSpace(reply), err
 }
 
+// Confirm returns an error unless the user agrees. It asks only at a terminal.
+func (p *Prompter) Confirm(question string) error {
+	if p.terminal == nil {
+		return nil
+	}
+	reply, err := p.Ask(question + " [y/N]")
+	if err == nil && !strings.EqualFold(reply, "y") && !strings.EqualFold(reply, "yes") {
+		err = errors.New("nothing was changed")
+	}
+	return err
+}
+
 // AskSecret returns a reply that the terminal does not show.
 func (p *Prompter) AskSecret(label string) (string, error) { return p.read(label, false) }
 
