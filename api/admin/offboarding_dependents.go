@@ -65,10 +65,10 @@ func (d departure) dependents() (out []dependent, err error) {
 	}
 	all, err := d.visibleAutomations(d.project)
 	for _, x := range all {
-		switch creator := x.Creator.GetSubject(); {
+		switch creator, author := x.Creator.GetSubject(), x.Creator.GetAuthor(); {
 		case d.leaves(creator), d.project != "" && d.logins.stops(d.Access(), d.after, x):
 			out = append(out, d.logins.describeAutomation(d.after, x))
-		case d.leaves(x.Creator.GetAuthor()), robots[creator]: // the subject may have chosen the target, but another one is responsible
+		case d.leaves(author), robots[creator], robots[author]: // the subject may have chosen the target, but is not responsible
 			out = append(out, d.logins.describeAutomation(d.after, x))
 			out[len(out)-1].admins = nil
 		}

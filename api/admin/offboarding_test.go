@@ -112,6 +112,14 @@ func TestOffboardingRevocationOutlastsANewMembership(t *testing.T) {
 	f.wantOwned("lead", "web/m active lead", "web/w active lead", "web/ci active lead")
 }
 
+func TestOffboardingListsWhatARobotHasHandedOver(t *testing.T) {
+	f := newOffboardingFixture(t)
+	f.ids["ci"] = policy.Identity{Subject: "robot:web/ci"}
+	f.createWebhook("ci", "web/other")
+	f.want("dev", "Offboard", "{'subject':'robot:web/ci','handOver':'root'}")
+	f.want("root", "Offboard", "{'revoke':true,"+disableDev+"}", "may have chosen: web/other (user:root)")
+}
+
 func TestOffboardingRevokesTrustMappings(t *testing.T) {
 	f := newAccessFixture(t)
 	f.want("lead", "ApplyPolicy",
