@@ -214,8 +214,10 @@ func TestJoinWithOwnCADuringRotation(t *testing.T) {
 		return nil
 	})
 
-	wantJoinError(t, second.join(tokens[0]), "--set cluster.tls.certificate=FILE")
-	harness.Must(t, second.join(tokens[0], "--set", "cluster.tls.certificate="+secondTLS+"/tls.crt", "--set", "cluster.tls.key="+secondTLS+"/tls.key"))
+	wantJoinError(t, second.join(tokens[0]), "a cluster secret was added")
+	token := first.cli("cluster", "token", "create")
+	wantJoinError(t, second.join(token), "--set cluster.tls.certificate=FILE")
+	harness.Must(t, second.join(token, "--set", "cluster.tls.certificate="+secondTLS+"/tls.crt", "--set", "cluster.tls.key="+secondTLS+"/tls.key"))
 	if harness.Tail(second.etc+"/secret", 2) != secrets {
 		t.Error("the new node does not have both secrets")
 	}

@@ -268,7 +268,9 @@ type Loaded struct {
 	Warnings []string
 	// Expiring describes the certificates that Examine found to expire soon. It is nil if there are none.
 	Expiring error
-	keys     *parser
+	// FirstNode makes Examine reject a store that has an owner, because the node will create a cluster. The caller sets it.
+	FirstNode bool
+	keys      *parser
 }
 
 // Named reports whether the file or the environment mentions the key, or any key in the section.

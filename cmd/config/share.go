@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,6 +35,16 @@ type BundleFile struct {
 	Key     string `json:"key"`
 	Name    string `json:"name"`
 	Content []byte `json:"content"`
+}
+
+// ClusterSecrets returns the cluster secrets in the bundle.
+func (b *Bundle) ClusterSecrets() []string {
+	for _, f := range b.Files {
+		if f.Key == "cluster.secretfile" {
+			return strings.Fields(string(f.Content))
+		}
+	}
+	return nil
 }
 
 var (
@@ -195,15 +206,7 @@ func (b *Bundle) Localize(dir, address string, overrides []string) (body []byte,
 			local.put(key, literal(net.JoinHostPort(address, port)))
 		}
 	}
-	table := newParser(keysOf(&Config{}, Host{}))
-	for _, override := range overrides {
-		path, value, _ := strings.Cut(override, "=")
-		n := scalar(value)
-		if key := table.byPath[path]; key != nil {
-			n = table.nodeFor(key, value)
-		}
-		local.put(path, n)
-	}
+	local.override(overrides)
 	for _, f := range b.Files {
 		overridden := slices.ContainsFunc(overrides, func(o string) bool {
 			return strings.HasPrefix(o, f.Key+"=") || strings.HasPrefix(o, parentOf(f.Key)+"=")
@@ -217,4 +220,28 @@ func (b *Bundle) Localize(dir, address string, overrides []string) (body []byte,
 	enc.SetIndent(2)
 	err = cmp.Or(enc.Encode(local.root), enc.Close())
 	return out.Bytes(), files, err
+}
+
+func (s *sharing) override(overrides []string) {
+	table := newParser(keysOf(&Config{}, Host{}))
+	for _, override := range overrides {
+		path, value, _ := strings.Cut(override, "=")
+		n := scalar(value)
+		if key := table.byPath[path]; key != nil {
+			n = table.nodeFor(key, value)
+		}
+		s.put(path, n)
+	}
+}
+
+// HasOverrides reports whether a file that Localize returned already has the values of overrides.
+func HasOverrides(body []byte, overrides []string) bool {
+	root, problem := Document("the configuration", body, "settings")
+	if problem != nil {
+		return false
+	}
+	changed := &sharing{root: root}
+	changed.override(overrides)
+	var before, after any
+	return root.Decode(&before) == nil && changed.root.Decode(&after) == nil && reflect.DeepEqual(before, after)
 }

@@ -1,7 +1,11 @@
 package config
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -81,6 +85,25 @@ func (s *sharing) need(h Host, variables ...string) {
 			s.Needed = append(s.Needed, "$"+name)
 		}
 	}
+}
+
+// UsesCloudEnvironment reports whether a store takes its credentials or endpoint from the variables or the home directory of h.
+func (l *Loaded) UsesCloudEnvironment(h Host) bool {
+	s := &sharing{from: l}
+	err := s.addCloudCredentials(h)
+	return err != nil || s.root != nil || len(s.Files) > 0 || len(s.Needed) > 0
+}
+
+// CheckStoreMounted returns an error if the layers of an existing cluster are in a directory that this host has not mounted.
+func (l *Loaded) CheckStoreMounted() error {
+	if l.Storage.IsBucket() {
+		return nil
+	}
+	root := l.Storage.Filesystem.RootDirectory
+	if _, err := os.Stat(filepath.Join(root, "_objects")); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s does not contain the cluster's storage: mount the shared directory there", root)
+	}
+	return nil
 }
 
 // Mounts returns the shared directories that the node writes to.

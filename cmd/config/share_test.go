@@ -132,7 +132,11 @@ func TestSharedCloudCredentialsArePassedAlongOrNamed(t *testing.T) {
 		{"azure: {accountname: account, container: layers, credentials: {type: default_credentials}}", "AZURE_CLIENT_SECRET=s",
 			"storage.azure.container=layers", "$AZURE_CLIENT_SECRET"},
 	} {
-		_, joined, shared := shareAndLocalize(t, sharedCluster+"storage: {"+c.storage+"}", strings.Fields(c.env))
+		first, joined, shared := shareAndLocalize(t, sharedCluster+"storage: {"+c.storage+"}", strings.Fields(c.env))
+		uses := first.UsesCloudEnvironment(Host{Env: strings.Fields(c.env)})
+		if uses == strings.Contains(c.storage, "accesskey") || first.UsesCloudEnvironment(Host{}) {
+			t.Errorf("%s with %s: UsesCloudEnvironment is %t, or is true without variables", c.storage, c.env, uses)
+		}
 		if !slices.Contains(effectiveValues(joined, joined.keys), c.want) || strings.Join(shared.Needed, " ") != c.needed {
 			t.Errorf("%s with %s: want %s and %q, got %q and\n%s", c.storage, c.env, c.want, c.needed, shared.Needed, shared.Settings)
 		}

@@ -80,7 +80,7 @@ func (v *validator) checkBucketSuitable(section string, c StorageConfig) bool {
 // checkStoreOwner rejects another cluster's store if this node would bootstrap a new cluster alone, as a recreated
 // container does. It also rejects a primary store for a standby that has no nodes to join.
 func (v *validator) checkStoreOwner(ctx context.Context, objects blobs.Objects) {
-	if !v.Cluster.Alone() {
+	if !v.Cluster.Alone() && !v.FirstNode {
 		return
 	}
 	mark := owner.MarkIn(objects, v.log)

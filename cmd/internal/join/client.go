@@ -3,6 +3,7 @@ package join
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,10 +23,13 @@ func (t Token) Redeem(ctx context.Context, raw net.Conn, host Host) (*config.Bun
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	defer stop()
 	conn := tls.Client(raw, t.ca.JoinTLS())
+	var invalid x509.CertificateInvalidError
 	switch err := conn.HandshakeContext(ctx); {
 	case errors.Is(err, trust.ErrOtherCA):
 		return nil, fmt.Errorf("%w, so the token was not sent. The server belongs to another cluster, or the secret was rotated: %w",
 			err, ErrDenied)
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return nil, fmt.Errorf("connect with TLS: %w: synchronize the clocks of this host and the node", err)
 	case err != nil:
 		return nil, fmt.Errorf("connect with TLS: %w: check that this is the cluster port of a node, by default 7947", err)
 	}

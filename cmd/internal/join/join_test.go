@@ -23,9 +23,9 @@ import (
 // testNode is a Server with a real state machine, whose clock is ahead by skew.
 type testNode struct {
 	Server
-	t      *testing.T
-	secret string
-	skew   time.Duration
+	t       *testing.T
+	secrets []string // the lines of the secret file
+	skew    time.Duration
 }
 
 func must(t *testing.T, err error) {
@@ -36,21 +36,27 @@ func must(t *testing.T, err error) {
 }
 
 func newTestNode(t *testing.T) *testNode {
-	n := &testNode{t: t, secret: trust.GenerateSecret()}
+	n := &testNode{t: t, secrets: []string{trust.GenerateSecret()}}
 	store, err := kv.OpenMemory()
 	must(t, err)
 	solo, err := meta.NewSolo(store, func() int64 { return time.Now().Add(n.skew).UnixNano() })
 	must(t, err)
 	t.Cleanup(func() { solo.Close() })
-	n.Trust, err = trust.New([]string{n.secret}, "node", nil)
+	n.Trust, err = trust.New(n.secrets, "node", nil)
 	must(t, err)
 	n.Ledger, n.Log = solo, slog.New(slog.DiscardHandler)
-	n.Share = func() (*config.Bundle, error) { return &config.Bundle{Settings: "shared"}, nil }
+	n.Share = func() (*config.Bundle, error) {
+		file := config.BundleFile{Key: "cluster.secretfile", Content: []byte(strings.Join(n.secrets, "\r\n") + "\n\n")}
+		return &config.Bundle{Files: []config.BundleFile{file}}, nil
+	}
 	return n
 }
 
 func (n *testNode) newToken() Token {
-	token := NewToken(n.Trust.CAPins()[0], "127.0.0.1:7947")
+	return n.store(NewToken(n.Trust.CAPins()[0], "127.0.0.1:7947", n.secrets))
+}
+
+func (n *testNode) store(token Token) Token {
 	sum := sha256.Sum256([]byte(token.Encode()))
 	create := &metav1.CreateJoinToken{Sha256: sum[:], Lifetime: int64(time.Hour)}
 	_, err := n.Ledger.Propose(n.t.Context(), &metav1.Command{Kind: &metav1.Command_CreateJoinToken{CreateJoinToken: create}})
@@ -115,7 +121,8 @@ func TestApplyDecidesBetweenHostsThatBothSawAnUnusedToken(t *testing.T) {
 	n := newTestNode(t)
 	token, other := n.newToken(), *n
 	n.Share = func() (*config.Bundle, error) { // runs between the check and the proposal
-		return &config.Bundle{}, other.join(token, hostNamed("b"))
+		shared, err := other.Share()
+		return shared, errors.Join(err, other.join(token, hostNamed("b")))
 	}
 	wantDenied(t, n.join(token, hostNamed("a")), "already used by the host b")
 }
@@ -140,7 +147,7 @@ func TestInvalidRequestsWriteNothing(t *testing.T) {
 }
 
 func TestParseTokenRejectsEveryAlteredOrMissingCharacter(t *testing.T) {
-	token := NewToken(trust.CAPin{1}, "[2001:db8::1]:7947")
+	token := NewToken(trust.CAPin{1}, "[2001:db8::1]:7947", nil)
 	text := token.Encode()
 	if got, err := ParseToken(" " + text[:80] + "\r\n" + text[80:] + "\n"); err != nil || got != token {
 		t.Errorf("a wrapped token: got %v, %v", got, err)
@@ -172,16 +179,34 @@ func TestTheTokenIsNotSentToAnotherServer(t *testing.T) {
 	}
 }
 
-func TestATokenWorksUntilItsSecretIsRemoved(t *testing.T) {
-	n, next := newTestNode(t), trust.GenerateSecret()
-	token := n.newToken()
-	for _, secrets := range [][]string{{n.secret, next}, {next, n.secret}} {
-		must(t, n.Trust.Reload(secrets))
-		must(t, n.join(token, hostNamed("a")))
-	}
-	must(t, n.Trust.Reload([]string{next}))
-	wantDenied(t, n.join(token, hostNamed("a")), "the secret was rotated")
-	if _, err := n.redeem(t.Context(), request{token.Encode(), hostNamed("a")}, ""); meta.KindOf(err) != metav1.Kind_KIND_DENIED {
-		t.Errorf("a client that does not verify the CA: got %v, want a denial", err)
+func TestATokenRevealsNoNewerSecret(t *testing.T) {
+	n := newTestNode(t)
+	old, next := n.secrets[0], trust.GenerateSecret()
+	used := n.newToken()
+	must(t, n.join(used, hostNamed("a")))
+	n.secrets = []string{old, next} // the node has not reloaded the file yet
+	wantDenied(t, n.join(used, hostNamed("a")), "added or removed")
+
+	during := n.newToken()
+	n.secrets = []string{next, old}
+	must(t, n.Trust.Reload(n.secrets))
+	must(t, n.join(during, hostNamed("a")))
+	// Until the rotation ends, a holder of the old secret can propose commands. The pin of the new CA is public.
+	ofOldSecret := n.store(NewToken(n.Trust.CAPins()[0], "127.0.0.1:7947", []string{old}))
+	wantDenied(t, n.join(ofOldSecret, hostNamed("a")), "added or removed")
+
+	n.secrets = []string{next}
+	must(t, n.Trust.Reload(n.secrets))
+	wantDenied(t, n.join(during, hostNamed("a")), "the secret was rotated")
+	wantDenied(t, n.join(ofOldSecret, hostNamed("a")), "added or removed")
+}
+
+func TestAWrongClockIsNamed(t *testing.T) {
+	n := newTestNode(t)
+	ahead, err := trust.New(n.secrets, "node", func() time.Time { return time.Now().AddDate(0, 1, 0) })
+	must(t, err)
+	n.Trust = ahead
+	if err := n.join(n.newToken(), hostNamed("a")); err == nil || !strings.Contains(err.Error(), "synchronize the clocks") {
+		t.Errorf("got %v, want advice about the clocks", err)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/trust"
@@ -87,8 +86,6 @@ func (s *Server) redeem(ctx context.Context, req request, remote string) (*confi
 		return nil, err
 	case len(req.Host.Claim) < minClaimBytes:
 		return nil, errors.New("the claim of the host is too short")
-	case !slices.Contains(s.Trust.CAPins(), token.ca): // a token from before a rotation must not reveal the new secret
-		return nil, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "the join token belongs to another cluster secret")
 	}
 	ctx, cancel := context.WithTimeout(ctx, redeemTimeout)
 	defer cancel()
@@ -101,6 +98,10 @@ func (s *Server) redeem(ctx context.Context, req request, remote string) (*confi
 	shared, err := s.Share()
 	if err != nil {
 		return nil, fmt.Errorf("the node cannot read its own configuration: %w", err)
+	}
+	if !token.isFor(shared.ClusterSecrets()) { // not those of s.Trust, because the file may be newer
+		return nil, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
+			"a cluster secret was added or removed after the join token was created")
 	}
 	_, err = s.Ledger.Propose(ctx, &metav1.Command{
 		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:join", Method: "system"}, ClientAddress: remote},

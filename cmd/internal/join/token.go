@@ -7,6 +7,8 @@
 //   - The host sends a token only to a server that proves that it has the cluster secret.
 //   - A node sends the configuration only after the cluster has committed that the token belongs to this host.
 //   - A request without a valid token writes nothing to the Raft log.
+//   - A token gives access only to the cluster secrets that its creator had. Neither a token from before a rotation, nor one that a
+//     holder of the old secret writes to the Raft log, reveals the new secret.
 //
 // # Non-guarantees
 //
@@ -14,7 +16,9 @@
 package join
 
 import (
+	"crypto/hmac"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base32"
 	"encoding/binary"
 	"errors"
@@ -27,7 +31,9 @@ import (
 
 const (
 	tokenPrefix = "pontoonjoin"
-	secretBytes = 20
+	// The secret of a token consists of random bytes and their MAC.
+	randomBytes, macBytes = 16, 16
+	secretBytes           = randomBytes + macBytes
 )
 
 var tokenEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
@@ -40,11 +46,25 @@ type Token struct {
 	Address string
 }
 
-// NewToken returns a random token.
-func NewToken(ca trust.CAPin, address string) Token {
+// NewToken returns a random token that gives access to the given cluster secrets.
+func NewToken(ca trust.CAPin, address string, clusterSecrets []string) Token {
 	t := Token{ca: ca, Address: address}
-	rand.Read(t.secret[:]) // never fails
+	rand.Read(t.secret[:randomBytes]) // never fails
+	copy(t.secret[randomBytes:], t.mac(clusterSecrets))
 	return t
+}
+
+// mac ignores the order of the secrets, which differs between nodes during a rotation.
+func (t Token) mac(clusterSecrets []string) []byte {
+	key := strings.Join(slices.Sorted(slices.Values(clusterSecrets)), "\n")
+	h := hmac.New(sha256.New, []byte(key))
+	h.Write(append([]byte(tokenPrefix), t.secret[:randomBytes]...))
+	return h.Sum(nil)[:macBytes]
+}
+
+// isFor reports whether the token was created with exactly these cluster secrets.
+func (t Token) isFor(clusterSecrets []string) bool {
+	return len(clusterSecrets) > 0 && hmac.Equal(t.secret[randomBytes:], t.mac(clusterSecrets))
 }
 
 // Encode returns the token as one word. Its checksum detects a token that was copied incompletely.

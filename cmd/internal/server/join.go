@@ -22,11 +22,12 @@ func (r *registry) openJoins(context.Context) error {
 
 // newJoinToken generates a token. It fails if the node could not serve the configuration, while the operator is at this node.
 func (r *registry) newJoinToken() (string, error) {
-	if _, err := r.sharedConfig(); err != nil {
+	shared, err := r.sharedConfig()
+	if err != nil {
 		return "", meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "this node cannot share its configuration: %v", err)
 	}
 	address, _ := r.node.Addresses()
-	return join.NewToken(r.node.Trust().CAPins()[0], address).Encode(), nil
+	return join.NewToken(r.node.Trust().CAPins()[0], address, shared.ClusterSecrets()).Encode(), nil
 }
 
 // sharedConfig reads the configuration again if it can, because credentials may have changed since the start.

@@ -62,6 +62,7 @@ func (p *Plan) FirstNode(ctx context.Context, r *Report, host config.Host) (_ *N
 	if err != nil {
 		return nil, err
 	}
+	node.settings.FirstNode = true
 	if err := node.checkNew(ctx, config.Asked); err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ func (j *Join) Run(ctx context.Context, readToken func() (join.Token, error)) (*
 	path := filepath.Join(j.Dir, configFile)
 	claimed := checkAbsent(j.Dir, claimFile) != nil
 	if body, err := readFile(path); err == nil && claimed {
-		return parseNode(ctx, path, body, j.Host)
+		return j.resume(ctx, path, body)
 	}
 	if err := checkAbsent(j.Dir, configFile); err != nil {
 		return nil, err
@@ -69,6 +69,16 @@ func (j *Join) Run(ctx context.Context, readToken func() (join.Token, error)) (*
 		return nil, err
 	}
 	return j.install(ctx, shared, localAddress)
+}
+
+// resume continues with the configuration that an earlier run has written.
+func (j *Join) resume(ctx context.Context, path string, body []byte) (*Node, error) {
+	node, err := parseNode(ctx, path, body, j.Host)
+	if err == nil && !config.HasOverrides(body, j.Settings) {
+		return nil, &InvalidError{fmt.Errorf("--set: an earlier attempt wrote other values to %s, which is never overwritten: "+
+			"edit that file, stop the node if it is running, and repeat the command without --set", path)}
+	}
+	return node, err
 }
 
 func (j *Join) validate() (err error) {
@@ -123,6 +133,9 @@ func (j *Join) install(ctx context.Context, shared *config.Bundle, localAddress 
 	}
 	node, err := parseNode(ctx, filepath.Join(j.Dir, configFile), body, j.Host)
 	if err != nil {
+		return nil, err
+	}
+	if err := node.settings.CheckStoreMounted(); err != nil {
 		return nil, err
 	}
 	for _, f := range files {

@@ -3,13 +3,16 @@ package setup
 import (
 	"errors"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
@@ -49,21 +52,57 @@ func TestStartRejectsAnEarlierNodeAndRemovesItsOwnFiles(t *testing.T) {
 
 func TestJoinAsksForCredentialsAndThenContinuesWithoutAToken(t *testing.T) {
 	j := &Join{Dir: t.TempDir(), Settings: []string{"cluster.datadir=" + t.TempDir()}, Host: config.Host{Name: "host"}}
+	j.Settings = append(j.Settings, "cluster.join=[127.0.0.1, 127.0.0.3]", "cluster.addr=:7000", "cluster.voters=3", "cluster.node=04")
 	// An earlier attempt was killed while it wrote the secret.
 	if err := writeFiles(j.Dir, []file{{claimFile, []byte("claim"), true}, {".secret.partial", []byte("half"), true}}, noGroup); err != nil {
 		t.Fatal(err)
 	}
 	_, err := j.install(t.Context(), &config.Bundle{
-		Settings: "version: 0.1\ncluster: {join: [127.0.0.1, 127.0.0.2]}\nstorage: {filesystem: {rootdirectory: /layers, shared: true}}",
+		Settings: "version: 0.1\ncluster: {join: [127.0.0.1, 127.0.0.2]}\nstorage: {s3: {bucket: layers, region: r}}",
 		Files:    []config.BundleFile{{Key: "cluster.secretfile", Name: secretFile, Content: []byte(cluster.GenerateSecret())}},
 		Needed:   []string{"$AWS_PROFILE"},
 	}, "127.0.0.2")
 	if err == nil || !strings.Contains(err.Error(), "$AWS_PROFILE") {
 		t.Fatalf("got %v, want an error that names the variable", err)
 	}
+	renamed := *j
+	renamed.Settings = []string{"cluster.node=other"}
+	if _, err := renamed.Run(t.Context(), nil); !errors.As(err, new(*InvalidError)) {
+		t.Errorf("got %v, want an error for a setting that would be ignored", err)
+	}
 	_, err = j.Run(t.Context(), nil)
 	err = errors.Join(err, j.Finish())
 	if left, _ := os.ReadDir(j.Dir); err != nil || len(left) != 2 {
 		t.Errorf("got %v and %v, want the configuration and the secret", err, left)
+	}
+}
+
+// An operator who has reinstalled the first host may repeat its command instead of joining.
+func TestStartRejectsTheStoreOfAnotherCluster(t *testing.T) {
+	p := firstNodePlan(t)
+	store, err := fs.Open(t.Context(), fs.Config{Root: p.Mount})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	report, err := p.Run(nil, io.Discard, true)
+	if err := errors.Join(err, owner.MarkIn(store, slog.Default()).Claim(t.Context(), "running", "epoch")); err != nil {
+		t.Fatal(err)
+	}
+	_, err = p.FirstNode(t.Context(), report, config.Host{Name: "host", Env: []string{"REGISTRY_CLUSTER_DATADIR=" + t.TempDir()}})
+	if left, _ := os.ReadDir(p.Dir); err == nil || !strings.Contains(err.Error(), "belongs to cluster running") || len(left) > 0 {
+		t.Errorf("got %v and the files %v, want the owner and no files", err, left)
+	}
+}
+
+func TestJoinRejectsAnEmptyMountPoint(t *testing.T) {
+	j := &Join{Dir: t.TempDir(), Host: config.Host{Name: "host"}}
+	j.Settings = []string{"cluster.datadir=" + t.TempDir(), "storage.filesystem.rootdirectory=" + t.TempDir()}
+	_, err := j.install(t.Context(), &config.Bundle{
+		Settings: "version: 0.1\ncluster: {join: [127.0.0.1, 127.0.0.2]}\nstorage: {filesystem: {shared: true}}",
+		Files:    []config.BundleFile{{Key: "cluster.secretfile", Name: secretFile, Content: []byte(cluster.GenerateSecret())}},
+	}, "127.0.0.2")
+	if err == nil || !strings.Contains(err.Error(), "mount the shared directory") {
+		t.Errorf("got %v, want advice to mount the directory", err)
 	}
 }

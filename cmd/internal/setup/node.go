@@ -47,6 +47,10 @@ func parseNode(ctx context.Context, path string, body []byte, host config.Host) 
 		n.host.Env = []string{unitDataDir}
 	}
 	n.settings, err = config.Parse(path, body, n.host)
+	if err == nil && n.systemd && n.settings.UsesCloudEnvironment(host) {
+		n.settings.Warnings = append(n.settings.Warnings, unit+" does not inherit the cloud credentials of this shell and its user. "+
+			"Unless the host has an instance role, add keys to "+path+", and run `systemctl restart pontoon`")
+	}
 	return n, err
 }
 
