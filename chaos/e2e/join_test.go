@@ -79,6 +79,11 @@ func (h *joinHost) cli(args ...string) string {
 	return out
 }
 
+func (h *joinHost) runSetup(env []string, dir string) (string, error) {
+	return h.run(env, "", "setup", "--start", "--hosts", "127.0.0.1,127.0.0.2,127.0.0.3", "--name", h.registry, "--balancer", "none",
+		"--mount", filepath.Dir(h.etc)+"/layers", "--admin", "ann", "--dir", dir, "-o", "json")
+}
+
 // setUp starts the first node, and returns its environment and the tokens.
 func (h *joinHost) setUp(others []*joinHost, settings ...string) (env, tokens []string) {
 	settings = append(settings, "http.debug.addr=none", "cluster.disk.ballast=0",
@@ -87,8 +92,7 @@ func (h *joinHost) setUp(others []*joinHost, settings ...string) (env, tokens []
 		key, value, _ := strings.Cut(setting, "=")
 		env = append(env, "REGISTRY_"+strings.ToUpper(strings.ReplaceAll(key, ".", "_"))+"="+value)
 	}
-	out, err := h.run(env, "", "setup", "--start", "--hosts", "127.0.0.1,127.0.0.2,127.0.0.3", "--name", h.registry, "--balancer", "none",
-		"--mount", filepath.Dir(h.etc)+"/layers", "--admin", "ann", "--dir", h.etc, "-o", "json")
+	out, err := h.runSetup(env, h.etc)
 	var report struct {
 		Node   struct{ PID int }
 		Tokens []string
@@ -170,6 +174,12 @@ func TestJoinTokensFormACluster(t *testing.T) {
 		return err
 	})
 	harness.Must(t, os.RemoveAll(first.data))
+	reinstalled := t.TempDir() // an operator who repeats the first command must still be able to join
+	_, err = first.runSetup(env, reinstalled)
+	wantJoinError(t, err, "the store belongs to cluster")
+	if left, _ := os.ReadDir(reinstalled); len(left) > 0 {
+		t.Errorf("the failed setup left %v", left)
+	}
 	harness.StartProcess(t, harness.LogDir(t), "first", env, harness.Binary(t), "serve", first.etc+"/config.yml")
 	first.cli("status", "--wait", "2m", "--tolerance", "1")
 	if users := first.cli("user", "list"); !strings.Contains(users, "ann") {

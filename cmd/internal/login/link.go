@@ -86,7 +86,8 @@ func (l Link) Connect(
 	if err := checkNoLogin(ctx, r.Host()); err != nil {
 		return r, "", err
 	}
-	if err := confirm("The link adds a certificate authority for " + Printable(r.Host()) + ". Is it from that registry's admin?"); err != nil {
+	question := "The link adds a certificate authority for " + Printable(r.Host()) + ". Is it from that registry's admin?"
+	if err := confirm(question); err != nil {
 		return r, "", err
 	}
 	c.CA, err = saveCA(saveIn, r.Host(), ca)

@@ -3,16 +3,13 @@ package setup
 import (
 	"errors"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
@@ -74,24 +71,6 @@ func TestJoinAsksForCredentialsAndThenContinuesWithoutAToken(t *testing.T) {
 	err = errors.Join(err, j.Finish())
 	if left, _ := os.ReadDir(j.Dir); err != nil || len(left) != 2 {
 		t.Errorf("got %v and %v, want the configuration and the secret", err, left)
-	}
-}
-
-// An operator who has reinstalled the first host may repeat its command instead of joining.
-func TestStartRejectsTheStoreOfAnotherCluster(t *testing.T) {
-	p := firstNodePlan(t)
-	store, err := fs.Open(t.Context(), fs.Config{Root: p.Mount})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer store.Close()
-	report, err := p.Run(nil, io.Discard, true)
-	if err := errors.Join(err, owner.MarkIn(store, slog.Default()).Claim(t.Context(), "running", "epoch")); err != nil {
-		t.Fatal(err)
-	}
-	_, err = p.FirstNode(t.Context(), report, config.Host{Name: "host", Env: []string{"REGISTRY_CLUSTER_DATADIR=" + t.TempDir()}})
-	if left, _ := os.ReadDir(p.Dir); err == nil || !strings.Contains(err.Error(), "belongs to cluster running") || len(left) > 0 {
-		t.Errorf("got %v and the files %v, want the owner and no files", err, left)
 	}
 }
 
