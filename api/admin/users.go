@@ -81,7 +81,15 @@ func (s userService) CreateUser(ctx context.Context, req *adminv1.CreateUserRequ
 	subject, out := policy.KindUser+req.GetName(), &adminv1.CreateUserResponse{}
 	err := s.view(ctx, func(v callerView) error {
 		out.Warnings = v.inheritanceWarnings(subject)
-		return checkSubject(subject)
+		if err := checkSubject(subject); err != nil {
+			return err
+		}
+		return v.Access().EachUser(func(other string, _ *metav1.User) bool {
+			if strings.EqualFold(other, subject) {
+				out.Warnings = append(out.Warnings, other+" is a different user, because names are case-sensitive")
+			}
+			return true
+		})
 	})
 	if err != nil {
 		return nil, err

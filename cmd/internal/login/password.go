@@ -3,6 +3,7 @@ package login
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 
@@ -49,7 +50,12 @@ func (r Registry) ChangePassword(ctx context.Context, p *Prompter, user string) 
 
 // Redeem asks for a new password and sets it with a link. It returns the user's name and the password.
 func (r Registry) Redeem(ctx context.Context, p *Prompter, link Link) (user, password string, err error) {
-	return r.setPassword(ctx, p, url.Values{"token": {link.token}})
+	user, password, err = r.setPassword(ctx, p, url.Values{"token": {link.token}})
+	rejected, ok := errors.AsType[*statusError](err)
+	if ok && rejected.status == http.StatusBadRequest {
+		err = fmt.Errorf("%w. The link was not used up, so you can run the command again", err)
+	}
+	return user, password, err
 }
 
 func (r Registry) setPassword(ctx context.Context, p *Prompter, form url.Values) (user, password string, err error) {
