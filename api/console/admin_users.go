@@ -31,7 +31,8 @@ func (c *Console) userTable(v *visit, at place) (*table, error) {
 		}
 		users.add(name, []element{
 			group{anchor(at.link("show", "name", name), plain(name)), hint(plain(u.GetLocal().GetFullName()))},
-			userBadge(u), userSource(u), secondFactorBadge(u.GetLocal()), code(u.GetGroups()...), number(u.GetTokens()), ago(u.GetLastUsed()),
+			userBadge(u), userSource(u), secondFactorBadge(u.GetLocal()),
+			code(u.GetGroups()...), number(u.GetTokens()), ago(u.GetLastUsed()),
 		}, toggle)
 	}
 	return users, nil

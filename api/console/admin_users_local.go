@@ -154,7 +154,8 @@ func (c *Console) passwordReset(v *visit, u *adminv1.User, back string) *page {
 		if err != nil {
 			return err
 		}
-		res, err := invoke(v, c.api.User.ResetPassword, &adminv1.ResetPasswordRequest{Name: u.GetName(), LinkLifetime: durationpb.New(lifetime)})
+		req := &adminv1.ResetPasswordRequest{Name: u.GetName(), LinkLifetime: durationpb.New(lifetime)}
+		res, err := invoke(v, c.api.User.ResetPassword, req)
 		if err != nil {
 			return err
 		}
