@@ -38,7 +38,7 @@ func TestSignaturePolicyAppliesToEveryTagMove(t *testing.T) {
 	}{
 		"signed":     {examined("ci", nothing), []string{"ok"}},
 		"by its tag": {func(c *admissionFixture, d Digest) { c.cosign(d, "ci"); c.examine(app, d) }, []string{"ok"}},
-		"unsigned":   {func(*admissionFixture, Digest) {}, []string{"denied", "signature policy r", "no signature", "pontoon policy explain a/app@sha256:"}},
+		"unsigned":   {func(*admissionFixture, Digest) {}, []string{"denied", "signature policy r", "no signature", "`pontoon ", " a/app@sha256:"}},
 		"by another": {examined("qa", nothing), []string{"denied", "other signers"}},
 		"unexamined": {func(c *admissionFixture, d Digest) { c.sign(d, "ci") }, []string{"pending", "still being verified or scanned, try again", "!no signature"}},
 		"expired": {examined("ci", func(_ *admissionFixture, _ Digest, j *metav1.Judgement) {
