@@ -83,6 +83,6 @@
 //     password of a local user, and not against phishing. A registry-wide admin can reset the credentials of any other user.
 //   - An attacker who can read the process's memory. It contains the token keys, and fast hashes of recent passwords.
 //   - User enumeration through other timing channels, such as the CPU load of a hash, or the microseconds that it takes
-//     to read and decrypt a user's row. With a directory, response times also reveal names.
+//     to read and decrypt a user's row. With a directory, response times and its errors also reveal names.
 //   - A trusted proxy that forges addresses, a network without TLS, or a connection flood.
 package auth
