@@ -150,6 +150,12 @@ func (j *Join) install(ctx context.Context, shared *config.Bundle, localAddress 
 	if err := node.checkNew(ctx, occasion); err != nil {
 		return nil, err
 	}
+	// The default data directory depends on the user, and the node may run as another user than this command.
+	settings := append([]string{"cluster.datadir=" + node.settings.Cluster.DataDir}, j.Settings...)
+	body, _, err = shared.Localize(j.Dir, localAddress, settings)
+	if err != nil {
+		return nil, err
+	}
 	if err := installFile(j.Dir, file{configFile, body, true}); err != nil {
 		return nil, err
 	}

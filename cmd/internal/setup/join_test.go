@@ -48,7 +48,8 @@ func TestStartRejectsAnEarlierNodeAndRemovesItsOwnFiles(t *testing.T) {
 }
 
 func TestJoinAsksForCredentialsAndThenContinuesWithoutAToken(t *testing.T) {
-	j := &Join{Dir: t.TempDir(), Settings: []string{"cluster.datadir=" + t.TempDir()}, Host: config.Host{Name: "host"}}
+	home := t.TempDir()
+	j := &Join{Dir: t.TempDir(), Host: config.Host{Name: "host", EUID: 1000, Env: []string{"HOME=" + home}}}
 	j.Settings = append(j.Settings, "cluster.join=[127.0.0.1, 127.0.0.3]", "cluster.addr=:7000", "cluster.voters=3", "cluster.node=04")
 	// An earlier attempt was killed while it wrote the secret.
 	if err := writeFiles(j.Dir, []file{{claimFile, []byte("claim"), true}, {".secret.partial", []byte("half"), true}}, noGroup); err != nil {
@@ -61,6 +62,9 @@ func TestJoinAsksForCredentialsAndThenContinuesWithoutAToken(t *testing.T) {
 	}, "127.0.0.2")
 	if err == nil || !strings.Contains(err.Error(), "$AWS_PROFILE") {
 		t.Fatalf("got %v, want an error that names the variable", err)
+	}
+	if c, err := config.Load(filepath.Join(j.Dir, configFile), config.Host{}); err != nil || !strings.HasPrefix(c.Cluster.DataDir, home) {
+		t.Errorf("another user gets another data directory (%v)", err)
 	}
 	renamed := *j
 	renamed.Settings = []string{"cluster.node=other"}
