@@ -225,7 +225,7 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 	}
 	if words := keywordsOf(q); len(words) > 0 {
 		rules := b.v.Access().Rules()
-		q.described = func(name []byte) bool { return words.match(rules.Project(string(name)).GetDescription()) }
+		q.described = func(name []byte) bool { return words.match([]byte(rules.Project(string(name)).GetDescription())) }
 	}
 	item := func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true }
 	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, item)
