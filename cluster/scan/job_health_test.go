@@ -1,10 +1,12 @@
 package scan
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta/healthtest"
 )
 
@@ -61,5 +63,25 @@ func TestANewLeaderDistinguishesOldBadImagesFromABrokenScanner(t *testing.T) {
 		w.wait(5 * time.Second)
 		w.set(func() { w.fails = errBad })
 		expectOnNewLeader("")
+	})
+}
+
+func TestAFailedWriteOfAPackageListIsAProblem(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		storeErr := errors.New("not mounted")
+		w.cfg.Store, w.cfg.StoreName = mem.New(0), "s"
+		w.cfg.Admit = func(context.Context) (err error) {
+			w.set(func() { err = storeErr })
+			return err
+		}
+		w.rescanWith("list")
+		w.stop()
+		job := healthtest.Start(w.t, w.scans.Lead)
+		defer job.Stop()
+		w.image("a", "first")
+		job.After(2*time.Minute, "not mounted")
+		w.set(func() { storeErr = nil })
+		w.image("a", "second")
+		job.After(time.Minute, "")
 	})
 }

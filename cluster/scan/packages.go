@@ -77,9 +77,6 @@ func encodePackages(all []trivyPackage) ([]byte, error) {
 
 // storePackages makes list the package list of an image's report. It writes the blob only if the store lacks it (SCAN-12).
 func (p *pipeline) storePackages(ctx context.Context, image meta.Digest, list []byte) error {
-	if len(list) == 0 || p.Store == nil {
-		return nil
-	}
 	health.Allow(ctx, p.Timeout)
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()

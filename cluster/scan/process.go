@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -164,7 +165,13 @@ func (p *pipeline) storeResult(ctx context.Context, item workItem, report *metav
 	if err := p.record(ctx, item, report, found.findings); err != nil {
 		return err
 	}
-	if err := p.storePackages(ctx, item.digest, found.packages); err != nil && ctx.Err() == nil {
+	if len(found.packages) == 0 || p.Store == nil {
+		return nil
+	}
+	err := p.storePackages(ctx, item.digest, found.packages)
+	const advice = "see `pontoon storage status`, and then scan the images that `pontoon package search --unlisted` lists"
+	health.Done(p.part(ctx, "package lists"), health.Advise(err, advice), time.Time{})
+	if err != nil && ctx.Err() == nil {
 		p.Log.Warn("failed to store a package list; the next scan of the image tries again",
 			"scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", err)
 	}

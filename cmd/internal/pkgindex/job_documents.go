@@ -126,7 +126,7 @@ func (j *job) readDocument(ctx context.Context, d *download) error {
 		}
 		j.readErr = health.Advise(fmt.Errorf("read the SBOM %s: %w", d.digest, err),
 			"see `pontoon storage status`; package searches are incomplete until the SBOM can be read or is deleted; "+
-				"`pontoon vulnerability scan '**'` replaces the missing package lists of a scanner")
+				"to replace a scanner's package list, scan the image again")
 		return ctx.Err()
 	}
 	delete(j.failures, d.blob.GetStore())
