@@ -63,8 +63,9 @@ type Console struct {
 	mux       *http.ServeMux
 	origins   *http.CrossOriginProtection
 	// limit is nil unless access.requests.perminute is set. Its budget is separate from that of pulls.
-	limit                 func(*http.Request, policy.Identity) error
-	slots, anonymousSlots chan struct{}
+	limit                         func(*http.Request, policy.Identity) error
+	slots, anonymousSlots         chan struct{}
+	downloads, anonymousDownloads chan struct{}
 	// patterns lists the routes of all pages and forms.
 	patterns []string
 }
@@ -78,6 +79,7 @@ func New(cfg Config) (*Console, error) {
 	c := &Console{
 		cfg: cfg, api: newAPIClients(cfg.Operators), mux: http.NewServeMux(), origins: http.NewCrossOriginProtection(),
 		limit: cfg.Logins.Limiter(), slots: make(chan struct{}, maxPages), anonymousSlots: make(chan struct{}, maxAnonymousPages),
+		downloads: make(chan struct{}, maxDownloads), anonymousDownloads: make(chan struct{}, maxAnonymousDownloads),
 	}
 	var err error
 	if c.assets, err = readAssets(); err != nil {
@@ -195,9 +197,12 @@ func (c *Console) acquireSlot(v *visit) error {
 			return err
 		}
 	}
-	slots := c.slots
+	return v.waitForSlot(c.slots, c.anonymousSlots)
+}
+
+func (v *visit) waitForSlot(slots, anonymousSlots chan struct{}) error {
 	if v.user.anonymous() {
-		slots = c.anonymousSlots
+		slots = anonymousSlots
 	}
 	select {
 	case slots <- struct{}{}:

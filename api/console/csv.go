@@ -2,6 +2,7 @@ package console
 
 import (
 	"bufio"
+	"context"
 	"encoding/csv"
 	"mime"
 	"net/http"
@@ -12,14 +13,22 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// downloadBuffer is the part of a download, in bytes, that is held back so that a failure can still show an error page.
-const downloadBuffer = 1 << 20
+const (
+	// downloadBuffer is the part of a download, in bytes, that is held back so that a failure can still show an error page.
+	downloadBuffer = 1 << 20
+	// downloadTimeout replaces pageTimeout and http.requesttimeout for a download.
+	downloadTimeout = 10 * time.Minute
+	// maxDownloads and maxAnonymousDownloads limit concurrent downloads. Slow downloads must not take the slots of pages.
+	maxDownloads, maxAnonymousDownloads = 8, 2
+)
 
 // fileResponse sets the headers of a download at its first write.
 type fileResponse struct {
 	w                 http.ResponseWriter
 	name, contentType string
 	begun             bool
+	// cancel ends the API calls of the download.
+	cancel context.CancelFunc
 }
 
 func (f *fileResponse) Write(p []byte) (int, error) {
@@ -28,19 +37,38 @@ func (f *fileResponse) Write(p []byte) (int, error) {
 		f.w.Header().Set("Content-Type", f.contentType)
 		f.w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": f.name}))
 	}
-	return f.w.Write(p)
+	n, err := f.w.Write(p)
+	if err != nil {
+		f.cancel()
+	}
+	return n, err
 }
 
 // sendFile responds with a download. If write fails early, sendFile returns the error and has written nothing. After a later
 // failure, the file ends with a line that says so, and the response is aborted so that the browser reports a failed download.
 func (v *visit) sendFile(name, contentType string, write func(*bufio.Writer) error) error {
-	file := &fileResponse{w: v.w, name: name, contentType: contentType}
+	v.releaseSlot()
+	if err := v.waitForSlot(v.console.downloads, v.console.anonymousDownloads); err != nil {
+		return err
+	}
+	defer v.releaseSlot()
+	request := v.r
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(request.Context()), downloadTimeout)
+	defer cancel()
+	stop := context.AfterFunc(request.Context(), func() {
+		if v.clientGone() { // after pageTimeout, only a failed write shows this
+			cancel()
+		}
+	})
+	defer stop()
+	v.r = request.WithContext(ctx)
+	defer func() { v.r = request }()
+	file := &fileResponse{w: v.w, name: name, contentType: contentType, cancel: cancel}
 	out := bufio.NewWriterSize(file, downloadBuffer)
 	err := write(out)
 	if err != nil && !file.begun {
 		return err
 	}
-	v.releaseSlot()
 	// The calls below fail only if the client is gone.
 	_ = out.Flush()
 	if err != nil {

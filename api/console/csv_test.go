@@ -1,11 +1,15 @@
 package console
 
 import (
+	"context"
 	"encoding/csv"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // csvColumns returns the named columns of a download, with one string for each row.
@@ -65,4 +69,35 @@ func TestAFailedExportNeverLooksComplete(t *testing.T) {
 	if body, err := io.ReadAll(res.Body); err == nil || !strings.Contains(string(body), "this file is incomplete") {
 		t.Errorf("got %d bytes and %v, expected a last line and an aborted response", len(body), err)
 	}
+}
+
+func TestALongExportFinishesWithoutThePageSlot(t *testing.T) {
+	c := newHarness(t).console
+	c.get("/ui/long", func(v *visit) error {
+		return v.sendCSV("test", []string{"a"}, func(row csvRow) error {
+			if len(c.slots)+len(c.anonymousSlots) > 0 {
+				t.Error("the download holds the slot of a page")
+			}
+			select {
+			case <-time.After(downloadTimeout / 2):
+				row("last row")
+			case <-v.ctx().Done():
+			}
+			return v.ctx().Err()
+		})
+	})
+	synctest.Test(t, func(t *testing.T) {
+		for _, leaves := range []bool{false, true} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // as http.requesttimeout
+			if leaves {
+				time.AfterFunc(time.Second, cancel)
+			}
+			w := httptest.NewRecorder()
+			c.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "https://localhost/ui/long", nil))
+			cancel()
+			if strings.Contains(w.Body.String(), "last row") == leaves || len(c.downloads)+len(c.anonymousDownloads) > 0 {
+				t.Errorf("the client leaves: %v, got %d and %.100q", leaves, w.Code, w.Body)
+			}
+		}
+	})
 }

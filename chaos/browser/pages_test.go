@@ -65,6 +65,11 @@ const findProblems = `return (async () => {
 		const beyond = [...document.body.querySelectorAll("*")].filter(e => e.getBoundingClientRect().left + e.scrollWidth > page.clientWidth + 1 && !scrolled(e));
 		faults.push("it scrolls sideways, to " + page.scrollWidth + " px: " + beyond.slice(-1).map(short));
 	}
+	const logo = document.querySelector(".top .brand")?.getBoundingClientRect();
+	for (const e of document.querySelectorAll(".top .who > *")) {
+		const box = e.getBoundingClientRect();
+		if (box.width > 0 && box.left < logo.right && box.top + 1 < logo.bottom) faults.push("it overlaps the logo: " + short(e));
+	}
 	for (const e of document.querySelectorAll("#planted, [href^='javascript:' i]")) faults.push("foreign text became markup: " + short(e));
 	if (document.body.textContent.includes("\u202e")) faults.push("foreign text turns the direction of writing");
 	const {violations} = await axe.run({preload: false, resultTypes: ["violations"], selectors: false,
