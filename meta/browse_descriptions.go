@@ -41,7 +41,9 @@ type descriptionSearch struct {
 
 // openDescriptionSearch returns a search that the caller must close.
 func openDescriptionSearch(v *View, words keywords) *descriptionSearch {
-	open := func(r byte) nearbyCursor { return nearbyCursor{cursor: newCursor(v, prefixKey(nil, r), prefixKey(nil, r+1))} }
+	open := func(r byte) nearbyCursor {
+		return nearbyCursor{cursor: newCursor(v, prefixKey(nil, r), prefixKey(nil, r+1))}
+	}
 	return &descriptionSearch{descriptions: open(rangeDescription), repositories: open(rangeRepository), words: words}
 }
 
