@@ -5,17 +5,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"html"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
 
 	"connectrpc.com/connect"
 	"github.com/pquerna/otp/totp"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
@@ -34,11 +34,12 @@ func userExecutors(executors executorTable) {
 		return links.keep(c, res.GetLink(), err)
 	}
 	executors["import-user"] = func(ctx context.Context, c *call) ([]string, error) {
-		hash, err := bcrypt.GenerateFromPassword([]byte(site.Password), bcrypt.MinCost)
+		file, err := os.ReadFile(filepath.Join(c.site.Dir, "..", "htpasswd"))
 		if err != nil {
 			return nil, err
 		}
-		return done(c.users().ImportUsers(ctx, &adminv1.ImportUsersRequest{Htpasswd: fmt.Appendf(nil, "%s:%s\n", c.Name, hash)}))
+		line := regexp.MustCompile("(?m)^" + c.Name + ":.*").Find(file) // another hash for the name would be a takeover
+		return done(c.users().ImportUsers(ctx, &adminv1.ImportUsersRequest{Htpasswd: line}))
 	}
 	executors["remove-second-factor"] = func(ctx context.Context, c *call) ([]string, error) {
 		return done(c.users().UpdateUser(ctx, &adminv1.UpdateUserRequest{Name: c.Name, RemoveSecondFactor: true}))
@@ -143,7 +144,7 @@ func (all secondFactors) postWithProof(ctx context.Context, c *call, path string
 	return res, err
 }
 
-// enroll submits the forms of the console, which is the only way to enroll.
+// enroll submits the forms of the console.
 func (all secondFactors) enroll(ctx context.Context, c *call) ([]string, error) {
 	password := passwordOf(c.Password)
 	res, err := c.postForm(ctx, "/ui/login", "", url.Values{"user": {c.Name}, "password": {password}})
