@@ -64,6 +64,7 @@ func TestDocumentsOfSyftAndTrivyAreReadInEveryWrapping(t *testing.T) {
 		for wrapping, content := range map[string]string{
 			"plain":        plain,
 			"BOM and CRLF": "\ufeff" + strings.ReplaceAll(plain, "\n", "\r\n"),
+			"CR":           strings.ReplaceAll(plain, "\n", "\r"),
 			"UTF-16":       utf16,
 			"statement":    statement(predicate),
 			"cosign 1":     statement(`{"Data":` + predicate + `}`),

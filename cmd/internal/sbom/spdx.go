@@ -9,6 +9,8 @@ import (
 
 	"github.com/spdx/tools-golang/spdx/v2/common"
 	spdx "github.com/spdx/tools-golang/spdx/v2/v2_3"
+	"golang.org/x/text/runes"
+	"golang.org/x/text/transform"
 )
 
 // spdxPackage lacks the library's UnmarshalJSON, so that spdxJSON can override fields.
@@ -39,6 +41,14 @@ func (p *parser) addSPDX(pkg *spdxPackage) error {
 	return p.add(pkg.PackageName, pkg.PackageVersion, purl, []string{pkg.PackageLicenseConcluded, pkg.PackageLicenseDeclared})
 }
 
+// returnToNewline makes a carriage return end a line.
+func returnToNewline(r rune) rune {
+	if r == '\r' {
+		return '\n'
+	}
+	return r
+}
+
 func (p *parser) parseTagValue(r io.Reader) error {
 	p.Format = "spdx"
 	var pkg spdxPackage
@@ -48,7 +58,7 @@ func (p *parser) parseTagValue(r io.Reader) error {
 		"PackageLicenseDeclared":  &pkg.PackageLicenseDeclared,
 		"PrimaryPackagePurpose":   &pkg.PrimaryPackagePurpose,
 	}
-	lines, inText := bufio.NewScanner(r), false
+	lines, inText := bufio.NewScanner(transform.NewReader(r, runes.Map(returnToNewline))), false
 	lines.Buffer(nil, maxEntryBytes)
 	for lines.Scan() {
 		line := lines.Text()
