@@ -93,6 +93,9 @@ func writeCoverage(w io.Writer, res *adminv1.SearchPackagesResponse, unlisted bo
 		summary += "; see `pontoon package search --unlisted`"
 	}
 	verb.Say(w, "%s", summary)
+	if c.GetImages() == 0 && !c.GetIndexing() {
+		verb.Say(w, "warning: no image was searched: check the project or repository names, and that you may pull from them")
+	}
 	if c.GetPartial() > 0 {
 		verb.Say(w, "warning: images for which only some SBOMs could be read: %d", c.GetPartial())
 	}

@@ -85,7 +85,7 @@ func TestPackagesInSBOMsOfSyftAndTrivyAreFoundOnlyInReadableProjects(t *testing.
 
 	reg.wantPackage(shopAdmin, "search left-pad", "shop/app|", "|linux/amd64|v1|never|left-pad|1.3.0|WTFPL", "|linux/arm64|v1|", "!bank",
 		"2 found, 4 in total, 1 without a package list")
-	reg.wantPackage(shopAdmin, "search left-pad --project bank", "0 found, 0 in total, 0 without")
+	reg.wantPackage(shopAdmin, "search left-pad --project bank", "0 found, 0 in total, 0 without", "no image was searched")
 	reg.wantPackage(clusterAdmin, "search pkg:npm/left-pad@1.3.0", "bank/app|", "4 found, 8 in total, 2 without")
 	reg.wantPackage(clusterAdmin, "search --license MIT --repositories bank/*", "@acme/ui|2.0.0|", "!shop", "!left-pad")
 	reg.wantPackage(shopAdmin, "search log4j --version 2.14.*", "linux/s390x|v1|never|org.apache.logging.log4j:log4j-core|2.14.1")

@@ -111,7 +111,7 @@ func (p *parser) parse(r io.Reader) error {
 	case len(start) == 0:
 		return err
 	case start[0] == '{':
-		return p.parseJSON(text)
+		return p.parseSingleJSON(text)
 	case start[0] == '<':
 		return p.parseXML(text)
 	case bytes.Contains(start, []byte("SPDXVersion:")):

@@ -3,6 +3,7 @@ package sbom
 import (
 	"bytes"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -131,6 +132,18 @@ func TestUnusualAndUnusableDocuments(t *testing.T) {
 type panickingReader struct{}
 
 func (panickingReader) Read([]byte) (int, error) { panic("index out of range") }
+
+func TestAFileWithSeveralDocumentsIsRejected(t *testing.T) {
+	const plain = `{"spdxVersion": "SPDX-2.3", "comment": "\"}{ \\", "packages": [{"name": "a"}]}`
+	for _, document := range []string{plain, envelope(base64.StdEncoding, statement(plain))} {
+		if d, err := Parse(strings.NewReader(document + "\r\n")); err != nil || len(d.Packages) != 1 {
+			t.Errorf("one document: %v, %v", d, err)
+		}
+		if _, err := Parse(strings.NewReader(document + "\n" + document)); !errors.Is(err, errSeveral) {
+			t.Errorf("two documents: %v", err)
+		}
+	}
+}
 
 func TestAPanicRejectsTheDocument(t *testing.T) {
 	if _, err := Parse(panickingReader{}); err == nil {
