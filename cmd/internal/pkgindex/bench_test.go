@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"runtime/debug"
@@ -21,13 +22,15 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/sbom"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 var benchImages = flag.Int("packages.images", 100_000, "the images of BenchmarkPackageSearch; a multiple of 1,000")
+
+// generatedSize is the size to which each SBOM is padded.
+const generatedSize = 50 << 10
 
 // generatedSBOM returns the 300 packages of an image. There are five package versions for each image, and ten for each
 // name. An image has one of the versions of openssl, five rare versions, and others that are the more common the lower
@@ -46,7 +49,7 @@ func generatedSBOM(image int) []byte {
 	for random := rand.New(rand.NewPCG(1, uint64(image))); len(chosen) < 300; {
 		add(random.IntN(versions >> (1 + random.IntN(10))))
 	}
-	out := bytes.NewBuffer(make([]byte, 0, 56<<10))
+	out := bytes.NewBuffer(make([]byte, 0, generatedSize))
 	out.WriteString(`{"bomFormat":"CycloneDX","specVersion":"1.6","components":[`)
 	for _, n := range chosen {
 		name, version := generatedName(n), strconv.Itoa(n%10)+"."+strconv.Itoa(n%37)+"."+strconv.Itoa(n%101)
@@ -57,7 +60,9 @@ func generatedSBOM(image int) []byte {
 			out.WriteString(text)
 		}
 	}
-	return append(out.Bytes()[:out.Len()-1], "]}"...)
+	out.Truncate(out.Len() - 1)
+	out.WriteString("]}" + strings.Repeat(" ", generatedSize-out.Len()-2))
+	return out.Bytes()
 }
 
 func generatedName(n int) string {
@@ -65,6 +70,48 @@ func generatedName(n int) string {
 		return "openssl"
 	}
 	return "vendor" + strconv.Itoa(n/10%997) + "-" + strconv.FormatUint(uint64(n/10)*2654435761, 36) + "-core"
+}
+
+func generatedRepository(image int) string {
+	return fmt.Sprintf("p%02d/app%d", image%100, image/100%10)
+}
+
+// addCopies adds the images with SBOMs. Pushing them takes minutes, so it pushes one, and copies its rows with other names and
+// digests of the same length. The copies have no events, and are missing from the repositories' totals.
+func (r *registry) addCopies() {
+	const repository, tag = "pxx/appx", "template"
+	scratch := newRegistry(r.TB)
+	image, layer := scratch.image(repository, tag), scratch.blob(repository, cycloneDX, string(generatedSBOM(0)))
+	digests := []meta.Digest{layer.digest, image.digest, scratch.refer(repository, image, layer).digest}
+	var rows [][2]string
+	it, err := scratch.store.Iterate(nil, nil)
+	r.must(err)
+	for ok := it.First(); ok; ok = it.Next() {
+		key := string(it.Key())
+		if strings.Contains(key, tag) || slices.ContainsFunc(digests, func(d meta.Digest) bool { return strings.Contains(key, string(d)) }) {
+			rows = append(rows, [2]string{key, string(it.Value())})
+		}
+	}
+	r.must(it.Close())
+	copies := map[string]string{}
+	for i := range *benchImages {
+		key := fmt.Sprintf("copy/%032d/a", i)
+		r.contents.Store(key, func() io.Reader { return bytes.NewReader(generatedSBOM(i)) })
+		pairs := []string{repository, generatedRepository(i), tag, fmt.Sprintf("v%07d", i), layer.key, key}
+		for n, content := range []string{string(generatedSBOM(i)), "image" + key, "referrer" + key} {
+			d := describeText("", content).digest
+			pairs = append(pairs, string(digests[n]), string(d), digests[n].String(), d.String())
+		}
+		rename := strings.NewReplacer(pairs...)
+		for _, row := range rows {
+			copies[rename.Replace(row[0])] = rename.Replace(row[1])
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(copies)) {
+		r.must(r.store.Set([]byte(key), []byte(copies[key])))
+	}
+	r.closeState()
+	r.openState()
 }
 
 // pushLargest pushes a signed document that is close to the limits of its size, its packages, their texts and one entry.
@@ -154,19 +201,14 @@ func (r *registry) firstPage(user string, req *adminv1.SearchPackagesRequest, wa
 //
 //test:bench
 func BenchmarkPackageSearch(b *testing.B) {
-	r, n := newRegistry(b, kv.Options{Cache: 1 << 30, Memtable: 128 << 20}), *benchImages // only to push faster
-	for i := range n + 1000 {
-		repository := fmt.Sprintf("p%02d/app%d", i%100, i/100%10)
-		if image := r.image(repository, fmt.Sprint("v", i)); i < n {
-			read := func() io.Reader { return bytes.NewReader(generatedSBOM(i)) }
-			r.refer(repository, image, r.upload(repository, describeText(cycloneDX, string(generatedSBOM(i))), read))
-		}
+	r := newRegistry(b)
+	for i := range 1000 {
+		r.image(generatedRepository(i), "unlisted")
 	}
 	r.pushLargest()
 	r.do(`apply_policy {end_initial: true sections: "rules" policy {rules {name: "admins" who: "user:admin" role: "admin" repositories: "**"}
 		rules {name: "members" who: "user:member" role: "viewer" repositories: "p99/**"}}}`)
-	r.closeState()
-	r.openState(kv.Options{}) // the defaults are those of a node
+	r.addCopies()
 
 	defer debug.SetGCPercent(debug.SetGCPercent(50)) // as on a node
 	debug.FreeOSMemory()

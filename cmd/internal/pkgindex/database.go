@@ -45,7 +45,8 @@ func openDatabase(fs vfs.FS, dir string) (_ *database, err error) {
 	db := &database{fail: fail, failed: state.Done(), err: func() error { return context.Cause(state) }}
 	o := &pebble.Options{
 		FS: fs, Logger: db, FormatMajorVersion: pebble.FormatTableFormatV6, DisableWAL: true, DisableTableStats: true,
-		CacheSize: cacheSize, MemTableSize: memtableSize, MaxOpenFiles: 74, L0CompactionThreshold: maxSublevels / 2,
+		CacheSize: cacheSize, MemTableSize: memtableSize, MaxOpenFiles: 74,
+		L0CompactionThreshold: maxSublevels / 2, L0CompactionFileThreshold: 2 * maxSublevels,
 		// Pebble would block a write forever if flushes fail, so waitForRoom replaces these limits.
 		MemTableStopWritesThreshold: 1000, L0StopWritesThreshold: math.MaxInt32,
 		EventListener: &pebble.EventListener{
@@ -86,7 +87,10 @@ func (db *database) Fatalf(format string, args ...any) { db.fail(fmt.Errorf(form
 // waitForRoom blocks while flushes or compactions are behind.
 func (db *database) waitForRoom(ctx context.Context) error {
 	for db.err() == nil {
-		if m := db.Metrics(); m.MemTable.Size <= 2*memtableSize && m.Levels[0].Sublevels < maxSublevels {
+		m := db.Metrics()
+		flushing := m.MemTable.Size > 2*memtableSize
+		compacting := m.Levels[0].Sublevels >= maxSublevels && m.Compact.NumInProgress > 0 // sublevels alone need not start one
+		if !flushing && !compacting {
 			return nil
 		}
 		if !pace.Sleep(ctx, 10*time.Millisecond) {

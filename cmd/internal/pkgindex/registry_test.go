@@ -46,9 +46,9 @@ type registry struct {
 	stop  func()
 }
 
-func newRegistry(t testing.TB, o kv.Options) *registry {
+func newRegistry(t testing.TB) *registry {
 	r := &registry{TB: t, dir: t.TempDir() + "/packages"}
-	r.openState(o)
+	r.openState()
 	t.Cleanup(r.closeState)
 	settings := meta.DefaultSettings()
 	settings.SparseImages, settings.SparseIndexes = true, true
@@ -56,9 +56,9 @@ func newRegistry(t testing.TB, o kv.Options) *registry {
 	return r
 }
 
-func (r *registry) openState(o kv.Options) {
+func (r *registry) openState() {
 	var err error
-	r.store, err = kv.Open(r.dir+"-state", o)
+	r.store, err = kv.Open(r.dir+"-state", kv.Options{}) // the defaults are those of a node
 	r.must(err)
 	r.ledger, err = meta.NewSolo(r.store, func() int64 { return time.Now().UnixNano() })
 	r.must(err)
@@ -69,7 +69,7 @@ func (r *registry) closeState() { r.must(errors.Join(r.ledger.Close(), r.store.C
 // simulate runs a test with a running index, in simulated time.
 func simulate(t *testing.T, test func(*registry)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRegistry(t, kv.Options{})
+		r := newRegistry(t)
 		r.start()
 		test(r)
 	})
