@@ -69,7 +69,7 @@ func TestCallsWithoutAnEventAreRecorded(t *testing.T) {
 func TestEachChangeHasAnAuditAction(t *testing.T) {
 	for name := range protoMethods() {
 		m := rowOf(name)
-		reads := strings.HasPrefix(name, "List") || strings.HasPrefix(name, "Get") || name == "Examine"
+		reads := strings.HasPrefix(name, "List") || strings.HasPrefix(name, "Get") || name == "Examine" || name == "SuggestMembers"
 		changes := slices.Contains([]policy.Verb{policy.Administer, policy.Delete, policy.Push, policy.Pin}, m.verb) && !reads
 		if changes && m.eventAction+m.callAction == "" || m.eventAction != "" && m.callAction != "" {
 			t.Errorf("%s needs either auditEvent or auditCall in rights.go", name)
