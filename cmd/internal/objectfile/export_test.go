@@ -64,7 +64,7 @@ func TestEveryFieldOfTheAPIHasAKey(t *testing.T) {
 			}
 		})
 	}
-	outputOnly := regexp.MustCompile(`\.(Object\.(source|in_project)|ObjectSecret\..*|Duration\.nanos|Protection\.owner|Signer\.id|Trust\.since)$`)
+	outputOnly := regexp.MustCompile(`\.(Object\.(source|in_project|stopped)|ObjectSecret\..*|Duration\.nanos|Protection\.owner|Signer\.id|Trust\.since)$`)
 	for name, isUsed := range used {
 		if !isUsed && !outputOnly.MatchString(string(name)) {
 			t.Errorf("%s does not set %s", everything, name)
