@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -115,7 +116,8 @@ func (r *registry) addCopies() {
 }
 
 // pushLargest pushes a signed document that is close to the limits of its size, its packages, their texts and one entry.
-func (r *registry) pushLargest() {
+// The returned channel is closed when the document is first read.
+func (r *registry) pushLargest() <-chan struct{} {
 	var text bytes.Buffer
 	fmt.Fprintf(&text, `{"predicate":{"bomFormat":"CycloneDX","components":[`)
 	for i := range sbom.MaxPackages - 1 {
@@ -129,8 +131,14 @@ func (r *registry) pushLargest() {
 	r.Cleanup(func() { f.Close() })
 	_, err = f.WriteString(content)
 	r.must(err)
-	read := func() io.Reader { return io.NewSectionReader(f, 0, sbom.MaxSize) }
+	opened := make(chan struct{})
+	signal := sync.OnceFunc(func() { close(opened) })
+	read := func() io.Reader {
+		signal()
+		return io.NewSectionReader(f, 0, sbom.MaxSize)
+	}
 	r.refer("z/last", r.image("z/last", "v1"), r.upload("z/last", describeText(cycloneDX, content), read)) // when the caches are full
+	return opened
 }
 
 // cost is the time and the peak memory of the process during some work. Without cgo, that includes Pebble's memory.
@@ -168,9 +176,8 @@ func measure(work func()) (c cost) {
 	return
 }
 
-// complete starts the index, and waits until it covers the registry.
-func (r *registry) complete() {
-	r.start()
+// complete waits until the index covers the registry, or until stop is closed.
+func (r *registry) complete(stop <-chan struct{}) {
 	r.index.wakeJob()
 	v := r.ledger.State().View()
 	defer v.Close()
@@ -178,7 +185,11 @@ func (r *registry) complete() {
 		if p.failed {
 			r.Fatal("the job has failed")
 		}
-		<-p.outdated
+		select {
+		case <-p.outdated:
+		case <-stop:
+			return
+		}
 	}
 }
 
@@ -205,7 +216,7 @@ func BenchmarkPackageSearch(b *testing.B) {
 	for i := range 1000 {
 		r.image(generatedRepository(i), "unlisted")
 	}
-	r.pushLargest()
+	largestOpened := r.pushLargest()
 	r.do(`apply_policy {end_initial: true sections: "rules" policy {rules {name: "admins" who: "user:admin" role: "admin" repositories: "**"}
 		rules {name: "members" who: "user:member" role: "viewer" repositories: "p99/**"}}}`)
 	r.addCopies()
@@ -216,21 +227,33 @@ func BenchmarkPackageSearch(b *testing.B) {
 		v := r.ledger.State().View()
 		defer v.Close()
 		v.SkipHotRows()
-		for range 3 {
-			r.must(v.EachManifest(func(string, meta.Digest, *metav1.Manifest) error { return nil }))
+		r.must(v.EachManifest(func(repository string, d meta.Digest, _ *metav1.Manifest) error {
+			v.DescribeImage(repository, d)
+			return nil
+		}))
+		it, err := r.store.Iterate(nil, nil) // fills the metadata's block cache
+		r.must(err)
+		for ok := it.First(); ok; {
+			ok = it.Next()
 		}
+		r.must(it.Close())
 	})
-	rebuild := measure(r.complete)
+	r.start()
+	rebuild := measure(func() { r.complete(largestOpened) })
+	largest := measure(func() { r.complete(nil) })
 	r.stop()
-	restart := measure(r.complete)
+	r.start()
+	restart := measure(func() { r.complete(nil) })
 	r.firstPage("admin", &adminv1.SearchPackagesRequest{Name: "largest"}, 1)
 	searches := measure(func() { benchmarkSearches(b, r) })
+	b.Logf("without %v, rebuild %v, largest %v, restart %v, searches %v", without, rebuild, largest, restart, searches)
 	b.Run("index", func(b *testing.B) {
 		for unit, value := range map[string]float64{
 			"ns/op": 0, "rebuild-s": rebuild.wall.Seconds(), "rebuild-cpu-s": rebuild.cpu.Seconds(), "restart-cpu-s": restart.cpu.Seconds(),
 			"disk-MiB": float64(r.index.Stats().Bytes) / (1 << 20), "versions": float64(newWriter(r.index.db, nil).lastPackage),
-			"more-memory-MiB": max(rebuild.memory, restart.memory, searches.memory) - without.memory,
-			"more-heap-MiB":   max(rebuild.live, restart.live, searches.live) - without.live,
+			"more-memory-MiB":       max(rebuild.memory, restart.memory, searches.memory) - without.memory,
+			"more-with-largest-MiB": largest.memory - without.memory,
+			"more-heap-MiB":         max(rebuild.live, restart.live, searches.live) - without.live,
 		} {
 			b.ReportMetric(value, unit)
 		}

@@ -25,6 +25,8 @@ const (
 	readTimeout = 2 * time.Minute
 	// maxFailures is the number of consecutive failures after which a round reads no more from a store.
 	maxFailures = 3
+	// largeDocument is the size in bytes from which the parser may need as much memory as the writer.
+	largeDocument = 16 << 20
 )
 
 // update makes the rows of some manifests agree with the current metadata.
@@ -117,6 +119,11 @@ func (j *job) reject(ctx context.Context, d meta.Digest, reason error) error {
 func (j *job) readDocument(ctx context.Context, d *download) error {
 	if err := j.rest(ctx); err != nil {
 		return err
+	}
+	if d.blob.GetSize() > largeDocument {
+		if err := j.w.releaseMemory(ctx); err != nil {
+			return err
+		}
 	}
 	health.Allow(ctx, readTimeout)
 	parsed, invalid, err := d.parse()

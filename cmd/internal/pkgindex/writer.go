@@ -17,8 +17,8 @@ import (
 const (
 	// batchSize is the approximate size at which a batch is committed.
 	batchSize = 1 << 20
-	// maxCachedIDs keeps the cache of package IDs below 14 MiB.
-	maxCachedIDs = 700_000
+	// maxCachedIDs keeps the cache of package IDs below 7 MiB.
+	maxCachedIDs = 380_000
 )
 
 var errOtherFormat = errors.New("another release of Pontoon wrote it")
@@ -103,6 +103,13 @@ func (w *writer) commit(ctx context.Context) error {
 		w.db.fail(w.err)
 	}
 	return w.db.err()
+}
+
+// releaseMemory commits the batch, and frees the cache of package IDs.
+func (w *writer) releaseMemory(ctx context.Context) error {
+	err := w.commit(ctx)
+	w.ids, w.appended = map[[2]uint32]uint32{}, map[string]*[]byte{}
+	return err
 }
 
 func (w *writer) apply() {
