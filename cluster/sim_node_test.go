@@ -270,6 +270,9 @@ func (s *simCluster) checkStable() error {
 // end stops all nodes and waits for their goroutines.
 func (s *simCluster) end() {
 	for _, sl := range s.slots {
+		for sl.busy.Load() { // a node that is still starting would never be stopped
+			time.Sleep(10 * time.Millisecond)
+		}
 		if p := sl.live(); p != nil {
 			p.halt()
 		}
