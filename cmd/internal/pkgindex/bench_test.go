@@ -246,7 +246,6 @@ func BenchmarkPackageSearch(b *testing.B) {
 	restart := measure(func() { r.complete(nil) })
 	r.firstPage("admin", &adminv1.SearchPackagesRequest{Name: "largest"}, 1)
 	searches := measure(func() { benchmarkSearches(b, r) })
-	b.Logf("without %v, rebuild %v, largest %v, restart %v, searches %v", without, rebuild, largest, restart, searches)
 	b.Run("index", func(b *testing.B) {
 		for unit, value := range map[string]float64{
 			"ns/op": 0, "rebuild-s": rebuild.wall.Seconds(), "rebuild-cpu-s": rebuild.cpu.Seconds(), "restart-cpu-s": restart.cpu.Seconds(),
