@@ -12,6 +12,7 @@ import (
 
 	"github.com/pquerna/otp/totp"
 
+	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
@@ -110,4 +111,30 @@ func TestLocalAndHtpasswdUsersPullWithoutAQuorum(t *testing.T) {
 		user.Password = "wrong"
 		harness.Must(t, client.WithAuth(user.BasicAuth()).Check(t.Context(), http.StatusUnauthorized, http.MethodGet, image.DigestPath()))
 	}
+}
+
+func TestTheGuideRequiresASecondFactorAndRecoversAnAdmin(t *testing.T) {
+	t.Parallel()
+	guide := docpage.ReadGuide(t, "admin/auth/local-users")
+	_, setting, _ := strings.Cut(guide.Block("requiretotp"), "requiretotp: ")
+	required, _, _ := strings.Cut(setting, "}")
+	options := harness.Options{NoBalancer: true, Env: []string{"REGISTRY_AUTH_LOCAL_REQUIRETOTP=" + required}}
+	n := harness.NewAuthCluster(t, harness.NewDirectory(t), options, "admin").Nodes[0]
+	guide.OnNode(n, n.Addr)
+	harness.Must(t, n.ApplyFirstRules("rules: [{name: admins, who: [user:admin], role: admin, repositories: ['**']}]\n"))
+	guide.MustRun("pontoon user import")
+	admin := harness.User("admin")
+	logIn := func(code string, status int) {
+		t.Helper()
+		form := url.Values{"username": {admin.Name}, "password": {admin.Password}, "code": {code}}
+		postToAll(t, []*harness.Node{n}, "/auth/login", form, map[int]int{status: 1})
+	}
+	logIn("", http.StatusUnauthorized)
+	enrollTOTP(t, n, admin)
+	n.MustCLI("user", "disable", admin.Name)
+
+	admin.Password = "gravel umbrella tuesday"
+	guide.MustRun(guide.Block("--set-password", "--set-password", "--set-password <<< '"+admin.Password+"'"))
+	code, _ := enrollTOTP(t, n, admin)
+	logIn(code, http.StatusOK)
 }
