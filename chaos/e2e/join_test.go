@@ -159,9 +159,12 @@ func TestJoinTokensFormACluster(t *testing.T) {
 	redeemAtTwoNodes(t, second, third)
 	harness.Eventually(t, time.Minute, "the audit records", func() error {
 		records, err := second.run(nil, "", "audit", "--action", "jointoken", "--socket", second.data+"/pontoon.sock")
+		if err != nil {
+			return err
+		}
 		for action, want := range map[string]int{"create": 4, "redeem": 4, "revoke": 1} {
 			if got := strings.Count(records, "jointoken."+action); got != want {
-				return fmt.Errorf("got %d times %s, want %d (%v):\n%s", got, action, want, err, records)
+				return fmt.Errorf("got %d times %s, want %d:\n%s", got, action, want, records)
 			}
 		}
 		return nil

@@ -152,7 +152,7 @@ func (x *Index) read(ctx context.Context, v *meta.View, fn func(*reader) error) 
 	p, r := x.progress.Load(), &reader{}
 	if x.db != nil {
 		r.source = x.db.NewSnapshot()
-		defer r.source.Close()
+		defer func() { _ = r.source.Close() }() // closing a snapshot cannot fail
 	}
 	v.SkipHotRows()
 	err := errors.Join(fn(r), ctx.Err())
