@@ -158,7 +158,7 @@ func (e *embedder) root() *cobra.Command {
 func TestReleasedCommandsUseTheCallersFunctions(t *testing.T) {
 	for line, want := range map[string]string{
 		"access check pull a": "own no", "robot list": "own table: ROBOT", "token list --user=": "own usage: --user is empty",
-		"user list extra": "own usage: got 1 arguments", "adopt old": "AdoptService/Adopt", "audit keep": "the audit log is kept",
+		"user enable a b": "own usage: got 2 arguments", "adopt old": "AdoptService/Adopt", "audit keep": "the audit log is kept",
 		"project list": "own table: PROJECT", "repo list": "own table: REPOSITORY", "tag list a": "own table: TAG",
 		"manifest show a:b": "DescribeImage", "events": "WatchEvents", "quota list": "own table: PROJECT", "tag history a:b": "own table: INDEX",
 		"repo restore a --yes": "HistoryService/Restore", "tag remove a:b": "until own time", "tag remove a:b --for-ever": "does not support",
