@@ -31,10 +31,12 @@ type Read struct {
 	// MinIndex is the lowest log index that the view must include (Pontoon-Min-Revision). If it is beyond the leader's
 	// log, the read fails immediately with KIND_PRECONDITION.
 	MinIndex uint64
-	// Recent allows a state that lacks only the most recent writes. It is for frequent polls that usually find no work. A
-	// caller that acts on what it sees must read again without it.
+	// Recent allows a state that lacks the writes of the last 3 seconds. It is for cluster.reads.recent, and for frequent
+	// polls that usually find no work. A poller that acts on what it sees must read again without it.
 	Recent bool
 	// Local uses this node's state, however old, without contacting other nodes. Use it only to allow something that a
 	// later View or Apply checks again.
 	Local bool
+	// ForWrite marks a read whose caller rejects a stale View. It waits for a slow leader or an election as long as a write.
+	ForWrite bool
 }
