@@ -44,6 +44,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewOffboardingServiceHandler)(offboardingService{newAccessService(c)}),
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
 		serve(adminv1connect.NewPackageServiceHandler)(newPackageService(c)),
+		serve(adminv1connect.NewPermissionServiceHandler)(permissionService{newAccessService(c)}),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
 		serve(adminv1connect.NewMinAgeServiceHandler)(minAgeService{c.Ledger}),
 		serve(adminv1connect.NewProjectServiceHandler)(newProjectService(c)),
@@ -200,6 +201,8 @@ var methods = map[string]method{
 	adminv1connect.ProjectAccessServiceSuggestMembersProcedure: onNamed(policy.Administer),
 
 	adminv1connect.DenialServiceListDenialsProcedure: onOwn(),
+
+	adminv1connect.PermissionServiceListPermissionsProcedure: onCluster(policy.Review),
 
 	adminv1connect.BrowseServiceListProjectsProcedure:  onOwn(),
 	adminv1connect.BrowseServiceDescribeImageProcedure: onNamed(policy.Pull),

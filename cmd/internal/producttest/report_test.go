@@ -23,7 +23,7 @@ var (
 	otherReports = strings.Fields(`ListRevisions CheckAccess ListGrants ListRobots ListTokens ListUsers SearchAudit VerifyAudit
 		GetAuditRetention ListDenials ListCycles PlanCycle ListMembers GetProjectOptions ListProjectMembers ListProjectProtections
 		ListProjectPolicies GetPause GetScrub ListSnapshots GetStatus GetStorage GetTrust ListExceptions ListObjects
-		GetOwnAccess SuggestMembers`)
+		GetOwnAccess SuggestMembers ListPermissions`)
 )
 
 func reportExecutors(executors executorTable) { executors["reports"] = requestReports }
