@@ -74,6 +74,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/accessfile":    {"cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*"},
 	"cmd/verb":                   {"meta/units"},
 	"cmd/internal/importer":      {"api/redact", "cmd/layout", "cmd/remote", "cmd/verb", "cluster/transfer", "blobs/remote", "meta", "meta/policy", "meta/units", "proto/*", "blobs/ecr"},
+	"cmd/internal/harbor":        {"blobs/remote", "cluster/transfer", "cmd/remote", "meta/policy"},
 	"cmd/layout":                 {"cluster/transfer", "blobs/remote", "meta", "meta/units"},
 	"cmd/verdictfile":            {"cluster/signature", "cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*", "meta/units"},
 	"cmd/yamlfile":               {"cmd/config", "meta/units"},

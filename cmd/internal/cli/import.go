@@ -20,7 +20,8 @@ var oldStoreService = newService(adminv1connect.NewOldStoreServiceClient, connec
 
 func newImport(a *app) *cobra.Command {
 	return group("import", "Import images from another registry, its storage, or a file",
-		newImportRegistry(a), newImportLayout(a), newImportInPlace(a), newImportStatus(a), newImportMigrate(a), newImportDecommission(a))
+		newImportRegistry(a), newImportLayout(a), newImportInPlace(a), newImportStatus(a), newImportMigrate(a), newImportDecommission(a),
+		newImportHarbor(a))
 }
 
 const importHelp = `
