@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
@@ -27,7 +28,7 @@ func classify(path string) route {
 		return route{handler: metrics.HandlerHealth}
 	case path == auth.SearchPath:
 		return route{handler: metrics.HandlerCatalog}
-	case path == auth.TokenPath || path == auth.LoginPath || path == auth.PasswordPath || path == auth.TOTPPath:
+	case slices.Contains(auth.Paths(), path):
 		return route{handler: metrics.HandlerToken}
 	case strings.HasPrefix(path, admin.PathPrefix):
 		return route{handler: metrics.HandlerMount}

@@ -49,15 +49,18 @@ var ErrWrongLogin = unauthenticated("user or password is wrong")
 
 // Challenge wraps any KIND_UNAUTHENTICATED error in a *ChallengeError, and returns other errors unchanged. If there are
 // access rules, it offers only Bearer, because most clients do not pull anonymously when Basic is also offered.
+// A client that sent a token is also offered Bearer, because it would not change its scheme.
 func (a *Authenticator) Challenge(r *http.Request, err error, required ...policy.Access) error {
 	var metaErr *meta.Error
 	if !errors.As(err, &metaErr) || metaErr.Kind != metav1.Kind_KIND_UNAUTHENTICATED {
 		return err
 	}
+	_, hasToken := bearerToken(r.Header)
+	renewsToken := hasToken && a.cfg.Ledger != nil
 	realm, audience := a.realm(r), service
 	if server := a.cfg.Elsewhere.TokenServer; server != nil {
 		realm, audience = server.Challenge(r)
-	} else if realm == "" || !a.hasRules() {
+	} else if realm == "" || (!renewsToken && !a.hasRules()) {
 		return &ChallengeError{metaErr, []string{a.challenge}}
 	}
 	challenge := "Bearer realm=" + quoted(realm) + ",service=" + quoted(audience)
@@ -65,7 +68,7 @@ func (a *Authenticator) Challenge(r *http.Request, err error, required ...policy
 		challenge += ",scope=" + quoted(formatScopes(a.neededScopes(r, required)))
 	}
 	// Without an error parameter, containerd would resend the same token.
-	if _, hasToken := bearerToken(r.Header); hasToken && metaErr.Noun == metav1.Noun_NOUN_POLICY {
+	if hasToken && metaErr.Noun == metav1.Noun_NOUN_POLICY {
 		challenge += `,error="insufficient_scope"`
 	} else if hasToken {
 		challenge += `,error="invalid_token"`

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/go-jose/go-jose/v4/jwt"
@@ -18,6 +19,12 @@ import (
 
 // TokenPath is the endpoint at which clients exchange credentials for a registry token.
 const TokenPath = "/auth/token"
+
+// HarborTokenPath is an alias of TokenPath. After a migration from Harbor, scripts and clients that have cached Harbor's challenge use it.
+const HarborTokenPath = "/service/token"
+
+// Paths returns the paths that an Authenticator serves.
+func Paths() []string { return []string{TokenPath, HarborTokenPath, LoginPath, PasswordPath, TOTPPath} }
 
 // maxForm limits the body of a POST, in bytes.
 const maxForm = 64 << 10
@@ -33,11 +40,10 @@ type tokenResponse struct {
 	IssuedAt    string `json:"issued_at"`
 }
 
-// ServeHTTP serves TokenPath, LoginPath, PasswordPath and TOTPPath. TokenPath accepts GET with Basic credentials or none,
+// ServeHTTP serves Paths. TokenPath accepts GET with Basic credentials or none,
 // and POST with the OAuth password grant.
 func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	isEndpoint := r.URL.Path == TokenPath || r.URL.Path == LoginPath || r.URL.Path == PasswordPath || r.URL.Path == TOTPPath
-	if !isEndpoint || a.users == nil || a.cfg.Ledger == nil {
+	if !slices.Contains(Paths(), r.URL.Path) || a.users == nil || a.cfg.Ledger == nil {
 		http.NotFound(w, r)
 		return
 	}

@@ -24,7 +24,10 @@ func (r *registry) configureServer(context.Context) error {
 	if c.TLS != nil && r.cfg.Auth.OIDC.AcceptsCertificates() {
 		c.TLS.LoginCAs = r.providers.issuers.ClientCAs
 	}
-	c.Mounts = map[string]http.Handler{auth.TokenPath: r.auth, auth.LoginPath: r.auth, auth.PasswordPath: r.auth, auth.TOTPPath: r.auth}
+	c.Mounts = map[string]http.Handler{}
+	for _, path := range auth.Paths() {
+		c.Mounts[path] = r.auth
+	}
 	r.serverConfig = c
 	return nil
 }
