@@ -229,7 +229,7 @@ type Change struct {
 	// The media type and size of the pushed content. A blob has no media type.
 	MediaType string `protobuf:"bytes,8,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64  `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
-	// The source of a blob mount, if the caller may pull from it.
+	// The source of a blob mount or the old name of a renamed repository, if the caller may pull from it.
 	FromRepository string `protobuf:"bytes,10,opt,name=from_repository,json=fromRepository,proto3" json:"from_repository,omitempty"`
 	User           string `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`
 	// The host and user agent that the client sent.

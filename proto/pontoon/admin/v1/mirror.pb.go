@@ -571,7 +571,7 @@ func (x *Mirror) GetPausedByUser() bool {
 
 type MirrorRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of first, request, schedule, trimmed or failures.
+	// One of first, request, schedule, trimmed, failures or rename.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The run started after all requests up to this log index, and so fulfills them.
 	Answers uint64                 `protobuf:"varint,2,opt,name=answers,proto3" json:"answers,omitempty"`

@@ -83,17 +83,20 @@ const (
 	RunReason_RUN_REASON_TRIMMED RunReason = 4
 	// See MirrorProgress.owed.
 	RunReason_RUN_REASON_FAILURES RunReason = 5
+	// A repository got a name that the mirror covers. Since version 11.
+	RunReason_RUN_REASON_RENAME RunReason = 610
 )
 
 // Enum value maps for RunReason.
 var (
 	RunReason_name = map[int32]string{
-		0: "RUN_REASON_UNSPECIFIED",
-		1: "RUN_REASON_FIRST",
-		2: "RUN_REASON_REQUEST",
-		3: "RUN_REASON_SCHEDULE",
-		4: "RUN_REASON_TRIMMED",
-		5: "RUN_REASON_FAILURES",
+		0:   "RUN_REASON_UNSPECIFIED",
+		1:   "RUN_REASON_FIRST",
+		2:   "RUN_REASON_REQUEST",
+		3:   "RUN_REASON_SCHEDULE",
+		4:   "RUN_REASON_TRIMMED",
+		5:   "RUN_REASON_FAILURES",
+		610: "RUN_REASON_RENAME",
 	}
 	RunReason_value = map[string]int32{
 		"RUN_REASON_UNSPECIFIED": 0,
@@ -102,6 +105,7 @@ var (
 		"RUN_REASON_SCHEDULE":    3,
 		"RUN_REASON_TRIMMED":     4,
 		"RUN_REASON_FAILURES":    5,
+		"RUN_REASON_RENAME":      610,
 	}
 )
 
@@ -1303,14 +1307,15 @@ const file_pontoon_meta_v1_mirror_proto_rawDesc = "" +
 	"\tOverwrite\x12\x19\n" +
 	"\x15OVERWRITE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10OVERWRITE_ALWAYS\x10\x01\x12\x13\n" +
-	"\x0fOVERWRITE_NEVER\x10\x02*\x9f\x01\n" +
+	"\x0fOVERWRITE_NEVER\x10\x02*\xb7\x01\n" +
 	"\tRunReason\x12\x1a\n" +
 	"\x16RUN_REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10RUN_REASON_FIRST\x10\x01\x12\x16\n" +
 	"\x12RUN_REASON_REQUEST\x10\x02\x12\x17\n" +
 	"\x13RUN_REASON_SCHEDULE\x10\x03\x12\x16\n" +
 	"\x12RUN_REASON_TRIMMED\x10\x04\x12\x17\n" +
-	"\x13RUN_REASON_FAILURES\x10\x05*t\n" +
+	"\x13RUN_REASON_FAILURES\x10\x05\x12\x16\n" +
+	"\x11RUN_REASON_RENAME\x10\xe2\x04*t\n" +
 	"\bSteering\x12\x18\n" +
 	"\x14STEERING_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSTEERING_RUN\x10\x01\x12\x12\n" +

@@ -32,7 +32,9 @@ type Ticket struct {
 	// The issue's key. If it is empty, a leader was about to create the issue, and the issue may or may not exist.
 	Key string `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	// Set by Apply.
-	Updated       *Stamp `protobuf:"bytes,5,opt,name=updated,proto3" json:"updated,omitempty"`
+	Updated *Stamp `protobuf:"bytes,5,opt,name=updated,proto3" json:"updated,omitempty"`
+	// The name of the repository when the issue was opened, if it has been renamed. Since version 11.
+	OpenedAs      string `protobuf:"bytes,610,opt,name=opened_as,json=openedAs,proto3" json:"opened_as,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -100,6 +102,13 @@ func (x *Ticket) GetUpdated() *Stamp {
 		return x.Updated
 	}
 	return nil
+}
+
+func (x *Ticket) GetOpenedAs() string {
+	if x != nil {
+		return x.OpenedAs
+	}
+	return ""
 }
 
 // PutTicket stores or deletes a ticket. A ticket without a key counts towards the hourly limit. Since version 10.
@@ -205,7 +214,7 @@ var File_pontoon_meta_v1_ticket_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_ticket_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/ticket.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xa6\x01\n" +
+	"\x1cpontoon/meta/v1/ticket.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xc4\x01\n" +
 	"\x06Ticket\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -213,7 +222,8 @@ const file_pontoon_meta_v1_ticket_proto_rawDesc = "" +
 	"\rvulnerability\x18\x02 \x01(\tR\rvulnerability\x12\x12\n" +
 	"\x04site\x18\x03 \x01(\tR\x04site\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x120\n" +
-	"\aupdated\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\aupdated\"T\n" +
+	"\aupdated\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\aupdated\x12\x1c\n" +
+	"\topened_as\x18\xe2\x04 \x01(\tR\bopenedAs\"T\n" +
 	"\tPutTicket\x12/\n" +
 	"\x06ticket\x18\x01 \x01(\v2\x17.pontoon.meta.v1.TicketR\x06ticket\x12\x16\n" +
 	"\x06delete\x18\x02 \x01(\bR\x06delete\"&\n" +
