@@ -40,7 +40,7 @@ func (n *Node) assembleLedger(cfg *Config) {
 		OwnIndex: n.term.readIndex, Term: func() uint64 { return n.raft.current().CurrentTerm() },
 		Learn: n.learner.learn, Hold: cfg.Hold, Metrics: cfg.Metrics, Tracer: cfg.Tracer})
 	n.reader = &stateReader{cfg: cfg, state: n.state, applied: n.applied, index: n.ledger.Index, fresh: n.fresh,
-		checkNotDiverged: n.integrity.checkNotDiverged}
+		roundTime: n.ledger.RoundTime, checkNotDiverged: n.integrity.checkNotDiverged}
 }
 
 // assembleMembers creates the components that track and change membership.

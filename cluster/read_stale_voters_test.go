@@ -87,8 +87,11 @@ func (s *simCluster) readBehind(t testing.TB) (value string, err error) {
 }
 
 // addNonvoter starts another node and waits until it is a ready non-voter.
-func (s *simCluster) addNonvoter(t testing.TB) *process {
-	sl := &slot{sim: s, i: len(s.slots), ip: s.newAddress(), data: s.newDir(), scale: 0.4}
+func (s *simCluster) addNonvoter(t testing.TB) *process { return s.addNonvoterAt(t, 0.4) }
+
+// addNonvoterAt is addNonvoter with the given Config.TimeScale.
+func (s *simCluster) addNonvoterAt(t testing.TB, scale float64) *process {
+	sl := &slot{sim: s, i: len(s.slots), ip: s.newAddress(), data: s.newDir(), scale: scale}
 	s.slots = append(s.slots, sl)
 	if err := sl.start(); err != nil {
 		t.Errorf("start another node: %v", err)

@@ -18,7 +18,9 @@ type stateReader struct {
 	applied func() uint64
 	// index returns a read index. It is Ledger.Index.
 	index func(ctx context.Context, until time.Time) (uint64, time.Time, error)
-	fresh *freshness
+	// roundTime is Ledger.RoundTime.
+	roundTime func() time.Duration
+	fresh     *freshness
 	// checkNotDiverged returns an error while this node's state is known to have diverged (META-9).
 	checkNotDiverged func() error
 	// fellBack is true if a read has fallen back to stale state since the state was last confirmed fresh.
@@ -26,8 +28,12 @@ type stateReader struct {
 }
 
 const (
-	// fallbackAfter is how long a read that may fall back waits for a read index.
-	fallbackAfter = 250 * time.Millisecond
+	// A read that may fall back waits for fallbackAfter plus the time of fallbackRounds rounds. A healthy node may need one
+	// round trip each for the previous round, for its own, and for the entries.
+	fallbackAfter  = 250 * time.Millisecond
+	fallbackRounds = 3
+	// maxRecentAge is the maximum age of the last confirmation for meta.Read.Recent.
+	maxRecentAge = 3 * time.Second
 	// freshnessInterval is how often the age of the last confirmation is checked. An idle node renews it at every second
 	// check.
 	freshnessInterval = time.Second
@@ -69,15 +75,15 @@ func (r *stateReader) view(ctx context.Context, read meta.Read, fn func(*meta.Vi
 	if read.Content {
 		allowed = max(allowed, r.cfg.ReadsOffline)
 	}
-	if read.Local || (read.Recent && r.mayFallBack(3*freshnessInterval, read.MinIndex)) {
+	if read.Local || (read.Recent && r.mayFallBack(maxRecentAge, read.MinIndex)) {
 		return r.viewLocal(fn, false)
 	}
 	// A read gives up early only if it can fall back to the local state, which a node that has just started cannot. If
 	// access rules exist, reads wait for the full timeout until one of them has fallen back, because a node that is
 	// merely slow must not accept a revoked credential.
 	timeout := r.cfg.Hold
-	if r.mayFallBack(allowed, read.MinIndex) && (r.fellBack.Load() || !r.state.HasRules()) {
-		timeout = fallbackAfter
+	if !read.ForWrite && r.mayFallBack(allowed, read.MinIndex) && (r.fellBack.Load() || !r.state.HasRules()) {
+		timeout = fallbackAfter + fallbackRounds*r.roundTime()
 	}
 	err := r.catchUp(ctx, timeout, read.MinIndex)
 	stale := false
@@ -156,8 +162,8 @@ type commitLearner struct {
 // learnTimeout limits the wait for a committed entry to arrive. A node that waits longer is disconnected or far behind.
 const learnTimeout = time.Second
 
-// maxPendingCommits is the capacity of the queue of commits to learn.
-const maxPendingCommits = 16
+// maxPendingCommits is the capacity of the queue of commits to learn. It covers the overlapping rounds of a distant node.
+const maxPendingCommits = 64
 
 // learn queues a commit that the leader reported in its response to a forwarded command or a read index request. Raft
 // would report it only with the next append. learn does not block, because the caller waits for the state itself.

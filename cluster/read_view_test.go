@@ -57,7 +57,7 @@ func TestOnlyIsolatedNodeFallsBackWithAccessRules(t *testing.T) {
 		if stale, took := read(followers[0]); stale && took < leader.Node.cfg.Hold {
 			t.Errorf("a follower fell back after %v of an election", took)
 		}
-		for _, wait := range []time.Duration{leader.Node.cfg.Hold, fallbackAfter} {
+		for _, wait := range []time.Duration{leader.Node.cfg.Hold, fallbackAfter + fallbackRounds*leader.ledger.RoundTime()} {
 			if stale, took := read(leader); !stale || took != wait {
 				t.Errorf("the node that is cut off: stale %t after %v, expected after %v", stale, took, wait)
 			}

@@ -24,6 +24,8 @@ type simNetwork struct {
 	hosts map[string]*simHost
 	links map[[2]string]*link
 	conns map[*simConn]bool
+	// distance is added to every delay between two hosts.
+	distance time.Duration
 	// sent counts gossip packets and writes to connections.
 	sent int
 	// changed is closed, and replaced, whenever a link or a host changes.
@@ -188,7 +190,7 @@ func (w *simNetwork) notify() {
 func (w *simNetwork) delay(from, to string) time.Duration {
 	d := 100*time.Microsecond + time.Duration(w.rng.Int64N(int64(300*time.Microsecond)))
 	if from != to {
-		d += w.link(from, to).slow
+		d += w.distance + w.link(from, to).slow
 	}
 	return d
 }

@@ -21,6 +21,7 @@ var (
 	simDuration = flag.Duration("sim.duration", simDefault(), "cluster time of TestTheClusterKeepsItsPromisesUnderSimulatedFaults")
 	simSeed     = flag.Uint64("sim.seed", 1, "seed of its faults and clients; 0: a new one, as make sim takes")
 	simNodes    = flag.Int("sim.nodes", 3, "its nodes")
+	simDistance = flag.Duration("sim.distance", 0, "one-way delay between its nodes")
 )
 
 // sized returns brief if the environment variable BRIEF is set, and full otherwise.
@@ -50,6 +51,8 @@ type simulation struct {
 	lying  bool
 	// longLease makes one node's lease outlast the others' elections.
 	longLease bool
+	// distance is the one-way delay between all nodes. It makes read rounds overlap.
+	distance time.Duration
 }
 
 // simReport lists the violations that a run found, and summarizes what it did.
@@ -74,6 +77,7 @@ func (r simulation) run(t *testing.T) (report simReport) {
 				r.change(n)
 			}
 		})
+		s.net.distance = r.distance
 		if r.longLease {
 			pick(rand.New(rand.NewPCG(s.seed, 1)), s.slots).scale = 8
 		}
@@ -124,12 +128,23 @@ func TestTheClusterKeepsItsPromisesUnderSimulatedFaults(t *testing.T) {
 	if seed == 0 {
 		seed = rand.Uint64() >> 32
 	}
-	t.Logf("seed %d, %d nodes, %v of cluster time; repeat with: go test ./cluster -run '^%s$' -sim.seed=%d -sim.nodes=%d -sim.duration=%v",
-		seed, *simNodes, *simDuration, t.Name(), seed, *simNodes, *simDuration)
+	t.Logf("seed %d, %d nodes, %v of cluster time; repeat with: go test ./cluster -run '^%s$' -sim.seed=%d -sim.nodes=%d -sim.duration=%v -sim.distance=%v",
+		seed, *simNodes, *simDuration, t.Name(), seed, *simNodes, *simDuration, *simDistance)
 	began := time.Now()
-	report := simulation{seed: seed, nodes: *simNodes, duration: *simDuration, longLease: seed%2 == 0}.run(t)
+	report := simulation{seed: seed, nodes: *simNodes, duration: *simDuration, longLease: seed%2 == 0, distance: *simDistance}.run(t)
 	t.Logf("%v: %s", time.Since(began).Round(time.Millisecond), report.summary)
 	if len(report.problems) > 0 {
 		t.Errorf("seed %d:\n%s", seed, strings.Join(report.problems, "\n"))
+	}
+}
+
+// TestADistantClusterKeepsItsPromises has five voters, so that a follower samples terms while it waits for the leader.
+//
+//test:check
+func TestADistantClusterKeepsItsPromises(t *testing.T) {
+	report := simulation{seed: 2, nodes: 5, duration: simDefault() / 2, longLease: true, distance: 20 * time.Millisecond}.run(t)
+	t.Log(report.summary)
+	if len(report.problems) > 0 {
+		t.Error(strings.Join(report.problems, "\n"))
 	}
 }

@@ -114,6 +114,9 @@ func (l *Ledger) Index(ctx context.Context, until time.Time) (uint64, time.Time,
 	return l.reader.index(ctx, until)
 }
 
+// RoundTime returns how long it took to obtain the last read index, or 0 before the first.
+func (l *Ledger) RoundTime() time.Duration { return time.Duration(l.reader.times.last.Load()) }
+
 // Waiting returns the size in bytes of the commands on this node that wait to be appended or forwarded.
 func (l *Ledger) Waiting() int64 { return l.commit.queue.size() + l.forward.queue.size() }
 

@@ -3,11 +3,13 @@ package ledger
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -16,8 +18,11 @@ import (
 const (
 	// roundTimeout limits one read index round.
 	roundTimeout = time.Second
-	// hedgeAfter is the delay after which another voter is queried while earlier requests are still pending.
-	hedgeAfter = 25 * time.Millisecond
+	// A distant node starts up to roundsPerTrip rounds in one round trip, at least minRoundGap apart, and has at most
+	// maxOverlap of them in flight.
+	roundsPerTrip = 16
+	minRoundGap   = 5 * time.Millisecond
+	maxOverlap    = 2 * roundsPerTrip
 	// From position sharedTimerFrom in a batch, reads wait on one shared timer of sharedTimerDelay. Only after that do
 	// they watch their own context and deadline, so they may end late by that delay.
 	sharedTimerFrom  = 4
@@ -49,20 +54,30 @@ type ReadIndex struct {
 // majority would have persisted its term first. Every write acknowledged before t0 therefore has a term ≤ T and is
 // covered by R.
 //
-//	reads ─► pending ─close at t0─► in flight: leader (T,R,V) ─► terms of V ≤ T ─► wait for R ─► View
-//	            ▲ reads that arrive meanwhile form the next batch
+// Terms never decrease, so any sample after t0 limits the voter's term at t0, whether it precedes or follows the leader's
+// response. The reader therefore queries the voters of the previous round while it waits for the leader, but counts only
+// members of V. The proof involves no other batch, so rounds may overlap and finish in any order.
+//
+//	reads ─► pending ─close at t0─┬► leader (T,R,V) ─┬► a majority of V ≤ T ─► wait for R ─► View
+//	            ▲                 └► voters' terms ──┘
+//	            └ reads that arrive after t0 form the next batch
 type reader struct {
 	*Config
 	wake chan struct{}
 	// preferred is the voter that responded last. It is queried first.
 	preferred atomic.Pointer[string]
+	// lastVoters are the voters in the leader's last response.
+	lastVoters atomic.Pointer[[]string]
+	times      roundTimes
+	// failing is true if the last round failed.
+	failing atomic.Bool
 
 	// mu guards pending.
 	mu      sync.Mutex
 	pending *readBatch
 }
 
-// readBatch is a set of reads that share one round. run writes the result before it closes done.
+// readBatch is a set of reads that share one round. finish writes the result before it closes done.
 type readBatch struct {
 	reads  int
 	done   chan struct{}
@@ -79,21 +94,29 @@ type readBatch struct {
 
 func newReadBatch() *readBatch { return &readBatch{done: make(chan struct{})} }
 
-// run performs one round at a time while reads are waiting.
+// run performs rounds while reads are waiting. Near the voters, and after a failure, it performs one at a time. On a distant
+// node rounds overlap, because waiting for the previous one would cost a read up to a second round trip.
 func (r *reader) run(ctx context.Context) error {
+	var overlapping errgroup.Group
+	overlapping.SetLimit(maxOverlap)
 	for attempt := 0; ; {
 		select {
 		case <-r.wake:
 		case <-ctx.Done():
 			r.finish(r.closeBatch(), 0, refusal.Unavailable("this node is shutting down"))
-			return nil
+			return overlapping.Wait()
 		}
 		b := r.closeBatch()
-		index, err := r.round(ctx)
-		took, concurrent := time.Since(b.closed), b.reads+r.pendingReads()
-		r.Metrics.ReadRound(b.reads, took, err)
-		r.finish(b, index, err)
-		if err == nil {
+		if r.times.isDistant() && !r.failing.Load() {
+			overlapping.Go(func() error {
+				r.serve(ctx, b)
+				return nil
+			})
+			pace.Sleep(ctx, max(r.times.roundTrip()/roundsPerTrip, minRoundGap))
+			continue
+		}
+		took, concurrent := r.serve(ctx, b)
+		if b.err == nil {
 			attempt = 0
 			if concurrent >= minConcurrent {
 				r.waitForReads(min(concurrent*9/10, fullBatch), min(growthRounds*took, maxGrowthDelay))
@@ -104,6 +127,19 @@ func (r *reader) run(ctx context.Context) error {
 		Pause(ctx, tenure, attempt)
 		attempt++
 	}
+}
+
+// serve performs the round of a closed batch. It returns its duration, and the number of reads that were waiting at its end.
+func (r *reader) serve(ctx context.Context, b *readBatch) (took time.Duration, concurrent int) {
+	index, err := r.round(ctx)
+	took, concurrent = time.Since(b.closed), b.reads+r.pendingReads()
+	r.Metrics.ReadRound(b.reads, took, err)
+	r.failing.Store(err != nil)
+	if err == nil {
+		r.times.record(took)
+	}
+	r.finish(b, index, err)
+	return took, concurrent
 }
 
 func (r *reader) pendingReads() int {
@@ -209,27 +245,19 @@ func (r *reader) round(ctx context.Context) (uint64, error) {
 	if leader == "" {
 		return 0, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress")
 	}
+	terms := &termSampler{reader: r, leader: leader, samples: make(chan termSample)}
+	defer terms.calls.Wait()
 	ctx, cancel := withTenure(ctx, tenure, roundTimeout)
 	defer cancel()
+	if voters := r.lastVoters.Load(); voters != nil && leader != r.NodeID {
+		terms.begin(ctx, *voters)
+	}
 	at, err := r.fetchReadIndex(ctx, leader)
 	if err != nil {
 		return 0, err
 	}
-	missing, others := len(at.Voters)/2+1, make([]string, 0, len(at.Voters))
-	for _, v := range at.Voters {
-		switch v {
-		case leader: // its response already carried its term
-			missing--
-		case r.NodeID:
-			if term := r.Term(); term > at.Term {
-				return 0, laterTermError(r.NodeID, term, at.Term)
-			}
-			missing--
-		default:
-			others = append(others, v)
-		}
-	}
-	if err := r.sampleTerms(ctx, others, missing, at.Term); err != nil {
+	r.lastVoters.Store(&at.Voters)
+	if err := terms.confirm(ctx, at); err != nil {
 		return 0, err
 	}
 	return at.Index, nil
@@ -250,81 +278,4 @@ func (r *reader) fetchReadIndex(ctx context.Context, leader string) (ReadIndex, 
 	at := ReadIndex{Term: a.GetTerm(), Index: a.GetIndex(), Voters: a.GetVoters(), IndexTerm: a.GetIndexTerm()}
 	r.Learn(ctx, transport.Commit{Leader: leader, Term: at.Term, Index: at.Index, EntryTerm: at.IndexTerm})
 	return at, nil
-}
-
-// sampleTerms queries voters until missing of them have reported a term no higher than term. It queries as few as
-// possible, and adds another when one is slow or fails.
-func (r *reader) sampleTerms(ctx context.Context, voters []string, missing int, term uint64) error {
-	if missing <= 0 {
-		return nil
-	}
-	if preferred := r.preferred.Load(); preferred != nil {
-		slices.SortStableFunc(voters, func(a, b string) int { return rank(a, *preferred) - rank(b, *preferred) })
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer cancel()
-	responses := make(chan error, len(voters))
-	queried := 0
-	failed := error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
-	queryNext := func() {
-		if queried < len(voters) {
-			id := voters[queried]
-			queried++
-			wg.Go(func() { responses <- r.checkTerm(ctx, id, term) })
-		}
-	}
-	for range missing {
-		queryNext()
-	}
-	hedge := time.NewTicker(hedgeAfter)
-	defer hedge.Stop()
-	for received := 0; received < queried || queried < len(voters); {
-		select {
-		case <-hedge.C:
-			queryNext()
-		case err := <-responses:
-			received++
-			if err == nil {
-				missing--
-				if missing == 0 {
-					return nil
-				}
-				continue
-			}
-			failed = err
-			queryNext()
-		}
-	}
-	return fmt.Errorf("sample the voters' terms: %w", failed)
-}
-
-func rank(id, preferred string) int {
-	if id == preferred {
-		return 0
-	}
-	return 1
-}
-
-// checkTerm fails if the voter's term exceeds term. The RPC begins after the batch has closed, as the protocol requires.
-func (r *reader) checkTerm(ctx context.Context, id string, term uint64) error {
-	peer, err := r.Peer(id)
-	if err != nil {
-		return err
-	}
-	a, err := peer.Term(ctx, &clusterv1.TermRequest{})
-	if err != nil {
-		return fmt.Errorf("ask %s for its term: %w", id, refusal.FromStatus(err))
-	}
-	if a.GetTerm() > term {
-		return laterTermError(id, a.GetTerm(), term)
-	}
-	r.preferred.Store(&id)
-	return nil
-}
-
-func laterTermError(id string, nodeTerm, leaderTerm uint64) error {
-	return refusal.Unavailable("node %s is in term %d, but the queried leader is in term %d: it may have lost leadership",
-		id, nodeTerm, leaderTerm)
 }

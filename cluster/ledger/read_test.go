@@ -93,9 +93,17 @@ func TestTermQuorumUsesLeadersVoters(t *testing.T) {
 				}
 			}
 			peers["a"].index, peers["a"].err = &clusterv1.ReadIndexResponse{Term: 5, Index: 42, Voters: c.voters}, nil
-			index, err := fakeReader(c.self, c.own, "a", peers).round(t.Context())
-			if c.ok != (err == nil) || c.ok && index != 42 {
-				t.Errorf("index %d, %v", index, err)
+			peers["former"] = &fakePeer{term: 5}
+			for _, previous := range [][]string{nil, c.voters, abcde, {"a", "former"}} {
+				for _, roundTrip := range []time.Duration{0, distantFrom} {
+					r := fakeReader(c.self, c.own, "a", peers)
+					r.lastVoters.Store(&previous)
+					r.times.record(roundTrip)
+					index, err := r.round(t.Context())
+					if c.ok != (err == nil) || c.ok && index != 42 {
+						t.Errorf("after a round of %v with the voters %v: index %d, %v", roundTrip, previous, index, err)
+					}
+				}
 			}
 		})
 	}
