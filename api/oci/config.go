@@ -69,6 +69,8 @@ type Config struct {
 	// Standby is true if every View is stale and no node of this site accepts pushes. Stale Views then serve all reads,
 	// pulls are not recorded, and the rules of pull-through caches apply without a Proxy.
 	Standby bool
+	// RecentPulls serves successful pulls by digest with meta.Read.Recent.
+	RecentPulls bool
 	// Redirect redirects blob GETs to presigned URLs, if the store supports them.
 	Redirect bool
 	// AgentRedirect returns the URL at which the sender of an authorized blob GET gets the layer from its host's agent, or "". It

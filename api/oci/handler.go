@@ -65,6 +65,8 @@ type call struct {
 	minRevision uint64
 	// sent is true once the response header is written. stale is true once the request has read a View without a quorum.
 	sent, stale bool
+	// recent is true while the request reads a View that may lack the latest writes (Config.RecentPulls).
+	recent bool
 	// urgentPull is true if the pull must be recorded before the response is sent.
 	urgentPull bool
 	// pullOnly withholds the exemptions of callers who may push.
@@ -231,11 +233,9 @@ func (c *call) ping() error {
 // there is no quorum (see meta.Read); this is only for reads by digest. A HEAD by a caller with push permission never
 // gets a stale View, because the caller would skip uploading content that may since have been deleted (GC-8).
 func (c *call) view(content bool, fn func(*meta.View) error) error {
-	if c.r.Method != http.MethodGet && c.mayPush() {
-		content = false
-	}
+	pushing := c.isPartOfPush()
 	wasStale := c.stale
-	err := c.viewAs(c.r.Context(), meta.Read{Content: content, MinIndex: c.minRevision}, fn)
+	err := c.viewRecentFirst(meta.Read{Content: content && !pushing, ForWrite: pushing, MinIndex: c.minRevision}, fn)
 	if wasStale || !c.stale || c.proxied == nil || meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return err
 	}
@@ -243,7 +243,7 @@ func (c *call) view(content bool, fn func(*meta.View) error) error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), cacheMissQuorumTimeout)
 	defer cancel()
 	c.setStale(false)
-	currentErr := c.viewAs(ctx, meta.Read{MinIndex: c.minRevision}, fn)
+	currentErr := c.viewAs(ctx, meta.Read{ForWrite: true, MinIndex: c.minRevision}, fn)
 	if currentErr == nil || meta.KindOf(currentErr) == metav1.Kind_KIND_UNKNOWN {
 		return currentErr
 	}
@@ -269,7 +269,7 @@ func (c *call) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	return c.Ledger.View(ctx, read, func(v *meta.View) error {
 		c.Timing(c.r.Context(), "ledger", time.Since(started))
 		c.setRevision(v.Index())
-		if v.Stale() && !c.Standby && (c.target == targetUpload || (c.r.Method != http.MethodGet && c.mayPush())) {
+		if v.Stale() && !c.Standby && c.isPartOfPush() {
 			// This applies even if stale reads are allowed: an outdated upload state could get a PUT cancelled for a
 			// wrong digest.
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: pushes need the latest state")

@@ -91,6 +91,7 @@ func (c *call) getManifest() error {
 func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestInfo, error) {
 	info := &manifestInfo{digest: d}
 	err := c.view(tag == "", func(v *meta.View) (err error) {
+		*info = manifestInfo{digest: d} // an earlier View may have been discarded
 		if tag != "" {
 			if info.tag, err = v.Tag(c.name, tag); err != nil {
 				return err
@@ -116,6 +117,9 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 			}
 		}
 		if err := c.evaluateAdmission(v, info); err != nil {
+			return err
+		}
+		if err := c.checkRecentAdmits(info.admission); err != nil {
 			return err
 		}
 		if tag == "" && (!head || !c.mayPush()) && c.reporting.Load() {

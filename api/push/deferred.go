@@ -106,7 +106,7 @@ func (a *Attempt) recordUpload(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.ProposeTimeout)
 	defer cancel()
-	return a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	return a.cfg.Ledger.View(ctx, meta.Read{ForWrite: true}, func(v *meta.View) error {
 		row, readErr := v.Upload(a.id)
 		if readErr != nil || !meta.IsUnwritten(row) {
 			return cmp.Or(readErr, err)

@@ -145,7 +145,7 @@ func (t *target) has(ctx context.Context, d meta.Digest, content *metav1.Confirm
 	renew := false
 	lookupCtx, cancel := context.WithTimeout(ctx, t.cfg.ProposeTimeout)
 	defer cancel()
-	err := t.cfg.Ledger.View(lookupCtx, meta.Read{}, func(v *meta.View) (err error) {
+	err := t.cfg.Ledger.View(lookupCtx, meta.Read{ForWrite: true}, func(v *meta.View) (err error) {
 		if v.Stale() {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: pushes need the latest state")
 		}

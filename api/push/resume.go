@@ -76,7 +76,7 @@ func (r *Repository) uploadPrefix(d meta.Digest) string {
 func (r *Repository) findUnfinished(ctx context.Context, d meta.Digest) (u *Upload, err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.ProposeTimeout)
 	defer cancel()
-	err = r.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	err = r.cfg.Ledger.View(ctx, meta.Read{ForWrite: true}, func(v *meta.View) error {
 		id, err := v.FurthestUpload(r.uploadPrefix(d))
 		if id != "" {
 			u, err = r.Upload(v, id)

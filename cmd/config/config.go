@@ -177,6 +177,7 @@ type ClusterConfig struct {
 	Addr, Advertise             string
 	GossipAddr, GossipAdvertise string
 	ReadsOffline, ReadsStale    time.Duration
+	ReadsRecent                 bool
 	DeadReplace, DeadForget     time.Duration
 	Upgrade                     string
 	MinFree, Ballast            int64 // cluster.disk

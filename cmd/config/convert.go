@@ -86,6 +86,7 @@ func (c *Config) ForOCI(m *metrics.Registry, log *slog.Logger) oci.Config {
 		CatalogMax: int(c.Catalog), TagsMax: int(c.Tags),
 		LocationBase: api.Config{Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs}.Base(),
 		IdleTimeout:  c.HTTP.IdleBody,
+		RecentPulls:  c.Cluster.ReadsRecent,
 		PullsIgnore:  c.Pulls.Ignore, PullsMarker: filepath.Join(c.Cluster.DataDir, pullsMarker),
 		RequestID: api.RequestID, Timing: api.Spent, OnError: api.NoteError, Metrics: m, Log: log,
 	}

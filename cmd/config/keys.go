@@ -408,6 +408,8 @@ func clusterKeys(c *Config, h Host) []key {
 		},
 		{path: "cluster.reads.offline", into: duration{&n.ReadsOffline, 0, 30 * day}, def: "1h",
 			doc: "How long a node without a quorum keeps serving pulls by digest. 0 turns this off."},
+		{path: "cluster.reads.recent", into: flag{&n.ReadsRecent}, def: "false",
+			doc: "Serves pulls by digest without contacting the leader. Revocations and deletions then take up to 3 s to apply to them."},
 		{path: "cluster.reads.stale", into: duration{&n.ReadsStale, 0, day}, def: "0s",
 			doc: "How outdated a tag can be and still be served without a quorum. 0 turns this off."},
 

@@ -26,6 +26,7 @@ func (r *registry) openCache(ociConfig *oci.Config) (err error) {
 		Store:     ociConfig.Store,
 		StoreName: ociConfig.StoreName,
 		Other:     importedStores{r}.Source,
+		Recent:    ociConfig.RecentPulls,
 	})
 	if err != nil || c.Size == 0 {
 		return err
@@ -42,6 +43,8 @@ type CacheLayers struct {
 	StoreName string
 	// Other returns the store with any other name.
 	Other func(name string) (blobs.Source, error)
+	// Recent is oci.Config.RecentPulls.
+	Recent bool
 }
 
 // NewCache returns the layer cache of node, connected to the caches of the other nodes. Call it before the node runs.
@@ -92,10 +95,14 @@ func (l CacheLayers) find(ctx context.Context, digest string) (blobs.Layer, erro
 		return blobs.Layer{}, err
 	}
 	var row *metav1.Blob
-	err = l.Ledger.View(ctx, meta.Read{Content: true}, func(v *meta.View) (err error) {
+	locate := func(v *meta.View) (err error) {
 		row, err = v.BlobLocation(d)
 		return err
-	})
+	}
+	err = l.Ledger.View(ctx, meta.Read{Content: true, Recent: l.Recent}, locate)
+	if l.Recent && meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+		err = l.Ledger.View(ctx, meta.Read{Content: true}, locate)
+	}
 	if err != nil {
 		return blobs.Layer{}, err
 	}
