@@ -173,6 +173,7 @@ type Command struct {
 	//	*Command_ChangeCredentials
 	//	*Command_UseCode
 	//	*Command_ResealUsers
+	//	*Command_ImportCredentials
 	//	*Command_CreateProject
 	//	*Command_CreatePersonalProject
 	//	*Command_UpdateProject
@@ -941,6 +942,15 @@ func (x *Command) GetResealUsers() *ResealUsers {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ResealUsers); ok {
 			return x.ResealUsers
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetImportCredentials() *ImportCredentials {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ImportCredentials); ok {
+			return x.ImportCredentials
 		}
 	}
 	return nil
@@ -1852,6 +1862,10 @@ type Command_ResealUsers struct {
 	ResealUsers *ResealUsers `protobuf:"bytes,467,opt,name=reseal_users,json=resealUsers,proto3,oneof"`
 }
 
+type Command_ImportCredentials struct {
+	ImportCredentials *ImportCredentials `protobuf:"bytes,550,opt,name=import_credentials,json=importCredentials,proto3,oneof"`
+}
+
 type Command_CreateProject struct {
 	// Projects. Since version 10.
 	CreateProject *CreateProject `protobuf:"bytes,310,opt,name=create_project,json=createProject,proto3,oneof"`
@@ -2270,6 +2284,8 @@ func (*Command_ChangeCredentials) isCommand_Kind() {}
 func (*Command_UseCode) isCommand_Kind() {}
 
 func (*Command_ResealUsers) isCommand_Kind() {}
+
+func (*Command_ImportCredentials) isCommand_Kind() {}
 
 func (*Command_CreateProject) isCommand_Kind() {}
 
@@ -6378,12 +6394,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1apontoon/meta/v1/user.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a pontoon/meta/v1/credential.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1apontoon/meta/v1/user.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x97M\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xedM\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6481,7 +6497,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"redeemLink\x12T\n" +
 	"\x12change_credentials\x18\xd1\x03 \x01(\v2\".pontoon.meta.v1.ChangeCredentialsH\x00R\x11changeCredentials\x126\n" +
 	"\buse_code\x18\xd2\x03 \x01(\v2\x18.pontoon.meta.v1.UseCodeH\x00R\auseCode\x12B\n" +
-	"\freseal_users\x18\xd3\x03 \x01(\v2\x1c.pontoon.meta.v1.ResealUsersH\x00R\vresealUsers\x12H\n" +
+	"\freseal_users\x18\xd3\x03 \x01(\v2\x1c.pontoon.meta.v1.ResealUsersH\x00R\vresealUsers\x12T\n" +
+	"\x12import_credentials\x18\xa6\x04 \x01(\v2\".pontoon.meta.v1.ImportCredentialsH\x00R\x11importCredentials\x12H\n" +
 	"\x0ecreate_project\x18\xb6\x02 \x01(\v2\x1e.pontoon.meta.v1.CreateProjectH\x00R\rcreateProject\x12a\n" +
 	"\x17create_personal_project\x18\xb7\x02 \x01(\v2&.pontoon.meta.v1.CreatePersonalProjectH\x00R\x15createPersonalProject\x12H\n" +
 	"\x0eupdate_project\x18\xb8\x02 \x01(\v2\x1e.pontoon.meta.v1.UpdateProjectH\x00R\rupdateProject\x12H\n" +
@@ -7004,89 +7021,90 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*ChangeCredentials)(nil),       // 88: pontoon.meta.v1.ChangeCredentials
 	(*UseCode)(nil),                 // 89: pontoon.meta.v1.UseCode
 	(*ResealUsers)(nil),             // 90: pontoon.meta.v1.ResealUsers
-	(*CreateProject)(nil),           // 91: pontoon.meta.v1.CreateProject
-	(*CreatePersonalProject)(nil),   // 92: pontoon.meta.v1.CreatePersonalProject
-	(*UpdateProject)(nil),           // 93: pontoon.meta.v1.UpdateProject
-	(*DeleteProject)(nil),           // 94: pontoon.meta.v1.DeleteProject
-	(*SetProjectMember)(nil),        // 95: pontoon.meta.v1.SetProjectMember
-	(*SetProjectRobot)(nil),         // 96: pontoon.meta.v1.SetProjectRobot
-	(*SetProjectProtection)(nil),    // 97: pontoon.meta.v1.SetProjectProtection
-	(*SetReplica)(nil),              // 98: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 99: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 100: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SwapStores)(nil),              // 101: pontoon.meta.v1.SwapStores
-	(*RequestScrub)(nil),            // 102: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 103: pontoon.meta.v1.NoteScrub
-	(*RecordAnomalies)(nil),         // 104: pontoon.meta.v1.RecordAnomalies
-	(*SetFreeze)(nil),               // 105: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 106: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 107: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 108: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 109: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 110: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 111: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 112: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 113: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 114: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 115: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 116: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 117: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 118: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 119: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 120: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 121: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 122: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 123: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 124: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 125: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 126: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 127: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 128: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 129: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 130: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 131: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 132: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 133: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 134: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 135: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 136: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 137: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 138: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 139: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 140: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 141: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 142: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 143: pontoon.meta.v1.PutReport
-	(*PutPackageList)(nil),          // 144: pontoon.meta.v1.PutPackageList
-	(*PutAdvisories)(nil),           // 145: pontoon.meta.v1.PutAdvisories
-	(*SetExemption)(nil),            // 146: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 147: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 148: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 149: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 150: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 151: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 152: pontoon.meta.v1.MeasureDay
-	(*HandOver)(nil),                // 153: pontoon.meta.v1.HandOver
-	(*RemoveRoles)(nil),             // 154: pontoon.meta.v1.RemoveRoles
-	(*RecordUpstream)(nil),          // 155: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 156: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 157: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 158: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 159: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 160: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 161: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 162: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 163: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 164: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 165: pontoon.meta.v1.Piece
-	(*Annotation)(nil),              // 166: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 167: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 168: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 169: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 170: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 171: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 172: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 173: pontoon.meta.v1.CycleOutcome
+	(*ImportCredentials)(nil),       // 91: pontoon.meta.v1.ImportCredentials
+	(*CreateProject)(nil),           // 92: pontoon.meta.v1.CreateProject
+	(*CreatePersonalProject)(nil),   // 93: pontoon.meta.v1.CreatePersonalProject
+	(*UpdateProject)(nil),           // 94: pontoon.meta.v1.UpdateProject
+	(*DeleteProject)(nil),           // 95: pontoon.meta.v1.DeleteProject
+	(*SetProjectMember)(nil),        // 96: pontoon.meta.v1.SetProjectMember
+	(*SetProjectRobot)(nil),         // 97: pontoon.meta.v1.SetProjectRobot
+	(*SetProjectProtection)(nil),    // 98: pontoon.meta.v1.SetProjectProtection
+	(*SetReplica)(nil),              // 99: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 100: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 101: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SwapStores)(nil),              // 102: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 103: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 104: pontoon.meta.v1.NoteScrub
+	(*RecordAnomalies)(nil),         // 105: pontoon.meta.v1.RecordAnomalies
+	(*SetFreeze)(nil),               // 106: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 107: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 108: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 109: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 110: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 111: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 112: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 113: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 114: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 115: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 116: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 117: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 118: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 119: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 120: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 121: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 122: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 123: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 124: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 125: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 126: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 127: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 128: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 129: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 130: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 131: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 132: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 133: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 134: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 135: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 136: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 137: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 138: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 139: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 140: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 141: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 142: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 143: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 144: pontoon.meta.v1.PutReport
+	(*PutPackageList)(nil),          // 145: pontoon.meta.v1.PutPackageList
+	(*PutAdvisories)(nil),           // 146: pontoon.meta.v1.PutAdvisories
+	(*SetExemption)(nil),            // 147: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 148: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 149: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 150: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 151: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 152: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 153: pontoon.meta.v1.MeasureDay
+	(*HandOver)(nil),                // 154: pontoon.meta.v1.HandOver
+	(*RemoveRoles)(nil),             // 155: pontoon.meta.v1.RemoveRoles
+	(*RecordUpstream)(nil),          // 156: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 157: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 158: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 159: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 160: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 161: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 162: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 163: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 164: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 165: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 166: pontoon.meta.v1.Piece
+	(*Annotation)(nil),              // 167: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 168: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 169: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 170: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 171: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 172: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 173: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 174: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -7164,114 +7182,115 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	88,  // 72: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
 	89,  // 73: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
 	90,  // 74: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
-	91,  // 75: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
-	92,  // 76: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
-	93,  // 77: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
-	94,  // 78: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
-	95,  // 79: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
-	96,  // 80: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
-	97,  // 81: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
-	98,  // 82: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
-	99,  // 83: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
-	100, // 84: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	101, // 85: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
-	102, // 86: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	103, // 87: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	104, // 88: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
-	105, // 89: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	106, // 90: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	107, // 91: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	108, // 92: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	109, // 93: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	110, // 94: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	111, // 95: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	112, // 96: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	113, // 97: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	114, // 98: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	115, // 99: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	116, // 100: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	117, // 101: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	118, // 102: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	119, // 103: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	120, // 104: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	121, // 105: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	122, // 106: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	123, // 107: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	124, // 108: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	125, // 109: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	126, // 110: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	127, // 111: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	128, // 112: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	129, // 113: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	130, // 114: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	131, // 115: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	132, // 116: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	133, // 117: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	134, // 118: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	135, // 119: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	136, // 120: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	137, // 121: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	138, // 122: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	139, // 123: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	140, // 124: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	141, // 125: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	142, // 126: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	143, // 127: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	144, // 128: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
-	145, // 129: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
-	146, // 130: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	147, // 131: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	148, // 132: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	149, // 133: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	150, // 134: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	151, // 135: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	152, // 136: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	153, // 137: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
-	154, // 138: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
-	155, // 139: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 140: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	156, // 141: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 142: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	157, // 143: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 144: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 145: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 146: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	158, // 147: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	159, // 148: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 149: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	160, // 150: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 151: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 152: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 153: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 154: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 155: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	161, // 156: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	83,  // 157: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
-	162, // 158: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	163, // 159: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	164, // 160: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	165, // 161: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 162: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	165, // 163: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 164: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 165: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	166, // 166: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 167: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	167, // 168: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 169: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	168, // 170: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 171: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	169, // 172: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	170, // 173: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	171, // 174: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	172, // 175: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	173, // 176: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 177: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	178, // [178:178] is the sub-list for method output_type
-	178, // [178:178] is the sub-list for method input_type
-	178, // [178:178] is the sub-list for extension type_name
-	178, // [178:178] is the sub-list for extension extendee
-	0,   // [0:178] is the sub-list for field type_name
+	91,  // 75: pontoon.meta.v1.Command.import_credentials:type_name -> pontoon.meta.v1.ImportCredentials
+	92,  // 76: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
+	93,  // 77: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
+	94,  // 78: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
+	95,  // 79: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
+	96,  // 80: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
+	97,  // 81: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
+	98,  // 82: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
+	99,  // 83: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	100, // 84: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	101, // 85: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	102, // 86: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	103, // 87: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	104, // 88: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	105, // 89: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
+	106, // 90: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	107, // 91: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	108, // 92: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	109, // 93: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	110, // 94: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	111, // 95: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	112, // 96: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	113, // 97: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	114, // 98: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	115, // 99: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	116, // 100: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	117, // 101: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	118, // 102: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	119, // 103: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	120, // 104: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	121, // 105: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	122, // 106: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	123, // 107: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	124, // 108: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	125, // 109: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	126, // 110: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	127, // 111: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	128, // 112: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	129, // 113: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	130, // 114: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	131, // 115: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	132, // 116: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	133, // 117: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	134, // 118: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	135, // 119: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	136, // 120: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	137, // 121: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	138, // 122: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	139, // 123: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	140, // 124: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	141, // 125: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	142, // 126: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	143, // 127: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	144, // 128: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	145, // 129: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
+	146, // 130: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
+	147, // 131: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	148, // 132: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	149, // 133: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	150, // 134: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	151, // 135: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	152, // 136: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	153, // 137: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	154, // 138: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
+	155, // 139: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
+	156, // 140: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 141: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	157, // 142: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 143: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	158, // 144: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 145: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 146: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 147: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	159, // 148: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	160, // 149: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 150: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	161, // 151: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 152: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 153: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 154: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 155: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 156: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	162, // 157: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	83,  // 158: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
+	163, // 159: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	164, // 160: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	165, // 161: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	166, // 162: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 163: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	166, // 164: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 165: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 166: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	167, // 167: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 168: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	168, // 169: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 170: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	169, // 171: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 172: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	170, // 173: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	171, // 174: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	172, // 175: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	173, // 176: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	174, // 177: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 178: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	179, // [179:179] is the sub-list for method output_type
+	179, // [179:179] is the sub-list for method input_type
+	179, // [179:179] is the sub-list for extension type_name
+	179, // [179:179] is the sub-list for extension extendee
+	0,   // [0:179] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7287,6 +7306,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_anomaly_proto_init()
 	file_pontoon_meta_v1_care_proto_init()
 	file_pontoon_meta_v1_checkpoint_proto_init()
+	file_pontoon_meta_v1_credential_proto_init()
 	file_pontoon_meta_v1_day_proto_init()
 	file_pontoon_meta_v1_description_proto_init()
 	file_pontoon_meta_v1_join_proto_init()
@@ -7384,6 +7404,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_ChangeCredentials)(nil),
 		(*Command_UseCode)(nil),
 		(*Command_ResealUsers)(nil),
+		(*Command_ImportCredentials)(nil),
 		(*Command_CreateProject)(nil),
 		(*Command_CreatePersonalProject)(nil),
 		(*Command_UpdateProject)(nil),

@@ -985,7 +985,7 @@ func (x *ResealUsers) GetValues() []*ResealedValue {
 	return nil
 }
 
-// ResealedValue replaces the Password.sealed or Totp.sealed of a user that equals old.
+// ResealedValue replaces the Password.sealed or Totp.sealed of a user, or the hash of a subject's Credential, that equals old.
 type ResealedValue struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
