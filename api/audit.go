@@ -124,6 +124,11 @@ func (rt route) auditAction(method string) string {
 		return "repository.list"
 	case metrics.HandlerTags, metrics.HandlerHistory:
 		return "tag.list"
+	case metrics.HandlerHarborAPI:
+		if rt.name != "" {
+			return "tag.list"
+		}
+		return byMethod(method, "repository.list", "repository.list", "", "")
 	case metrics.HandlerReferrers:
 		return "referrer.list"
 	case metrics.HandlerUpload, metrics.HandlerChunk:

@@ -32,6 +32,8 @@ func classify(path string) route {
 		return route{handler: metrics.HandlerToken}
 	case strings.HasPrefix(path, admin.PathPrefix):
 		return route{handler: metrics.HandlerMount}
+	case strings.HasPrefix(path, auth.HarborAPIPath):
+		return route{handler: metrics.HandlerHarborAPI}
 	case strings.HasPrefix(path, AgentPathPrefix):
 		return route{handler: metrics.HandlerAgent}
 	case path == consoleMount || strings.HasPrefix(path, consoleMount+"/"):

@@ -33,6 +33,7 @@ var routeTemplates = map[string]string{
 	metrics.HandlerChunk:     "/v2/{name}/blobs/uploads/{id}",
 	metrics.HandlerMount:     admin.PathPrefix + "{method}",
 	metrics.HandlerConsole:   consoleMount + "/{page}",
+	metrics.HandlerHarborAPI: "/api/v2.0/{route}",
 }
 
 // startSpan starts the span of a request and returns the context that carries it. It continues the client's trace, but

@@ -82,6 +82,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/join":          {"cmd/config", "cluster/trust", "meta", "proto/*"},
 	"cmd/internal/setup":         {"api/auth", "cluster/disk", "cmd/internal/join", "cmd/config", "cluster", "meta/policy"},
 	"cmd/internal/doctor":        {"api/ldap", "cmd/config", "cluster", "cluster/*", "blobs", "blobs/*", "meta", "meta/policy", "proto/*", "cmd/internal/p2p/agenthost", "api/words", "cmd/internal/jobs"},
+	"cmd/internal/harborcompat":  {"api", "api/anatomy", "api/auth", "api/await", "api/redact", "api/suggest", "meta", "meta/policy", "proto/*"},
 	"cmd/internal/tracing":       {"api/metrics", "blobs", "meta", "meta/units", "proto/*"},
 	"cmd/internal/pod":           {"proto/*", "cmd/verb"},
 	"cmd/internal/p2p/grant":     {"proto/*"},
@@ -113,7 +114,7 @@ var allowedImports = map[string][]string{
 	"chaos/exhibits":             {},
 	"chaos/kube":                 {},
 	"cmd/internal/cli":           {"cmd/internal/userkeys", "cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
-	"cmd/internal/server":        {"cmd/config", "cmd/internal/join", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials", "cmd/internal/pod", "cmd/internal/p2p/fleet", "cmd/internal/tracing", "cmd/internal/p2p/agentapi", "cmd/internal/p2p/grant", "cmd/internal/jobs", "cmd/internal/pkgindex", "cmd/internal/outdated", "cmd/internal/protection", "cmd/internal/login", "cmd/internal/userkeys"},
+	"cmd/internal/server":        {"cmd/config", "cmd/internal/join", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials", "cmd/internal/harborcompat", "cmd/internal/pod", "cmd/internal/p2p/fleet", "cmd/internal/tracing", "cmd/internal/p2p/agentapi", "cmd/internal/p2p/grant", "cmd/internal/jobs", "cmd/internal/pkgindex", "cmd/internal/outdated", "cmd/internal/protection", "cmd/internal/login", "cmd/internal/userkeys"},
 	"cluster/replica":            {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt", "meta/policy", "cluster/journal"},
 	"blobs/ecr":                  {"blobs/remote"},
 	"cluster/scrub":              {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
@@ -215,6 +216,8 @@ var allowedTestImports = map[string][]string{
 	"cluster/adopted":        {"blobs/fs", "meta/healthtest"},
 	"blobs/cache":            {"blobs/blobstest", "blobs/mem", "meta/healthtest"},
 	"cluster/census":         {"meta/healthtest"},
+
+	"cmd/internal/harborcompat": {"cluster/signtest", "cmd/internal/producttest/site"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

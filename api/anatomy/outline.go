@@ -194,3 +194,18 @@ func (r *Reader) Place(ctx context.Context) error {
 	clear(r.unresolved)
 	return r.err
 }
+
+// SummedSize returns the size of an image as Harbor reports it. Unlike Outline, it counts a layer once for each reference to it.
+func (r *Reader) SummedSize(ctx context.Context, d meta.Digest) (size int64, err error) {
+	top := r.manifest(ctx, d)
+	if top == nil {
+		return 0, r.err
+	}
+	for _, m := range r.readTree(ctx, top).manifests {
+		size += m.row.GetSize() + m.body.Config.size()
+		for _, layer := range m.layers() {
+			size += layer.size()
+		}
+	}
+	return size, r.err
+}

@@ -83,11 +83,16 @@ func (a *Authenticator) Authorize(r *http.Request, required ...policy.Access) (p
 // SearchPath is the path that docker search and podman search request.
 const SearchPath = "/v1/search"
 
+// HarborAPIPath starts the paths of the Harbor-compatible API.
+const HarborAPIPath = "/api/v2.0/"
+
 // isAnonymousSearch reports whether r is a search by a client that has no credentials to send. docker sends its credentials
 // with every search, and follows no challenge. podman, recognizable by the header, never sends them with a search. Its
 // search must fail: it then reads the catalog with its credentials, and so finds the user's private repositories too.
+// Clients of Harbor's API send their credentials as docker does.
 func isAnonymousSearch(r *http.Request, required []policy.Access) bool {
-	return r.URL.Path == SearchPath && len(required) > 0 && r.Header.Get("Docker-Distribution-Api-Version") == ""
+	isSearch := r.URL.Path == SearchPath || strings.HasPrefix(r.URL.Path, HarborAPIPath)
+	return isSearch && len(required) > 0 && r.Header.Get("Docker-Distribution-Api-Version") == ""
 }
 
 // Allows reports whether the rules grant one permission to an identity from Authorize, regardless of its token's scopes.

@@ -25,12 +25,13 @@ const (
 	HandlerToken     = "token"
 	HandlerConsole   = "console"
 	HandlerAgent     = "agent"
+	HandlerHarborAPI = "harbor_api"
 	HandlerOther     = "other"
 )
 
 func handlers() []string {
 	return []string{HandlerBase, HandlerCatalog, HandlerTags, HandlerHistory, HandlerManifest, HandlerReferrers, HandlerBlob,
-		HandlerUpload, HandlerChunk, HandlerHealth, HandlerMount, HandlerToken, HandlerConsole, HandlerAgent, HandlerOther}
+		HandlerUpload, HandlerChunk, HandlerHealth, HandlerMount, HandlerToken, HandlerConsole, HandlerAgent, HandlerHarborAPI, HandlerOther}
 }
 
 // HTTP holds the metrics of the HTTP server.

@@ -55,6 +55,7 @@ type Config struct {
 	Admin      AdminConfig
 	Bootstrap  BootstrapConfig
 	Console    ConsoleConfig
+	HarborAPI  bool // harborapi.enabled
 	Validation ValidationConfig
 	Catalog    int64 // catalog.maxentries
 	Tags       int64 // tags.maxtags

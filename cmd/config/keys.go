@@ -123,6 +123,9 @@ func generalKeys(c *Config) []key {
 		{path: "console.allow", into: list{&c.Console.Allow, prefix},
 			doc: "IP ranges that can reach the web console. If empty, every address can. admin.allow does not apply to the console."},
 
+		{path: "harborapi.enabled", into: flag{&c.HarborAPI}, def: "false",
+			doc: "Serves the read-only routes of Harbor's API that GitLab, Jenkins and Backstage use, under /api/v2.0/."},
+
 		{
 			path: "validation.disabled",
 			into: flag{&c.Validation.Disabled},

@@ -24,7 +24,7 @@ func (r *registry) configureServer(context.Context) error {
 	if c.TLS != nil && r.cfg.Auth.OIDC.AcceptsCertificates() {
 		c.TLS.LoginCAs = r.providers.issuers.ClientCAs
 	}
-	c.Mounts = map[string]http.Handler{}
+	c.Mounts = map[string]http.Handler{auth.HarborAPIPath: r.newHarborAPI()}
 	for _, path := range auth.Paths() {
 		c.Mounts[path] = r.auth
 	}

@@ -1,0 +1,16 @@
+package server
+
+import (
+	"net/http"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/harborcompat"
+)
+
+// newHarborAPI returns the handler of the Harbor-compatible API. It shares the counters of the registry API's rate limit.
+func (r *registry) newHarborAPI() http.Handler {
+	c := harborcompat.Config{Enabled: r.cfg.HarborAPI, Ledger: r.ledger, Auth: r.auth, Limit: r.ociConfig.Limit, Log: r.log}
+	if r.isMember() {
+		c.Store = r.imageConfigOpener()
+	}
+	return harborcompat.New(c)
+}
