@@ -196,6 +196,7 @@ func (t accounts) rename(subject string, row *metav1.Account) error {
 		if t.tx.access().IsDisabled(former) {
 			return unauthenticated("%s is disabled, and %s is the same person", former, subject)
 		}
+		credentials(t).followRename(former, subject)
 		t.dropAccount(former)
 	}
 	t.tx.putEmpty(addName(externalIDKey(row), subject))

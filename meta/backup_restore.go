@@ -243,7 +243,7 @@ func (r *restorer) copyNewestRanges() {
 	}
 	// A lower version would not enforce these rows and settings.
 	needsRevocations := newest.hasPrefix(prefixKey(nil, rangeRetiredSecret)) || anonymousLimit(m.system) != policy.AnonymousUnlimited
-	needsRevocations = needsRevocations || newest.hasPrefix(prefixKey(nil, rangeUser))
+	needsRevocations = needsRevocations || newest.hasPrefix(prefixKey(nil, rangeUser)) || newest.hasPrefix(prefixKey(nil, rangeCredential))
 	needsSafeguards := needsRevocations || newest.hasPrefix(prefixKey(nil, rangeProjectRules))
 	for _, prefix := range prefixesRestoredBy(restoreNewest) {
 		r.drop(prefix)

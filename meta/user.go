@@ -134,7 +134,8 @@ func checkUserSubject(subject string) error {
 	return nil
 }
 
-func checkUserProfile(fullName, email string) error {
+// CheckUserProfile validates the details of a local user. Both may be empty.
+func CheckUserProfile(fullName, email string) error {
 	if policy.CheckDescription(fullName) != nil {
 		return invalidField(metav1.Noun_NOUN_SECRET, "full_name", "expected one line of at most 255 bytes")
 	}
@@ -163,7 +164,7 @@ func (t localUsers) checkNameFree(subject string) error {
 
 func (t localUsers) create(c *metav1.CreateUser) (*metav1.Result, error) {
 	subject := c.GetSubject()
-	if err := cmp.Or(checkUserSubject(subject), checkUserProfile(c.GetFullName(), c.GetEmail())); err != nil {
+	if err := cmp.Or(checkUserSubject(subject), CheckUserProfile(c.GetFullName(), c.GetEmail())); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(t.checkNameFree(subject), accounts(t).checkEnabled(subject)); err != nil {
@@ -213,7 +214,7 @@ func (t localUsers) importAll(c *metav1.ImportUsers) (*metav1.Result, error) {
 func (t localUsers) update(c *metav1.UpdateUser) (*metav1.Result, error) {
 	subject := c.GetSubject()
 	row, err := t.load(subject)
-	if err := cmp.Or(err, checkUserProfile(c.GetFullName(), c.GetEmail())); err != nil {
+	if err := cmp.Or(err, CheckUserProfile(c.GetFullName(), c.GetEmail())); err != nil {
 		return nil, err
 	}
 	fullName, email := *cmp.Or(c.FullName, &row.FullName), *cmp.Or(c.Email, &row.Email)

@@ -146,6 +146,10 @@ func (t localUsers) reseal(c *metav1.ResealUsers) (*metav1.Result, error) {
 	}
 	var replaced int64
 	for _, v := range c.GetValues() {
+		if credentials(t).reseal(v) {
+			replaced++
+			continue
+		}
 		row, err := t.load(v.GetSubject())
 		switch {
 		case err != nil || len(v.GetOld()) == 0:

@@ -58,7 +58,7 @@ func (a Access) PasswordSchemes() (schemes []string) {
 	return schemes
 }
 
-// sealedCredentials returns the encrypted password hashes and TOTP seeds.
+// sealedCredentials returns the encrypted hashes of passwords and imported secrets, and the TOTP seeds.
 func (a Access) sealedCredentials() (values [][]byte) {
 	_ = a.EachUser(func(_ string, u *metav1.User) bool { // the error is kept in rows.err
 		if u.GetPassword() != nil {
@@ -69,6 +69,7 @@ func (a Access) sealedCredentials() (values [][]byte) {
 		}
 		return true
 	})
+	_ = a.EachImportedSecret(func(c *metav1.Credential) { values = append(values, c.GetHash().GetSealed()) })
 	return values
 }
 

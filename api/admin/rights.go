@@ -76,6 +76,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
 		serve(adminv1connect.NewUserServiceHandler)(userService{c.Ledger, c.LocalUsers}),
+		serve(adminv1connect.NewCredentialServiceHandler)(credentialService{userService{c.Ledger, c.LocalUsers}}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
 		serve(adminv1connect.NewProjectPolicyServiceHandler)(newProjectPolicyService(c, history)),
 		serve(adminv1connect.NewWebhookServiceHandler)(newWebhookService(c)),
@@ -233,6 +234,11 @@ var methods = map[string]method{
 	adminv1connect.UserServiceResetPasswordProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_RESET_PASSWORD),
 	adminv1connect.UserServiceImportUsersProcedure: onCluster(policy.Administer).
 		auditEvent(metav1.Action_ACTION_IMPORT_USER).accepting(maxImportBytes),
+
+	// An import sets the passwords and tokens of other users, which no admin may do over the network.
+	adminv1connect.CredentialServiceImportCredentialsProcedure: onSocket().auditCall("credentials.import").accepting(maxCredentialBytes),
+
+	adminv1connect.CredentialServiceListImportedCredentialsProcedure: onCluster(policy.Review),
 
 	adminv1connect.AdoptServiceAdoptProcedure: onCluster(policy.Administer).auditCall("store.adopt"),
 

@@ -26,6 +26,10 @@ type LocalUsers interface {
 	NewPassword(name, password string) (*metav1.Password, error)
 	// ReadHtpasswd returns the users of a file with encrypted hashes, and its unusable lines. nil selects this node's file.
 	ReadHtpasswd(ctx context.Context, file []byte) (users []*metav1.ImportedUser, problems []string, err error)
+	// ConvertCredential validates and encrypts one credential of a request. old is its row, or nil. KIND_INVALID rejects only that one.
+	ConvertCredential(
+		ctx context.Context, req *adminv1.ImportCredentialsRequest, from *adminv1.HarborCredential, old *metav1.Credential,
+	) (*metav1.CredentialChange, error)
 	// RequiresTOTP reports whether a user must have a second factor.
 	RequiresTOTP(access meta.Access, subject string) bool
 	// CanDecrypt reports whether this node has the cluster secret that encrypted a value.
@@ -114,6 +118,11 @@ func (v callerView) inheritanceWarnings(subject string) (out []string) {
 	if v.rules().Names(subject) {
 		out = append(out, "the new user gets the roles that access rules or projects already give to "+subject)
 	}
+	return append(out, v.localRuleWarnings()...)
+}
+
+// localRuleWarnings describes the rules that apply to every local user.
+func (v callerView) localRuleWarnings() (out []string) {
 	if hasInitial(v.rules()) {
 		out = append(out, "the rule initial lets every local user pull, push and delete everywhere: "+
 			"remove it with `pontoon access apply FILE --remove-rule initial`")

@@ -11,7 +11,7 @@ import (
 )
 
 // plainUsers implements LocalUsers without cryptography. The scripts of cmd/internal/cli use the real implementation.
-type plainUsers struct{}
+type plainUsers struct{ LocalUsers }
 
 func (plainUsers) CheckNewUser(context.Context, string) error { return nil }
 func (plainUsers) RequiresTOTP(meta.Access, string) bool      { return false }

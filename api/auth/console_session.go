@@ -185,16 +185,22 @@ func (a *Authenticator) loginSite(r *http.Request) (site, error) {
 	return s, a.viewLocal(func(v *meta.View) error { return v.Access().Sessions() })
 }
 
+var errNotPerson = unauthenticated(
+	"the console is for people: expected a password or a personal token, not a robot's secret or an ID token")
+
 // byForm authenticates a console login. It rejects robot secrets and ID tokens by their format, before any lookup.
 func (a *Authenticator) byForm(r *http.Request, user, password string) (*login, error) {
 	if len(user) > maxUser || len(password) > maxPassword {
 		return unverifiedLogin(methodUnknown), unauthenticated("%v", errLongBasic)
 	}
 	if l := bySecret(user, password); (l != nil && l.Method == methodRobot) || looksLikeJWT(trimSecret(password)) {
-		return unverifiedLogin(methodUnknown), unauthenticated(
-			"the console is for people: expected a password or a personal token, not a robot's secret or an ID token")
+		return unverifiedLogin(methodUnknown), errNotPerson
 	}
-	return a.byCredentials(r, user, password)
+	l, err := a.byCredentials(r, user, password)
+	if err == nil && l.Method == methodRobot { // an imported secret has no format
+		err = errNotPerson
+	}
+	return l, err
 }
 
 // finishLogin authorizes a login and opens its session. err is the result of verifying the credentials.

@@ -6,6 +6,7 @@
 //   - local*.go: local users, who are stored in the metadata, with their links and second factors.
 //   - htpasswd*.go: users of the htpasswd file, and the password verification that local users share.
 //   - secrets.go: robot secrets and personal tokens.
+//   - imported*.go: passwords and secrets that were imported from Harbor.
 //   - token*.go: registry tokens, which are issued at TokenPath, and the tokens of an external token server.
 //   - directory*.go: LDAP users.
 //   - oidc*.go: ID tokens, and their exchange for a secret at LoginPath.
@@ -67,6 +68,9 @@
 //     Other personal tokens stay valid.
 //   - AUTH-21: The password of a user with a second factor is never enough. Every login of a local user who lacks a required
 //     second factor is rejected, and the password only starts an enrollment.
+//   - AUTH-22: An imported secret may have been chosen, so it is encrypted, cached and throttled like a password. A correct one never
+//     waits for the hash of a password: imported secrets have a quarter of the cores, and at least half a core, in addition to AUTH-4.
+//     Imported login names are looked up after the htpasswd file and before LDAP. A user's email address and name share one throttle.
 //
 // # Non-guarantees
 //
@@ -83,6 +87,7 @@
 //     password of a local user, and not against phishing. A registry-wide admin can reset the credentials of any other user.
 //   - An attacker who can read the process's memory. It contains the token keys, and fast hashes of recent passwords.
 //   - User enumeration through other timing channels, such as the CPU load of a hash, or the microseconds that it takes
-//     to read and decrypt a user's row. With a directory, response times and its errors also reveal names.
+//     to read and decrypt a user's row. With a directory, response times and its errors also reveal names. So do the
+//     wait in a busy queue of imported secrets, and the limit that an imported email address shares with its user.
 //   - A trusted proxy that forges addresses, a network without TLS, or a connection flood.
 package auth

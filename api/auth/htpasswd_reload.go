@@ -31,6 +31,7 @@ type htpasswdFile struct {
 	path     string
 	log      *slog.Logger
 	queue    *verifyQueue
+	quick    *verifyQueue // for imported secrets
 	throttle *throttle
 	key      [32]byte // keys the hashes in the login cache (AUTH-3)
 	ttl      time.Duration
@@ -65,6 +66,7 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 	p := &htpasswdFile{
 		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
 		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1), matches: passwords.Hash.Matches,
+		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait),
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
 	if c.Path == "" {

@@ -116,6 +116,8 @@ type passwordCheck struct {
 	otherSchemes func() []string
 	// rehash, if not nil, is called for a correct password while the login holds its slot.
 	rehash func()
+	// quick is true for an imported secret, whose hash is cheap.
+	quick bool
 }
 
 // verify throttles and checks one password login.
@@ -127,14 +129,14 @@ func (p *htpasswdFile) verify(r *http.Request, network string, set *userSet, che
 	if reported, failed := set.failed.get(c); failed && reported {
 		return ErrWrongLogin
 	}
-	at, cached := newAttempt(r, network, check.user, c, len(check.password) >= longPassword), set.valid.has(c)
-	in, err := p.throttle.admit(at, cached)
+	at := newAttempt(r, network, check.user, c, len(check.password) >= longPassword)
+	in, correct, err := p.admit(r, set, at, c, check)
 	// Clients open many connections at once, so identical credentials share one computation.
 	flight := string(append(c[:], byte(in)))
 	compute := func() (any, error) { return nil, p.compute(set, in, c, check) }
 	switch {
 	case err != nil:
-	case cached:
+	case correct:
 		set.valid.add(c, struct{}{})
 	case in == laneNormal:
 		_, err, _ = set.flight.Do(flight, compute)
@@ -166,7 +168,10 @@ func awaitSuspect(ctx context.Context, wait time.Duration, result <-chan singlef
 }
 
 func (p *htpasswdFile) compute(set *userSet, in lane, c credential, check passwordCheck) error {
-	hash := check.hash()
+	var hash passwords.Hash
+	if !check.quick { // otherwise admit has found the secret wrong
+		hash = check.hash()
+	}
 	hint := passwordHint{check.version, p.credential(check.user, passwords.Normalize(check.password))[0]}
 	if in != laneNormal && (hash == "" || set.failed.has(c) || set.ruledOut(check.user, hint)) {
 		return ErrWrongLogin // awaitSuspect hides that no hash was computed, so these need no slot
@@ -199,6 +204,9 @@ func (p *htpasswdFile) compute(set *userSet, in lane, c credential, check passwo
 // therefore does the same work, whether or not the user exists (AUTH-2).
 func (p *htpasswdFile) compareDecoys(set *userSet, check passwordCheck, computed string) {
 	schemes := slices.Concat(set.schemes, check.otherSchemes())
+	if check.quick {
+		computed = passwords.HarborSecret
+	}
 	slices.Sort(schemes)
 	for _, scheme := range slices.Compact(schemes) {
 		if scheme != computed {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -46,8 +47,7 @@ func (a *Authenticator) servePassword(r *http.Request) (_ any, err error) {
 // exchangePassword issues a personal token for a local user's password and code. Like a session, the token ends when the
 // user's credentials change.
 func (a *Authenticator) exchangePassword(r *http.Request, lifetime time.Duration, description string) (*Session, error) {
-	proof := formProof(r)
-	l, err := a.prove(r, proof, nil)
+	l, err := a.prove(r, formProof(r), nil)
 	if err == nil {
 		err = a.authorizeLogin(r, l, nil)
 	}
@@ -64,5 +64,5 @@ func (a *Authenticator) exchangePassword(r *http.Request, lifetime time.Duration
 	if err := a.proposeAs(r.Context(), l.Identity, &metav1.Command{Kind: &metav1.Command_IssueSecret{IssueSecret: issue}}); err != nil {
 		return nil, err
 	}
-	return &Session{proof.User, secret, l.Subject, expires.UTC().Truncate(time.Second)}, nil
+	return &Session{strings.TrimPrefix(l.Subject, policy.KindUser), secret, l.Subject, expires.UTC().Truncate(time.Second)}, nil
 }

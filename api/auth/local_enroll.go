@@ -67,7 +67,7 @@ func (a *Authenticator) BeginTOTP(r *http.Request, p Proof) (Enrollment, error) 
 	t := newLoginTicket(l, enrollmentTimeout)
 	t.Secret, t.URL = key.Secret(), key.URL()
 	ticket, err := a.sealTicket(enrollmentPurpose, t)
-	return Enrollment{p.User, ticket, t.Secret, t.URL}, err
+	return Enrollment{strings.TrimPrefix(l.Subject, policy.KindUser), ticket, t.Secret, t.URL}, err
 }
 
 // Enrollment returns the enrollment of a ticket again, or ErrLoginExpired.

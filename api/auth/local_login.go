@@ -1,10 +1,12 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/internal/passwords"
@@ -22,36 +24,48 @@ var (
 	errNotLocal = badRequest("this is not a local user: use `docker login`, and change the password where it is managed")
 )
 
-// localEntry is the state of a name among the local users.
+// localEntry is the state of a login name among the local users and the imported credentials.
 type localEntry struct {
-	// user is nil if the name has no local user.
+	// name is the user's name if the login name is an imported email address, and otherwise the login name.
+	name string
+	// user is nil if the name has no local user, and secret is nil if it has no imported secret.
 	user            *metav1.User
+	secret          *metav1.Credential
 	ignoresHtpasswd bool
 }
 
-func localEntryOf(access meta.Access, name string) localEntry {
+func (a *Authenticator) localEntryOf(access meta.Access, name string) localEntry {
+	switch imported := access.CredentialOfLogin(name); {
+	case imported == nil || a.inHtpasswd(access, name):
+	case imported.GetName().GetKind() == meta.CredentialPassword:
+		name = strings.TrimPrefix(imported.GetSubject(), policy.KindUser)
+	default:
+		return localEntry{name: name, secret: imported}
+	}
 	subject := policy.KindUser + name
-	return localEntry{access.User(subject), access.IgnoresHtpasswd(subject)}
+	return localEntry{name: name, user: access.User(subject), ignoresHtpasswd: access.IgnoresHtpasswd(subject)}
 }
 
 // version changes whenever another password becomes the correct one, and whenever the hash is encrypted again.
 func (e localEntry) version() string {
-	stored := e.user.GetPassword()
+	stored := cmp.Or(e.user.GetPassword(), e.secret.GetHash())
 	return strconv.FormatBool(e.ignoresHtpasswd) + strconv.FormatUint(stored.GetGeneration(), 10) + string(stored.GetSealed())
 }
 
 // byPassword verifies a password with the source that owns the name (AUTH-10).
 func (a *Authenticator) byPassword(r *http.Request, name, password string) (*login, error) {
-	var entry localEntry
-	a.readLocal(func(access meta.Access) { entry = localEntryOf(access, name) })
-	l, err := a.verifyPassword(r, entry, name, password)
+	entry := localEntry{name: name}
+	a.readLocal(func(access meta.Access) { entry = a.localEntryOf(access, name) })
+	l, err := a.verifyPassword(r, entry, password)
 	if errors.Is(err, ErrWrongLogin) && a.supportsLocal() {
 		// This node may not have applied a new password yet. Every name causes this read (AUTH-2).
 		if latest, ok := a.latestEntry(r.Context(), name); ok && latest.version() != entry.version() {
-			l, err = a.verifyPassword(r, latest, name, password)
+			l, err = a.verifyPassword(r, latest, password)
 		}
 	}
-	a.countLogin(resultOf(err))
+	if l.secretHash == nil { // authorizeLogin counts a correct secret
+		a.countLogin(resultOf(err))
+	}
 	return l, err
 }
 
@@ -59,19 +73,19 @@ func (a *Authenticator) latestEntry(ctx context.Context, name string) (entry loc
 	ctx, cancel := context.WithTimeout(ctx, freshStateTimeout)
 	defer cancel()
 	err := a.cfg.Ledger.View(ctx, meta.Read{Content: true}, func(v *meta.View) error {
-		entry = localEntryOf(v.Access(), name)
+		entry = a.localEntryOf(v.Access(), name)
 		return nil
 	})
 	return entry, err == nil
 }
 
-func (a *Authenticator) verifyPassword(r *http.Request, entry localEntry, name, password string) (*login, error) {
-	set := a.users.snapshot()
+func (a *Authenticator) verifyPassword(r *http.Request, entry localEntry, password string) (*login, error) {
+	name, set := entry.name, a.users.snapshot()
 	l := &login{Identity: policy.Identity{Name: name, Subject: policy.KindUser + name, Method: ModeHtpasswd}}
 	if entry.ignoresHtpasswd || a.cfg.Path == "" {
 		l.Method = policy.MethodLocal
 	}
-	check := passwordCheck{user: name, password: password, otherSchemes: a.localSchemes, hash: func() passwords.Hash { return "" }}
+	check := passwordCheck{user: name, password: password, otherSchemes: a.storedSchemes, hash: func() passwords.Hash { return "" }}
 	if a.supportsLocal() {
 		check.version = entry.version()
 		for _, key := range a.cfg.Keys() { // another cluster secret may decrypt a hash for which failures are cached
@@ -79,6 +93,8 @@ func (a *Authenticator) verifyPassword(r *http.Request, entry localEntry, name, 
 		}
 	}
 	switch stored := entry.user.GetPassword(); {
+	case entry.secret != nil:
+		return a.byImportedSecret(r, entry.secret, check)
 	case stored != nil:
 		l.passwordGeneration = stored.GetGeneration()
 		check.hash = func() passwords.Hash { return a.unsealHash(l.Subject, stored) }

@@ -116,6 +116,8 @@ type Provider struct {
 	Scopes       []string `json:"scopes"`
 	// Claims lists the claims that the registry expects. If the ID token lacks one, the client also sends its access token.
 	Claims []string `json:"claims,omitempty"`
+	// GroupPrefix is put before the names of the issuer's groups.
+	GroupPrefix string `json:"-"`
 }
 
 // TokenServer is the external token server configured in auth.token.

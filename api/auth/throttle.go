@@ -118,6 +118,13 @@ func (t *throttle) admit(at *attempt, cached bool) (lane, error) {
 	return in, nil
 }
 
+// expectedLane returns the attempt's lane without charging it.
+func (t *throttle) expectedLane(at *attempt) lane {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.laneOf(at)
+}
+
 func (t *throttle) laneOf(at *attempt) lane {
 	switch {
 	case t.pairs.wait(at.pair) > 0:

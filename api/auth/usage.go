@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,7 +22,9 @@ const (
 	// lastUsedResolution is how old a secret's last use must be before it is updated. At most maxUses are pending; others
 	// are recorded at their next use.
 	lastUsedResolution = 10 * time.Minute
-	maxUses            = 1000
+	maxUses            = 50_000
+	// usesPerCommand is the limit of NoteUses.
+	usesPerCommand = 1000
 )
 
 // pendingUses holds the unrecorded uses of secrets, by subject and ID. The value is true for an htpasswd line that has no
@@ -76,21 +79,21 @@ func (a *Authenticator) queueUse(l *login) {
 }
 
 func (a *Authenticator) flushUses(ctx context.Context) error {
-	note := &metav1.NoteUses{}
+	var uses []*metav1.SecretName
 	a.uses.mu.Lock()
 	var lines []*metav1.NotePassword
 	for name, needsRow := range a.uses.pending {
 		if needsRow {
 			lines = append(lines, &metav1.NotePassword{Subject: name[0], Id: name[1]})
 		}
-		note.Secrets = append(note.Secrets, &metav1.SecretName{Subject: name[0], Id: name[1]})
+		uses = append(uses, &metav1.SecretName{Subject: name[0], Id: name[1]})
 	}
 	a.uses.mu.Unlock()
-	if len(note.Secrets) == 0 {
-		return nil
-	}
-	if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteUses{NoteUses: note}}); err != nil {
-		return err
+	for batch := range slices.Chunk(uses, usesPerCommand) {
+		health.Progress(ctx)
+		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteUses{NoteUses: &metav1.NoteUses{Secrets: batch}}}); err != nil {
+			return err
+		}
 	}
 	for _, line := range lines {
 		health.Progress(ctx)
@@ -98,7 +101,7 @@ func (a *Authenticator) flushUses(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, s := range note.Secrets {
+	for _, s := range uses {
 		a.uses.remove(s.GetSubject(), s.GetId())
 	}
 	return nil

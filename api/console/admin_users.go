@@ -86,6 +86,7 @@ func (c *Console) usersAndGroups(v *visit, at place) (*page, error) {
 	}
 	return &page{Body: []element{
 		section{Title: tr("admin.users"), Help: tr("admin.users.intro"), Body: []element{search, users}, Actions: []action{
+			c.importedAction(v, at),
 			{Key: "user.new", ID: "new-user", Icon: "plus", Href: at.link("new"), Primary: true, Hidden: at.readOnly()},
 		}},
 		section{Title: tr("admin.groups"), Help: tr("admin.groups.intro"), Body: []element{groups}, Actions: []action{

@@ -16,6 +16,8 @@ func (c *Console) routeLocalUsers() {
 	c.adminTab("users/edit", c.aboutLocalUser(c.userForm))
 	c.adminTab("users/reset", c.aboutLocalUser(c.passwordReset))
 	c.adminTab("users/totp", c.aboutLocalUser(c.secondFactorRemoval))
+	c.adminTab("users/imported", c.importedCredentials)
+	c.adminTab("users/imported/retire", c.importedRetirement)
 }
 
 // aboutLocalUser looks up the local user that the URL names. back is the URL of the user's page.

@@ -44,6 +44,7 @@ type apiClients struct {
 	TagBatch      adminv1connect.TagBatchServiceClient
 	Usage         adminv1connect.UsageServiceClient
 	User          adminv1connect.UserServiceClient
+	Credential    adminv1connect.CredentialServiceClient
 	Verdict       adminv1connect.VerdictServiceClient
 	Webhook       adminv1connect.WebhookServiceClient
 	WebhookUpdate adminv1connect.WebhookUpdateServiceClient
@@ -85,6 +86,7 @@ func newAPIClients(operators http.Handler) apiClients {
 		TagBatch:      newClient(t, adminv1connect.NewTagBatchServiceClient),
 		Usage:         newClient(t, adminv1connect.NewUsageServiceClient),
 		User:          newClient(t, adminv1connect.NewUserServiceClient),
+		Credential:    newClient(t, adminv1connect.NewCredentialServiceClient),
 		Verdict:       newClient(t, adminv1connect.NewVerdictServiceClient),
 		Webhook:       newClient(t, adminv1connect.NewWebhookServiceClient),
 		WebhookUpdate: newClient(t, adminv1connect.NewWebhookUpdateServiceClient),

@@ -90,6 +90,7 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 			s.providers = append(s.providers, auth.Provider{
 				Name:         e.Name,
 				Issuer:       e.Issuer,
+				GroupPrefix:  e.People.GroupPrefix,
 				ClientID:     e.Audience,
 				ClientSecret: p.PublishedSecret,
 				Scopes:       p.Scopes,

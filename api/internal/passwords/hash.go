@@ -1,7 +1,8 @@
 // Package passwords hashes and verifies passwords, and recognizes guessable ones.
 //
 // New hashes use Argon2id on the whole password in Unicode normalization form NFC. bcrypt hashes are verified as htpasswd
-// creates them: on the first 72 bytes, without normalization. The package does not limit concurrency.
+// creates them: on the first 72 bytes, without normalization. Harbor's PBKDF2 hashes are verified without normalization too.
+// The package does not limit concurrency.
 package passwords
 
 import (
@@ -59,7 +60,10 @@ func Decoy(scheme string) Hash {
 	if cost, ok := strings.CutPrefix(scheme, bcryptScheme); ok {
 		return Hash("$2y$" + cost + "$" + strings.Repeat(".", 53))
 	}
-	return Hash("$" + scheme + "$" + strings.Repeat("A", 22) + "$" + strings.Repeat("A", 43))
+	if strings.HasPrefix(scheme, pbkdf2Scheme) {
+		return joinHash(scheme, strings.Repeat("A", 32), strings.Repeat("0", 32))
+	}
+	return joinHash(scheme, strings.Repeat("A", 22), strings.Repeat("A", 43))
 }
 
 // Scheme returns the algorithm and cost of the hash, or "" if the hash is malformed or not supported.
@@ -70,11 +74,17 @@ func (h Hash) Scheme() string {
 	if parts := bcryptFormat.FindStringSubmatch(string(h)); parts != nil {
 		return bcryptScheme + parts[1]
 	}
+	if parts := pbkdf2Format.FindStringSubmatch(string(h)); parts != nil {
+		return parts[1]
+	}
 	return ""
 }
 
 // Matches reports whether h is a hash of the password.
 func (h Hash) Matches(password string) bool {
+	if parts := pbkdf2Format.FindStringSubmatch(string(h)); parts != nil {
+		return subtle.ConstantTimeCompare([]byte(h), []byte(pbkdf2Hash(parts[1], parts[2], password))) == 1
+	}
 	switch h.Scheme() {
 	case "":
 		return false
@@ -88,5 +98,8 @@ func (h Hash) Matches(password string) bool {
 
 // Truncates reports whether h may match because it ignores the end of the password.
 func (h Hash) Truncates(password string) bool {
+	if strings.HasPrefix(h.Scheme(), pbkdf2Scheme) {
+		return strings.HasSuffix(password, "\x00") // HMAC pads its key with zeros
+	}
 	return strings.HasPrefix(h.Scheme(), bcryptScheme) && len(password) >= BcryptMaxLen
 }

@@ -46,7 +46,7 @@ func (a *app) warnOfMissingSecret(c *config.Config, v *meta.View) (users userkey
 	for _, p := range users.Problems() {
 		warnings = append(warnings, p.Message+". After the restore, "+p.Advice)
 	}
-	others := len(slices.DeleteFunc(encrypted, canDecrypt)) - len(users.Passwords) - len(users.SecondFactors)
+	others := len(slices.DeleteFunc(encrypted, canDecrypt)) - len(users.Passwords) - len(users.SecondFactors) - len(users.ImportedSecrets)
 	if others > 0 {
 		warning := fmt.Sprintf("this node lacks the cluster secret that decrypts %d of the backup's webhooks, "+
 			"passwords and client keys of remotes, and ACME keys: "+

@@ -12,7 +12,7 @@ func accountPages() []isolationPage {
 		for _, path := range []string{"", "/password", "/totp", "/totp/remove", "/totp/recovery"} {
 			pages = append(pages, isolationPage{method + " /ui/account" + path, "comes from an htpasswd file"})
 		}
-		for _, path := range []string{"new", "edit", "reset", "totp"} {
+		for _, path := range []string{"new", "edit", "reset", "totp", "imported", "imported/retire"} {
 			pages = append(pages, isolationPage{method + " /ui/admin/users/" + path, "requires the registry-wide admin or auditor role"})
 		}
 	}

@@ -1,5 +1,5 @@
-// Package userkeys keeps the password hashes and TOTP seeds of local users encrypted with the current cluster secret, and
-// reports the users whose values cannot be decrypted.
+// Package userkeys keeps the password hashes and TOTP seeds of local users, and the hashes of imported secrets, encrypted with
+// the current cluster secret. It reports the users whose values cannot be decrypted.
 //
 // # Guarantees
 //
@@ -104,6 +104,9 @@ func (j *Job) outdated(ctx context.Context) (values []value, err error) {
 		}
 	}
 	err = j.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		_ = v.Access().EachCredential(func(c *metav1.Credential) { // EachUser returns the same error
+			add(c.GetSubject(), func(string) string { return meta.CredentialPurpose(c) }, c.GetHash().GetSealed())
+		})
 		return v.Access().EachUser(func(subject string, u *metav1.User) bool {
 			add(subject, meta.PasswordPurpose, u.GetPassword().GetSealed())
 			add(subject, meta.TOTPPurpose, u.GetTotp().GetSealed())
@@ -180,10 +183,17 @@ func (j *Job) check(ctx context.Context) error {
 type Undecryptable struct {
 	Passwords     []string `json:"passwords,omitempty"`
 	SecondFactors []string `json:"second_factors,omitempty"`
+	// ImportedSecrets holds login names.
+	ImportedSecrets []string `json:"imported_secrets,omitempty"`
 }
 
 // FindUndecryptable returns the users with a value for which canDecrypt returns false.
 func FindUndecryptable(access meta.Access, canDecrypt func(sealed []byte) bool) (found Undecryptable, err error) {
+	_ = access.EachImportedSecret(func(c *metav1.Credential) { // EachUser returns the same error
+		if !canDecrypt(c.GetHash().GetSealed()) {
+			found.ImportedSecrets = append(found.ImportedSecrets, c.GetLogin())
+		}
+	})
 	err = access.EachUser(func(subject string, u *metav1.User) bool {
 		name := strings.TrimPrefix(subject, policy.KindUser)
 		if u.GetPassword() != nil && !canDecrypt(u.GetPassword().GetSealed()) {
@@ -199,7 +209,7 @@ func FindUndecryptable(access meta.Access, canDecrypt func(sealed []byte) bool) 
 
 // Problems describes the affected users and the remedies.
 func (u Undecryptable) Problems() (out []health.Problem) {
-	add := func(names []string, noun, command string) {
+	add := func(names []string, noun, remedy string) {
 		if len(names) == 0 {
 			return
 		}
@@ -209,11 +219,12 @@ func (u Undecryptable) Problems() (out []health.Problem) {
 		}
 		out = append(out, health.Problem{
 			Message: "this node lacks the cluster secret that decrypts the " + noun + " of these users: " + list,
-			Advice: "add that secret as the last line of cluster.secretfile, or run `" + command + "` for each user. " +
-				"`pontoon user list --needs-reset` lists them",
+			Advice:  "add that secret as the last line of cluster.secretfile, or " + remedy,
 		})
 	}
-	add(u.Passwords, "passwords", "pontoon user reset NAME")
-	add(u.SecondFactors, "second factors", "pontoon user update NAME --remove-totp")
+	const forEach = " for each user. `pontoon user list --needs-reset` lists them"
+	add(u.Passwords, "passwords", "run `pontoon user reset NAME`"+forEach)
+	add(u.SecondFactors, "second factors", "run `pontoon user update NAME --remove-totp`"+forEach)
+	add(u.ImportedSecrets, "imported secrets", "import Harbor's credentials again, or revoke these secrets")
 	return out
 }

@@ -1,0 +1,211 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	maxCredentials       = 50_000
+	maxCredentialBytes   = 32 << 20
+	maxCLISecretLifetime = 366 * 24 * time.Hour
+	// A command ends after this many changes or bytes, so that it delays no push.
+	credentialsPerCommand     = 200
+	credentialBytesPerCommand = 256 << 10
+)
+
+// credentialImport is the state of one call of ImportCredentials.
+type credentialImport struct {
+	userService
+	req *adminv1.ImportCredentialsRequest
+	out *adminv1.ImportCredentialsResponse
+}
+
+func (s credentialService) ImportCredentials(
+	ctx context.Context, req *adminv1.ImportCredentialsRequest,
+) (*adminv1.ImportCredentialsResponse, error) {
+	req.Source, req.RobotPrefix = cmp.Or(req.GetSource(), "harbor"), cmp.Or(req.RobotPrefix, new("robot$"))
+	req.CliSecretLifetime = cmp.Or(req.GetCliSecretLifetime(), durationpb.New(defaultTokenLifetime))
+	if err := cmp.Or(checkImportOptions(req), checkCredentialNames(req.GetCredentials())); err != nil {
+		return nil, err
+	}
+	job := credentialImport{s.users, req, &adminv1.ImportCredentialsResponse{}}
+	changes, err := job.convert(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = job.view(ctx, func(v callerView) (err error) {
+		changes, err = job.plan(ctx, v, changes)
+		return err
+	})
+	if err != nil || req.GetDryRun() {
+		return job.out, err
+	}
+	return job.out, job.commit(ctx, changes)
+}
+
+func checkImportOptions(req *adminv1.ImportCredentialsRequest) error {
+	const noun = metav1.Noun_NOUN_SECRET
+	switch lifetime, n := req.GetCliSecretLifetime().AsDuration(), len(req.GetCredentials()); {
+	case policy.CheckDescription(req.GetSource()) != nil:
+		return invalidField(noun, "source", "expected one line of at most 255 bytes")
+	case policy.CheckDescription(req.GetRobotPrefix()) != nil || strings.Contains(req.GetRobotPrefix(), ":"):
+		return invalidField(noun, "robot_prefix", "expected one line of at most 255 bytes, without colons")
+	case lifetime <= 0 || lifetime > maxCLISecretLifetime:
+		return invalidField(noun, "cli_secret_lifetime", "got %v, expected more than 0 and at most 366 days", lifetime)
+	case n == 0 || n > maxCredentials:
+		return invalidField(noun, "credentials", "got %d, expected 1 to %d", n, maxCredentials)
+	}
+	return nil
+}
+
+// credentialLabel identifies a credential within its source.
+func credentialLabel(kind, name string) string { return fmt.Sprintf("%s %.255q", kind, name) }
+
+func checkCredentialNames(all []*adminv1.HarborCredential) error {
+	seen := map[string]bool{}
+	for _, c := range all {
+		if !slices.Contains([]string{meta.CredentialPassword, meta.CredentialRobot, meta.CredentialCLISecret}, c.GetKind()) {
+			return invalidField(metav1.Noun_NOUN_SECRET, "kind", "expected password, robot or cli-secret")
+		}
+		label := credentialLabel(c.GetKind(), c.GetName())
+		if seen[label] {
+			return invalidField(metav1.Noun_NOUN_SECRET, "credentials", "the %s is listed twice", label)
+		}
+		seen[label] = true
+	}
+	return nil
+}
+
+// convert returns the changes that the request asks for. It removes an imported credential that has become unusable, because its
+// secret may have changed.
+func (j credentialImport) convert(ctx context.Context) (changes []*metav1.CredentialChange, err error) {
+	missing := map[string]*metav1.Credential{}
+	err = j.view(ctx, func(v callerView) error {
+		return v.Access().EachCredential(func(c *metav1.Credential) {
+			if name := c.GetName(); name.GetSource() == j.req.GetSource() {
+				missing[credentialLabel(name.GetKind(), name.GetName())] = c
+			}
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	var unchecked []string
+	for _, from := range j.req.GetCredentials() {
+		label := credentialLabel(from.GetKind(), from.GetName())
+		old := missing[label]
+		if from.GetKind() == meta.CredentialCLISecret && from.GetSecret() == "" && old != nil && old.GetSourceId() == from.GetId() {
+			delete(missing, label)
+			unchecked = append(unchecked, old.GetSubject())
+			j.out.Unchanged++
+			continue
+		}
+		change, err := j.local.ConvertCredential(ctx, j.req, from, old)
+		switch err := cmp.Or(ctx.Err(), err); {
+		case err == nil:
+			delete(missing, label)
+			changes = append(changes, change)
+		case meta.KindOf(err) == metav1.Kind_KIND_INVALID:
+			j.report(from.GetKind(), from.GetName(),
+				meta.CredentialPlan{Subject: from.GetSubject(), Outcome: meta.CredentialSkipped, Detail: err.Error()})
+		default:
+			return nil, err
+		}
+	}
+	j.warn("without Harbor's key file, the CLI secrets of these users stay valid even if Harbor has replaced them", unchecked)
+	var removals []*metav1.CredentialChange
+	for _, label := range slices.Sorted(maps.Keys(missing)) {
+		if old := missing[label]; !old.GetRemoved() {
+			removals = append(removals, &metav1.CredentialChange{Remove: true, Credential: &metav1.Credential{Name: old.GetName()}})
+		}
+	}
+	return append(removals, changes...), nil
+}
+
+func (j credentialImport) report(kind, name string, p meta.CredentialPlan) {
+	if p.Outcome == meta.CredentialUnchanged {
+		j.out.Unchanged++
+		return
+	}
+	outcome := &adminv1.CredentialOutcome{Kind: kind, Name: name, Subject: p.Subject, Outcome: p.Outcome, Detail: p.Detail}
+	j.out.Outcomes = append(j.out.Outcomes, outcome)
+}
+
+func (j credentialImport) warn(text string, names []string) {
+	if len(names) > 0 {
+		j.out.Warnings = append(j.out.Warnings, text+": "+joinFirst(names))
+	}
+}
+
+func (j credentialImport) command(ctx context.Context, changes ...*metav1.CredentialChange) *metav1.Command {
+	batch := &metav1.ImportCredentials{Changes: changes, AllowOlder: j.req.GetAllowOlder()}
+	return &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_ImportCredentials{ImportCredentials: batch}}
+}
+
+// plan reports the outcomes of the changes, and returns the changes that have an effect.
+func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.CredentialChange) ([]*metav1.CredentialChange, error) {
+	var effective []*metav1.CredentialChange
+	var newUsers []string
+	draft := v.Draft()
+	for _, change := range all {
+		name, p := change.GetCredential().GetName(), draft.View().Access().PlanCredential(change, j.req.GetAllowOlder())
+		if p.Outcome == meta.CredentialOutdated {
+			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET,
+				"nothing was imported, because an earlier import had a newer state of the %s or found it deleted: "+
+					"use a current dump, or pass --allow-older if the earlier import was wrong", credentialLabel(name.GetKind(), name.GetName()))
+		}
+		j.report(name.GetKind(), name.GetName(), p)
+		if !p.Writes() {
+			continue
+		}
+		if _, err := draft.Apply(j.command(ctx, change)); err != nil {
+			return nil, fmt.Errorf("import the %s: %w", credentialLabel(name.GetKind(), name.GetName()), err)
+		}
+		effective = append(effective, change)
+		if p.Outcome == meta.CredentialImported && name.GetKind() == meta.CredentialPassword {
+			newUsers = append(newUsers, p.Subject)
+		}
+	}
+	if len(newUsers) > 0 {
+		j.out.Warnings = append(j.out.Warnings, v.localRuleWarnings()...)
+	}
+	j.warn("these users must enroll a second factor, and then use personal tokens instead of their passwords",
+		slices.DeleteFunc(newUsers, func(subject string) bool { return !j.local.RequiresTOTP(v.Access(), subject) }))
+	return effective, nil
+}
+
+func (j credentialImport) commit(ctx context.Context, changes []*metav1.CredentialChange) error {
+	var start, size, applied int
+	for i, change := range changes {
+		size += proto.Size(change)
+		batch := changes[start : i+1]
+		if len(batch) < credentialsPerCommand && size < credentialBytesPerCommand && i < len(changes)-1 {
+			continue
+		}
+		res, err := j.ledger.Propose(ctx, j.command(ctx, batch...))
+		if err != nil {
+			return fmt.Errorf("%d of %d changes were made, and the import can be repeated: %w", applied, len(changes), err)
+		}
+		applied += int(res.GetCount().GetRows())
+		start, size = i+1, 0
+	}
+	if applied < len(changes) {
+		j.out.Warnings = append(j.out.Warnings, fmt.Sprintf(
+			"%d of the listed changes were not made, because their accounts changed meanwhile: import again", len(changes)-applied))
+	}
+	return nil
+}

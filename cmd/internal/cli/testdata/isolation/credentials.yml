@@ -1,0 +1,1 @@
+deniedCalls: [{method: ImportCredentials}, {method: ListImportedCredentials}]

@@ -1,0 +1,1 @@
+credentials.import: Credentials were imported from Harbor. New and revoked users and secrets have their own records.
