@@ -218,6 +218,9 @@ func (s *Site) touchAs(user, feature, repo, image string) {
 	if s.account(strings.TrimPrefix(s.subject(user), "user:")) != nil {
 		s.touch("users", repo, image)
 	}
+	if user != "" && user == s.Imported.Secret {
+		s.touch("imported", repo, image)
+	}
 	if s.Secrets[user] != nil {
 		s.touch("secrets", repo, image)
 	}

@@ -60,7 +60,10 @@ func (s *Site) valid(secret *Secret) bool {
 	return !secret.Revoked && !secret.Deleted && (secret.Until == 0 || !s.passed(secret.Until))
 }
 
-func (s *Site) issue(name string, secret Secret) { s.Secrets[name] = &secret }
+func (s *Site) issue(name string, secret Secret) {
+	s.Secrets[name] = &secret
+	s.Imported.OwnSecrets = s.Imported.OwnSecrets || secret.Subject == "robot:"+ImportedRobot
+}
 
 // expiry returns the deadline after N seconds, or 0 if N is 0.
 func (s *Site) expiry(op Op) time.Duration {
@@ -92,6 +95,7 @@ func (s *Site) deleteRobot(name string) {
 	for _, secret := range s.secretsOf("robot:" + name) {
 		secret.Deleted = true
 	}
+	s.Imported.OwnSecrets = s.Imported.OwnSecrets && name != ImportedRobot
 	delete(s.Robots, name)
 	delete(s.Disabled, "robot:"+name)
 }

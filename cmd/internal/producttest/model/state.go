@@ -70,6 +70,7 @@ type Access struct {
 	Policies    map[string]PolicyRule    // by PROJECT/KIND, or /KIND for the registry
 	Revocations map[string]string        // by "PATTERN NAME": the pattern whose admins may delete the revocation
 	Exemptions  map[string]time.Duration // deadlines by pattern
+	Imported    Imported
 }
 
 func newAccess() Access {
