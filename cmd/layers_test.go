@@ -75,6 +75,8 @@ var allowedImports = map[string][]string{
 	"cmd/verb":                   {"meta/units"},
 	"cmd/internal/importer":      {"api/redact", "cmd/layout", "cmd/remote", "cmd/verb", "cluster/transfer", "blobs/remote", "meta", "meta/policy", "meta/units", "proto/*", "blobs/ecr"},
 	"cmd/internal/harbor":        {"blobs/remote", "cluster/transfer", "cmd/remote", "meta/policy"},
+	"cmd/internal/harborcompare": {"cmd/internal/harbor", "cmd/verb", "meta/policy", "proto/*"},
+	"cmd/internal/harbordump":    {"cmd/internal/harbor", "cmd/yamlfile", "proto/*"},
 	"cmd/layout":                 {"cluster/transfer", "blobs/remote", "meta", "meta/units"},
 	"cmd/verdictfile":            {"cluster/signature", "cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*", "meta/units"},
 	"cmd/yamlfile":               {"cmd/config", "meta/units"},

@@ -9,7 +9,8 @@ import (
 )
 
 func newImportHarbor(a *app) *cobra.Command {
-	return group("harbor", "Import projects, accounts and settings from Harbor")
+	return group("harbor", "Import projects, accounts and settings from Harbor",
+		newImportHarborCredentials(a), newImportHarborCompare(a), newImportHarborLogins(a))
 }
 
 // harborFlags are the flags of the commands that read Harbor's API.

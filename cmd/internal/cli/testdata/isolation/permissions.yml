@@ -1,0 +1,2 @@
+deniedCalls:
+  - {method: ListPermissions}

@@ -1,0 +1,178 @@
+// Package harborcompare compares a Harbor registry with Pontoon: all tags and manifests, the accounts that can log in, and the
+// repositories that each account may pull from and push to.
+//
+// # Guarantees
+//
+//   - It changes neither registry.
+//   - Harbor's permissions are derived from its API, and share only the name mapping with the import. Pontoon's are evaluated by a node.
+//   - The number of requests grows with the number of projects and repositories, and with the pages of each list.
+//
+// # Non-guarantees
+//
+//   - Neither side is a snapshot, so concurrent changes may appear as differences.
+//   - It compares no layers and no secrets, and ignores quotas, immutable tags, policies and read-only modes.
+//   - Harbor does not store the members of groups, so groups are compared as accounts of their own.
+package harborcompare
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// The kinds of differences. Missing means only in Harbor, and extra means only in Pontoon.
+const (
+	loginRevoked      = "login-revoked"
+	loginMissing      = "login-missing"
+	permissionMissing = "permission-missing"
+	loginDifferent    = "login-different"
+	loginExtra        = "login-extra"
+	permissionExtra   = "permission-extra"
+	cacheDifferent    = "cache-different"
+	repositoryMissing = "repository-missing"
+	tagMissing        = "tag-missing"
+	manifestMissing   = "manifest-missing"
+	tagDifferent      = "tag-different"
+	repositoryExtra   = "repository-extra"
+	tagExtra          = "tag-extra"
+	manifestExtra     = "manifest-extra"
+)
+
+// kindOrder starts with the access that a return to Harbor would restore.
+var kindOrder = []string{
+	loginRevoked, loginMissing, permissionMissing, loginDifferent, loginExtra, permissionExtra,
+	cacheDifferent, repositoryMissing, tagMissing, manifestMissing, tagDifferent, repositoryExtra, tagExtra, manifestExtra,
+}
+
+// maxListed is the number of differences of each kind that a Report lists.
+const maxListed = 20_000
+
+// Difference is one difference between the registries.
+type Difference struct {
+	Kind string `json:"kind"`
+	// Name is a subject, a repository, REPOSITORY:TAG or REPOSITORY@DIGEST.
+	Name string `json:"name"`
+	// HarborName is the name of the account in Harbor, if it has one.
+	HarborName string `json:"harborName,omitempty"`
+	// Harbor and Pontoon describe each side. They are empty for a side that lacks the item.
+	Harbor  string `json:"harbor"`
+	Pontoon string `json:"pontoon"`
+}
+
+// Report is the result of a comparison.
+type Report struct {
+	// Accounts, Repositories, Tags and Manifests count the compared items of Harbor.
+	Accounts     int `json:"accounts"`
+	Repositories int `json:"repositories"`
+	Tags         int `json:"tags"`
+	Manifests    int `json:"manifests"`
+	// Total and Kinds count all differences, even if Differences is incomplete.
+	Total       int            `json:"total"`
+	Kinds       map[string]int `json:"kinds"`
+	Differences []Difference   `json:"differences"`
+	// Caches are the projects whose images were not compared, because they are pull-through caches on both sides.
+	Caches []string `json:"caches"`
+	// NewSecrets are the subjects with a valid secret or token that was created in Pontoon. They are not differences.
+	NewSecrets []string `json:"newSecrets"`
+}
+
+// Pontoon reads the registry that replaces Harbor. It must be safe for concurrent use.
+type Pontoon interface {
+	Accounts(ctx context.Context) (Accounts, error)
+	// Repositories returns the names of all repositories, and the patterns of the pull-through caches.
+	Repositories(ctx context.Context) (names, caches []string, err error)
+	Content(ctx context.Context, repository string) ([]*adminv1.Tag, []*adminv1.Manifest, error)
+}
+
+// Accounts are the complete lists of Pontoon's admin API.
+type Accounts struct {
+	Permissions *adminv1.ListPermissionsResponse
+	Imported    []*adminv1.ImportedCredential
+	// Secrets are the secrets of robots and the personal tokens.
+	Secrets []*adminv1.Secret
+}
+
+// Config configures a comparison.
+type Config struct {
+	Harbor  *harbor.Client
+	Pontoon Pontoon
+	// SkipAccess and SkipImages omit one half of the comparison.
+	SkipAccess, SkipImages bool
+	// ExcludeAccounts are subjects or names in Harbor. ExcludeProjects also excludes the projects' robots.
+	ExcludeAccounts, ExcludeProjects []string
+	// Progress is called after each project or repository. It is required.
+	Progress func(label string, done, total int64)
+}
+
+type comparison struct {
+	Config
+	projects []harbor.Project
+
+	mu     sync.Mutex // guards report, and the results that calls of forEach collect
+	report Report
+}
+
+// Run compares the registries. It returns an error if it could not read one of them completely.
+func Run(ctx context.Context, config Config) (*Report, error) {
+	projects, err := config.Harbor.Projects(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list Harbor's projects: %w", err)
+	}
+	c := &comparison{Config: config}
+	c.report = Report{Kinds: map[string]int{}, Differences: []Difference{}, Caches: []string{}, NewSecrets: []string{}}
+	c.projects = slices.DeleteFunc(projects, func(p harbor.Project) bool { return c.excludes(p.Name) })
+	if !c.SkipAccess {
+		if err := c.compareAccess(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if !c.SkipImages {
+		if err := c.compareImages(ctx); err != nil {
+			return nil, err
+		}
+	}
+	slices.SortFunc(c.report.Differences, func(a, b Difference) int {
+		return cmp.Or(slices.Index(kindOrder, a.Kind)-slices.Index(kindOrder, b.Kind), cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.HarborName, b.HarborName), cmp.Compare(a.Harbor, b.Harbor), cmp.Compare(a.Pontoon, b.Pontoon))
+	})
+	return &c.report, nil
+}
+
+// excludes reports whether a project, repository or pattern belongs to an excluded project.
+func (c *comparison) excludes(name string) bool {
+	return slices.Contains(c.ExcludeProjects, projectOf(name))
+}
+
+func projectOf(name string) string {
+	project, _, _ := strings.Cut(name, "/")
+	return project
+}
+
+func (c *comparison) add(d Difference) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.report.Total++
+	c.report.Kinds[d.Kind]++
+	if c.report.Kinds[d.Kind] <= maxListed {
+		c.report.Differences = append(c.report.Differences, d)
+	}
+}
+
+// forEach calls do for the items in parallel, and reports the progress.
+func forEach[T any](ctx context.Context, c *comparison, label string, items []T, do func(context.Context, T) error) error {
+	var done int64
+	return harbor.ForEach(ctx, c.Harbor, items, func(ctx context.Context, item T) error {
+		err := do(ctx, item)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		done++
+		c.Progress(label, done, int64(len(items)))
+		return err
+	})
+}

@@ -1,0 +1,214 @@
+package harborcompare
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+// This file models how Harbor authorizes pulls and pushes (its packages common/security and common/rbac/project). A test checks the
+// model against the tokens that a real Harbor issued.
+
+// Harbor's authentication modes.
+const (
+	authDatabase = "db_auth"
+	authLDAP     = "ldap_auth"
+	authOIDC     = "oidc_auth"
+)
+
+// The kinds of imported credentials.
+const (
+	kindPassword  = "password"
+	kindRobot     = "robot"
+	kindCLISecret = "cli-secret"
+)
+
+// account is a user, group or robot of Harbor.
+type account struct {
+	name, subject string
+	// kind is the kind of the credential that Harbor stores for the account, if any.
+	kind string
+	// inactive is the reason why the account cannot log in, if any.
+	inactive string
+	expires  time.Time
+	// grants do not include the public projects.
+	grants grants
+}
+
+func (a *account) credential() credentialName { return credentialName{a.kind, a.name} }
+
+func (a *account) makeAdmin() {
+	a.grants[grant{pull, policy.Everything}] = true
+	a.grants[grant{push, policy.Everything}] = true
+}
+
+func (a *account) addRole(project string, role harbor.Role) {
+	pattern := policy.ProjectPattern(project)
+	switch role {
+	case harbor.RoleProjectAdmin, harbor.RoleMaintainer, harbor.RoleDeveloper:
+		a.grants[grant{pull, pattern}] = true
+		a.grants[grant{push, pattern}] = true
+	case harbor.RoleGuest, harbor.RoleLimitedGuest:
+		a.grants[grant{pull, pattern}] = true
+	}
+}
+
+func publicGrants(projects []harbor.Project) grants {
+	public := grants{}
+	for _, p := range projects {
+		if p.Has("public") {
+			public[grant{pull, policy.ProjectPattern(p.Name)}] = true
+		}
+	}
+	return public
+}
+
+// entity identifies a user (u) or group (g), as in harbor.Member.
+type entity struct {
+	kind string
+	id   int64
+}
+
+func (c *comparison) readHarborAccounts(ctx context.Context) ([]*account, error) {
+	entities := map[entity]*account{}
+	if err := c.readUsers(ctx, entities); err != nil {
+		return nil, err
+	}
+	if err := c.readGroups(ctx, entities); err != nil {
+		return nil, err
+	}
+	robots, err := c.Harbor.SystemRobots(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = forEach(ctx, c, "reading the members and robots of projects", c.projects, func(ctx context.Context, p harbor.Project) error {
+		members, err := c.Harbor.Members(ctx, p)
+		if err != nil {
+			return err
+		}
+		own, err := c.Harbor.Robots(ctx, p)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		robots = append(robots, own...)
+		for _, m := range members {
+			if member := entities[entity{m.Type, m.EntityID}]; member != nil { // old versions keep the roles of deleted users
+				member.addRole(p.Name, m.Role)
+			}
+		}
+		return err
+	})
+	accounts := slices.Collect(maps.Values(entities))
+	for _, r := range robots {
+		accounts = append(accounts, robotAccount(r, c.projects))
+	}
+	return accounts, err
+}
+
+func (c *comparison) readUsers(ctx context.Context, entities map[entity]*account) error {
+	users, err := c.Harbor.Users(ctx)
+	for _, u := range users {
+		a := &account{name: u.Name, subject: u.Subject, grants: grants{}}
+		switch mode := c.Harbor.Settings.AuthMode.Value; {
+		case mode == authDatabase, u.ID == 1: // the built-in admin is local in every mode
+			a.kind = kindPassword
+		case mode == authOIDC:
+			a.kind = kindCLISecret
+		}
+		if u.Admin {
+			a.makeAdmin()
+		}
+		entities[entity{"u", u.ID}] = a
+	}
+	return err
+}
+
+func (c *comparison) readGroups(ctx context.Context, entities map[entity]*account) error {
+	var admins harbor.Group
+	switch settings := c.Harbor.Settings; settings.AuthMode.Value {
+	case authDatabase:
+		return nil
+	case authLDAP:
+		admins.DN = strings.TrimSpace(settings.LDAPAdminGroupDN.Value)
+	case authOIDC:
+		admins.Name = settings.OIDCAdminGroup.Value
+	}
+	isAdmins := func(g harbor.Group) bool {
+		return (admins.DN != "" && strings.EqualFold(g.DN, admins.DN)) || (admins.Name != "" && g.Name == admins.Name)
+	}
+	groups, err := c.Harbor.Groups(ctx)
+	if isAdmins(admins) && !slices.ContainsFunc(groups, isAdmins) {
+		groups = append(groups, admins)
+	}
+	for _, g := range groups {
+		a := &account{name: cmp.Or(g.DN, g.Name), subject: harbor.GroupSubject(g), grants: grants{}}
+		if isAdmins(g) {
+			a.makeAdmin()
+		}
+		entities[entity{"g", g.ID}] = a
+	}
+	return err
+}
+
+func robotAccount(r harbor.Robot, projects []harbor.Project) *account {
+	a := &account{name: r.Login, subject: r.Subject, kind: kindRobot, grants: grants{}}
+	if r.ExpiresAt != -1 {
+		a.expires = time.Unix(r.ExpiresAt, 0)
+	}
+	switch {
+	case r.Disabled:
+		a.inactive = "disabled"
+	case r.ExpiresAt != -1 && !a.expires.After(time.Now()):
+		a.inactive = "expired"
+	}
+	for _, action := range []string{pull, push} {
+		for _, pattern := range robotPatterns(r, action, projects) {
+			a.grants[grant{action, pattern}] = true
+		}
+	}
+	return a
+}
+
+// robotPatterns returns the repositories on which a robot may perform an action. A denial overrides any permission.
+func robotPatterns(r harbor.Robot, action string, projects []harbor.Project) (patterns []string) {
+	const wildcard = "*"
+	allowed, denied := map[string]bool{}, map[string]bool{}
+	for _, p := range r.Permissions {
+		for _, access := range p.Access {
+			if p.Kind != "project" || p.Namespace == "" || (access.Resource != "repository" && access.Resource != wildcard) {
+				continue
+			}
+			matches := access.Action == action || access.Action == wildcard
+			switch {
+			case matches && access.Effect == "deny":
+				denied[p.Namespace] = true
+			case matches && (access.Effect == "" || access.Effect == "allow"):
+				allowed[p.Namespace] = true
+			case action == pull && access.Action == push && r.Level == "project": // even if the push is denied
+				allowed[p.Namespace] = true
+			}
+		}
+	}
+	switch {
+	case denied[wildcard]:
+		return nil
+	case allowed[wildcard] && len(denied) == 0:
+		return []string{policy.Everything}
+	case allowed[wildcard]:
+		clear(allowed)
+		for _, p := range projects {
+			allowed[p.Name] = true
+		}
+	}
+	for project := range allowed {
+		if !denied[project] {
+			patterns = append(patterns, policy.ProjectPattern(project))
+		}
+	}
+	return patterns
+}
