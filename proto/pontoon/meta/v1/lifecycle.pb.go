@@ -154,7 +154,9 @@ type FormerValue struct {
 	Until   int64   `protobuf:"varint,10,opt,name=until,proto3" json:"until,omitempty"`
 	Release Release `protobuf:"varint,11,opt,name=release,proto3,enum=pontoon.meta.v1.Release" json:"release,omitempty"`
 	// The tag's push time, which a restore reinstates. Since version 10.
-	PushTime      *PushTime `protobuf:"bytes,12,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
+	PushTime *PushTime `protobuf:"bytes,12,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
+	// True if a rename has brought the value under an admission rule that did not apply to it before. Since version 11.
+	Unadmitted    bool `protobuf:"varint,590,opt,name=unadmitted,proto3" json:"unadmitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +273,13 @@ func (x *FormerValue) GetPushTime() *PushTime {
 		return x.PushTime
 	}
 	return nil
+}
+
+func (x *FormerValue) GetUnadmitted() bool {
+	if x != nil {
+		return x.Unadmitted
+	}
+	return false
 }
 
 // HeldManifest is a manifest in the trash.
@@ -2019,7 +2028,7 @@ var File_pontoon_meta_v1_lifecycle_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xa9\x03\n" +
+	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xca\x03\n" +
 	"\vFormerValue\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -2034,7 +2043,10 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\x05until\x18\n" +
 	" \x01(\x03R\x05until\x122\n" +
 	"\arelease\x18\v \x01(\x0e2\x18.pontoon.meta.v1.ReleaseR\arelease\x126\n" +
-	"\tpush_time\x18\f \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\"\xf1\x01\n" +
+	"\tpush_time\x18\f \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\x12\x1f\n" +
+	"\n" +
+	"unadmitted\x18\xce\x04 \x01(\bR\n" +
+	"unadmitted\"\xf1\x01\n" +
 	"\fHeldManifest\x125\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x19.pontoon.meta.v1.ManifestR\bmanifest\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\x14\n" +

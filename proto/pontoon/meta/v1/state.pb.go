@@ -310,6 +310,11 @@ const (
 	Action_ACTION_CHANGE_REMOTE       Action = 106
 	Action_ACTION_REMOVE_REMOTE       Action = 107
 	Action_ACTION_DESCRIBE_REPOSITORY Action = 350
+	// Renames, since version 11. Event.repository is the name that the repository has after the event, and Event.subject the other name.
+	Action_ACTION_START_RENAME      Action = 590
+	Action_ACTION_RENAME_REPOSITORY Action = 591
+	Action_ACTION_CANCEL_RENAME     Action = 592
+	Action_ACTION_REMOVE_ALIAS      Action = 593
 	// Join tokens, since version 11. Event.secret is the ID of the token.
 	Action_ACTION_CREATE_JOIN_TOKEN    Action = 500
 	Action_ACTION_REDEEM_JOIN_TOKEN    Action = 501
@@ -421,6 +426,10 @@ var (
 		106: "ACTION_CHANGE_REMOTE",
 		107: "ACTION_REMOVE_REMOTE",
 		350: "ACTION_DESCRIBE_REPOSITORY",
+		590: "ACTION_START_RENAME",
+		591: "ACTION_RENAME_REPOSITORY",
+		592: "ACTION_CANCEL_RENAME",
+		593: "ACTION_REMOVE_ALIAS",
 		500: "ACTION_CREATE_JOIN_TOKEN",
 		501: "ACTION_REDEEM_JOIN_TOKEN",
 		502: "ACTION_REVOKE_JOIN_TOKEN",
@@ -528,6 +537,10 @@ var (
 		"ACTION_CHANGE_REMOTE":        106,
 		"ACTION_REMOVE_REMOTE":        107,
 		"ACTION_DESCRIBE_REPOSITORY":  350,
+		"ACTION_START_RENAME":         590,
+		"ACTION_RENAME_REPOSITORY":    591,
+		"ACTION_CANCEL_RENAME":        592,
+		"ACTION_REMOVE_ALIAS":         593,
 		"ACTION_CREATE_JOIN_TOKEN":    500,
 		"ACTION_REDEEM_JOIN_TOKEN":    501,
 		"ACTION_REVOKE_JOIN_TOKEN":    502,
@@ -1483,8 +1496,11 @@ type Repository struct {
 	// While deleting, the deadline after which Tidy continues the deletion. 0 if there is none.
 	Abandoned int64 `protobuf:"varint,9,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	// The wall time of the last push of an image, and the total of pulls. Since version 10.
-	LastPush      int64 `protobuf:"varint,10,opt,name=last_push,json=lastPush,proto3" json:"last_push,omitempty"`
-	Pulls         int64 `protobuf:"varint,11,opt,name=pulls,proto3" json:"pulls,omitempty"`
+	LastPush int64 `protobuf:"varint,10,opt,name=last_push,json=lastPush,proto3" json:"last_push,omitempty"`
+	Pulls    int64 `protobuf:"varint,11,opt,name=pulls,proto3" json:"pulls,omitempty"`
+	// Rename.from, if a rename is copying from or to this name, or deleting its rows. If deleting is also set, the repository is
+	// hidden and has no counters. Since version 11.
+	Renaming      string `protobuf:"bytes,590,opt,name=renaming,proto3" json:"renaming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1594,6 +1610,13 @@ func (x *Repository) GetPulls() int64 {
 		return x.Pulls
 	}
 	return 0
+}
+
+func (x *Repository) GetRenaming() string {
+	if x != nil {
+		return x.Renaming
+	}
+	return ""
 }
 
 // Usage contains the totals of a project.
@@ -5012,7 +5035,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x04keep\x18\x03 \x01(\x03R\x04keep\"G\n" +
 	"\x05Clock\x12!\n" +
 	"\fcluster_time\x18\x01 \x01(\x03R\vclusterTime\x12\x1b\n" +
-	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xde\x02\n" +
+	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xfb\x02\n" +
 	"\n" +
 	"Repository\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x123\n" +
@@ -5026,7 +5049,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tabandoned\x18\t \x01(\x03R\tabandoned\x12\x1b\n" +
 	"\tlast_push\x18\n" +
 	" \x01(\x03R\blastPush\x12\x14\n" +
-	"\x05pulls\x18\v \x01(\x03R\x05pulls\"\xd8\x01\n" +
+	"\x05pulls\x18\v \x01(\x03R\x05pulls\x12\x1b\n" +
+	"\brenaming\x18\xce\x04 \x01(\tR\brenaming\"\xd8\x01\n" +
 	"\x05Usage\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\x03R\frepositories\x12\x14\n" +
@@ -5349,7 +5373,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xb1\x15\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x9f\x16\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5416,7 +5440,11 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x11ACTION_ADD_REMOTE\x10i\x12\x18\n" +
 	"\x14ACTION_CHANGE_REMOTE\x10j\x12\x18\n" +
 	"\x14ACTION_REMOVE_REMOTE\x10k\x12\x1f\n" +
-	"\x1aACTION_DESCRIBE_REPOSITORY\x10\xde\x02\x12\x1d\n" +
+	"\x1aACTION_DESCRIBE_REPOSITORY\x10\xde\x02\x12\x18\n" +
+	"\x13ACTION_START_RENAME\x10\xce\x04\x12\x1d\n" +
+	"\x18ACTION_RENAME_REPOSITORY\x10\xcf\x04\x12\x19\n" +
+	"\x14ACTION_CANCEL_RENAME\x10\xd0\x04\x12\x18\n" +
+	"\x13ACTION_REMOVE_ALIAS\x10\xd1\x04\x12\x1d\n" +
 	"\x18ACTION_CREATE_JOIN_TOKEN\x10\xf4\x03\x12\x1d\n" +
 	"\x18ACTION_REDEEM_JOIN_TOKEN\x10\xf5\x03\x12\x1d\n" +
 	"\x18ACTION_REVOKE_JOIN_TOKEN\x10\xf6\x03\x12\x14\n" +
