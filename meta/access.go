@@ -101,7 +101,8 @@ func (a Access) Policy(revision uint64) (*metav1.Policy, error) {
 }
 
 // Judge returns nil if the identity's login is still valid and the rules allow every requested access. Otherwise it
-// returns KIND_UNAUTHENTICATED or KIND_DENIED, whether or not the repository exists.
+// returns KIND_UNAUTHENTICATED or KIND_DENIED, whether or not the repository exists. A pull by an alias follows the rules of
+// the new name.
 func (a Access) Judge(id policy.Identity, requested ...policy.Access) error {
 	_, err := a.Grant(id, requested...)
 	return err
@@ -114,9 +115,8 @@ func (a Access) Grant(id policy.Identity, requested ...policy.Access) (rule stri
 		return "", err
 	}
 	for _, access := range requested {
-		var ok bool
-		if rule, ok = rights.Grant(access, ""); !ok {
-			return "", fromPolicyError(rights, rights.Judge(access, ""))
+		if rule, err = a.grant(rights, access); err != nil {
+			return "", fromPolicyError(rights, err)
 		}
 	}
 	return rule, nil

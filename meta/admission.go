@@ -383,7 +383,7 @@ func (ev *evaluator) hadDigest(tag string, d Digest, clock int64) (found bool) {
 	n := 0
 	ev.scan(addName(ev.life(ev.repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
 		v := &metav1.FormerValue{}
-		found = ev.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil()
+		found = ev.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && !v.GetUnadmitted()
 		if found && !hasClaim(v) {
 			purged := v.GetRelease() == metav1.Release_RELEASE_EMPTIED
 			found = !purged && ev.manifest(ev.repository, d).GetPushed().GetIndex() <= v.GetEnded().GetIndex()

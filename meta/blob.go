@@ -73,6 +73,9 @@ func (t *txn) confirmContent(c *metav1.ConfirmContent) (*metav1.Result, error) {
 		return nil, err
 	}
 	repository := c.GetRepository()
+	if t.alias(repository) != nil { // a HEAD overlapped the switch of a rename, and no push to this name can follow
+		return nil, nil
+	}
 	if err := t.checkWritable(repository); err != nil {
 		return nil, err
 	}

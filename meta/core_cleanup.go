@@ -22,6 +22,7 @@ import (
 //	rangeFreeze           a freeze in the row may have expired
 //	rangeSeen             the imported store was decommissioned
 //	rangeReport           no repository has the scanned image any more
+//	rangeRename           the row may have expired
 //	rangeSighting         the row may have expired
 //	rangeUpstreamTag      the row may have expired
 type cleanupTask struct {
@@ -90,6 +91,8 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		return t.continueDeletion(name)
 	case rangeFreeze:
 		t.expireFreezes(name)
+	case rangeRename:
+		t.expireRename(name)
 	case rangeSeen:
 		return t.deleteSeenRows(name)
 	case rangeReport:
@@ -134,6 +137,10 @@ func (r *rows) keepReason(repository string, d Digest, row *metav1.Manifest, now
 // it. A permanent deletion does not wait.
 func (t *txn) deleteIfUnused(repository string, d Digest) (work int) {
 	row := t.manifest(repository, d)
+	if row != nil && t.repository(repository).GetRenaming() != "" { // a hidden copy may still lack the tags that keep the manifest
+		t.postpone(cleanupTask{inRepository(nil, rangeManifest, repository, d), t.cause}, t.now()+renameRecheckInterval)
+		return 0
+	}
 	if row == nil || t.repository(repository).GetDeleting() || t.keepReason(repository, d, row, t.now()) != "" {
 		return 0
 	}

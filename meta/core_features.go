@@ -15,6 +15,7 @@ var features = []feature{
 	clusterFeature, nodeFeature, joinTokenFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature, replicaFeature,
 	// Content.
 	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature, descriptionFeature, activityFeature,
+	renameFeature,
 	// Lifecycle of content.
 	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature, checkpointFeature,
 	// Access control.

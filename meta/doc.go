@@ -43,6 +43,7 @@
 //	tag         tags, tag protection, push and write times
 //	repository  repositories and their counters
 //	promote     copying images between repositories
+//	rename      renaming repositories, and the aliases of their former names
 //	browse      searching, sorting and paging lists
 //	gc          garbage collection
 //	retention   tag retention
@@ -118,6 +119,11 @@
 //     Eviction neither restarts that time nor deletes the digest that a tag keeps meanwhile.
 //   - META-22: From version 10 on, an object has a source only while it exists. ChangeObjects writes objects together with
 //     their sources, and any command that deletes an object deletes its source.
+//   - META-23: At every index of a rename, exactly one of the two names has the complete repository, and the old name
+//     resolves to it (Access.Resolve). An alias accepts no content. The tags are evaluated as in a promotion, except for
+//     rules that they already violate, and the repository leaves only rules that the user administers.
+//   - META-24: If moving a tag is protected under a former name, that protection applies under both names, even after the
+//     alias is removed.
 //   - GC-1: An upload is recorded before any of its data is stored. From version 10 on, its first save or commit may record
 //     it instead, if no garbage collection cycle has been running since before the data was stored.
 //   - GC-2: A commit requires its upload to be open, at the revision that the caller saw.

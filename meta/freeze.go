@@ -43,15 +43,18 @@ const (
 // upload between opening and committing change neither.
 func Changes(c *metav1.Command) string { return lookupCommand(c).repositoryIf(changesRepository) }
 
-// checkNotFrozen rejects a command that changes a frozen repository. A repository deletion that has begun may finish,
+// checkNotFrozen rejects a command that changes a frozen repository or an alias. A repository deletion that has begun may finish,
 // because the repository no longer serves anything.
 func (t *change) checkNotFrozen(c *metav1.Command, repository string) error {
 	if repository == "" {
 		return nil
 	}
+	if err := t.checkNotAlias(repository); err != nil && c.GetEmptyTrash() == nil { // the name may have had earlier repositories
+		return err
+	}
 	f := t.freeze(repository, t.now())
 	if f != nil && c.GetDeleteRepository() != nil {
-		if row := t.repository(repository); row.GetDeleting() && !row.GetRestoring() {
+		if row := t.repository(repository); row.GetDeleting() && !row.GetRestoring() && !HiddenByRename(row) {
 			return nil
 		}
 	}
@@ -70,8 +73,17 @@ func (r *rows) freezes(pattern string) []*metav1.Freeze {
 	return row.GetFreezes()
 }
 
-// freeze returns the freeze of a repository that ends last, or nil if the repository is not frozen.
-func (r *rows) freeze(repository string, now int64) (last *metav1.Freeze) {
+// freeze is like storedFreeze, but also treats a rename as a short freeze. That freeze has no pattern.
+func (r *rows) freeze(repository string, now int64) *metav1.Freeze {
+	f := r.storedFreeze(repository, now)
+	if f == nil && r.repository(repository).GetRenaming() != "" {
+		return &metav1.Freeze{Until: now + renameRecheckInterval}
+	}
+	return f
+}
+
+// storedFreeze returns the freeze of a repository that ends last, or nil if the repository is not frozen.
+func (r *rows) storedFreeze(repository string, now int64) (last *metav1.Freeze) {
 	for _, f := range append(r.freezes(policy.Everything), r.freezes(repository)...) {
 		if f.GetUntil() > max(now, last.GetUntil()) && policy.Covers([]string{f.GetRepositories()}, repository) {
 			last = f
@@ -85,12 +97,15 @@ func frozenError(repository string, f *metav1.Freeze, now, wall int64) error {
 	if f == nil {
 		return nil
 	}
+	if f.GetRepositories() == "" {
+		return Refuse(metav1.Kind_KIND_FROZEN, metav1.Noun_NOUN_REPOSITORY, "writes to %s are paused during a rename: try again", repository)
+	}
 	left := f.GetUntil() - now
 	return Refuse(metav1.Kind_KIND_FROZEN, metav1.Noun_NOUN_FREEZE, "%s is frozen until %s (another %s): %s",
 		repository, units.Time(wall+left), units.Duration(left), f.GetReason())
 }
 
-// Frozen returns KIND_FROZEN if the repository is frozen, and otherwise nil.
+// Frozen returns KIND_FROZEN if the repository is frozen or is being renamed, and otherwise nil.
 func (v *View) Frozen(repository string) error {
 	f := v.freeze(repository, v.now())
 	return cmp.Or(v.err, frozenError(repository, f, v.now(), v.WallTime()))
@@ -190,7 +205,7 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 
 // noFreeze returns the error that explains why the actor has no freeze to end.
 func (t *change) noFreeze(pattern string) error {
-	switch f := t.freeze(pattern, t.now()); {
+	switch f := t.storedFreeze(pattern, t.now()); {
 	case f == nil:
 		return unknown(metav1.Noun_NOUN_FREEZE, "no freeze has the pattern %s: see `pontoon freeze list`", pattern)
 	case t.rights.Allows(policy.Administer, f.GetAuthority()):

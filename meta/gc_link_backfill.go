@@ -91,6 +91,7 @@ func (t cycles) linkManifest(c *metav1.OptionalBlobs) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	repository = t.tx.access().Resolve(repository)
 	row := t.tx.manifest(repository, d)
 	if row == nil || len(row.GetOptionalBlobs()) > 0 || t.tx.repository(repository).GetDeleting() {
 		return false, nil
@@ -101,6 +102,9 @@ func (t cycles) linkManifest(c *metav1.OptionalBlobs) (bool, error) {
 	}
 	if err := m.setOptional(c.GetBlobs()); err != nil || len(m.optional) == 0 {
 		return false, err
+	}
+	if t.tx.repository(repository).GetRenaming() != "" { // the copy would lack the links
+		return false, conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being renamed: try again later", repository)
 	}
 	row.OptionalBlobs = packAll(m.optional)
 	t.tx.put(inRepository(nil, rangeManifest, repository, d), row)

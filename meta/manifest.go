@@ -226,11 +226,16 @@ func (t *txn) writeLinks(repository string, m manifestRefs, row *metav1.Manifest
 	if row.GetLarge() {
 		t.addReference(repository, m.digest, m.digest)
 	}
-	for _, child := range m.children {
-		t.putEmpty(childKey(nil, repository, child, m.digest))
+	t.linkRelatives(repository, m.digest, row)
+}
+
+// linkRelatives writes the links from a manifest to its children and subject.
+func (t *txn) linkRelatives(repository string, d Digest, row *metav1.Manifest) {
+	for _, child := range row.GetChildren() {
+		t.putEmpty(childKey(nil, repository, Digest(child), d))
 	}
-	if m.subject != "" {
-		t.put(referrerKey(nil, repository, m.subject, row.GetArtifactType(), m.digest), &metav1.Referrer{
+	if subject := Digest(row.GetSubject()); subject != "" {
+		t.put(referrerKey(nil, repository, subject, row.GetArtifactType(), d), &metav1.Referrer{
 			MediaType: row.GetMediaType(), Size: row.GetSize(), Annotations: row.GetAnnotations(), Large: row.GetLarge(),
 		})
 	}

@@ -26,7 +26,8 @@ func maySetPin(t accounts, c *metav1.SetPin) error {
 	if c.GetEndAll() {
 		return t.may(policy.Administer, c.GetRepository())
 	}
-	return t.may(policy.Pin, c.GetRepository())
+	_, err := t.tx.access().grant(t.tx.rights, policy.Access{Repository: c.GetRepository(), Verb: policy.Pin})
+	return err
 }
 
 const (
@@ -139,6 +140,9 @@ func reachable(from []Digest, next func(Digest) []Digest) []Digest {
 // day.
 func (t *contents) setPin(c *metav1.SetPin) (*metav1.Result, error) {
 	repository := c.GetRepository()
+	if !c.GetEndAll() { // deployments renew their pins by the name that they pull
+		repository = t.access().Resolve(repository)
+	}
 	d, err := UnpackDigest(c.GetDigest())
 	if err := cmp.Or(err, t.checkWritable(repository)); err != nil {
 		return nil, err
@@ -153,14 +157,14 @@ func (t *contents) setPin(c *metav1.SetPin) (*metav1.Result, error) {
 	if t.manifest(repository, d) == nil {
 		return nil, noManifest(repository, d)
 	}
+	defer t.updateRenameCopy(repository, d)
 	prefix := inRepository(nil, rangePin, repository, d)
 	key := addName(addName(bytes.Clone(prefix), c.GetName()), t.rights.Subject())
 	all, _, _ := t.pinsUnder(prefix, nil, maxPins, 0)
 	ended := 0
 	for _, pin := range all {
 		if c.GetEndAll() || bytes.Equal(pin.Key, key) {
-			t.del(dueKey(pin.GetUntil(), pin.Key))
-			t.del(pin.Key)
+			t.dropPin(pin.Key, pin.Pin)
 			ended++
 		}
 	}
@@ -178,6 +182,11 @@ func (t *contents) setPin(c *metav1.SetPin) (*metav1.Result, error) {
 	t.putEmpty(dueKey(t.now()+c.GetTtl(), key))
 	t.put(key, &metav1.Pin{Set: t.stamp(), Until: t.now() + c.GetTtl()})
 	return nil, nil
+}
+
+func (t *change) dropPin(key []byte, pin *metav1.Pin) {
+	t.del(dueKey(pin.GetUntil(), key))
+	t.del(key)
 }
 
 // HasPin reports whether this manifest itself is pinned.

@@ -86,11 +86,12 @@ func loadProjects(r *rows) map[string]*metav1.Project {
 // keysUnder returns the prefix of a range's keys that start with the name of one of the project's repositories.
 func keysUnder(r byte, project string) []byte { return append(prefixKey(nil, r), project+"/"...) }
 
-// ProjectExists reports whether a project has a row, repositories, trash, access rules, a cache or a quota.
+// ProjectExists reports whether a project has a row, repositories, trash, access rules, a cache, a quota or aliases.
 func (a Access) ProjectExists(name string) bool {
 	r, delegated := a.r, a.rules.Delegated(name)
 	return a.rules.Project(name) != nil || len(delegated.GetRules())+len(delegated.GetProtections()) > 0 || r.usage(name) != nil ||
-		r.hasPrefix(keysUnder(rangeClaim, name)) || r.hasPrefix(keysUnder(rangeProxy, name)) || r.has(nameKey(nil, rangeQuota, name))
+		r.hasPrefix(keysUnder(rangeClaim, name)) || r.hasPrefix(keysUnder(rangeProxy, name)) || r.has(nameKey(nil, rangeQuota, name)) ||
+		r.hasPrefix(keysUnder(rangeAlias, name))
 }
 
 // ProjectNameTaken reports whether only a registry-wide admin may create a project of this name, because the project exists

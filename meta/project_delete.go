@@ -65,6 +65,10 @@ func (t *txn) checkProjectEmpty(name string) error {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT,
 			"project %s: is not empty: delete its repositories first (`pontoon repo list --project %[1]s` shows them)", name)
 	}
+	if t.hasPrefix(keysUnder(rangeAlias, name)) {
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT,
+			"project %s: has former names of renamed repositories, which still serve pulls: remove these aliases first", name)
+	}
 	if t.hasPrefix(keysUnder(rangeClaim, name)) {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_PROJECT,
 			"project %s: has images in the trash: wait until they expire, or run `pontoon trash empty --project %[1]s`", name)

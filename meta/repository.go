@@ -55,6 +55,9 @@ func (t *contents) checkWritable(repository string) error {
 		return conflict(metav1.Noun_NOUN_REPOSITORY,
 			"repository %s: is being restored; if the restore was interrupted, run `pontoon repo restore %[1]s` again", repository)
 	}
+	if HiddenByRename(row) {
+		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: the name is reserved by a rename", repository)
+	}
 	if row.GetDeleting() {
 		return conflict(metav1.Noun_NOUN_REPOSITORY, "repository %s: is being deleted", repository)
 	}
@@ -70,7 +73,12 @@ func (t *contents) ensureRepository(name string) {
 	if t.fetching() {
 		kind = metav1.RepositoryKind_REPOSITORY_KIND_PROXY
 	}
-	t.put(nameKey(nil, rangeRepository, name), &metav1.Repository{Created: t.stamp(), Kind: kind})
+	t.addRepositoryRow(name, &metav1.Repository{Created: t.stamp(), Kind: kind})
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_CREATE_REPOSITORY, Repository: name})
+}
+
+func (t *contents) addRepositoryRow(name string, row *metav1.Repository) {
+	t.put(nameKey(nil, rangeRepository, name), row)
 	project := ProjectOf(name)
 	use := t.usage(project)
 	if use == nil {
@@ -78,7 +86,6 @@ func (t *contents) ensureRepository(name string) {
 	}
 	use.Repositories++
 	t.put(nameKey(nil, rangeUsage, project), use)
-	t.event(&metav1.Event{Action: metav1.Action_ACTION_CREATE_REPOSITORY, Repository: name})
 }
 
 // counterDelta is a change to the counters of a repository.
@@ -90,6 +97,9 @@ func (t *contents) count(repository string, d counterDelta) {
 		return
 	}
 	row, use := t.repository(repository), t.usage(ProjectOf(repository))
+	if HiddenByRename(row) {
+		return
+	}
 	row.Bytes += d.bytes
 	row.Manifests += d.manifests
 	row.Tags += d.tags

@@ -135,6 +135,7 @@ func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
 	} else {
 		t.tx.put(attachmentsKey(repository, d, scanner), row)
 	}
+	t.tx.updateRenameCopy(repository, d)
 	slices.SortStableFunc(unsuppressed, func(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
 	t.announce(repository, d, scanner, unsuppressed)
 	return countResult(0, false), nil
@@ -142,6 +143,9 @@ func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
 
 // announce writes the event for new vulnerabilities, without those that the repository's VEX statements suppress.
 func (t reports) announce(repository string, d Digest, scanner string, found []*metav1.Finding) {
+	if HiddenByRename(t.tx.repository(repository)) {
+		return
+	}
 	var attachments *metav1.AttachmentReport
 	if t.tx.system.GetVersion() >= versionOfSafeguards {
 		attachments = t.tx.attachments(repository, d, scanner)

@@ -220,6 +220,7 @@ func (t *change) putVerdict(c *metav1.PutVerdict) (*metav1.Result, error) {
 	}
 	row.Examined, row.Former = t.stamp(), formerSignatures(lookup[metav1.Verdict](&t.rows, bytes.Clone(key)), row)
 	t.put(key, row)
+	t.updateRenameCopy(repository, d)
 	request := wantedKey(metav1.Examination_EXAMINATION_SIGNATURES, repository, d)
 	if wanted := (&metav1.Wanted{}); t.read(request, wanted) && wanted.GetProject() == c.GetProject() {
 		t.del(request)

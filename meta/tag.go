@@ -95,6 +95,7 @@ func (t *txn) setTag(repository, tag string, d Digest) error {
 	row := t.trash().nextValue(repository, tag, old, d)
 	row.PushTime = t.pushTime(repository, tag, old, d)
 	t.replaceTag(repository, tag, old, row)
+	t.inheritProtections(repository, tag, d)
 	t.recordTagPush(repository, tag, row)
 	t.putEmpty(taggedKey(nil, repository, d, tag))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_PUT_TAG, Repository: repository, Tag: tag, Before: before.Bytes(), After: d.Bytes()})

@@ -34,7 +34,7 @@ func (g Guard) protected() bool { return len(g.access.rules.Protections(g.reposi
 // unrestricted reports whether the action is allowed for all tags, so that none needs to be read.
 func (g Guard) unrestricted(act policy.Act) bool {
 	_, all := g.rights.Grant(policy.Access{Repository: g.repository, Verb: act.Verb()}, policy.AllTags)
-	return all && !g.protected()
+	return all && !g.protected() && g.access.r.formerNames(g.repository) == nil
 }
 
 // SetTag checks pointing a tag at a manifest of the repository. An empty digest stands for any content that the tag has
@@ -57,6 +57,8 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 	case r.read(tombstoneKey(g.repository, tag), tombstone) &&
 		(Digest(tombstone.GetDigest()) != d || tombstone.GetMediaType() != r.manifest(from, d).GetMediaType()):
 		return g.check(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(tombstone.GetDigest())))
+	case g.checkInherited(tag, &metav1.Tombstone{Digest: d.Bytes(), MediaType: r.manifest(from, d).GetMediaType()}) != nil:
+		return g.check(policy.Move, tag, nil, "it had other content under that former name")
 	case SubjectOfTag(tag) != "":
 		return g.check(policy.Sign, tag, nil, "")
 	}
@@ -169,6 +171,11 @@ type guardWalk struct {
 }
 
 func (w *guardWalk) checkTag(tag string) error {
+	if w.act == policy.Move {
+		if err := w.checkInherited(tag, nil); err != nil {
+			return err
+		}
+	}
 	subject := SubjectOfTag(tag)
 	if subject == "" {
 		w.tags++

@@ -24,18 +24,20 @@ func (t *txn) addPulls(c *metav1.AddPulls) (*metav1.Result, error) {
 		if p.GetCount() < 1 {
 			return nil, invalid(metav1.Noun_NOUN_SIZE, "pulls: got a count of %d, expected at least 1", p.GetCount())
 		}
-		if !t.has(inRepository(nil, rangeManifest, p.GetRepository(), d)) {
+		repository := t.useAlias(p.GetRepository(), p.GetCount())
+		if !t.has(inRepository(nil, rangeManifest, repository, d)) || HiddenByRename(t.repository(repository)) {
 			continue
 		}
-		row := t.pulls(p.GetRepository(), d)
+		row := t.pulls(repository, d)
 		row.Count += p.GetCount()
 		row.LastWallTime = t.wall
 		if t.hasHistory() {
 			row.LastTime, row.LastIndex = t.clock, t.index
 		}
-		t.put(inRepository(nil, rangePulls, p.GetRepository(), d), row)
-		t.recordPulls(p.GetRepository(), d, p.GetCount())
-		byProject[ProjectOf(p.GetRepository())] += p.GetCount()
+		t.put(inRepository(nil, rangePulls, repository, d), row)
+		t.updateRenameCopy(repository, d)
+		t.recordPulls(repository, d, p.GetCount())
+		byProject[ProjectOf(repository)] += p.GetCount()
 		n++
 	}
 	days{&t.change}.addPulls(byProject)

@@ -104,6 +104,9 @@ func (v *View) checkVisible(repository string, noun metav1.Noun) error {
 		return v.err
 	}
 	if repository == v.hidden && repository != "" {
+		if HiddenByRename(v.repository(repository)) {
+			return unknown(noun, "repository %s: not found", clip(repository))
+		}
 		return unknown(noun, "repository %s: is being deleted", clip(repository))
 	}
 	return nil

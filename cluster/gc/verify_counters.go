@@ -126,6 +126,9 @@ func (w *verifier) checkRepositories(v *meta.View) error {
 				return err
 			}
 			sum := decodeTally(value)
+			if meta.HiddenByRename(row) {
+				sum = tally{}
+			}
 			got := tally{bytes: row.GetBytes(), manifests: row.GetManifests(), tags: row.GetTags()}
 			total := tally{repositories: 1, bytes: sum.bytes, manifests: sum.manifests, tags: sum.tags}
 			w.scratch.add(nameKey(scratchProject, meta.ProjectOf(name)), total)

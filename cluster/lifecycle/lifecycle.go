@@ -1,8 +1,8 @@
-// Package lifecycle provides the leader jobs for the trash, retention and usage history.
+// Package lifecycle provides the leader jobs for the trash, retention, renames and usage history.
 //
 // [Keeper.Tidy] expires trash entries, pins and freezes, and keeps the trash within its quotas. [Keeper.Retain] runs
 // retention on the schedules of the registry and of projects, one run at a time.
-// [Keeper.Measure] records each project's storage usage once a day.
+// [Keeper.Measure] records each project's storage usage once a day. [Keeper.Rename] completes or undoes renames.
 //
 // # Guarantees
 //
@@ -45,25 +45,25 @@ type Keeper struct {
 }
 
 // Tidy expires trash entries, pins and freezes, and enforces the trash quotas, until ctx is done.
-func (k Keeper) Tidy(ctx context.Context) error { return k.poll(ctx, k.tidy) }
+func (k Keeper) Tidy(ctx context.Context) error { return k.poll(ctx, pollInterval, k.tidy) }
 
 // Retain runs retention whenever it is due, until ctx is done.
 func (k Keeper) Retain(ctx context.Context) error {
 	health.Watch(ctx, k.checkWaiting)
-	return k.poll(ctx, k.retain)
+	return k.poll(ctx, pollInterval, k.retain)
 }
 
 // poll calls work until ctx is done, less often while it fails. It reports failures and the recovery, and work reports the rest.
-func (k Keeper) poll(ctx context.Context, work func(context.Context) error) error {
-	backoff := job.Backoff{Initial: pollInterval, Max: maxRetryDelay}
-	pause, failing := pollInterval, false
+func (k Keeper) poll(ctx context.Context, interval time.Duration, work func(context.Context) error) error {
+	backoff := job.Backoff{Initial: interval, Max: maxRetryDelay}
+	pause, failing := interval, false
 	for pace.Wait(ctx, pause) {
 		err := work(ctx)
 		if err != nil && ctx.Err() == nil {
 			pause = backoff.Next(pause)
 			k.Log.Warn("a leader job failed; retrying", "after", pause, "error", err)
 		} else {
-			pause = pollInterval
+			pause = interval
 		}
 		if err != nil || failing {
 			health.Done(ctx, err, time.Now().Add(pause))

@@ -55,6 +55,7 @@ var table = map[string]kind{
 	"gc":              {"Deletes unreferenced layers", "see `pontoon gc status`, fix the cause, and run `pontoon gc run`", warns},
 	"imported-stores": {"Checks the imported stores", checkImports, storage},
 	"layer-cache":     {"Maintains the node's layer cache", "check the permissions and free space of the cache directory", warns},
+	"rename":          {"Renames and moves repositories", readLog, warns},
 	"replica":         {"Copies layers and backups to the replica", checkReplica, storage},
 	"replica-watch":   {"Checks the replica, and detects a failover", checkReplica, storage},
 	"retention":       {"Applies retention rules", "see `pontoon retention show` and `pontoon retention history`", warns},

@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// openLifecycle registers the leader jobs that expire the trash, apply retention and measure storage usage.
+// openLifecycle registers the leader jobs that expire the trash, apply retention, rename repositories and measure storage usage.
 func (r *registry) openLifecycle(context.Context) error {
 	now := r.faults.Now()
 	if now == nil {
@@ -20,6 +20,7 @@ func (r *registry) openLifecycle(context.Context) error {
 	k := lifecycle.Keeper{Ledger: r.ledger, Log: r.log, Now: now}
 	addLeaderJob(r.node, "trash", k.Tidy)
 	addLeaderJob(r.node, "retention", k.Retain)
+	addLeaderJob(r.node, "rename", k.Rename)
 	addLeaderJob(r.node, "usage", k.Measure)
 	return nil
 }

@@ -1,0 +1,133 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// maxAliases limits the aliases of one repository, because a rename and each tag write visit all of them.
+const maxAliases = 20
+
+func mayRemoveAlias(t accounts, c *metav1.RemoveAlias) error {
+	return t.may(policy.Administer, c.GetName())
+}
+
+func (r *rows) alias(name string) *metav1.Alias {
+	return lookup[metav1.Alias](r, nameKey(r.key[:0], rangeAlias, name))
+}
+
+func (r *rows) formerNames(repository string) *metav1.FormerNames {
+	return lookup[metav1.FormerNames](r, nameKey(r.key[:0], rangeFormerNames, repository))
+}
+
+// Resolve returns the current name of a renamed repository. It returns any other name unchanged.
+func (a Access) Resolve(name string) string { return cmp.Or(a.r.alias(name).GetTarget(), name) }
+
+// checkNotAlias rejects a write to an alias. The error has the new name only for a caller who may pull it, and not for a mirror.
+func (t *change) checkNotAlias(name string) error {
+	alias := t.alias(name)
+	if alias == nil {
+		return nil
+	}
+	if t.env.GetMirror() != "" || !t.rights.Allows(policy.Pull, alias.GetTarget()) {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NAME,
+			"the name %s is reserved, and you have no access to it: ask an admin", alias.GetName())
+	}
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NAME,
+		"%s was renamed to %s, and the old name only serves pulls: use the new name", alias.GetName(), alias.GetTarget())
+}
+
+// grant authorizes one access. A pull or pin by an alias follows the rules of the new name, which a denial does not reveal.
+func (a Access) grant(rights policy.Rights, access policy.Access) (rule string, err error) {
+	var alias *metav1.Alias
+	if access.Verb == policy.Pull || access.Verb == policy.Pin {
+		alias = a.r.alias(access.Repository)
+	}
+	resolved := policy.Access{Repository: cmp.Or(alias.GetTarget(), access.Repository), Verb: access.Verb}
+	if rule, ok := rights.Grant(resolved, ""); ok {
+		return rule, nil
+	}
+	if err := rights.Judge(access, ""); err != nil {
+		return "", err
+	}
+	return "", &policy.DeniedError{
+		Message: rights.Subject() + " may not " + string(access.Verb) + " " + access.Repository + ": no rule allows it",
+	}
+}
+
+// aliasesAfter returns the aliases that the new name has after the switch. It may have some from a deleted repository.
+func (r renamer) aliasesAfter() []string {
+	all := slices.Concat(r.tx.formerNames(r.to).GetAliases(), r.tx.formerNames(r.from).GetAliases(), []string{r.from})
+	return slices.DeleteFunc(all, func(name string) bool { return name == r.to })
+}
+
+// moveAliases points the old name and its aliases at the new name, so that resolving a name takes one lookup.
+func (r renamer) moveAliases() {
+	t, names := r.tx, r.aliasesAfter()
+	t.delIfExists(nameKey(nil, rangeAlias, r.to))
+	for _, name := range names {
+		alias := cmp.Or(t.alias(name), &metav1.Alias{Name: name, Created: t.stamp()})
+		alias.Target = r.to
+		t.put(nameKey(nil, rangeAlias, name), alias)
+	}
+	if t.formerNames(r.from) != nil { // the row also marks a name that may have inherited tags
+		t.put(nameKey(nil, rangeFormerNames, r.from), &metav1.FormerNames{})
+	}
+	t.put(nameKey(nil, rangeFormerNames, r.to), &metav1.FormerNames{Aliases: names})
+}
+
+// useAlias returns the repository that was pulled by a name, and records the pulls if the name is an alias.
+func (t *change) useAlias(name string, pulls int64) string {
+	alias := t.alias(name)
+	if alias == nil {
+		return name
+	}
+	alias.LastUsed, alias.Pulls = t.wall, alias.GetPulls()+pulls
+	t.put(nameKey(nil, rangeAlias, name), alias)
+	return alias.GetTarget()
+}
+
+func (t *txn) removeAlias(c *metav1.RemoveAlias) (*metav1.Result, error) {
+	name := c.GetName()
+	alias := t.alias(name)
+	if alias == nil {
+		return nil, unknown(metav1.Noun_NOUN_REPOSITORY, "alias %s: not found", clip(name))
+	}
+	if err := frozenError(name, t.storedFreeze(name, t.now()), t.now(), t.wall); err != nil {
+		return nil, err
+	}
+	others := slices.DeleteFunc(t.formerNames(alias.GetTarget()).GetAliases(), func(other string) bool { return other == name })
+	t.put(nameKey(nil, rangeFormerNames, alias.GetTarget()), &metav1.FormerNames{Aliases: others})
+	t.del(nameKey(nil, rangeAlias, name))
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_ALIAS, Repository: name})
+	return nil, nil
+}
+
+// Alias returns the alias with this name, or nil if there is none.
+func (v *View) Alias(name string) (*metav1.Alias, error) {
+	row := v.alias(name)
+	return row, v.err
+}
+
+// AliasesOf returns the aliases of a repository, oldest first.
+func (v *View) AliasesOf(repository string) (all []*metav1.Alias, err error) {
+	for _, name := range v.formerNames(repository).GetAliases() {
+		all = append(all, v.alias(name))
+	}
+	return all, v.err
+}
+
+// Aliases lists at most n aliases whose names start with prefix and sort after the given name.
+func (v *View) Aliases(prefix, after string, n int) (rows []*metav1.Alias, more bool, err error) {
+	var low []byte
+	if after >= prefix {
+		low = afterName(prefixKey(nil, rangeAlias), after)
+	}
+	return list(&v.rows, append(prefixKey(nil, rangeAlias), prefix...), low, n, func(rest, value []byte) (*metav1.Alias, bool) {
+		row := &metav1.Alias{}
+		return row, v.decode(rest, value, row)
+	})
+}

@@ -1,0 +1,160 @@
+package meta
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// checkNames checks that the source can be renamed and that the new name is free.
+func (r renamer) checkNames() error {
+	if err := cmp.Or(ParseRepository(r.from), ParseRepository(r.to), r.tx.checkNotAlias(r.from)); err != nil {
+		return err
+	}
+	const noun = metav1.Noun_NOUN_REPOSITORY
+	t := r.tx
+	source, target, previous := t.repository(r.from), t.repository(r.to), t.rename(r.from)
+	switch alias := t.alias(r.to); {
+	case source == nil || source.GetDeleting():
+		return unknown(noun, "repository %s: not found", r.from)
+	case isCached(source) || t.proxyOf(r.to) != nil:
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "a repository cannot be moved into or out of a pull-through cache")
+	case previous != nil && !renameEnded(previous):
+		return conflict(noun, "repository %s: an earlier rename has not finished: try again later", r.from)
+	case HiddenByRename(target):
+		return conflict(noun, "repository %s: another rename still uses this name: try again later", r.to)
+	case target != nil:
+		return conflict(noun, "repository %s: already exists", r.to)
+	case alias != nil && alias.GetTarget() != r.from:
+		return conflict(noun, "%s is a former name of another repository: remove that alias first", r.to)
+	case len(r.aliasesAfter()) > maxAliases:
+		return tooLarge(noun, "repository %s: would have more than %d aliases: remove one first", r.to, maxAliases)
+	case t.has(prefixKey(nil, rangeActivityBackfill)):
+		return conflict(noun, "pull counts are still being computed after an upgrade: try again later")
+	}
+	return nil
+}
+
+func (r renamer) checkNotFrozen() (err error) {
+	for _, name := range []string{r.from, r.to} {
+		err = cmp.Or(err, frozenError(name, r.tx.storedFreeze(name, r.tx.now()), r.tx.now(), r.tx.wall))
+	}
+	return err
+}
+
+// checkRulesKept rejects a rename that takes the repository out of a rule which the user could not delete.
+func (r renamer) checkRulesKept() (err error) {
+	if policy.Covers(r.row.GetAuthority(), policy.Everything) {
+		return nil
+	}
+	t := r.tx
+	leaves := func(patterns ...string) bool { return policy.Covers(patterns, r.from) && !policy.Covers(patterns, r.to) }
+	check := func(left bool, rule, owner string) {
+		if left && err == nil && !policy.Covers(r.row.GetAuthority(), owner) {
+			err = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+				"%s applies to %s but not to %s, so only an admin of %s can make this move", rule, r.from, r.to, owner)
+		}
+	}
+	for _, p := range t.rules.Protections(r.from, "") {
+		for _, owner := range p.GetOwner() {
+			check(leaves(p.GetRepositories()...), "tag protection "+p.GetName(), owner)
+		}
+	}
+	for _, rule := range admissionRules(t.policyOf(r.from), t.system, r.from) {
+		owner := namePrefix(policyProject(rule.GetName())) + policy.Everything
+		check(leaves(rule.GetRepositories()...), "policy "+rule.GetName(), owner)
+	}
+	for _, v := range t.allRevocations(math.MaxInt) {
+		d := Digest(v.GetId())
+		applies := v.GetWhat() != metav1.Revoked_REVOKED_IMAGE || t.manifest(r.from, d) != nil || t.held(t.life(r.from), d) != nil
+		check(applies && leaves(v.GetRepositories()), "the revocation of "+RevokedName(v), v.GetAuthority())
+	}
+	for _, s := range t.scanners() {
+		check(leaves(s.GetRepositories()...), "scanner "+s.GetName(), policy.Everything)
+	}
+	rules := t.retentionPolicy().GetRules()
+	reserved := reservedRules(rules, t.retentionState())
+	for _, rule := range rules {
+		covers := func(name string) bool {
+			return policy.Covers(rule.GetRepositories(), name) && !policy.Covers(rule.GetExceptRepositories(), name)
+		}
+		name := retention.FullName(rule)
+		check(reserved[name] && covers(r.from) && !covers(r.to), "retention rule "+name, policy.Everything)
+	}
+	return err
+}
+
+// gainsRule reports whether an admission rule applies to a tag only under the new name.
+func (r renamer) gainsRule(tag string) bool {
+	return slices.ContainsFunc(admissionRules(r.tx.policyOf(r.to), r.tx.system, r.to), func(rule admissionRule) bool {
+		return appliesToTag(rule, tag) && !policy.Covers(rule.GetRepositories(), r.from)
+	})
+}
+
+// renameAdmission evaluates the admission rules of the new name for the tags of one step.
+type renameAdmission struct {
+	renamer
+	// pendingKey and pendingTag are the first tag that needs a verification or scan. wanted are the requests for all such tags.
+	pendingKey []byte
+	pendingTag string
+	wanted     []*metav1.Wanted
+}
+
+// evaluator returns an evaluator for which all content is new, so that it requests verifications and scans in the source.
+func (a *renameAdmission) evaluator(repository string) *evaluator {
+	t := a.tx
+	return &evaluator{
+		rows: &t.rows, policy: t.policyOf(repository), system: t.system, repository: repository, from: a.from,
+		now: t.wall, budget: maxFindingsRead,
+	}
+}
+
+// check evaluates a row of rangeTagged like the promotion of that tag. A rule of both names does not count if the tag
+// violates it already: otherwise one old image with a new vulnerability would prevent every rename.
+func (a *renameAdmission) check(key, _ []byte) (work int, err error) {
+	_, rest := cutName(key[1:])
+	d, rest := cutDigest(rest)
+	tag, _ := cutName(rest)
+	target := a.evaluator(a.to)
+	rulings := target.rulings(tag, d)
+	work = len(rulings) + (maxFindingsRead-target.budget)*renameStep/maxFindingsRead
+	for _, after := range rulings {
+		unchanged := func(before Ruling) bool {
+			return before.Rule == after.Rule && before.Gate == after.Gate && before.Standing >= after.Standing
+		}
+		if after.Standing == Met || slices.ContainsFunc(a.evaluator(a.from).rulings(tag, d), unchanged) {
+			continue
+		}
+		if after.Standing == Unmet || len(after.wanted) == 0 {
+			return 0, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
+				"%s:%s is not allowed in %s: %s. Fix or delete the tag, and rename again", a.from, tag, a.to, after)
+		}
+		if a.pendingKey == nil {
+			a.pendingKey, a.pendingTag = key, tag
+		}
+		a.wanted = append(a.wanted, after.wanted...)
+	}
+	return work, nil
+}
+
+// await requests the missing verifications and scans, and makes the next step start at the first tag that needs one.
+func (a *renameAdmission) await() error {
+	if a.pendingTag != a.row.GetWaitingFor() {
+		a.row.WaitingFor, a.row.Until = a.pendingTag, a.tx.now()+renameWaitTimeout
+	}
+	if a.pendingKey == nil {
+		return nil
+	}
+	if a.tx.now() >= a.row.GetUntil() {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s:%s was not verified or scanned for %s within %s",
+			a.from, a.pendingTag, a.to, units.Duration(renameWaitTimeout))
+	}
+	a.row.Next = a.pendingKey
+	_, err := a.tx.wantExaminations(&metav1.WantExaminations{Wanted: a.wanted[:min(len(a.wanted), maxStep)]})
+	return err
+}
