@@ -39,7 +39,7 @@ func TestRenameFailsIfAScanNeverCompletes(t *testing.T) {
 	c := newAdmissionFixture(t, strings.Replace(cleanProd, "a/**", "b/**", 1))
 	c.must(c.move(c.image("unscanned")))
 	c.must(c.rename("b/app"))
-	c.Advance(renameWaitTimeout)
+	c.wall += renameWaitTimeout
 	c.expect(c.do(RenameStep(app, "b/app")), "denied", "a/app:prod was not verified or scanned")
 }
 

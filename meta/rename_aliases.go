@@ -8,6 +8,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// HeaderRenamedTo has the current name of a repository in the response to a pull by an alias.
+const HeaderRenamedTo = "Pontoon-Renamed-To"
+
 // maxAliases limits the aliases of one repository, because a rename and each tag write visit all of them.
 const maxAliases = 20
 

@@ -53,7 +53,9 @@ func (r renamer) checkRulesKept() (err error) {
 		return nil
 	}
 	t := r.tx
-	leaves := func(patterns ...string) bool { return policy.Covers(patterns, r.from) && !policy.Covers(patterns, r.to) }
+	leaves := func(patterns ...string) bool {
+		return policy.Covers(patterns, r.from) && !policy.Covers(patterns, r.to)
+	}
 	check := func(left bool, rule, owner string) {
 		if left && err == nil && !policy.Covers(r.row.GetAuthority(), owner) {
 			err = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,

@@ -20,6 +20,7 @@ type renameStage struct {
 func (r renamer) copyStages(admission *renameAdmission) []renameStage {
 	return []renameStage{
 		{rangeManifest, r.copyManifest},
+		{rangePendingDeletion, r.copyPendingDeletion},
 		{rangeDeparted, r.copyRow},
 		{rangeGraced, r.copyGrace},
 		{rangeDescription, r.copyRow},
@@ -132,14 +133,11 @@ func (r renamer) eachLink(repository string, d Digest, row *metav1.Manifest, fn 
 
 func (r renamer) copyManifest(key, value []byte) (int, error) {
 	_, d := cutDigestKey(key)
-	row, cause := &metav1.Manifest{}, &metav1.Cause{}
+	row := &metav1.Manifest{}
 	r.tx.decode(key, value, row)
 	r.tx.retainBody(d, nil)
 	r.eachLink(r.from, d, row, func(prefix byte, blob Digest) { r.tx.putEmpty(linkKey(nil, prefix, blob, r.to, d)) })
 	r.tx.linkRelatives(r.to, d, row)
-	if r.tx.read(inRepository(nil, rangePendingDeletion, r.from, d), cause) {
-		r.tx.postpone(cleanupTask{r.targetKey(key), cause}, r.tx.now()+renameRecheckInterval)
-	}
 	r.row.Copied++
 	return manifestCost(row) + r.tx.copyManifestState(r.from, r.to, d, row), nil
 }
@@ -198,6 +196,11 @@ func (r renamer) deleteManifest(key, value []byte) (int, error) {
 	r.tx.releaseBody(d)
 	r.tx.del(key)
 	return manifestCost(row), nil
+}
+
+func (r renamer) copyPendingDeletion(key, value []byte) (int, error) {
+	r.tx.putEmpty(dueKey(r.tx.now()+renameRecheckInterval, r.targetKey(key)))
+	return r.copyRow(key, value)
 }
 
 func (r renamer) deletePin(key, value []byte) (int, error) {

@@ -25,14 +25,26 @@ var (
 	// keptRanges keep their rows under the old name.
 	keptRanges = []byte{
 		rangeRename, rangeAlias, rangeFormerNames, rangeTombstone, rangeInheritedTag, // describe the name itself
-		rangeLife,                                                                   // earlier repositories of that name
-		rangeDue, rangeUpload, rangeMirrorUpload, rangeScanRequest,                  // expire
-		rangeSeen, rangeMirrorFailure, rangeTicket,                                  // describe other systems
-		rangeSighting, rangeUpstreamTag, rangeDescribed, rangeUpstreamListing,       // only in caches, which cannot be renamed
+		rangeLife,                                                  // earlier repositories of that name
+		rangeDue, rangeUpload, rangeMirrorUpload, rangeScanRequest, // expire
+		rangeSeen, rangeMirrorFailure, rangeTicket, // describe other systems
+		rangeSighting, rangeUpstreamTag, rangeDescribed, rangeUpstreamListing, // only in caches, which cannot be renamed
 	}
 	// unaffectedRanges have no repository in their keys.
 	unaffectedRanges = []byte{
-UNAFFECTED
+		rangeAccessSource, rangeAccount, rangeAcme, rangeActivityBackfill, rangeAdoptedStore, rangeAdvisory, rangeAnomalyAlert,
+		rangeApplied, rangeAuditRetention, rangeBackup, rangeBlob, rangeChain, rangeCheckpoint, rangeClock, rangeCollection,
+		rangeCursor, rangeCycle, rangeDay, rangeDeadLetter, rangeDefect, rangeDelegated, rangeDeliveries, rangeDisabled, rangeEvent,
+		rangeExemption, rangeExternalID, rangeFailedBinds, rangeFaulty, rangeFinding, rangeFirstSeen, rangeFreeze, rangeHashRecord,
+		rangeJob, rangeJoinToken, rangeLock, rangeManifestBody, rangeMeter, rangeMirror, rangeNamespace, rangeNode, rangeObject,
+		rangeOrigin, rangeOriginResult, rangePackageList, rangePartPage, rangePasswordLink, rangePasswordScheme,
+		rangePersonalProject, rangePolicy, rangePolicyHistory, rangeProject, rangeProjectPolicy, rangeProjectRetention,
+		rangeProjectRetentionState, rangeProjectRules, rangeProjectRun, rangeProjectSecret, rangeProjectSigners, rangeProjectStart,
+		rangeProxy, rangePullProfile, rangeQuota, rangeRemote, rangeRemoteUser, rangeReplica, rangeReplicaCopy, rangeReplicaDeletion,
+		rangeReport, rangeRestoring, rangeRetention, rangeRetentionState, rangeRetiredSecret, rangeRevocation, rangeRun,
+		rangeScanners, rangeScrub, rangeScrubFinding, rangeSearchBackfill, rangeSearchTerms, rangeSecret, rangeServed, rangeSession,
+		rangeSessionExpiry, rangeSettingSource, rangeShare, rangeStoreRoles, rangeSuperseded, rangeSystem, rangeTicketAttempts,
+		rangeTokenExchange, rangeTrimmed, rangeUnverified, rangeUsage, rangeUser, rangeVerdictPolicy, rangeWebhook, rangeWitness,
 	}
 )
 
@@ -46,8 +58,8 @@ func TestEachKeyRangeDeclaresItsRenameBehavior(t *testing.T) {
 	}
 }
 
-// must runs story lines, which must be accepted.
-func (s *storyRunner) must(format string, args ...any) (out string) {
+// accept runs story lines, which must be accepted.
+func (s *storyRunner) accept(format string, args ...any) (out string) {
 	s.t.Helper()
 	for line := range strings.Lines(fmt.Sprintf(format, args...)) {
 		line = strings.TrimSpace(line)
@@ -62,7 +74,7 @@ func (s *storyRunner) must(format string, args ...any) (out string) {
 // renameStep applies the smallest step of the rename of a/old, and reports whether more follow.
 func (s *storyRunner) renameStep(to string) bool {
 	s.t.Helper()
-	return strings.Contains(s.must(`continue_rename {from: "a/old" repository: %q limit: 1}`, to), "more=true")
+	return strings.Contains(s.accept(`continue_rename {from: "a/old" repository: %q limit: 1}`, to), "more=true")
 }
 
 func (s *storyRunner) finishRename(to string) {
@@ -84,7 +96,7 @@ func (s *storyRunner) view() *View {
 // fullRepository returns a state in which a/old has every kind of content.
 func fullRepository(t *testing.T) *storyRunner {
 	s := newStoryRunner(t)
-	s.must(`init version=11
+	s.accept(`init version=11
 		term n=1 sparse keep=200h
 		set_verdict_policy {policy {`+twoSigners+`}}
 		set_scanners {scanners {name: "s"}}
@@ -129,18 +141,29 @@ func contentOf(v *View, name string) map[string]string {
 			value = ""
 		}
 		if strings.Contains(key, name) {
-			out[anonymize.Replace(key)] = value
+			out[anonymize.Replace(key)] = "row " + value
 		}
 	}
 	return out
 }
 
+// checkComplete checks that name has the content that a/old had before.
+func checkComplete(t *testing.T, before, v *View, name string) {
+	t.Helper()
+	got, want := contentOf(v, name), contentOf(before, "a/old")
+	for _, all := range []map[string]string{got, want} {
+		for key := range all {
+			if got[key] != want[key] {
+				t.Fatalf("at %d, %s has %q for %s %q, expected %q", v.Index(), name, got[key], rangeName(key[0]), key, want[key])
+			}
+		}
+	}
+}
+
 // checkOnlyIn checks that name has the content and usage that a/old had before, and that other has nothing.
 func checkOnlyIn(t *testing.T, before, v *View, name, other string) {
 	t.Helper()
-	if got, want := contentOf(v, name), contentOf(before, "a/old"); !maps.Equal(got, want) {
-		t.Fatalf("%s has the rows\n%q\nexpected\n%q", name, got, want)
-	}
+	checkComplete(t, before, v, name)
 	for key := range rowsOf(v, slices.Concat(movedRanges, droppedRanges, unaffectedRanges)...) {
 		if strings.Contains(key, other) {
 			t.Fatalf("%s is left in the range %q", other, rangeName(key[0]))
@@ -184,14 +207,15 @@ func TestRenameCanBeFinishedOrCanceledAfterARestoreToEachStep(t *testing.T) {
 				t.Fatalf("fullRepository has no row in the range %q", rangeName(r))
 			}
 		}
-		s.must(`start_rename {from: "a/old" repository: %q}`, to)
+		s.accept(`start_rename {from: "a/old" repository: %q}`, to)
 		for more := true; more; more = s.renameStep(to) {
 			v := s.view()
 			served := v.Access().Resolve("a/old")
 			listed, _, _ := v.Repositories("", 10)
-			if !slices.Equal(listed, []string{served}) || !maps.Equal(contentOf(v, served), contentOf(before, "a/old")) {
-				t.Fatalf("at %d, %v are listed, and %s has %q", v.Index(), listed, served, contentOf(v, served))
+			if !slices.Equal(listed, []string{served}) {
+				t.Fatalf("at %d, %v are listed, and %s is served", v.Index(), listed, served)
 			}
+			checkComplete(t, before, v, served)
 			if got, want := usageText(v, ProjectOf(served)), usageText(before, "a"); got != want {
 				t.Fatalf("at %d, the usage is %s, expected %s", v.Index(), got, want)
 			}
@@ -202,7 +226,7 @@ func TestRenameCanBeFinishedOrCanceledAfterARestoreToEachStep(t *testing.T) {
 				continue
 			}
 			canceled := s.restoredCopy()
-			canceled.must(`cancel_rename {from: "a/old"}`)
+			canceled.accept(`cancel_rename {from: "a/old"}`)
 			canceled.finishRename(to)
 			checkOnlyIn(t, before, canceled.view(), "a/old", to)
 			if left := rowsOf(canceled.view(), rangeAlias, rangeInheritedTag); len(left) > 0 {
@@ -227,7 +251,7 @@ func TestRenameKeepsChangesThatArriveDuringTheCopy(t *testing.T) {
 	} {
 		for steps := 0; ; steps += 2 {
 			s := fullRepository(t)
-			s.must(`start_rename {from: "a/old" repository: "b/new"}`)
+			s.accept(`start_rename {from: "a/old" repository: "b/new"}`)
 			for range steps {
 				s.renameStep("b/new")
 			}
@@ -238,7 +262,7 @@ func TestRenameKeepsChangesThatArriveDuringTheCopy(t *testing.T) {
 				s.clock += 200 * hour
 			}
 			s.clock += 50 * hour
-			s.must("%s", change)
+			s.accept("%s", change)
 			before := s.view()
 			s.finishRename("b/new")
 			checkOnlyIn(t, before, s.view(), "b/new", "a/old")

@@ -728,6 +728,12 @@ func items[T any](rows []T, more bool, show func(T) string) string {
 
 var storyViews = map[string]func(*View, args) (string, error){
 	"webhooks?": showWebhooks,
+	"aliases?": func(v *View, _ args) (string, error) {
+		rows, more, err := v.Aliases("", "", 100)
+		return items(rows, more, func(a *metav1.Alias) string {
+			return fmt.Sprintf("%s -> %s pulls=%d last=%s", a.GetName(), a.GetTarget(), a.GetPulls(), time.Duration(a.GetLastUsed()))
+		}), err
+	},
 	"tag?": func(v *View, a args) (string, error) {
 		row, err := v.Tag(a.str("repo"), a.str("tag"))
 		return fmt.Sprintf("%s revision=%d", Digest(row.GetDigest()), row.GetRevision()), err
