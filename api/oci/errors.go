@@ -126,8 +126,11 @@ func (c *call) bodyError(err error) error {
 	return &statusError{errorStatus{http.StatusBadRequest, "SIZE_INVALID"}, cause}
 }
 
-// retryAfter returns the Retry-After value of a rate limit error, or "" for any other error.
+// retryAfter returns the Retry-After value of a rate limit error or of a write during a rename, or "" for any other error.
 func retryAfter(err error) string {
+	if meta.IsRenaming(err) {
+		return "5"
+	}
 	var limited interface{ RetryAfter() string }
 	if errors.As(err, &limited) {
 		return limited.RetryAfter()

@@ -191,10 +191,12 @@ func (c *call) serve() error {
 
 func isWrite(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
-// isEarlyRejection reports whether err comes from a quota, a freeze, a proxy or Config.ReadOnly. These can reject a
+// isEarlyRejection reports whether err comes from a quota, a freeze, a rename, a proxy or Config.ReadOnly. These can reject a
 // request before its body is read.
 func isEarlyRejection(err error) bool {
-	return push.OverQuota(err) || meta.NounOf(err) == metav1.Noun_NOUN_FREEZE || meta.NounOf(err) == metav1.Noun_NOUN_PROXY
+	noun := meta.NounOf(err)
+	renamed := meta.IsRenaming(err) || (noun == metav1.Noun_NOUN_NAME && meta.KindOf(err) == metav1.Kind_KIND_DENIED)
+	return push.OverQuota(err) || renamed || noun == metav1.Noun_NOUN_FREEZE || noun == metav1.Noun_NOUN_PROXY
 }
 
 func (c *call) wrongMethod() error {
@@ -277,6 +279,7 @@ func (c *call) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View) e
 		if v.Stale() && !c.Standby {
 			c.setStale(true)
 		}
+		c.resolveAlias(v)
 		err := c.reauthorize(v)
 		if err == nil && c.mayUseProxy() {
 			c.proxied, err = v.Proxies().Of(c.name)
@@ -284,6 +287,7 @@ func (c *call) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View) e
 		if err != nil {
 			return err
 		}
+		c.announceRename()
 		return fn(v)
 	})
 }

@@ -66,10 +66,10 @@ func (c *call) listTags() error {
 	if all && l.more {
 		return l.streamTags()
 	}
-	return l.write("/v2/"+c.name+"/tags/list", struct {
+	return l.write("/v2/"+c.requestedName()+"/tags/list", struct {
 		Name string   `json:"name"`
 		Tags []string `json:"tags"`
-	}{c.name, l.names})
+	}{c.requestedName(), l.names})
 }
 
 // readTags reads the next n tags after last.
@@ -98,7 +98,7 @@ func (l *nameList) streamTags() error {
 	if l.r.Method == http.MethodHead {
 		return nil
 	}
-	body, comma := fmt.Appendf(nil, `{"name":%q,"tags":[`, l.name), ""
+	body, comma := fmt.Appendf(nil, `{"name":%q,"tags":[`, l.requestedName()), ""
 	for {
 		for _, tag := range l.names {
 			body = append(append(append(append(body, comma...), '"'), tag...), '"') // tags need no JSON escaping

@@ -38,7 +38,7 @@ func (l *nameList) listPinned() error {
 		return err
 	}
 	if l.more {
-		l.setNextLink("/v2/"+l.name+"/tags/list", url.Values{"pinned": {"true"}, "last": {l.names[len(l.names)-1]}})
+		l.setNextLink("/v2/"+l.requestedName()+"/tags/list", url.Values{"pinned": {"true"}, "last": {l.names[len(l.names)-1]}})
 	}
 	body, err := json.Marshal(map[string][]string{"pinned": l.names})
 	if err != nil {

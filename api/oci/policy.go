@@ -36,6 +36,7 @@ func (c *call) enforcePolicy(info *manifestInfo) (err error) {
 		return nil
 	}
 	evaluate := func(v *meta.View) (err error) {
+		c.resolveAlias(v)
 		info.policy, err = c.evaluatePolicy(v, info.digest, info.body)
 		return err
 	}

@@ -17,10 +17,10 @@ func (c *call) recordPull(d meta.Digest) {
 	if c.urgentPull {
 		ctx, cancel := c.detachedContext(urgentPullTimeout)
 		defer cancel()
-		add := &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: c.name, Digest: d.Bytes(), Count: 1}}}
+		add := &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: c.requestedName(), Digest: d.Bytes(), Count: 1}}}
 		if c.proposePulls(ctx, add) == nil {
 			return
 		}
 	}
-	c.pulls.add(c.name, d)
+	c.pulls.add(c.requestedName(), d)
 }

@@ -50,6 +50,7 @@ func (c *call) readsReferrer(read meta.Read) (exempt bool) {
 	// The empty JSON blob is the config of most referrers.
 	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String()
 	err = c.Ledger.View(c.r.Context(), read, func(v *meta.View) (err error) {
+		c.resolveAlias(v)
 		if byName {
 			exempt = !isUncached(v, c.name, subject)
 			if exempt {

@@ -195,7 +195,7 @@ func (l *referrerList) write() error {
 	}
 	if l.full {
 		query.Set("next", l.at.encode())
-		l.setNextLink("/v2/"+l.name+"/referrers/"+l.subject.String(), query)
+		l.setNextLink("/v2/"+l.requestedName()+"/referrers/"+l.subject.String(), query)
 	}
 	return l.writeJSON(http.StatusOK, ocispec.MediaTypeImageIndex, body)
 }

@@ -70,7 +70,7 @@ func (c *call) listHistory() error {
 	if p.more {
 		query := maps.Clone(c.query)
 		query.Set("last", strconv.FormatUint(p.below, 10)+"-"+p.batch)
-		c.setNextLink("/v2/"+c.name+historyPath+"/"+c.ref, query)
+		c.setNextLink("/v2/"+c.requestedName()+historyPath+"/"+c.ref, query)
 	}
 	body, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": ocispec.MediaTypeImageIndex, "manifests": p.events})
 	if err != nil {

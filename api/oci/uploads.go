@@ -107,19 +107,21 @@ func (c uploader) mountSource(d meta.Digest, from string) (source string, err er
 	readable := func(repository string) bool {
 		return (from == "" || from == repository || inScope(repository)) && c.Access.Allows(c.identity, pull(repository))
 	}
+	var named string // the name that the token must cover, which may be an alias of source
 	err = c.view(false, func(v *meta.View) error {
 		if from != "" && readable(from) {
-			if _, err := v.Layer(from, d); err == nil {
-				source = from
+			source, named = v.Access().Resolve(from), from
+			if _, err := v.Layer(source, d); err == nil {
 				return nil
 			} else if meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 				return err
 			}
 		}
 		source, err = v.MountSource(d, readable)
+		named = source
 		return err
 	})
-	if err == nil && !inScope(source) {
+	if err == nil && !inScope(named) {
 		return "", meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_POLICY,
 			"authentication required: the token has no scope for the source repository of this mount")
 	}
