@@ -19,7 +19,7 @@ var features = []feature{
 	// Lifecycle of content.
 	gcFeature, scrubFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature, checkpointFeature,
 	// Access control.
-	accessFeature, accountFeature, userFeature, sessionFeature, projectFeature, anomalyFeature, offboardingFeature,
+	accessFeature, accountFeature, userFeature, sessionFeature, projectFeature, anomalyFeature, offboardingFeature, credentialFeature,
 	// Declarative configuration.
 	objectFeature,
 	// Other systems.
