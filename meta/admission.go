@@ -334,9 +334,21 @@ func (t *change) checkAdmission() error {
 	return nil
 }
 
+// allowsPushes reports whether a rule checks only pulls.
+func (ev *evaluator) allowsPushes(rule admissionRule) bool {
+	g, _ := rule.(*metav1.Gate)
+	return g.GetAllowPushes() && ev.system.GetVersion() >= versionOfRevocations
+}
+
 // checkMove evaluates one tag move. clock is the time against which trash windows are compared.
 func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
-	violated := slices.DeleteFunc(ev.rulings(tag, d), func(r Ruling) bool { return r.Standing == Met })
+	var violated []Ruling
+	for _, rule := range admissionRules(ev.policy, ev.system, ev.repository) {
+		if appliesToTag(rule, tag) && !ev.allowsPushes(rule) {
+			violated = append(violated, ev.ruling(rule, d))
+		}
+	}
+	violated = slices.DeleteFunc(violated, func(r Ruling) bool { return r.Standing == Met })
 	if len(violated) > 0 && ev.hadDigest(tag, d, clock) {
 		violated = slices.DeleteFunc(violated, func(r Ruling) bool { return !r.Revoked && !r.incomplete })
 	}

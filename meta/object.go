@@ -74,6 +74,7 @@ func sourcePrefix(kind metav1.ObjectKind) []byte {
 		metav1.ObjectKind_OBJECT_KIND_REMOTE,
 		metav1.ObjectKind_OBJECT_KIND_CACHE,
 		metav1.ObjectKind_OBJECT_KIND_MIRROR,
+		metav1.ObjectKind_OBJECT_KIND_DESCRIPTION,
 		metav1.ObjectKind_OBJECT_KIND_WEBHOOK:
 		return []byte{rangeSettingSource, byte(kind)}
 	}
@@ -108,8 +109,10 @@ func (v *View) ObjectSources(kind metav1.ObjectKind, prefix string) (map[string]
 func (v *View) SupportsObjects() error { return needsVersion(versionOfSafeguards, v.system) }
 
 // changesSettings reports whether ChangeObjects may contain a command.
-func changesSettings(c *metav1.Command) bool {
+func (t *txn) changesSettings(c *metav1.Command) bool {
 	switch c.GetKind().(type) {
+	case *metav1.Command_SetExemption, *metav1.Command_SetDescription:
+		return t.system.GetVersion() >= versionOfRevocations
 	case *metav1.Command_CreateProject, *metav1.Command_UpdateProject, *metav1.Command_DeleteProject,
 		*metav1.Command_SetProjectMember, *metav1.Command_SetProjectRobot, *metav1.Command_SetProjectProtection,
 		*metav1.Command_ApplyPolicy, *metav1.Command_IssueSecret, *metav1.Command_RevokeSecret, *metav1.Command_DisableSubject,
@@ -153,7 +156,7 @@ func (t *txn) executeStep(step *metav1.ObjectStep) (result *metav1.Result, err e
 		return nil, t.setProjectMembers(members...)
 	}
 	for _, nested := range step.GetCommands() {
-		if !changesSettings(nested) && !t.offboards(nested) {
+		if !t.changesSettings(nested) && !t.offboards(nested) {
 			return nil, invalid(metav1.Noun_NOUN_UNSPECIFIED, "objects: got a command that does not change a setting")
 		}
 		if c := nested.GetDeleteProject(); c != nil && t.hasUnclaimedObjects(c.GetProject(), step.GetClaims()) {
@@ -212,11 +215,18 @@ func (t *txn) checkClaims(claims []*metav1.ObjectClaim) (err error) {
 			return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
 				"%s may not take over %s", t.rights.Subject(), ObjectLabel(c.GetKind(), c.GetName()))
 		}
+		if t.releases(c) && !t.rights.Allows(policy.Administer, policy.Everything) {
+			return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, "only a registry-wide admin can release objects")
+		}
 		if existed, source := index.state(c.GetKind(), c.GetName()); existed != c.GetExisted() || source != c.GetPreviousSource() {
 			return conflict(metav1.Noun_NOUN_NAME, "%s was changed at the same time: try again", ObjectLabel(c.GetKind(), c.GetName()))
 		}
 	}
 	return nil
+}
+
+func (t *txn) releases(c *metav1.ObjectClaim) bool {
+	return c.GetRelease() && t.system.GetVersion() >= versionOfRevocations
 }
 
 // recordClaims stores the sources of a step's objects. Those of deleted objects are left to dropStaleSources. An entry of the access
@@ -226,6 +236,12 @@ func (t *txn) recordClaims(claims []*metav1.ObjectClaim) error {
 	for _, c := range claims {
 		if len(c.GetTakeOver()) > 0 && t.rights.Allows(policy.Administer, policy.Everything) {
 			t.delIfExists(delegatedKey(c.GetKind(), c.GetName()))
+		}
+		if t.releases(c) {
+			t.delIfExists(addName(sourcePrefix(c.GetKind()), c.GetName()))
+			subject := fmt.Sprintf("%s from %s to no source", storedObjectLabel(c.GetKind(), c.GetName()), c.GetPreviousSource())
+			t.event(&metav1.Event{Action: metav1.Action_ACTION_TAKE_OVER_OBJECT, Subject: subject})
+			continue
 		}
 		if c.GetSource() == "" || c.GetSource() == c.GetPreviousSource() {
 			continue

@@ -82,6 +82,11 @@ func (x objectIndex) exists(kind metav1.ObjectKind, name string) bool {
 		return x.r.has(nameKey(nil, rangeMirror, name))
 	case metav1.ObjectKind_OBJECT_KIND_WEBHOOK:
 		return x.r.has(nameKey(nil, rangeWebhook, name))
+	case metav1.ObjectKind_OBJECT_KIND_EXEMPTION:
+		return x.r.namedExemption(name) != nil
+	case metav1.ObjectKind_OBJECT_KIND_DESCRIPTION:
+		l := x.r.life(name)
+		return x.r.description(l).GetText() != "" || x.r.readme(l) != ""
 	}
 	return false
 }
@@ -129,6 +134,7 @@ var (
 	kindsInRow = [256][]metav1.ObjectKind{
 		rangePolicyHistory: policyKinds, rangeProject: projectKinds, rangeRetention: retentionKinds, rangeProjectRetention: retentionKinds,
 		rangeVerdictPolicy: admissionKinds, rangeProjectPolicy: admissionKinds,
+		rangeExemption: {metav1.ObjectKind_OBJECT_KIND_EXEMPTION},
 	}
 	// kindOfRow has the kind of object that a whole row of a key range is.
 	kindOfRow = [256]metav1.ObjectKind{
@@ -137,6 +143,9 @@ var (
 		rangeProxy:   metav1.ObjectKind_OBJECT_KIND_CACHE,
 		rangeMirror:  metav1.ObjectKind_OBJECT_KIND_MIRROR,
 		rangeWebhook: metav1.ObjectKind_OBJECT_KIND_WEBHOOK,
+		// A description ends with its repository. Clearing it also deletes the row of its README.
+		rangeRepository: metav1.ObjectKind_OBJECT_KIND_DESCRIPTION,
+		rangeReadme:     metav1.ObjectKind_OBJECT_KIND_DESCRIPTION,
 	}
 )
 
@@ -153,6 +162,11 @@ func (t *change) dropStaleSources() {
 		switch {
 		case kind == metav1.ObjectKind_OBJECT_KIND_CACHE:
 			prefixes = append(prefixes, addName(sourcePrefix(kind), name+policy.Everything))
+		case key[0] == rangeReadme:
+			repository, _, _ := strings.Cut(name, "@")
+			prefixes = append(prefixes, addName(sourcePrefix(kind), repository))
+		case key[0] == rangeExemption && name == policy.Everything:
+			name = ""
 		case kind != 0:
 			prefixes = append(prefixes, addName(sourcePrefix(kind), name))
 		case key[0] == rangePolicyHistory:

@@ -61,8 +61,10 @@ func newObjectService(c Config) *objectService {
 		policyObjects(s.projects),
 		projectObjects(s.projects),
 		{stages: []objectStage{{orderAccess, writeControls}}},
-		verdictObjects(c), // before caches and mirrors can bring in images
+		exemptionObjects(), // before the rules that would deny pulls without them
+		verdictObjects(c),  // before caches and mirrors can bring in images
 		quotaObjects(),
+		descriptionObjects(),
 		retentionObjects(c),
 		webhookObjects(c), // before a mirror's first events
 		remoteObjects(c),
@@ -157,6 +159,8 @@ func (s *objectService) ApplyObjects(ctx context.Context, req *adminv1.ApplyObje
 	case n > maxObjects:
 		return nil, invalid(metav1.Noun_NOUN_SIZE,
 			"got %d objects, at most %d are accepted: divide them among several sources", n, maxObjects)
+	case req.GetRelease() && n > 0:
+		return nil, invalidField(metav1.Noun_NOUN_SIZE, "release", "applies to a whole source: expected no objects or deletions")
 	case req.GetPrune() && len(req.GetObjects()) == 0:
 		return nil, invalid(metav1.Noun_NOUN_SIZE,
 			"the input has no objects, so pruning would delete everything that the source manages: check the input")

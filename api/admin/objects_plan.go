@@ -131,7 +131,11 @@ func (p *objectPlan) build(ctx context.Context) error {
 	for _, stage := range p.stages {
 		phases = append(phases, stage.run)
 	}
-	for _, phase := range append(phases, reviewAccess, reviewStops, describeChanges, previewConsequences) {
+	phases = append(phases, reviewAccess, reviewStops, describeChanges, previewConsequences)
+	if p.req.GetRelease() {
+		phases = append(phases[:0], planRelease, takeOverObjects, describeChanges)
+	}
+	for _, phase := range phases {
 		err := phase(ctx, p)
 		err = cmp.Or(err, p.reader.err, p.err, ctx.Err())
 		if err != nil || len(p.problems) > 0 {
@@ -174,6 +178,7 @@ func (p *objectPlan) run(changes []*objectChange, commands ...*metav1.Command) (
 	for _, c := range changes {
 		if c.kind != metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE {
 			claim := &metav1.ObjectClaim{Kind: c.kind, Name: c.name, Source: c.source, TakeOver: c.admins, Control: c.control}
+			claim.Release = p.req.GetRelease()
 			step.Claims = append(step.Claims, claim)
 		}
 	}
@@ -378,6 +383,9 @@ func describeChanges(_ context.Context, p *objectPlan) error {
 	after, whole := p.newReader(p.view.View), sha256.New()
 	for _, c := range p.changes {
 		c.shown = &adminv1.ObjectChange{Object: c.proto(), Action: c.action(), Before: p.show(p.reader, c.stored)}
+		if p.req.GetRelease() {
+			c.shown.Action = adminv1.ObjectAction_OBJECT_ACTION_RELEASE
+		}
 		if c.stored != nil {
 			c.shown.Fields = c.fields
 		}

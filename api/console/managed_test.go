@@ -123,6 +123,7 @@ func newManagedFixture(t *testing.T) (*actionFixture, func(n int)) {
 func TestManagedObjectsOfEveryKindAreMarkedAndCannotBeEdited(t *testing.T) {
 	d, takeOver := newManagedFixture(t)
 	covered := map[metav1.ObjectKind]bool{metav1.ObjectKind_OBJECT_KIND_UNSPECIFIED: true, metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE: true} // these have no source
+	covered[metav1.ObjectKind_OBJECT_KIND_EXEMPTION], covered[metav1.ObjectKind_OBJECT_KIND_DESCRIPTION] = true, true                        // these stay editable
 	for n, c := range managedCases() {
 		covered[c.kind] = true
 		var forms []form

@@ -172,6 +172,7 @@ func gateTerms(g *metav1.Gate) element {
 		when(g.GetIgnoreUnfixed(), muted(tr("policies.unfixed"))),
 		when(g.GetGraceDays() > 0, muted(tr("policies.grace.shown", trCount("time.days", g.GetGraceDays())))),
 		when(g.GetDenyUnscanned(), muted(tr("policies.unscanned"))),
+		when(g.GetAllowPushes(), muted(tr("policies.pushes"))),
 		when(g.GetDenyProjectExemptions(), muted(tr("policies.exemptions.denied"))))
 }
 

@@ -218,6 +218,7 @@ func (e *policyEditor) vulnerabilityRuleForm() (*page, error) {
 			},
 			formField{Name: "grace", Key: "policies.grace", Kind: numberField, Value: strconv.Itoa(int(old.GetGraceDays()))},
 			formField{Name: "ignore_unfixed", Key: "policies.unfixed", Kind: checkField, Value: checked(old.GetIgnoreUnfixed())},
+			formField{Name: "allow_pushes", Key: "policies.pushes", Kind: checkField, Value: checked(old.GetAllowPushes())},
 			formField{Name: "deny_unscanned", Key: "policies.unscanned", Kind: checkField, Value: checked(old.GetDenyUnscanned())}),
 		store: func(name string) (*metav1.VerdictPolicy, error) {
 			grace, err := strconv.ParseUint(cmp.Or(v.form("grace"), "0"), 10, 32)
@@ -227,6 +228,7 @@ func (e *policyEditor) vulnerabilityRuleForm() (*page, error) {
 			g := &metav1.Gate{
 				Name: name, Repositories: v.formList("repositories"), Tags: v.formList("tags"), RefusePulls: v.form("deny_pulls") != "",
 				GraceDays: uint32(grace), IgnoreUnfixed: v.form("ignore_unfixed") != "", DenyUnscanned: v.form("deny_unscanned") != "",
+				AllowPushes: v.form("allow_pushes") != "",
 			}
 			g.Severity, _ = meta.ParseSeverity(v.form("severity")) // the API rejects a missing severity
 			e.own.Gates = append(withoutEntry(e.own.GetGates(), old.GetName()), g)

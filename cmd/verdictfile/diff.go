@@ -80,6 +80,7 @@ func entries(p *metav1.VerdictPolicy) map[string][]string {
 		add(entry, g.GetRefusePulls(), "pulls", "deny")
 		add(entry, g.GetDenyUnscanned(), "unscanned", "deny")
 		add(entry, g.GetDenyProjectExemptions(), "project_exemptions", "deny")
+		add(entry, g.GetAllowPushes(), "pushes", "allow")
 	}
 	return all
 }

@@ -190,13 +190,14 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 
 func (r *reader) gate(n *yaml.Node) *metav1.Gate {
 	s, name := r.entry(vulnerabilityKey, n,
-		"repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned", "project_exemptions")
+		"repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned", "project_exemptions", "pushes")
 	repositories := r.repositories(n, s)
 	r.requireKeys(n, s, "severity")
 	g := &metav1.Gate{
 		Name: name, Repositories: repositories, Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
 		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.deniesPulls(s),
 		DenyUnscanned: r.choice(s, "unscanned", "allow", "deny"), DenyProjectExemptions: r.choice(s, "project_exemptions", "allow", "deny"),
+		AllowPushes: r.choice(s, "pushes", "deny", "allow"),
 	}
 	g.Severity, _ = meta.ParseSeverity(r.Word(s, "severity"))
 	if g.GetSeverity() == 0 && s["severity"] != nil {

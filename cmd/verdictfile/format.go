@@ -113,4 +113,5 @@ func formatGate(m mapping, g *metav1.Gate) {
 	m.option(g.GetRefusePulls(), "pulls", "refuse")
 	m.option(g.GetDenyUnscanned(), "unscanned", "deny")
 	m.option(g.GetDenyProjectExemptions(), "project_exemptions", "deny")
+	m.option(g.GetAllowPushes(), "pushes", "allow")
 }

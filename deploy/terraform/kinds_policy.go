@@ -183,6 +183,7 @@ var vulnerabilityRuleKind = kind{
 			either("unscanned", &g.DenyUnscanned, "allow", "deny", "With `deny`, an image without a scan does not meet the policy."),
 			either("project_exemptions", &g.DenyProjectExemptions, "allow", "deny",
 				"With `deny`, a registry-wide policy ignores the exemptions of project admins."),
+			either("pushes", &g.AllowPushes, "deny", "allow", "With `allow`, any image can get the tags, and only pulls are checked."),
 		}
 	},
 }

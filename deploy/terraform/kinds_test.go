@@ -20,6 +20,8 @@ func TestEveryObjectKindHasAResource(t *testing.T) {
 	}
 	delete(missing, int32(metav1.ObjectKind_OBJECT_KIND_UNSPECIFIED))
 	delete(missing, int32(metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE)) // cannot be destroyed
+	delete(missing, int32(metav1.ObjectKind_OBJECT_KIND_EXEMPTION))    // expires by itself
+	delete(missing, int32(metav1.ObjectKind_OBJECT_KIND_DESCRIPTION))  // cannot be created before a push
 	for _, k := range kinds {
 		delete(missing, int32(k.id))
 		o := &adminv1.Object{}

@@ -68,7 +68,9 @@ func newApply(a *app) *cobra.Command {
 			case flags.schema:
 				_, err := io.WriteString(a.raw.out, objectfile.Schema())
 				return err
-			case len(flags.paths) == 0:
+			case flags.req.GetRelease() && (len(flags.paths) > 0 || flags.req.GetPrune()):
+				return usageErrorf(cmd, "--release applies to all objects of --source: expected neither -f nor --prune")
+			case len(flags.paths) == 0 && !flags.req.GetRelease():
 				return usageErrorf(cmd, "expected -f with a file, a directory, or - for standard input")
 			}
 			return a.apply(cmd, flags)
@@ -82,6 +84,7 @@ func newApply(a *app) *cobra.Command {
 	f.StringVar(&flags.req.Source, "source", "default", "the `NAME` of the source that manages these objects, such as a git repository")
 	f.BoolVar(&flags.req.Prune, "prune", false, "also delete the objects of this source that the files omit")
 	f.BoolVar(&flags.req.TakeOver, "take-over", false, "also manage existing objects that have another source or none")
+	f.BoolVar(&flags.req.Release, "release", false, "keep the objects of --source, but stop managing them, so that the console can edit them")
 	f.BoolVar(&flags.req.Force, "force", false, "allow a project, or the registry, to lose its last admin")
 	f.BoolVar(&flags.load.KeepSecrets, "keep-secrets", false,
 		"keep the stored secrets, without reading the files and variables that supply them")
@@ -93,7 +96,10 @@ func newApply(a *app) *cobra.Command {
 func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 	ctx, req := cmd.Context(), flags.req
 	flags.load.Stdin, flags.load.Getenv = cmd.InOrStdin(), a.getenv
-	set := objectfile.Load(flags.paths, flags.load)
+	set := &objectfile.Set{}
+	if !req.GetRelease() {
+		set = objectfile.Load(flags.paths, flags.load)
+	}
 	req.Objects, req.ImplyRobots = set.Objects, set.ImplyRobots
 	req.Review = flags.Dry || flags.check
 	if len(set.Problems) > 0 {
@@ -293,6 +299,7 @@ func summarizeChanges(res *adminv1.ApplyObjectsResponse, planned bool) string {
 		{adminv1.ObjectAction_OBJECT_ACTION_CREATE, "to create", "created"},
 		{adminv1.ObjectAction_OBJECT_ACTION_UPDATE, "to change", "changed"},
 		{adminv1.ObjectAction_OBJECT_ACTION_TAKE_OVER, "to take over", "taken over"},
+		{adminv1.ObjectAction_OBJECT_ACTION_RELEASE, "to release", "released"},
 		{adminv1.ObjectAction_OBJECT_ACTION_DELETE, "to delete", "deleted"},
 	} {
 		if planned {

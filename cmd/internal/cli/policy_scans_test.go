@@ -67,3 +67,20 @@ func TestProblemsOfScannersShowInExplainAndStatus(t *testing.T) {
 		}
 	})
 }
+
+func TestAPolicyThatAllowsPushesStillDeniesPulls(t *testing.T) {
+	withPolicyRig(t, func(w *policyRig) {
+		w.do(`set_scanners {scanners {name: "trivy"}}`)
+		w.apply("vulnerability_policies: [{name: g, repositories: team/**, severity: high, pushes: allow, pulls: deny, unscanned: deny}]\n")
+		d := w.push("team/app:v1", "app")
+		w.storeScanReport("team/app", d, &metav1.Finding{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH})
+		w.push("team/app:v2", "app")
+		w.must(w.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+			pull, err := v.JudgePull("team/app", "v2", d, 0)
+			if meta.KindOf(pull.Refusal) != metav1.Kind_KIND_DENIED {
+				t.Errorf("the pull got %v", pull.Refusal)
+			}
+			return err
+		}))
+	})
+}

@@ -29,6 +29,9 @@ func WriteChange(w io.Writer, c *adminv1.ObjectChange) {
 		sign = "+"
 	case adminv1.ObjectAction_OBJECT_ACTION_DELETE:
 		sign = "-"
+	case adminv1.ObjectAction_OBJECT_ACTION_RELEASE:
+		verb.Say(w, "~ %s: released", Label(c.GetObject().GetKind(), c.GetObject().GetName()))
+		return
 	}
 	verb.Say(w, "%s %s", sign, Label(c.GetObject().GetKind(), c.GetObject().GetName()))
 	if from, to := c.GetBefore().GetSource(), c.GetAfter().GetSource(); sign == "~" && from != to {

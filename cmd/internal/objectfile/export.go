@@ -28,6 +28,9 @@ type Placeholder struct {
 	node *yaml.Node
 }
 
+// Rename makes the document refer to another variable.
+func (p *Placeholder) Rename(variable string) { p.Variable, p.node.Value = variable, variable }
+
 // Exported is a document that describes objects.
 type Exported struct {
 	Root         *yaml.Node

@@ -55,6 +55,7 @@ var kinds = []kind{
 			"refuse_pulls":            "pulls",
 			"deny_unscanned":          "unscanned",
 			"deny_project_exemptions": "project_exemptions",
+			"allow_pushes":            "pushes",
 		}},
 	{metav1.ObjectKind_OBJECT_KIND_QUOTA, "quota", "quotas", parseQuota, formatQuota, map[string]string{
 		"name":    "project",
@@ -72,6 +73,10 @@ var kinds = []kind{
 		"repositories": "source", "remote": "target", "remote_repositories": "target",
 	}},
 	{metav1.ObjectKind_OBJECT_KIND_WEBHOOK, "webhook", "webhooks", parseWebhook, formatWebhook, nil},
+	{metav1.ObjectKind_OBJECT_KIND_EXEMPTION, "exemption", "exemptions", parseExemption, formatExemption, nil},
+	{metav1.ObjectKind_OBJECT_KIND_DESCRIPTION, "description", "descriptions", parseDescription, formatDescription, map[string]string{
+		"name": "repository",
+	}},
 }
 
 // sectionKeys returns the top-level keys, in both spellings.

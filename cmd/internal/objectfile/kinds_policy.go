@@ -2,6 +2,7 @@ package objectfile
 
 import (
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -116,4 +117,36 @@ func formatQuota(m mapping, o *adminv1.Object) {
 	m.count("tags", o.GetQuota().GetTags())
 	m.size("trash", o.GetQuota().GetHeld())
 	m.size("unreferenced", o.GetQuota().GetUnnamed())
+}
+
+// parseExemption omits an expired exemption, so that the rest of a file can still be applied.
+func parseExemption(e *entry) []*adminv1.Object {
+	e.expect("exemptions", "name", "id", "reason", "until")
+	e.require("name", "id", "reason", "until")
+	spec := &adminv1.ExemptionSpec{Id: e.word("id"), Reason: trimBlock(e.word("reason")), Until: e.timestamp("until")}
+	if spec.GetUntil() != nil && spec.GetUntil().AsTime().Before(time.Now()) {
+		e.warn("until", "the exemption has expired, and is ignored")
+		return nil
+	}
+	return one(e.word("name"), &adminv1.Object{Spec: &adminv1.Object_Exemption{Exemption: spec}})
+}
+
+func formatExemption(m mapping, o *adminv1.Object) {
+	m.word("name", o.GetName())
+	m.word("id", o.GetExemption().GetId())
+	m.word("reason", o.GetExemption().GetReason())
+	m.word("until", o.GetExemption().GetUntil().AsTime().Format(time.RFC3339Nano))
+}
+
+func parseDescription(e *entry) []*adminv1.Object {
+	e.expect("descriptions", "repository", "description", "readme")
+	e.require("repository")
+	spec := &adminv1.DescriptionSpec{Description: trimBlock(e.word("description")), Readme: e.word("readme")}
+	return one(e.word("repository"), &adminv1.Object{Spec: &adminv1.Object_Description{Description: spec}})
+}
+
+func formatDescription(m mapping, o *adminv1.Object) {
+	m.word("repository", o.GetName())
+	m.word("description", o.GetDescription().GetDescription())
+	m.word("readme", o.GetDescription().GetReadme())
 }

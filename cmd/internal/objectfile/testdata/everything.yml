@@ -51,7 +51,7 @@ signers:
   - {name: team/ci, keyless: {trusted_root: trusted_root.json, issuer: "https://ci.test", subject: ci}}
   - {name: any-ci, keyless: {trusted_root: trusted_root.json, issuer: "https://ci.test", subject_pattern: .*}}
 gates:
-  - {name: sound, repositories: "**", tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, pulls: refuse, unscanned: deny, project_exemptions: deny}
+  - {name: sound, repositories: "**", tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, pulls: refuse, unscanned: deny, project_exemptions: deny, pushes: allow}
 quotas:
   - {project: "*", bytes: 1.5TB, tags: 1000, trash: 100GiB, unreferenced: 1025}
 remotes:
@@ -75,3 +75,7 @@ webhooks:
     except_tags: "*-rc*"
     timeout: 1m
     all_pushes: true
+exemptions:
+  - {name: team/xz, id: CVE-2024-3094, reason: xz is never run, until: "2999-01-31"}
+descriptions:
+  - {repository: team/app, description: The shop, readme: "# Shop\n\n    make run\n"}

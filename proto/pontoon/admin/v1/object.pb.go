@@ -34,6 +34,8 @@ const (
 	ObjectAction_OBJECT_ACTION_DELETE ObjectAction = 3
 	// Only the source changes.
 	ObjectAction_OBJECT_ACTION_TAKE_OVER ObjectAction = 4
+	// The object stays, without a source.
+	ObjectAction_OBJECT_ACTION_RELEASE ObjectAction = 5
 )
 
 // Enum value maps for ObjectAction.
@@ -44,6 +46,7 @@ var (
 		2: "OBJECT_ACTION_UPDATE",
 		3: "OBJECT_ACTION_DELETE",
 		4: "OBJECT_ACTION_TAKE_OVER",
+		5: "OBJECT_ACTION_RELEASE",
 	}
 	ObjectAction_value = map[string]int32{
 		"OBJECT_ACTION_UNSPECIFIED": 0,
@@ -51,6 +54,7 @@ var (
 		"OBJECT_ACTION_UPDATE":      2,
 		"OBJECT_ACTION_DELETE":      3,
 		"OBJECT_ACTION_TAKE_OVER":   4,
+		"OBJECT_ACTION_RELEASE":     5,
 	}
 )
 
@@ -185,6 +189,8 @@ type Object struct {
 	//	*Object_Cache
 	//	*Object_Mirror
 	//	*Object_Webhook
+	//	*Object_Exemption
+	//	*Object_Description
 	Spec          isObject_Spec `protobuf_oneof:"spec"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -424,6 +430,24 @@ func (x *Object) GetWebhook() *WebhookSpec {
 	return nil
 }
 
+func (x *Object) GetExemption() *ExemptionSpec {
+	if x != nil {
+		if x, ok := x.Spec.(*Object_Exemption); ok {
+			return x.Exemption
+		}
+	}
+	return nil
+}
+
+func (x *Object) GetDescription() *DescriptionSpec {
+	if x != nil {
+		if x, ok := x.Spec.(*Object_Description); ok {
+			return x.Description
+		}
+	}
+	return nil
+}
+
 type isObject_Spec interface {
 	isObject_Spec()
 }
@@ -502,6 +526,14 @@ type Object_Webhook struct {
 	Webhook *WebhookSpec `protobuf:"bytes,28,opt,name=webhook,proto3,oneof"`
 }
 
+type Object_Exemption struct {
+	Exemption *ExemptionSpec `protobuf:"bytes,29,opt,name=exemption,proto3,oneof"`
+}
+
+type Object_Description struct {
+	Description *DescriptionSpec `protobuf:"bytes,30,opt,name=description,proto3,oneof"`
+}
+
 func (*Object_Project) isObject_Spec() {}
 
 func (*Object_Member) isObject_Spec() {}
@@ -537,6 +569,10 @@ func (*Object_Cache) isObject_Spec() {}
 func (*Object_Mirror) isObject_Spec() {}
 
 func (*Object_Webhook) isObject_Spec() {}
+
+func (*Object_Exemption) isObject_Spec() {}
+
+func (*Object_Description) isObject_Spec() {}
 
 // ObjectRef identifies an object.
 type ObjectRef struct {
@@ -1518,6 +1554,125 @@ func (x *WebhookSpec) GetAllPushes() bool {
 	return false
 }
 
+// ExemptionSpec makes vulnerability rules ignore one vulnerability.
+type ExemptionSpec struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the vulnerability, such as CVE-2024-3094. It cannot change.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// One line of text.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The end of the exemption, within 400 days.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExemptionSpec) Reset() {
+	*x = ExemptionSpec{}
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExemptionSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExemptionSpec) ProtoMessage() {}
+
+func (x *ExemptionSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExemptionSpec.ProtoReflect.Descriptor instead.
+func (*ExemptionSpec) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ExemptionSpec) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ExemptionSpec) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ExemptionSpec) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+// DescriptionSpec has the texts of a repository. It is skipped with a warning while the repository does not exist.
+type DescriptionSpec struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One line of at most 256 characters.
+	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
+	// Markdown of at most 64 KiB.
+	Readme        string `protobuf:"bytes,2,opt,name=readme,proto3" json:"readme,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescriptionSpec) Reset() {
+	*x = DescriptionSpec{}
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescriptionSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescriptionSpec) ProtoMessage() {}
+
+func (x *DescriptionSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescriptionSpec.ProtoReflect.Descriptor instead.
+func (*DescriptionSpec) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DescriptionSpec) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *DescriptionSpec) GetReadme() string {
+	if x != nil {
+		return x.Readme
+	}
+	return ""
+}
+
 // ListObjectsRequest selects the objects that match all filters that are set.
 type ListObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1537,7 +1692,7 @@ type ListObjectsRequest struct {
 
 func (x *ListObjectsRequest) Reset() {
 	*x = ListObjectsRequest{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1704,7 @@ func (x *ListObjectsRequest) String() string {
 func (*ListObjectsRequest) ProtoMessage() {}
 
 func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1717,7 @@ func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ListObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListObjectsRequest) GetKinds() []v1.ObjectKind {
@@ -1617,7 +1772,7 @@ type ListObjectsResponse struct {
 
 func (x *ListObjectsResponse) Reset() {
 	*x = ListObjectsResponse{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1784,7 @@ func (x *ListObjectsResponse) String() string {
 func (*ListObjectsResponse) ProtoMessage() {}
 
 func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1797,7 @@ func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsResponse.ProtoReflect.Descriptor instead.
 func (*ListObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListObjectsResponse) GetObjects() []*Object {
@@ -1693,14 +1848,17 @@ type ApplyObjectsRequest struct {
 	SkipConflicts bool `protobuf:"varint,11,opt,name=skip_conflicts,json=skipConflicts,proto3" json:"skip_conflicts,omitempty"`
 	// With dry_run: if the caller may review the objects but does not administer them, return the changes that their admin
 	// would make. Supplied secrets are then not compared with stored ones.
-	Review        bool `protobuf:"varint,12,opt,name=review,proto3" json:"review,omitempty"`
+	Review bool `protobuf:"varint,12,opt,name=review,proto3" json:"review,omitempty"`
+	// Keep all objects of the source, but end its management of them. The request must have no objects or deletions. It needs a
+	// registry-wide admin, and command version 11.
+	Release       bool `protobuf:"varint,540,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplyObjectsRequest) Reset() {
 	*x = ApplyObjectsRequest{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1870,7 @@ func (x *ApplyObjectsRequest) String() string {
 func (*ApplyObjectsRequest) ProtoMessage() {}
 
 func (x *ApplyObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1883,7 @@ func (x *ApplyObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ApplyObjectsRequest) GetObjects() []*Object {
@@ -1812,6 +1970,13 @@ func (x *ApplyObjectsRequest) GetReview() bool {
 	return false
 }
 
+func (x *ApplyObjectsRequest) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
+}
+
 type ApplyObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The changes that were made, or that a dry run would make, ordered by kind and name. Empty if there is no drift.
@@ -1834,7 +1999,7 @@ type ApplyObjectsResponse struct {
 
 func (x *ApplyObjectsResponse) Reset() {
 	*x = ApplyObjectsResponse{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +2011,7 @@ func (x *ApplyObjectsResponse) String() string {
 func (*ApplyObjectsResponse) ProtoMessage() {}
 
 func (x *ApplyObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +2024,7 @@ func (x *ApplyObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjectsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ApplyObjectsResponse) GetChanges() []*ObjectChange {
@@ -1927,7 +2092,7 @@ type ObjectChange struct {
 
 func (x *ObjectChange) Reset() {
 	*x = ObjectChange{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2104,7 @@ func (x *ObjectChange) String() string {
 func (*ObjectChange) ProtoMessage() {}
 
 func (x *ObjectChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2117,7 @@ func (x *ObjectChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectChange.ProtoReflect.Descriptor instead.
 func (*ObjectChange) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ObjectChange) GetObject() *ObjectRef {
@@ -2004,7 +2169,7 @@ type KeptObject struct {
 
 func (x *KeptObject) Reset() {
 	*x = KeptObject{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2016,7 +2181,7 @@ func (x *KeptObject) String() string {
 func (*KeptObject) ProtoMessage() {}
 
 func (x *KeptObject) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2029,7 +2194,7 @@ func (x *KeptObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptObject.ProtoReflect.Descriptor instead.
 func (*KeptObject) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KeptObject) GetObject() *ObjectRef {
@@ -2066,7 +2231,7 @@ type ObjectProblems struct {
 
 func (x *ObjectProblems) Reset() {
 	*x = ObjectProblems{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2243,7 @@ func (x *ObjectProblems) String() string {
 func (*ObjectProblems) ProtoMessage() {}
 
 func (x *ObjectProblems) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2256,7 @@ func (x *ObjectProblems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectProblems.ProtoReflect.Descriptor instead.
 func (*ObjectProblems) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ObjectProblems) GetProblems() []*ObjectProblem {
@@ -2130,7 +2295,7 @@ type ObjectProblem struct {
 
 func (x *ObjectProblem) Reset() {
 	*x = ObjectProblem{}
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2307,7 @@ func (x *ObjectProblem) String() string {
 func (*ObjectProblem) ProtoMessage() {}
 
 func (x *ObjectProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_object_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_object_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2320,7 @@ func (x *ObjectProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectProblem.ProtoReflect.Descriptor instead.
 func (*ObjectProblem) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_admin_v1_object_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ObjectProblem) GetIndex() int32 {
@@ -2211,7 +2376,8 @@ var File_pontoon_admin_v1_object_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xeb\t\n" +
+	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xf3\n" +
+	"\n" +
 	"\x06Object\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1d\n" +
@@ -2237,7 +2403,9 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\x06remote\x18\x19 \x01(\v2\x1c.pontoon.admin.v1.RemoteSpecH\x00R\x06remote\x123\n" +
 	"\x05cache\x18\x1a \x01(\v2\x1b.pontoon.admin.v1.CacheSpecH\x00R\x05cache\x126\n" +
 	"\x06mirror\x18\x1b \x01(\v2\x1c.pontoon.admin.v1.MirrorSpecH\x00R\x06mirror\x129\n" +
-	"\awebhook\x18\x1c \x01(\v2\x1d.pontoon.admin.v1.WebhookSpecH\x00R\awebhookB\x06\n" +
+	"\awebhook\x18\x1c \x01(\v2\x1d.pontoon.admin.v1.WebhookSpecH\x00R\awebhook\x12?\n" +
+	"\texemption\x18\x1d \x01(\v2\x1f.pontoon.admin.v1.ExemptionSpecH\x00R\texemption\x12E\n" +
+	"\vdescription\x18\x1e \x01(\v2!.pontoon.admin.v1.DescriptionSpecH\x00R\vdescriptionB\x06\n" +
 	"\x04spec\"P\n" +
 	"\tObjectRef\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.meta.v1.ObjectKindR\x04kind\x12\x12\n" +
@@ -2327,7 +2495,14 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
 	"\n" +
 	"all_pushes\x18\n" +
-	" \x01(\bR\tallPushes\"\xc9\x01\n" +
+	" \x01(\bR\tallPushes\"i\n" +
+	"\rExemptionSpec\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"K\n" +
+	"\x0fDescriptionSpec\x12 \n" +
+	"\vdescription\x18\x01 \x01(\tR\vdescription\x12\x16\n" +
+	"\x06readme\x18\x02 \x01(\tR\x06readme\"\xc9\x01\n" +
 	"\x12ListObjectsRequest\x121\n" +
 	"\x05kinds\x18\x01 \x03(\x0e2\x1b.pontoon.meta.v1.ObjectKindR\x05kinds\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2338,7 +2513,7 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"page_token\x18\x06 \x01(\tR\tpageToken\"q\n" +
 	"\x13ListObjectsResponse\x122\n" +
 	"\aobjects\x18\x01 \x03(\v2\x18.pontoon.admin.v1.ObjectR\aobjects\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x95\x03\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xb0\x03\n" +
 	"\x13ApplyObjectsRequest\x122\n" +
 	"\aobjects\x18\x01 \x03(\v2\x18.pontoon.admin.v1.ObjectR\aobjects\x129\n" +
 	"\tdeletions\x18\x02 \x03(\v2\x1b.pontoon.admin.v1.ObjectRefR\tdeletions\x12\x16\n" +
@@ -2353,7 +2528,8 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\fimply_robots\x18\n" +
 	" \x01(\bR\vimplyRobots\x12%\n" +
 	"\x0eskip_conflicts\x18\v \x01(\bR\rskipConflicts\x12\x16\n" +
-	"\x06review\x18\f \x01(\bR\x06review\"\xaf\x02\n" +
+	"\x06review\x18\f \x01(\bR\x06review\x12\x19\n" +
+	"\arelease\x18\x9c\x04 \x01(\bR\arelease\"\xaf\x02\n" +
 	"\x14ApplyObjectsResponse\x128\n" +
 	"\achanges\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.ObjectChangeR\achanges\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\x05R\tunchanged\x120\n" +
@@ -2384,13 +2560,14 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\x0e2%.pontoon.admin.v1.ObjectProblemReasonR\x06reason\x12$\n" +
 	"\runconditional\x18\x06 \x01(\bR\runconditional\x12%\n" +
 	"\x0erelated_fields\x18\a \x03(\tR\rrelatedFieldsB\b\n" +
-	"\x06_index*\x98\x01\n" +
+	"\x06_index*\xb3\x01\n" +
 	"\fObjectAction\x12\x1d\n" +
 	"\x19OBJECT_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14OBJECT_ACTION_CREATE\x10\x01\x12\x18\n" +
 	"\x14OBJECT_ACTION_UPDATE\x10\x02\x12\x18\n" +
 	"\x14OBJECT_ACTION_DELETE\x10\x03\x12\x1b\n" +
-	"\x17OBJECT_ACTION_TAKE_OVER\x10\x04*\xec\x01\n" +
+	"\x17OBJECT_ACTION_TAKE_OVER\x10\x04\x12\x19\n" +
+	"\x15OBJECT_ACTION_RELEASE\x10\x05*\xec\x01\n" +
 	"\x13ObjectProblemReason\x12%\n" +
 	"!OBJECT_PROBLEM_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dOBJECT_PROBLEM_REASON_INVALID\x10\x01\x12 \n" +
@@ -2415,7 +2592,7 @@ func file_pontoon_admin_v1_object_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_admin_v1_object_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pontoon_admin_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_pontoon_admin_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_pontoon_admin_v1_object_proto_goTypes = []any{
 	(ObjectAction)(0),             // 0: pontoon.admin.v1.ObjectAction
 	(ObjectProblemReason)(0),      // 1: pontoon.admin.v1.ObjectProblemReason
@@ -2432,88 +2609,93 @@ var file_pontoon_admin_v1_object_proto_goTypes = []any{
 	(*CacheSpec)(nil),             // 12: pontoon.admin.v1.CacheSpec
 	(*MirrorSpec)(nil),            // 13: pontoon.admin.v1.MirrorSpec
 	(*WebhookSpec)(nil),           // 14: pontoon.admin.v1.WebhookSpec
-	(*ListObjectsRequest)(nil),    // 15: pontoon.admin.v1.ListObjectsRequest
-	(*ListObjectsResponse)(nil),   // 16: pontoon.admin.v1.ListObjectsResponse
-	(*ApplyObjectsRequest)(nil),   // 17: pontoon.admin.v1.ApplyObjectsRequest
-	(*ApplyObjectsResponse)(nil),  // 18: pontoon.admin.v1.ApplyObjectsResponse
-	(*ObjectChange)(nil),          // 19: pontoon.admin.v1.ObjectChange
-	(*KeptObject)(nil),            // 20: pontoon.admin.v1.KeptObject
-	(*ObjectProblems)(nil),        // 21: pontoon.admin.v1.ObjectProblems
-	(*ObjectProblem)(nil),         // 22: pontoon.admin.v1.ObjectProblem
-	(*v1.Group)(nil),              // 23: pontoon.meta.v1.Group
-	(*v1.Rule)(nil),               // 24: pontoon.meta.v1.Rule
-	(*v1.Protection)(nil),         // 25: pontoon.meta.v1.Protection
-	(*v1.Signer)(nil),             // 26: pontoon.meta.v1.Signer
-	(*v1.Requirement)(nil),        // 27: pontoon.meta.v1.Requirement
-	(*v1.Gate)(nil),               // 28: pontoon.meta.v1.Gate
-	(*v1.Quota)(nil),              // 29: pontoon.meta.v1.Quota
-	(v1.ObjectKind)(0),            // 30: pontoon.meta.v1.ObjectKind
-	(*v1.Trust)(nil),              // 31: pontoon.meta.v1.Trust
-	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
-	(*v1.RetentionRule)(nil),      // 33: pontoon.meta.v1.RetentionRule
-	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
-	(*v1.MirrorRule)(nil),         // 35: pontoon.meta.v1.MirrorRule
+	(*ExemptionSpec)(nil),         // 15: pontoon.admin.v1.ExemptionSpec
+	(*DescriptionSpec)(nil),       // 16: pontoon.admin.v1.DescriptionSpec
+	(*ListObjectsRequest)(nil),    // 17: pontoon.admin.v1.ListObjectsRequest
+	(*ListObjectsResponse)(nil),   // 18: pontoon.admin.v1.ListObjectsResponse
+	(*ApplyObjectsRequest)(nil),   // 19: pontoon.admin.v1.ApplyObjectsRequest
+	(*ApplyObjectsResponse)(nil),  // 20: pontoon.admin.v1.ApplyObjectsResponse
+	(*ObjectChange)(nil),          // 21: pontoon.admin.v1.ObjectChange
+	(*KeptObject)(nil),            // 22: pontoon.admin.v1.KeptObject
+	(*ObjectProblems)(nil),        // 23: pontoon.admin.v1.ObjectProblems
+	(*ObjectProblem)(nil),         // 24: pontoon.admin.v1.ObjectProblem
+	(*v1.Group)(nil),              // 25: pontoon.meta.v1.Group
+	(*v1.Rule)(nil),               // 26: pontoon.meta.v1.Rule
+	(*v1.Protection)(nil),         // 27: pontoon.meta.v1.Protection
+	(*v1.Signer)(nil),             // 28: pontoon.meta.v1.Signer
+	(*v1.Requirement)(nil),        // 29: pontoon.meta.v1.Requirement
+	(*v1.Gate)(nil),               // 30: pontoon.meta.v1.Gate
+	(*v1.Quota)(nil),              // 31: pontoon.meta.v1.Quota
+	(v1.ObjectKind)(0),            // 32: pontoon.meta.v1.ObjectKind
+	(*v1.Trust)(nil),              // 33: pontoon.meta.v1.Trust
+	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
+	(*v1.RetentionRule)(nil),      // 35: pontoon.meta.v1.RetentionRule
+	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
+	(*v1.MirrorRule)(nil),         // 37: pontoon.meta.v1.MirrorRule
 }
 var file_pontoon_admin_v1_object_proto_depIdxs = []int32{
 	5,  // 0: pontoon.admin.v1.Object.project:type_name -> pontoon.admin.v1.ProjectSpec
 	6,  // 1: pontoon.admin.v1.Object.member:type_name -> pontoon.admin.v1.MemberSpec
-	23, // 2: pontoon.admin.v1.Object.group:type_name -> pontoon.meta.v1.Group
-	24, // 3: pontoon.admin.v1.Object.access_rule:type_name -> pontoon.meta.v1.Rule
+	25, // 2: pontoon.admin.v1.Object.group:type_name -> pontoon.meta.v1.Group
+	26, // 3: pontoon.admin.v1.Object.access_rule:type_name -> pontoon.meta.v1.Rule
 	7,  // 4: pontoon.admin.v1.Object.initial_rule:type_name -> pontoon.admin.v1.InitialRuleSpec
 	8,  // 5: pontoon.admin.v1.Object.robot:type_name -> pontoon.admin.v1.RobotSpec
-	25, // 6: pontoon.admin.v1.Object.tag_protection:type_name -> pontoon.meta.v1.Protection
-	25, // 7: pontoon.admin.v1.Object.immutable_tags:type_name -> pontoon.meta.v1.Protection
+	27, // 6: pontoon.admin.v1.Object.tag_protection:type_name -> pontoon.meta.v1.Protection
+	27, // 7: pontoon.admin.v1.Object.immutable_tags:type_name -> pontoon.meta.v1.Protection
 	9,  // 8: pontoon.admin.v1.Object.retention_rule:type_name -> pontoon.admin.v1.RetentionRuleSpec
 	10, // 9: pontoon.admin.v1.Object.retention_schedule:type_name -> pontoon.admin.v1.RetentionScheduleSpec
-	26, // 10: pontoon.admin.v1.Object.signer:type_name -> pontoon.meta.v1.Signer
-	27, // 11: pontoon.admin.v1.Object.signature_rule:type_name -> pontoon.meta.v1.Requirement
-	28, // 12: pontoon.admin.v1.Object.vulnerability_rule:type_name -> pontoon.meta.v1.Gate
-	29, // 13: pontoon.admin.v1.Object.quota:type_name -> pontoon.meta.v1.Quota
+	28, // 10: pontoon.admin.v1.Object.signer:type_name -> pontoon.meta.v1.Signer
+	29, // 11: pontoon.admin.v1.Object.signature_rule:type_name -> pontoon.meta.v1.Requirement
+	30, // 12: pontoon.admin.v1.Object.vulnerability_rule:type_name -> pontoon.meta.v1.Gate
+	31, // 13: pontoon.admin.v1.Object.quota:type_name -> pontoon.meta.v1.Quota
 	11, // 14: pontoon.admin.v1.Object.remote:type_name -> pontoon.admin.v1.RemoteSpec
 	12, // 15: pontoon.admin.v1.Object.cache:type_name -> pontoon.admin.v1.CacheSpec
 	13, // 16: pontoon.admin.v1.Object.mirror:type_name -> pontoon.admin.v1.MirrorSpec
 	14, // 17: pontoon.admin.v1.Object.webhook:type_name -> pontoon.admin.v1.WebhookSpec
-	30, // 18: pontoon.admin.v1.ObjectRef.kind:type_name -> pontoon.meta.v1.ObjectKind
-	31, // 19: pontoon.admin.v1.RobotSpec.trust:type_name -> pontoon.meta.v1.Trust
-	4,  // 20: pontoon.admin.v1.RobotSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
-	32, // 21: pontoon.admin.v1.RobotSpec.secret_expires:type_name -> google.protobuf.Timestamp
-	33, // 22: pontoon.admin.v1.RetentionRuleSpec.rule:type_name -> pontoon.meta.v1.RetentionRule
-	4,  // 23: pontoon.admin.v1.RemoteSpec.password:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 24: pontoon.admin.v1.RemoteSpec.aws_external_id:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 25: pontoon.admin.v1.RemoteSpec.client_key:type_name -> pontoon.admin.v1.ObjectSecret
-	34, // 26: pontoon.admin.v1.CacheSpec.fresh:type_name -> google.protobuf.Duration
-	34, // 27: pontoon.admin.v1.CacheSpec.stale:type_name -> google.protobuf.Duration
-	34, // 28: pontoon.admin.v1.CacheSpec.keep:type_name -> google.protobuf.Duration
-	34, // 29: pontoon.admin.v1.CacheSpec.min_age:type_name -> google.protobuf.Duration
-	35, // 30: pontoon.admin.v1.MirrorSpec.rule:type_name -> pontoon.meta.v1.MirrorRule
-	4,  // 31: pontoon.admin.v1.WebhookSpec.url:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 32: pontoon.admin.v1.WebhookSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
-	4,  // 33: pontoon.admin.v1.WebhookSpec.headers:type_name -> pontoon.admin.v1.ObjectSecret
-	34, // 34: pontoon.admin.v1.WebhookSpec.timeout:type_name -> google.protobuf.Duration
-	30, // 35: pontoon.admin.v1.ListObjectsRequest.kinds:type_name -> pontoon.meta.v1.ObjectKind
-	2,  // 36: pontoon.admin.v1.ListObjectsResponse.objects:type_name -> pontoon.admin.v1.Object
-	2,  // 37: pontoon.admin.v1.ApplyObjectsRequest.objects:type_name -> pontoon.admin.v1.Object
-	3,  // 38: pontoon.admin.v1.ApplyObjectsRequest.deletions:type_name -> pontoon.admin.v1.ObjectRef
-	19, // 39: pontoon.admin.v1.ApplyObjectsResponse.changes:type_name -> pontoon.admin.v1.ObjectChange
-	20, // 40: pontoon.admin.v1.ApplyObjectsResponse.kept:type_name -> pontoon.admin.v1.KeptObject
-	21, // 41: pontoon.admin.v1.ApplyObjectsResponse.skipped:type_name -> pontoon.admin.v1.ObjectProblems
-	3,  // 42: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
-	0,  // 43: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
-	2,  // 44: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
-	2,  // 45: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
-	3,  // 46: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
-	22, // 47: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
-	3,  // 48: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
-	1,  // 49: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
-	15, // 50: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
-	17, // 51: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
-	16, // 52: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
-	18, // 53: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
-	52, // [52:54] is the sub-list for method output_type
-	50, // [50:52] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	15, // 18: pontoon.admin.v1.Object.exemption:type_name -> pontoon.admin.v1.ExemptionSpec
+	16, // 19: pontoon.admin.v1.Object.description:type_name -> pontoon.admin.v1.DescriptionSpec
+	32, // 20: pontoon.admin.v1.ObjectRef.kind:type_name -> pontoon.meta.v1.ObjectKind
+	33, // 21: pontoon.admin.v1.RobotSpec.trust:type_name -> pontoon.meta.v1.Trust
+	4,  // 22: pontoon.admin.v1.RobotSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
+	34, // 23: pontoon.admin.v1.RobotSpec.secret_expires:type_name -> google.protobuf.Timestamp
+	35, // 24: pontoon.admin.v1.RetentionRuleSpec.rule:type_name -> pontoon.meta.v1.RetentionRule
+	4,  // 25: pontoon.admin.v1.RemoteSpec.password:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 26: pontoon.admin.v1.RemoteSpec.aws_external_id:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 27: pontoon.admin.v1.RemoteSpec.client_key:type_name -> pontoon.admin.v1.ObjectSecret
+	36, // 28: pontoon.admin.v1.CacheSpec.fresh:type_name -> google.protobuf.Duration
+	36, // 29: pontoon.admin.v1.CacheSpec.stale:type_name -> google.protobuf.Duration
+	36, // 30: pontoon.admin.v1.CacheSpec.keep:type_name -> google.protobuf.Duration
+	36, // 31: pontoon.admin.v1.CacheSpec.min_age:type_name -> google.protobuf.Duration
+	37, // 32: pontoon.admin.v1.MirrorSpec.rule:type_name -> pontoon.meta.v1.MirrorRule
+	4,  // 33: pontoon.admin.v1.WebhookSpec.url:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 34: pontoon.admin.v1.WebhookSpec.secret:type_name -> pontoon.admin.v1.ObjectSecret
+	4,  // 35: pontoon.admin.v1.WebhookSpec.headers:type_name -> pontoon.admin.v1.ObjectSecret
+	36, // 36: pontoon.admin.v1.WebhookSpec.timeout:type_name -> google.protobuf.Duration
+	34, // 37: pontoon.admin.v1.ExemptionSpec.until:type_name -> google.protobuf.Timestamp
+	32, // 38: pontoon.admin.v1.ListObjectsRequest.kinds:type_name -> pontoon.meta.v1.ObjectKind
+	2,  // 39: pontoon.admin.v1.ListObjectsResponse.objects:type_name -> pontoon.admin.v1.Object
+	2,  // 40: pontoon.admin.v1.ApplyObjectsRequest.objects:type_name -> pontoon.admin.v1.Object
+	3,  // 41: pontoon.admin.v1.ApplyObjectsRequest.deletions:type_name -> pontoon.admin.v1.ObjectRef
+	21, // 42: pontoon.admin.v1.ApplyObjectsResponse.changes:type_name -> pontoon.admin.v1.ObjectChange
+	22, // 43: pontoon.admin.v1.ApplyObjectsResponse.kept:type_name -> pontoon.admin.v1.KeptObject
+	23, // 44: pontoon.admin.v1.ApplyObjectsResponse.skipped:type_name -> pontoon.admin.v1.ObjectProblems
+	3,  // 45: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
+	0,  // 46: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
+	2,  // 47: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
+	2,  // 48: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
+	3,  // 49: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
+	24, // 50: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
+	3,  // 51: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
+	1,  // 52: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
+	17, // 53: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
+	19, // 54: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
+	18, // 55: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
+	20, // 56: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
+	55, // [55:57] is the sub-list for method output_type
+	53, // [53:55] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_object_proto_init() }
@@ -2540,19 +2722,21 @@ func file_pontoon_admin_v1_object_proto_init() {
 		(*Object_Cache)(nil),
 		(*Object_Mirror)(nil),
 		(*Object_Webhook)(nil),
+		(*Object_Exemption)(nil),
+		(*Object_Description)(nil),
 	}
 	file_pontoon_admin_v1_object_proto_msgTypes[2].OneofWrappers = []any{}
 	file_pontoon_admin_v1_object_proto_msgTypes[6].OneofWrappers = []any{}
 	file_pontoon_admin_v1_object_proto_msgTypes[7].OneofWrappers = []any{}
 	file_pontoon_admin_v1_object_proto_msgTypes[11].OneofWrappers = []any{}
-	file_pontoon_admin_v1_object_proto_msgTypes[20].OneofWrappers = []any{}
+	file_pontoon_admin_v1_object_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_object_proto_rawDesc), len(file_pontoon_admin_v1_object_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

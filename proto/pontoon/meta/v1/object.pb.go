@@ -63,6 +63,11 @@ const (
 	ObjectKind_OBJECT_KIND_MIRROR ObjectKind = 17
 	// A webhook, named like a mirror. Webhooks from the configuration file of the nodes are not objects.
 	ObjectKind_OBJECT_KIND_WEBHOOK ObjectKind = 18
+	// A vulnerability exemption for a whole project, named PROJECT/NAME, or for all repositories, named NAME. Only those that a
+	// source manages are listed. Since version 11.
+	ObjectKind_OBJECT_KIND_EXEMPTION ObjectKind = 19
+	// The description and README of a repository, named like it. Only those that a source manages are listed. Since version 11.
+	ObjectKind_OBJECT_KIND_DESCRIPTION ObjectKind = 20
 )
 
 // Enum value maps for ObjectKind.
@@ -87,6 +92,8 @@ var (
 		16: "OBJECT_KIND_CACHE",
 		17: "OBJECT_KIND_MIRROR",
 		18: "OBJECT_KIND_WEBHOOK",
+		19: "OBJECT_KIND_EXEMPTION",
+		20: "OBJECT_KIND_DESCRIPTION",
 	}
 	ObjectKind_value = map[string]int32{
 		"OBJECT_KIND_UNSPECIFIED":        0,
@@ -108,6 +115,8 @@ var (
 		"OBJECT_KIND_CACHE":              16,
 		"OBJECT_KIND_MIRROR":             17,
 		"OBJECT_KIND_WEBHOOK":            18,
+		"OBJECT_KIND_EXEMPTION":          19,
+		"OBJECT_KIND_DESCRIPTION":        20,
 	}
 )
 
@@ -197,7 +206,9 @@ type ObjectClaim struct {
 	// Set if the source takes over an existing object. The actor must be an admin of all these patterns.
 	TakeOver []string `protobuf:"bytes,6,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	// Applied after the step's commands. Since version 11.
-	Control       *ObjectControl `protobuf:"bytes,7,opt,name=control,proto3" json:"control,omitempty"`
+	Control *ObjectControl `protobuf:"bytes,7,opt,name=control,proto3" json:"control,omitempty"`
+	// If true, no source manages the object afterwards. The actor must be an admin of **. Since version 11.
+	Release       bool `protobuf:"varint,540,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +290,13 @@ func (x *ObjectClaim) GetControl() *ObjectControl {
 		return x.Control
 	}
 	return nil
+}
+
+func (x *ObjectClaim) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
 }
 
 // ObjectControl replaces values that other commands derive from their actor, or set only once.
@@ -406,7 +424,7 @@ const file_pontoon_meta_v1_object_proto_rawDesc = "" +
 	"\n" +
 	"\x1cpontoon/meta/v1/object.proto\x12\x0fpontoon.meta.v1\"&\n" +
 	"\fObjectSource\x12\x16\n" +
-	"\x06source\x18\x01 \x01(\tR\x06source\"\x84\x02\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\"\x9f\x02\n" +
 	"\vObjectClaim\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.meta.v1.ObjectKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -414,7 +432,8 @@ const file_pontoon_meta_v1_object_proto_rawDesc = "" +
 	"\x0fprevious_source\x18\x04 \x01(\tR\x0epreviousSource\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\tR\x06source\x12\x1b\n" +
 	"\ttake_over\x18\x06 \x03(\tR\btakeOver\x128\n" +
-	"\acontrol\x18\a \x01(\v2\x1e.pontoon.meta.v1.ObjectControlR\acontrol\"\xb1\x01\n" +
+	"\acontrol\x18\a \x01(\v2\x1e.pontoon.meta.v1.ObjectControlR\acontrol\x12\x19\n" +
+	"\arelease\x18\x9c\x04 \x01(\bR\arelease\"\xb1\x01\n" +
 	"\rObjectControl\x12\x14\n" +
 	"\x05owner\x18\x01 \x03(\tR\x05owner\x123\n" +
 	"\x13disabled_from_above\x18\x02 \x01(\bH\x00R\x11disabledFromAbove\x88\x01\x01\x12\x16\n" +
@@ -422,7 +441,7 @@ const file_pontoon_meta_v1_object_proto_rawDesc = "" +
 	"\x0esecret_expires\x18\x04 \x01(\x03R\rsecretExpiresB\x16\n" +
 	"\x14_disabled_from_above\",\n" +
 	"\x0eDelegatedEntry\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision*\x9a\x04\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision*\xd2\x04\n" +
 	"\n" +
 	"ObjectKind\x12\x1b\n" +
 	"\x17OBJECT_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -444,7 +463,9 @@ const file_pontoon_meta_v1_object_proto_rawDesc = "" +
 	"\x12OBJECT_KIND_REMOTE\x10\x0f\x12\x15\n" +
 	"\x11OBJECT_KIND_CACHE\x10\x10\x12\x16\n" +
 	"\x12OBJECT_KIND_MIRROR\x10\x11\x12\x17\n" +
-	"\x13OBJECT_KIND_WEBHOOK\x10\x12BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\x13OBJECT_KIND_WEBHOOK\x10\x12\x12\x19\n" +
+	"\x15OBJECT_KIND_EXEMPTION\x10\x13\x12\x1b\n" +
+	"\x17OBJECT_KIND_DESCRIPTION\x10\x14BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_object_proto_rawDescOnce sync.Once

@@ -488,8 +488,10 @@ type Gate struct {
 	DenyUnscanned bool `protobuf:"varint,8,opt,name=deny_unscanned,json=denyUnscanned,proto3" json:"deny_unscanned,omitempty"`
 	// Ignore all exemptions except those that a registry-wide admin created. Only for registry-wide rules. Since version 10.
 	DenyProjectExemptions bool `protobuf:"varint,9,opt,name=deny_project_exemptions,json=denyProjectExemptions,proto3" json:"deny_project_exemptions,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// Check only pulls: any image can get the tags. Since version 11.
+	AllowPushes   bool `protobuf:"varint,540,opt,name=allow_pushes,json=allowPushes,proto3" json:"allow_pushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Gate) Reset() {
@@ -581,6 +583,13 @@ func (x *Gate) GetDenyUnscanned() bool {
 func (x *Gate) GetDenyProjectExemptions() bool {
 	if x != nil {
 		return x.DenyProjectExemptions
+	}
+	return false
+}
+
+func (x *Gate) GetAllowPushes() bool {
+	if x != nil {
+		return x.AllowPushes
 	}
 	return false
 }
@@ -2384,7 +2393,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x04tags\x18\x03 \x03(\tR\x04tags\x12\x18\n" +
 	"\asigners\x18\x04 \x03(\tR\asigners\x12\x10\n" +
 	"\x03all\x18\x05 \x01(\bR\x03all\x12!\n" +
-	"\frefuse_pulls\x18\x06 \x01(\bR\vrefusePulls\"\xd1\x02\n" +
+	"\frefuse_pulls\x18\x06 \x01(\bR\vrefusePulls\"\xf5\x02\n" +
 	"\x04Gate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\x12\x12\n" +
@@ -2395,7 +2404,8 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"grace_days\x18\x06 \x01(\rR\tgraceDays\x12!\n" +
 	"\frefuse_pulls\x18\a \x01(\bR\vrefusePulls\x12%\n" +
 	"\x0edeny_unscanned\x18\b \x01(\bR\rdenyUnscanned\x126\n" +
-	"\x17deny_project_exemptions\x18\t \x01(\bR\x15denyProjectExemptions\"f\n" +
+	"\x17deny_project_exemptions\x18\t \x01(\bR\x15denyProjectExemptions\x12\"\n" +
+	"\fallow_pushes\x18\x9c\x04 \x01(\bR\vallowPushes\"f\n" +
 	"\x10SetVerdictPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x126\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1e.pontoon.meta.v1.VerdictPolicyR\x06policy\"\x80\x01\n" +
