@@ -1,0 +1,191 @@
+package harborconvert
+
+// Wider permissions and weaker protections.
+var (
+	adminGains = &topic{Wider,
+		"Project admins can also create remotes, caches and replication rules for their project.",
+		"Limit their targets with the egress settings."}
+	maintainerGains = &topic{Wider,
+		"Maintainers can also pin images, which prevents their deletion.",
+		"If that is too much, make them developers."}
+	developerGains = &topic{Wider,
+		"Developers can also start scans.",
+		"If that is too much, make them viewers."}
+	viewerGains = &topic{Wider,
+		"Whoever can pull a repository also sees it in the catalog, and can read its history and export its scan results.",
+		"Review guests and public projects."}
+	robotGains = &topic{Wider,
+		"A robot that pulls can also list and read scan results; one that pushes can scan and describe; one that deletes can pin.",
+		"No robot pulls, pushes or deletes more than in Harbor. Review them with `pontoon robot list`."}
+	systemAdmins = &topic{Wider,
+		"System admins become admins of the whole cluster, including its other projects, nodes and backups.",
+		"Review the rule harbor-admins."}
+	sameNames = &topic{Wider,
+		"Roles are granted by name: a user, group or project that Pontoon already has, such as admin, is taken for Harbor's.",
+		"Check `pontoon user list` and `pontoon project list` before you apply the files."}
+	oidcNames = &topic{Wider,
+		"OIDC users get their roles by email address or, with --oidc-suffix, by Harbor's user name, which they may have chosen.",
+		"Check that these names are the values of the issuer's usernameclaim."}
+	ldapGroups = &topic{Wider,
+		"LDAP groups match by name instead of DN, so a group of the same name in another branch gets the same roles.",
+		"Restrict auth.ldap.groups.base. Check the names, which are case-sensitive."}
+	groupFilter = &topic{Wider,
+		"The OIDC group filter is not imported, so all groups in a token apply.",
+		"Remove the members that the filter excluded."}
+	allRepositories = &topic{Wider,
+		"These apply to all repositories, including those that do not come from Harbor.",
+		"If Pontoon has other projects, replace ** with their own projects."}
+	firstRun = &topic{Wider,
+		"These replication rules first copy all existing tags. Harbor copied only new pushes.",
+		"To review a rule first, add 'paused: true' to it."}
+	signatures = &topic{Wider,
+		"These projects no longer require signatures. Harbor accepted any signature, and Pontoon needs a signer.",
+		"Add the signers and a signature policy with `pontoon policy apply`."}
+	pushersPull = &topic{Wider,
+		"Accounts that can push get a warning instead of an error when they pull a vulnerable image.",
+		"Deploy with accounts that can only pull."}
+	unknownSeverity = &topic{Wider,
+		"Vulnerabilities of unknown severity no longer prevent pulls.",
+		"Find them with `pontoon vulnerability list`."}
+	sharedAllowlist = &topic{Wider,
+		"The system allowlist applies to all projects, including any with their own allowlist.",
+		"To limit an exemption, name it PROJECT/NAME."}
+	protectsExisting = &topic{Wider,
+		"These immutability rules exclude repositories. They now list all other repositories, and do not cover new ones.",
+		"Replace the lists with patterns."}
+	unprotected = &topic{Wider,
+		"These immutability rules exceed a limit, so their tags are not protected.",
+		"Combine the project's rules."}
+	defaultQuota = &topic{Wider,
+		"New projects get no quota, because Pontoon's default quota would also apply to existing projects without one.",
+		"Set a quota for the project '*' with `pontoon quota`."}
+)
+
+// Tasks for the operator.
+var (
+	initialRule = &topic{Action,
+		"The access files remove the rule initial, which would give every imported user full access.",
+		"Give roles to the users who depend on that rule."}
+	identityProvider = &topic{Action,
+		"The settings of the identity provider are not imported.",
+		"Configure the same provider in auth.ldap or auth.oidc, without a group prefix."}
+	legacyRobot = &topic{Action,
+		"These robots are from before Harbor 2.2, and have no secret that can be imported.",
+		"Issue new secrets with `pontoon robot rotate`."}
+	needsScanner = &topic{Action,
+		"These projects deny pulls of unscanned images. Unlike in Harbor, that includes artifacts that cannot be scanned.",
+		"Configure scan.scanners, and wait for the scans before the switch. For Helm charts, narrow the policy."}
+	inactiveRetention = &topic{Action,
+		"Retention is inactive: the rule harbor-inactive keeps all tags of these projects.",
+		"To activate it, remove that rule from settings/retention-inactive.yml. Untagged images need gc.untagged."}
+	lostTags = &topic{Action,
+		"Once retention is active, Pontoon would delete these tags, which Harbor would keep.",
+		"Add keep rules. Harbor keeps all tags of a retained image, and Pontoon does not know Harbor's pulls."}
+	remotePassword = &topic{Action,
+		"These remotes need their passwords before the settings can be applied.",
+		"Import the credentials with Harbor's key file, or add 'password: {env: NAME}' in settings/registry.yml."}
+	ecrLogin = &topic{Action,
+		"These remotes log in to ECR with the AWS credentials of the nodes.",
+		"Give the nodes access to these registries."}
+	verifiesTLS = &topic{Action,
+		"Harbor did not verify the TLS certificates of these targets. Pontoon always does.",
+		"Add 'ca' to a remote, or add the CA to the system certificates of the nodes."}
+	emptyCache = &topic{Action,
+		"These proxy projects become caches, which start empty and cannot be created over pushed images.",
+		"With `pontoon import registry`, pass --exclude 'PROJECT/**' for each."}
+)
+
+// Objects and settings that are not imported.
+var (
+	history = &topic{Omitted,
+		"Audit logs, pull counts, scan reports, and the schedules of garbage collection and scans.",
+		"Keep a dump of Harbor's database. Pontoon has its own schedules."}
+	projectCreators = &topic{Omitted,
+		"Every user could create projects in Harbor.",
+		"To allow that, set projects.creators."}
+	invalidProject = &topic{Omitted,
+		"Projects whose names are invalid in Pontoon.",
+		"Import their images under another name with `pontoon import registry`."}
+	aboveLimit = &topic{Omitted,
+		"Objects above a limit of Pontoon.",
+		"Delete unused ones in Harbor and repeat the import, or combine them."}
+	ambiguousName = &topic{Omitted,
+		"The roles of different users or groups that would have the same name.",
+		"Rename one of them at the identity provider."}
+	unknownMember = &topic{Omitted,
+		"Members whose account or role is unknown or ambiguous.",
+		"Repeat the import, or add them with `pontoon project member add`."}
+	robotLosses = &topic{Omitted,
+		"Permissions of robots that fit no role without allowing more.",
+		"If a robot needs them, give it a higher role with `pontoon project member add`."}
+	disabled = &topic{Omitted,
+		"Objects that have no effect in Harbor.",
+		"If you need one, enable it in Harbor and repeat the import."}
+	invalidExemption = &topic{Omitted,
+		"Allowlist entries that are not IDs of vulnerabilities.",
+		"Correct them in Harbor and repeat the import."}
+	scanning = &topic{Omitted,
+		"Scans and SBOM generation on push.",
+		"Configure scan.scanners, which scan every push."}
+	invalidDescription = &topic{Omitted,
+		"Descriptions above 64 KiB, or with a private key.",
+		"Set other texts with `pontoon repo describe`."}
+	labels = &topic{Omitted,
+		"Labels.",
+		"Use tags or annotations instead."}
+	preheating = &topic{Omitted,
+		"Preheat providers and their policies.",
+		"Use `pontoon preheat` with Pontoon's agents."}
+	invalidRetention = &topic{Omitted,
+		"Retention policies that cannot be converted. All their tags are kept.",
+		"Write rules for `pontoon retention update`."}
+	invalidWebhook = &topic{Omitted,
+		"Webhooks without a supported event, type or address.",
+		"Create others with `pontoon webhook create`."}
+	lostEvents = &topic{Omitted,
+		"Webhook events that Pontoon does not send.",
+		"Use Pontoon's alerts for quotas, replication and failed scans."}
+	invalidRemote = &topic{Omitted,
+		"Registry endpoints that cannot be converted.",
+		"Create them with `pontoon remote create`, with the address and login that docker uses."}
+	invalidCache = &topic{Omitted,
+		"Caches whose filter or registry cannot be converted, or above the limit of 200. Their members can push instead.",
+		"Create them with `pontoon cache create`."}
+	cacheSettings = &topic{Omitted,
+		"Limits and retention rules of caches.",
+		"Set 'bandwidth' or 'requests' on the remote, and 'keep' or 'size' on the cache."}
+	invalidReplication = &topic{Omitted,
+		"Replication rules that would copy other images than in Harbor.",
+		"Simplify them in Harbor and repeat the import, or use `pontoon replication create`."}
+)
+
+// Other differences.
+var (
+	renamed = &topic{Changed,
+		"These have other names in Pontoon.",
+		"Use the new names in commands and files."}
+	memberLosses = &topic{Changed,
+		"Only project admins manage retention and immutable tags, delete whole repositories, and list members and robots.",
+		"Make the members who need that admins."}
+	robotWithDenial = &topic{Changed,
+		"These robots have a denial, so their rules list the existing projects instead of all projects.",
+		"Add new projects to their rules."}
+	copiedAllowlist = &topic{Changed,
+		"The system allowlist is copied into the projects whose policies use it, because other projects have their own.",
+		"Change these exemptions in each project."}
+	exemptionsEnd = &topic{Changed,
+		"These allowlists end earlier, because an exemption lasts at most 400 days.",
+		"Renew them with `pontoon vulnerability exemption create`."}
+	protectsMore = &topic{Changed,
+		"These immutability rules protect more tags, because Pontoon cannot express their patterns.",
+		"Narrow them in the files if pipelines overwrite such tags."}
+	scanEvents = &topic{Changed,
+		"SCANNING_COMPLETED is sent only if a scan finds new vulnerabilities.",
+		"A pipeline that waits for every scan should use `pontoon policy explain` with --wait."}
+	cloudEvents = &topic{Changed,
+		"These webhooks get Pontoon's CloudEvents, whose types and data differ from Harbor's.",
+		"Update the receivers."}
+	flattened = &topic{Changed,
+		"These replication rules flatten all levels. They now skip nested repositories.",
+		"Add a rule for each nested path."}
+)
