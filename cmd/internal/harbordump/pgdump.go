@@ -251,6 +251,9 @@ func unescape(value string) string {
 	if value == `\N` {
 		return ""
 	}
+	if !strings.Contains(value, `\`) {
+		return value
+	}
 	return copyEscape.ReplaceAllStringFunc(value, func(escape string) string {
 		code := escape[1:]
 		if i := strings.Index("bfnrtv", code); i >= 0 {

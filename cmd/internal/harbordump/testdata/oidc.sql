@@ -1,0 +1,47 @@
+--
+-- PostgreSQL database dump
+--
+
+SET client_encoding = 'UTF8';
+
+COPY public.harbor_user (user_id, username, email, password, realname, comment, deleted, reset_uuid, salt, sysadmin_flag, creation_time, update_time, password_version) FROM stdin;
+2	anonymous	\N		anonymous user	anonymous user	t	\N	\N	f	2026-12-29 14:49:30.736636	2026-12-29 14:49:32.508804	sha1
+1	admin	\N	d7599862dec703028e97547b66a2b521	system admin	admin user	f	\N	tdNh815NBaYpPDdMuUSOQD3v6XC0c1Bh	t	2026-12-29 14:49:30.736636	2026-12-29 14:49:37.045059	pbkdf2_sha256
+3	olga	olga@example.com	cf4f2a90153a96ffacae0eb0cf8b7dd4	olga	Onboarded via OIDC provider	f		bPnQWX3ycSE0IX5OGLX7o6gWnLzB8yaB	f	2026-12-29 14:49:50.853507	2026-12-29 14:49:50.853544	pbkdf2_sha256
+4	omar	omar@example.com	20b18d022e487426a89faa7fc8d74eea	omar	Onboarded via OIDC provider	f		pGJZXs8aifRmlbBxDppjDGD8ntWdddrP	f	2026-12-29 14:49:51.834784	2026-12-29 14:49:51.834786	pbkdf2_sha256
+5	oona	oona@example.com	b16fd0b12ae09886ee4c631259080909	oona	Onboarded via OIDC provider	f		ONSOac0nMhB4er1hnU2IxOi3yrBUUMOH	f	2026-12-29 14:49:52.889842	2026-12-29 14:49:52.889844	pbkdf2_sha256
+6	oscar#6	oscar@example.com#6	a5034b97a22f8c34da20cb2521b39452	oscar	Onboarded via OIDC provider	t		NvXAZ6DEEDggUTavKYl2nRJMt29TJSJI	f	2026-12-29 14:49:53.762806	2026-12-29 14:49:53.870435	pbkdf2_sha256
+7	Otto_Example	otto@example.com	ef04c9497efc24400f73280f20681ee3	Otto_Example	Onboarded via OIDC provider	f		RzcRS764p4OtYaHc2JhJ7WbQscMcOsms	f	2026-12-29 14:49:54.630154	2026-12-29 14:49:54.630157	pbkdf2_sha256
+\.
+
+COPY public.oidc_user (id, user_id, secret, subiss, token, creation_time, update_time) FROM stdin;
+1	3	<enc-v1>7uSTEQXg5LdpsjHO5SpXS/emRi5pq/e4S/1FlZCEni4DrExIG3kPyZbKdNaI0gSZ	sub-olgahttp://127.0.0.1:18090/oidc	<enc-v1>YoECoEWVmnJMAjfB7LtgiB8OCPo6qZz6/C7/yM0ZdwEi2EEI+NcJsmZK7nd8hVXQiElXAeDy7ppTVDoEkkwrDrYDNcriT1BkrnJSMsn33Dp6fdZoiqIKmAJy2sVKWuQvB6ZJcFlVM9PnquijLoq71tqsnE+RzqvXVFyowWwX5+FnF9Zn3C8UCzNF+JiWfUgnjmQMfhiegqtk/NxbK6KS8HX7MNcXn9hMNhOf1/aF6qWkUXLBgSBawttTL81u5/WY+z0mI8hbg9qkEhP6oqqulDoSnMBTF1zmE8e2tLAxI/TWbuD5w6zx4umVY9nytr7Nb+0mOXat6Gx9+yLuTdl03qY3h6DocTzsQZVSeAh6C73mw/apamhzIk99EfSj3MJRpdZpG8ulNUcD+QMnSwYNHtyQQCTrx0fw09MgiaWvkGinpS2QGKYbPken0cnQ952cdVIJnH7200ojA70x+Qnjq8hr0Kq4K6DaiEHQBnn8zYXH4yPyaUzxEajAsrvJbd7BUlyyovmCSUHXyyeRkDfOpMH0FLe1qYzxDTyDYJ9a92MqHw3ND3ssLtKx9lVIp2kRpgWZxQiXyOr5y0Yn0tqhFlGUzw6g0cmEQwOx2XrV2MvGYulRAmq1DMcjpPZ5Qv5XaI0xeUo+Y46DMhYGYLQh9OazMKNAfh0uO5e7seZ9CHDTFBUxmkfS6Zz8pGwmjiDF9mzKj1ArufVOUV7xazQb8rtvmdYDCcfjWXIv9nCrX4DU4MhmtrgfXLyDeshVgLxg2pAskVSTlprxscs+EF/QuCQ6oHkSOtQ9o+6ypRFoX/dpCxRSGC9CfSuMrXFwcghOjU/RBOxc9X90EiqW4o+cLzIkI7iJUilb3mnXHZ4lj00X48++RZRiXo3pyChyqJo4WMik6laaY7rE27QGxPjhWXXgdqNNPCo4zXRXG6Ag1L3K+aBZy1nNpxPRwLWRJjvm6dQR8NshhFscViGaz9WJgupheWtFRQATKbVWb8yZyRQuoMJSAf38exbJR8GeoJYSJjLmyX+vK3ECcJPyIuUeX7rI2+PednAHODc23XM/qbTMo4TOqApot8PgKILH++8HlzA8bt8iuNDDRyRkwop4cJvAm/eQOrCsPG9WZkyEYOiILJikssQyL083g4hNNfXp	2026-12-29 14:49:50.867675	2026-12-29 14:49:50.886799
+2	4	<enc-v1>oP5UWod2cZo+EaLTmt/g1n+I3ySPlvZ7EopUaTN5AhYFwLoyJFUpaUXT1ByCJvA5	sub-omarhttp://127.0.0.1:18090/oidc	<enc-v1>mN9OcYNq7shqulHbaDvTXUIBJpS0r1qcl1z7h74cent3DN7Q219KCOrcTVKk3PGEc9xPh/yTJidJ0v3/75CMyPMBn+cpmqvSxFapB1KBEEFjb3/sDQv+DNZiktWtcB57CvD6oLyXkZYNdgZhVgX6PPbctLEDotLvtgJ0xqRmNFE+AGYfrhdCgSMxTCJ0B5jHvROAgtfe684iS0ALcDamQIxseqA8TePkPoG6j2m7wFLP4ATGDnjjO8sh09vYsyCZkyYAztSqAZe9oCX3SXgfndF7RFqdC2dR8pnYKQZ8Jk1s7hJ95jYvIvsNyr5FcFiycsyY14/NVtHuLG+nIkP5JpBS+YoMIsdfYGmdE2WhrWH741TdWDQjkD94jyGgV63nKKZtS0HjEtymXgn9eaNkTCQKNaArMVT4NCuwDSynjU7+l8BjNx9Jzz7iRznGJBO1IIKgE3P5+XGlVwXnODKDJnoLfbNZFeDI4SiDEBQctvbnaZrPXBd8u4gVFFFmjcyRyO6eHEQ6hHbaMEYrHn/xEeozbcyfzdemlvxxXDhMpenuJNr2746fnQmTictgdHPPk0Er3J5GifwrvUZCn+HdRO2eaUf6qkIiHgs2JPGZsrvUYcRR5YNXDKTKl+YUdZ/ZBbQxichnjfiGb0A1x9sW1zc2pG7JSInKRO7KFMWILZ1OT9ViFmFCv/CKUDS8EuyJDv7L+jQaOx9NU6dIzKt3J0lFEMZ+DkDC8FcVtUGlNSGPUo1i1/48H/63vmXz0LUlH3cYv/Hwg10t04pnHL//9310TTc9vyBqJFtwWWlL5z7it4cmCY/JWKOj5pk6VYRO5SKXwgv44/N9VkZBoVPmeDCzbinSvt5YnaofxncMAfAo6PbSPS6E4D9fAB5va2dwDp3qr2skjSNdoTjXPFSVs/HDdSxSy5UXN1S0iB/oWoI4+i9YpPpKKXWgRbCWgy8WWqVUSJcUtQyQXHZvdrIYqxsHSTGUhJH6Wyy9ws2QuKuZ2zuS2l/6pKf0+ZQsb2mCo8I1XziNVih+kqJnXk84+0xgannHr9B3XbE5C4jmw5m+U+NJbmE4jBnFSOUy4tN9YXDOcDgwX8GmNJyDWk+x37jYcSjLbgyoYjYFawrB2ZuNy+NC6g/O7nePQWF8I8nutmLTus8T	2026-12-29 14:49:51.850853	2026-12-29 14:49:51.871302
+3	5	<enc-v1>7YblvJhzJZnf14QX4aeHRW0b6nEPuI7xQCArFBkaRhfKdWKNk+c=	sub-oonahttp://127.0.0.1:18090/oidc	<enc-v1>FUuulMvurpH8TQFTGzCn6S2fSzM5SmlIuWcxJ9MlV7U+wjhh0q54CBGfdmbH6LH3pFkU5T30bttunHijn98mqEW74kYmNLmgGqtFued9Q7AkEQBiMbLu1ui0W5Lp/I78IwIF8mGFc258mt2GTyCPdnC5pAEqxTQLM8A0klDrVA2hIv8nXZQM/zLlM0/tS0dhZufPGgQ6pNkoi75B4xzqrsR1LAZ2ApE2Nxuw42KvkXmdxwOqhjxkVAmqp2K3VatOhXjX3SSMqyVjlCW+CeXS4v0FnOQ2fUO0Rz6XPtZeRcQ3vIpVtL1k7bnBYRGICgXkPsgC90drD48XOwhdK7B3gdg10/HDVlna9FbczF89n56ZRg+B++C/xYeGSzv0iPD71dL1zOrQh4c+gxZxzBID8qzVY7RQ6HTQ0JoOsHKpWYsStvwBGHQ6vM/Hh+QAu2lA9t+LjAcf5d6z/iQ3EtejK/HYei4AqC2RfLFwCISJB8LwKGFhYszUikzy9G/SW4KU0itfIvM8GgiCIy394Lmf0BkKZcnO27SUkDN/aRsFEHZDIBrmNRB8841fNqiga6dZUgCYpOTvr5QvRspr/jfca8ItHC4RoWdXq+p56aKaSMIaDiTaKUNAYQcH9LdCSxhtR8bytrkWLUilRWDwlFF1FzdasRNhKFJ+1WWjtDktgriCV2/AESvoPeqrTwwW0GARs+yX5U0QB2Ysjnna+gKx5fBLalMrERu711RQlISCid05drlkeEGPz2qnM5H75+A1VgZidi0vferSfOf02+b4u+ShGWceIh8u/An1SkB5iyR6243yGMiMDaLYd8RMDLhkWxMcvLAFapEgq8joNnAcB9awNb3VdWDRH8rHj0WDaS56IoWokYuAwACItl7vX4jUOWtxeAy/7iOUsLnn636RK0xba2Z4M5XdWlDqZ3V+DYnbnVR5Y0OvUqIvpyFYtiJMM8QbDsbiItyoRIiEBSzSE5LW/UohPrdRfjfIxs9fjshb45of1LnkDQRHiCPW9TNTyNbdtYE5xRHEBlH2nr2ydcWG5mqDBpJ6zTyiGMHiX2O47WsCl5M4Qy3Py2JPmj4pwE4OBHfsJ9PyZfwcYt3U7FA/oUwR6HavSQ/uAY+WoVTIFsr+PLHtkS4dRMciqBY2nPG6gpf7qMx0uhAUDMieaYMALA==	2026-12-29 14:49:52.898686	2026-12-29 14:49:52.991679
+5	7	<enc-v1>GcF05H9JFvsGJNsDnHLzp6B2gdNJhQxJoKTJzibUNckWetJ3OSc1BpmSoFV6CFJe	sub-ottohttp://127.0.0.1:18090/oidc	<enc-v1>0YB1r4IGJ+DOrjlDCPrQgvCxPx61P8DM5zt9gebtSRS93W4EEuCPy8Y1pEBaNlGcoIaxZu99MgnjWlS50aPPQCkMNHgPslzlEZwgHLMCYnNsCp67vOlO4kAIlV+sM++j6h9zIz0oSEMB1gI0VUQYZsK/ZbgJd5JmlcVxLkrtikUHvlK0YdOJfEAs1bUTbJNESFS8UWDOlVeSe4cKwujGwZ90KMQpPjKsunRAcU8ANoyitoNygKlE435N0NrgXrdaa24JE+71i/SxTf95/3Ngl7nEGvEaIafcTBXoDVzoqEZEDDoHqHLb2tysZg61Rx9D90tAjdAiRj0AheqsrCReR1UqSngcbYYlnILz5buZCeNGipanATeZNgpngJleaxUHdnJXKIEv4iSc2gS7tEyNbbG8wPeYRoqLe0C/DbAOeYCKfpMoBPZbMGGzxFUA7kNmB8QocxuCjft5vn1DVHraTYSFwZJAlM9tpvJOLpCH8CmmqOrOlx+40WgEm4I9fIbVK4dRsoRz0WKw8kLrgf/S+mrZLAO3jBj26NVlSRPSdruhDk6raWo5/ehT6TcNtc41FiiLWTW1/jCYqPQDKDhqU2ugqj46uI2k3D3o/A7uuIUsMjS+eEtqeCRKJtXZUmDVvIOGJZ40j0YcNp0III/vhFyAB+2aOGJBtL6R2H6K0klvJPTPblLw+vvtghaO2I/Jr3MSSd27Ee9N7PGlOpug/SlB99Z9PLQ1PvCUm3prlGA+B4Rx5HEwamk+WMR7tWCLPazkodGvCtt0ZRNwGGJXEoXf1YxoU6kFn/jNd5asmZpmgZ5CkWpN2swWTe4y37rPcSfWu5Z+s5E/2S+acIEatGwFb5QWyS4Z4Rx/zRZAmTMtfqBBUTwQmjlYJ5JHDGWs7UJhbypozN+3er0T1rwJLAfDy0+2KDBGCoYxpyL9rWQ9ghWilCIWGz0Hfwlc8jKQ2SfvZHGIJp8ZHe/rMP+3QNfhBfczQ7Xi55QzbxVBl2omvMgrwZ1SLzzVcK/KRJTctOy+W0W6gkiWDoPL/qaNjErR97PCvggSNuUz10xOhFE8PiwnTh3H6sLmMHMW01bKphxKr8H/sPywKRJdY1CgDkiSsZiWhS7tu4PLp3BD8xU=	2026-12-29 14:49:54.640789	2026-12-29 14:49:54.660635
+\.
+
+COPY public.properties (id, k, v) FROM stdin;
+1	skip_audit_log_database	false
+2	oidc_admin_group	registry-admins
+3	oidc_client_secret	<enc-v1>4RrKDDBH14Cn5pXJresF6hLjHcnyG9u7fFki+ensjtRH5g==
+4	oidc_endpoint	http://127.0.0.1:18090/oidc
+5	oidc_name	example
+7	auth_mode	oidc_auth
+8	oidc_auto_onboard	true
+9	oidc_client_id	harbor
+10	oidc_groups_claim	groups
+11	oidc_scope	openid,profile,email,offline_access
+6	oidc_user_claim	preferred_username
+\.
+
+COPY public.registry (id, name, url, access_key, access_secret, insecure, creation_time, update_time, credential_type, type, description, health, ca_certificate) FROM stdin;
+\.
+
+COPY public.robot (id, name, description, project_id, expiresat, disabled, creation_time, update_time, visible, secret, salt, duration, creator_ref, creator_type) FROM stdin;
+1	team+ci		2	-1	f	2026-12-29 14:49:49.817589	2026-12-29 14:49:49.817612	t	264737fe6296def1f72328390d2f2f66	0iJoA2uwOQ6tCJUkCiincAqWTLFSVswI	-1	1	local
+\.
+
+--
+-- PostgreSQL database dump complete
+--
