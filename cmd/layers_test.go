@@ -198,7 +198,7 @@ var allowedTestImports = map[string][]string{
 	"api/oci":                {"blobs/*", "meta/kv", "meta/healthtest"},
 	"api/proxy":              {"api/auth", "api/oci", "blobs/*", "meta/kv", "meta/policy", "meta/healthtest"},
 	"api/auth":               {"blobs/*", "meta/kv", "meta/healthtest"},
-	"api/admin":              {"blobs/*", "meta/kv", "api/internal/apidoc"},
+	"api/admin":              {"blobs/*", "meta/kv", "api/internal/apidoc", "api/auth"},
 	"api/console":            {"api/oci", "api/push", "blobs", "blobs/*", "meta/kv"},
 	"api":                    {"blobs/*", "meta/kv"},
 	"cluster/internal/job":   {"meta/kv"},

@@ -14,7 +14,7 @@ import (
 // field that accepts free text. It runs as root, for the projects shop and bank, each of which has a repository app.
 type seed func(d *actionFixture, project, text string)
 
-var seeds = []seed{seedAdministration, seedAlerts, seedAudit, seedLocalUser, seedPolicies, seedProject, seedReplication, seedReadme, seedSecurity, seedWebhook}
+var seeds = []seed{seedAdministration, seedAlerts, seedAudit, seedImported, seedLocalUser, seedPolicies, seedProject, seedReplication, seedReadme, seedSecurity, seedWebhook}
 
 // forms returns the POST forms in the main part of a page.
 func (p testPage) forms() (all []form) {

@@ -141,3 +141,31 @@ func BenchmarkTenThousandUsers(b *testing.B) {
 		}
 	})
 }
+
+func TestARotationReencryptsImportedSecrets(t *testing.T) {
+	first, second := trust.GenerateSecret(), trust.GenerateSecret()
+	f := newFixture(t, healthtest.NewLedger(t), second)
+	row := &metav1.Credential{
+		Name:    &metav1.CredentialName{Source: "harbor", Kind: meta.CredentialCLISecret, Name: "oli"},
+		Subject: "user:oli@corp", Login: "oli", Fingerprint: make([]byte, 32),
+	}
+	sealed, err := f.keys(first).Seal(meta.CredentialPurpose(row), []byte("hash"))
+	f.must(err)
+	row.Hash = &metav1.Password{Scheme: "any", Sealed: sealed}
+	batch := &metav1.ImportCredentials{Changes: []*metav1.CredentialChange{{Credential: row, Account: &metav1.Account{Source: "corp", Id: "1"}}}}
+	_, err = f.ledger.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_ImportCredentials{ImportCredentials: batch}})
+	f.must(err)
+	if f.check(t.Context()) == nil {
+		t.Error("the missing cluster secret is not reported")
+	}
+	f.load(second, first)
+	f.must(f.reencrypt(t.Context()))
+	f.must(f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		all, err := v.Sealed()
+		if err != nil || len(all) != 1 {
+			t.Fatalf("got %d encrypted values and %v, want 1", len(all), err)
+		}
+		_, _, err = f.keys(second).Unseal(meta.CredentialPurpose(row), all[0])
+		return err
+	}))
+}

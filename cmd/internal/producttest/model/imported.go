@@ -2,7 +2,7 @@ package model
 
 import "slices"
 
-// FollowsHarbor is promised by guides/imported-credentials.md.
+// FollowsHarbor is promised by admin/auth/imported-credentials.md.
 const FollowsHarbor Invariant = "an import carries over Harbor's changes, but undoes no revocation and takes over no account"
 
 // ImportedRobot is the robot that Harbor has too.
