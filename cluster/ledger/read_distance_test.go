@@ -79,6 +79,25 @@ func TestOverlappingRoundsShareNoResponses(t *testing.T) {
 	})
 }
 
+func TestTheTermOfAFormerVoterDoesNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &delayedCluster{}
+		c.delay.Store(int64(time.Millisecond))
+		c.term.Store(2)
+		r := fakeReader("x", 1, "a", nil)
+		r.lastVoters.Store(&[]string{"a", "former"})
+		r.Peer = func(id string) (clusterv1.NodeServiceClient, error) {
+			if id == "former" {
+				return &fakePeer{term: 1}, nil
+			}
+			return c, nil
+		}
+		if _, err := r.round(t.Context()); err == nil {
+			t.Error("a former voter confirmed a read")
+		}
+	})
+}
+
 func TestOverlappingRoundsAreLimited(t *testing.T) {
 	withBusyReader(t, 80*time.Millisecond, func(t *testing.T, _ *reader, c *delayedCluster) {
 		c.delay.Store(int64(time.Hour))
