@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +42,8 @@ type Check struct {
 type HealthConfig struct {
 	// Node is the node whose readiness is reported. It is required.
 	Node Node
+	// ServesPulls reports whether a node that is not ready can still serve pulls. It may be nil, and must not block.
+	ServesPulls func() bool
 	// Checks run concurrently with Node.Ready. There may be at most 32.
 	Checks []Check
 	// Fresh is how long a report is cached, so that frequent probes cause no extra work. The default is 1s.
@@ -98,6 +101,8 @@ type Report struct {
 	Started bool      `json:"started"`
 	At      time.Time `json:"at"`
 	Checks  []Result  `json:"checks"`
+	// Pulls is true if the node is ready for pulls, possibly without a quorum.
+	Pulls bool `json:"pulls"`
 }
 
 // Health determines whether the node is ready. It runs checks only on demand, and it is safe for concurrent use.
@@ -129,7 +134,7 @@ func NewHealth(c HealthConfig) (*Health, error) {
 // Drain makes the node report itself as not ready, immediately and permanently.
 func (h *Health) Drain() { h.draining.Store(true) }
 
-// Startup reports whether the node has been ready at least once. Until then it runs the checks, because an orchestrator
+// Startup reports whether the node has ever been ready for pulls. Until then it runs the checks, because an orchestrator
 // sends no readiness probes before the startup probe succeeds.
 func (h *Health) Startup(ctx context.Context) bool {
 	return h.Started() || h.Report(ctx).Started
@@ -176,16 +181,16 @@ func (h *Health) Report(ctx context.Context) Report {
 // run runs all checks. It ignores the cancellation of ctx, because other callers share the result.
 func (h *Health) run(ctx context.Context, running chan struct{}) Report {
 	ctx = context.WithoutCancel(ctx)
-	r := Report{Ready: true, Checks: make([]Result, len(h.checks))}
+	r := Report{Checks: make([]Result, len(h.checks))}
 	var wg sync.WaitGroup
 	for i, c := range h.checks {
 		wg.Go(func() { r.Checks[i] = c.result(ctx) })
 	}
 	wg.Wait()
-	for _, c := range r.Checks {
-		r.Ready = r.Ready && (c.OK || c.Advisory)
-	}
-	if r.Checks[0].OK {
+	othersPass := !slices.ContainsFunc(r.Checks[1:], func(c Result) bool { return !c.OK && !c.Advisory })
+	servesPulls := r.Checks[0].OK || (h.cfg.ServesPulls != nil && h.cfg.ServesPulls())
+	r.Ready, r.Pulls = othersPass && r.Checks[0].OK, othersPass && servesPulls
+	if servesPulls { // an orchestrator must not keep restarting a node that is cut off
 		h.started.Store(true)
 	}
 	r.Started, r.At = h.Started(), time.Now()

@@ -7,7 +7,10 @@ import (
 	"strings"
 )
 
-// publicHealth serves "/", /livez, /readyz and /startupz on the registry listener. The endpoints are unauthenticated, so
+// pullsReadyPath is the readiness check for load balancers that route pulls.
+const pullsReadyPath = "/readyz/pulls"
+
+// publicHealth serves "/" and the health checks on the registry listener. The endpoints are unauthenticated, so
 // they reveal only the status. OPTIONS is handled like GET, because HAProxy's health checks use it by default.
 func publicHealth(h *Health) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -32,6 +35,8 @@ func (h *Health) probe(r *http.Request) (ok, known bool) {
 		return true, true // any response proves liveness
 	case "/readyz", "/healthz", "/debug/health":
 		return h.Report(r.Context()).Ready, true
+	case pullsReadyPath:
+		return h.Report(r.Context()).Pulls, true
 	case "/startupz":
 		return h.Startup(r.Context()), true
 	}
@@ -60,6 +65,7 @@ func (s *Server) DebugHandler() http.Handler {
 	mux.HandleFunc("GET /{$}", publicHealth(h).ServeHTTP)
 	mux.HandleFunc("GET /livez", publicHealth(h).ServeHTTP)
 	mux.HandleFunc("GET /readyz", detailed)
+	mux.HandleFunc("GET "+pullsReadyPath, publicHealth(h).ServeHTTP)
 	mux.HandleFunc("GET /healthz", detailed)
 	mux.HandleFunc("GET /debug/health", detailed)
 	mux.HandleFunc("GET /startupz", func(w http.ResponseWriter, r *http.Request) {
@@ -96,7 +102,7 @@ func (c Config) metricsPaths() []string {
 // isReservedDebugPath reports whether the debug listener reserves path for something other than metrics.
 func isReservedDebugPath(path string) bool {
 	switch path {
-	case "/", "/livez", "/readyz", "/healthz", "/startupz", "/debug/health", "/debug/state", "/debug/vars":
+	case "/", "/livez", "/readyz", pullsReadyPath, "/healthz", "/startupz", "/debug/health", "/debug/state", "/debug/vars":
 		return true
 	}
 	return strings.HasPrefix(path, "/debug/pprof")

@@ -24,7 +24,7 @@ type route struct {
 func classify(path string) route {
 	rest, ok := strings.CutPrefix(path, "/v2")
 	switch {
-	case path == "/" || path == "/livez" || path == "/readyz" || path == "/startupz":
+	case path == "/" || path == "/livez" || path == "/readyz" || path == pullsReadyPath || path == "/startupz":
 		return route{handler: metrics.HandlerHealth}
 	case path == auth.SearchPath:
 		return route{handler: metrics.HandlerCatalog}

@@ -29,7 +29,7 @@ type Seams struct {
 	Stream func(which string, r io.Reader) io.Reader
 	// FreeSpace replaces the file system's free space query in a running node.
 	FreeSpace func(dir string) (int64, error)
-	// Now is the wall clock for log entries and node certificates. Nothing else in this package uses it.
+	// Now is the wall clock for log entries, node certificates and the saved confirmation. Nothing else in this package uses it.
 	Now func() time.Time
 }
 

@@ -7,7 +7,7 @@
 //     A node syncs its Raft log before it acknowledges an entry, and its state reflects a prefix of that log.
 //   - CLUSTER-2: After Propose returns, the next View on that node contains the write. A View on any node contains every
 //     write that was acknowledged anywhere before the View began. The fallbacks of meta.Read.Content are the exception,
-//     and View.Stale reports them.
+//     and View.Stale reports them. A caller can also request an older state with meta.Read.Recent or Local.
 //   - CLUSTER-3: Two leaders never act at once. Every effect of a leader job (Duty) is a proposal that the state machine
 //     validates again. Jobs start only after the term's OpenTerm command is applied, and their context ends with the
 //     leadership.

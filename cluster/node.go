@@ -63,6 +63,7 @@ type Node struct {
 	ledger  *ledger.Ledger
 	reader  *stateReader
 	fresh   *freshness
+	saver   *confirmationSaver
 	learner *commitLearner
 	locks   lockRenewals
 
@@ -151,6 +152,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.assemble()
+	n.saver.restore()
 	onFatal.dirWatch.Store(n.dirWatch)
 	if err := n.clones.checkAtStart(ctx); err != nil {
 		return nil, err

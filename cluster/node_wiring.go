@@ -41,6 +41,7 @@ func (n *Node) assembleLedger(cfg *Config) {
 		Learn: n.learner.learn, Hold: cfg.Hold, Metrics: cfg.Metrics, Tracer: cfg.Tracer})
 	n.reader = &stateReader{cfg: cfg, state: n.state, applied: n.applied, index: n.ledger.Index, fresh: n.fresh,
 		roundTime: n.ledger.RoundTime, checkNotDiverged: n.integrity.checkNotDiverged}
+	n.saver = &confirmationSaver{cfg: cfg, log: n.log, dir: n.dir, space: n.space, reader: n.reader}
 }
 
 // assembleMembers creates the components that track and change membership.

@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
@@ -25,6 +27,10 @@ type stateReader struct {
 	checkNotDiverged func() error
 	// fellBack is true if a read has fallen back to stale state since the state was last confirmed fresh.
 	fellBack atomic.Bool
+	// probeFailed is true if keepFresh has waited for Config.Hold in vain since the state was last confirmed fresh.
+	probeFailed atomic.Bool
+	// restored is when an earlier process confirmed the state, or zero. It is set before the node runs.
+	restored time.Time
 }
 
 const (
@@ -37,6 +43,8 @@ const (
 	// freshnessInterval is how often the age of the last confirmation is checked. An idle node renews it at every second
 	// check.
 	freshnessInterval = time.Second
+	// probePause is the pause between the attempts of a node that cannot confirm its state.
+	probePause = 50 * time.Millisecond
 	// maxReadyAge is the maximum age of the last confirmation on a ready node.
 	maxReadyAge = 5 * time.Second
 )
@@ -59,11 +67,16 @@ func (f *freshness) confirm(t time.Time) {
 	}
 }
 
-// age returns the time since the last confirmation. It returns false if there was none since the process started. Earlier
-// confirmations do not count, because a power cut may have rolled the state back.
+// age returns the time since the last confirmation. It returns false if there was none since the process started.
 func (f *freshness) age() (time.Duration, bool) {
 	n := f.nanos.Load()
 	return time.Since(f.start) - time.Duration(n), n != 0
+}
+
+// within reports whether this process has confirmed the state within the last d.
+func (f *freshness) within(d time.Duration) bool {
+	age, confirmed := f.age()
+	return confirmed && age <= d
 }
 
 // view implements Node.View.
@@ -75,14 +88,17 @@ func (r *stateReader) view(ctx context.Context, read meta.Read, fn func(*meta.Vi
 	if read.Content {
 		allowed = max(allowed, r.cfg.ReadsOffline)
 	}
-	if read.Local || (read.Recent && r.mayFallBack(maxRecentAge, read.MinIndex)) {
+	if read.Local || (read.Recent && r.fresh.within(maxRecentAge) && r.applied() >= read.MinIndex) {
 		return r.viewLocal(fn, false)
 	}
-	// A read gives up early only if it can fall back to the local state, which a node that has just started cannot. If
-	// access rules exist, reads wait for the full timeout until one of them has fallen back, because a node that is
-	// merely slow must not accept a revoked credential.
+	if r.isCutOff() && r.mayFallBack(allowed, read.MinIndex) {
+		return r.viewLocal(fn, true)
+	}
+	// A read gives up early only if it can fall back to the local state. After a start, or if access rules exist, reads wait
+	// for the full timeout until one of them has fallen back, because a node that is merely slow must not accept a revoked
+	// credential.
 	timeout := r.cfg.Hold
-	if !read.ForWrite && r.mayFallBack(allowed, read.MinIndex) && (r.fellBack.Load() || !r.state.HasRules()) {
+	if !read.ForWrite && r.mayFallBack(allowed, read.MinIndex) && (r.fellBack.Load() || (!r.state.HasRules() && r.fresh.within(allowed))) {
 		timeout = fallbackAfter + fallbackRounds*r.roundTime()
 	}
 	err := r.catchUp(ctx, timeout, read.MinIndex)
@@ -110,10 +126,25 @@ func (r *stateReader) viewLocal(fn func(*meta.View) error, stale bool) error {
 }
 
 // mayFallBack reports whether the local state may be served without a read index. It must have been confirmed fresh
-// within allowed, in this process, and must have reached minIndex.
+// within allowed, by this process or an earlier one, and must have reached minIndex.
 func (r *stateReader) mayFallBack(allowed time.Duration, minIndex uint64) bool {
-	age, confirmed := r.fresh.age()
-	return allowed > 0 && confirmed && age <= allowed && r.applied() >= minIndex
+	return allowed > 0 && (r.fresh.within(allowed) || time.Since(r.restored) <= allowed) && r.applied() >= minIndex
+}
+
+// isCutOff reports whether this node has tried for longer than Config.Hold to confirm its state. The age of the last
+// confirmation would not suffice, because it also grows while the process is paused.
+func (r *stateReader) isCutOff() bool { return r.probeFailed.Load() && !r.fresh.within(r.cfg.Hold) }
+
+// ServesPulls reports whether the node can serve pulls, possibly without a quorum. If Config.ReadsStale is set, that must
+// include pulls by tag. A restarted node first tries to reach a leader.
+func (n *Node) ServesPulls() bool {
+	if n.gate.checkWritable() != nil || n.integrity.checkNotDiverged() != nil {
+		return false
+	}
+	if !n.Started() && !n.reader.isCutOff() {
+		return false
+	}
+	return n.fresh.within(maxReadyAge) || n.reader.mayFallBack(cmp.Or(n.cfg.ReadsStale, n.cfg.ReadsOffline), 0)
 }
 
 // catchUp waits until the state contains all writes that were acknowledged before the call.
@@ -134,17 +165,24 @@ func (r *stateReader) catchUp(ctx context.Context, timeout time.Duration, minInd
 		}
 	}
 	r.fresh.confirm(closed)
-	if r.fellBack.Load() { // storing on every read would cause cache line contention
+	if r.fellBack.Load() || r.probeFailed.Load() { // storing on every read would cause cache line contention
+		r.probeFailed.Store(false)
 		r.fellBack.Store(false)
 	}
 	return nil
 }
 
 // keepFresh confirms the state's freshness on an idle node. Readiness and the fallbacks depend on the last confirmation.
+// After a failure it retries continuously, because the reads of a cut-off node no longer contact the leader.
 func (r *stateReader) keepFresh(ctx context.Context) error {
-	return every(ctx, r.cfg.scaleInterval(freshnessInterval), func(ctx context.Context) error {
-		if age, confirmed := r.fresh.age(); !confirmed || age > r.cfg.scaleInterval(freshnessInterval)*3/2 {
-			_ = r.catchUp(ctx, freshnessInterval, 0) // Ready and Status report the age of the last confirmation
+	interval := r.cfg.scaleInterval(freshnessInterval)
+	return every(ctx, interval, func(ctx context.Context) error {
+		// The first failure does not count, because a pause of the process can cause it.
+		if r.fresh.within(interval*3/2) || r.catchUp(ctx, freshnessInterval, 0) == nil {
+			return nil
+		}
+		for pace.Sleep(ctx, probePause) && r.catchUp(ctx, max(r.cfg.Hold, freshnessInterval), 0) != nil {
+			r.probeFailed.Store(true)
 		}
 		return nil
 	})

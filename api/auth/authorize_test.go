@@ -79,6 +79,9 @@ func TestPullsAreAuthorizedLocallyWithoutQuorum(t *testing.T) {
 	d := l.newNode(t, "n1")
 	l.noQuorum = true
 	g, _ := d.requestToken(newRequest("GET", TokenPath+"?scope=repository:team/app:pull", basic("ann", "ann")))
+	if l.failedWrites.Load() > 0 {
+		t.Error("a login for a pull waited for a leader")
+	}
 	ann := "Bearer " + g.Token
 	d.wantPull(ann, "yes")
 	d.wantPull("", "KIND_UNAUTHENTICATED")

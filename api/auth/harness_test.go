@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,6 +45,8 @@ type ledger struct {
 	noQuorum bool
 	fresh    int
 	mu       sync.Mutex // guards fresh
+	// failedWrites counts the proposals without a quorum. On a real node, each waits for a leader.
+	failedWrites atomic.Int64
 }
 
 func newLedger(t testing.TB, commands ...string) *ledger {
@@ -82,6 +85,7 @@ func (l *ledger) View(ctx context.Context, read meta.Read, fn func(*meta.View) e
 
 func (l *ledger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	if l.noQuorum {
+		l.failedWrites.Add(1)
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
 	}
 	return l.Solo.Propose(ctx, c)

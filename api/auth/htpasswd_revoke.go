@@ -52,7 +52,7 @@ func (a *Authenticator) checkUser(access meta.Access, l *login) error {
 func (a *Authenticator) recordLine(ctx context.Context, l *login, records func(*meta.View) bool, willWrite bool) error {
 	wanted := false
 	lookup := func(v *meta.View) (err error) {
-		wanted = records(v)
+		wanted = records(v) && (willWrite || !l.stale) // a pull must not wait for a leader
 		l.row, err = v.Access().Secret(l.Subject, l.line)
 		return err
 	}

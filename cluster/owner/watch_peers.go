@@ -50,7 +50,8 @@ func Ours(n Identity) ([]string, error) {
 // Layers returns a sample of the layers that the metadata locates in the store. It starts with the newest layers, and ends with
 // old ones, which distinguish an emptied store from one that lost only its newest layers.
 func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer, err error) {
-	err = ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	// A node that restarts without a quorum serves layers only after it has checked its store.
+	err = ledger.View(ctx, meta.Read{Content: true}, func(v *meta.View) error {
 		digests, err := sampleDigests(v, store, newestEvents)
 		if err != nil {
 			return err

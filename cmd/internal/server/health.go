@@ -25,6 +25,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 	if r.isMember() {
 		store.Run = r.checkPrimaryStore
 		c.Node = guardedHealth{nodeHealth{r.node, new(atomic.Bool)}, r.pause()}
+		c.ServesPulls = func() bool { return r.node.ServesPulls() && r.pause().Expired() == nil }
 		c.Checks = append([]api.Check{store}, r.memberChecks()...)
 	} else {
 		c.Node, c.Checks = standbyHealth{r.standby.Standby}, []api.Check{store, {Name: "standby", Advisory: true, Run: r.standby.Check}}
