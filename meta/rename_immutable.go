@@ -35,7 +35,18 @@ func (g Guard) checkInherited(tag string, next *metav1.Tombstone) (err error) {
 		}
 		return err == nil
 	})
+	for _, alias := range g.access.r.formerNames(g.repository).GetAliases() { // a restore keeps only the tombstones of later tags
+		err = cmp.Or(err, g.checkTombstone(alias, tag, next))
+	}
 	return err
+}
+
+// checkTombstone checks serving the content next under a name where the tag may have had other content.
+func (g Guard) checkTombstone(name, tag string, next *metav1.Tombstone) error {
+	if was := (&metav1.Tombstone{}); g.access.r.read(tombstoneKey(name, tag), was) && !sameContent(was, next) {
+		return g.rights.Unprotected(name, tag, policy.Move)
+	}
+	return nil
 }
 
 // inheritProtections records the content of a tag for each alias under which moving the tag is protected.
@@ -51,10 +62,8 @@ func (t *change) inheritProtections(repository, tag string, d Digest) {
 
 // keepImmutable checks a copied tag against the content that the new name has had, and passes on the tag's protection.
 func (r renamer) keepImmutable(tag string, content *metav1.Tombstone) error {
-	err := r.tx.guard(r.to).checkInherited(tag, content)
-	if was := (&metav1.Tombstone{}); r.tx.read(tombstoneKey(r.to, tag), was) && !sameContent(was, content) {
-		err = cmp.Or(err, r.tx.rights.Unprotected(r.to, tag, policy.Move))
-	}
+	g := r.tx.guard(r.to)
+	err := cmp.Or(g.checkInherited(tag, content), g.checkTombstone(r.to, tag, content))
 	r.inherit(tag, r.from, content)
 	return fromPolicyError(r.tx.rights, err)
 }

@@ -3,7 +3,6 @@ package meta
 import (
 	"bytes"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -170,9 +169,12 @@ func checkOnlyIn(t *testing.T, before, v *View, name, other string) {
 			t.Fatalf("%s is left in the range %q", other, rangeName(key[0]))
 		}
 	}
-	if !maps.Equal(rowsOf(v, rangeManifestBody), rowsOf(before, rangeManifestBody)) {
-		t.Fatal("the reference counts of manifest bodies have changed")
-	}
+	closed(t, v.EachManifest(func(_ string, d Digest, _ *metav1.Manifest) error {
+		if n := lookup[metav1.ManifestBody](&v.rows, digestKey(nil, rangeManifestBody, d)).GetRepositories(); n != 1 {
+			return fmt.Errorf("the body of %s has %d references", d, n)
+		}
+		return nil
+	}))
 	got, want := usageText(v, ProjectOf(name)), usageText(before, "a")
 	if got != want || len(rowsOf(v, rangeUsage, rangeMeter)) != 2 || v.Frozen(name) != nil {
 		t.Fatalf("usage %s, expected %s in one project; frozen: %v", got, want, v.Frozen(name))
@@ -184,8 +186,8 @@ func usageText(v *View, project string) string {
 	return fmt.Sprint(use.GetBytes(), use.GetManifests(), use.GetTags(), use.GetPulls(), m.GetUsed(), m.GetHeld())
 }
 
-// restoredCopy returns a new cluster that is restored from the state of s.
-func (s *storyRunner) restoredCopy() *storyRunner {
+// backup returns a store with the state of s.
+func (s *storyRunner) backup() *kv.Store {
 	store, err := kv.OpenMemory()
 	closed(s.t, err)
 	s.t.Cleanup(func() { closed(s.t, store.Close()) })
@@ -194,7 +196,12 @@ func (s *storyRunner) restoredCopy() *storyRunner {
 	_, err = state.Apply(s.log)
 	closed(s.t, err)
 	closed(s.t, state.Close())
-	state = restored(s.t, store, Restoration{ClusterID: "c2", Epoch: "e2", NodeID: "n2", Configuration: []byte("c")})
+	return store
+}
+
+// restoredFrom returns a new cluster that is restored from a backup. newest may be nil.
+func (s *storyRunner) restoredFrom(store, newest *kv.Store) *storyRunner {
+	state := restored(s.t, store, Restoration{ClusterID: "c2", Epoch: "e2", NodeID: "n2", Configuration: []byte("c"), Newest: newest})
 	index, _ := state.Applied()
 	return &storyRunner{t: s.t, state: state, index: index, clock: s.clock + restoreTime, names: s.names}
 }
@@ -220,13 +227,13 @@ func TestRenameCanBeFinishedOrCanceledAfterARestoreToEachStep(t *testing.T) {
 			if got, want := usageText(v, ProjectOf(served)), usageText(before, "a"); got != want {
 				t.Fatalf("at %d, the usage is %s, expected %s", v.Index(), got, want)
 			}
-			finished := s.restoredCopy()
+			finished := s.restoredFrom(s.backup(), nil)
 			finished.finishRename(to)
 			checkOnlyIn(t, before, finished.view(), to, "a/old")
 			if served == to {
 				continue
 			}
-			canceled := s.restoredCopy()
+			canceled := s.restoredFrom(s.backup(), nil)
 			canceled.accept(`cancel_rename {from: "a/old"}`)
 			canceled.finishRename(to)
 			checkOnlyIn(t, before, canceled.view(), "a/old", to)
@@ -269,4 +276,17 @@ func TestRenameKeepsChangesThatArriveDuringTheCopy(t *testing.T) {
 			checkOnlyIn(t, before, s.view(), "b/new", "a/old")
 		}
 	}
+}
+
+func TestRestoreKeepsATagImmutableThatWasPushedAfterARename(t *testing.T) {
+	s := fullRepository(t)
+	s.accept(`start_rename {from: "a/old" repository: "b/new"}`)
+	s.finishRename("b/new")
+	earlier := s.backup()
+	s.accept("put repo=b/new digest=@release tags=v2")
+	s = s.restoredFrom(earlier, s.backup())
+	if out := s.runEntry([]string{"put repo=b/new digest=@other tags=v2"}); !strings.HasPrefix(out, "immutable") {
+		t.Errorf("a/old:v2 has got other content: %s", out)
+	}
+	s.accept("put repo=b/new digest=@release tags=v2")
 }
