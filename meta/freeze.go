@@ -98,7 +98,7 @@ func frozenError(repository string, f *metav1.Freeze, now, wall int64) error {
 		return nil
 	}
 	if f.GetRepositories() == "" {
-		return Refuse(metav1.Kind_KIND_FROZEN, metav1.Noun_NOUN_REPOSITORY, "writes to %s are paused during a rename: try again", repository)
+		return Refuse(metav1.Kind_KIND_FROZEN, metav1.Noun_NOUN_REPOSITORY, "writes to %s are paused by a rename: try again", repository)
 	}
 	left := f.GetUntil() - now
 	return Refuse(metav1.Kind_KIND_FROZEN, metav1.Noun_NOUN_FREEZE, "%s is frozen until %s (another %s): %s",
