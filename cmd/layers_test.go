@@ -78,7 +78,8 @@ var allowedImports = map[string][]string{
 	"cmd/internal/harborcompare": {"cmd/internal/harbor", "cmd/verb", "meta/policy", "proto/*"},
 	"cmd/internal/harbordump":    {"cmd/internal/harbor", "cmd/yamlfile", "proto/*"},
 	"cmd/internal/doublestar":    {"meta/policy"},
-	"cmd/internal/harborconvert": {"blobs/remote", "cluster/schedule", "cmd/internal/doublestar", "cmd/internal/harbor", "cmd/internal/objectfile", "cmd/retentionfile", "cmd/verb", "meta", "meta/*", "proto/*"},
+	"cmd/internal/harborconvert": {"cmd/config", "blobs/remote", "cluster/schedule", "cmd/internal/doublestar", "cmd/internal/harbor", "cmd/internal/objectfile", "cmd/retentionfile", "cmd/verb", "meta", "meta/*", "proto/*"},
+	"cmd/internal/harbortest":    {},
 	"cmd/layout":                 {"cluster/transfer", "blobs/remote", "meta", "meta/units"},
 	"cmd/verdictfile":            {"cluster/signature", "cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*", "meta/units"},
 	"cmd/yamlfile":               {"cmd/config", "meta/units"},
@@ -158,6 +159,9 @@ var sharedLeaves = map[string]string{
 // allowedTestImports lists the additional imports of each package's tests: real components of lower layers (meta.Solo,
 // blobs/mem) and shared test suites.
 var allowedTestImports = map[string][]string{
+	"cmd/internal/harbor":        {"cmd/internal/harbortest"},
+	"cmd/internal/harborconvert": {"cmd/internal/harbortest"},
+
 	"meta/internal/replay":     {"meta/kv"},
 	"cmd/internal/producttest": {"cmd/*", "cluster/signtest", "proto/*"},
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	"github.com/pontoon-registry/pontoon/cmd/retentionfile"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -39,9 +40,13 @@ func (p *part) readRetention(ctx context.Context) (retentionPolicy, error) {
 		return retentionPolicy{}, err
 	}
 	var parsed struct{ Rules []harbor.Rule }
-	file, err := retentionfile.Parse(p.project.Name, body, p.project.Name)
+	file, err := retentionfile.Parse("policy", body, p.project.Name)
 	if err := cmp.Or(err, json.Unmarshal(body, &parsed)); err != nil {
-		p.note(invalidRetention, strings.Join(strings.Fields(err.Error()), " "))
+		reason := err.Error()
+		if problems, ok := errors.AsType[*config.Error](err); ok {
+			reason = problems.Problems[0].Key + ": " + problems.Problems[0].Text
+		}
+		p.note(invalidRetention, p.project.Name+": "+reason)
 		return retentionPolicy{}, nil
 	}
 	r := retentionPolicy{file.Policy, map[string]harbor.Rule{}}

@@ -55,7 +55,12 @@ func robotRole(access []harbor.Access) (role string, lost []string) {
 		covered = slices.Concat(covered, r.covers, []string{"repository:" + r.needs})
 	}
 	for _, a := range access {
-		if action := a.Resource + ":" + a.Action; !isDenial(a) && !slices.Contains(covered, action) {
+		if isDenial(a) {
+			covered = append(covered, a.Resource+":"+a.Action)
+		}
+	}
+	for _, a := range access {
+		if action := a.Resource + ":" + a.Action; !slices.Contains(covered, action) {
 			lost = append(lost, action)
 		}
 	}

@@ -2,6 +2,7 @@ package harborconvert
 
 import (
 	"context"
+	"html"
 	"slices"
 	"strings"
 	"time"
@@ -136,7 +137,8 @@ func (p *part) convertProjectSettings() {
 // convertDescriptions makes a short line the description, and any other text the README.
 func (p *part) convertDescriptions(repositories []harbor.Repository) {
 	for _, r := range repositories {
-		text, spec := strings.TrimSpace(r.Description), &adminv1.DescriptionSpec{}
+		text := strings.TrimSpace(html.UnescapeString(r.Description)) // Harbor stores it escaped
+		spec := &adminv1.DescriptionSpec{}
 		switch {
 		case text == "":
 			continue

@@ -1,0 +1,99 @@
+package harborconvert
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbortest"
+	"github.com/pontoon-registry/pontoon/cmd/internal/objectfile"
+)
+
+// recordedAt is shortly after the recordings were made.
+var recordedAt = time.Date(2026, 12, 30, 0, 0, 0, 0, time.UTC)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+type converted struct {
+	*Result
+	t *testing.T
+	// text is the content of all files, with single spaces for white space.
+	text string
+}
+
+// convert converts a Harbor, and checks that the files can be loaded.
+func convert(t *testing.T, h *harbortest.Server) converted {
+	t.Helper()
+	client, err := harbor.Open(t.Context(), harbor.Config{Address: h.URL, Login: remote.Login{User: harbortest.User, Password: harbortest.Password}})
+	must(t, err)
+	defer client.Close()
+	result, err := Convert(t.Context(), client, recordedAt, func(int, int) {})
+	must(t, err)
+	c, dir := converted{Result: result, t: t}, t.TempDir()
+	must(t, result.Write(dir))
+	if problems := objectfile.Load([]string{dir}, objectfile.Options{KeepSecrets: true}).Problems; len(problems) > 0 {
+		t.Fatal(problems)
+	}
+	must(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		body, _ := os.ReadFile(path) // fails for directories
+		c.text += strings.Join(strings.Fields(string(body)), " ")
+		return err
+	}))
+	return c
+}
+
+// want checks that the files contain each text, or lack it if it starts with !.
+func (c converted) want(texts ...string) {
+	c.t.Helper()
+	for _, text := range texts {
+		if part, absent := strings.CutPrefix(text, "!"); strings.Contains(c.text, part) == absent {
+			c.t.Errorf("expected %q in\n%s", text, c.text)
+		}
+	}
+}
+
+// wantNote checks the starts of all objects of a topic.
+func (c converted) wantNote(topic *topic, objects ...string) {
+	c.t.Helper()
+	all := c.Report().Differences
+	i := slices.IndexFunc(all, func(d Difference) bool { return d.Text == topic.text })
+	if i < 0 || !slices.EqualFunc(all[i].Objects, objects, strings.HasPrefix) {
+		c.t.Errorf("expected %q for %q in\n%s", objects, topic.text, c.Report().Text(0))
+	}
+}
+
+func TestInexactConversionsAreReported(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	c := convert(t, h)
+	c.wantNote(signatures, "empty", "signed")
+	c.wantNote(invalidReplication, "approved-only: the label filter")
+	c.wantNote(invalidRetention, "data_science.v2: ")
+	c.wantNote(protectsMore, "secure/harbor-5")
+	c.wantNote(protectsExisting, "shop/harbor-4")
+	c.wantNote(lostTags, "team/app:dev-1") // its image also has the tag keep-me
+	c.wantNote(exemptionsEnd, "library/** until 2027-12-01")
+	c.wantNote(robotLosses, "robot$push-only", "robot$system-only", "robot$team+cleaner", "robot$team+scan-only", "robot$tools")
+	c.want("!team/approved-only", "tags: [v*.*]", "repositories: [shop/promoted, shop/web] tags: ['*'] except_tags: [dev-*, latest]",
+		"name: library/harbor-CVE-2026-1004", "!secure/harbor-CVE-2026-1004", "!name: harbor-CVE",
+		"source: upstream:base/debian target: library/debian except_tags: ['*-rc*'] schedule: 0 3 * * * overwrite: always bandwidth: 1MiB/s",
+		"!webhook-secret", "!/hook/")
+	if convert(t, h).text != c.text {
+		t.Error("a second run wrote other files")
+	}
+}
+
+func TestAccountsOfIdentityProviders(t *testing.T) {
+	convert(t, harbortest.Start(t, "ldap")).want("group:Platform Team: maintainer", "user:lena: admin", "who: ['group:registry-admins', 'user:admin']")
+	convert(t, harbortest.Start(t, "oidc")).want("group:/org/qa: viewer", "user:olga@example.com: admin", "who: ['group:registry-admins', 'user:admin']")
+}
