@@ -16,12 +16,14 @@ import (
 // tags to the store, and earlier versions left deleted tags there. A deleted artifact stays in the store until Harbor
 // collects garbage. The requests below follow Harbor's api/v2.0/swagger.yaml.
 
-// harborPage is the maximum page size of Harbor's artifact list.
+// harborPage is the maximum page size of Harbor's lists.
 const harborPage = 100
 
 type harbor struct {
 	*pass
 	client *remote.Client
+	// isCache has an entry for each visible project, which is true for a proxy cache.
+	isCache map[string]bool
 }
 
 // artifact holds the fields of a Harbor artifact that the import needs.
@@ -43,16 +45,47 @@ func (p *pass) openHarbor(ctx context.Context, name string) (*harbor, error) {
 	if err != nil {
 		return nil, err
 	}
-	var projects []struct{}
-	err = p.read(ctx, func() error { return client.GetJSON(ctx, "/api/v2.0/projects?page_size=1", &projects) })
-	if err == nil && len(projects) == 0 {
+	h := &harbor{pass: p, client: client, isCache: map[string]bool{}}
+	err = h.loadProjects(ctx)
+	if err == nil && len(h.isCache) == 0 {
 		err = errors.New("no projects are visible to these credentials")
 	}
 	if err != nil && ctx.Err() == nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE,
 			"remote %s: expected Harbor 2 and credentials that can read its projects: %v", name, err)
 	}
-	return &harbor{p, client}, err
+	return h, err
+}
+
+// loadProjects fills isCache.
+func (h *harbor) loadProjects(ctx context.Context) error {
+	for n := 1; ; n++ {
+		var projects []struct {
+			Name     string `json:"name"`
+			Upstream int64  `json:"registry_id"`
+		}
+		path := fmt.Sprintf("/api/v2.0/projects?with_detail=false&sort=project_id&page_size=%d&page=%d", harborPage, n)
+		if err := h.read(ctx, func() error { return h.client.GetJSON(ctx, path, &projects) }); err != nil {
+			return err
+		}
+		before := len(h.isCache)
+		for _, project := range projects {
+			h.isCache[project.Name] = project.Upstream != 0
+		}
+		switch {
+		case len(projects) < harborPage:
+			return nil
+		case len(h.isCache) == before, len(h.isCache) > maxKeys:
+			return errors.New("the list of projects has too many pages")
+		}
+	}
+}
+
+// inHarborCache reports whether the repository belongs to a proxy cache project. Importing it would prevent the creation of
+// a pull-through cache with the project's name.
+func (r *repository) inHarborCache() bool {
+	project, _, _ := strings.Cut(r.name, "/")
+	return r.harbor != nil && r.harbor.isCache[project]
 }
 
 // get requests a path below a repository's artifacts. If Harbor does not have it, found is false and into is unchanged.

@@ -19,7 +19,8 @@ import (
 )
 
 // fakeHarbor implements listProjects, listArtifacts and getArtifact as described in api/v2.0/swagger.yaml of Harbor 2.16.
-// Like Harbor's src/pkg/artifact/dao, it omits accessories and untagged children from lists.
+// Like Harbor's src/pkg/artifact/dao, it omits accessories and untagged children from lists. As observed on a running
+// Harbor 2.16, an unknown repository has an empty list, and only proxy cache projects have a registry_id.
 type fakeHarbor struct {
 	// mu guards the fields below. A request that a pass has canceled may still be in progress.
 	mu           sync.Mutex
@@ -54,6 +55,12 @@ func (a *harborArtifact) json() doc {
 	return doc{"digest": digestOfText(a.body).String(), "type": "IMAGE", "tags": tags, "references": references}
 }
 
+func writeHarborPage(w http.ResponseWriter, r *http.Request, list []doc) {
+	n, _ := strconv.Atoi(r.FormValue("page"))
+	size, _ := strconv.Atoi(r.FormValue("page_size"))
+	json.NewEncoder(w).Encode(list[min(len(list), (n-1)*size):min(len(list), n*size)])
+}
+
 func (h *fakeHarbor) handler() http.Handler {
 	refuse := func(w http.ResponseWriter, status int) {
 		w.WriteHeader(status)
@@ -61,8 +68,7 @@ func (h *fakeHarbor) handler() http.Handler {
 	}
 	artifacts := func(w http.ResponseWriter, r *http.Request) {
 		name, _ := url.PathUnescape(r.PathValue("repository")) // the name is URL-encoded twice
-		all, exists := h.repositories[r.PathValue("project")+"/"+name]
-		n, _ := strconv.Atoi(r.FormValue("page"))
+		all := h.repositories[r.PathValue("project")+"/"+name]
 		size, _ := strconv.Atoi(r.FormValue("page_size"))
 		reference := r.PathValue("reference")
 		i := slices.IndexFunc(all, func(a *harborArtifact) bool {
@@ -73,7 +79,7 @@ func (h *fakeHarbor) handler() http.Handler {
 			refuse(w, h.status)
 		case size > 100:
 			refuse(w, http.StatusUnprocessableEntity)
-		case !exists || reference != "" && i < 0:
+		case reference != "" && i < 0:
 			refuse(w, http.StatusNotFound)
 		case reference != "":
 			json.NewEncoder(w).Encode(all[i].json())
@@ -84,11 +90,17 @@ func (h *fakeHarbor) handler() http.Handler {
 					list = append(list, a.json())
 				}
 			}
-			json.NewEncoder(w).Encode(list[min(len(list), (n-1)*size):min(len(list), n*size)])
+			writeHarborPage(w, r, list)
 		}
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /api/v2.0/projects", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `[{"name":"team"}]`) })
+	mux.HandleFunc("GET /api/v2.0/projects", func(w http.ResponseWriter, r *http.Request) {
+		var projects []doc
+		for i := range harborPage {
+			projects = append(projects, doc{"name": fmt.Sprint("empty", i)})
+		}
+		writeHarborPage(w, r, append(projects, doc{"name": "team"}, doc{"name": "proxy", "registry_id": 1}))
+	})
 	mux.HandleFunc("GET /api/v2.0/projects/{project}/repositories/{repository}/artifacts", artifacts)
 	mux.HandleFunc("GET /api/v2.0/projects/{project}/repositories/{repository}/artifacts/{reference}", artifacts)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -162,4 +174,15 @@ func TestImportsTagsAndArtifactsFromHarborAPI(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	s.expectTags(app, want)
+}
+
+func TestSkipsHarborProxyCaches(t *testing.T) {
+	s := newFixture(t)
+	const cached = "proxy/base/alpine"
+	h := &fakeHarbor{repositories: map[string][]*harborArtifact{
+		app:    {{body: s.image(app, "", "own"), tags: []string{"v1"}}},
+		cached: {{body: s.image(cached, "", "cached"), tags: []string{"v1"}}},
+	}}
+	s.remote(h.handler())
+	s.pass(`harbor: "harbor"`, "manifests: 1 blobs: 2 new_tags: 1", "cache "+cached+"|proxy caches are not imported")
 }

@@ -20,6 +20,7 @@ const (
 	noteKept     = "kept"
 	noteDeleted  = "deleted"
 	noteUploads  = "uploads"
+	noteCache    = "cache"
 )
 
 // skipError is the reason why one item is skipped while the pass continues (ADOPT-6).
