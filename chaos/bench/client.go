@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -187,6 +188,21 @@ func (d endpoint) get(ctx context.Context, path string) (content []byte, header 
 func (c *Client) Answers(ctx context.Context, path string) error {
 	_, _, err := c.nextEndpoint().get(ctx, path)
 	return err
+}
+
+// Token returns a bearer token for pulls from and pushes to a repository. Harbor and Pontoon both serve the endpoint.
+func (c *Client) Token(ctx context.Context, repo string) (string, error) {
+	body, _, err := c.nextEndpoint().get(ctx, "/service/token?service=harbor-registry&scope=repository:"+repo+":pull,push")
+	if err != nil {
+		return "", err
+	}
+	var response struct {
+		Token string `json:"token"`
+	}
+	if err := json.Unmarshal(body, &response); err != nil {
+		return "", fmt.Errorf("decode the token for %s: %w", repo, err)
+	}
+	return response.Token, nil
 }
 
 // ManifestPath returns the URL path of a manifest.

@@ -31,8 +31,10 @@ func (c *Client) PushImage(ctx context.Context, i Image) error {
 
 // SmallPushes returns an operation that pushes a unique image with a unique tag. All images go to one new repository, and
 // their layers have the size of like.
-func (c *Client) SmallPushes(like *Layer) Operation {
-	repo := newRepository()
+func (c *Client) SmallPushes(like *Layer) Operation { return c.SmallPushesTo(newRepository(), like) }
+
+// SmallPushesTo is like SmallPushes, but pushes to the given repository.
+func (c *Client) SmallPushesTo(repo string, like *Layer) Operation {
 	return func(ctx context.Context) (Done, error) { return c.nextEndpoint().pushSmall(ctx, repo, like) }
 }
 

@@ -129,6 +129,9 @@ func (o Outcome) costs() string {
 		sum.Proposals += t.Proposals
 		sum.Memory = max(sum.Memory, t.Memory)
 	}
+	if sum.CPU == 0 { // not measured
+		return fmt.Sprintf("%d MiB for %d operations", sum.Memory>>20, operations)
+	}
 	each := func(all float64) string { return formatNumber(all / float64(max(operations, 1))) }
 	text := fmt.Sprintf("%d MiB, %s s of CPU for %d operations; each %s ms of CPU", sum.Memory>>20, formatNumber(sum.CPU), operations, each(1000*sum.CPU))
 	if sum.Proposals > 0 {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -30,6 +31,7 @@ type comparisonSetup struct {
 	cache, tls bool
 	inMemory   bool // keep the peers' files in memory if possible, since deleting them from disk can take minutes
 	login      bool // require a login, and write the access log and the audit log
+	harbor     bool // compare with the running Harbor instead of the other peers
 	// link applies to the connections to the S3 server during pulls, and during the turns of real clients.
 	link proxy.Mode
 }
@@ -65,6 +67,7 @@ type contender struct {
 	bucket       string
 	cluster      *harness.Cluster          // nil for other servers than Pontoon
 	processes    func() []*harness.Process // current and exited processes
+	pids         []string                  // IDs of the processes at the start; set only for Pontoon and Harbor
 	restart      func()
 	balancer     string                 // address of its HAProxy, started on demand
 	layers       map[int64]*bench.Layer // the last layer pushed, by size
@@ -110,8 +113,15 @@ func (h *comparison) start() {
 	}
 	ours := h.startNodes(bench.Pontoon, "layers", h.cache)
 	h.d = ours.cluster
-	h.registries = []*contender{ours, h.startPeer(bench.Distribution, harness.PeerDistribution, "/v2/", bench.Peer.Distribution)}
-	if !h.azure {
+	h.registries = []*contender{ours}
+	if h.harbor {
+		robot := h.leader().IssueCredential("ci", "robot", "create", "ci", "--role", "developer", "--repositories", "bench/**")
+		ours.client.Authorization = robot.BasicAuth()
+		h.registries = append(h.registries, h.harborContender())
+	} else {
+		h.registries = append(h.registries, h.startPeer(bench.Distribution, harness.PeerDistribution, "/v2/", bench.Peer.Distribution))
+	}
+	if !h.azure && !h.harbor {
 		h.registries = append(h.registries, h.startPeer(bench.Zot, harness.PeerZot, "/v2/", bench.Peer.Zot))
 	}
 	for _, e := range h.registries {
@@ -217,6 +227,9 @@ func (h *comparison) startNodes(name, bucket string, cache bool) *contender {
 	}
 	e := h.enter(name, h.trust, d.Addrs()...)
 	e.cluster, e.root, e.bucket = d, storage.root, storage.bucket
+	for _, n := range d.Nodes {
+		e.pids = append(e.pids, strconv.Itoa(n.Proc.Cmd.Process.Pid))
+	}
 	e.balancer, e.restart = d.BalancerAddr, func() { d.RollingRestart(d.WaitBalanced) }
 	e.processes = func() (all []*harness.Process) {
 		for _, n := range d.Nodes {

@@ -112,6 +112,13 @@ func TestCompareWithOtherRegistries(t *testing.T) {
 		h.compare("crane-push", h.cranePushes)
 		h.compare("containerd-pull", h.containerdPulls)
 	})
+	if peerHarbor != "" {
+		on("harbor", comparisonSetup{what: "directory, robot's token", login: true, harbor: true}, func(h *comparison) {
+			h.compare("push/small/1", h.tokenPushes(1))
+			h.compare("push/small/16", h.tokenPushes(16))
+			h.compare("manifest/all", h.tokenManifests)
+		})
+	}
 }
 
 // conditions returns a report that describes the setup and has no results yet. It fails the test if a configured program
@@ -127,6 +134,9 @@ func conditions(t *testing.T) bench.Report {
 			continue
 		}
 		versions = append(versions, versionOf(t, p.name, p.program, p.flag))
+	}
+	if peerHarbor == "" {
+		r.Missing = append(r.Missing, "Harbor is missing; PEER_HARBOR names its address.")
 	}
 	var scratch syscall.Statfs_t
 	harness.Must(t, syscall.Statfs(os.TempDir(), &scratch))
