@@ -38,9 +38,10 @@ To delete old tags automatically, see pontoon help retention.`},
   pontoon import layout images.tar                    # an archive from docker save, skopeo or oras
 
 Digests are preserved, and signatures are imported too. To copy within this registry, see pontoon help retag.`},
-	{"harbor", "the commands for Harbor's features", "tutorials/migrate.md concepts/differences.md",
-		`To migrate from Harbor, import its images and then create the projects' settings.
+	{"harbor", "the commands for Harbor's features", "tutorials/migrate-harbor.md concepts/differences.md",
+		`A migration from Harbor keeps image names, accounts and secrets.
 
+  pontoon import harbor harbor.example.com      # convert projects, members, robots and settings
   pontoon import registry harbor.example.com    # copy all images
   pontoon help project                          # projects, members and tag immutability
   pontoon help robot                            # robot accounts

@@ -93,7 +93,7 @@ func TestHelpFindsSearchTerms(t *testing.T) {
 		"signature": "pontoon signature [command]", "signatures": "pontoon signature [command]", "OIDC": "pontoon login", "LDAP": "pontoon user list",
 		"configure ldap": "pontoon user list", "exit codes": "  72  ",
 		"upgrade": "admin/upgrade.md", "API": "admin/api.md", "member": "pontoon project member add", "members": "admin/projects.md",
-		"Terraform": "admin/terraform.md", "Harbor": "tutorials/migrate.md", "backup": "pontoon backup save",
+		"Terraform": "admin/terraform.md", "Harbor": "tutorials/migrate-harbor.md", "backup": "pontoon backup save",
 		"mirror": "pontoon replication create", "proxy": "pontoon cache create", "snapshots": "pontoon backup save",
 	} {
 		for _, words := range [][]string{{term}, strings.Fields(strings.ToLower(term)), strings.Fields(strings.ToUpper(term))} {

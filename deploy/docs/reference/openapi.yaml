@@ -3803,7 +3803,7 @@ components:
       properties:
         kind:
           type: string
-          description: 'One of: missing, damaged, schema1, name, refused, kept, deleted, uploads.'
+          description: 'One of: missing, damaged, schema1, name, refused, kept, deleted, uploads, cache.'
         reason:
           type: string
         reference:

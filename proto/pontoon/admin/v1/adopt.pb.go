@@ -343,7 +343,7 @@ type AdoptNote struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	// A tag or a digest. Empty if the note applies to the whole repository.
 	Reference string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
-	// One of: missing, damaged, schema1, name, refused, kept, deleted, uploads.
+	// One of: missing, damaged, schema1, name, refused, kept, deleted, uploads, cache.
 	Kind          string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
