@@ -20,13 +20,19 @@ const (
 	CauseRetention   = "retention"
 	CauseGC          = "gc"
 	CauseScan        = "scan"
+	CauseRename      = "rename"
 )
+
+// HasSourceRepository reports whether an event's subject is the source of a mount, or the old name of a renamed repository.
+func HasSourceRepository(e *metav1.Event) bool {
+	return e.GetAction() == metav1.Action_ACTION_MOUNT_BLOB || e.GetAction() == metav1.Action_ACTION_RENAME_REPOSITORY
+}
 
 // EventCause returns what caused a content event, or "" for any other event. Before version 10, a bulk deletion is
 // reported as retention, and the requests of another registry's mirror or of an import as a push or a deletion.
 func EventCause(e *metav1.Event) string {
 	subject, job := e.GetSubject(), ""
-	if e.GetAction() == metav1.Action_ACTION_MOUNT_BLOB { // its subject is a repository
+	if HasSourceRepository(e) {
 		subject = ""
 	}
 	if e.GetMethod() == "system" {
@@ -37,6 +43,8 @@ func EventCause(e *metav1.Event) string {
 		return e.GetCause()
 	case e.GetAction() == metav1.Action_ACTION_NEW_FINDINGS:
 		return CauseScan
+	case e.GetAction() == metav1.Action_ACTION_RENAME_REPOSITORY:
+		return CauseRename
 	case subject == subjectRestore, e.GetAction() == metav1.Action_ACTION_RESTORE_REPOSITORY:
 		return CauseRestore
 	case strings.HasPrefix(subject, subjectPromoted):

@@ -23,6 +23,7 @@ var contentActions = actionNames{
 	metav1.Action_ACTION_CREATE_REPOSITORY:  "repository.create",
 	metav1.Action_ACTION_DELETE_REPOSITORY:  "repository.delete",
 	metav1.Action_ACTION_RESTORE_REPOSITORY: "repository.restore",
+	metav1.Action_ACTION_RENAME_REPOSITORY:  "repository.rename",
 	metav1.Action_ACTION_NEW_FINDINGS:       "finding.new",
 }
 

@@ -33,10 +33,9 @@ var renameFeature = feature{
 		{rangeInheritedTag, "inherited tag", restoreKeep},
 	},
 	actions: actionNames{
-		metav1.Action_ACTION_START_RENAME:      "rename.start",
-		metav1.Action_ACTION_RENAME_REPOSITORY: "repository.rename",
-		metav1.Action_ACTION_CANCEL_RENAME:     "rename.cancel",
-		metav1.Action_ACTION_REMOVE_ALIAS:      "alias.remove",
+		metav1.Action_ACTION_START_RENAME:  "rename.start",
+		metav1.Action_ACTION_CANCEL_RENAME: "rename.cancel",
+		metav1.Action_ACTION_REMOVE_ALIAS:  "alias.remove",
 	},
 }
 

@@ -248,7 +248,7 @@ func changeOf(e meta.EventItem, rights policy.Rights) *adminv1.Change {
 	if len(e.GetAfter()) > 0 {
 		c.Digest, c.Before = meta.Digest(e.GetAfter()).String(), c.GetDigest()
 	}
-	if e.GetAction() == metav1.Action_ACTION_MOUNT_BLOB && rights.Allows(policy.Pull, e.GetSubject()) {
+	if meta.HasSourceRepository(e.Event) && rights.Allows(policy.Pull, e.GetSubject()) {
 		c.FromRepository = e.GetSubject()
 	}
 	return c

@@ -227,7 +227,7 @@ func (t *term) handleEvent(v *meta.View, event *metav1.Event) error {
 		if d := meta.SubjectOfTag(event.GetTag()); d != "" {
 			return t.queueIfDue(v, image{repository: repository, digest: d})
 		}
-	case metav1.Action_ACTION_DELETE_MANIFEST, metav1.Action_ACTION_RESTORE_REPOSITORY:
+	case metav1.Action_ACTION_DELETE_MANIFEST, metav1.Action_ACTION_RESTORE_REPOSITORY, metav1.Action_ACTION_RENAME_REPOSITORY:
 		t.todo.requestSweep(repository) // if the manifest was a signature, its subject is no longer known
 	case metav1.Action_ACTION_SET_VERDICT_POLICY:
 		if repository != "" { // serveUrgent notices a change of the registry-wide policy

@@ -170,9 +170,16 @@ func (p *pass) perform(ctx context.Context, t task) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, taskTimeout)
 	defer cancel()
-	err := p.cfg.Ledger.View(ctx, meta.Read{}, p.checkActive) // a comparison can take minutes
+	var current string
+	err := p.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error { // a comparison can take minutes
+		current = v.Access().Resolve(t.ticket.GetRepository())
+		return p.checkActive(v)
+	})
 	if err != nil || !p.active {
 		return err
+	}
+	if current != t.ticket.GetRepository() || t.action == actionMove {
+		return p.move(ctx, t.ticket, current)
 	}
 	if t.action == actionForget {
 		return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket, Delete: true})

@@ -59,6 +59,8 @@ const (
 	actionCorrect
 	// actionForget deletes the ticket without a comment.
 	actionForget
+	// actionMove stores the ticket under the new name of its repository.
+	actionMove
 )
 
 // task is a ticket that needs a change.
@@ -138,6 +140,9 @@ func (p *pass) plan(ctx context.Context, rest func() error) error {
 }
 
 func (p *pass) planRepository(v *meta.View, repository string, rest func() error) error {
+	if renamed, err := p.planMoves(v, repository); renamed || err != nil {
+		return err
+	}
 	tickets, err := v.Tickets().In(repository)
 	covered := len(p.cfg.Repositories) == 0 || policy.Covers(p.cfg.Repositories, repository)
 	var exposures map[string]*meta.Exposure

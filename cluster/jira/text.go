@@ -1,6 +1,7 @@
 package jira
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"strings"
@@ -18,7 +19,8 @@ const textGone, textAgain = " is gone: ", "This vulnerability is reported again.
 // label returns the label that identifies a ticket's issue. It is a hash, because labels are short and cannot contain spaces.
 // It must not change, or existing issues would be created again.
 func (j *Job) label(t *metav1.Ticket) string {
-	return fmt.Sprintf("%s-%.12x", j.cfg.Label, sha256.Sum256([]byte(t.GetRepository()+"\x00"+t.GetVulnerability())))
+	repository := cmp.Or(t.GetOpenedAs(), t.GetRepository())
+	return fmt.Sprintf("%s-%.12x", j.cfg.Label, sha256.Sum256([]byte(repository+"\x00"+t.GetVulnerability())))
 }
 
 // describe returns the summary and the description of an issue. The limits of stored vulnerabilities and of an Exposure keep

@@ -377,6 +377,9 @@ func (p *pair) setTag(ctx context.Context, r route, tag string, from, to tagValu
 // remove replicates a tag deletion, which competes with the target's value like any other write. A rule that never
 // overwrites deletes the tag only if it still has the digest that was deleted locally.
 func (p *pair) remove(ctx context.Context, r route, t *metav1.MirrorTask, count *metav1.MirrorCount) error {
+	if moved, err := p.local.hasMoved(ctx, r.local, t.GetReference()); moved || err != nil {
+		return err
+	}
 	to, err := p.remote.lookup(ctx, r.remote, t.GetReference())
 	if to.digest == "" {
 		return err

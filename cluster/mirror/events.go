@@ -58,6 +58,8 @@ func taskOf(v *meta.View, row *metav1.Mirror, e meta.EventItem) *metav1.MirrorTa
 	switch action := e.GetAction(); {
 	case (action != metav1.Action_ACTION_PIN && meta.ContentAction(action) == "") || !v.Mirrors().Takes(row, e.GetRepository()):
 	case e.GetCached(): // the mirror has not copied this tag, so the tag on the target is another one
+	case action == metav1.Action_ACTION_RENAME_REPOSITORY: // it needs a run, because the tags have no events
+		return task
 	case action == metav1.Action_ACTION_PIN && copiesPinned(rule):
 		task.Reference = meta.Digest(e.GetAfter()).String()
 		return task

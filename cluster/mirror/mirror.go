@@ -19,7 +19,7 @@
 //     new leader repeats the comparisons since the oldest unfinished task, and does not resend content that the target has.
 //   - MIRROR-4: If events were trimmed before they were read, a run compares all tags. A run never deletes.
 //   - MIRROR-5: A deletion is replicated only if a user deleted the tag, and only by the tag's name. Deleting by digest
-//     would also delete the image's other tags.
+//     would also delete the image's other tags. A rename deletes nothing, and a run copies the repository under its new name.
 //   - MIRROR-6: Pontoon clusters that mirror each other converge on the last write of a tag, and then stop copying it.
 //   - MIRROR-7: A rule reads and writes only its own repositories, and only while its creator, or the user who last
 //     updated it, is their admin. That user's exemptions from tag protection do not apply to the rule.

@@ -25,12 +25,16 @@ func (q *queue) readEvents(v *meta.View) (err error) {
 		}
 	}
 	now, attached := time.Now(), map[string][]*entry{}
-	err = q.feed.each(v, q.row, func(_ meta.EventItem, task *metav1.MirrorTask) bool {
+	err = q.feed.each(v, q.row, func(e meta.EventItem, task *metav1.MirrorTask) bool {
 		var added []*entry
 		if len(q.entries) >= maxQueued {
 			return false
 		}
-		if rule.GetEvents() {
+		switch {
+		case !rule.GetEvents():
+		case e.GetAction() == metav1.Action_ACTION_RENAME_REPOSITORY:
+			q.startRun(metav1.RunReason_RUN_REASON_RENAME, now)
+		default:
 			added = append(added, q.requestForEvent(task, now))
 		}
 		if isAttachment(task.GetReference()) {

@@ -138,6 +138,19 @@ func (s localSide) lookup(ctx context.Context, repository, reference string) (fo
 	return found, nil
 }
 
+// hasMoved reports whether a tag is absent only because its repository was renamed. An earlier deletion of the tag is then obsolete.
+func (s localSide) hasMoved(ctx context.Context, repository, tag string) (moved bool, err error) {
+	err = s.read(ctx, repository, func(v *meta.View) error {
+		if current := v.Access().Resolve(repository); current != repository {
+			_, err := v.Tag(current, tag)
+			moved = err == nil
+			return ignoreNotFound(err)
+		}
+		return nil
+	})
+	return moved, err
+}
+
 // Resolve implements transfer.Reader.
 func (s localSide) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
 	v, err := s.lookup(ctx, repository, tag)

@@ -193,7 +193,7 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 	if len(e.GetAfter()) > 0 {
 		m.Digest, m.Before = meta.Digest(e.GetAfter()).String(), m.Digest
 	}
-	if e.GetAction() == metav1.Action_ACTION_MOUNT_BLOB && h.rights.Allows(policy.Pull, e.GetSubject()) {
+	if meta.HasSourceRepository(e) && h.rights.Allows(policy.Pull, e.GetSubject()) {
 		m.From = e.GetSubject()
 	}
 	if row, err := v.Repository(m.Repository); err == nil {

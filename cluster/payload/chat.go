@@ -21,13 +21,15 @@ const (
 	maxText = 2900
 )
 
+const renamed = "repository.rename"
+
 var (
 	chatTitles = map[string]string{
 		"tag.push": "Tag pushed", "tag.delete": "Tag deleted",
 		"manifest.push": "Manifest pushed", "manifest.delete": "Manifest deleted", "manifest.pull": "Manifest pulled",
 		"blob.push": "Blob pushed", "blob.mount": "Blob mounted", "blob.delete": "Blob deleted", "blob.pull": "Blob pulled",
 		"repository.create": "Repository created", "repository.delete": "Repository deleted", "repository.restore": "Repository restored",
-		NewFindings: "New vulnerabilities", "anomaly.alert": "Anomaly alert", Test: "Test message from Pontoon",
+		renamed: "Repository renamed", NewFindings: "New vulnerabilities", "anomaly.alert": "Anomaly alert", Test: "Test message from Pontoon",
 	}
 	// slackEscaper escapes the characters that start mentions and links.
 	slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
@@ -48,7 +50,11 @@ func chatText(m Message) (title string, lines []string) {
 		add("Digest", m.Digest)
 	}
 	add("Previous digest", m.Before)
-	add("Mounted from", m.From)
+	if m.Action == renamed {
+		add("Old name", m.From)
+	} else {
+		add("Mounted from", m.From)
+	}
 	if m.Anomaly != nil {
 		all = append(all, evidenceLine(m.Anomaly.Evidence))
 	}

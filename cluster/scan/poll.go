@@ -94,6 +94,10 @@ func (t *term) queueEvents(v *meta.View) (more bool, err error) {
 func (t *term) queueEvent(v *meta.View, e *metav1.Event) error {
 	var image meta.Digest
 	switch e.GetAction() {
+	case metav1.Action_ACTION_RENAME_REPOSITORY: // other scanners may apply, and queued scans have the old name
+		for _, p := range t.pipelines {
+			signal(p.sweepNow)
+		}
 	case metav1.Action_ACTION_DELETE_MANIFEST:
 		for _, p := range t.pipelines {
 			p.queuePushed(p.vexIndex.take(meta.Digest(e.GetBefore()))...)

@@ -1,0 +1,44 @@
+package jira
+
+import (
+	"cmp"
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// planMoves adds a task for each ticket of an alias. It reports whether the comparison must skip the name: an alias would seem
+// deleted, and a repository whose aliases still have tickets would get their issues again (JIRA-6).
+func (p *pass) planMoves(v *meta.View, name string) (skip bool, err error) {
+	if v.Access().Resolve(name) != name {
+		tickets, err := v.Tickets().In(name)
+		for _, ticket := range tickets {
+			p.tasks = append(p.tasks, task{action: actionMove, ticket: ticket})
+		}
+		return true, err
+	}
+	aliases, err := v.AliasesOf(name)
+	for _, alias := range aliases {
+		if tickets, err := v.Tickets().In(alias.GetName()); len(tickets) > 0 || err != nil {
+			return true, err
+		}
+	}
+	return false, err
+}
+
+// move stores a ticket under the current name of its repository. It does nothing for a ticket that was never stored.
+func (p *pass) move(ctx context.Context, old *metav1.Ticket, current string) error {
+	if old.GetUpdated() == nil || old.GetRepository() == current {
+		return nil
+	}
+	moved := proto.CloneOf(old)
+	moved.Repository, moved.OpenedAs, moved.Updated = current, cmp.Or(old.GetOpenedAs(), old.GetRepository()), nil
+	err := p.put(ctx, &metav1.PutTicket{Ticket: moved})
+	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_CONFLICT { // an interrupted move has already stored it
+		return err
+	}
+	return p.put(ctx, &metav1.PutTicket{Ticket: old, Delete: true})
+}
