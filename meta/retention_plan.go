@@ -75,12 +75,12 @@ func (r Retention) JudgeSome(pattern, after string, pause func() error) (out []J
 // Judge evaluates all tags of a repository. It calls pause periodically and stops if pause returns an error. A row that
 // cannot be read is an error, never a reason to delete.
 func (r Retention) Judge(repository string, pause func() error) (Judgement, error) {
-	rules, shared := r.rulesFor(repository)
+	rules, shared := r.rulesFor(cmp.Or(r.newName, repository))
 	j := Judgement{Repository: repository, Rules: rules, index: r.v.Index(), revision: r.State.GetRevision()}
 	if len(j.Rules) == 0 || r.v.repository(repository).GetDeleting() {
 		return j, r.v.err
 	}
-	r.Schedule = r.ScheduleFor(policy.CommonProject(repository))
+	r.Schedule = r.ScheduleFor(policy.CommonProject(cmp.Or(r.newName, repository)))
 	if r.project != "" && strings.Contains(repository, "/") {
 		j.selfScheduled = rules[shared:]
 	}
@@ -210,7 +210,7 @@ func (r Retention) applyOverrides(repository string, t *retention.Tag, pinned bo
 		return
 	}
 	unscheduled := r.State.GetSchedule() != "" && r.State.GetScheduled().GetIndex() < t.Revision
-	switch protection := deletionProtection(r.v.rules, repository, t.Name); {
+	switch protection := deletionProtection(r.v.rules, cmp.Or(r.newName, repository), t.Name); {
 	case protection != "":
 		t.Verdict = retention.Verdict{Rule: protection, Reason: "protected from deletion"}
 	case frozen != nil:

@@ -95,7 +95,7 @@ func (r Retention) evaluateReplaced(s *throttledScan, rules []*metav1.RetentionR
 // keep.pulled of a rule without delete_replaced.
 func (r Retention) replacedVerdict(repository string, image *replacedImage, rules []*metav1.RetentionRule) retention.Verdict {
 	for _, tag := range image.tags {
-		if protection := deletionProtection(r.v.rules, repository, tag); protection != "" {
+		if protection := deletionProtection(r.v.rules, cmp.Or(r.newName, repository), tag); protection != "" {
 			return retention.Verdict{Rule: protection, Reason: "its former tag " + tag + " is protected from deletion"}
 		}
 		applies := func(rule *metav1.RetentionRule) bool { return deletesReplaced(rule) && retention.Names(rule, tag) }

@@ -66,6 +66,14 @@ type Retention struct {
 	projects *retention.Policies
 	// once means that Policy is a single rule that a user supplied for one run.
 	once bool
+	// newName is the argument of RenamedTo.
+	newName string
+}
+
+// RenamedTo returns a Retention for a preview, whose Judge applies the rules and tag protections of another name.
+func (r Retention) RenamedTo(name string) Retention {
+	r.newName = name
+	return r
 }
 
 // Retention reads the retention rules of the view. They may be large, so call it once for many repositories.

@@ -258,9 +258,7 @@ func (a *accessService) ListGrants(ctx context.Context, req *adminv1.ListGrantsR
 			return err
 		}
 		principals := principalsOf(&metav1.Policy{Protections: out.GetProtections(), Rules: v.rules().Matching(t.repository)})
-		members := groupsOf(v.rules().Policy())
-		members[policy.Nobody], members[policy.Htpasswd] = nil, known.subjects()
-		known.addExternalMembers(members, principals)
+		members := v.membersOf(known, principals)
 		in := members.byMember(principals)
 		for _, subject := range slices.Sorted(slices.Values(members.expand(principals))) {
 			grant, err := t.grant(v, known, subject)
@@ -272,6 +270,14 @@ func (a *accessService) ListGrants(ctx context.Context, req *adminv1.ListGrantsR
 		}
 		return nil
 	})
+}
+
+// membersOf returns the members of the groups and login methods among principals.
+func (v callerView) membersOf(known accounts, principals []string) groups {
+	members := groupsOf(v.rules().Policy())
+	members[policy.Nobody], members[policy.Htpasswd] = nil, known.subjects()
+	known.addExternalMembers(members, principals)
+	return members
 }
 
 func (t checkTarget) grant(v callerView, known accounts, subject string) (*adminv1.Grant, error) {

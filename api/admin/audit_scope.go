@@ -142,7 +142,8 @@ func (s *auditScope) revision(n uint64) (*metav1.Policy, error) {
 // including those of earlier releases, store only the text and cannot be rewritten.
 var tokenLimit = regexp.MustCompile(`this token is limited to .*`)
 
-// hideSource removes the source of a mount or a promotion if the caller may not list it, and reports whether it did.
+// hideSource removes the source of a mount or a promotion, or the other name of a rename, if the caller may not list it. It reports
+// whether it did.
 func (s *auditScope) hideSource(r *auditv1.Record) bool {
 	hidden := func(prefix string) bool {
 		rest, found := strings.CutPrefix(r.GetSubject(), prefix)
@@ -150,8 +151,10 @@ func (s *auditScope) hideSource(r *auditv1.Record) bool {
 		return found && source != "" && !s.rights.Allows(policy.List, source)
 	}
 	switch noun, _, _ := strings.Cut(r.GetAction(), "."); {
-	case r.GetAction() == "blob.mount" && hidden(""):
+	case (r.GetAction() == "blob.mount" || r.GetAction() == "repository.rename") && hidden(""):
 		r.Subject = ""
+	case noun == "rename" && hidden(""): // includes denied calls, whose reason and rule may be about the new name
+		r.Subject, r.Reason, r.Rule = "", "", ""
 	case noun != "tag" && noun != "manifest" && noun != "repository":
 		return false
 	case hidden("promoted from "):

@@ -52,6 +52,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewProxyServiceHandler)(proxyService{c.Ledger, c.Fetcher}),
 		serve(adminv1connect.NewQuotaServiceHandler)(quotaService{c.Ledger}),
 		serve(adminv1connect.NewRemoteServiceHandler)(newRemoteService(c)),
+		serve(adminv1connect.NewRenameServiceHandler)(renameService{history, newAccessService(c), c.ReadOnly}),
 		serve(adminv1connect.NewRepositoryServiceHandler)(&repositoryService{history, images, c.ReadOnly}),
 		serve(adminv1connect.NewResumeServiceHandler)(resumeService{c.Ledger, c.Sides, c.Members}),
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
@@ -133,6 +134,12 @@ var methods = map[string]method{
 		auditCall("object.apply").accepting(maxObjectBytes),
 
 	adminv1connect.ObjectSourceServiceGetObjectSourcesProcedure: onOwn(),
+
+	adminv1connect.RenameServiceRenameRepositoryProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_START_RENAME),
+	adminv1connect.RenameServiceGetRenameProcedure:        onOwn(),
+	adminv1connect.RenameServiceCancelRenameProcedure:     onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_CANCEL_RENAME),
+	adminv1connect.RenameServiceListAliasesProcedure:      onNamed(policy.List),
+	adminv1connect.RenameServiceRemoveAliasProcedure:      onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_ALIAS),
 
 	adminv1connect.ResumeServiceGetPauseProcedure:      onCluster(policy.Administer),
 	adminv1connect.ResumeServiceResumeClusterProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_RESUME_WEBHOOKS),

@@ -34,6 +34,7 @@ type apiClients struct {
 	Proxy         adminv1connect.ProxyServiceClient
 	Quota         adminv1connect.QuotaServiceClient
 	Remote        adminv1connect.RemoteServiceClient
+	Rename        adminv1connect.RenameServiceClient
 	Repository    adminv1connect.RepositoryServiceClient
 	Retention     adminv1connect.RetentionServiceClient
 	Sbom          adminv1connect.SbomServiceClient
@@ -76,6 +77,7 @@ func newAPIClients(operators http.Handler) apiClients {
 		Proxy:         newClient(t, adminv1connect.NewProxyServiceClient),
 		Quota:         newClient(t, adminv1connect.NewQuotaServiceClient),
 		Remote:        newClient(t, adminv1connect.NewRemoteServiceClient),
+		Rename:        newClient(t, adminv1connect.NewRenameServiceClient),
 		Repository:    newClient(t, adminv1connect.NewRepositoryServiceClient),
 		Retention:     newClient(t, adminv1connect.NewRetentionServiceClient),
 		Sbom:          newClient(t, adminv1connect.NewSbomServiceClient),

@@ -26,6 +26,8 @@ func (c *Console) routeBrowse() {
 	c.post("/ui/tags/restore", withRetryForm(c.undoTagsDeletion))
 	c.page("/ui/tags/add", c.addTag)
 	c.page("/ui/copy", c.copyImage)
+	c.page(renamePath, c.rename)
+	c.page(aliasPath, c.alias)
 	c.page(storagePath, c.storage)
 	c.page(denialsPath, c.denials)
 	c.get("/ui/image", c.image)

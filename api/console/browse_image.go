@@ -116,6 +116,9 @@ func (c *Console) image(v *visit) error {
 func (c *Console) describe(v *visit) (*adminv1.DescribeImageResponse, error) {
 	repository, reference := v.query("repository"), v.query("reference")
 	image, err := invoke(v, c.api.Browse.DescribeImage, &adminv1.DescribeImageRequest{Repository: repository, Reference: reference})
+	if c.isAlias(v, repository, err) {
+		return nil, v.redirect(link(aliasPath, "repository", repository))
+	}
 	if notFound(err) {
 		return nil, renderMissingImage(v, repositoryName(repository), reference)
 	} else if err != nil {

@@ -112,6 +112,8 @@ func (c *Console) tags(v *visit) error {
 		c.isProject(v, name):
 		// The URL was shortened to a project name.
 		return v.redirect(home + "projects/" + name)
+	case c.isAlias(v, name, err):
+		return v.redirect(link(aliasPath, "repository", name))
 	case notFound(err):
 		return renderMissing(v, "look.missing.repository", name)
 	case err != nil:

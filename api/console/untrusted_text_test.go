@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -59,7 +60,9 @@ func foreignFixture(t *testing.T) *actionFixture {
 	author := push.Caller{Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: foreign}}}
 	_, err = d.pusher.Into("shop/app", author).Manifest(t.Context(), packedDigest(d.blob("shop/app", "", index)), v1.MediaTypeImageIndex, index, []string{"all"}, nil)
 	d.must(err)
-	d.chart("shop/chart", "1.2.0_7")
+	d.chart("shop/old", "1.2.0_7")
+	d.submit(d.get("/ui/rename?repository=shop/old&to=shop/chart").form("rename")).isText()
+	d.command(meta.RenameStep("shop/old", "shop/chart"))
 
 	d.submit(d.get("/ui/delete?repository=shop/app&tag=dev-2").form("delete"))
 	d.submit(d.newRobot("name", "ci", "description", markup)).isText()

@@ -43,6 +43,8 @@ func TestProjectsAreIsolated(t *testing.T) {
 	g.fill(g.bank)
 	g.checkUnchanged("filling bank changed what shop is shown", alone, g.statistics(g.shop, reads))
 
+	g.rename("shop/old", "bank/vault-moved")
+	g.rename("bank/vault-former", "shop/arrived")
 	g.copyFromBank()
 	// Bank's admin also sees the public repositories of shop, so only calls that name bank are compared.
 	named := slices.DeleteFunc(slices.Clone(reads), func(c isolationCall) bool { return !strings.Contains(c.request, "shop") })
@@ -81,6 +83,15 @@ func (iso isolation) checkTablesAreComplete(tables map[string][]isolationCall) {
 	for route := range missing {
 		iso.t.Errorf("the console page %s is missing from isolation_table_test.go", route)
 	}
+}
+
+// rename lets the cluster's admin create a repository and move it to the other project.
+func (iso isolation) rename(from, to string) {
+	iso.push(&tenant{admin: clusterAdmin, marker: "shared"}, from, "v1", "")
+	iso.do(clusterAdmin, "RenameRepository", "{'repository':'"+from+"','newName':'"+to+"'}")
+	waitFor(iso.t, "the rename is done", func() bool {
+		return strings.Contains(iso.do(clusterAdmin, "GetRename", "{'repository':'"+from+"'}"), `"done"`)
+	})
 }
 
 // copyFromBank lets the cluster's admin mount a layer and promote an image from bank into shop. A second promotion fails.

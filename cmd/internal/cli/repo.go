@@ -18,10 +18,12 @@ type repositoryClient = adminv1connect.RepositoryServiceClient
 var repositoryService = newService(adminv1connect.NewRepositoryServiceClient, connect.WithProtoJSON())
 
 func newRepo(a *app) *cobra.Command {
-	return group("repo", "List, describe, delete and restore repositories",
+	return group("repo", "List, describe, rename, delete and restore repositories",
 		newRepoList(a),
 		newRepoShow(a),
 		newRepoUpdate(a),
+		newRepoRename(a),
+		newRepoAlias(a),
 		newRepoDelete(a),
 		newRepoRestore(a),
 	)

@@ -1,0 +1,43 @@
+package console
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+func TestRenameShowsPreviewProgressAndAlias(t *testing.T) {
+	const old, preview = "/ui/repositories/shop/app", "/ui/rename?repository=shop/app&to=bank/secret"
+	d := newActionFixture(t)
+	d.plain("shop/app", "1", "v1")
+	finish := func() {
+		for range 3 {
+			d.command(meta.RenameStep("shop/app", "bank/secret"))
+		}
+	}
+	d.submit(d.click(d.get(old), "Rename").form("preview-rename", "to", "bank/secret")).wantStatus(http.StatusForbidden)
+	d.grant("user:ann", "admin", "bank/**")
+	page := d.get(preview)
+	page.has("user:ben", "Podman")
+	d.grant("user:cy", "viewer", "bank/**")
+	page = d.submit(page.form("rename")).wantStatus(http.StatusConflict)
+
+	progress := d.submit(page.form("rename"))
+	progress.has("0 of 2 manifests and tags")
+	d.submit(progress.form("cancel-rename")).has("Canceled the rename")
+	finish()
+	d.submit(d.get(preview).form("rename"))
+	d.submit(progress.form("cancel-rename")).wantStatus(http.StatusConflict) // the form of the first rename
+	finish()
+
+	for _, path := range []string{old, imageV1, preview} {
+		d.get(path).has("renamed to bank/secret")
+	}
+	page = d.logIn("ben").get(old)
+	page.has("was renamed")
+	page.lacks("bank/secret", "Delete alias")
+	page = d.logIn("ann").get(old)
+	d.submit(page.form("delete-alias", "confirm", "shop/app")).has("Deleted the alias")
+	d.get(old).wantStatus(http.StatusNotFound)
+}
