@@ -28,7 +28,7 @@ func allExecutors() executorTable {
 		accessExecutors, contentExecutors, packageExecutors, trashExecutors, secretsExecutors, protectionExecutors,
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
 		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors, offboardingExecutors,
-		userExecutors, importedExecutors,
+		userExecutors, importedExecutors, renameExecutors,
 	} {
 		add(executors)
 	}

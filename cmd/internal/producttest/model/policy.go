@@ -123,7 +123,9 @@ func checkPoliciesOnTag(s *Site, p *Prediction, w Write) {
 	if w.Tag == "" || r.Tags[w.Tag].Image == w.Image {
 		return
 	}
-	former := filter(r.History, func(f Former) bool { return f.Tag == w.Tag && f.Image == w.Image && !s.passed(f.Until) })
+	former := filter(r.History, func(f Former) bool {
+		return f.Tag == w.Tag && f.Image == w.Image && !f.Unadmitted && !s.passed(f.Until)
+	})
 	held := slices.ContainsFunc(former, func(f Former) bool { return f.Held })
 	if w.Via == "trash" && s.Repos[w.Repo] == nil { // the repository returns with its history
 		held = true

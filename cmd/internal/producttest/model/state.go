@@ -14,6 +14,8 @@ type Content struct {
 	Scanned   map[string]bool    // the images that must have a report
 	// ScanMayFail has the images whose layers a cache may have failed to fetch for a scan.
 	ScanMayFail map[string]bool
+	Aliases     map[string]string // the current name of each old name
+	Inherited   map[string]string // by inheritedKey: the image of a tag that is immutable under a former name
 }
 
 func newContent() Content {
@@ -21,6 +23,7 @@ func newContent() Content {
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
 		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},
+		Aliases: map[string]string{}, Inherited: map[string]string{},
 	}
 }
 

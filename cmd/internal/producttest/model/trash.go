@@ -16,6 +16,7 @@ type Former struct {
 	Tag, Image   string
 	Ended, Until time.Duration
 	Held         bool // still in the trash
+	Unadmitted   bool // a rename has added a policy, so a restore is no rollback
 }
 
 func trashFeature() Feature {
