@@ -21,6 +21,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -113,6 +114,7 @@ type Config struct {
 type comparison struct {
 	Config
 	projects []harbor.Project
+	now      time.Time
 
 	mu     sync.Mutex // guards report, and the results that calls of forEach collect
 	report Report
@@ -124,7 +126,7 @@ func Run(ctx context.Context, config Config) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list Harbor's projects: %w", err)
 	}
-	c := &comparison{Config: config}
+	c := &comparison{Config: config, now: time.Now()}
 	c.report = Report{Kinds: map[string]int{}, Differences: []Difference{}, Caches: []string{}, NewSecrets: []string{}}
 	c.projects = slices.DeleteFunc(projects, func(p harbor.Project) bool { return c.excludes(p.Name) })
 	if !c.SkipAccess {

@@ -105,7 +105,7 @@ func (c *comparison) readHarborAccounts(ctx context.Context) ([]*account, error)
 	})
 	accounts := slices.Collect(maps.Values(entities))
 	for _, r := range robots {
-		accounts = append(accounts, robotAccount(r, c.projects))
+		accounts = append(accounts, c.robotAccount(r))
 	}
 	return accounts, err
 }
@@ -155,7 +155,7 @@ func (c *comparison) readGroups(ctx context.Context, entities map[entity]*accoun
 	return err
 }
 
-func robotAccount(r harbor.Robot, projects []harbor.Project) *account {
+func (c *comparison) robotAccount(r harbor.Robot) *account {
 	a := &account{name: r.Login, subject: r.Subject, kind: kindRobot, grants: grants{}}
 	if r.ExpiresAt != -1 {
 		a.expires = time.Unix(r.ExpiresAt, 0)
@@ -163,11 +163,11 @@ func robotAccount(r harbor.Robot, projects []harbor.Project) *account {
 	switch {
 	case r.Disabled:
 		a.inactive = "disabled"
-	case r.ExpiresAt != -1 && !a.expires.After(time.Now()):
+	case r.ExpiresAt != -1 && !a.expires.After(c.now):
 		a.inactive = "expired"
 	}
 	for _, action := range []string{pull, push} {
-		for _, pattern := range robotPatterns(r, action, projects) {
+		for _, pattern := range robotPatterns(r, action, c.projects) {
 			a.grants[grant{action, pattern}] = true
 		}
 	}
