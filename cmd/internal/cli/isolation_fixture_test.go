@@ -74,6 +74,7 @@ auth: {htpasswd: {path: %[1]s/users}}
 admin: {allow: [127.0.0.0/8]}
 egress: {allow: [127.0.0.1]}
 console: {enabled: true}
+harborapi: {enabled: true}
 scan: {scanners: [{name: own, command: [sh, %[1]s/scanner]}]}
 `, dir)).withTenantRules(t, dir).url(t)
 	protoregistry.GlobalFiles.RangeFilesByPackage("pontoon.admin.v1", func(f protoreflect.FileDescriptor) bool {

@@ -40,7 +40,9 @@ func TestProjectsAreIsolated(t *testing.T) {
 		{'name':'vault-gate','repositories':['bank/**'],'tags':['release'],'severity':'SEVERITY_HIGH'}]}}`)
 	reads := slices.Concat(calls["auditorReads"], calls["adminReads"])
 	alone := g.statistics(g.shop, reads)
+	harborAlone := g.harborResponses()
 	g.fill(g.bank)
+	g.checkUnchanged("filling bank changed the Harbor-compatible API for shop", harborAlone, g.harborResponses())
 	g.checkUnchanged("filling bank changed what shop is shown", alone, g.statistics(g.shop, reads))
 
 	g.rename("shop/old", "bank/vault-moved")
@@ -58,6 +60,7 @@ func TestProjectsAreIsolated(t *testing.T) {
 	g.checkCalls(calls["ownChanges"], shopAuditor, shopAdmin)
 	g.checkCalls(calls["adminChanges"], shopAdmin)
 	g.checkAuditorSeesAllChanges()
+	g.checkHarborDenials()
 	g.checkUnchanged("the users of shop changed bank", bank, g.statistics(g.bank, named))
 }
 

@@ -33,7 +33,7 @@ type artifact struct {
 	Pushed            string                  `json:"push_time"`
 	Pulled            string                  `json:"pull_time"`
 	Tags              []tag                   `json:"tags"`
-	Links             map[string]additionLink `json:"addition_links,omitempty"`
+	Links             map[string]additionLink `json:"addition_links"`
 	Scans             map[string]scanOverview `json:"scan_overview,omitempty"`
 }
 
@@ -180,9 +180,10 @@ func (c *call) describeArtifact(d meta.Digest) (artifact, error) {
 		Size:              size,
 		Pushed:            formatTime(row.GetPushed().GetWallTime()),
 		Pulled:            formatTime(pulls.GetLastWallTime()),
+		Links:             map[string]additionLink{},
 	}
 	if out.Type == "IMAGE" {
-		out.Links = map[string]additionLink{"vulnerabilities": {Href: c.vulnerabilitiesPath(d)}}
+		out.Links["vulnerabilities"] = additionLink{Href: c.vulnerabilitiesPath(d)}
 	}
 	if c.query.Get("with_tag") != "false" {
 		out.Tags, err = c.describeTagsOf(d)
@@ -194,6 +195,7 @@ func (c *call) describeArtifact(d meta.Digest) (artifact, error) {
 }
 
 func (c *call) vulnerabilitiesPath(d meta.Digest) string {
-	name := strings.ReplaceAll(strings.TrimPrefix(c.repository, c.project+"/"), "/", "%252F")
-	return fmt.Sprintf("%sprojects/%s/repositories/%s/artifacts/%s/additions/vulnerabilities", auth.HarborAPIPath, c.project, name, d)
+	owner, name, _ := strings.Cut(c.required.Repository, "/")
+	name = strings.ReplaceAll(name, "/", "%252F")
+	return fmt.Sprintf("%sprojects/%s/repositories/%s/artifacts/%s/additions/vulnerabilities", auth.HarborAPIPath, owner, name, d)
 }

@@ -65,6 +65,7 @@ type call struct {
 	r        *http.Request
 	query    url.Values
 	identity policy.Identity
+	required policy.Access
 	// header and body are the response. They are sent after the View is closed, so that a slow client holds no View.
 	header http.Header
 	body   []byte
@@ -110,19 +111,26 @@ func (c *call) serve(ctx context.Context) (err error) {
 	if c.route.verb == "" {
 		return c.route.handle(c)
 	}
+	c.required = policy.Access{Repository: c.repository, Verb: c.route.verb}
 	api.NoteRepository(ctx, c.repository)
 	if err := c.authorize(); err != nil {
 		return err
 	}
-	return c.cfg.Auth.Challenge(c.r, c.readAfterScan(ctx), c.required())
+	return c.cfg.Auth.Challenge(c.r, c.readAfterScan(ctx), c.required)
 }
 
-func (c *call) required() policy.Access {
-	return policy.Access{Repository: c.repository, Verb: c.route.verb}
+// setView selects the View to read. The old name of a renamed repository is authorized and served as its new name.
+func (c *call) setView(v *meta.View) {
+	v.SkipHotRows() // the row cache is reserved for pulls
+	c.view = v
+	if c.repository != "" {
+		c.repository = v.Access().Resolve(c.required.Repository)
+		c.project = meta.ProjectOf(c.repository)
+	}
 }
 
 func (c *call) authorize() (err error) {
-	c.identity, err = c.cfg.Auth.Authorize(c.r, c.required())
+	c.identity, err = c.cfg.Auth.Authorize(c.r, c.required)
 	switch {
 	case err != nil:
 		return err
@@ -143,15 +151,14 @@ func (c *call) read(ctx context.Context) error {
 		return ctx.Err()
 	}
 	return c.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
-		if err := v.Access().Judge(c.identity, c.required()); err != nil {
+		if err := v.Access().Judge(c.identity, c.required); err != nil {
 			return err
 		}
 		c.rights, err = v.Access().Rights(c.identity)
 		if err != nil {
 			return err
 		}
-		v.SkipHotRows() // the row cache is reserved for pulls
-		c.view = v
+		c.setView(v)
 		return c.route.handle(c)
 	})
 }

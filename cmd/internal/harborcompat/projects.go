@@ -14,6 +14,7 @@ type project struct {
 	Repositories int64           `json:"repo_count"`
 	Metadata     projectMetadata `json:"metadata"`
 	Created      string          `json:"creation_time"`
+	Updated      string          `json:"update_time"`
 }
 
 type projectMetadata struct {
@@ -63,6 +64,7 @@ func (c *call) describeProject(it meta.Project) (project, error) {
 		Repositories: it.GetRepositories(),
 		Metadata:     projectMetadata{Public: c.isPublic(it.Name)},
 		Created:      formatTime(it.GetCreated().GetWallTime()),
+		Updated:      formatTime(cmp.Or(it.GetLastPush(), it.GetCreated().GetWallTime())),
 	}, nil
 }
 

@@ -70,7 +70,7 @@ func severityName(s metav1.Severity) string {
 	return strings.ToUpper(name[:1]) + name[1:]
 }
 
-// overallSeverity names the worst severity of an artifact. Harbor does not rank an unknown severity above none.
+// overallSeverity names the worst severity in an overview, where Harbor does not rank an unknown severity above none.
 func overallSeverity(worst metav1.Severity) string {
 	if worst == metav1.Severity_SEVERITY_UNSPECIFIED {
 		return "None"
@@ -222,17 +222,16 @@ func (c *call) describeVulnerabilities(reports []platformReport) (vulnerabilityR
 	out := vulnerabilityReport{
 		Generated:       formatTime(reports[0].GetScanned().GetWallTime()),
 		Scanner:         reports[0].describeScanner(),
+		Severity:        "None",
 		Vulnerabilities: []vulnerability{},
 	}
 	merged, err := c.mergeFindings(reports)
 	slices.SortStableFunc(merged, func(a, b *mergedFinding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
-	var worst metav1.Severity
 	for _, f := range merged {
 		advisory, err := c.view.Advisory(f.scanner, f.GetId())
 		if err != nil {
 			return out, err
 		}
-		worst = max(worst, f.GetSeverity())
 		slices.Sort(f.platforms)
 		out.Vulnerabilities = append(out.Vulnerabilities, vulnerability{
 			ID:          f.GetId(),
@@ -245,6 +244,8 @@ func (c *call) describeVulnerabilities(reports []platformReport) (vulnerabilityR
 			Platforms:   slices.Compact(f.platforms),
 		})
 	}
-	out.Severity = overallSeverity(worst)
+	if len(merged) > 0 {
+		out.Severity = out.Vulnerabilities[0].Severity
+	}
 	return out, err
 }

@@ -24,7 +24,7 @@ func (c *call) readAfterScan(ctx context.Context) error {
 		return err
 	}
 	_ = c.waiting.Until(ctx, c.cfg.Ledger, err, func(v *meta.View) error { // the second read reports any error
-		c.view = v
+		c.setView(v)
 		return c.checkScanEnded()
 	})
 	c.waited = true

@@ -35,10 +35,16 @@ func contentExecutors(executors executorTable) {
 	}
 	executors["list-tags"] = func(ctx context.Context, c *call) ([]string, error) {
 		list, err := getJSON[struct{ Tags []string }](ctx, c.client, "/v2/"+c.Repo+"/tags/list")
+		if err == nil {
+			err = c.checkHarborTags(ctx)
+		}
 		return list.Tags, err
 	}
 	executors["catalog"] = func(ctx context.Context, c *call) ([]string, error) {
 		list, err := getJSON[struct{ Repositories []string }](ctx, c.client, "/v2/_catalog")
+		if err == nil {
+			err = c.checkHarborCatalog(ctx, list.Repositories)
+		}
 		return list.Repositories, err
 	}
 	executors["referrers"] = func(ctx context.Context, c *call) (names []string, _ error) {

@@ -73,6 +73,7 @@ func siteConfig(ops []model.Op) site.Config {
 	settings := func() map[string]string {
 		return map[string]string{
 			"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String(),
+			"harborapi.enabled": "true",
 		}
 	}
 	config := site.Config{Users: []string{"ann", "ben", model.FileUser}, Settings: settings(), PeerSettings: settings()}
