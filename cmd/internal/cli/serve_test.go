@@ -57,7 +57,7 @@ func (node *testNode) run(ctx context.Context, args ...string) (string, error) {
 }
 
 // shutDown stops the node and returns the error of serve.
-func (node *testNode) shutDown(t *testing.T) error {
+func (node *testNode) shutDown(t testing.TB) error {
 	t.Helper()
 	node.stop()
 	select {
@@ -71,7 +71,7 @@ func (node *testNode) shutDown(t *testing.T) error {
 }
 
 // startNode starts a node with a configuration and waits until it is ready.
-func startNode(t *testing.T, dir, config string) *testNode {
+func startNode(t testing.TB, dir, config string) *testNode {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -97,7 +97,7 @@ func startNode(t *testing.T, dir, config string) *testNode {
 }
 
 // socketDir is a temporary directory with a path short enough for a socket.
-func socketDir(t *testing.T) string {
+func socketDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "p")
 	if err != nil {
@@ -107,7 +107,7 @@ func socketDir(t *testing.T) string {
 	return dir
 }
 
-func (node *testNode) url(t *testing.T) string {
+func (node *testNode) url(t testing.TB) string {
 	t.Helper()
 	out, err := node.run(t.Context(), "status")
 	if err != nil {

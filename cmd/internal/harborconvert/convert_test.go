@@ -97,3 +97,67 @@ func TestAccountsOfIdentityProviders(t *testing.T) {
 	convert(t, harbortest.Start(t, "ldap")).want("group:Platform Team: maintainer", "user:lena: admin", "who: ['group:registry-admins', 'user:admin']")
 	convert(t, harbortest.Start(t, "oidc")).want("group:/org/qa: viewer", "user:olga@example.com: admin", "who: ['group:registry-admins', 'user:admin']")
 }
+
+const firstPage = "page_size=100&page=1"
+
+func TestLDAPGroupsOfOneNameGetNoRoles(t *testing.T) {
+	h := harbortest.Start(t, "ldap")
+	h.Edit("/usergroups?"+firstPage, "cn=developers,ou=groups", "cn=registry-admins,ou=guests")
+	c := convert(t, h)
+	c.wantNote(ambiguousName, "group:registry-admins")
+	c.wantNote(unknownMember, "team/developers")
+	c.want("who: ['user:admin']", "!registry-admins: developer")
+}
+
+func TestFiltersAreNeverDropped(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Edit("/replication/policies?sort=id&"+firstPage, `"v\*"`, `"v?"`)
+	h.Edit("/projects?"+firstPage, `\},"name":"proxy"`, `,"proxy_cache_filter_pattern":"base/a.*","proxy_cache_filter_kind":"regex"},"name":"proxy"`)
+	h.Edit("/projects/3/immutabletagrules?sort=id&"+firstPage, `dev-\*|many`, "dev-?")
+	c := convert(t, h)
+	c.wantNote(invalidReplication, "approved-only", "push releases: the tag filter")
+	c.wantNote(invalidCache, "proxy")
+	c.want("!upstream:backup", "!prefix: proxy", "name: shop/harbor-4 repositories: [shop/**] tags: ['*'] move: [nobody]")
+}
+
+func TestReplicationKeepsTheNamesAtTheTarget(t *testing.T) {
+	for _, c := range []struct {
+		pattern string
+		levels  int
+		want    string
+	}{
+		{"**", 0, "** ns/**"}, {"a/b/**", 1, "a/b/** ns/b/**"}, {"a/b/c", -1, "a/b/c ns/c"}, {"a/**", -1, "a/* ns/*"},
+		{"**", 1, " "}, {"**", -1, " "}, {"a/**", 2, " "}, {"a/*/c", 2, " "},
+	} {
+		if from, to, err := route(harbor.Replication{Namespace: "ns", Flatten: &c.levels}, c.pattern); from+" "+to != c.want {
+			t.Errorf("%v: got %s %s, %v", c, from, to, err)
+		}
+	}
+}
+
+func TestTagsThatOnlyAPullKeptAreListed(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Edit("/retentions/2", "latestPushedK", "latestPulledN")
+	convert(t, h).wantNote(lostTags, "team/app:dev-1", "team/app:dev-2")
+}
+
+func TestChangedPrefixAndUnusualText(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Edit("/configurations", `robot\$`, "bot_")
+	h.Edit("/robots?q=Level%3Dproject%2CProjectID%3D2&"+firstPage, `robot\$`, "bot_")
+	h.Edit("/projects/2/webhook/policies?sort=id&"+firstPage, "Deploy hook", `\u001b[2J: #`)
+	h.Edit("/projects/2/webhook/policies?sort=id&"+firstPage, "QUOTA_EXCEED", "PUSH_ARTIFACT")
+	h.Edit("/projects?"+firstPage, `"name":"empty"`, `"name":"Not/Valid"`)
+	c := convert(t, h)
+	c.wantNote(invalidProject, "Not/Valid")
+	c.want("name: team/ci description", "!\x1b", "format: slack", "!slacksecret")
+}
+
+func TestOtherFilesAreNotReplaced(t *testing.T) {
+	c, dir := convert(t, harbortest.Start(t, "ldap")), t.TempDir()
+	must(t, os.MkdirAll(filepath.Join(dir, SettingsDir, "mine"), 0o700))
+	err := c.Write(dir)
+	if _, statErr := os.Stat(filepath.Join(dir, SettingsDir, "mine")); err == nil || statErr != nil {
+		t.Errorf("got %v, %v", err, statErr)
+	}
+}

@@ -129,7 +129,7 @@ var (
 		"Configure scan.scanners, which scan every push."}
 	invalidDescription = &topic{Omitted,
 		"Descriptions above 64 KiB, or with a private key.",
-		"Set other texts with `pontoon repo describe`."}
+		"Set other texts with `pontoon repo update`."}
 	labels = &topic{Omitted,
 		"Labels.",
 		"Use tags or annotations instead."}
