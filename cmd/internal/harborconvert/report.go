@@ -12,6 +12,9 @@ import (
 
 const reportTitle = "Converted from Harbor: "
 
+// maxAppliedObjects is the limit of one `pontoon apply`.
+const maxAppliedObjects = 20_000
+
 // Kind classifies a difference between Harbor and the converted settings.
 type Kind string
 
@@ -73,6 +76,11 @@ func (r *Result) Report() Report {
 		report.Secrets += len(p.secrets)
 		for _, n := range p.notes {
 			objects[n.topic] = append(objects[n.topic], n.objects...)
+		}
+	}
+	for set, n := range map[string]int{AccessDir: report.Access, SettingsDir: report.Settings} {
+		if n > maxAppliedObjects {
+			objects[largeSet] = append(objects[largeSet], set)
 		}
 	}
 	for t, names := range objects {

@@ -66,6 +66,9 @@ var (
 	initialRule = &topic{Action,
 		"The access files remove the rule initial, which would give every imported user full access.",
 		"Give roles to the users who depend on that rule."}
+	largeSet = &topic{Action,
+		"These directories have more than 20,000 objects, the limit of one apply.",
+		"Apply the files of projects in parts, each with its own --source. Apply retention-inactive.yml before other settings."}
 	identityProvider = &topic{Action,
 		"The settings of the identity provider are not imported.",
 		"Configure the same provider in auth.ldap or auth.oidc, without a group prefix."}
