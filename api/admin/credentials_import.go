@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -164,9 +165,9 @@ func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.
 	for _, change := range all {
 		name, p := change.GetCredential().GetName(), draft.View().Access().PlanCredential(change, j.req.GetAllowOlder())
 		if p.Outcome == meta.CredentialOutdated {
-			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET,
-				"nothing was imported, because an earlier import had a newer state of the %s or found it deleted: "+
-					"use a current dump, or pass --allow-older if the earlier import was wrong", credentialLabel(name.GetKind(), name.GetName()))
+			err := fmt.Errorf("nothing was imported, because an earlier import had a newer state of the %s or found it deleted: "+
+				"use a current dump, or allow an older one", credentialLabel(name.GetKind(), name.GetName()))
+			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET, "%w", field.See(err, "allow_older"))
 		}
 		j.report(name.GetKind(), name.GetName(), p)
 		if !p.Writes() {

@@ -140,7 +140,7 @@ func TestAnImportFollowsHarbor(t *testing.T) {
 			f.imports(first, "{'unchanged':2}")
 
 			f.imports(second, "'updated'")
-			f.imports(first, "failed_precondition", "--allow-older")
+			f.imports(first, "failed_precondition", "allow_older")
 			f.wantLogin(login, "Secret1", "rejected")
 			f.importWith("'source':'another',", "", "!'revoked'")
 			f.wantLogin(login, "Secret2", "accepted")

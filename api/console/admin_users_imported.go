@@ -11,7 +11,9 @@ const maxRetired = 100
 
 var (
 	importedStates = []string{"used", "unused", "disabled", "expired", "removed", "retired"}
-	importedTones  = map[string]tone{"used": warn, "unused": info, "disabled": neutral, "expired": neutral, "removed": good, "retired": good}
+	importedTones  = map[string]tone{
+		"used": warn, "unused": info, "disabled": neutral, "expired": neutral, "removed": good, "retired": good,
+	}
 )
 
 // importedAction returns the button that leads to the imported credentials. It is hidden if there are none.
