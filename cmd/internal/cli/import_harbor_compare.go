@@ -145,7 +145,11 @@ func (r comparedRegistry) Accounts(ctx context.Context) (out harborcompare.Accou
 	if err != nil {
 		return out, err
 	}
-	out.Imported, out.Secrets = imported.GetCredentials(), tokens.GetTokens()
+	users, err := callPages(ctx, r.a, accessService, accessClient.ListUsers, &adminv1.ListUsersRequest{PageSize: pageSize})
+	if err != nil {
+		return out, err
+	}
+	out.Imported, out.Users, out.Secrets = imported.GetCredentials(), users.GetUsers(), tokens.GetTokens()
 	robots, err := callPages(ctx, r.a, accessService, accessClient.ListRobots, &adminv1.ListRobotsRequest{PageSize: pageSize})
 	for _, robot := range robots.GetRobots() {
 		out.Secrets = append(out.Secrets, robot.GetSecrets()...)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -14,36 +13,24 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harborcompare"
-	"github.com/pontoon-registry/pontoon/cmd/internal/harbortest"
 )
 
-// cutOverRig is a node and a recorded Harbor. output collects everything that commands have printed.
+// cutOverRig also imports dumps and compares. output collects everything that commands have printed.
 type cutOverRig struct {
 	*testing.T
-	node        *testNode
-	harbor      *harbortest.Server
-	dir, output string
+	*harborImport
+	output string
 	// known are the differences of the last comparison.
 	known []string
 }
 
-const (
-	firstHarborPage = "page_size=100&page=1"
-	harborKeyFile   = "../harbordump/testdata/secretkey"
-)
+const harborKeyFile = "../harbordump/testdata/secretkey"
 
 func newCutOverRig(t *testing.T, recording string) *cutOverRig {
-	r := &cutOverRig{T: t, harbor: harbortest.Start(t, recording), dir: socketDir(t)}
-	r.harbor.DockerLogin()
-	r.node = startNode(t, r.dir, `version: 0.1
-http: {addr: "127.0.0.1:0", debug: {addr: none}}
-auth: {local: {}}
-egress: {allow: [127.0.0.1/32]}
-cluster: {datadir: `+filepath.Join(r.dir, "data")+"}\n")
-	return r
+	return &cutOverRig{T: t, harborImport: newHarborImportOf(t, recording)}
 }
 
-func (r *cutOverRig) try(input, command string) (out string, err error) {
+func (r *cutOverRig) pipe(input, command string) (out string, err error) {
 	var stdout, stderr syncBuffer
 	args := append(strings.Fields(strings.NewReplacer("HARBOR", r.harbor.URL, "DIR", r.dir).Replace(command)), "--config", r.node.config)
 	err = run(r.Context(), args, stdio{strings.NewReader(input), &stdout, &stderr})
@@ -54,7 +41,7 @@ func (r *cutOverRig) try(input, command string) (out string, err error) {
 // expect runs a command, and checks its exit code, and that its output or error matches a pattern.
 func (r *cutOverRig) expect(input, command string, code int, pattern string) {
 	r.Helper()
-	out, err := r.try(input, command)
+	out, err := r.pipe(input, command)
 	if exitCode(err) != code || !regexp.MustCompile(pattern).MatchString(fmt.Sprint(out, err)) {
 		r.Errorf("%s: got exit code %d, want %d and %q: %v\n%s", command, exitCode(err), code, pattern, err, out)
 	}
@@ -81,7 +68,7 @@ func (r *cutOverRig) dump(name string) string {
 // wantNew compares the registries. The differences that the last comparison did not have must match the patterns, in order.
 func (r *cutOverRig) wantNew(flags string, patterns ...string) (report harborcompare.Report) {
 	r.Helper()
-	out, err := r.try("", "import harbor compare HARBOR -o json "+flags)
+	out, err := r.pipe("", "import harbor compare HARBOR -o json "+flags)
 	if json.Unmarshal([]byte(out), &report) != nil || exitCode(err) != min(report.Total, 1) {
 		r.Fatalf("got %v: %s", err, out)
 	}
@@ -113,7 +100,7 @@ func TestHarborComparisonFindsPlantedAccessDifferences(t *testing.T) {
 		"robot rotate team/expired", "user reset alice", "user create zoe", "project member remove secure user:bob",
 		"project member add team user:dave --role developer", "project member add signed group:sre --role viewer",
 		"robot create new --role developer --repositories shop/web --tags dev-*")
-	r.harbor.Edit("/robots?q=Level%3Dproject%2CProjectID%3D3&"+firstHarborPage, `"expires_at":-1`, `"expires_at":4102444800`)
+	r.harbor.Edit("/robots?q=Level%3Dproject%2CProjectID%3D3&"+harborFirstPage, `"expires_at":-1`, `"expires_at":4102444800`)
 	report := r.wantNew(flags,
 		"login-revoked robot:k8s: can log in / disabled",
 		"login-revoked robot:team/ci: can log in / credential is retired",
@@ -141,25 +128,32 @@ func TestHarborComparisonFindsPlantedAccessDifferences(t *testing.T) {
 		"permission-extra anonymous: - / pull empty/**",
 		"permission-extra everybody: - / pull signed/**")
 
-	r.harbor.Set("/projects/2/members?"+firstHarborPage, "<html>")
+	r.harbor.Set("/projects/2/members?"+harborFirstPage, "<html>")
 	r.expect("", "import harbor compare HARBOR --retry-timeout 0 "+flags, exitUnavailable, "^read Harbor's accounts")
 }
 
-func TestHarborComparisonOfLDAPGroups(t *testing.T) {
+func TestHarborComparisonOfLDAPGroupsAndSecondFactors(t *testing.T) {
 	r := newCutOverRig(t, "ldap")
 	r.applyAccess()
 	r.expect(r.dump("ldap"), "import harbor credentials -", exitOK, "\n2 imported")
 	r.wantNew("--only access", "login-missing ldap_auth: identity provider / not configured")
 	r.do("project member add team group:developers --role viewer")
 	r.wantNew("--only access", "permission-missing group:developers: push team/** / -")
+
+	// Registry clients cannot use a password that needs a second factor.
+	config, err := os.ReadFile(r.node.config)
+	must(t, err)
+	must(t, r.node.shutDown(t))
+	r.node = startNode(t, r.dir, strings.Replace(string(config), "requiretotp: none", "requiretotp: all", 1))
+	r.wantNew("--only access", "login-revoked user:admin: can log in / needs a second factor")
 }
 
 func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
 	r := newCutOverRig(t, "main")
 	const images = "import layout ../harborcompare/testdata/images.tar.gz"
 	r.do(images)
-	const repositories = "/projects/team/repositories?sort=repository_id&" + firstHarborPage
-	r.harbor.Set("/projects?"+firstHarborPage, `[{"project_id":2,"name":"team"}]`)
+	const repositories = "/projects/team/repositories?sort=repository_id&" + harborFirstPage
+	r.harbor.Set("/projects?"+harborFirstPage, `[{"project_id":2,"name":"team"}]`)
 	r.harbor.Set(repositories, `[{"id":1,"name":"team/app"},{"id":2,"name":"team/multi"}]`)
 	r.expect("", "import harbor compare HARBOR --only images", exitOK, "^compared 17 tags, 16 manifests: 0 differences")
 
@@ -167,7 +161,7 @@ func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
 		"promote team/app:dev-4 team/multi:other", "promote team/app:dev-4 team/copy:v1",
 		"manifest delete team/app@sha256:def4fc09136bb6fdfdd89303b78283d7616c69beeb065e7255b6dd63f1ac30ac --yes") // an untagged SBOM
 	r.harbor.Edit(repositories, `\]`, `,{"id":3,"name":"team/backend/api/server"}]`)
-	r.harbor.Edit("/projects?"+firstHarborPage, `\]`, `,{"project_id":7,"name":"empty","registry_id":1}]`)
+	r.harbor.Edit("/projects?"+harborFirstPage, `\]`, `,{"project_id":7,"name":"empty","registry_id":1}]`)
 	r.wantNew("--only images",
 		"cache-different empty: pull-through cache / -",
 		"repository-missing team/backend/api/server: 2 tags, 1 manifest / -",
@@ -197,8 +191,8 @@ func TestHarborComparisonOfManyRobots(t *testing.T) {
 			rows = append(rows, fmt.Sprintf("%d\tp%d+r%[1]d\t\t%[2]d\t-1\tf\t\t\tt\t%032[1]d\t%032[1]d\t-1\t1\tlocal\n", n, id))
 			robotSpecs = append(robotSpecs, fmt.Sprintf("{name: p%d/r%d, role: developer}", id, n))
 		}
-		r.harbor.Set(fmt.Sprintf("/projects/%d/members?%s", id, firstHarborPage), "[]")
-		r.harbor.Set(fmt.Sprintf("/robots?q=Level%%3Dproject%%2CProjectID%%3D%d&%s", id, firstHarborPage), "["+strings.Join(robots, ",")+"]")
+		r.harbor.Set(fmt.Sprintf("/projects/%d/members?%s", id, harborFirstPage), "[]")
+		r.harbor.Set(fmt.Sprintf("/robots?q=Level%%3Dproject%%2CProjectID%%3D%d&%s", id, harborFirstPage), "["+strings.Join(robots, ",")+"]")
 	}
 	for i := 0; i <= count; i += 100 {
 		r.harbor.Set(fmt.Sprint("/projects?page_size=100&page=", i/100+1), "["+strings.Join(projects[i:min(i+100, count)], ",")+"]")

@@ -33,8 +33,10 @@ type harborImport struct {
 	dir    string
 }
 
-func newHarborImport(t testing.TB) *harborImport {
-	h := &harborImport{t: t, harbor: harbortest.Start(t, "main"), dir: socketDir(t)}
+func newHarborImport(t testing.TB) *harborImport { return newHarborImportOf(t, "main") }
+
+func newHarborImportOf(t testing.TB, recording string) *harborImport {
+	h := &harborImport{t: t, harbor: harbortest.Start(t, recording), dir: socketDir(t)}
 	h.harbor.DockerLogin()
 	h.node = startNode(t, h.dir, fmt.Sprintf(`version: 0.1
 http: {addr: "127.0.0.1:0", debug: {addr: none}, tls: none}

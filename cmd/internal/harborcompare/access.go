@@ -55,6 +55,7 @@ type accessComparison struct {
 	anonymous, loggedIn grants
 	accounts            map[string]*adminv1.AccountPermissions
 	imported            map[credentialName]*adminv1.ImportedCredential
+	localUsers          map[string]*adminv1.LocalUser
 }
 
 func (c *comparison) compareAccess(ctx context.Context) error {
@@ -93,6 +94,10 @@ func (c *comparison) newAccessComparison(target Accounts) accessComparison {
 	a := accessComparison{
 		comparison: c, public: publicGrants(c.projects),
 		accounts: map[string]*adminv1.AccountPermissions{}, imported: map[credentialName]*adminv1.ImportedCredential{},
+		localUsers: map[string]*adminv1.LocalUser{},
+	}
+	for _, u := range target.Users {
+		a.localUsers[policy.KindUser+u.GetName()] = u.GetLocal()
 	}
 	for _, p := range target.Permissions.GetAccounts() {
 		a.accounts[p.GetSubject()] = p
@@ -166,6 +171,8 @@ func (a accessComparison) compareLogin(h *account, p *adminv1.AccountPermissions
 		a.differs(h, loginMissing, active, "no imported credential")
 	case !isValid(credential):
 		a.differs(h, loginRevoked, active, "credential is "+credential.GetState())
+	case h.kind == kindPassword && a.localUsers[h.subject].GetSecondFactor() != "none":
+		a.differs(h, loginRevoked, active, "needs a second factor")
 	case h.kind == kindRobot && formatExpiry(h.expires) != formatExpiry(expires):
 		a.differs(h, loginDifferent, formatExpiry(h.expires), formatExpiry(expires))
 	}

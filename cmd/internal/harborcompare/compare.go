@@ -95,6 +95,7 @@ type Pontoon interface {
 type Accounts struct {
 	Permissions *adminv1.ListPermissionsResponse
 	Imported    []*adminv1.ImportedCredential
+	Users       []*adminv1.User
 	// Secrets are the secrets of robots and the personal tokens.
 	Secrets []*adminv1.Secret
 }
