@@ -84,7 +84,8 @@ func newApply(a *app) *cobra.Command {
 	f.StringVar(&flags.req.Source, "source", "default", "the `NAME` of the source that manages these objects, such as a git repository")
 	f.BoolVar(&flags.req.Prune, "prune", false, "also delete the objects of this source that the files omit")
 	f.BoolVar(&flags.req.TakeOver, "take-over", false, "also manage existing objects that have another source or none")
-	f.BoolVar(&flags.req.Release, "release", false, "keep the objects of --source, but stop managing them, so that the console can edit them")
+	f.BoolVar(&flags.req.Release, "release", false,
+		"keep the objects of --source, but stop managing them, so that the console can edit them")
 	f.BoolVar(&flags.req.Force, "force", false, "allow a project, or the registry, to lose its last admin")
 	f.BoolVar(&flags.load.KeepSecrets, "keep-secrets", false,
 		"keep the stored secrets, without reading the files and variables that supply them")

@@ -21,6 +21,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 // The login of the system admin.
@@ -34,6 +36,9 @@ var recordings embed.FS
 
 // recordedOrigin matches the addresses of the registries and webhook receivers in a recording.
 var recordedOrigin = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
+
+// additionLinks matches a large field of artifacts that the client does not read. Recordings omit it.
+var additionLinks = regexp.MustCompile(`"addition_links":\{("[^"]*":\{[^{}]*\},?)*\},`)
 
 // Server is a mock of Harbor. It grants no sessions.
 type Server struct {
@@ -151,7 +156,8 @@ func (s *Server) record(request string) error {
 		return err
 	}
 	req.SetBasicAuth(User, Password)
-	resp, err := http.DefaultClient.Do(req)
+	req.Close = true
+	resp, err := outbound.Transport(outbound.Dial).RoundTrip(req)
 	if err != nil {
 		return err
 	}
@@ -162,7 +168,7 @@ func (s *Server) record(request string) error {
 	}
 	var line bytes.Buffer
 	err = json.Compact(&line, body)
-	s.recorded[request] = line.String()
+	s.recorded[request] = additionLinks.ReplaceAllString(line.String(), "")
 	return err
 }
 
