@@ -40,7 +40,7 @@ func (p *pass) adoptRepository(ctx context.Context, in *inventory) error {
 
 func (r *repository) adopt(ctx context.Context) error {
 	if r.inHarborCache() {
-		return r.reportSkip("", skipf(noteCache, "Harbor's proxy caches are not imported: a pull-through cache fetches their images again"), nil)
+		return r.reportSkip("", skipf(noteCache, "Harbor's proxy caches are not imported: create a pull-through cache instead"), nil)
 	}
 	if err := meta.ParseRepository(r.name); err != nil {
 		return skipf(noteBadName, "%v", err)
