@@ -41,3 +41,17 @@ func TestRenameShowsPreviewProgressAndAlias(t *testing.T) {
 	d.submit(page.form("delete-alias", "confirm", "shop/app")).has("Deleted the alias")
 	d.get(old).wantStatus(http.StatusNotFound)
 }
+
+func TestOverviewCountsARenamedRepositoryOnce(t *testing.T) {
+	d := newActionFixture(t)
+	d.scanned("shop/app", d.plain("shop/app", "1", "v1"), log4Shell)
+	d.submit(d.logIn("root").get("/ui/rename?repository=shop/app&to=bank/app").form("rename"))
+	manifestOnly := meta.RenameStep("shop/app", "bank/app")
+	manifestOnly.GetContinueRename().Limit = 1
+	d.command(manifestOnly)
+	d.wantProjectTotals("", "shop|1|0|1|0")
+	for range 2 { // the switch, then the cleanup
+		d.command(meta.RenameStep("shop/app", "bank/app"))
+		d.wantProjectTotals("", "bank|1|0|1|0")
+	}
+}

@@ -58,7 +58,7 @@ func cachesFeature() Feature {
 		},
 		SkipProbe: func(s *Site, op Op) bool {
 			fetches := slices.Contains([]string{"pull", "list-tags", "referrers", "get-layer", "policy-status"}, op.Kind)
-			return s.index == 1 || (fetches && s.isCache(op.Repo))
+			return s.index == 1 || (fetches && s.isCache(s.resolve(op.Repo)))
 		},
 		Reserved: func(s *Site, project string) bool {
 			return s.Caches[project] != nil && s.Caches[project].Remote == Remote
@@ -154,7 +154,7 @@ func setCache(s *Site, p *Prediction, op Op) {
 func interceptForCache(s *Site, p *Prediction, op Op) bool {
 	switch op.Kind {
 	case "pull":
-		if s.isCache(op.Repo) {
+		if s.isCache(op.Repo) && s.Aliases[op.Repo] == "" {
 			pullThroughCache(s, p, op)
 			return true
 		}

@@ -170,6 +170,9 @@ func disable(s *Site, p *Prediction, op Op) {
 	} else {
 		s.authorizeCall(p, op.User, "administer", "**")
 	}
+	if a := s.Accounts[strings.TrimPrefix(op.Subject, "user:")]; a != nil && a.Deleted {
+		p.Tolerate(NotFound)
+	}
 	scope, byOperator := s.scope(op.User, robot), s.Disabled[op.Subject] == "**"
 	if op.Kind == "enable" {
 		if byOperator && scope != "**" {
