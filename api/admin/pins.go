@@ -101,7 +101,7 @@ func (p pinService) resolve(ctx context.Context, repository, reference string) (
 			d, err = meta.ParseDigest(reference)
 			return err
 		}
-		row, err := v.Tag(repository, reference)
+		row, err := v.Tag(v.Access().Resolve(repository), reference)
 		d = meta.Digest(row.GetDigest())
 		return err
 	})

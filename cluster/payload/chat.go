@@ -29,7 +29,9 @@ var (
 		"manifest.push": "Manifest pushed", "manifest.delete": "Manifest deleted", "manifest.pull": "Manifest pulled",
 		"blob.push": "Blob pushed", "blob.mount": "Blob mounted", "blob.delete": "Blob deleted", "blob.pull": "Blob pulled",
 		"repository.create": "Repository created", "repository.delete": "Repository deleted", "repository.restore": "Repository restored",
-		renamed: "Repository renamed", NewFindings: "New vulnerabilities", "anomaly.alert": "Anomaly alert", Test: "Test message from Pontoon",
+		renamed: "Repository renamed",
+
+		NewFindings: "New vulnerabilities", "anomaly.alert": "Anomaly alert", Test: "Test message from Pontoon",
 	}
 	// slackEscaper escapes the characters that start mentions and links.
 	slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")

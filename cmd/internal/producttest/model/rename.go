@@ -93,7 +93,7 @@ func interceptForAlias(s *Site, p *Prediction, op Op) bool {
 	if op.Kind == "delete-project" && slices.ContainsFunc(keys(s.Aliases), func(a string) bool { return projectOf(a) == op.Project }) {
 		p.Refuse(AliasReserved, Refused)
 	}
-	if s.Aliases[op.Repo] == "" {
+	if s.Aliases[op.Repo] == "" || op.Mode == "all" { // deleting the pins of others needs the new name
 		return false
 	}
 	switch op.Kind {
