@@ -76,7 +76,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/importer":      {"api/redact", "cmd/layout", "cmd/remote", "cmd/verb", "cluster/transfer", "blobs/remote", "meta", "meta/policy", "meta/units", "proto/*", "blobs/ecr"},
 	"cmd/internal/harbor":        {"blobs/remote", "cluster/transfer", "cmd/remote", "meta/policy"},
 	"cmd/internal/harborcompare": {"cmd/internal/harbor", "cmd/verb", "meta/policy", "proto/*"},
-	"cmd/internal/harbordump":    {"cmd/internal/harbor", "cmd/yamlfile", "proto/*"},
+	"cmd/internal/harbordump":    {"cmd/internal/harbor", "cmd/verb", "cmd/yamlfile", "proto/*"},
 	"cmd/internal/doublestar":    {"meta/policy"},
 	"cmd/internal/harborconvert": {"cmd/config", "blobs/remote", "cluster/schedule", "cmd/internal/doublestar", "cmd/internal/harbor", "cmd/internal/objectfile", "cmd/retentionfile", "cmd/verb", "meta", "meta/*", "proto/*"},
 	"cmd/internal/harbortest":    {},
@@ -160,6 +160,7 @@ var sharedLeaves = map[string]string{
 // blobs/mem) and shared test suites.
 var allowedTestImports = map[string][]string{
 	"cmd/internal/harbor":        {"cmd/internal/harbortest"},
+	"cmd/internal/harborcompare": {"blobs/remote", "cmd/internal/harbortest"},
 	"cmd/internal/harborconvert": {"cmd/internal/harbortest"},
 
 	"meta/internal/replay":     {"meta/kv"},

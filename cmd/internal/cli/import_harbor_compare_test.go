@@ -42,8 +42,11 @@ func (r *cutOverRig) pipe(input, command string) (out string, err error) {
 func (r *cutOverRig) expect(input, command string, code int, pattern string) {
 	r.Helper()
 	out, err := r.pipe(input, command)
-	if exitCode(err) != code || !regexp.MustCompile(pattern).MatchString(fmt.Sprint(out, err)) {
-		r.Errorf("%s: got exit code %d, want %d and %q: %v\n%s", command, exitCode(err), code, pattern, err, out)
+	if err != nil {
+		out += errorMessage(err)
+	}
+	if exitCode(err) != code || !regexp.MustCompile(pattern).MatchString(out) {
+		r.Errorf("%s: got exit code %d, want %d and %q:\n%s", command, exitCode(err), code, pattern, out)
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -190,9 +191,9 @@ func (p *parser) updated() *timestamppb.Timestamp {
 	if p.row["update_time"] == "" {
 		return nil
 	}
-	t, err := time.Parse(time.DateTime, p.row["update_time"])
-	if err != nil {
-		p.err = errors.New("column update_time: expected a timestamp without a time zone")
+	t, ok := verb.ParseTime(p.row["update_time"], time.UTC)
+	if !ok {
+		p.err = errors.New("column update_time: expected a timestamp")
 	}
 	return timestamppb.New(t)
 }
