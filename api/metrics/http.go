@@ -31,7 +31,8 @@ const (
 
 func handlers() []string {
 	return []string{HandlerBase, HandlerCatalog, HandlerTags, HandlerHistory, HandlerManifest, HandlerReferrers, HandlerBlob,
-		HandlerUpload, HandlerChunk, HandlerHealth, HandlerMount, HandlerToken, HandlerConsole, HandlerAgent, HandlerHarborAPI, HandlerOther}
+		HandlerUpload, HandlerChunk, HandlerHealth, HandlerMount, HandlerToken, HandlerConsole, HandlerAgent,
+		HandlerHarborAPI, HandlerOther}
 }
 
 // HTTP holds the metrics of the HTTP server.

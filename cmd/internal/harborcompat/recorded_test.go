@@ -13,7 +13,7 @@ import (
 
 // recording is a line of testdata/harbor.jsonl: a response of Harbor 2.16 (commit c50c7ddd), which held testdata/images.jsonl.
 // The requests are those of GitLab (lib/gitlab/harbor), of jenkinsci/harbor-plugin (HarborClientImpl.java) and of
-// container-registry/backstage-plugin-harbor-backend (src/service).
+// container-registry/backstage-plugin-harbor-backend (src/service). Only the link to the chart's README was removed.
 type recording struct {
 	Client, User, Method, Path, Total, Link string
 	Status                                  int
@@ -22,7 +22,7 @@ type recording struct {
 
 // omitted lists Harbor's fields that Pontoon does not send. None of the three tools uses them. All other fields are compared.
 var omitted = strings.Fields(`
-	accessories annotations artifact_type build_history dependencies extra_attrs icon labels media_type readme.md references sboms values.yaml
+	accessories annotations artifact_type build_history dependencies extra_attrs icon labels media_type references sboms values.yaml
 	current_user_role_id current_user_role_ids cve_allowlist owner_id owner_name
 	complete_percent duration report_id start_time vendor cwe_ids preferred_cvss status vendor_attributes`)
 

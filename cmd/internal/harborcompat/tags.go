@@ -57,7 +57,7 @@ func (c *call) walkTags(d meta.Digest, each func(meta.TagItem)) error {
 	}
 	c.readTags += len(names)
 	if c.readTags > maxTags {
-		return badRequest("the requested artifacts have more than %d tags: reduce page_size, or use /v2/%s/tags/list", maxTags, c.repository)
+		return badRequest("the artifacts have more than %d tags: reduce page_size, or use /v2/%s/tags/list", maxTags, c.repository)
 	}
 	for _, name := range names {
 		row, err := c.view.Tag(c.repository, name)
