@@ -29,7 +29,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// maxReaders is the number of requests that read metadata at the same time. Others wait until http.requesttimeout.
+// maxReaders is the number of requests that read metadata at the same time. Others wait until their deadline.
 const maxReaders = 4
 
 // Config configures a Handler.
