@@ -26,7 +26,7 @@ var allowedImports = map[string][]string{
 	"cluster/state":              {"cluster/disk", "meta", "meta/kv", "proto/*"},
 	"cluster/trust":              {"cluster/transport", "proto/*"},
 	"cluster/trusttest":          {},
-	"cluster/ledger":             {"cluster/refusal", "cluster/transport", "meta", "proto/*"},
+	"cluster/ledger":             {"cluster/pace", "cluster/refusal", "cluster/transport", "meta", "proto/*"},
 	"cluster/raftlog":            {"cluster/disk", "proto/*"},
 	"cluster":                    {"cluster/disk", "cluster/gossip", "cluster/ledger", "cluster/pace", "cluster/pulse", "cluster/raftlog", "cluster/refusal", "cluster/state", "cluster/transport", "cluster/trust", "meta", "meta/kv", "proto/*"},
 	"cluster/schedule":           {"meta/units"},
