@@ -32,6 +32,8 @@ tags:
     description: CertificateService manages the certificate configured by http.tls.letsencrypt.
   - name: CollectionService
     description: CollectionService controls garbage collection. Any node accepts the calls, and the leader runs the collection.
+  - name: CredentialService
+    description: CredentialService imports the passwords and secrets of a Harbor registry. No response contains a secret, a hash or a salt. To retire an imported credential, call AccessService.RevokeSecret or UserService.ResetPassword.
   - name: DenialService
     description: DenialService explains the caller's own denied pushes, pulls and logins. It requires only a login.
   - name: DescriptionService
@@ -64,6 +66,8 @@ tags:
     description: 'OldStoreService manages legacy stores: the buckets and directories of other registries whose layers were imported in place.'
   - name: PackageService
     description: PackageService finds software packages and licenses in images. Its sources are attached SPDX and CycloneDX documents, attestations that contain them, and Trivy's package lists. It covers only the repositories that the caller may pull from. Each node responds from its own index, and accepts the page tokens of the other nodes.
+  - name: PermissionService
+    description: PermissionService reports the effective permissions of all accounts. It requires the registry-wide auditor or admin role.
   - name: PinService
     description: PinService protects images from deletion for a limited time.
   - name: ProjectAccessService
@@ -80,6 +84,8 @@ tags:
     description: QuotaService manages project quotas.
   - name: RemoteService
     description: RemoteService manages connections to other registries. Admins of ** manage remotes called NAME, and admins of PROJECT/** manage remotes called PROJECT/NAME.
+  - name: RenameService
+    description: RenameService renames repositories, and manages the aliases through which their old names can still be pulled.
   - name: ReplicaService
     description: ReplicaService checks and repairs the replica.
   - name: RepositoryService
@@ -975,6 +981,50 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.CredentialService/ImportCredentials:
+    post:
+      operationId: CredentialService_ImportCredentials
+      tags: [CredentialService]
+      summary: ImportCredentials
+      description: 'ImportCredentials imports all credentials of one Harbor, and commits them in batches. It can be repeated: it carries over Harbor''s changes, never undoes a revocation made in this registry, and never takes over an existing account. It is allowed only on the admin socket, because it sets the passwords and tokens of other users. Available only on a node''s admin socket.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ImportCredentialsRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ImportCredentialsResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.CredentialService/ListImportedCredentials:
+    post:
+      operationId: CredentialService_ListImportedCredentials
+      tags: [CredentialService]
+      summary: ListImportedCredentials
+      description: 'ListImportedCredentials lists the imported credentials with their last use. Permission: `review` on all repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListImportedCredentialsRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListImportedCredentialsResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.DenialService/ListDenials:
     post:
       operationId: DenialService_ListDenials
@@ -1811,6 +1861,28 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.PermissionService/ListPermissions:
+    post:
+      operationId: PermissionService_ListPermissions
+      tags: [PermissionService]
+      summary: ListPermissions
+      description: 'ListPermissions lists the repositories that each account may pull from and push to, ordered by subject. Permission: `review` on all repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListPermissionsRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListPermissionsResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.PinService/ListPins:
     post:
       operationId: PinService_ListPins
@@ -2466,6 +2538,116 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/pontoon.admin.v1.RemoveRemoteResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RenameService/CancelRename:
+    post:
+      operationId: RenameService_CancelRename
+      tags: [RenameService]
+      summary: CancelRename
+      description: 'CancelRename undoes a rename that is still copying. It requires the admin role on the old name. Permission: `administer` on the affected repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.CancelRenameRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.CancelRenameResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RenameService/GetRename:
+    post:
+      operationId: RenameService_GetRename
+      tags: [RenameService]
+      summary: GetRename
+      description: 'GetRename returns the rename and the aliases of a name. It omits the parts that the caller may not see. Permission: any login; results and changes are limited by the caller''s access. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.GetRenameRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.GetRenameResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RenameService/ListAliases:
+    post:
+      operationId: RenameService_ListAliases
+      tags: [RenameService]
+      summary: ListAliases
+      description: 'ListAliases lists the aliases whose names the caller may list. Permission: `list` on the affected repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAliasesRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListAliasesResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RenameService/RemoveAlias:
+    post:
+      operationId: RenameService_RemoveAlias
+      tags: [RenameService]
+      summary: RemoveAlias
+      description: 'RemoveAlias ends pulls by an old name, and makes the name available. It requires the admin role on that name. Permission: `administer` on the affected repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.RemoveAliasRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.RemoveAliasResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RenameService/RenameRepository:
+    post:
+      operationId: RenameService_RenameRepository
+      tags: [RenameService]
+      summary: RenameRepository
+      description: 'RenameRepository starts a rename, which the leader completes. It requires the admin role on both names. Repeating the request while that rename is copying returns the same rename. Permission: `administer` on the affected repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.RenameRepositoryRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.RenameRepositoryResponse'}
         default:
           description: Error
           content:
@@ -3694,6 +3876,33 @@ components:
         message:
           type: string
           description: Text for people. It may change between releases.
+    pontoon.admin.v1.AccountPermissions:
+      type: object
+      description: AccountPermissions lists repository patterns. Every account also has the permissions of anonymous, and every account but anonymous has those of everybody; these are not repeated. A user also has the permissions of the groups that an identity provider reports at login.
+      properties:
+        disabled:
+          type: boolean
+          description: True if the account is disabled, or no longer in the directory or the access rules. It then has no permissions.
+        from:
+          type: array
+          description: The addresses to which a robot is limited.
+          items: {type: string}
+        noLogin:
+          type: boolean
+          description: True for a user who has no account on the responding node, and for a robot without a valid secret or a trust mapping.
+        pull:
+          type: array
+          items: {type: string}
+        push:
+          type: array
+          items: {type: string}
+        pushSomeTags:
+          type: array
+          description: The patterns on which only some tags may be pushed.
+          items: {type: string}
+        subject:
+          type: string
+          description: A user, a robot, group:NAME, login:SOURCE, everybody or anonymous.
     pontoon.admin.v1.AcquireLockRequest:
       type: object
       properties:
@@ -4024,6 +4233,9 @@ components:
         prune:
           type: boolean
           description: Also delete the source's objects that the request omits. The request must have at least one object. For a caller who is not a registry-wide admin, this applies only to the projects of the request's objects. Objects that are still in use are kept, and so are projects that have images.
+        release:
+          type: boolean
+          description: Keep all objects of the source, but end its management of them. The request must have no objects or deletions. It needs a registry-wide admin, and command version 11.
         review:
           type: boolean
           description: 'With dry_run: if the caller may review the objects but does not administer them, return the changes that their admin would make. Supplied secrets are then not compared with stored ones.'
@@ -4200,6 +4412,18 @@ components:
         upstream:
           type: string
           description: The path that replaces the prefix in the upstream's repository names.
+    pontoon.admin.v1.CancelRenameRequest:
+      type: object
+      properties:
+        id:
+          type: string
+          format: uint64
+          description: If not 0, only the rename with this ID is canceled.
+        repository:
+          type: string
+          description: The old name.
+    pontoon.admin.v1.CancelRenameResponse:
+      type: object
     pontoon.admin.v1.CancelScrubRequest:
       type: object
     pontoon.admin.v1.CancelScrubResponse:
@@ -4223,7 +4447,7 @@ components:
           description: Set for finding.new. The event's digest is that of the scanned platform.
         fromRepository:
           type: string
-          description: The source of a blob mount, if the caller may pull from it.
+          description: The source of a blob mount or the old name of a renamed repository, if the caller may pull from it.
         host:
           type: string
           description: The host and user agent that the client sent.
@@ -4632,6 +4856,22 @@ components:
         options:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.WebhookOptions'}]
           description: The options of the request. A node of an earlier release ignores them and omits this field.
+    pontoon.admin.v1.CredentialOutcome:
+      type: object
+      description: CredentialOutcome is the effect of an import on one credential.
+      properties:
+        detail:
+          type: string
+          description: The reason, with advice. It may be empty.
+        kind:
+          type: string
+        name:
+          type: string
+        outcome:
+          type: string
+          description: One of imported, updated, revoked, kept (a change made in this registry takes precedence) or skipped (cannot be imported).
+        subject:
+          type: string
     pontoon.admin.v1.Cycle:
       type: object
       description: Cycle is one run of garbage collection.
@@ -4816,6 +5056,16 @@ components:
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Secret'}
         user:
           $ref: '#/components/schemas/pontoon.admin.v1.User'
+    pontoon.admin.v1.DescriptionSpec:
+      type: object
+      description: DescriptionSpec has the texts of a repository. It is skipped with a warning while the repository does not exist.
+      properties:
+        description:
+          type: string
+          description: One line of at most 256 characters.
+        readme:
+          type: string
+          description: Markdown of at most 64 KiB.
     pontoon.admin.v1.Diagnosis:
       type: object
       description: Diagnosis is one result of a check.
@@ -5033,6 +5283,20 @@ components:
         until:
           type: string
           format: date-time
+    pontoon.admin.v1.ExemptionSpec:
+      type: object
+      description: ExemptionSpec makes vulnerability rules ignore one vulnerability.
+      properties:
+        id:
+          type: string
+          description: The ID of the vulnerability, such as CVE-2024-3094. It cannot change.
+        reason:
+          type: string
+          description: One line of text.
+        until:
+          type: string
+          format: date-time
+          description: The end of the exemption, within 400 days.
     pontoon.admin.v1.ExplainVerdictRequest:
       type: object
       properties:
@@ -5378,6 +5642,24 @@ components:
         warnings:
           type: array
           items: {type: string}
+    pontoon.admin.v1.GetRenameRequest:
+      type: object
+      properties:
+        repository:
+          type: string
+    pontoon.admin.v1.GetRenameResponse:
+      type: object
+      properties:
+        alias:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.RepositoryAlias'}]
+          description: Set if the name is an alias, and the caller may list it or pull its target.
+        formerNames:
+          type: array
+          description: The aliases that point to this name.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.RepositoryAlias'}
+        rename:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.RenameProgress'}]
+          description: The last rename from this name. It is kept for seven days, and requires the admin role on both names. While it is copying, the admin role on the old name is enough.
     pontoon.admin.v1.GetRetentionRequest:
       type: object
       properties:
@@ -5640,6 +5922,57 @@ components:
         source:
           type: string
           description: ldap or the name of an issuer. Empty for the groups section of the access policy.
+    pontoon.admin.v1.HarborCredential:
+      type: object
+      description: HarborCredential is a credential as Harbor's database stores it.
+      properties:
+        disabled:
+          type: boolean
+          description: For a robot. An import disables robots, but never enables one.
+        email:
+          type: string
+          description: For a password. The user can also log in with the email address.
+        expires:
+          type: string
+          format: date-time
+          description: For a robot. Absent means never.
+        fullName:
+          type: string
+        groups:
+          type: array
+          description: 'For a CLI secret: the user''s groups until the first login through the issuer.'
+          items: {type: string}
+        hash:
+          type: string
+          description: 'For a password or robot: the hash in hex, and its salt.'
+        id:
+          type: string
+          format: int64
+          description: Harbor's ID of the user or robot.
+        kind:
+          type: string
+          description: One of password (of a local user), robot or cli-secret (of an OIDC user).
+        name:
+          type: string
+          description: The name in Harbor, without the robot prefix, such as ann or team+ci. With kind, it identifies the credential.
+        passwordVersion:
+          type: string
+          description: 'For a password: sha1, sha256 or pbkdf2_sha256.'
+        salt:
+          type: string
+        secret:
+          type: string
+          description: 'For a CLI secret: the decrypted secret. If empty, an imported secret stays unchanged.'
+        subiss:
+          type: string
+          description: 'For a CLI secret: the OIDC subject, directly followed by the URL of an issuer in auth.oidc.'
+        subject:
+          type: string
+          description: The account in this registry, such as user:ann or robot:team/ci. A robot must exist. Only the first import uses it.
+        updated:
+          type: string
+          format: date-time
+          description: When Harbor last changed the row. It is used to detect an outdated dump.
     pontoon.admin.v1.HeldDeletion:
       type: object
       description: HeldDeletion is an unusually large deletion from the replica that waits for approval.
@@ -5715,6 +6048,43 @@ components:
         until:
           type: string
           format: date-time
+    pontoon.admin.v1.ImportCredentialsRequest:
+      type: object
+      properties:
+        allowOlder:
+          type: boolean
+          description: Accept credentials that are older than those of an earlier import, or that an earlier import found deleted.
+        cliSecretLifetime:
+          type: string
+          format: google-duration
+          description: The lifetime of newly imported CLI secrets, at most 366 days. Defaults to 90 days.
+          example: 3600s
+        credentials:
+          type: array
+          description: All of the source's credentials, at most 50,000. Imported credentials that are missing here are revoked.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.HarborCredential'}
+        dryRun:
+          type: boolean
+        robotPrefix:
+          type: string
+          description: The start of the robots' login names. Defaults to robot$.
+        source:
+          type: string
+          description: A name for the Harbor, if several are imported. Defaults to harbor.
+    pontoon.admin.v1.ImportCredentialsResponse:
+      type: object
+      properties:
+        outcomes:
+          type: array
+          description: The credentials that changed or need attention.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.CredentialOutcome'}
+        unchanged:
+          type: integer
+          format: int32
+          description: The number of other credentials.
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.ImportUsersRequest:
       type: object
       properties:
@@ -5742,6 +6112,38 @@ components:
         warnings:
           type: array
           items: {type: string}
+    pontoon.admin.v1.ImportedCredential:
+      type: object
+      description: ImportedCredential describes an imported credential.
+      properties:
+        expires:
+          type: string
+          format: date-time
+        imported:
+          type: string
+          format: date-time
+        kind:
+          type: string
+          description: See HarborCredential.kind.
+        lastUsed:
+          type: string
+          format: date-time
+          description: Accurate to ten minutes. Logins at a standby site are not recorded.
+        login:
+          type: string
+          description: The user name that clients send, such as robot$team+ci.
+        name:
+          type: string
+        secretId:
+          type: string
+          description: The ID for AccessService.RevokeSecret. Empty for a password.
+        source:
+          type: string
+        state:
+          type: string
+          description: One of used or unused (both are valid), disabled, expired, removed (deleted in Harbor) or retired (revoked, replaced or deleted in this registry).
+        subject:
+          type: string
     pontoon.admin.v1.InitialRuleSpec:
       type: object
       description: InitialRuleSpec removes the access rule "initial", which lets every user of the htpasswd file pull, push and delete everywhere. The object exists once the rule is removed. It has no source, and cannot be deleted.
@@ -5938,6 +6340,25 @@ components:
         summary:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.AgentSummary'}]
           description: The totals of all selected hosts. Absent if agents are disabled on the responding node.
+    pontoon.admin.v1.ListAliasesRequest:
+      type: object
+      properties:
+        pageSize:
+          type: integer
+          format: int32
+        pageToken:
+          type: string
+        repositories:
+          type: string
+          description: A pattern for the old names. The default is all.
+    pontoon.admin.v1.ListAliasesResponse:
+      type: object
+      properties:
+        aliases:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.RepositoryAlias'}
+        nextPageToken:
+          type: string
     pontoon.admin.v1.ListAnomaliesRequest:
       type: object
       properties:
@@ -6049,6 +6470,34 @@ components:
         values:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Value'}
+    pontoon.admin.v1.ListImportedCredentialsRequest:
+      type: object
+      properties:
+        pageSize:
+          type: integer
+          format: int32
+          description: At most 1,000. Defaults to 100.
+        pageToken:
+          type: string
+        search:
+          type: string
+          description: If set, only credentials whose login name or subject contains this text are listed.
+        state:
+          type: string
+          description: If set, only credentials with this state are listed.
+    pontoon.admin.v1.ListImportedCredentialsResponse:
+      type: object
+      properties:
+        credentials:
+          type: array
+          description: Sorted by subject.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.ImportedCredential'}
+        nextPageToken:
+          type: string
+        totals:
+          type: object
+          description: The number of credentials in each state, regardless of the filters.
+          additionalProperties: {type: integer, format: int32}
     pontoon.admin.v1.ListJoinTokensRequest:
       type: object
     pontoon.admin.v1.ListJoinTokensResponse:
@@ -6200,6 +6649,27 @@ components:
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Package'}
         problem:
           type: string
+    pontoon.admin.v1.ListPermissionsRequest:
+      type: object
+      properties:
+        pageSize:
+          type: integer
+          format: int32
+          description: 1 to 1000; 0 means 100.
+        pageToken:
+          type: string
+    pontoon.admin.v1.ListPermissionsResponse:
+      type: object
+      properties:
+        accounts:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.AccountPermissions'}
+        nextPageToken:
+          type: string
+        sources:
+          type: array
+          description: 'The responding node''s identity providers: ldap, or the names of issuers.'
+          items: {type: string}
     pontoon.admin.v1.ListPinsRequest:
       type: object
       properties:
@@ -6766,6 +7236,17 @@ components:
           type: array
           description: Up to 100 tags.
           items: {type: string}
+    pontoon.admin.v1.MatchChange:
+      type: object
+      properties:
+        kind:
+          type: string
+          description: '"replication" or "webhook".'
+        name:
+          type: string
+        starts:
+          type: boolean
+          description: True if it matches only the new name, and false if it matches only the old name.
     pontoon.admin.v1.MeasureSpaceRequest:
       type: object
       properties:
@@ -6976,7 +7457,7 @@ components:
           format: date-time
         reason:
           type: string
-          description: One of first, request, schedule, trimmed or failures.
+          description: One of first, request, schedule, trimmed, failures or rename.
         repository:
           type: string
           description: The repository that the run is processing.
@@ -7119,6 +7600,12 @@ components:
         cache:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.CacheSpec'}]
           description: One of the alternatives for spec.
+        description:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.DescriptionSpec'}]
+          description: One of the alternatives for spec.
+        exemption:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ExemptionSpec'}]
+          description: One of the alternatives for spec.
         group:
           allOf: [{$ref: '#/components/schemas/pontoon.meta.v1.Group'}]
           description: One of the alternatives for spec.
@@ -7188,12 +7675,14 @@ components:
       description: |-
         - OBJECT_ACTION_UPDATE: The settings change, and possibly the source.
         - OBJECT_ACTION_TAKE_OVER: Only the source changes.
+        - OBJECT_ACTION_RELEASE: The object stays, without a source.
       enum:
         - OBJECT_ACTION_UNSPECIFIED
         - OBJECT_ACTION_CREATE
         - OBJECT_ACTION_UPDATE
         - OBJECT_ACTION_DELETE
         - OBJECT_ACTION_TAKE_OVER
+        - OBJECT_ACTION_RELEASE
     pontoon.admin.v1.ObjectChange:
       type: object
       description: ObjectChange is the change of one object.
@@ -7585,6 +8074,19 @@ components:
         requested:
           type: string
           format: date-time
+    pontoon.admin.v1.PermissionChange:
+      type: object
+      description: PermissionChange lists the permissions that a subject has under only one of the names.
+      properties:
+        gained:
+          type: array
+          items: {type: string}
+        lost:
+          type: array
+          items: {type: string}
+        subject:
+          type: string
+          description: A user, a robot, everybody, anonymous, or a group whose members are unknown.
     pontoon.admin.v1.Pin:
       type: object
       properties:
@@ -8252,6 +8754,19 @@ components:
         user:
           type: string
           description: Without user and password, access is anonymous.
+    pontoon.admin.v1.RemoveAliasRequest:
+      type: object
+      properties:
+        dryRun:
+          type: boolean
+          description: If true, nothing is changed.
+        repository:
+          type: string
+    pontoon.admin.v1.RemoveAliasResponse:
+      type: object
+      properties:
+        alias:
+          $ref: '#/components/schemas/pontoon.admin.v1.RepositoryAlias'
     pontoon.admin.v1.RemoveManifestRequest:
       type: object
       properties:
@@ -8491,6 +9006,77 @@ components:
           type: string
     pontoon.admin.v1.RemoveWebhookResponse:
       type: object
+    pontoon.admin.v1.RenamePreview:
+      type: object
+      description: RenamePreview describes the effects of a rename. Rules select repositories by name, and a rename changes no rule.
+      properties:
+        access:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.PermissionChange'}
+        expiring:
+          type: array
+          items: {type: string}
+        expiringCount:
+          type: string
+          format: int64
+          description: The number of tags and replaced images that the retention rules of the new name would delete, and the first 100 of them.
+        manifests:
+          type: string
+          format: int64
+        matches:
+          type: array
+          description: The caller's replication rules and webhooks that apply to only one of the names.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.MatchChange'}
+        tags:
+          type: string
+          format: int64
+        warnings:
+          type: array
+          items: {type: string}
+    pontoon.admin.v1.RenameProgress:
+      type: object
+      properties:
+        copied:
+          type: string
+          format: int64
+          description: Numbers of manifests and tags.
+        failure:
+          type: string
+          description: Why the rename was undone. Empty if it was canceled.
+        id:
+          type: string
+          format: uint64
+        newName:
+          type: string
+          description: Empty unless the caller may pull from it.
+        state:
+          type: string
+          description: '"copying", followed by "cleaning" and "done", or by "undoing" and "undone". The new name is in use from "cleaning" on.'
+        total:
+          type: string
+          format: int64
+        waitingFor:
+          type: string
+          description: The tag whose signature verification or scan the rename waits for.
+    pontoon.admin.v1.RenameRepositoryRequest:
+      type: object
+      properties:
+        dryRun:
+          type: boolean
+          description: If true, the response has a preview, and nothing is changed.
+        newName:
+          type: string
+        repository:
+          type: string
+    pontoon.admin.v1.RenameRepositoryResponse:
+      type: object
+      properties:
+        id:
+          type: string
+          format: uint64
+          description: The ID of the rename. In a dry run, it is 0 unless this rename is already copying. There is then no preview.
+        preview:
+          $ref: '#/components/schemas/pontoon.admin.v1.RenamePreview'
     pontoon.admin.v1.RenewCertificateRequest:
       type: object
     pontoon.admin.v1.RenewCertificateResponse:
@@ -8570,6 +9156,25 @@ components:
         tags:
           type: string
           format: int64
+    pontoon.admin.v1.RepositoryAlias:
+      type: object
+      description: RepositoryAlias is a former name of a repository.
+      properties:
+        created:
+          type: string
+          format: date-time
+        lastUsed:
+          type: string
+          format: date-time
+          description: The last pull of a manifest by this name, and the number of such pulls.
+        name:
+          type: string
+        pulls:
+          type: string
+          format: int64
+        target:
+          type: string
+          description: The current name. Empty unless the caller may pull from it.
     pontoon.admin.v1.RequestScanRequest:
       type: object
       properties:
@@ -10878,6 +11483,9 @@ components:
       type: object
       description: 'Gate is a vulnerability rule: matching tags may not be set to vulnerable images. All rules that match a tag must be met.'
       properties:
+        allowPushes:
+          type: boolean
+          description: 'Check only pulls: any image can get the tags. Since version 11.'
         denyProjectExemptions:
           type: boolean
           description: Ignore all exemptions except those that a registry-wide admin created. Only for registry-wide rules. Since version 10.
@@ -11066,6 +11674,8 @@ components:
         - OBJECT_KIND_CACHE: A pull-through cache, named by its repositories: PREFIX/** or **.
         - OBJECT_KIND_MIRROR: A mirror, named PROJECT/NAME, or NAME if it applies to all repositories.
         - OBJECT_KIND_WEBHOOK: A webhook, named like a mirror. Webhooks from the configuration file of the nodes are not objects.
+        - OBJECT_KIND_EXEMPTION: A vulnerability exemption for a whole project, named PROJECT/NAME, or for all repositories, named NAME. Only those that a source manages are listed. Since version 11.
+        - OBJECT_KIND_DESCRIPTION: The description and README of a repository, named like it. Only those that a source manages are listed. Since version 11.
       enum:
         - OBJECT_KIND_UNSPECIFIED
         - OBJECT_KIND_PROJECT
@@ -11086,6 +11696,8 @@ components:
         - OBJECT_KIND_CACHE
         - OBJECT_KIND_MIRROR
         - OBJECT_KIND_WEBHOOK
+        - OBJECT_KIND_EXEMPTION
+        - OBJECT_KIND_DESCRIPTION
     pontoon.meta.v1.Overwrite:
       type: string
       description: |-
