@@ -69,7 +69,7 @@
 //   - AUTH-21: The password of a user with a second factor is never enough. Every login of a local user who lacks a required
 //     second factor is rejected, and the password only starts an enrollment.
 //   - AUTH-22: An imported secret may have been chosen, so it is encrypted, cached and throttled like a password. A correct one never
-//     waits for the hash of a password: imported secrets have a quarter of the cores, and at least half a core, in addition to AUTH-4.
+//     waits for the hash of a password: imported secrets have a quarter of the cores, and at least one, in addition to AUTH-4.
 //     Imported login names are looked up after the htpasswd file and before LDAP. A user's email address and name share one throttle.
 //
 // # Non-guarantees

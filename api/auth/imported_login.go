@@ -17,11 +17,12 @@ const (
 	// maxQuickWaiting limits the logins that wait in one lane of that queue.
 	maxQuickWaiting = 8192
 	// quickWaitFactor is their maximum wait, as a multiple of Config.Wait.
-	quickWaitFactor = 10
+	quickWaitFactor = 20
 )
 
 func newQuickQueue(cores int, wait time.Duration) *verifyQueue {
 	q := newVerifyQueue(max(1, cores/2), quickWaitFactor*wait)
+	q.cheapMatches = true
 	for in := range numLanes {
 		q.waiting[in] = make(chan struct{}, maxQuickWaiting)
 	}

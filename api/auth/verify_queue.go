@@ -18,6 +18,8 @@ type verifyQueue struct {
 	gates, waiting [numLanes]chan struct{}
 	wait           time.Duration
 	singleCore     bool // there is only one core
+	// cheapMatches omits the cooldown after a correct secret. The cache limits those checks, and a sleep can take far longer than one.
+	cheapMatches bool
 }
 
 func newVerifyQueue(cores int, wait time.Duration) *verifyQueue {
@@ -62,6 +64,7 @@ func (q *verifyQueue) run(in lane, compare func() bool) (match bool, err error) 
 // would delay a correct password for too long.
 func (q *verifyQueue) cooldown(gate lane, took time.Duration, match bool) time.Duration {
 	switch {
+	case match && q.cheapMatches:
 	case gate == laneNormal && q.singleCore:
 		return took
 	case gate == laneReserve && !match:
