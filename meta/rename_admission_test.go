@@ -99,3 +99,14 @@ func TestOnlyTheOperatorMovesARepositoryOutOfTheOperatorsRules(t *testing.T) {
 		c.must(c.text(start))
 	}
 }
+
+func TestAnEarlierViolationDoesNotExcuseARevocationInTheTarget(t *testing.T) {
+	for to, want := range map[string]string{"a/new": "ok", "b/app": "denied"} {
+		c := newAdmissionFixture(t, strings.Replace(signedProd, "a/**", "**", 1))
+		d := c.release("bad")
+		c.must(c.move(d))
+		c.must(c.text(`set_revocation {revocation {what: REVOKED_IMAGE id: %s repositories: "b/**" reason: "malware"}}`, quoted(d.Bytes())))
+		c.must(c.revoke("KEY", sumOf("ci"), "")) // an admin of the source can cause this violation
+		c.expect(c.rename(to), want)
+	}
+}

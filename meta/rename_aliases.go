@@ -3,6 +3,7 @@ package meta
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -45,20 +46,21 @@ func (t *change) checkNotAlias(name string) error {
 
 // grant authorizes one access. A pull or pin by an alias follows the rules of the new name, which a denial does not reveal.
 func (a Access) grant(rights policy.Rights, access policy.Access) (rule string, err error) {
-	var alias *metav1.Alias
+	current := access.Repository
 	if access.Verb == policy.Pull || access.Verb == policy.Pin {
-		alias = a.r.alias(access.Repository)
+		current = a.Resolve(current)
 	}
-	resolved := policy.Access{Repository: cmp.Or(alias.GetTarget(), access.Repository), Verb: access.Verb}
-	if rule, ok := rights.Grant(resolved, ""); ok {
+	if rule, ok := rights.GrantByAlias(access, current); ok {
 		return rule, nil
 	}
 	if err := rights.Judge(access, ""); err != nil {
 		return "", err
 	}
-	return "", &policy.DeniedError{
-		Message: rights.Subject() + " may not " + string(access.Verb) + " " + access.Repository + ": no rule allows it",
+	reason := "no rule allows it"
+	if strings.HasPrefix(rights.Subject(), policy.KindForeign) {
+		reason = "it is an alias, and the token does not grant the new name: ask an admin"
 	}
+	return "", &policy.DeniedError{Message: rights.Subject() + " may not " + string(access.Verb) + " " + access.Repository + ": " + reason}
 }
 
 // aliasesAfter returns the aliases that the new name has after the switch. It may have some from a deleted repository.

@@ -98,6 +98,14 @@ func (r renamer) gainsRule(tag string) bool {
 	})
 }
 
+// gainsRevocation reports whether a revocation applies only under the new name.
+func (r renamer) gainsRevocation() bool {
+	return slices.ContainsFunc(r.tx.allRevocations(math.MaxInt), func(v *metav1.Revocation) bool {
+		patterns := []string{v.GetRepositories()}
+		return policy.Covers(patterns, r.to) && !policy.Covers(patterns, r.from)
+	})
+}
+
 // renameAdmission evaluates the admission rules of the new name for the tags of one step.
 type renameAdmission struct {
 	renamer
@@ -117,19 +125,24 @@ func (a *renameAdmission) evaluator(repository string) *evaluator {
 }
 
 // check evaluates a row of rangeTagged like the promotion of that tag. A rule of both names does not count if the tag
-// violates it already: otherwise one old image with a new vulnerability would prevent every rename.
+// violates it already: otherwise one old image with a new vulnerability would prevent every rename. That exception does not
+// cover a revocation in the target, because an admin of the source can cause a violation at will.
 func (a *renameAdmission) check(key, _ []byte) (work int, err error) {
 	_, rest := cutName(key[1:])
 	d, rest := cutDigest(rest)
 	tag, _ := cutName(rest)
-	target := a.evaluator(a.to)
+	source, target := a.evaluator(a.from), a.evaluator(a.to)
 	rulings := target.rulings(tag, d)
 	work = len(rulings) + (maxFindingsRead-target.budget)*renameStep/maxFindingsRead
 	for _, after := range rulings {
 		unchanged := func(before Ruling) bool {
 			return before.Rule == after.Rule && before.Gate == after.Gate && before.Standing >= after.Standing
 		}
-		if after.Standing == Met || slices.ContainsFunc(a.evaluator(a.from).rulings(tag, d), unchanged) {
+		if after.Standing == Met {
+			continue
+		}
+		revoked := (after.Revoked || after.incomplete) && a.gainsRevocation()
+		if !revoked && slices.ContainsFunc(source.rulings(tag, d), unchanged) {
 			continue
 		}
 		if after.Standing == Unmet || len(after.wanted) == 0 {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -289,4 +290,64 @@ func TestRestoreKeepsATagImmutableThatWasPushedAfterARename(t *testing.T) {
 		t.Errorf("a/old:v2 has got other content: %s", out)
 	}
 	s.accept("put repo=b/new digest=@release tags=v2")
+}
+
+func TestASecretThatIsLimitedToTheOldNameStillPullsIt(t *testing.T) {
+	s := fullRepository(t)
+	s.accept(`rule name=a who=user:ann,user:bob role=admin repos=a/** end
+		rule name=b who=user:ann role=admin repos=b/**
+		start_rename {from: "a/old" repository: "b/new"}`)
+	s.finishRename("b/new")
+	access := s.view().Access()
+	for _, c := range []struct {
+		user, role, limit, pulled string
+		allowed                   bool
+	}{
+		{"ann", "viewer", "a/old", "a/old", true},
+		{"ann", "viewer", "b/new", "a/old", true},
+		{"ann", "viewer", "a/old", "b/new", false},
+		{"ann", "viewer", "a/other", "a/old", false},
+		{"ann", "auditor", "a/old", "a/old", false},
+		{"bob", "viewer", "a/old", "a/old", false},
+	} {
+		rights := access.Rules().For(policy.Identity{Subject: "user:" + c.user}, &metav1.Limit{Role: c.role, Repositories: []string{c.limit}})
+		if _, err := access.grant(rights, policy.Access{Repository: c.pulled, Verb: policy.Pull}); (err == nil) != c.allowed {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestAnExternalTokenNeedsTheNewName(t *testing.T) {
+	s := fullRepository(t)
+	s.accept(`start_rename {from: "a/old" repository: "b/new"}`)
+	s.finishRename("b/new")
+	pull := policy.Access{Repository: "a/old", Verb: policy.Pull}
+	id := policy.Identity{Subject: policy.KindForeign + "ann", Grants: []policy.Access{pull}}
+	if denial := fmt.Sprint(s.view().Access().Judge(id, pull)); !strings.Contains(denial, "alias") || strings.Contains(denial, "b/new") {
+		t.Errorf("the denial is %s", denial)
+	}
+	id.Grants = append(id.Grants, policy.Access{Repository: "b/new", Verb: policy.Pull})
+	closed(t, s.view().Access().Judge(id, pull))
+}
+
+func TestFailoverRevertsTagsAtEachStepOfARename(t *testing.T) {
+	s := fullRepository(t)
+	arrivals := &Arrivals{Through: s.view().Index()}
+	s.accept(`put repo=a/old digest=@late tags=latest,next
+		start_rename {from: "a/old" repository: "b/new"}`)
+	for more := true; more; more = s.renameStep("b/new") {
+		held, err := s.view().HeldTags(arrivals)
+		if err != nil || len(held) != 2 || held[0].Repository != s.view().Access().Resolve("a/old") {
+			t.Fatalf("at %d, the held tags are %v: %v", s.index, held, err)
+		}
+		store := s.backup()
+		closed(t, RevertTags(store, held))
+		site := s.restoredFrom(store, nil)
+		site.finishRename("b/new")
+		v := site.view()
+		reverted := Digest(v.tag("b/new", "latest").GetDigest()) == digestOf("index") && v.tag("b/new", "next") == nil
+		if !reverted || v.repository("b/new").GetTags() != 2 || len(contentOf(v, "a/old")) > 0 {
+			t.Fatalf("at %d: reverted: %v, %v, left: %q", s.index, reverted, v.repository("b/new"), contentOf(v, "a/old"))
+		}
+	}
 }

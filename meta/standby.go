@@ -98,7 +98,7 @@ func (v *View) HeldTags(a *Arrivals) (held []HeldTag, err error) {
 		repository, rest := cutName(k[1:])
 		tag, _ := cutName(rest)
 		if row := (&metav1.Tag{}); v.decode(k, value, row) {
-			if kept := v.arrivedTag(a, repository, tag, row); kept != row {
+			if kept := v.arrivedTag(a, repository, tag, row); kept != row && !HiddenByRename(v.repository(repository)) {
 				held = append(held, HeldTag{repository, tag, Digest(row.GetDigest()), Digest(kept.GetDigest())})
 			}
 		}
@@ -112,7 +112,7 @@ func (v *View) HeldTags(a *Arrivals) (held []HeldTag, err error) {
 // change is in no log.
 func RevertTags(store *kv.Store, held []HeldTag) error {
 	return editOffline(store, "revert tags", func(v *View, t *txn) error {
-		for _, h := range held {
+		for _, h := range slices.Concat(held, v.renameCopiesOf(held)) {
 			old := t.tag(h.Repository, h.Tag)
 			t.del(taggedKey(nil, h.Repository, h.Pushed, h.Tag))
 			t.startGrace(h.Repository, h.Pushed)
@@ -131,6 +131,18 @@ func RevertTags(store *kv.Store, held []HeldTag) error {
 		}
 		return nil
 	})
+}
+
+// renameCopiesOf returns the copies that unfinished renames have made of held tags.
+func (r *rows) renameCopiesOf(held []HeldTag) (copies []HeldTag) {
+	for _, h := range held {
+		row := r.rename(h.Repository)
+		if row.GetState() == metav1.RenameState_RENAME_STATE_COPYING && r.tag(row.GetTo(), h.Tag) != nil {
+			h.Repository = row.GetTo()
+			copies = append(copies, h)
+		}
+	}
+	return copies
 }
 
 // lastSetTime returns the wall time at which a tag last got its former value d, or 0 if its history lacks d.

@@ -143,6 +143,15 @@ func (r Rights) Grant(a Access, tag string) (rule string, ok bool) {
 	return "", false
 }
 
+// GrantByAlias is like Grant for an access by a former name of the repository current. The rules of current apply, while the
+// limit of the caller's secret may cover either name. An external token must grant current, because no rules apply to it.
+func (r Rights) GrantByAlias(a Access, current string) (rule string, ok bool) {
+	if r.withinLimit(a) {
+		r.limit = nil
+	}
+	return r.Grant(Access{current, a.Verb}, "")
+}
+
 func (r Rights) withinLimit(a Access) bool {
 	if r.limit == nil {
 		return true
