@@ -110,3 +110,19 @@ func TestAnEarlierViolationDoesNotExcuseARevocationInTheTarget(t *testing.T) {
 		c.expect(c.rename(to), want)
 	}
 }
+
+func TestRenameMovesVEXStatementsOnlyOutOfATrustedRepository(t *testing.T) {
+	for trusted, want := range map[bool]string{true: "ok", false: "denied"} {
+		c := newAdmissionFixture(t, strings.Replace(cleanProd, "a/**", "**", 1))
+		d := c.scan(c.image("one"), vulnerability("CVE-1", "high", ""))
+		statement := vulnerability("CVE-1", "high", "")
+		statement.Vex, statement.VexHonoured = "not_affected", true
+		put, err := c.view().PlanAttachments(app, d, "s", &metav1.AttachmentReport{
+			Trusted: trusted, Documents: []*metav1.Document{{Kind: "vex"}}, Statements: []*metav1.Finding{statement},
+		})
+		c.must(err)
+		c.report(put)
+		c.must(c.move(d))
+		c.expect(c.rename("b/app"), want)
+	}
+}
