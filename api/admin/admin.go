@@ -103,6 +103,8 @@ type Config struct {
 	// NoDelete means that registry clients may not delete. Only the admin socket and admins of ** can then delete through
 	// this API.
 	NoDelete bool
+	// HasTokenServer means that an external token server authorizes registry clients.
+	HasTokenServer bool
 	// ReadOnly, if set, is the error with which this node rejects every change to images.
 	ReadOnly error
 	// ProjectCreators lists the principals that may create projects in addition to the admins of **.

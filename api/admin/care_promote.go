@@ -28,10 +28,10 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 	var plan meta.Promoted
 	err = viewAsCaller(ctx, c.ledger, p.Repository, func(v callerView) (err error) {
 		if p.Digest, err = v.resolve(p.From, reference); err != nil {
-			return err
+			return v.explainAlias(p.From, err)
 		}
 		if plan, err = p.Plan(v.View); err != nil {
-			return err
+			return v.explainAlias(p.From, err)
 		}
 		err = cmp.Or(c.readOnly, v.checkNotFrozen(p.Repository), v.guard(p.Repository).SetTagFrom(p.From, p.Tag, p.Digest))
 		if err != nil {

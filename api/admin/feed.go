@@ -191,7 +191,9 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 	}
 	for _, name := range w.GetRepositories() { // an empty result would suggest that nothing happened
 		if !strings.Contains(name, "*") && !v.rights.Allows(policy.Pull, name) {
-			return false, v.authorize(policy.Pull, name)
+			renamed := meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NAME,
+				"%s was renamed, and you may read only the events of its new name", name)
+			return false, cmp.Or[error](v.authorize(policy.Pull, name), renamed) // authorize follows an alias
 		}
 	}
 	from := w.at
@@ -206,8 +208,11 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 		if e.GetAction() == metav1.Action_ACTION_RESTORE_CLUSTER && i == 0 && from.Index > 0 {
 			out.Gap = cmp.Or(out.GetGap(), &adminv1.Gap{Cause: "restored", Time: timestampOf(e.GetWallTime())})
 		}
-		if name := e.GetRepository(); w.actions[meta.ContentAction(e.GetAction())] && v.mayReadEvent(e) &&
-			(len(w.GetRepositories()) == 0 || policy.Covers(w.GetRepositories(), name)) {
+		selected := len(w.GetRepositories()) == 0 || policy.Covers(w.GetRepositories(), e.GetRepository())
+		if e.GetAction() == metav1.Action_ACTION_RENAME_REPOSITORY && v.rights.Allows(policy.Pull, e.GetSubject()) {
+			selected = selected || policy.Covers(w.GetRepositories(), e.GetSubject())
+		}
+		if selected && w.actions[meta.ContentAction(e.GetAction())] && v.mayReadEvent(e) {
 			out.Events = append(out.Events, changeOf(e, v.rights))
 		}
 	}

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -14,8 +15,9 @@ import (
 // renameService implements RenameService.
 type renameService struct {
 	historyService
-	access   *accessService
-	readOnly error
+	access         *accessService
+	readOnly       error
+	hasTokenServer bool
 }
 
 func (s renameService) RenameRepository(
@@ -42,6 +44,10 @@ func (s renameService) RenameRepository(
 			return err
 		}
 		out.Preview, err = renamePreview{v, from, to, s.throttle(ctx)}.build(known, complete)
+		if s.hasTokenServer {
+			out.Preview.Warnings = append(out.Preview.Warnings,
+				"clients of the token server (auth.token) can no longer pull the old name, unless it grants both names in one token")
+		}
 		return err
 	})
 	if err != nil || req.GetDryRun() || out.GetId() != 0 {
@@ -97,6 +103,17 @@ func (v callerView) showAlias(a *metav1.Alias) *adminv1.RepositoryAlias {
 		Name: a.GetName(), Target: v.ifPullable(a.GetTarget()),
 		Created: stampTime(a.GetCreated()), LastUsed: timestampOf(a.GetLastUsed()), Pulls: a.GetPulls(),
 	}
+}
+
+// explainAlias adds the new name of a repository to a KIND_UNKNOWN error, if the caller may know it.
+func (v callerView) explainAlias(repository string, err error) error {
+	if meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+		return err
+	}
+	if current := v.Access().Resolve(repository); current != repository && v.rights.Allows(policy.Pull, current) {
+		return fmt.Errorf("%w; %s was renamed to %s", err, repository, current)
+	}
+	return err
 }
 
 // ifPullable returns the name of a repository if the caller may pull from it, and otherwise "".

@@ -74,7 +74,7 @@ func viewAsCaller(ctx context.Context, ledger meta.Ledger, repository string, fn
 				return err
 			}
 		}
-		return fn(s)
+		return s.explainAlias(repository, fn(s))
 	})
 }
 
