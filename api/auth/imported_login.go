@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"net/http"
 	"time"
@@ -71,32 +72,24 @@ func (a *Authenticator) importedHash(c *metav1.Credential) passwords.Hash {
 // itself. A wrong secret then takes the path of a wrong password, so that both fail after the same time (AUTH-2).
 func (p *htpasswdFile) admit(r *http.Request, set *userSet, at *attempt, c credential, check passwordCheck) (in lane, ok bool, err error) {
 	ok = set.valid.has(c)
-	if ok || !check.quick || set.failed.has(c) {
-		in, err = p.throttle.admit(at, ok)
+	at.pairOnly = check.quick && !set.failed.has(c)
+	in, err = p.throttle.admit(at, ok)
+	if err != nil || ok || !at.pairOnly {
 		return in, ok, err
 	}
-	// The attempt is charged only in its slot. Otherwise, waiting robots would count as failed logins of their address.
-	_, busy := p.quick.run(p.throttle.expectedLane(at), func() bool {
-		if r.Context().Err() != nil {
+	ok, busy := p.quick.run(in, func() bool {
+		switch {
+		case r.Context().Err() != nil:
 			err = busyError()
-			return false
-		}
-		ok = set.valid.has(c)
-		in, err = p.throttle.admit(at, ok)
-		if err != nil || ok || set.failed.has(c) {
-			return ok
-		}
-		ok = p.matches(check.hash(), check.password)
-		if ok {
+		case set.failed.has(c):
+		case set.valid.has(c), p.matches(check.hash(), check.password):
 			set.valid.add(c, struct{}{})
-			p.throttle.refund(at)
-		} else {
+			return true
+		default:
 			set.failed.add(c, false)
+			in = p.throttle.chargeFailure(at, in)
 		}
-		return ok
+		return false
 	})
-	if busy != nil {
-		return in, false, busy
-	}
-	return in, ok, err
+	return in, ok, cmp.Or(busy, err)
 }

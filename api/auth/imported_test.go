@@ -167,3 +167,20 @@ func TestManyImportedRobotsLogInAtOnceWhilePasswordsAreHashed(t *testing.T) {
 		})
 	})
 }
+
+func TestWaitingGuessesCannotBeTestedAgainstTheCacheWithoutLimit(t *testing.T) {
+	withLocalUsers(t, func(c localCluster, one, _ *testNode) {
+		c.must(one.importRow(harborRow("robot", "ci", "Secret1")))
+		one.wantPull(as("robot$ci", "Secret1"), "yes")
+		one.users.quick = newQuickQueue(1, one.cfg.Wait)
+		one.users.quick.gates[laneNormal] <- struct{}{} // other logins keep the queue busy
+		var guesses sync.WaitGroup
+		for i := range 10 {
+			guesses.Go(func() { one.wantPull(as("robot$ci", fmt.Sprint(i)), "UNAVAILABLE") })
+		}
+		synctest.Wait()
+		one.wantPull(as("robot$ci", "Secret1"), "QUOTA")
+		one.wantPull(as("robot$ci", "wrong"), "QUOTA")
+		guesses.Wait()
+	})
+}

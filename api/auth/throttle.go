@@ -55,6 +55,9 @@ type attempt struct {
 	// connections among clients.
 	connection    credential
 	long, proxied bool
+	// pairOnly defers the charges of the name, address and node to chargeFailure. Otherwise, thousands of robots that wait for
+	// their first check would count as failed logins of their address.
+	pairOnly bool
 }
 
 func newAttempt(r *http.Request, network, user string, c credential, long bool) *attempt {
@@ -118,17 +121,25 @@ func (t *throttle) admit(at *attempt, cached bool) (lane, error) {
 	return in, nil
 }
 
-// expectedLane returns the attempt's lane without charging it.
-func (t *throttle) expectedLane(at *attempt) lane {
+// chargeFailure completes the charges of a pairOnly attempt whose password is wrong, and returns its lane after the wait.
+func (t *throttle) chargeFailure(at *attempt, in lane) lane {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.laneOf(at)
+	in = max(in, t.sharedLane(at))
+	t.chargeShared(at, in, 1)
+	return in
 }
 
 func (t *throttle) laneOf(at *attempt) lane {
-	switch {
-	case t.pairs.wait(at.pair) > 0:
+	if t.pairs.wait(at.pair) > 0 {
 		return laneReserve
+	}
+	return t.sharedLane(at)
+}
+
+// sharedLane returns the lane that follows from the limits of the name, address and node.
+func (t *throttle) sharedLane(at *attempt) lane {
+	switch {
 	case t.names.wait(at.name) > 0:
 		return laneName
 	case t.addresses.wait(at.address) > 0 || t.node.wait(credential{}) > 0:
@@ -149,18 +160,29 @@ func (t *throttle) isProven(at *attempt) bool {
 	return false
 }
 
-// charge charges n attempts in a lane. The node's limit counts only laneNormal, so one attacker cannot make all logins
-// suspicious.
+// charge charges n attempts in a lane.
 func (t *throttle) charge(at *attempt, in lane, n int) {
 	switch in {
 	case laneReserve:
 		t.reserves.charge(at.reserve, n)
-		return
 	case laneNormal:
 		t.pairs.charge(at.pair, n)
-		t.node.charge(credential{}, n)
 	default:
 		t.pairs.charge(at.pair, n*suspectCost)
+	}
+	if !at.pairOnly {
+		t.chargeShared(at, in, n)
+	}
+}
+
+// chargeShared charges the name, address and node. The node's limit counts only laneNormal, so one attacker cannot make all
+// logins suspicious.
+func (t *throttle) chargeShared(at *attempt, in lane, n int) {
+	if in == laneReserve {
+		return
+	}
+	if in == laneNormal {
+		t.node.charge(credential{}, n)
 	}
 	t.names.charge(at.name, n)
 	t.addresses.charge(at.address, n)
