@@ -56,6 +56,10 @@ func (a Access) PlanCredential(c *metav1.CredentialChange, allowOlder bool) Cred
 	default:
 		p.Outcome, p.Detail = a.planSecret(old, c)
 	}
+	// The source never reuses an ID, so this secret probably dates from between the last import of the account and its deletion.
+	if p.Writes() && !allowOlder && old.GetRemoved() && old.GetSourceId() == given.GetSourceId() {
+		p.Outcome, p.Detail = CredentialSkipped, "an earlier import found it deleted or unusable: use a current dump, or allow an older one"
+	}
 	return p
 }
 

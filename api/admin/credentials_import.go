@@ -160,13 +160,14 @@ func (j credentialImport) command(ctx context.Context, changes ...*metav1.Creden
 // plan reports the outcomes of the changes, and returns the changes that have an effect.
 func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.CredentialChange) ([]*metav1.CredentialChange, error) {
 	var effective []*metav1.CredentialChange
-	var newUsers []string
+	var newUsers, admins []string
 	draft := v.Draft()
 	for _, change := range all {
 		name, p := change.GetCredential().GetName(), draft.View().Access().PlanCredential(change, j.req.GetAllowOlder())
 		if p.Outcome == meta.CredentialOutdated {
 			err := fmt.Errorf("nothing was imported, because an earlier import had a newer state of the %s or found it deleted: "+
-				"use a current dump, or allow an older one", credentialLabel(name.GetKind(), name.GetName()))
+				"use a current dump, give another Harbor its own source, or allow an older dump",
+				credentialLabel(name.GetKind(), name.GetName()))
 			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET, "%w", field.See(err, "allow_older"))
 		}
 		j.report(name.GetKind(), name.GetName(), p)
@@ -177,6 +178,10 @@ func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.
 			return nil, fmt.Errorf("import the %s: %w", credentialLabel(name.GetKind(), name.GetName()), err)
 		}
 		effective = append(effective, change)
+		if p.Outcome == meta.CredentialImported &&
+			v.rules().For(policy.Identity{Subject: p.Subject}, nil).Allows(policy.Administer, policy.Everything) {
+			admins = append(admins, p.Subject)
+		}
 		if p.Outcome == meta.CredentialImported && name.GetKind() == meta.CredentialPassword {
 			newUsers = append(newUsers, p.Subject)
 		}
@@ -184,6 +189,7 @@ func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.
 	if len(newUsers) > 0 {
 		j.out.Warnings = append(j.out.Warnings, v.localRuleWarnings()...)
 	}
+	j.warn("access rules make these accounts admins of the whole registry, so check that they are the same in Harbor", admins)
 	j.warn("these users must enroll a second factor, and then use personal tokens instead of their passwords",
 		slices.DeleteFunc(newUsers, func(subject string) bool { return !j.local.RequiresTOTP(v.Access(), subject) }))
 	return effective, nil

@@ -292,3 +292,23 @@ func TestManyCredentialsAreImportedAndListedInParts(t *testing.T) {
 	f.want("root", "ListImportedCredentials", "{'pageSize':399}", "'unused':401", "'nextPageToken':'user:u398'", "!"+harborSalt)
 	f.want("root", "ListImportedCredentials", "{'pageSize':2,'pageToken':'user:u398'}", "u399", "zoe", "!u398", "!nextPageToken")
 }
+
+func TestADumpFromBeforeADeletionRevivesNoOtherSecret(t *testing.T) {
+	for login, credential := range harborLogins {
+		f := newHarborFixture(t)
+		f.imports(credential("Secret1") + ",'id':7,'updated':'2025-01-01T00:00:00Z'")
+		f.imports("", "'revoked'")
+		f.imports(credential("Secret2")+",'id':7,'updated':'2025-02-01T00:00:00Z'", "'skipped'", "older")
+		f.wantLogin(login, "Secret2", "rejected")
+		if login != "mia" { // Harbor has created the account again
+			f.imports(credential("Secret3") + ",'id':8,'updated':'2025-03-01T00:00:00Z'")
+			f.wantLogin(login, "Secret3", "accepted")
+		}
+	}
+}
+
+func TestAnImportNamesTheAccountsThatBecomeAdmins(t *testing.T) {
+	f := newHarborFixture(t)
+	f.want("root", "ApplyObjects", "{'objects':[{'name':'ops','accessRule':{'who':['user:mia'],'role':'admin','repositories':['**']}}]}")
+	f.importWith("'dryRun':true,", harborUser("Secret1"), "same in Harbor: user:mia'")
+}
