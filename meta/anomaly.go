@@ -37,8 +37,11 @@ const (
 
 // WebhookAction returns the name of an action that webhooks can deliver, or "" for any other action.
 func WebhookAction(a metav1.Action) string {
-	if a == metav1.Action_ACTION_REPORT_ANOMALY {
+	switch a {
+	case metav1.Action_ACTION_REPORT_ANOMALY:
 		return AnomalyAction
+	case metav1.Action_ACTION_COMPLETE_SCAN:
+		return ScanCompleteAction
 	}
 	return ContentAction(a)
 }

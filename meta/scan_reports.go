@@ -39,6 +39,7 @@ var reportFeature = feature{
 	actions: actionNames{
 		metav1.Action_ACTION_EXEMPT:        "exemption.set",
 		metav1.Action_ACTION_END_EXEMPTION: "exemption.end",
+		metav1.Action_ACTION_COMPLETE_SCAN: ScanCompleteAction,
 	},
 }
 
@@ -213,6 +214,7 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	if totalFindings(row) > 2*MaxFindings { // between steps, the report has vulnerabilities of both scans
 		return nil, tooLarge(metav1.Noun_NOUN_SCANNER, "report: has more than %d vulnerabilities", 2*MaxFindings)
 	}
+	previous := row.GetScanned()
 	if c.GetReport() != nil {
 		row = t.finishScan(row, c.GetReport())
 	}
@@ -220,9 +222,13 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	if isolated && len(c.GetAdd())+len(c.GetRemove()) > 0 {
 		t.indexReport(d, scanner)
 	}
-	for _, repository := range t.repositoriesWith(c.GetRepository(), d) {
+	repositories := t.repositoriesWith(c.GetRepository(), d)
+	for _, repository := range repositories {
 		t.resolveRequest(repository, d)
 		t.announce(repository, d, scanner, added)
+	}
+	if c.GetReport() != nil && row.GetOutcome() != metav1.ScanOutcome_SCAN_OUTCOME_FAILED {
+		t.announceCompletion(repositories, d, previous)
 	}
 	return countResult(int64(len(added)), false), nil
 }

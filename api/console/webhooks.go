@@ -203,7 +203,7 @@ func deadLetterTable(at place, h *adminv1.Webhook) *table {
 
 // webhookForm edits a webhook, or creates one if old is nil. The URL is a secret too, because it often contains a token.
 func (c *Console) webhookForm(v *visit, at place, old *adminv1.Webhook) *page {
-	actions := append(meta.ContentActions(), "manifest.pull", "blob.pull")
+	actions := append(meta.ContentActions(), meta.ScanCompleteAction, "manifest.pull", "blob.pull")
 	if at.Project == nil {
 		actions = append(actions, meta.AnomalyAction)
 	}

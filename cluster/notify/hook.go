@@ -203,6 +203,9 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 	if e.GetFindings() != nil {
 		m.Findings = findings(v, e)
 	}
+	if m.Action == payload.ScanComplete {
+		m.Scan = worstScan(v, e)
+	}
 	if a := e.GetAnomaly(); a != nil {
 		m.Repository, m.Summary = "", a.GetSummary()
 		m.Anomaly = &payload.Anomaly{
@@ -222,7 +225,7 @@ func (n *Notifier) message(v *meta.View, h *hook, notice *metav1.Notice) payload
 // findings returns an event's new vulnerabilities with the totals of the current report. The totals are empty if the
 // image was deleted.
 func findings(v *meta.View, e *metav1.Event) *payload.Findings {
-	out := &payload.Findings{Scanner: e.GetFindings().GetScanner(), Count: e.GetFindings().GetCount(), Totals: map[string]int32{}}
+	out := &payload.Findings{Scanner: e.GetFindings().GetScanner(), Count: e.GetFindings().GetCount()}
 	for _, f := range e.GetFindings().GetWorst() {
 		out.Worst = append(out.Worst, payload.Finding{
 			ID:       f.GetId(),
@@ -233,13 +236,8 @@ func findings(v *meta.View, e *metav1.Event) *payload.Findings {
 		})
 	}
 	report, _ := v.ReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), out.Scanner)
-	out.Took = time.Duration(report.GetDuration())
-	for _, c := range report.GetCounts() {
-		out.Totals[meta.SeverityName(c.GetSeverity())] += c.GetCount()
-		if c.GetFixable() {
-			out.Fixable += c.GetCount()
-		}
-	}
+	scan := summarizeReport(report)
+	out.Totals, out.Fixable, out.Took = scan.Totals, scan.Fixable, scan.Took
 	return out
 }
 

@@ -197,7 +197,7 @@ func expandActions(format string, names []string) (actions []string, err error) 
 	if len(names) == 0 {
 		return []string{"tag.push"}, nil
 	}
-	candidates := append(meta.ContentActions(), meta.AnomalyAction, "blob.pull", "manifest.pull")
+	candidates := append(meta.ContentActions(), meta.AnomalyAction, meta.ScanCompleteAction, "blob.pull", "manifest.pull")
 	known := slices.DeleteFunc(candidates, func(a string) bool { return !payload.Tells(format, a) })
 	for _, name := range names {
 		before := len(actions)

@@ -29,7 +29,7 @@ var (
 		"manifest.push": "Manifest pushed", "manifest.delete": "Manifest deleted", "manifest.pull": "Manifest pulled",
 		"blob.push": "Blob pushed", "blob.mount": "Blob mounted", "blob.delete": "Blob deleted", "blob.pull": "Blob pulled",
 		"repository.create": "Repository created", "repository.delete": "Repository deleted", "repository.restore": "Repository restored",
-		renamed: "Repository renamed",
+		renamed: "Repository renamed", ScanComplete: "Scan completed",
 
 		NewFindings: "New vulnerabilities", "anomaly.alert": "Anomaly alert", Test: "Test message from Pontoon",
 	}
@@ -59,6 +59,9 @@ func chatText(m Message) (title string, lines []string) {
 	}
 	if m.Anomaly != nil {
 		all = append(all, evidenceLine(m.Anomaly.Evidence))
+	}
+	if m.Scan != nil {
+		all = append(all, m.Scan.line())
 	}
 	add("User", m.User)
 	add("Cause", m.extension().Cause)

@@ -63,6 +63,8 @@ type Message struct {
 	NoNewImage bool `json:"-"`
 	// Findings is nil unless Action is NewFindings.
 	Findings *Findings `json:"findings,omitempty"`
+	// Scan is nil unless Action is ScanComplete and the image still has a report.
+	Scan *Scan `json:"scan,omitempty"`
 	// Anomaly is nil unless the event is an alert on unusual pulls.
 	Anomaly *Anomaly `json:"anomaly,omitempty"`
 	Marks
@@ -122,9 +124,9 @@ func Tells(format, action string) bool {
 	noun, verb, _ := strings.Cut(action, ".")
 	switch format {
 	case Distribution:
-		return action != NewFindings && noun != "anomaly" && (noun != "repository" || verb == "delete")
+		return action != NewFindings && action != ScanComplete && noun != "anomaly" && (noun != "repository" || verb == "delete")
 	case Harbor: // DELETE_ARTIFACT means that the image is gone, so it cannot report a deleted tag
-		return noun == "manifest" || action == "tag.push" || action == NewFindings
+		return noun == "manifest" || action == "tag.push" || action == NewFindings || action == ScanComplete
 	}
 	return format == CloudEvents || IsChat(format)
 }
@@ -191,8 +193,14 @@ func harborEvent(m Message) any {
 	}
 	event := strings.ToUpper(verb) + "_ARTIFACT"
 	resource := object{"digest": m.Digest, "tag": cmp.Or(m.Tag, m.Digest), "resource_url": m.Registry + "/" + m.imageReference()}
-	if m.Findings != nil {
-		event, resource["scan_overview"], resource["new_findings"] = "SCANNING_COMPLETED", harborScanOverview(m), m.Findings
+	id, own := m.ID(), m.extension()
+	switch f := m.Findings; {
+	case m.Action == ScanComplete:
+		event, resource["scan_overview"] = "SCANNING_COMPLETED", harborScanOverview(m, m.Scan)
+		id, own = "", extension{} // the Jenkins plugin rejects a body with unknown members
+	case f != nil:
+		event, resource["new_findings"] = "SCANNING_COMPLETED", f
+		resource["scan_overview"] = harborScanOverview(m, &Scan{f.Scanner, f.Totals, f.Fixable, f.Took})
 	}
 	return object{
 		"type": event, "occur_at": m.Time.Unix(), "operator": cmp.Or(m.User, "anonymous"),
@@ -206,7 +214,7 @@ func harborEvent(m Message) any {
 				"repo_type":      kind,
 			},
 		},
-		"id": m.ID(), "pontoon": m.extension(),
+		"id": id, "pontoon": own,
 	}.omitEmpty()
 }
 

@@ -1,12 +1,30 @@
 package payload
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
 
 // NewFindings is the action of a message that reports new vulnerabilities.
 const NewFindings = "finding.new"
+
+// ScanComplete is the action of a message that reports the end of a scan, also of one that found nothing.
+const ScanComplete = "scan.complete"
+
+// Scan summarizes a scan report.
+type Scan struct {
+	Scanner string `json:"scanner"`
+	// Totals counts the vulnerabilities by severity.
+	Totals  map[string]int32 `json:"totals"`
+	Fixable int32            `json:"fixable"`
+	Took    time.Duration    `json:"-"`
+}
+
+// severities are in ascending order, and capitalized as in Harbor.
+var severities = []string{"Unknown", "Negligible", "Low", "Medium", "High", "Critical"}
 
 // Findings describes the vulnerabilities that a scan has newly found in an image.
 type Findings struct {
@@ -29,17 +47,33 @@ type Finding struct {
 	Fixed    string `json:"fixed,omitempty"`
 }
 
-// harborScanOverview returns Harbor's summary of a scan report. Harbor capitalizes the severities.
-func harborScanOverview(m Message) object {
-	f, highest, total, counts := m.Findings, "None", int32(0), object{}
-	for _, severity := range []string{"Unknown", "Negligible", "Low", "Medium", "High", "Critical"} {
+// harborScanOverview returns Harbor's summary of a scan report. A missing report must not look like a clean one.
+func harborScanOverview(m Message, f *Scan) object {
+	const reportType = "application/vnd.security.vulnerability.report; version=1.1"
+	if f == nil {
+		return object{reportType: object{"scan_status": "Error"}}
+	}
+	highest, total, counts := "None", int32(0), object{}
+	for _, severity := range severities {
 		if n := f.Totals[strings.ToLower(severity)]; n > 0 {
 			highest, total, counts[severity] = severity, total+n, n
 		}
 	}
-	return object{"application/vnd.security.vulnerability.report; version=1.1": object{
+	return object{reportType: object{
 		"report_id": m.ID(), "scan_status": "Success", "severity": highest, "complete_percent": 100, "scanner": object{"name": f.Scanner},
 		"duration": int64(f.Took.Seconds()), "start_time": m.Time.Add(-f.Took).UTC(), "end_time": m.Time.UTC(),
 		"summary": object{"total": total, "fixable": f.Fixable, "summary": counts},
 	}}
+}
+
+// line describes the totals for a chat message.
+func (s *Scan) line() string {
+	var counts []string
+	for _, severity := range slices.Backward(severities) {
+		name := strings.ToLower(severity)
+		if n := s.Totals[name]; n > 0 {
+			counts = append(counts, fmt.Sprintf("%d %s", n, name))
+		}
+	}
+	return fmt.Sprintf("Vulnerabilities: %s (scanner: %s)", cmp.Or(strings.Join(counts, ", "), "none"), s.Scanner)
 }

@@ -215,7 +215,7 @@ func referenceAuditActions(t *testing.T) any {
 
 // referenceEvents returns the actions of the event stream, and the alerts and pulls that only webhooks report.
 func referenceEvents(t *testing.T) any {
-	return describeActions(t, append(meta.ContentActions(), meta.AnomalyAction, "blob.pull", "manifest.pull"))
+	return describeActions(t, append(meta.ContentActions(), meta.AnomalyAction, meta.ScanCompleteAction, "blob.pull", "manifest.pull"))
 }
 
 func referenceExitCodes(*testing.T) any {

@@ -92,7 +92,7 @@ func addWebhookFlags(cmd *cobra.Command, req *adminv1.CreateWebhookRequest, secr
 	f := cmd.Flags()
 	f.StringVar(&req.Repositories, "repositories", "", "send events only for this repository or `PATTERN` in the project")
 	f.StringSliceVar(&req.Actions, "action", nil,
-		"the actions to send: those of pontoon events, anomaly.alert, manifest.pull or blob.pull (default tag.push)")
+		"the actions to send: those of pontoon events, anomaly.alert, scan.complete, manifest.pull or blob.pull (default tag.push)")
 	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution, harbor, slack or teams")
 	f.StringVar(secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
 	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")

@@ -9,8 +9,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The Jenkins plugin requests an artifact once after its push. Without a scan result it waits for a webhook, which Pontoon sends only
-// for new vulnerabilities. That request therefore waits for the scan, like a pull that a policy delays.
+// The Jenkins plugin requests an artifact once after its push. Without a scan result it waits for a webhook, which is sent for
+// platforms but not for their index. That request therefore waits for the scan, like a pull that a policy delays.
 
 // recentPush is the age after which an image's scan is not awaited, so that a backlog of scans does not slow down scripts.
 const recentPush = 5 * time.Minute

@@ -183,8 +183,8 @@ var (
 		"These immutability rules protect more tags, because Pontoon cannot express their patterns.",
 		"Narrow them in the files if pipelines overwrite such tags."}
 	scanEvents = &topic{Changed,
-		"SCANNING_COMPLETED is sent only if a scan finds new vulnerabilities.",
-		"A pipeline that waits for every scan should use `pontoon policy explain` with --wait."}
+		"SCANNING_COMPLETED is sent for first and requested scans, but not for periodic rescans.",
+		"For alerts on rescans, add the action finding.new. For Jenkins, keep only scan.complete."}
 	cloudEvents = &topic{Changed,
 		"These webhooks get Pontoon's CloudEvents, whose types and data differ from Harbor's.",
 		"Update the receivers."}

@@ -17,7 +17,7 @@ import (
 // webhookActions maps Harbor's event types to actions.
 var webhookActions = map[string]string{
 	"PUSH_ARTIFACT": "tag.push", "PULL_ARTIFACT": "manifest.pull", "DELETE_ARTIFACT": "manifest.delete",
-	"SCANNING_COMPLETED": "finding.new",
+	"SCANNING_COMPLETED": "scan.complete",
 }
 
 // Secret is an environment variable that the files refer to.

@@ -334,6 +334,7 @@ const (
 	Action_ACTION_EXEMPT               Action = 134
 	Action_ACTION_END_EXEMPTION        Action = 135
 	Action_ACTION_REQUEST_SCAN         Action = 340
+	Action_ACTION_COMPLETE_SCAN        Action = 580
 	Action_ACTION_CREATE_PROJECT       Action = 310
 	Action_ACTION_UPDATE_PROJECT       Action = 311
 	Action_ACTION_DELETE_PROJECT       Action = 312
@@ -448,6 +449,7 @@ var (
 		134: "ACTION_EXEMPT",
 		135: "ACTION_END_EXEMPTION",
 		340: "ACTION_REQUEST_SCAN",
+		580: "ACTION_COMPLETE_SCAN",
 		310: "ACTION_CREATE_PROJECT",
 		311: "ACTION_UPDATE_PROJECT",
 		312: "ACTION_DELETE_PROJECT",
@@ -559,6 +561,7 @@ var (
 		"ACTION_EXEMPT":               134,
 		"ACTION_END_EXEMPTION":        135,
 		"ACTION_REQUEST_SCAN":         340,
+		"ACTION_COMPLETE_SCAN":        580,
 		"ACTION_CREATE_PROJECT":       310,
 		"ACTION_UPDATE_PROJECT":       311,
 		"ACTION_DELETE_PROJECT":       312,
@@ -5373,7 +5376,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x9f\x16\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xba\x16\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5462,7 +5465,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x13ACTION_NEW_FINDINGS\x10\x85\x01\x12\x12\n" +
 	"\rACTION_EXEMPT\x10\x86\x01\x12\x19\n" +
 	"\x14ACTION_END_EXEMPTION\x10\x87\x01\x12\x18\n" +
-	"\x13ACTION_REQUEST_SCAN\x10\xd4\x02\x12\x1a\n" +
+	"\x13ACTION_REQUEST_SCAN\x10\xd4\x02\x12\x19\n" +
+	"\x14ACTION_COMPLETE_SCAN\x10\xc4\x04\x12\x1a\n" +
 	"\x15ACTION_CREATE_PROJECT\x10\xb6\x02\x12\x1a\n" +
 	"\x15ACTION_UPDATE_PROJECT\x10\xb7\x02\x12\x1a\n" +
 	"\x15ACTION_DELETE_PROJECT\x10\xb8\x02\x12\x16\n" +

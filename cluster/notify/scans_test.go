@@ -1,0 +1,50 @@
+package notify
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestOnlyFirstAndRequestedScansAreReportedAsComplete(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.start(Endpoint{Name: "configured", URL: "https://configured/", Timeout: time.Second, Backoff: time.Second})
+		w.do(`set_scanners {scanners {name: "fast"} scanners {name: "slow"}}`)
+		w.create("a/ci", "", "scan.complete")
+		w.create("a/alerts", "", "finding")
+		w.wantDelivered("configured", "")
+		w.push("a/x", "v1 v2")
+		w.push("b/x", "v1")
+		scan := func(image, scanner, outcome, findings, want string) {
+			t.Helper()
+			w.do(`put_report {repository: "a/x" digest: "\x01%32s" scanner: %q report {outcome: SCAN_OUTCOME_%s} %s}`,
+				image, scanner, outcome, findings)
+			w.wantDelivered("ci", strings.Repeat("scan.complete", min(1, len(want))))
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if !strings.Contains(w.lastAt["ci"], want) {
+				t.Errorf("got %s, want %s", w.lastAt["ci"], want)
+			}
+		}
+		const clean, nothing = `"totals":{}`, ""
+		scan("v1", "fast", "DONE", "", nothing)
+		scan("v1", "slow", "FAILED", "", nothing)
+		scan("v1", "slow", "DONE", "", clean)
+		scan("v1", "slow", "DONE", "", nothing)
+
+		w.do(`request_scan {request {repositories: "b/**"}}`)
+		w.do(`request_scan {request {repositories: "a/x" digest: "\x01%32s"}}`, "v2")
+		scan("v1", "slow", "DONE", "", nothing)
+		w.do(`request_scan {request {repositories: "a/x" digest: "\x01%32s"}}`, "v1")
+		scan("v1", "slow", "FAILED", "", nothing)
+		scan("v1", "slow", "DONE", "", clean)
+		scan("v1", "slow", "DONE", "", nothing)
+		w.do(`request_scan {request {repositories: "**"}}`)
+		scan("v1", "slow", "DONE", "", clean)
+		w.wantDelivered("alerts", "")
+		w.wantDelivered("configured", "v1 v2 v1")
+
+		scan("v2", "slow", "DONE", `add {id: "CVE-1" severity: SEVERITY_HIGH}`, nothing)
+		scan("v2", "fast", "DONE", "", `"scanner":"slow","totals":{"high":1}`)
+	})
+}
