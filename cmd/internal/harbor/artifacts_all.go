@@ -11,7 +11,7 @@ import (
 // AllArtifacts is like Artifacts, but includes the children of indexes and the accessories at any depth. No list of Harbor's has the
 // tags and accessories of an accessory, so each accessory takes a request.
 func (c *Client) AllArtifacts(ctx context.Context, repository string) ([]Artifact, error) {
-	all, err := List[Artifact](ctx, c, artifactsPath(repository)+"?with_tag=true&with_accessory=true&sort=id&q=base%3D%2A")
+	all, err := listOnce[Artifact](ctx, c, artifactsPath(repository)+"?with_tag=true&with_accessory=true&sort=id&q=base%3D%2A")
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,8 @@
 // Package harbor is a read-only client for the API of Harbor 2, and maps Harbor's account names to Pontoon's subjects. The requests
 // follow Harbor's api/v2.0/swagger.yaml.
 //
-// Harbor pages its lists by offset, so a list can miss an entry if another entry is deleted while it is read.
+// Harbor pages its lists by offset, so a concurrent deletion moves an entry to a page that was already read. List finds such entries.
+// The much longer lists of artifacts can miss them.
 package harbor
 
 import (
@@ -21,13 +22,7 @@ import (
 	reach "github.com/pontoon-registry/pontoon/cmd/remote"
 )
 
-const (
-	apiRoot = "/api/v2.0"
-	// pageSize is the largest page that Harbor returns.
-	pageSize = 100
-	// maxEntries limits one list.
-	maxEntries = 2_000_000
-)
+const apiRoot = "/api/v2.0"
 
 // Config configures a Client.
 type Config struct {
@@ -156,37 +151,6 @@ func Get[T any](ctx context.Context, c *Client, path string) (T, error) {
 	var value T
 	err := transfer.Insist(ctx, c.config.RetryTimeout, func() error { return c.api.GetJSON(ctx, apiRoot+path, &value) })
 	return value, err
-}
-
-// List reads all pages of a list. T embeds Row. It drops an entry that a concurrent insertion has moved to the next page.
-func List[T interface{ id() int64 }](ctx context.Context, c *Client, path string) ([]T, error) {
-	separator := "?"
-	if strings.Contains(path, "?") {
-		separator = "&"
-	}
-	var all []T
-	seen := map[int64]bool{}
-	for n := 1; ; n++ {
-		page, err := Get[[]T](ctx, c, fmt.Sprintf("%s%spage_size=%d&page=%d", path, separator, pageSize, n))
-		if err != nil {
-			return nil, err
-		}
-		before := len(all)
-		for _, entry := range page {
-			if !seen[entry.id()] {
-				seen[entry.id()] = true
-				all = append(all, entry)
-			}
-		}
-		switch {
-		case len(page) < pageSize:
-			return all, nil
-		case len(all) == before:
-			return nil, fmt.Errorf("list %s: page %d repeats earlier entries: check that no proxy drops the query", path, n)
-		case len(all) > maxEntries:
-			return nil, fmt.Errorf("list %s: has more than %d entries", path, maxEntries)
-		}
-	}
 }
 
 // Row is the database ID that most of Harbor's objects have.

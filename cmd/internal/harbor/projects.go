@@ -82,7 +82,7 @@ const artifactDetails = "?with_tag=true&with_immutable_status=true&with_accessor
 
 // Artifacts returns the artifacts of a repository, except for accessories and the untagged children of indexes.
 func (c *Client) Artifacts(ctx context.Context, repository string) ([]Artifact, error) {
-	return List[Artifact](ctx, c, artifactsPath(repository)+artifactDetails+"&sort=id")
+	return listOnce[Artifact](ctx, c, artifactsPath(repository)+artifactDetails+"&sort=id")
 }
 
 // Artifact looks up a tag or digest.
