@@ -5,7 +5,8 @@
 //   - A permission or filter that cannot be expressed exactly is narrowed or omitted, or else it gets a note of the kind Wider.
 //   - Neither the files nor the report contain a webhook's URL or header.
 //   - The converted retention rules delete nothing until the operator activates them.
-//   - Any failed request fails the conversion, because applying an incomplete result would prune objects.
+//   - Any failed request fails the conversion, because applying an incomplete result would prune objects. The exception is a
+//     retention policy that Harbor cannot read: it is reported, and all its tags are kept.
 //
 // # Non-guarantees
 //

@@ -120,6 +120,26 @@ func TestFiltersAreNeverDropped(t *testing.T) {
 	c.want("!upstream:backup", "!prefix: proxy", "name: shop/harbor-4 repositories: [shop/**] tags: ['*'] move: [nobody]")
 }
 
+func TestReferenceToADeletedRetentionPolicyIsReported(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Set("/retentions/2", harbortest.InternalError)
+	convert(t, h).wantNote(invalidRetention, "data_science.v2", "team: Harbor cannot read")
+}
+
+func TestReplicationOfACacheIsOmitted(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Edit("/replication/policies?sort=id&"+firstPage, `"team/\*\*"`, `"{proxy,team}/**"`)
+	c := convert(t, h)
+	c.wantNote(invalidReplication, "approved-only", "push releases: Pontoon does not replicate")
+	c.want("!source: proxy/**", "source: team/**")
+}
+
+func TestPrivateKeyInTheDescriptionOfARobotIsOmitted(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Set("/robots?"+firstPage, `[{"id":1,"name":"robot$ci","editable":true,"description":"-----BEGIN `+`PRIVATE KEY-----"}]`)
+	convert(t, h).wantNote(invalidDescription, "robot$ci")
+}
+
 func TestReplicationKeepsTheNamesAtTheTarget(t *testing.T) {
 	for _, c := range []struct {
 		pattern string

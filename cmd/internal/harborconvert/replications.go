@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -30,6 +31,10 @@ func (p *part) convertReplications(ctx context.Context) error {
 		for i, rule := range rules {
 			name := numbered(harbor.ObjectName(r.Name), i)
 			project, _, _ := strings.Cut(rule.GetRepositories(), "/")
+			if p.isCache(project) {
+				p.note(invalidReplication, r.Name+": Pontoon does not replicate from or to the cache "+project)
+				continue
+			}
 			if project == policy.Everything {
 				p.note(allRepositories, "replication rule "+name)
 			} else {
@@ -53,6 +58,10 @@ func (p *part) convertReplications(ctx context.Context) error {
 		p.settings = append(p.settings, p.withinLimit("replication rule", limit, objects)...)
 	}
 	return err
+}
+
+func (s *source) isCache(project string) bool {
+	return slices.ContainsFunc(s.projects, func(p harbor.Project) bool { return p.Name == project && p.RegistryID != 0 })
 }
 
 // mirrorRules returns one rule for each alternative of the name filter. It fails rather than drop a filter.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,6 +37,11 @@ type retentionPolicy struct {
 // readRetention returns the zero value if the project has no policy that can be converted.
 func (p *part) readRetention(ctx context.Context) (retentionPolicy, error) {
 	body, err := p.Retention(ctx, p.project)
+	// Harbor responds with 500 if a project still refers to a deleted policy: https://github.com/goharbor/harbor/issues/21783.
+	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.Status == http.StatusInternalServerError {
+		p.note(invalidRetention, p.project.Name+": Harbor cannot read the policy, which may have been deleted")
+		return retentionPolicy{}, nil
+	}
 	if err != nil || body == nil {
 		return retentionPolicy{}, err
 	}

@@ -86,6 +86,10 @@ func accessByProject(r harbor.Robot) (byProject map[string][]harbor.Access, othe
 func (p *part) newRobot(r harbor.Robot, lost []string) *adminv1.Object {
 	const maxDescription = 255
 	spec := &adminv1.RobotSpec{Description: meta.Line(strings.ReplaceAll(r.Description, "\ufffd", "?"), maxDescription)}
+	if strings.Contains(spec.GetDescription(), privateKeyMarker) {
+		spec.Description = ""
+		p.note(invalidDescription, r.Login)
+	}
 	if r.Disabled {
 		spec.Disabled = new(true)
 	}

@@ -21,6 +21,9 @@ import (
 // maxAllowlistCopies limits the exemptions that result from copying the system allowlist into projects.
 const maxAllowlistCopies = 5000
 
+// privateKeyMarker makes `pontoon apply` reject a file.
+const privateKeyMarker = "PRIVATE KEY-----"
+
 // convertQuotas sets source.quotas.
 func (p *part) convertQuotas(ctx context.Context) error {
 	if !p.Settings.QuotasEnabled.Value {
@@ -142,8 +145,7 @@ func (p *part) convertDescriptions(repositories []harbor.Repository) {
 		switch {
 		case text == "":
 			continue
-		// `pontoon apply` rejects a file with the marker of a private key.
-		case len(text) > meta.MaxReadmeBytes, strings.Contains(text, "PRIVATE KEY-----"), meta.ParseRepository(r.Name) != nil:
+		case len(text) > meta.MaxReadmeBytes, strings.Contains(text, privateKeyMarker), meta.ParseRepository(r.Name) != nil:
 			p.note(invalidDescription, r.Name)
 			continue
 		case utf8.RuneCountInString(text) > meta.MaxDescriptionCharacters, strings.ContainsFunc(text, unicode.IsControl):

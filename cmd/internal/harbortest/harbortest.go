@@ -31,6 +31,9 @@ const (
 	Password = "Harbor12345"
 )
 
+// InternalError is the body of a response with the status 500.
+const InternalError = `{"errors":[{"code":"UNKNOWN","message":"internal server error"}]}`
+
 //go:embed testdata
 var recordings embed.FS
 
@@ -143,7 +146,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	body := s.Get(request)
-	if body == "" {
+	switch body {
+	case InternalError:
+		w.WriteHeader(http.StatusInternalServerError)
+	case "":
 		w.WriteHeader(http.StatusNotFound)
 		body = `{"errors":[{"code":"NOT_FOUND","message":"not found"}]}`
 	}
