@@ -187,3 +187,13 @@ func (r comparedRegistry) Content(ctx context.Context, repository string) ([]*ad
 		&adminv1.ListManifestsRequest{Repository: repository, PageSize: pageSize})
 	return tags.GetTags(), manifests.GetManifests(), err
 }
+
+func (r comparedRegistry) PolicyStatus(ctx context.Context, repository string) ([]*adminv1.TagVerdict, error) {
+	if err := r.calls.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer r.calls.Release(1)
+	listed, err := callPages(ctx, r.a, verdictService, verdictClient.ListVerdicts,
+		&adminv1.ListVerdictsRequest{Repositories: repository, PageSize: pageSize})
+	return listed.GetTags(), err
+}

@@ -160,6 +160,14 @@ func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
 	r.harbor.Set(repositories, `[{"id":1,"name":"team/app"},{"id":2,"name":"team/multi"}]`)
 	r.expect("", "import harbor compare HARBOR --only images", exitOK, "^compared 17 tags, 16 manifests: 0 differences")
 
+	const policies = `vulnerability_policies:
+  - {name: closed, repositories: team/**, tags: v1, severity: high, pushes: allow, pulls: deny, unscanned: deny}
+  - {name: open, repositories: team/**, severity: high, pushes: allow, pulls: deny}
+  - {name: warning, repositories: team/**, severity: high, pushes: allow, unscanned: deny}
+`
+	r.expect(policies, "apply -f - --yes", exitOK, "")
+	r.wantNew("--only images", "scan-missing team/app:v1: - / policy closed denies pulls", "scan-missing team/multi:v1: …")
+
 	r.do("tag delete team/app:dev-2 --yes", "promote team/app:v1 team/app:dev-3", "promote team/app:v1 team/app:new",
 		"promote team/app:dev-4 team/multi:other", "promote team/app:dev-4 team/copy:v1",
 		"manifest delete team/app@sha256:def4fc09136bb6fdfdd89303b78283d7616c69beeb065e7255b6dd63f1ac30ac --yes") // an untagged SBOM

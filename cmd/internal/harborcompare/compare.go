@@ -10,7 +10,8 @@
 // # Non-guarantees
 //
 //   - Neither side is a snapshot, so concurrent changes may appear as differences.
-//   - It compares no layers and no secrets, and ignores quotas, immutable tags, policies and read-only modes.
+//   - It compares no layers and no secrets, and ignores quotas, immutable tags and read-only modes. Of policies, it reports only
+//     the pulls that Pontoon denies for lack of a scan.
 //   - Harbor does not store the members of groups, so groups are compared as accounts of their own.
 package harborcompare
 
@@ -35,6 +36,7 @@ const (
 	loginDifferent    = "login-different"
 	loginExtra        = "login-extra"
 	permissionExtra   = "permission-extra"
+	scanMissing       = "scan-missing"
 	cacheDifferent    = "cache-different"
 	repositoryMissing = "repository-missing"
 	tagMissing        = "tag-missing"
@@ -47,7 +49,7 @@ const (
 
 // kindOrder starts with the access that a return to Harbor would restore.
 var kindOrder = []string{
-	loginRevoked, loginMissing, permissionMissing, loginDifferent, loginExtra, permissionExtra,
+	loginRevoked, loginMissing, permissionMissing, loginDifferent, loginExtra, permissionExtra, scanMissing,
 	cacheDifferent, repositoryMissing, tagMissing, manifestMissing, tagDifferent, repositoryExtra, tagExtra, manifestExtra,
 }
 
@@ -89,6 +91,8 @@ type Pontoon interface {
 	// Repositories returns the names of all repositories, and the patterns of the pull-through caches.
 	Repositories(ctx context.Context) (names, caches []string, err error)
 	Content(ctx context.Context, repository string) ([]*adminv1.Tag, []*adminv1.Manifest, error)
+	// PolicyStatus returns the policy results of all tags, or none if the caller may not pull from the repository.
+	PolicyStatus(ctx context.Context, repository string) ([]*adminv1.TagVerdict, error)
 }
 
 // Accounts are the complete lists of Pontoon's admin API.

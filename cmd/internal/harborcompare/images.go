@@ -115,7 +115,23 @@ func (c *comparison) compareRepository(ctx context.Context, name string, in pres
 	default:
 		c.compareContent(name, source, target)
 	}
-	return nil
+	if len(source.tags) == 0 || len(target.tags) == 0 {
+		return nil
+	}
+	return c.findMissingScans(ctx, name)
+}
+
+// findMissingScans reports the tags whose pulls would fail after the switch, because Harbor's scan reports are not imported.
+func (c *comparison) findMissingScans(ctx context.Context, repository string) error {
+	tags, err := c.Pontoon.PolicyStatus(ctx, repository)
+	for _, tag := range tags {
+		for _, r := range tag.GetRulings() {
+			if r.GetRefusesPulls() && r.GetDeniesUnscanned() && r.GetUnscanned() {
+				c.add(Difference{Kind: scanMissing, Name: repository + ":" + tag.GetTag(), Pontoon: "policy " + r.GetRule() + " denies pulls"})
+			}
+		}
+	}
+	return err
 }
 
 func (c *comparison) compareContent(repository string, source, target content) {
