@@ -6,9 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
@@ -55,6 +57,10 @@ func apply(ctx context.Context, c *call) ([]string, error) {
 func objectsOf(op model.Op) []*adminv1.Object {
 	inProject := func(name string) string { return strings.TrimPrefix(op.Project+"/"+name, "/") }
 	o := &adminv1.Object{}
+	if op.Kind == "exempt" {
+		spec := &adminv1.ExemptionSpec{Id: "CVE-2026-0001", Reason: "test", Until: timestamppb.New(time.Now().Add(op.Duration()))}
+		o.Name, o.Spec = strings.TrimSuffix(op.Repo, "**")+"test", &adminv1.Object_Exemption{Exemption: spec}
+	}
 	switch _, noun, _ := strings.Cut(op.Kind, "-"); noun {
 	case "member":
 		o.Name, o.Spec = inProject(op.Subject), &adminv1.Object_Member{Member: &adminv1.MemberSpec{Role: op.Role}}
@@ -117,7 +123,25 @@ func applyExport(ctx context.Context, c *call) ([]string, error) {
 	}
 	res := &adminv1.ApplyObjectsResponse{}
 	err = protojson.Unmarshal([]byte(out), res)
-	return changedObjects(res), err
+	if err != nil || c.Mode != "release" {
+		return changedObjects(res), err
+	}
+	managed, err := c.release(ctx)
+	return append(changedObjects(res), managed...), err
+}
+
+// release releases the default source, and returns the objects that it still manages.
+func (c *call) release(ctx context.Context) (managed []string, _ error) {
+	if _, err := c.client.Command(ctx, "apply", "--source", "default", "--release", "--yes"); err != nil {
+		return nil, err
+	}
+	res, err := site.API(c.client, adminv1connect.NewObjectServiceClient).ListObjects(ctx, &adminv1.ListObjectsRequest{})
+	for _, o := range res.GetObjects() {
+		if o.GetSource() == "default" {
+			managed = append(managed, o.GetName())
+		}
+	}
+	return managed, err
 }
 
 func changedObjects(res *adminv1.ApplyObjectsResponse) (changed []string) {

@@ -93,7 +93,7 @@ func editPolicy(op model.Op, p *metav1.VerdictPolicy) *metav1.VerdictPolicy {
 		severity := metav1.Severity(metav1.Severity_value["SEVERITY_"+strings.ToUpper(rule.Severity)])
 		p.Gates = []*metav1.Gate{{
 			Name: "scanned", Repositories: repos, Tags: tags, Severity: severity,
-			RefusePulls: rule.RefusePulls, DenyUnscanned: rule.DenyUnscanned,
+			RefusePulls: rule.RefusePulls, DenyUnscanned: rule.DenyUnscanned, AllowPushes: rule.AllowPushes,
 		}}
 	case op.Kind == "set-signature-rule":
 		p.Signers, p.Requirements = nil, nil

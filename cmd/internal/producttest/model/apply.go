@@ -16,10 +16,20 @@ func applyFeature() Feature {
 			{Name: "apply-object", Weight: 10, Generate: generateApply},
 			{Name: "apply-robot", Weight: 2, Predict: applyRobot, Generate: generateRobot},
 			{Name: "change-robot-by-hand", Weight: 2, Workflow: changeRobotByHand},
-			{Name: "apply-export", Weight: 2, Predict: applyExport, Generate: func(*Gen) Op { return Op{User: Operator} }},
+			{Name: "apply-export", Weight: 2, Predict: applyExport, Generate: generateExport},
 		},
 		Intercept: predictApply,
 	}
+}
+
+// migrationOption reports whether to use an option that imports from Harbor need. Lower seeds keep their meaning.
+func (g *Gen) migrationOption(percent int) bool { return g.seed >= 50_000 && g.chance(percent) }
+
+func generateExport(g *Gen) Op {
+	if g.migrationOption(50) {
+		return Op{User: Operator, Mode: "release"}
+	}
+	return Op{User: Operator}
 }
 
 func generateRobot(g *Gen) Op {
@@ -37,6 +47,9 @@ func changeRobotByHand(g *Gen) {
 }
 
 func generateApply(g *Gen) Op {
+	if g.enabled["scans"] && g.migrationOption(20) {
+		return Op{Kind: "exempt", Via: "apply", Repo: pick(g, "**", g.project()+"/**"), N: pick(g, 40, 90)}
+	}
 	supported := []string{
 		"set-member", "set-quota", "delete-quota", "set-protection", "delete-protection", "set-signature-rule", "set-vulnerability-rule",
 		"set-cache", "delete-cache", "set-mirror", "delete-mirror",
@@ -90,6 +103,7 @@ func applyRobot(s *Site, p *Prediction, op Op) {
 }
 
 // applyExport exports all objects and applies the file. It lists the objects whose settings change: only stopped mirrors restart.
+// Mode release then releases the objects, and also lists those that still have a source.
 func applyExport(s *Site, p *Prediction, op Op) {
 	stopped := filter(keys(s.Mirrors), s.restartable)
 	p.Expect(RoundTrip)

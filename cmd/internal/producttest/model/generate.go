@@ -12,6 +12,7 @@ type Gen struct {
 	// Site is the site of the next operation. A generator may replace it.
 	Site *Site
 
+	seed    uint64
 	enabled map[string]bool
 	ops     []Op
 }
@@ -19,7 +20,7 @@ type Gen struct {
 // Generate returns the setup and the given number of further operations, for a random subset of the features.
 func Generate(seed uint64, steps int) []Op {
 	w := New()
-	g := &Gen{Rand: rand.New(rand.NewPCG(seed, 0)), Site: w.Sites[0], enabled: map[string]bool{}}
+	g := &Gen{Rand: rand.New(rand.NewPCG(seed, 0)), Site: w.Sites[0], seed: seed, enabled: map[string]bool{}}
 	share := pick(g, 25, 50, 75)
 	for _, f := range w.features {
 		g.enabled[f.Name] = seed >= f.FirstSeed && (f.Always || g.chance(share))

@@ -17,6 +17,7 @@ type PolicyRule struct {
 	Repos, Tags                string
 	Key, Severity              string
 	RefusePulls, DenyUnscanned bool
+	AllowPushes                bool
 }
 
 // compliance is whether an image meets a rule. It is undecided if it depends on a scan or verification that may have run.
@@ -29,13 +30,14 @@ const (
 )
 
 // PolicyRule returns the rule for Repo:Tag that requires the key Name, or blocks the severity Name. Mode refuse blocks pulls, Mode deny
-// blocks unscanned images, and Mode both does both.
+// blocks unscanned images, and Mode both does both. Role pusher makes a vulnerability rule allow all pushes.
 func (op Op) PolicyRule() PolicyRule {
 	rule := PolicyRule{Repos: op.Repo, Tags: op.Tag, RefusePulls: op.Mode == "refuse" || op.Mode == "both"}
 	if op.Kind == "set-signature-rule" {
 		rule.Key = op.Name
 	} else {
 		rule.Severity, rule.DenyUnscanned = op.Name, op.Mode == "deny" || op.Mode == "both"
+		rule.AllowPushes = op.Role == "pusher"
 	}
 	return rule
 }
@@ -132,6 +134,9 @@ func checkPoliciesOnTag(s *Site, p *Prediction, w Write) {
 	}
 	manifests := slices.Concat(keys(r.Manifests), w.images(), w.concurrent)
 	for _, rule := range s.policyRules(w.Repo, w.Tag) {
+		if rule.AllowPushes {
+			continue
+		}
 		c := s.evaluate(rule, w.Repo, w.Image, manifests)
 		if rule.Key != "" {
 			c = s.signedForWrite(rule.Key, w, manifests)

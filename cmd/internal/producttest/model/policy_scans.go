@@ -13,7 +13,11 @@ func scansFeature() Feature {
 		Name: "scans", Setup: addReaders,
 		Kinds: []Kind{
 			{Name: "set-vulnerability-rule", Weight: 4, Predict: setPolicyRule, Generate: func(g *Gen) Op {
-				return generatePolicyRule(g, pick(g, "Medium", "High", "Critical"), pick(g, "", "refuse", "deny", "both"))
+				op := generatePolicyRule(g, pick(g, "Medium", "High", "Critical"), pick(g, "", "refuse", "deny", "both"))
+				if g.migrationOption(40) {
+					op.Role = "pusher"
+				}
+				return op
 			}},
 			{Name: "exempt", Weight: 2, Predict: exempt, Generate: func(g *Gen) Op { return Op{Repo: g.pattern(), N: pick(g, 0, 40, 90)} }},
 		},
