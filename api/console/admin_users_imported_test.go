@@ -48,7 +48,7 @@ func TestAdminRetiresImportedSecrets(t *testing.T) {
 	d.logIn("ben").get(list).lacks("Retire busy", "Retire unused", "Reset password")
 	d.submit(current).wantStatus(http.StatusForbidden)
 	d.logIn("root")
-	d.submit(current).has("Secrets retired: 1", "user:idle@corp Retired", "user:busy@corp Used since import", "user:mia Never used")
+	d.submit(current).has("Secrets retired: 1", "user:idle@corp Retired", "user:busy@corp Used since import", "user:mia Not used")
 	d.submit(current).has("no secret to retire")
 
 	p = d.get(list + "?state=used")
