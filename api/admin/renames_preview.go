@@ -71,8 +71,14 @@ func (p renamePreview) addAccess(out *adminv1.RenamePreview, known accounts) err
 		if len(gained)+len(lost) > 0 {
 			out.Access = append(out.Access, &adminv1.PermissionChange{Subject: subject, Gained: gained, Lost: lost})
 		}
-		if name, isRobot := strings.CutPrefix(subject, policy.KindRobot); isRobot && slices.Contains(lost, string(policy.Pull)) {
+		losesPull := slices.Contains(lost, string(policy.Pull))
+		switch name, isRobot := strings.CutPrefix(subject, policy.KindRobot); {
+		case isRobot && losesPull:
 			robots = append(robots, name)
+		case subject == policy.Anonymous && losesPull:
+			out.Warnings = append(out.Warnings, "the repository becomes private: pulls without a login fail, even by the old name")
+		case subject == policy.Anonymous && slices.Contains(gained, string(policy.Pull)):
+			out.Warnings = append(out.Warnings, "the repository becomes public: anyone can pull it without a login")
 		}
 	}
 	if len(robots) > 0 {

@@ -40,13 +40,14 @@ func (c *Console) rename(v *visit, _ place) (*page, error) {
 		return nil, p.render(v, place{}, failure)
 	}
 	preview, seen := renamePreview(res.GetPreview())
-	p.Body = append(p.Body, preview, &inputForm{ID: "rename", Key: "rename.do", Seen: seen, Cancel: homeOf(from), Do: func() error {
+	start := &inputForm{ID: "rename", Key: "rename.do", Seen: seen, Cancel: link(renamePath, "repository", from), Do: func() error {
 		if _, err := invoke(v, c.api.Rename.RenameRepository, &adminv1.RenameRepositoryRequest{Repository: from, NewName: to}); err != nil {
 			return err
 		}
 		return v.redirect(link(renamePath, "repository", from))
-	}})
-	return p, err
+	}}
+	// The preview has no name field, because the form would ignore an edit of it.
+	return &page{Title: p.Title, Help: tr("rename.confirm", code(from), code(to)), Body: []element{preview, start}}, err
 }
 
 // renamePreview returns the effects of a rename, and their fingerprint.
@@ -120,6 +121,7 @@ func (c *Console) alias(v *visit, _ place) (*page, error) {
 	}}}
 	if a.GetTarget() != "" {
 		p.Help = tr("alias.help", anchor(homeOf(a.GetTarget()), code(a.GetTarget())))
+		p.Actions = []action{{Key: "alias.open", Href: homeOf(a.GetTarget()), Primary: true}}
 	}
 	remove := &inputForm{ID: "delete-alias", Key: "alias.delete", Danger: true, Confirm: name, Do: func() error {
 		if _, err := invoke(v, c.api.Rename.RemoveAlias, &adminv1.RemoveAliasRequest{Repository: name}); err != nil {
@@ -128,7 +130,7 @@ func (c *Console) alias(v *visit, _ place) (*page, error) {
 		return v.done(homeOf(a.GetTarget()), "alias.deleted", name)
 	}}
 	if c.verbsOn(v, name).Has("administer") {
-		p.Body = append(p.Body, hint(tr("alias.delete.help")), remove)
+		p.Body = append(p.Body, section{Title: tr("alias.delete.title"), Body: []element{paragraph(tr("alias.delete.help")), remove}})
 	}
 	return p, nil
 }

@@ -19,7 +19,8 @@ func TestRenameShowsPreviewProgressAndAlias(t *testing.T) {
 	d.submit(d.click(d.get(old), "Rename").form("preview-rename", "to", "bank/secret")).wantStatus(http.StatusForbidden)
 	d.grant("user:ann", "admin", "bank/**")
 	page := d.get(preview)
-	page.has("user:ben", "Podman")
+	page.has("shop/app will be renamed to bank/secret", "user:ben", "Podman")
+	page.lacks("New name", "becomes public", "becomes private")
 	d.grant("user:cy", "viewer", "bank/**")
 	page = d.submit(page.form("rename")).wantStatus(http.StatusConflict)
 
@@ -32,7 +33,7 @@ func TestRenameShowsPreviewProgressAndAlias(t *testing.T) {
 	finish()
 
 	for _, path := range []string{old, imageV1, preview} {
-		d.get(path).has("renamed to bank/secret")
+		d.get(path).has("renamed to bank/secret", "Open repository")
 	}
 	page = d.logIn("ben").get(old)
 	page.has("was renamed")
@@ -40,6 +41,15 @@ func TestRenameShowsPreviewProgressAndAlias(t *testing.T) {
 	page = d.logIn("ann").get(old)
 	d.submit(page.form("delete-alias", "confirm", "shop/app")).has("Deleted the alias")
 	d.get(old).wantStatus(http.StatusNotFound)
+}
+
+func TestRenamePreviewWarnsOfAChangeOfVisibility(t *testing.T) {
+	d := newActionFixture(t)
+	d.plain("shop/app", "1", "v1")
+	d.plain("site/web", "1", "v1")
+	d.grant("anonymous", "viewer", "site/**")
+	d.logIn("root").get("/ui/rename?repository=shop/app&to=site/app").has("becomes public")
+	d.get("/ui/rename?repository=site/web&to=shop/web").has("becomes private")
 }
 
 func TestOverviewCountsARenamedRepositoryOnce(t *testing.T) {
