@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -84,7 +85,7 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 	c := &Client{config: config, transport: reached.Transport(config.Parallel)}
 	if err := c.logIn(ctx); err != nil {
 		c.Close()
-		return nil, explainFirstError(err, u.Host)
+		return nil, explainFirstError(err, u)
 	}
 	return c, nil
 }
@@ -112,14 +113,14 @@ func (c *Client) logIn(ctx context.Context) (err error) {
 	return err
 }
 
-func explainFirstError(err error, host string) error {
+func explainFirstError(err error, u *url.URL) error {
 	switch {
 	case errors.Is(err, remote.ErrDenied):
-		return fmt.Errorf("%w: run `docker login %s` as a system admin of Harbor", err, host)
+		return fmt.Errorf("%w: run `docker login %s` as a system admin of Harbor", err, u.Host)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w: specify the CA certificate with --source-ca", err)
 	}
-	return fmt.Errorf("expected the API of Harbor 2 at %s: %w", host, err)
+	return fmt.Errorf("expected the API of Harbor 2 at %s: %w", u.JoinPath(apiRoot), err)
 }
 
 // Close logs out and closes the client's connections.

@@ -60,7 +60,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	_, repeated := open(t, h.URL).Artifacts(t.Context(), "shop/many")
 	_, denied := Open(t.Context(), Config{Address: h.URL, Login: remote.Login{User: "bob", Password: "wrong"}})
 	_, other := Open(t.Context(), Config{Address: h.URL + "/other", Login: remote.Login{User: "bob", Password: "wrong"}})
-	for want, err := range map[string]error{"repeats earlier entries": repeated, "as a system admin": denied, "API of Harbor 2": other} {
+	for want, err := range map[string]error{"repeats earlier entries": repeated, "as a system admin": denied, "/other/api/v2.0": other} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, expected %q", err, want)
 		}
