@@ -127,7 +127,8 @@ func (c *comparison) findMissingScans(ctx context.Context, repository string) er
 	for _, tag := range tags {
 		for _, r := range tag.GetRulings() {
 			if r.GetRefusesPulls() && r.GetDeniesUnscanned() && r.GetUnscanned() {
-				c.add(Difference{Kind: scanMissing, Name: repository + ":" + tag.GetTag(), Pontoon: "policy " + r.GetRule() + " denies pulls"})
+				effect := "policy " + r.GetRule() + " denies pulls"
+				c.add(Difference{Kind: scanMissing, Name: repository + ":" + tag.GetTag(), Pontoon: effect})
 			}
 		}
 	}
