@@ -110,6 +110,9 @@ type Config struct {
 	// Voters is the maximum number of voters, an odd number from 1 to 9. Further members are non-voters. Default 5. The
 	// leader's value applies.
 	Voters int
+	// Region names the node's region or zone. If every member has one, voters are placed so that no region has a majority, and the
+	// members of an unreachable region are not removed. Default: none.
+	Region string
 	// DeadReplace is how long a voter must be unreachable before a non-voter replaces it, 1 s to 24 h. The replaced node
 	// remains a member and may return. Default 1 min. The leader's value applies.
 	DeadReplace time.Duration

@@ -65,6 +65,8 @@ type autopilotDelegate struct {
 	mu sync.Mutex
 	// lastContact is when each member last responded, or was first seen.
 	lastContact map[string]time.Time
+	// lastOutage is when each member's whole region was last unreachable.
+	lastOutage map[string]time.Time
 	// lastStats holds each member's last response.
 	lastStats map[string]autopilot.ServerStats
 	// order lists the members in configuration order, which is the order in which they joined.
@@ -81,6 +83,7 @@ func (v *voterJob) run(ctx context.Context, l Leadership) error {
 		voterJob:    v,
 		term:        l.Term,
 		lastContact: map[string]time.Time{},
+		lastOutage:  map[string]time.Time{},
 		lastStats:   map[string]autopilot.ServerStats{},
 		tolerance:   -1,
 	}
@@ -123,6 +126,7 @@ func (d *autopilotDelegate) KnownServers() map[raft.ServerID]*autopilot.Server {
 	known := map[raft.ServerID]*autopilot.Server{}
 	config := d.raft.configuration()
 	d.syncMembers(config)
+	d.recordRegionOutages(config.Servers, names)
 	for _, s := range config.Servers {
 		status := autopilot.NodeAlive
 		if d.isDead(string(s.ID)) {
@@ -149,6 +153,7 @@ func (d *autopilotDelegate) syncMembers(c raft.Configuration) {
 		lastContact[id], d.order = at, append(d.order, id)
 	}
 	d.lastContact = lastContact
+	maps.DeleteFunc(d.lastOutage, func(id string, _ time.Time) bool { return lastContact[id].IsZero() })
 	maps.DeleteFunc(d.lastStats, func(id string, _ autopilot.ServerStats) bool { _, member := lastContact[id]; return !member })
 }
 
@@ -229,9 +234,10 @@ func (d *autopilotDelegate) isDead(id string) bool {
 	return d.sinceContact(id) >= d.cfg.DeadReplace || d.supersededBy(id) != ""
 }
 
-// isRemovable reports whether the member may be removed once it is a non-voter.
+// isRemovable reports whether the member may be removed once it is a non-voter. The timeout restarts after an outage of its
+// region, whose members do not all return at the same moment.
 func (d *autopilotDelegate) isRemovable(id string) bool {
-	return d.sinceContact(id) >= d.cfg.DeadForget || d.supersededBy(id) != ""
+	return min(d.sinceContact(id), d.sinceRegionOutage(id)) >= d.cfg.DeadForget || d.supersededBy(id) != ""
 }
 
 // supersededBy returns the ID of the node that replaces an unreachable member, or "". That is a node with the same name
@@ -271,9 +277,11 @@ func (d *autopilotDelegate) candidates(s *autopilot.State) []candidate {
 		wait = 0
 	}
 	var all []candidate
+	regions := d.roster.regions()
 	for id, m := range s.Servers {
 		all = append(all, candidate{
 			id:         string(id),
+			region:     regions[string(id)],
 			voter:      m.HasVotingRights(),
 			leader:     m.State == autopilot.RaftLeader,
 			healthy:    m.Health.Healthy,

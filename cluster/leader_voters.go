@@ -14,6 +14,8 @@ import (
 type candidate struct {
 	id            string
 	voter, leader bool
+	// region is empty if the address book has none for the member.
+	region string
 	// healthy is true if the member responds, has contact with the leader and keeps up with the log.
 	healthy bool
 	// ready is true if the member has been healthy long enough to be promoted.
@@ -35,6 +37,8 @@ type candidate struct {
 //   - A superseded voter is not counted if there are three other candidates. Otherwise an even number of nodes would keep
 //     it as a voter forever, to make their number odd.
 //   - At most a minority of the voters is demoted in one pass.
+//   - If the votes can be placed so that no region has a majority, that placement takes precedence (see placeVoters). It is
+//     postponed while a voter is unhealthy but not dead.
 //
 // A demoted node remains a member. If it returns, it replicates the log and may be promoted again.
 func chooseVoters(members []candidate, limit int) (promote, demote []string) {
@@ -50,6 +54,12 @@ func chooseVoters(members []candidate, limit int) (promote, demote []string) {
 		if c.superseded {
 			superseded++
 		}
+	}
+	if placed := placeVoters(eligible, limit); placed != nil {
+		if !slices.ContainsFunc(eligible, func(c candidate) bool { return !c.healthy && !c.dead }) {
+			return stepToPlacement(eligible, placed)
+		}
+		limit = min(limit, max(voting, len(placed))) // further voters would give a region the majority
 	}
 	if len(eligible)-superseded < 3 {
 		superseded = 0

@@ -47,7 +47,7 @@ const (
 
 // memberView describes a member as a new node sees it.
 type memberView struct {
-	id, name string
+	id, name, region string
 	// voter is taken from the last committed configuration.
 	voter, leader bool
 	// healthy is true if the member responds to this node, has contact with the leader and keeps up with the log.
@@ -113,6 +113,10 @@ func (j *joinReadiness) waitReason(ctx context.Context) string {
 		members = slices.DeleteFunc(members, func(m memberView) bool { return m.pending })
 	}
 	reason := pendingVoterChange(members, j.id, j.cfg.Voters)
+	unregistered := slices.ContainsFunc(members, func(m memberView) bool { return m.id == j.id && m.region != j.cfg.Region })
+	if unregistered && j.roster.version() >= versionOfRegions {
+		reason = "joined; registering this node's region"
+	}
 	// After this long the leader is not going to act. It may have another cluster.voters, or reach a member that this
 	// node cannot.
 	timeout := min(j.cfg.DeadReplace, maxDeadVoterWait) + j.cfg.scaleInterval(joinWaitMargin)
@@ -140,6 +144,7 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 		all = append(all, memberView{
 			id:      id,
 			name:    m.GetName(),
+			region:  m.GetRegion(),
 			voter:   s.Suffrage == raft.Voter,
 			leader:  id == leader,
 			healthy: m.followsLeader() && m.Lag <= maxHealthyLag,
@@ -167,11 +172,11 @@ func pendingVoterChange(members []memberView, self string, limit int) string {
 	var all []candidate
 	for i, m := range members {
 		all = append(all, candidate{id: m.id, voter: m.voter, leader: m.leader, healthy: m.healthy, ready: m.healthy, dead: !m.healthy,
-			superseded: !m.healthy && successor(members, i) != "", since: time.Unix(int64(i), 0)})
+			superseded: !m.healthy && successor(members, i) != "", since: time.Unix(int64(i), 0), region: m.region})
 	}
 	promote, demote := chooseVoters(all, limit)
-	// Healthy voters are demoted only to reach an odd number or a lower cluster.voters, which does not reduce the failure
-	// tolerance.
+	// Healthy voters are demoted only to reach an odd number or a lower cluster.voters, or to balance regions. Waiting for that
+	// would not increase the failure tolerance.
 	demote = slices.DeleteFunc(demote, func(id string) bool {
 		return slices.ContainsFunc(members, func(m memberView) bool { return m.id == id && m.healthy })
 	})

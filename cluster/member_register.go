@@ -34,7 +34,8 @@ type registration struct {
 	ledger    meta.Ledger
 }
 
-// row returns the address book row that this node should have.
+// row returns the address book row that this node should have, without the region: a joining node does not know
+// whether the cluster's command version allows that field.
 func (r *registration) row() *metav1.Node {
 	self := &metav1.Node{
 		Id:         r.id,
@@ -97,6 +98,9 @@ func (r *registration) announce(ctx context.Context) error {
 func (r *registration) announceOnce(ctx context.Context, self *metav1.Node) (bool, error) {
 	if err := r.reader.catchUp(ctx, r.cfg.Hold, 0); err != nil {
 		return false, err
+	}
+	if r.roster.version() >= versionOfRegions {
+		self.Region = r.cfg.Region
 	}
 	for _, m := range r.roster.nodes() {
 		if m.GetId() == r.id && m.GetName() != self.GetName() {

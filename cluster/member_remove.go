@@ -74,16 +74,21 @@ func (r *removal) removeOnLeader(ctx context.Context, node string, force, dryRun
 	return id, nil
 }
 
-// plan checks that the member can be removed safely. It returns a healthy non-voter to promote first, if there is one.
+// plan checks that the member can be removed safely. It returns a healthy non-voter to promote first, if there is one,
+// preferably from the member's region.
 func (r *removal) plan(ctx context.Context, servers []raft.Server, id string, force bool) (spare string, err error) {
 	isHealthy := r.healthyMembers(ctx, servers)
 	var left, healthy, all, up int
 	voter := false
+	regions := r.roster.regions()
 	for _, s := range servers {
 		isTarget, ok := string(s.ID) == id, isHealthy[string(s.ID)]
 		switch {
-		case s.Suffrage != raft.Voter && !isTarget && ok && spare == "":
-			spare = string(s.ID)
+		case s.Suffrage != raft.Voter && !isTarget && ok:
+			closer := regions[string(s.ID)] == regions[id] && regions[spare] != regions[id]
+			if spare == "" || closer {
+				spare = string(s.ID)
+			}
 		case s.Suffrage == raft.Voter:
 			all, voter = all+1, voter || isTarget
 			if ok {

@@ -229,6 +229,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: REGISTRY_CLUSTER_REGION
+              valueFrom:
+                fieldRef:
+                  fieldPath: "metadata.labels['topology.kubernetes.io/zone']"
             - name: REGISTRY_STORAGE_S3_ACCESSKEY_FILE
               value: /etc/pontoon/s3-access-key
             - name: REGISTRY_STORAGE_S3_SECRETKEY_FILE

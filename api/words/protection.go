@@ -10,7 +10,9 @@ import (
 )
 
 // lossNames describes the values of Loss.kind.
-var lossNames = map[string]string{"node": "a node", "disks": "all disks", "bucket": "the bucket", "site": "the site"}
+var lossNames = map[string]string{
+	"node": "a node", "region": "a region's nodes", "disks": "all disks", "bucket": "the bucket", "site": "the site",
+}
 
 // Protection returns a line named "survives" or "at risk" for each kind of loss, and a line named "lost" if images are lost.
 func Protection(p *adminv1.Protection, now time.Time) (out Lines) {

@@ -49,7 +49,19 @@ func testCutOffRegion(t *testing.T, stale string, tagStatus int) {
 		}
 	}
 
+	awaitStatus := func(loss string) {
+		harness.Eventually(t, time.Minute, "the status", func() error {
+			out := near.MustCLI("status", "--wait", "1m")
+			if !strings.Contains(out, "loss of a region's nodes: "+loss) || !strings.Contains(out, "region2\n") {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+
+	awaitStatus("if the shared store is still reachable")
 	heal := c.CutOff(2)
+	awaitStatus("there is no quorum without region0 or without region1")
 	newer := c.Client(near).WithAuth(robot.BasicAuth()).PushTiny(t, harness.TeamRepo, "new")
 	expectPulls := func() {
 		awaitProbes(http.StatusServiceUnavailable)

@@ -104,6 +104,25 @@ func TestDefaultsSpreadAndRestrictPods(t *testing.T) {
 	}
 }
 
+func TestNodesGetTheirZoneUnlessARegionIsConfigured(t *testing.T) {
+	t.Parallel()
+	for values, want := range map[string]string{
+		bucket:                              "metadata.labels['" + core.LabelTopologyZone + "']",
+		"--set=regionLabel=rack":            "metadata.labels['rack']",
+		"--set=regionLabel=":                "",
+		"--set=configData.cluster.region=a": "",
+		"--set=extraEnvVars[0].name=REGISTRY_CLUSTER_REGION,extraEnvVars[0].value=a": "",
+	} {
+		got := ""
+		for _, v := range render(t, bucket, values).set().Spec.Template.Spec.Containers[0].Env {
+			if v.Name == "REGISTRY_CLUSTER_REGION" && v.ValueFrom != nil {
+				got = v.ValueFrom.FieldRef.FieldPath
+			}
+		}
+		must(t, unless(got == want, "%s: the region is taken from %q", values, got))
+	}
+}
+
 func TestAlertsAreScopedToOneRelease(t *testing.T) {
 	t.Parallel()
 	r := render(t, everything, "--set-file=metrics.rules="+chart+"/../prometheus/alerts.yml,metrics.dashboard="+chart+"/../prometheus/dashboard.json")

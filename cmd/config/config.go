@@ -171,6 +171,7 @@ type ValidationConfig struct {
 // ClusterConfig holds the cluster section.
 type ClusterConfig struct {
 	Name, ID, DataDir, NodeName string
+	Region                      string
 	Join                        []string
 	Expect, Voters, LogBytes    int64
 	SecretFile                  string

@@ -35,7 +35,7 @@ func (c *Config) ForCluster(secrets []string, m *metrics.Registry, log *slog.Log
 	n := c.Cluster
 	cfg := cluster.Config{
 		DataDir: n.DataDir, Name: n.NodeName, HostName: !n.nameConfigured,
-		ClusterName: n.Name, ClusterID: n.ID, Voters: int(n.Voters), LogBytes: n.LogBytes,
+		ClusterName: n.Name, ClusterID: n.ID, Voters: int(n.Voters), Region: n.Region, LogBytes: n.LogBytes,
 		Listen: n.Addr, Advertise: n.Advertise, GossipListen: n.GossipAddr, GossipAdvertise: n.GossipAdvertise,
 		Join: n.Join, Expect: int(n.Expect), Secrets: secrets, FirstPolicy: c.Bootstrap.policy(),
 		Settings: &metav1.Settings{

@@ -70,7 +70,7 @@ var unusedOnStandby = []struct {
 	}},
 	{"standby nodes do not form a cluster", []string{
 		"cluster.name", "cluster.id", "cluster.expect", "cluster.tls", "cluster.addr", "cluster.advertise", "cluster.gossip",
-		"cluster.voters", "cluster.dead", "cluster.upgrade", "cluster.log", "cluster.reads", "cluster.disk",
+		"cluster.voters", "cluster.region", "cluster.dead", "cluster.upgrade", "cluster.log", "cluster.reads", "cluster.disk",
 	}},
 }
 

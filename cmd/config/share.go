@@ -51,6 +51,7 @@ var (
 	// nodeKeys describe one node, so a joining node does not inherit them.
 	nodeKeys = []string{
 		"cluster.datadir", "cluster.node", "cluster.advertise", "cluster.gossip.advertise", "cluster.tls.certificate", "cluster.tls.key",
+		"cluster.region",
 		"cache.directory", "audit.directory", "scan.directory", "storage.maintenance.readonly.enabled",
 	}
 	// firstStartKeys apply only until a cluster exists.

@@ -142,3 +142,11 @@ func TestSharedCloudCredentialsArePassedAlongOrNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestJoiningNodeDoesNotInheritTheRegion(t *testing.T) {
+	const file = sharedCluster + "storage: {s3: {bucket: layers, region: r}}\n"
+	first, joined, _ := shareAndLocalize(t, file, []string{"REGISTRY_CLUSTER_REGION=eu-1a"})
+	if first.Cluster.Region != "eu-1a" || joined.Cluster.Region != "" {
+		t.Errorf("the regions are %q and %q", first.Cluster.Region, joined.Cluster.Region)
+	}
+}

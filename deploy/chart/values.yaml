@@ -280,6 +280,8 @@ podAntiAffinity: hard
 affinity: {}
 # Default: spread across zones where possible.
 topologySpreadConstraints: []
+# The pod label that sets cluster.region, or "" for none. Kubernetes 1.35 and later copy the machine's zone and region labels to its pods.
+regionLabel: topology.kubernetes.io/zone
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -47,6 +48,9 @@ func NewRegionalCluster(t *testing.T, store Store, perRegion int, o Options, rul
 			n := d.newNode(slot)
 			n.AssignAddrs()
 			nonVoters = append(nonVoters, n)
+		}
+		for _, n := range slices.Concat(d.Nodes, nonVoters) {
+			n.Env = append(n.Env, "REGISTRY_CLUSTER_REGION=region"+strconv.Itoa(n.Slot%3))
 		}
 		for range 2 { // the second pass gives every node all routes, so that no connection bypasses the mesh
 			for _, n := range slices.Concat(d.Nodes, nonVoters) {

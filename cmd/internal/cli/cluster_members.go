@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -36,12 +37,19 @@ func (a *app) writeMembers(w io.Writer, members []*adminv1.Member, disks bool) {
 	if disks {
 		head += "\tDISK"
 	}
+	regions := slices.ContainsFunc(members, func(m *adminv1.Member) bool { return m.GetRegion() != "" })
+	if regions {
+		head += "\tREGION"
+	}
 	rows := make([][]string, 0, len(members))
 	for _, m := range members {
 		row := []string{m.GetId(), orDash(m.GetName()), orDash(m.GetAddress()), words.Role(m), words.Reach(m), words.LastHeard(m),
 			strconv.FormatUint(m.GetLag(), 10), orDash(m.GetRelease()), words.Commands(m)}
 		if disks {
 			row = append(row, words.Disk(m))
+		}
+		if regions {
+			row = append(row, orDash(m.GetRegion()))
 		}
 		rows = append(rows, row)
 	}

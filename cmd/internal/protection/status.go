@@ -17,6 +17,7 @@ import (
 // The values of Loss.kind.
 const (
 	lossOfNode   = "node"
+	lossOfRegion = "region"
 	lossOfDisks  = "disks"
 	lossOfBucket = "bucket"
 	lossOfSite   = "site"

@@ -217,8 +217,10 @@ func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.
 	return marker, r.pause().Require(ctx, outdated.Replica, outdated.Ever)
 }
 
-func (r *registry) addNodeLoss(p *adminv1.Protection, tolerance int) {
-	protection.AddNodeLoss(p, tolerance, !r.backup.storeInDataDir[r.roles.state.Load().primary])
+func (r *registry) addMemberLosses(p *adminv1.Protection, tolerance int, members []*adminv1.Member) {
+	sharedStore := !r.backup.storeInDataDir[r.roles.state.Load().primary]
+	protection.AddNodeLoss(p, tolerance, sharedStore)
+	protection.AddRegionLoss(p, members, sharedStore)
 }
 
 // VerifyProtection implements admin.Protection.
@@ -234,6 +236,7 @@ func (r *registry) VerifyProtection(ctx context.Context, send func(*adminv1.Veri
 	if err != nil {
 		return err
 	}
-	r.addNodeLoss(out.GetProtection(), r.node.Status(ctx).FailureTolerance)
+	s := r.node.Status(ctx)
+	r.addMemberLosses(out.GetProtection(), s.FailureTolerance, membersToProto(s.Members))
 	return send(out)
 }

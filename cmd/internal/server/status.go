@@ -16,7 +16,7 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 	out := r.nodeStatus(ctx)
 	out.Jobs = r.jobHealth().Collect(ctx, out.GetMembers())
 	out.Protection = r.backup.verification.Status(ctx)
-	r.addNodeLoss(out.GetProtection(), int(out.GetCluster().GetFailureTolerance()))
+	r.addMemberLosses(out.GetProtection(), int(out.GetCluster().GetFailureTolerance()), out.GetMembers())
 	return out, nil
 }
 
@@ -49,9 +49,7 @@ func (r *registry) nodeStatus(ctx context.Context) *adminv1.GetStatusResponse {
 		Id: s.ClusterID, Name: r.cfg.Cluster.Name, Epoch: s.Epoch, Incarnation: s.Incarnation, Version: s.Version,
 		Term: s.Term, Leader: s.LeaderID, Voters: int32(countVoters(s)), FailureTolerance: int32(s.FailureTolerance), Missing: s.Missing,
 	}}
-	for _, m := range s.Members {
-		out.Members = append(out.Members, memberToProto(m))
-	}
+	out.Members = membersToProto(s.Members)
 	for _, e := range s.Elections {
 		election := &adminv1.Election{Term: e.Term, At: timestamppb.New(e.At), Node: e.NodeID, Cause: string(e.Cause)}
 		if e.Silence > 0 {
@@ -67,11 +65,18 @@ func (r *registry) nodeStatus(ctx context.Context) *adminv1.GetStatusResponse {
 	return out
 }
 
+func membersToProto(members []cluster.Member) (out []*adminv1.Member) {
+	for _, m := range members {
+		out = append(out, memberToProto(m))
+	}
+	return out
+}
+
 func memberToProto(m cluster.Member) *adminv1.Member {
 	out := &adminv1.Member{
 		Id: m.GetId(), Name: m.GetName(), Address: m.GetAddress(), Release: m.GetRelease(),
 		Voter: m.Voter, Leader: m.Leader, Reachable: m.Reachable, AppliedIndex: m.Applied, Lag: m.Lag,
-		Problem: m.Problem,
+		Problem: m.Problem, Region: m.GetRegion(),
 	}
 	out.MinVersion, out.MaxVersion = m.GetMinVersion(), m.GetMaxVersion()
 	if m.DiskSize > 0 {

@@ -50,6 +50,14 @@ env:
     valueFrom:
       fieldRef:
         fieldPath: metadata.name
+  {{- /* Without the label the variable is empty, which would clear a region in config.yml. */}}
+  {{- $ownRegion := or (($v.configData).cluster).region (contains `"name":"REGISTRY_CLUSTER_REGION"` (toJson $v.extraEnvVars)) }}
+  {{- if and $v.regionLabel (not $ownRegion) }}
+  - name: REGISTRY_CLUSTER_REGION
+    valueFrom:
+      fieldRef:
+        fieldPath: {{ printf "metadata.labels['%s']" $v.regionLabel | quote }}
+  {{- end }}
   {{- /* A second rule enables registry tokens, which need TLS. Unlike config.yml, a variable is ignored by older images. */}}
   {{- $tls := or (eq (include "pontoon.scheme" .) "https") (hasPrefix "https://" ((($v.configData).http).host | default "")) }}
   {{- /* These variables can turn off the login or TLS, or name other admins. A node with admins but no login does not start. */}}

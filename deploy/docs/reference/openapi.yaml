@@ -7185,7 +7185,7 @@ components:
           description: How the registry would be recovered, or why it could not be.
         kind:
           type: string
-          description: 'One of: node, disks (the data directories of all nodes), bucket (the primary store) and site (both).'
+          description: 'One of: node, region (the nodes of any one region, if the members are in several), disks (the data directories of all nodes), bucket (the primary store) and site (disks and bucket).'
         survivable:
           type: boolean
           description: True only if this was verified, and no later problem is known.
@@ -7327,6 +7327,9 @@ components:
         reachable:
           type: boolean
           description: True if the responding node can currently reach the member.
+        region:
+          type: string
+          description: The member's cluster.region. Empty if it is not set, and until the cluster has command version 11.
         release:
           type: string
         voter:

@@ -776,7 +776,9 @@ type Member struct {
 	// releases.
 	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Absent if the member is unreachable or runs an earlier release.
-	Disk          *Disk `protobuf:"bytes,15,opt,name=disk,proto3" json:"disk,omitempty"`
+	Disk *Disk `protobuf:"bytes,15,opt,name=disk,proto3" json:"disk,omitempty"`
+	// The member's cluster.region. Empty if it is not set, and until the cluster has command version 11.
+	Region        string `protobuf:"bytes,630,opt,name=region,proto3" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -914,6 +916,13 @@ func (x *Member) GetDisk() *Disk {
 		return x.Disk
 	}
 	return nil
+}
+
+func (x *Member) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
 }
 
 // Disk describes the file system of a node's data directory.
@@ -1054,7 +1063,7 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x123\n" +
-	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\xde\x03\n" +
+	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\xf7\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -1073,7 +1082,8 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"maxVersion\x12<\n" +
 	"\flast_contact\x18\r \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x18\n" +
 	"\aproblem\x18\x0e \x01(\tR\aproblem\x12*\n" +
-	"\x04disk\x18\x0f \x01(\v2\x16.pontoon.admin.v1.DiskR\x04disk\"@\n" +
+	"\x04disk\x18\x0f \x01(\v2\x16.pontoon.admin.v1.DiskR\x04disk\x12\x17\n" +
+	"\x06region\x18\xf6\x04 \x01(\tR\x06region\"@\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x12\n" +
 	"\x04free\x18\x02 \x01(\x03R\x04free\x12\x10\n" +

@@ -3729,8 +3729,10 @@ type Node struct {
 	BootId     string `protobuf:"bytes,8,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	// The name in the node's certificate, recorded when it joined. A peer with another name cannot act as this node.
 	CertificateName string `protobuf:"bytes,9,opt,name=certificate_name,json=certificateName,proto3" json:"certificate_name,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The region or zone that the operator configured. Since version 11.
+	Region        string `protobuf:"bytes,630,opt,name=region,proto3" json:"region,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -3822,6 +3824,13 @@ func (x *Node) GetBootId() string {
 func (x *Node) GetCertificateName() string {
 	if x != nil {
 		return x.CertificateName
+	}
+	return ""
+}
+
+func (x *Node) GetRegion() string {
+	if x != nil {
+		return x.Region
 	}
 	return ""
 }
@@ -5242,7 +5251,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x0eAuditRetention\x12\x12\n" +
 	"\x04keep\x18\x01 \x01(\x03R\x04keep\x12\x16\n" +
 	"\x06former\x18\x02 \x01(\x03R\x06former\x12(\n" +
-	"\x03set\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\"\x8b\x02\n" +
+	"\x03set\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\"\xa4\x02\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -5254,7 +5263,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\vmax_version\x18\a \x01(\rR\n" +
 	"maxVersion\x12\x17\n" +
 	"\aboot_id\x18\b \x01(\tR\x06bootId\x12)\n" +
-	"\x10certificate_name\x18\t \x01(\tR\x0fcertificateName\"t\n" +
+	"\x10certificate_name\x18\t \x01(\tR\x0fcertificateName\x12\x17\n" +
+	"\x06region\x18\xf6\x04 \x01(\tR\x06region\"t\n" +
 	"\tOriginRow\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06lowest\x18\x02 \x01(\x04R\x06lowest\x12\x1e\n" +
