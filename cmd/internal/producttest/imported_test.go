@@ -38,6 +38,7 @@ func importCredentials(ctx context.Context, c *call) (skipped []string, err erro
 	if c.Secret != "" {
 		rows = append(rows, &adminv1.HarborCredential{
 			Kind: "robot", Name: "team+ci", Subject: "robot:" + model.ImportedRobot, Hash: hash, Salt: salt, Disabled: c.Mode != "",
+			Id: int64(c.Secret[1]), // each secret belongs to a new robot in Harbor, because a deleted robot's ID never returns
 		})
 	}
 	service := site.API(c.site.Operator(), adminv1connect.NewCredentialServiceClient)
