@@ -81,7 +81,10 @@ func TestRenameUnderPullsAndCollectionSurvivesLeaderCrashes(t *testing.T) {
 		harness.Must(t, harness.Launch(t, true, t.TempDir(), "rename", nil, harness.Binary(t), args...).WaitExit(30*time.Minute))
 		t.Logf("renamed %d images from %s to %s in %v", grid.images, c.from, c.to, time.Since(began).Round(time.Second))
 		harness.Must(t, harness.WaitFaultExit(leader))
-		b.d.Revive(leader)
+		leader.Start()
+		// The node has to apply the steps that it missed, which can take as long as the rename.
+		harness.Eventually(t, harness.SettleTimeout+time.Since(began), leader.Name+" to catch up", leader.Ready)
+		b.d.WaitVoters()
 	}
 	collected := cycles.Load()
 	harness.Eventually(t, 10*time.Minute, "two more cycles of garbage collection", func() error {
