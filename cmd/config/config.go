@@ -46,6 +46,7 @@ type Config struct {
 	Anomaly    AnomalyConfig
 	Standby    StandbyConfig
 	Stores     []OldStoreConfig
+	Regions    []RegionConfig
 	Cache      CacheConfig
 	Proxy      ProxyConfig
 	Agents     AgentsConfig

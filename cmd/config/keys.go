@@ -22,6 +22,7 @@ func keysOf(c *Config, h Host) []key {
 	table = append(table, tokenKeys(c)...)
 	table = append(table, storageKeys(&c.Storage)...)
 	table = append(table, replicaKeys(&c.Replica)...)
+	table = append(table, regionsKeys()...)
 	table = append(table, markerKeys(c)...)
 	table = append(table, scrubKeys(&c.Scrub)...)
 	table = append(table, standbyKeys(&c.Standby)...)

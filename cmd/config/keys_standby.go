@@ -58,7 +58,7 @@ var unusedOnStandby = []struct {
 	{"pulls and logins on this node appear only in its access log", []string{"audit"}},
 	{"pulls from this node are not counted and send no events", []string{"notifications", "pulls"}},
 	{"this node has no console and no admin API", []string{"console", "admin", "access.sessionlifetime"}},
-	{"this node serves every layer from the replica", []string{"cache", "agents", "stores"}},
+	{"this node serves every layer from the replica", []string{"cache", "agents", "stores", "regions"}},
 	{"pull-through caches serve only their stored images, with the rules of the primary site", []string{"proxy", "egress"}},
 	{"this node serves a certificate that the cluster's CA has issued", []string{acmePath}},
 	{"this node is read-only", []string{

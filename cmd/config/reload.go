@@ -47,7 +47,7 @@ func (s *Reread) Files() []string {
 		}
 	}
 	if c := s.First.Config; c != nil {
-		for _, store := range []StorageConfig{c.Storage, c.Replica.Storage, c.BackupLocation(), c.markers[0], c.markers[1]} {
+		for _, store := range append(c.regionalStores(), c.Storage, c.Replica.Storage, c.BackupLocation(), c.markers[0], c.markers[1]) {
 			if path := cmp.Or(store.GCS.KeyFile, s.Host.Getenv("GOOGLE_APPLICATION_CREDENTIALS")); store.Driver == "gcs" && path != "" {
 				files = append(files, path)
 			}
@@ -189,6 +189,9 @@ func (l *Loaded) Shared() map[string]string {
 		if k.class == supported && !k.secret && slices.ContainsFunc(shared, containsKey) {
 			out[k.path] = fmt.Sprint(k.into.plain())
 		}
+	}
+	for _, r := range l.Regions {
+		out[RegionSetting(r.Name)] = r.Storage.Place()
 	}
 	if l.Auth.Has("oidc") {
 		l.issuerList(l.keys).addShared(out)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api"
@@ -170,7 +171,9 @@ func (c *Config) checkStorage(p *parser) {
 	if c.Storage.IsBucket() {
 		c.Storage.checkBucket(p, "storage", "layers")
 	}
-	if (c.Storage.Driver == "azure" || c.Replica.Storage.Driver == "azure") && c.GC.Uploads >= azure.BlockLifetime {
+	c.readRegions(p)
+	isAzure := func(s StorageConfig) bool { return s.Driver == "azure" }
+	if slices.ContainsFunc(append(c.regionalStores(), c.Storage, c.Replica.Storage), isAzure) && c.GC.Uploads >= azure.BlockLifetime {
 		p.problem("gc.uploads", "is %s, but Azure discards the blocks of an unfinished upload after 7d: set a shorter time, such as 1d",
 			shortDuration(c.GC.Uploads))
 	}

@@ -26,6 +26,9 @@ func (l *Loaded) storesBySection() map[string]StorageConfig {
 	if l.Backup.Enabled && l.Backup.ownBucket {
 		add("backup", l.BackupLocation())
 	}
+	for _, r := range l.otherRegions() {
+		add(r.Section, r.Storage)
+	}
 	for i, old := range l.Stores {
 		add(join(storesPath, strconv.Itoa(i)), old.Storage)
 	}
@@ -108,7 +111,7 @@ func (l *Loaded) CheckStoreMounted() error {
 
 // Mounts returns the shared directories that the node writes to.
 func (l *Loaded) Mounts() (dirs []string) {
-	for _, store := range []StorageConfig{l.Storage, l.markers[0], l.Replica.Storage, l.markers[1]} {
+	for _, store := range append([]StorageConfig{l.Storage, l.markers[0], l.Replica.Storage, l.markers[1]}, l.regionalStores()...) {
 		if store.Driver == "filesystem" {
 			dirs = append(dirs, store.Filesystem.RootDirectory)
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 )
 
-// checkOtherStores reports problems of the replica, the backup bucket, the marker locations and the buckets of previous
-// registries. Only unreadable files are errors, because a node starts while these stores are unavailable.
+// checkOtherStores reports problems of the replica, the backup bucket, the marker locations, the stores of regions and the
+// buckets of previous registries. Only unreadable files are errors, because a node starts while these stores are unavailable.
 func (v *validator) checkOtherStores(ctx context.Context) {
 	const notCopied = "nothing is copied to the replica"
 	if r := v.Replica.Storage; v.Replica.Configured() {
@@ -28,6 +28,12 @@ func (v *validator) checkOtherStores(ctx context.Context) {
 	}
 	if c := v.Replica.Storage.Marker; c != nil {
 		v.checkOtherStore(ctx, "replica.marker", *c, notCopied)
+	}
+	for _, r := range v.otherRegions() {
+		if reason := r.Storage.ForBucket().Unfit(); reason != "" {
+			v.notice(r.Storage.nameKey(r.Section), "%s", reason)
+		}
+		v.checkOtherStore(ctx, r.Section, r.Storage, "the store of region "+r.Name+" is not used")
 	}
 	for i, s := range v.Stores {
 		if !s.Own && s.Storage.IsBucket() {
