@@ -37,7 +37,8 @@ import (
 // Config is the complete configuration of a node. Each field is bound to a row of the key table, which defines its
 // default, range and meaning; see Keys.
 type Config struct {
-	Log     LogConfig
+	Log LogConfig
+	// Storage is this node's store. With Regions, it is that of cluster.region.
 	Storage StorageConfig
 	Replica ReplicaConfig
 	// markers holds the sections storage.marker and replica.marker.
@@ -324,7 +325,7 @@ func Parse(path string, body []byte, h Host) (*Loaded, error) {
 	if len(p.problems) > 0 {
 		return nil, &Error{Problems: p.problems}
 	}
-	return &Loaded{Config: c, File: path, Notices: p.notices, Warnings: p.warnings, keys: p}, nil
+	return &Loaded{Config: c.inOwnRegion(), File: path, Notices: p.notices, Warnings: p.warnings, keys: p}, nil
 }
 
 func readBounded(path string) ([]byte, error) {

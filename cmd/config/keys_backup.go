@@ -82,7 +82,7 @@ func backupKeys(c *Config) []key {
 			path: "backup.enabled",
 			into: flag{&b.Enabled},
 			doc: "Takes automatic backups of the metadata. " +
-				"Default: true if the storage is an object store, or a backup location or a replica is set.",
+				"Default: true if the storage is an object store, or a backup location, a replica or regions are set.",
 		},
 		{path: "backup.schedule", into: text{&b.Schedule, backupSchedule}, def: backup.DefaultSchedule, blank: true,
 			doc: "When full backups are taken: a cron expression with five fields, @daily, or @every and a duration."},
@@ -227,7 +227,7 @@ func (c *Config) resolveBackup(p *parser) {
 			p.problem(key.path, "%s", err)
 		}
 	}
-	const memory = 8 << 20 // backups need no upload buffers
+	const memory = minBucketMemory // backups need no upload buffers
 	from, to := c.Storage.S3, &b.S3
 	to.Memory, to.MaxCalls, to.MaxAttempts = memory, from.MaxCalls, from.MaxAttempts
 	to.CallTimeout, to.ReadTimeout = from.CallTimeout, from.ReadTimeout
@@ -240,7 +240,8 @@ func (c *Config) resolveBackup(p *parser) {
 		to.CallTimeout, to.ReadTimeout = from.CallTimeout, from.ReadTimeout
 	}
 	if !p.named("backup.enabled") {
-		b.Enabled = c.Storage.IsBucket() || b.Directory != "" || b.ownBucket || c.Replica.Configured()
+		regional := len(cmp.Or(p.sectionsAt(regionsPath).node, scalar("")).Content) > 0
+		b.Enabled = c.Storage.IsBucket() || b.Directory != "" || b.ownBucket || c.Replica.Configured() || regional
 	}
 	b.keepOnly(driver)
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,14 +33,14 @@ func (c *Config) Region(name string) (RegionConfig, bool) {
 	return c.Regions[i], true
 }
 
-// otherRegions returns the entries of the regions list that have a location.
-func (c *Config) otherRegions() []RegionConfig {
-	return slices.DeleteFunc(slices.Clone(c.Regions), func(r RegionConfig) bool { return r.Own })
+// OtherRegions returns the regions list without the entry of cluster.region, whose store is Config.Storage.
+func (c *Config) OtherRegions() []RegionConfig {
+	return slices.DeleteFunc(slices.Clone(c.Regions), func(r RegionConfig) bool { return r.Name == c.Cluster.Region })
 }
 
-// regionalStores returns the stores of otherRegions.
+// regionalStores returns the stores of OtherRegions.
 func (c *Config) regionalStores() (stores []StorageConfig) {
-	for _, r := range c.otherRegions() {
+	for _, r := range c.OtherRegions() {
 		stores = append(stores, r.Storage)
 	}
 	return stores
@@ -49,7 +50,7 @@ func regionsKeys() []key {
 	return []key{{
 		path: regionsPath,
 		into: &sections{noun: "regions", blank: func(s string) []key { return new(RegionConfig).keys(s) }},
-		doc: "The store of each region, the same on every node. A store is used after `pontoon region add`. " +
+		doc: "The store of each region, the same on every node. A node uses that of its cluster.region, after `pontoon region add`. " +
 			"The entry without a driver's section refers to the location in storage.",
 	}}
 }
@@ -90,18 +91,77 @@ func (c *Config) readRegions(p *parser) {
 		}
 		c.Regions = append(c.Regions, r)
 	}
-	if len(c.Regions) == 0 {
-		return
+	if len(c.Regions) > 0 {
+		c.checkRegions(p)
 	}
-	if len(c.otherRegions()) == len(c.Regions) {
-		p.problem(regionsPath, "does not name the region of the storage section (%s): add an entry that has only a name", c.Storage.Place())
+}
+
+// checkRegions validates the list against the other sections.
+func (c *Config) checkRegions(p *parser) {
+	var names []string
+	unlisted := p.named(join("storage", c.Storage.Driver)) || c.Storage.Marker != nil
+	for _, r := range c.Regions {
+		names = append(names, r.Name)
+		unlisted = unlisted && r.Storage.Place() != c.Storage.Place()
 	}
-	if _, listed := c.Region(c.Cluster.Region); c.Cluster.Region == "" {
-		p.problem("cluster.region", "is missing, but regions is set: set it to this node's region, such as %s", c.Regions[0].Name)
-	} else if !listed {
-		p.notice(p.source["cluster.region"], "cluster.region", "is %s, which has no entry in regions: this node uses another region's store",
-			c.Cluster.Region)
+	if unlisted {
+		p.problem(regionsPath, "does not name the region of the storage section (%s): add an entry that has only a name, "+
+			"or remove storage.%s if that store is no longer used", c.Storage.Place(), c.Storage.Driver)
 	}
+	if !slices.Contains(names, c.Cluster.Region) {
+		p.problem("cluster.region", "is %s, but it selects this node's store from regions: set it to one of %s",
+			cmp.Or(c.Cluster.Region, "missing"), strings.Join(names, ", "))
+	}
+	if c.Standby.Enabled {
+		p.problem(regionsPath, "cannot be used on a standby, which has one store: remove it, or remove standby.enabled after a failover")
+	}
+}
+
+// usesStorageSection reports whether any node uses the location in the storage section.
+func (c *Config) usesStorageSection() bool {
+	return len(c.Regions) == 0 || slices.ContainsFunc(c.Regions, func(r RegionConfig) bool { return r.Own })
+}
+
+// StorageSection returns the path of the section that describes Config.Storage: storage, or an entry of regions.
+func (c *Config) StorageSection() string {
+	home, _ := c.Region(c.Cluster.Region)
+	return cmp.Or(home.Section, "storage")
+}
+
+// inOwnRegion returns c with the store of cluster.region in Storage. It does not modify c, to which the keys are bound, so
+// the settings that are printed or sent to a joining node remain those of the file.
+func (c *Config) inOwnRegion() *Config {
+	home, listed := c.Region(c.Cluster.Region)
+	if !listed || home.Own {
+		return c
+	}
+	local := *c
+	local.Storage = home.Storage
+	if b := &local.Backup; !b.ownBucket && b.Directory == "" {
+		backups := home.Storage
+		*backups.fields().memory = minBucketMemory
+		b.SetBucket(backups)
+	}
+	local.Stores = slices.Clone(c.Stores)
+	for i := range local.Stores {
+		local.Stores[i].Own = false // They stay in the store of the storage section.
+	}
+	return &local
+}
+
+// fitRegions returns the regions list with the limits of a budget. Storage must have been fitted already.
+func (c *Config) fitRegions(b budget) []RegionConfig {
+	fitted := slices.Clone(c.Regions)
+	for i := range fitted {
+		r := &fitted[i]
+		if r.Name == c.Cluster.Region {
+			r.Storage = c.Storage
+		} else if r.Storage.IsBucket() {
+			f := r.Storage.fields()
+			*f.maxCalls, *f.memory = min(*f.maxCalls, b.regionCalls), min(*f.memory, b.regionMemory)
+		}
+	}
+	return fitted
 }
 
 // resolveRegion selects and validates the driver of an entry.
@@ -116,6 +176,9 @@ func (c *Config) resolveRegion(p *parser, r RegionConfig) RegionConfig {
 	}
 	r.Storage.Driver = named[0]
 	r.Storage = c.Storage.WithStore(r.Storage)
+	if r.Storage.Place() == c.Storage.Place() {
+		r.Storage.Marker = c.Storage.Marker
+	}
 	switch directory := r.Storage.Filesystem; {
 	case len(named) > 1:
 		p.problem(r.Section, "both %s and %s are set, expected one", named[1], named[0])
@@ -133,23 +196,19 @@ func (c *Config) resolveRegion(p *parser, r RegionConfig) RegionConfig {
 // checkRegionUnique rejects an entry that shares its name or its storage with another store. Two copies in one bucket would be
 // lost together, even below different root directories.
 func (c *Config) checkRegionUnique(p *parser, section string, r RegionConfig) {
-	shares := func(other StorageConfig) bool { return r.Storage.overlaps(other) || r.Storage.SameBucket(other) }
 	for _, other := range c.Regions {
 		switch {
 		case other.Name == r.Name:
 			p.problem(section, "region %s is listed twice: a region has one store", r.Name)
 		case r.Own && other.Own:
 			p.problem(section, "regions %s and %s both refer to the storage section: give one of them its own bucket", other.Name, r.Name)
-		case !r.Own && !other.Own && shares(other.Storage):
+		case r.Storage.overlaps(other.Storage) || r.Storage.SameBucket(other.Storage):
 			p.problem(section, "regions %s and %s share a bucket or directory (%s): give each region its own",
 				other.Name, r.Name, r.Storage.Place())
 		}
 	}
 	switch {
-	case r.Own:
-	case shares(c.Storage):
-		p.problem(section, "shares a bucket or directory with the storage section (%s): "+
-			"choose another, or keep only the name if that is the store of region %s", c.Storage.Place(), r.Name)
+	case r.Own: // The other sections are compared with the storage section.
 	case c.Replica.Configured() && r.Storage.overlaps(c.Replica.Storage):
 		p.problem(section, "is %s, which overlaps the replica: choose another bucket or directory", r.Storage.Place())
 	case (c.Backup.Directory != "" || c.Backup.ownBucket) && r.Storage.overlaps(c.BackupLocation()):
@@ -157,5 +216,13 @@ func (c *Config) checkRegionUnique(p *parser, section string, r RegionConfig) {
 	}
 }
 
-// RegionSetting returns the key under which Loaded.Shared lists the location of a region's store.
-func RegionSetting(name string) string { return join(regionsPath, name) }
+// sharedRegions describes the regions list for a comparison between nodes. It omits endpoints and mount points, which may differ.
+func (c *Config) sharedRegions() string {
+	var entries []string
+	for _, r := range c.Regions {
+		f := r.Storage.fields()
+		entries = append(entries, r.Name+": "+cmp.Or(path.Join(*f.name, *f.root), "directory"))
+	}
+	slices.Sort(entries)
+	return strings.Join(entries, ", ")
+}

@@ -47,8 +47,8 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 		limit int64
 	}{
 		{"http.maxconnections", &c.HTTP.MaxConnections, b.clients},
-		{"storage." + c.Storage.Driver + "." + primary.callsKey, primary.maxCalls, b.calls},
-		{"storage." + c.Storage.Driver + ".memory", primary.memory, b.uploads},
+		{c.StorageSection() + "." + c.Storage.Driver + "." + primary.callsKey, primary.maxCalls, b.calls},
+		{c.StorageSection() + "." + c.Storage.Driver + ".memory", primary.memory, b.uploads},
 		{"replica." + c.Replica.Storage.Driver + "." + replica.callsKey, replica.maxCalls, cmp.Or(b.replicaCalls, *replica.maxCalls)},
 		{"replica." + c.Replica.Storage.Driver + ".memory", replica.memory, cmp.Or(b.copies, *replica.memory)},
 	} {
@@ -64,6 +64,7 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 			*setting.at = setting.limit
 		}
 	}
+	c.Regions = c.fitRegions(b)
 	return &c, b.tuneCollector(getenv), nil
 }
 

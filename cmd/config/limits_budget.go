@@ -13,6 +13,8 @@ type budget struct {
 	clients, calls, uploads int64
 	// replicaCalls and copies are the effective replica.s3.maxcalls and replica.s3.memory, or 0 unless the replica is a bucket.
 	replicaCalls, copies int64
+	// regions is the number of buckets in other regions. regionCalls and regionMemory limit the maxcalls and memory of each.
+	regions, regionCalls, regionMemory int64
 	// windows limits the data that HTTP/2 clients can send before handlers read it, in bytes.
 	windows int64
 	// heap is Go's soft memory limit. ballast is the part of it that is allocated but never touched.
@@ -28,6 +30,8 @@ const (
 	minFiles = 256
 	// maxDebugConns is the connection limit of the debug listener.
 	maxDebugConns = 256
+	// minBucketMemory is the minimum of a bucket's memory setting, in bytes.
+	minBucketMemory = 8 << 20
 	// minClients is the minimum of http.maxconnections.
 	minClients = 16
 	// minMemory and minMemoryS3 are the minimum memory for a node with filesystem and S3 storage, in bytes.
@@ -65,6 +69,12 @@ func newBudget(g Given, c *Config) budget {
 	if c.Replica.Storage.IsBucket() {
 		b.replicaCalls, b.copies = *replica.maxCalls, *replica.memory
 	}
+	for _, s := range c.regionalStores() {
+		if f := s.fields(); s.IsBucket() {
+			b.regions++
+			b.regionCalls, b.regionMemory = max(b.regionCalls, *f.maxCalls), max(b.regionMemory, *f.memory)
+		}
+	}
 	b.divideFiles(g.files, c)
 	b.divideMemory(g.memory, c)
 	return b
@@ -90,7 +100,8 @@ func (b *budget) divideFiles(files int64, c *Config) {
 		rest -= b.calls
 	}
 	b.replicaCalls = min(b.replicaCalls, max(files/20, 8))
-	rest -= b.replicaCalls
+	b.regionCalls = min(b.regionCalls, max(files/10/max(b.regions, 1), 8))
+	rest -= b.replicaCalls + b.regions*b.regionCalls
 	clients := max(rest*4/9, (rest-maxDebugConns)/2)
 	b.clients = min(b.clients, max(clients, minClients))
 }
@@ -98,7 +109,7 @@ func (b *budget) divideFiles(files int64, c *Config) {
 // divideMemory limits the heap to 85% of the memory limit. The rest covers kernel memory, such as socket buffers, and
 // heap growth between collections. With enough memory, the configured values apply.
 func (b *budget) divideMemory(memory int64, c *Config) {
-	fullHeap := b.uploads + b.copies + baseMemory + ballast
+	fullHeap := b.uploads + b.copies + b.regions*b.regionMemory + baseMemory + ballast
 	b.heap, b.ballast, b.windows = fullHeap, ballast, maxWindows
 	if c.Storage.IsBucket() { // only uploads to a bucket fill the heap up to its limit
 		b.heap -= programMemory
@@ -110,8 +121,9 @@ func (b *budget) divideMemory(memory int64, c *Config) {
 	b.windows = min(maxWindows, usable/8)
 	if usable < fullHeap {
 		b.copies = min(b.copies, max(usable/16, 8<<20))
+		b.regionMemory = min(b.regionMemory, max(usable/4/max(b.regions, 1), minBucketMemory))
 	}
-	left := usable - baseMemory - b.copies
+	left := usable - baseMemory - b.copies - b.regions*b.regionMemory
 	if c.Storage.IsBucket() {
 		if usable < fullHeap {
 			b.uploads = min(b.uploads, max(usable/4, 8<<20))

@@ -67,7 +67,8 @@ func (l *Loaded) relevant(path string) bool {
 	case path == "storage", path == "replica", path == "auth.none", path == "loglevel":
 		return false
 	case driverOf("storage", path) != "":
-		return driverOf("storage", path) == l.Storage.Driver
+		driver, _ := l.keys.byPath["storage"].into.plain().(string) // l.Storage can be a region's store.
+		return driverOf("storage", path) == driver && (l.usesStorageSection() || l.keys.named(join("storage", driver)))
 	case section == "replica":
 		driver, _, nested := strings.Cut(rest, ".")
 		return l.Replica.Configured() && (!nested || driver == l.Replica.Storage.Driver)

@@ -141,7 +141,10 @@ func overrideMessage(names []string) string {
 // isReloadable reports whether a setting is one of the bucket credentials, which a running node can reload.
 func isReloadable(path string) bool {
 	section, name, _ := strings.Cut(strings.Replace(path, ".marker.", ".", 1), ".")
-	return slices.Contains([]string{"storage", "backup", "replica"}, section) && (parentOf(name) == "azure.credentials" ||
+	if section == regionsPath {
+		_, name, _ = strings.Cut(name, ".")
+	}
+	return slices.Contains([]string{"storage", "backup", "replica", regionsPath}, section) && (parentOf(name) == "azure.credentials" ||
 		slices.Contains([]string{"s3.accesskey", "s3.secretkey", "s3.sessiontoken", "azure.accountkey", "gcs.credentials"}, name))
 }
 
@@ -190,9 +193,7 @@ func (l *Loaded) Shared() map[string]string {
 			out[k.path] = fmt.Sprint(k.into.plain())
 		}
 	}
-	for _, r := range l.Regions {
-		out[RegionSetting(r.Name)] = r.Storage.Place()
-	}
+	out[regionsPath] = l.sharedRegions()
 	if l.Auth.Has("oidc") {
 		l.issuerList(l.keys).addShared(out)
 	}

@@ -173,7 +173,7 @@ func (c *Config) checkStorage(p *parser) {
 	}
 	c.readRegions(p)
 	isAzure := func(s StorageConfig) bool { return s.Driver == "azure" }
-	if slices.ContainsFunc(append(c.regionalStores(), c.Storage, c.Replica.Storage), isAzure) && c.GC.Uploads >= azure.BlockLifetime {
+	if slices.ContainsFunc(append(c.regionalStores(), c.inOwnRegion().Storage, c.Replica.Storage), isAzure) && c.GC.Uploads >= azure.BlockLifetime {
 		p.problem("gc.uploads", "is %s, but Azure discards the blocks of an unfinished upload after 7d: set a shorter time, such as 1d",
 			shortDuration(c.GC.Uploads))
 	}
@@ -244,7 +244,7 @@ func (c *Config) checkCluster(p *parser) {
 	if n.Expect == 1 {
 		p.problem("cluster.expect", "is 1, but cluster.join is set: set it to the number of nodes that bootstrap the cluster, such as 3")
 	}
-	if c.Storage.Driver == "filesystem" && !c.Storage.Filesystem.Shared {
+	if c.Storage.Driver == "filesystem" && !c.Storage.Filesystem.Shared && c.usesStorageSection() {
 		p.problem("storage", "%s", fmt.Sprintf("a local directory (%s) cannot hold the layers of a cluster: "+
 			"use storage.s3, storage.azure or storage.gcs, "+
 			"or set storage.filesystem.shared: true if every node mounts the same directory", c.Storage.Filesystem.RootDirectory))

@@ -19,14 +19,14 @@ func (l *Loaded) storesBySection() map[string]StorageConfig {
 			all[path] = store
 		}
 	}
-	add("storage", l.Storage)
+	add(l.StorageSection(), l.Storage)
 	add("replica", l.Replica.Storage)
 	add("storage.marker", l.markers[0])
 	add("replica.marker", l.markers[1])
 	if l.Backup.Enabled && l.Backup.ownBucket {
 		add("backup", l.BackupLocation())
 	}
-	for _, r := range l.otherRegions() {
+	for _, r := range l.OtherRegions() {
 		add(r.Section, r.Storage)
 	}
 	for i, old := range l.Stores {

@@ -39,7 +39,7 @@ func (v *validator) checkDirectories() {
 	// An existing member starts even if its layer directory is not mounted. It reports that, serves manifests, and
 	// accepts layers once the directory is mounted.
 	if v.Storage.Driver == "filesystem" && !errors.Is(cluster.HasState(data), cluster.ErrHasState) {
-		v.reject("storage.filesystem.rootdirectory", checkStoreDirectory(v.Storage.Filesystem.RootDirectory, data))
+		v.reject(v.StorageSection()+".filesystem.rootdirectory", checkStoreDirectory(v.Storage.Filesystem.RootDirectory, data))
 	}
 	if v.Backup.Enabled && v.Backup.Directory != "" {
 		v.reject("backup.directory", checkStoreDirectory(v.Backup.Directory, data))

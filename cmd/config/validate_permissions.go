@@ -35,7 +35,7 @@ func (v *validator) checkOwnerAccess() {
 	}
 	if root := v.Storage.Filesystem.RootDirectory; v.Storage.Driver == "filesystem" && exists(root) {
 		if denied := owner.firstDenied(root, 2); denied != "" {
-			v.notice("storage.filesystem.rootdirectory",
+			v.notice(v.StorageSection()+".filesystem.rootdirectory",
 				"%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
 				root, owner.name, owner.name, denied)
 		}

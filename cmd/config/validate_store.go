@@ -30,24 +30,24 @@ func (v *validator) checkStore(ctx context.Context) {
 	if !v.Storage.IsBucket() {
 		root := v.Storage.Filesystem.RootDirectory
 		if exists(filepath.Join(root, distributionPrefix)) {
-			v.noticeDistributionImages("storage.filesystem.rootdirectory", root)
+			v.noticeDistributionImages(v.StorageSection()+".filesystem.rootdirectory", root)
 		}
 		if !exists(filepath.Join(root, "_objects")) {
 			return // opening the store would create it
 		}
 		s, err := fs.Open(ctx, fs.Config{Root: root})
 		if err != nil {
-			v.reject("storage.filesystem.rootdirectory", err)
+			v.reject(v.StorageSection()+".filesystem.rootdirectory", err)
 			return
 		}
 		v.checkStoreOwner(ctx, s)
-		v.reject("storage.filesystem.rootdirectory", s.Close())
+		v.reject(v.StorageSection()+".filesystem.rootdirectory", s.Close())
 		return
 	}
-	if !v.checkBucketSuitable("storage", v.Storage) {
+	if !v.checkBucketSuitable(v.StorageSection(), v.Storage) {
 		return
 	}
-	v.openBucket(ctx, "storage", v.Storage, func(s *bucket.Bucket) {
+	v.openBucket(ctx, v.StorageSection(), v.Storage, func(s *bucket.Bucket) {
 		ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 		defer cancel()
 		if v.occasion == Asked && !v.probeBucket(ctx, s) {
@@ -57,7 +57,7 @@ func (v *validator) checkStore(ctx context.Context) {
 		// Ignore errors: garbage collection reports a missing list permission, and startup reports an unreachable bucket.
 		if found, err := s.Holds(ctx, distributionPrefix); err == nil && found {
 			f := v.Storage.fields()
-			v.noticeDistributionImages(v.Storage.nameKey("storage"), "the "+f.noun+" "+*f.name)
+			v.noticeDistributionImages(v.Storage.nameKey(v.StorageSection()), "the "+f.noun+" "+*f.name)
 		}
 	})
 }
@@ -90,7 +90,7 @@ func (v *validator) checkStoreOwner(ctx context.Context, objects blobs.Objects) 
 		err = fmt.Errorf("it is the primary store of cluster %.64q: set storage to the replica of that cluster. "+
 			"After a failover, join that cluster with cluster.join instead", id)
 	}
-	v.reject("storage", err)
+	v.reject(v.StorageSection(), err)
 }
 
 // openBucket loads a bucket's files and credentials and passes the store to use. It sends no request itself.
@@ -108,7 +108,7 @@ func (v *validator) openBucket(ctx context.Context, section string, c StorageCon
 // probeBucket runs the startup check of the bucket and reports whether it passed. A temporary outage is only a notice. A
 // rejected request is an error, and so is an unreachable endpoint for a new node, which would exit.
 func (v *validator) probeBucket(ctx context.Context, s *bucket.Bucket) bool {
-	section, err := "storage."+v.Storage.Driver, s.Check(ctx)
+	section, err := v.StorageSection()+"."+v.Storage.Driver, s.Check(ctx)
 	switch {
 	case err == nil:
 		return true

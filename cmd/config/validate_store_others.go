@@ -29,7 +29,7 @@ func (v *validator) checkOtherStores(ctx context.Context) {
 	if c := v.Replica.Storage.Marker; c != nil {
 		v.checkOtherStore(ctx, "replica.marker", *c, notCopied)
 	}
-	for _, r := range v.otherRegions() {
+	for _, r := range v.OtherRegions() {
 		if reason := r.Storage.ForBucket().Unfit(); reason != "" {
 			v.notice(r.Storage.nameKey(r.Section), "%s", reason)
 		}
