@@ -35,6 +35,9 @@ type BackupVerifyConfig struct {
 // OwnBucket reports whether backup.s3, backup.azure or backup.gcs overrides a setting of storage, such as the bucket or the credentials.
 func (b BackupConfig) OwnBucket() bool { return b.ownBucket }
 
+// OwnLocation reports whether the backup section names a directory or a bucket.
+func (b BackupConfig) OwnLocation() bool { return b.ownBucket || b.Directory != "" }
+
 // Bucket returns the backup section's settings for a bucket driver.
 func (b BackupConfig) Bucket(driver string) StorageConfig {
 	return StorageConfig{Driver: driver, S3: b.S3, Azure: b.Azure, GCS: b.GCS}

@@ -112,6 +112,10 @@ func (c *Config) checkRegions(p *parser) {
 		p.problem("cluster.region", "is %s, but it selects this node's store from regions: set it to one of %s",
 			cmp.Or(c.Cluster.Region, "missing"), strings.Join(names, ", "))
 	}
+	if c.Replica.Configured() {
+		p.problem(regionsPath, "cannot be combined with a replica: remove the replica section first; "+
+			"for an independent copy, see `pontoon backup save --help`")
+	}
 	if c.Standby.Enabled {
 		p.problem(regionsPath, "cannot be used on a standby, which has one store: remove it, or remove standby.enabled after a failover")
 	}
@@ -137,7 +141,7 @@ func (c *Config) inOwnRegion() *Config {
 	}
 	local := *c
 	local.Storage = home.Storage
-	if b := &local.Backup; !b.ownBucket && b.Directory == "" {
+	if b := &local.Backup; !b.OwnLocation() {
 		backups := home.Storage
 		*backups.fields().memory = minBucketMemory
 		b.SetBucket(backups)
@@ -207,12 +211,9 @@ func (c *Config) checkRegionUnique(p *parser, section string, r RegionConfig) {
 				other.Name, r.Name, r.Storage.Place())
 		}
 	}
-	switch {
-	case r.Own: // The other sections are compared with the storage section.
-	case c.Replica.Configured() && r.Storage.overlaps(c.Replica.Storage):
-		p.problem(section, "is %s, which overlaps the replica: choose another bucket or directory", r.Storage.Place())
-	case (c.Backup.Directory != "" || c.Backup.ownBucket) && r.Storage.overlaps(c.BackupLocation()):
-		p.problem(section, "is %s, which overlaps the backup location: choose another bucket or directory", r.Storage.Place())
+	if c.Backup.OwnLocation() && !r.Own && r.Storage.overlaps(c.BackupLocation()) {
+		p.problem(section, "is %s, which overlaps the backup location: remove that from the backup section, "+
+			"so that backups are stored in every region", r.Storage.Place())
 	}
 }
 

@@ -94,7 +94,8 @@ func TestInvalidRegionsAreRejected(t *testing.T) {
 		{", bucket: layers-us", "", "eu", "regions.1.s3.bucket: is missing"},
 		{"rootdirectory: /srv/ap", "", "eu", "regions.2.filesystem.rootdirectory: is missing"},
 		{"name: ap", "name: ap, gcs: {bucket: b}", "eu", "both gcs and filesystem"},
-		{"stores:", "replica: {filesystem: {rootdirectory: /srv/ap/copy}}\nstores:", "eu", "overlaps the replica"},
+		{"stores:", "replica: {filesystem: {rootdirectory: /srv/ap/copy}}\nstores:", "eu", "cannot be combined with a replica"},
+		{"stores:", "backup: {directory: /srv/ap/backups}\nstores:", "eu", "overlaps the backup location"},
 		{"stores:", "cluster: {join: [a, b]}\nstores:", "eu", "a local directory (/srv/ap)"},
 		{"stores:", "standby: {enabled: true}\nstores:", "eu", "cannot be used on a standby"},
 	} {

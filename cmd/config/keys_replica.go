@@ -77,7 +77,7 @@ func (c *Config) checkReplica(p *parser) {
 	}
 	if r.overlaps(c.Storage) {
 		p.problem("replica", "is %s, which overlaps the storage, %s: choose another bucket or directory", r.Place(), c.Storage.Place())
-	} else if (c.Backup.Directory != "" || c.Backup.ownBucket) && r.overlaps(c.BackupLocation()) {
+	} else if c.Backup.OwnLocation() && r.overlaps(c.BackupLocation()) {
 		p.problem("replica",
 			"is %s, which overlaps the backup location, where backups are deleted sooner: choose another bucket or directory", r.Place())
 	}

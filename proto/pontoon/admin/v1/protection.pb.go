@@ -178,7 +178,8 @@ func (x *Protection) GetLostImageCount() int64 {
 type Loss struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of: node, region (the nodes of any one region, if the members are in several), disks (the data directories of all nodes),
-	// bucket (the primary store) and site (disks and bucket).
+	// bucket (the primary store) and site (disks and bucket). With regional stores, regional_store (any one of them) and whole_region
+	// (nodes and store) replace bucket, region and site.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// True only if this was verified, and no later problem is known.
 	Survivable bool `protobuf:"varint,2,opt,name=survivable,proto3" json:"survivable,omitempty"`

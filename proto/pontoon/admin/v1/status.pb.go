@@ -76,8 +76,10 @@ type GetStatusResponse struct {
 	// Absent if agents are disabled on the responding node.
 	Agents *AgentSummary `protobuf:"bytes,460,opt,name=agents,proto3" json:"agents,omitempty"`
 	// The background jobs of all reachable members.
-	Jobs          []*JobHealth `protobuf:"bytes,9,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	Protection    *Protection  `protobuf:"bytes,10,opt,name=protection,proto3" json:"protection,omitempty"`
+	Jobs       []*JobHealth `protobuf:"bytes,9,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Protection *Protection  `protobuf:"bytes,10,opt,name=protection,proto3" json:"protection,omitempty"`
+	// Absent unless regional stores are configured or added.
+	Regions       *ListRegionsResponse `protobuf:"bytes,670,opt,name=regions,proto3" json:"regions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,6 +187,13 @@ func (x *GetStatusResponse) GetJobs() []*JobHealth {
 func (x *GetStatusResponse) GetProtection() *Protection {
 	if x != nil {
 		return x.Protection
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetRegions() *ListRegionsResponse {
+	if x != nil {
+		return x.Regions
 	}
 	return nil
 }
@@ -992,8 +1001,8 @@ var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\x1a\x1cpontoon/admin/v1/agent.proto\x1a\x1apontoon/admin/v1/job.proto\x1a!pontoon/admin/v1/protection.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xa7\x04\n" +
+	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\x1a\x1cpontoon/admin/v1/agent.proto\x1a\x1apontoon/admin/v1/job.proto\x1a!pontoon/admin/v1/protection.proto\x1a\x1dpontoon/admin/v1/region.proto\"\x12\n" +
+	"\x10GetStatusRequest\"\xe9\x04\n" +
 	"\x11GetStatusResponse\x120\n" +
 	"\x04node\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.NodeStatusR\x04node\x129\n" +
 	"\acluster\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ClusterStatusR\acluster\x122\n" +
@@ -1009,7 +1018,8 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
 	"protection\x18\n" +
 	" \x01(\v2\x1c.pontoon.admin.v1.ProtectionR\n" +
-	"protection\"\xbd\x02\n" +
+	"protection\x12@\n" +
+	"\aregions\x18\x9e\x05 \x01(\v2%.pontoon.admin.v1.ListRegionsResponseR\aregions\"\xbd\x02\n" +
 	"\vStoreStatus\x12\x14\n" +
 	"\x05owned\x18\x01 \x01(\bR\x05owned\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +
@@ -1119,8 +1129,9 @@ var file_pontoon_admin_v1_status_proto_goTypes = []any{
 	(*AgentSummary)(nil),          // 11: pontoon.admin.v1.AgentSummary
 	(*JobHealth)(nil),             // 12: pontoon.admin.v1.JobHealth
 	(*Protection)(nil),            // 13: pontoon.admin.v1.Protection
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
+	(*ListRegionsResponse)(nil),   // 14: pontoon.admin.v1.ListRegionsResponse
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	3,  // 0: pontoon.admin.v1.GetStatusResponse.node:type_name -> pontoon.admin.v1.NodeStatus
@@ -1131,25 +1142,26 @@ var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	11, // 5: pontoon.admin.v1.GetStatusResponse.agents:type_name -> pontoon.admin.v1.AgentSummary
 	12, // 6: pontoon.admin.v1.GetStatusResponse.jobs:type_name -> pontoon.admin.v1.JobHealth
 	13, // 7: pontoon.admin.v1.GetStatusResponse.protection:type_name -> pontoon.admin.v1.Protection
-	14, // 8: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
-	14, // 9: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
-	4,  // 10: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
-	15, // 11: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
-	14, // 12: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	9,  // 13: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
-	6,  // 14: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
-	14, // 15: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
-	15, // 16: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
-	15, // 17: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
-	15, // 18: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
-	8,  // 19: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
-	0,  // 20: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
-	1,  // 21: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
-	21, // [21:22] is the sub-list for method output_type
-	20, // [20:21] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	14, // 8: pontoon.admin.v1.GetStatusResponse.regions:type_name -> pontoon.admin.v1.ListRegionsResponse
+	15, // 9: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
+	15, // 10: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
+	4,  // 11: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
+	16, // 12: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
+	15, // 13: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	9,  // 14: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
+	6,  // 15: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
+	15, // 16: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
+	16, // 17: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
+	16, // 18: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
+	16, // 19: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
+	8,  // 20: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
+	0,  // 21: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
+	1,  // 22: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
+	22, // [22:23] is the sub-list for method output_type
+	21, // [21:22] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_status_proto_init() }
@@ -1161,6 +1173,7 @@ func file_pontoon_admin_v1_status_proto_init() {
 	file_pontoon_admin_v1_agent_proto_init()
 	file_pontoon_admin_v1_job_proto_init()
 	file_pontoon_admin_v1_protection_proto_init()
+	file_pontoon_admin_v1_region_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
