@@ -37,6 +37,9 @@ var ErrUnclaimed = errors.New("the node belongs to no cluster")
 // OpenRestoration discards the files and starts over, so a crash at any step is harmless. The store's ownership marker is
 // neither read nor written, because a node that already belongs to a cluster does not claim it (GC-9).
 type Restoration struct {
+	// Region and Location are those of meta.Restoration. Set them before Found.
+	Region, Location string
+
 	dir   *directory
 	path  string
 	store *kv.Store
@@ -155,6 +158,7 @@ func (r *Restoration) Found(wall time.Time) error {
 	err := meta.Restore(r.store, meta.Restoration{
 		ClusterID: randomID(), Epoch: randomID()[:12], Life: randomID(), NodeID: r.NodeID(),
 		Configuration: raft.EncodeConfiguration(soleVoter(r.NodeID())), WallTime: wall.UnixNano(), Newest: r.newest,
+		Region: r.Region, Location: r.Location,
 	})
 	if err := errors.Join(err, r.dropScratch()); err != nil {
 		return err

@@ -120,7 +120,7 @@ var allowedImports = map[string][]string{
 	"chaos/kube":                 {},
 	"cmd/internal/cli":           {"cmd/internal/userkeys", "cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/internal/server":        {"cmd/config", "cmd/internal/join", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials", "cmd/internal/harborcompat", "cmd/internal/pod", "cmd/internal/p2p/fleet", "cmd/internal/tracing", "cmd/internal/p2p/agentapi", "cmd/internal/p2p/grant", "cmd/internal/jobs", "cmd/internal/pkgindex", "cmd/internal/outdated", "cmd/internal/protection", "cmd/internal/login", "cmd/internal/userkeys"},
-	"cluster/replica":            {"blobs", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt", "meta/policy", "cluster/journal"},
+	"cluster/replica":            {"blobs", "blobs/cache", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt", "meta/policy", "cluster/journal"},
 	"blobs/ecr":                  {"blobs/remote"},
 	"cluster/scrub":              {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
 	"cluster/standby":            {"blobs", "cluster", "cluster/backup", "cluster/owner", "cluster/pace", "cluster/replica", "meta", "meta/kv", "proto/*", "blobs/crypt", "blobs/paced", "cluster/disk", "meta/policy"},

@@ -35,6 +35,8 @@ type Restoration struct {
 	// Newest, if not nil, holds a later state of the same cluster. Its access rules and other security state replace the
 	// restored ones.
 	Newest *kv.Store
+	// Region, if not empty, makes the store at Location the cluster's only regional store. It must have all layers.
+	Region, Location string
 }
 
 // Restore turns the state in store, as Import and Apply left it, into the state of a new cluster. It keeps all pushed
@@ -133,7 +135,7 @@ func (r *restorer) steps() []func() {
 				r.drop(prefix)
 			}
 		},
-		r.renewDepartures, r.dropNodeCursors, r.copyNewestRanges, r.writeIdentity,
+		r.renewDepartures, r.dropNodeCursors, r.copyNewestRanges, r.writeRegionStore, r.writeIdentity,
 	}
 }
 

@@ -157,8 +157,19 @@ func (t *txn) markLost(c *metav1.MarkLost) (*metav1.Result, error) {
 	if blob.GetLost() {
 		return nil, nil
 	}
+	if t.regionStores().hasLaterCopy(blob) {
+		return nil, conflict(metav1.Noun_NOUN_BLOB, "blob %s: has a copy in another region", d)
+	}
 	t.markBlobLost(d, blob, metav1.BlobFault_BLOB_FAULT_MISSING)
 	return nil, nil
+}
+
+// markBlobFound makes a lost blob of the cluster's own store available again. It queues the blob, because lost layers are not copied.
+func (t *contents) markBlobFound(d Digest, blob *metav1.Blob) {
+	blob.Lost = false
+	t.put(digestKey(nil, rangeBlob, d), blob)
+	t.queueReplicaCopy(blob.GetStore(), blob.GetKey(), d)
+	t.queueRegionCopies(d, blob, 0)
 }
 
 func noBlob(repository string, d Digest) *Error {

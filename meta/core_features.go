@@ -13,6 +13,7 @@ type feature struct {
 var features = []feature{
 	// The cluster.
 	clusterFeature, nodeFeature, joinTokenFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature, replicaFeature,
+	regionFeature,
 	// Content.
 	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature, descriptionFeature, activityFeature,
 	renameFeature,

@@ -222,6 +222,7 @@ func (t *contents) releaseKey(d Digest, old *metav1.Blob, migrated bool) {
 	t.condemn(store, old.GetKey(), size, "")
 	t.queueReplicaDeletion(ReplicaKey(old.GetKey()), size)
 	t.dropScrubFinding(d)
+	t.unqueueRegionCopies(d, old)
 	row := t.adoptedStore(store)
 	if row == nil {
 		return
@@ -246,6 +247,7 @@ func (t *contents) unlist(r byte, store string, d Digest, size int64, sum **meta
 
 // markBlobLost marks a blob as lost (BLOB-7). For an imported blob it also records the fault for the operator.
 func (t *contents) markBlobLost(d Digest, blob *metav1.Blob, fault metav1.BlobFault) {
+	t.unqueueRegionCopies(d, blob)
 	blob.Lost = true
 	t.put(digestKey(nil, rangeBlob, d), blob)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_LOSE_BLOB, Before: d.Bytes()})
@@ -329,6 +331,10 @@ func (t imports) commitCopies(c *metav1.CommitCopies) (*metav1.Result, error) {
 	if u.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
 		return nil, noUpload(c.GetId())
 	}
+	copies, err := t.tx.regionStores().acceptCopies(c.GetCopies())
+	if err != nil {
+		return nil, err
+	}
 	var moved int64
 	for _, copied := range c.GetBlobs() {
 		d, err := UnpackDigest(copied.GetDigest())
@@ -343,7 +349,7 @@ func (t imports) commitCopies(c *metav1.CommitCopies) (*metav1.Result, error) {
 			t.tx.discard(u.GetStore(), copied.GetKey(), copied.GetSize(), "") // pushed, collected or copied in the meantime
 			continue
 		}
-		t.tx.relocate(d, old, &metav1.Blob{Size: old.GetSize(), Store: u.GetStore(), Key: copied.GetKey()})
+		t.tx.relocate(d, old, &metav1.Blob{Size: old.GetSize(), Store: u.GetStore(), Key: copied.GetKey(), Copies: copies})
 		moved++
 	}
 	uploads(t).endUpload(c.GetId(), u, metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED, uploadEnd{})
@@ -360,6 +366,7 @@ func (t *contents) relocate(d Digest, old, next *metav1.Blob) {
 	}
 	t.put(digestKey(nil, rangeBlob, d), next)
 	t.putLive(next.GetStore(), next.GetKey(), d)
+	t.queueRegionCopies(d, next, t.index)
 }
 
 // resize corrects all counters that included a blob with the size of a damaged object. It writes a few rows for each

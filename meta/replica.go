@@ -93,6 +93,9 @@ func (t replicas) setReplica(c *metav1.SetReplica) (*metav1.Result, error) {
 		t.tx.put(prefixKey(nil, rangeStoreRoles), roles)
 	}
 	if c.GetId() != "" {
+		if len(t.tx.regionStores().GetStores()) > 1 {
+			return nil, conflict(metav1.Noun_NOUN_STORE, "a replica cannot be combined with regional stores: see `pontoon region list`")
+		}
 		if !isUploadID(c.GetId()) {
 			return nil, invalid(metav1.Noun_NOUN_STORE,
 				"replica id: got %q, expected %d lowercase hexadecimal digits", clip(c.GetId()), idLength)

@@ -63,7 +63,11 @@ func (t uploads) commitPackageList(list Digest, c *metav1.PutPackageList) error 
 	if err := t.tx.checkKey(u.GetStore(), c.GetUpload(), "", c.GetKey()); err != nil {
 		return err
 	}
-	t.tx.relocate(list, t.tx.blob(list), &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey()})
+	copies, err := t.tx.regionStores().acceptCopies(c.GetCopies())
+	if err != nil {
+		return err
+	}
+	t.tx.relocate(list, t.tx.blob(list), &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey(), Copies: copies})
 	t.endUpload(c.GetUpload(), u, metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED, uploadEnd{})
 	return nil
 }

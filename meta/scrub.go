@@ -141,9 +141,7 @@ func (t scrubs) recordFinding(f *metav1.ScrubFinding) {
 	case fault == metav1.ScrubFault_SCRUB_FAULT_UNSPECIFIED:
 		t.tx.dropScrubFinding(d)
 		if blob.GetLost() && t.tx.adoptedStore(blob.GetStore()) == nil { // RegainBlobs does this for imported layers.
-			blob.Lost = false
-			t.tx.put(digestKey(nil, rangeBlob, d), blob)
-			t.tx.queueReplicaCopy(blob.GetStore(), blob.GetKey(), d) // Lost layers are not copied.
+			t.tx.markBlobFound(d, blob)
 		}
 		return
 	case blob.GetLost():

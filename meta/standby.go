@@ -18,6 +18,8 @@ type Arrivals struct {
 	// missing maps a layer to the index at which it was stored. oldest is the lowest of these indexes.
 	missing map[Digest]uint64
 	oldest  uint64
+	// find, if not nil, is used instead of missing.
+	find func(Digest) (stored uint64, missing bool)
 }
 
 // AddMissing records that a queued layer has not arrived. It holds back only tags that were set after the layer was stored,
@@ -39,11 +41,14 @@ func (v *View) AwaitLayers(a *Arrivals) { v.arrivals = a }
 
 // hasArrived reports whether the layers of an image have arrived, for a tag that was pointed to it at the index set.
 func (r *rows) hasArrived(a *Arrivals, repository string, d Digest, set uint64) bool {
-	if set > a.Through || a.missing == nil || set < a.oldest {
+	if set > a.Through || (a.missing == nil && a.find == nil) || set < a.oldest {
 		return set <= a.Through
 	}
 	isMissing := func(packed []byte) bool {
 		stored, ok := a.missing[Digest(packed)]
+		if a.find != nil {
+			stored, ok = a.find(Digest(packed))
+		}
 		return ok && stored <= set
 	}
 	seen := map[Digest]bool{}

@@ -416,6 +416,9 @@ func (s *storyRunner) command(line string) *metav1.Command {
 		make, ok = freezeCommands[name]
 	}
 	if !ok {
+		make, ok = regionCommands[name]
+	}
+	if !ok {
 		s.t.Fatalf("unknown command %q", line)
 	}
 	make(c, a)
@@ -663,7 +666,7 @@ func (a args) pieces(k string) (pieces []*metav1.Piece) {
 
 func (a args) commit(digest string) *metav1.CommitUpload {
 	return &metav1.CommitUpload{Id: a.id("id"), Repository: a.str("repo"), Revision: a.rev(), Digest: a.dig(digest).Bytes(),
-		Size: a.num("size"), Key: a.s.key(a.str("at")), Completed: a.flag("completed"), Superseded: a.pieces("superseded")}
+		Size: a.num("size"), Key: a.s.key(a.str("at")), Completed: a.flag("completed"), Superseded: a.pieces("superseded"), Copies: a.storeIDs("copies")}
 }
 
 func (a args) condition() *metav1.TagCondition {
@@ -689,6 +692,9 @@ func (s *storyRunner) query(line string) (string, bool) {
 	}
 	if !ok {
 		fn, ok = trashViews[name]
+	}
+	if !ok {
+		fn, ok = regionViews[name]
 	}
 	if !ok {
 		return "", false

@@ -83,6 +83,9 @@ type Cluster struct {
 	Markable func(context.Context) error
 	// Moved explains that the cluster has replaced this node's store with another one, and is empty otherwise. It may be nil.
 	Moved func() string
+	// Regional decides instead of the layers and the other members if the cluster has regional stores. marked is true if the store
+	// has the cluster's marker. problem is empty for the right store. It may be nil.
+	Regional func(ctx context.Context, marked bool) (decided bool, problem string)
 	// Misplaced is called for a store without the cluster's marker, and returns an error if it is in the wrong role. mayReplace is
 	// true if an operator may still make it the primary store. It may be nil.
 	Misplaced func(context.Context) (mayReplace bool, err error)
@@ -294,11 +297,9 @@ func (w *Watch) Look(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", errReadLayers, err)
 	}
 	marked := slices.Contains(ours, local.owner)
-	if !marked && w.cluster.Moved != nil {
-		if problem := w.cluster.Moved(); problem != "" {
-			w.setResult(checkResult{problem: problem})
-			return nil
-		}
+	if decided, problem := w.checkRole(ctx, marked); decided {
+		w.setResult(checkResult{problem: problem})
+		return nil
 	}
 	if marked && (len(layers) == 0 || layers[0].key == w.lastFoundKey) {
 		w.setResult(checkResult{})
@@ -322,6 +323,17 @@ func (w *Watch) Look(ctx context.Context) error {
 		return nil
 	}
 	return w.compareWithPeers(ctx, ours, local, layers, keys)
+}
+
+// checkRole reports whether the store's role in the metadata decides the check, and with which problem.
+func (w *Watch) checkRole(ctx context.Context, marked bool) (decided bool, problem string) {
+	if !marked && w.cluster.Moved != nil {
+		problem = w.cluster.Moved()
+	}
+	if problem != "" || w.cluster.Regional == nil {
+		return problem != "", problem
+	}
+	return w.cluster.Regional(ctx, marked)
 }
 
 func (w *Watch) isOutdated(ctx context.Context) bool {

@@ -37,9 +37,21 @@ type copyID struct {
 	key   string
 }
 
-// layerCopier works through the queue of layers.
+// copyTarget is a store that has a queue of layers: the replica, or a region's store.
+type copyTarget interface {
+	// readPage returns the next layers to copy after a position, and the position after them. nil is the start and the end.
+	readPage(ctx context.Context, after *metav1.ReplicaCopy) (page []queuedLayer, next *metav1.ReplicaCopy, err error)
+	// copyLayer returns nil if the store has the layer, or the layer no longer exists.
+	copyLayer(ctx context.Context, l queuedLayer) error
+	// reportCopies reports a failed copy, or with nil that the problem has ended.
+	reportCopies(ctx context.Context, err error)
+}
+
+// layerCopier works through the queue of a copyTarget.
 type layerCopier struct {
-	*term
+	copyTarget
+	// dequeue removes finished copies from the queue. It is nil if copyLayer does that.
+	dequeue      func(context.Context, []*metav1.ReplicaCopy) error
 	workers      sync.WaitGroup
 	slots, large chan struct{}
 
@@ -54,12 +66,13 @@ type layerCopier struct {
 	failedAt time.Time
 }
 
-func newLayerCopier(t *term) *layerCopier {
+func newLayerCopier(target copyTarget, dequeue func(context.Context, []*metav1.ReplicaCopy) error) *layerCopier {
 	return &layerCopier{
-		term:  t,
-		slots: make(chan struct{}, copyWorkers),
-		large: make(chan struct{}, largeWorkers),
-		taken: map[copyID]bool{},
+		copyTarget: target,
+		dequeue:    dequeue,
+		slots:      make(chan struct{}, copyWorkers),
+		large:      make(chan struct{}, largeWorkers),
+		taken:      map[copyID]bool{},
 	}
 }
 
@@ -77,16 +90,12 @@ func (c *layerCopier) dispatch(ctx context.Context) error {
 	health.Schedule(ctx, time.Time{}, time.Time{}) // It may wait for the copies, which report their own progress.
 	var after *metav1.ReplicaCopy
 	for more := true; more; {
-		var page []queuedLayer
-		err := c.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-			page, more, err = readQueue(v, after)
-			return err
-		})
+		page, next, err := c.readPage(ctx, after)
 		if err != nil {
 			return err
 		}
+		after, more = next, next != nil
 		for _, l := range page {
-			after = l.ReplicaCopy
 			if !c.start(ctx, l) {
 				more = false
 				break
@@ -101,7 +110,7 @@ func (c *layerCopier) dispatch(ctx context.Context) error {
 	}
 	if c.failed != (copyID{}) && time.Since(c.failedAt) > recoveredAfter { // The retry of a large layer may take hours.
 		c.failed = copyID{}
-		c.report(health.Part(ctx, copyStep), copyStep, nil)
+		c.reportCopies(ctx, nil)
 	}
 	return nil
 }
@@ -187,13 +196,17 @@ func (c *layerCopier) run(ctx context.Context, id copyID, l queuedLayer) {
 	if err != nil {
 		c.lastErr, c.failed, c.failedAt = err, id, time.Now()
 		delete(c.taken, id)
-		c.report(health.Part(ctx, copyStep), copyStep, fmt.Errorf("%s: %w", name, err))
+		c.reportCopies(ctx, fmt.Errorf("%s: %w", name, err))
 		return
 	}
-	c.done = append(c.done, &metav1.ReplicaCopy{Index: id.index, Key: id.key})
+	if c.dequeue == nil {
+		delete(c.taken, id)
+	} else {
+		c.done = append(c.done, &metav1.ReplicaCopy{Index: id.index, Key: id.key})
+	}
 	if c.failed == id {
 		c.failed = copyID{}
-		c.report(health.Part(ctx, copyStep), copyStep, nil)
+		c.reportCopies(ctx, nil)
 	}
 }
 
@@ -206,7 +219,7 @@ func (c *layerCopier) record(ctx context.Context) error {
 		if len(batch) == 0 {
 			return nil
 		}
-		if err := c.note(ctx, &metav1.NoteReplica{Copied: batch}); err != nil {
+		if err := c.dequeue(ctx, batch); err != nil {
 			return err
 		}
 		c.mu.Lock()
@@ -221,30 +234,50 @@ func (c *layerCopier) record(ctx context.Context) error {
 	}
 }
 
+func (t *term) readPage(ctx context.Context, after *metav1.ReplicaCopy) (page []queuedLayer, next *metav1.ReplicaCopy, err error) {
+	var more bool
+	err = t.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		page, more, err = readQueue(v, after)
+		return err
+	})
+	if more {
+		next = page[len(page)-1].ReplicaCopy
+	}
+	return page, next, err
+}
+
+func (t *term) reportCopies(ctx context.Context, err error) {
+	t.report(health.Part(ctx, copyStep), copyStep, err)
+}
+
+func (t *term) dequeue(ctx context.Context, done []*metav1.ReplicaCopy) error {
+	return t.note(ctx, &metav1.NoteReplica{Copied: done})
+}
+
 // copyLayer copies a layer and reads it back. It returns nil if the replica has the layer, or the layer no longer exists.
-func (c *layerCopier) copyLayer(ctx context.Context, l queuedLayer) error {
+func (t *term) copyLayer(ctx context.Context, l queuedLayer) error {
 	if l.size < 0 {
 		return nil
 	}
 	original := paced.Layer{Key: l.GetKey(), Digest: meta.Digest(l.GetDigest()).String(), Size: l.size}
-	copied, replica := original, c.cfg.Replica
+	copied, replica := original, t.cfg.Replica
 	copied.Key = meta.ReplicaKey(l.GetKey())
-	reader := c.resuming(replica)
+	reader := t.resuming(replica)
 	if fault, err := reader.Check(ctx, replica.Blobs, copied); err != nil {
 		return err
 	} else if fault == paced.Intact { // An earlier leader has copied it, or it was pushed there before a swap.
-		return c.copyToPrimary(ctx, l, original)
+		return t.copyToPrimary(ctx, l, original)
 	}
-	source, err := c.source(ctx, l.GetStore())
-	if err != nil && l.released && l.GetStore() != c.cfg.PrimaryName {
+	source, err := t.source(ctx, l.GetStore())
+	if err != nil && l.released && l.GetStore() != t.cfg.PrimaryName {
 		return nil // The imported store has been migrated and removed.
 	}
 	if err != nil {
 		return err
 	}
 	err = reader.CopyAs(ctx, replica.Keys, copied.Key, source, original)
-	if c.reader.SourceFault(ctx, err, source, original) != paced.Intact {
-		return c.markLost(ctx, l.GetStore(), source, original)
+	if t.reader.SourceFault(ctx, err, source, original) != paced.Intact {
+		return t.markLost(ctx, l.GetStore(), source, original)
 	}
 	if err != nil {
 		return err
@@ -252,7 +285,7 @@ func (c *layerCopier) copyLayer(ctx context.Context, l queuedLayer) error {
 	if err := reader.Verify(ctx, replica.Blobs, copied); err != nil {
 		return fmt.Errorf("read its copy back: %w", err)
 	}
-	c.copiedBytes.Add(l.size)
+	t.copiedBytes.Add(l.size)
 	return nil
 }
 

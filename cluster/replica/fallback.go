@@ -91,7 +91,7 @@ func undecided(err, copyErr error) error {
 	if errors.Is(copyErr, blobs.ErrNotFound) || errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
-	return fmt.Errorf("the layer can be read neither from the store nor from the replica: %w", blobs.ErrUnavailable)
+	return fmt.Errorf("the layer can be read neither from the store nor from a copy: %w", blobs.ErrUnavailable)
 }
 
 // Open implements blobs.Source.
@@ -103,7 +103,7 @@ func (s fallbackSource) Open(ctx context.Context, key string, offset, length int
 	if length < 0 {
 		length = layer.Size - offset
 	}
-	stream := &fallbackStream{ctx: ctx, source: s, layer: layer, offset: offset, end: offset + length}
+	stream := &fallbackStream{ctx: ctx, copies: replicatedLayer{s, layer}, offset: offset, end: offset + length}
 	if s.r.damaged.has(key) {
 		if in, err := s.openCopy(ctx, layer, offset, length); err == nil {
 			stream.in, stream.switched = in, true
@@ -115,6 +115,40 @@ func (s fallbackSource) Open(ctx context.Context, key string, offset, length int
 	}
 	return stream, nil
 }
+
+// layerCopies are the two places from which a fallbackStream reads a layer.
+type layerCopies interface {
+	openPrimary(ctx context.Context, offset, length int64) (io.ReadCloser, error)
+	// openFallback reports a damaged copy as missing.
+	openFallback(ctx context.Context, offset, length int64) (io.ReadCloser, error)
+	// primaryFailed is called with each error of the primary copy.
+	primaryFailed(err error)
+	// primaryIsDamaged reports whether an error of the fallback may count as the loss of the layer.
+	primaryIsDamaged() bool
+}
+
+// replicatedLayer implements layerCopies with the replica as the fallback.
+type replicatedLayer struct {
+	source fallbackSource
+	layer  paced.Layer
+}
+
+func (l replicatedLayer) openPrimary(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	return openVerified(ctx, l.source.Source, l.layer, offset, length)
+}
+
+func (l replicatedLayer) openFallback(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	return l.source.openCopy(ctx, l.layer, offset, length)
+}
+
+// primaryFailed queues the repair of the layer if err indicates damage.
+func (l replicatedLayer) primaryFailed(err error) {
+	if isDamage(err) {
+		l.source.r.damaged.add(damagedLayer{l.layer, l.source.name})
+	}
+}
+
+func (l replicatedLayer) primaryIsDamaged() bool { return l.source.r.damaged.has(l.layer.Key) }
 
 // opened is the result of opening a stream.
 type opened struct {
@@ -138,12 +172,12 @@ func startOpen(abandoned <-chan struct{}, open func() (io.ReadCloser, error)) <-
 	return result
 }
 
-// open opens the range in the primary store. If that fails or is slow, it also tries the replica, and uses the first stream.
+// open opens the range in the primary store. If that fails or is slow, it also tries the fallback, and uses the first stream.
 func (f *fallbackStream) open() error {
-	ctx, s, layer, offset, length := f.ctx, f.source, f.layer, f.offset, f.end-f.offset
+	ctx, offset, length := f.ctx, f.offset, f.end-f.offset
 	abandoned := make(chan struct{})
 	defer close(abandoned)
-	primary := startOpen(abandoned, func() (io.ReadCloser, error) { return openVerified(ctx, s.Source, layer, offset, length) })
+	primary := startOpen(abandoned, func() (io.ReadCloser, error) { return f.copies.openPrimary(ctx, offset, length) })
 	var second <-chan opened
 	hedge := time.NewTimer(hedgeDelay)
 	defer hedge.Stop()
@@ -154,7 +188,7 @@ func (f *fallbackStream) open() error {
 			if f.in, err = o.in, o.err; err == nil || ctx.Err() != nil {
 				return err
 			}
-			s.noteFailure(layer, err)
+			f.copies.primaryFailed(err)
 		case o := <-second:
 			if copyErr = o.err; copyErr == nil {
 				f.in, f.switched = o.in, true
@@ -163,7 +197,7 @@ func (f *fallbackStream) open() error {
 		case <-hedge.C:
 		}
 		if second == nil {
-			second = startOpen(abandoned, func() (io.ReadCloser, error) { return s.openCopy(ctx, layer, offset, length) })
+			second = startOpen(abandoned, func() (io.ReadCloser, error) { return f.copies.openFallback(ctx, offset, length) })
 		}
 	}
 	return undecided(err, copyErr)
@@ -202,13 +236,6 @@ func isDamage(err error) bool {
 		(errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF))
 }
 
-// noteFailure queues the repair of a layer if err indicates damage.
-func (s fallbackSource) noteFailure(layer paced.Layer, err error) {
-	if isDamage(err) {
-		s.r.damaged.add(damagedLayer{layer, s.name})
-	}
-}
-
 // liveLayer returns the layer that is stored under a key, according to this node's state.
 func (r *Replica) liveLayer(ctx context.Context, store, key string) (layer paced.Layer, live bool) {
 	_ = r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) { // An unknown key is read without a fallback.
@@ -231,12 +258,11 @@ func findLiveLayer(v *meta.View, store, key string) (layer paced.Layer, live boo
 	return paced.Layer{Key: key, Digest: d.String(), Size: blob.GetSize()}, blob != nil, err
 }
 
-// fallbackStream reads a range from the primary store, and continues from the replica if the stream breaks off. It cannot
+// fallbackStream reads a range from the primary store, and continues from the fallback if the stream breaks off. It cannot
 // continue after wrong bytes, because it has already returned some of them.
 type fallbackStream struct {
 	ctx         context.Context
-	source      fallbackSource
-	layer       paced.Layer
+	copies      layerCopies
 	in          io.ReadCloser
 	offset, end int64
 	switched    bool
@@ -248,16 +274,16 @@ func (f *fallbackStream) Read(p []byte) (int, error) {
 	switch {
 	case err == nil || errors.Is(err, io.EOF) || f.ctx.Err() != nil:
 		return n, err
-	case f.switched && f.source.r.damaged.has(f.layer.Key):
+	case f.switched && f.copies.primaryIsDamaged():
 		return n, err
 	case f.switched: // A damaged copy says nothing about the layer in the primary store, which must not be marked as lost.
-		return n, fmt.Errorf("read the replica: %s: %w", err.Error(), blobs.ErrUnavailable)
+		return n, fmt.Errorf("read another copy: %s: %w", err.Error(), blobs.ErrUnavailable)
 	}
-	f.source.noteFailure(f.layer, err)
+	f.copies.primaryFailed(err)
 	if errors.Is(err, blobs.ErrCorrupt) {
 		return n, err
 	}
-	rest, copyErr := f.source.openCopy(f.ctx, f.layer, f.offset, f.end-f.offset)
+	rest, copyErr := f.copies.openFallback(f.ctx, f.offset, f.end-f.offset)
 	if copyErr != nil {
 		return n, undecided(err, copyErr)
 	}

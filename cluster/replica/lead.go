@@ -151,7 +151,7 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	t.predecessors, t.position, t.log, t.complete, t.held = marker.Predecessors, marker.Backups, marker.Log, marker.Complete, marker.Held
 
 	ctx, cancel := context.WithCancel(ctx)
-	copier := newLayerCopier(t)
+	copier := newLayerCopier(t, t.dequeue)
 	var steps sync.WaitGroup
 	defer copier.workers.Wait()
 	defer steps.Wait()
@@ -171,6 +171,11 @@ var errBackOff = errors.New("retry later")
 // repeat calls step until ctx is canceled, and records its errors under the given name.
 func (t *term) repeat(ctx context.Context, name string, backoff job.Backoff, step func(context.Context) error) {
 	ctx = health.Part(ctx, name)
+	repeatStep(ctx, backoff, step, func(err error) { t.report(ctx, name, err) })
+}
+
+// repeatStep calls step until ctx is canceled, and passes each result to report.
+func repeatStep(ctx context.Context, backoff job.Backoff, step func(context.Context) error, report func(error)) {
 	for delay := time.Duration(0); pace.Wait(ctx, max(delay, pollInterval)); {
 		began := time.Now()
 		health.Progress(ctx)
@@ -182,7 +187,7 @@ func (t *term) repeat(ctx context.Context, name string, backoff job.Backoff, ste
 		if errors.Is(err, errBackOff) {
 			err = nil
 		}
-		t.report(ctx, name, err)
+		report(err)
 	}
 }
 

@@ -25,7 +25,8 @@ func TestMemoryDoesNotGrowWithTheNumberOfLayers(t *testing.T) {
 		var id string
 		c.view(func(v *meta.View) { row, _ := v.Replica(); id = row.GetId() })
 		c.replica.acceptPuts()
-		copier := newLayerCopier(&term{Replica: c.node, id: id})
+		leader := &term{Replica: c.node, id: id}
+		copier := newLayerCopier(leader, leader.dequeue)
 		for len(copier.done) < maxUnrecorded-100 {
 			copier.done = append(copier.done, &metav1.ReplicaCopy{Key: "done"})
 		}

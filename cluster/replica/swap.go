@@ -228,18 +228,18 @@ func (r *Replica) copyLastBackups(ctx context.Context) error {
 
 // copyToPrimary copies a queued layer from the replica if the primary store lacks it because of a swap (REPLICA-8), or
 // because the stores were exchanged by mistake.
-func (c *layerCopier) copyToPrimary(ctx context.Context, queued queuedLayer, l paced.Layer) error {
-	if queued.released || queued.GetStore() != c.cfg.PrimaryName {
+func (t *term) copyToPrimary(ctx context.Context, queued queuedLayer, l paced.Layer) error {
+	if queued.released || queued.GetStore() != t.cfg.PrimaryName {
 		return nil
 	}
-	if !c.swapped {
-		_, err := c.cfg.Primary.Blobs.Stat(ctx, l.Key)
+	if !t.swapped {
+		_, err := t.cfg.Primary.Blobs.Stat(ctx, l.Key)
 		if !errors.Is(err, blobs.ErrNotFound) {
 			return err
 		}
 	}
-	if fault, err := c.reader.Check(ctx, c.cfg.Primary.Blobs, l); err != nil || fault == paced.Intact {
+	if fault, err := t.reader.Check(ctx, t.cfg.Primary.Blobs, l); err != nil || fault == paced.Intact {
 		return err
 	}
-	return c.Repair(ctx, l)
+	return t.Repair(ctx, l)
 }

@@ -30,6 +30,8 @@ const (
 	checkImports = "check that the imported store is mounted or reachable; see `pontoon import status`"
 	checkLDAP    = "check the LDAP server and the settings under auth.ldap"
 	checkMembers = "check that all nodes run and can reach each other; see `pontoon cluster members`"
+
+	checkRegionStores = "check that this node can reach every region's store; see `pontoon region list`"
 )
 
 // table has a row for every job. A test compares it with the jobs that the server starts.
@@ -55,6 +57,8 @@ var table = map[string]kind{
 	"gc":              {"Deletes unreferenced layers", "see `pontoon gc status`, fix the cause, and run `pontoon gc run`", warns},
 	"imported-stores": {"Checks the imported stores", checkImports, storage},
 	"layer-cache":     {"Maintains the node's layer cache", "check the permissions and free space of the cache directory", warns},
+	"region-fill":     {"Fills, refills and removes regional stores", checkRegionStores, storage},
+	"region-stores":   {"Checks the regional stores, and copies layers to the node's region", checkRegionStores, storage},
 	"rename":          {"Renames and moves repositories", readLog, warns},
 	"replica":         {"Copies layers and backups to the replica", checkReplica, storage},
 	"replica-watch":   {"Checks the replica, and detects a failover", checkReplica, storage},

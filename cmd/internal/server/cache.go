@@ -21,7 +21,14 @@ import (
 func (r *registry) openCache(ociConfig *oci.Config) (err error) {
 	c := r.cfg.ForCache(r.log)
 	c.Disk = r.faults.CacheDisk()
-	r.cache, err = NewCache(c, r.node, CacheLayers{
+	peers := func() []string { return livePeers(r.node) }
+	if r.regions != nil {
+		peers = func() []string {
+			live, _ := regionPeers{r.node}.Nodes(r.regions.Home())
+			return live
+		}
+	}
+	r.cache, err = newCache(c, r.node, peers, CacheLayers{
 		Ledger:    ociConfig.Ledger,
 		Store:     ociConfig.Store,
 		StoreName: ociConfig.StoreName,
@@ -53,12 +60,16 @@ type CacheLayers struct {
 // authorized per repository, because the requesting node has already authorized its client and every node can read the
 // store.
 func NewCache(c cache.Config, node *cluster.Node, layers CacheLayers) (*cache.Cache, error) {
+	return newCache(c, node, func() []string { return livePeers(node) }, layers)
+}
+
+func newCache(c cache.Config, node *cluster.Node, peers func() []string, layers CacheLayers) (*cache.Cache, error) {
 	c.Find, c.Unneeded = layers.find, layers.unneeded
 	host := node.Transport()
 	shared := host != nil && (c.Size > 0 || c.Transit > 0)
 	if shared {
 		c.Peers = cachePeers{
-			nodes: func() (string, []string) { return node.ID(), livePeers(node) },
+			nodes: func() (string, []string) { return node.ID(), peers() },
 			conn:  func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) },
 		}
 	}

@@ -29,7 +29,9 @@ func (r *registry) components() []component {
 		{onBoth, r.openStore, func() { r.addNodeJob(untilShutdown, "store", r.store.health.run) }},
 		{onMember, r.resumeFailover, nil},
 		{onMember, r.openStoreRoles, func() { r.addNodeJob(untilShutdown, "store-roles", r.watchStoreRoles) }},
+		{onMember, r.openRegionStores, nil},
 		{onMember, r.openNode, nil},
+		{onMember, r.openRegions, r.addRegionJobs},
 		{onMember, r.openJoins, nil},
 		{onStandby, r.openStandby, func() {
 			r.addNodeJob(untilDrained, "standby", r.standby.follow)

@@ -26,6 +26,7 @@ func (r *registry) openLayers(context.Context) error {
 	c := &r.ociConfig
 	c.Store, c.Adopted = r.clientStore, importedStores{r}
 	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.checkNotElsewhere
+	r.configureRegionalPulls(c)
 	if err := r.openCache(c); err != nil {
 		return err
 	}

@@ -70,6 +70,8 @@ type registry struct {
 	legacyStores  *adopted.Stores
 	roles         *storeRoles
 	replicas      [2]*replica.Replica // by the index of the primary store in roles; nil without a replica
+	regionStores  map[string]*store   // by region, including store; nil without regional settings
+	regions       *replica.Regions    // nil without regional settings
 	cache         *cache.Cache
 
 	// Features.

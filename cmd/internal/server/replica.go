@@ -112,7 +112,7 @@ func (s *store) forReplica() replica.Store {
 				err = s.createDir()
 			}
 			if err != nil { // The cause is not wrapped, because a missing directory is not a missing marker.
-				return fmt.Errorf("%s: mount it, or create it if the replica is new: %w", err.Error(), blobs.ErrUnavailable)
+				return fmt.Errorf("%s: mount it, or create it if the store is new: %w", err.Error(), blobs.ErrUnavailable)
 			}
 			return nil
 		}
@@ -131,10 +131,14 @@ func (r *registry) checkMayBeLost(ctx context.Context, store, key string, size i
 	return r.checkNotElsewhere(ctx, key, size)
 }
 
-// storeForClients returns the primary store, decorated by wrap, behind a guardedStore and with the fallback to the replica.
+// storeForClients returns the primary store, decorated by wrap, behind a guardedStore and with the fallback to the replica
+// or to other regions.
 func (r *registry) storeForClients(wrap func(blobs.Store) blobs.Store) blobs.Store {
 	guard := func(s *store) blobs.Store {
 		return &guardedStore{r.process.tracing.Store(wrap(s.blobs)), r.storeIdentity.Admit, s.explain}
+	}
+	if r.regions != nil {
+		return r.regions.Fallback(guard(r.store))
 	}
 	if !r.hasReplica() {
 		return guard(r.store)

@@ -124,7 +124,7 @@ func (r *registry) close() error {
 		errs = append(errs, r.roles.stores[1].close())
 	}
 	if r.store != nil {
-		errs = append(errs, r.store.close())
+		errs = append(errs, r.store.close(), r.closeRegionStores())
 	}
 	return errors.Join(errs...)
 }

@@ -26,7 +26,8 @@ const peerStoreTimeout = 3 * time.Second
 // newStoreIdentity returns the watch that checks whether s is the store that holds the cluster's layers. It detects, for
 // example, an unmounted directory or a mistyped bucket name. Call it before the node runs.
 func newStoreIdentity(
-	s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, moved func() string, log *slog.Logger,
+	s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, moved func() string,
+	regional func(ctx context.Context, marked bool) (bool, string), log *slog.Logger,
 ) *owner.Watch {
 	c := owner.Cluster{
 		Ours: func() ([]string, error) { return owner.Ours(n) },
@@ -37,7 +38,7 @@ func newStoreIdentity(
 			}
 			return layers, err
 		},
-		Markable: markable, Moved: moved,
+		Markable: markable, Moved: moved, Regional: regional,
 		Misplaced: func(ctx context.Context) (bool, error) {
 			return s.roles == nil, s.checkNotExchanged(ctx, n.ClusterID())
 		},
@@ -54,7 +55,12 @@ func newStoreIdentity(
 				return err
 			}
 			// Not ledger: polling must not consume injected faults.
-			return n.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return fn(v, s.name) })
+			return n.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+				if len(v.RegionStores().GetStores()) > 1 { // A regional store lacks the newest layers.
+					return nil
+				}
+				return fn(v, s.name)
+			})
 		},
 	}
 	host := n.Transport()

@@ -703,8 +703,10 @@ type CommitCopies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The legacy store.
-	From          string        `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	Blobs         []*CopiedBlob `protobuf:"bytes,3,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	From  string        `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	Blobs []*CopiedBlob `protobuf:"bytes,3,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	// As in CommitUpload. Since version 11.
+	Copies        []uint64 `protobuf:"varint,640,rep,packed,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -756,6 +758,13 @@ func (x *CommitCopies) GetFrom() string {
 func (x *CommitCopies) GetBlobs() []*CopiedBlob {
 	if x != nil {
 		return x.Blobs
+	}
+	return nil
+}
+
+func (x *CommitCopies) GetCopies() []uint64 {
+	if x != nil {
+		return x.Copies
 	}
 	return nil
 }
@@ -869,11 +878,12 @@ const file_pontoon_meta_v1_adopted_proto_rawDesc = "" +
 	"\n" +
 	"OpenCopies\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05store\x18\x02 \x01(\tR\x05store\"e\n" +
+	"\x05store\x18\x02 \x01(\tR\x05store\"~\n" +
 	"\fCommitCopies\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x121\n" +
-	"\x05blobs\x18\x03 \x03(\v2\x1b.pontoon.meta.v1.CopiedBlobR\x05blobs\"J\n" +
+	"\x05blobs\x18\x03 \x03(\v2\x1b.pontoon.meta.v1.CopiedBlobR\x05blobs\x12\x17\n" +
+	"\x06copies\x18\x80\x05 \x03(\x04R\x06copies\"J\n" +
 	"\n" +
 	"CopiedBlob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +

@@ -160,6 +160,8 @@ const (
 	Noun_NOUN_MIRROR      Noun = 115
 	Noun_NOUN_VERDICT     Noun = 130
 	Noun_NOUN_SCANNER     Noun = 131
+	// The copies of a blob in the regional stores. Since version 11.
+	Noun_NOUN_COPIES Noun = 650
 )
 
 // Enum value maps for Noun.
@@ -195,6 +197,7 @@ var (
 		115: "NOUN_MIRROR",
 		130: "NOUN_VERDICT",
 		131: "NOUN_SCANNER",
+		650: "NOUN_COPIES",
 	}
 	Noun_value = map[string]int32{
 		"NOUN_UNSPECIFIED": 0,
@@ -227,6 +230,7 @@ var (
 		"NOUN_MIRROR":      115,
 		"NOUN_VERDICT":     130,
 		"NOUN_SCANNER":     131,
+		"NOUN_COPIES":      650,
 	}
 )
 
@@ -455,7 +459,7 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"\x10KIND_UNAVAILABLE\x10\f\x12\x18\n" +
 	"\x14KIND_OUTCOME_UNKNOWN\x10\r\x12\x18\n" +
 	"\x14KIND_UNAUTHENTICATED\x10\x0e\x12\x10\n" +
-	"\fKIND_PENDING\x10\x0f*\x85\x04\n" +
+	"\fKIND_PENDING\x10\x0f*\x97\x04\n" +
 	"\x04Noun\x12\x14\n" +
 	"\x10NOUN_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fNOUN_REPOSITORY\x10\x01\x12\x11\n" +
@@ -491,7 +495,8 @@ const file_pontoon_meta_v1_refusal_proto_rawDesc = "" +
 	"NOUN_PROXY\x10n\x12\x0f\n" +
 	"\vNOUN_MIRROR\x10s\x12\x11\n" +
 	"\fNOUN_VERDICT\x10\x82\x01\x12\x11\n" +
-	"\fNOUN_SCANNER\x10\x83\x01BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\fNOUN_SCANNER\x10\x83\x01\x12\x10\n" +
+	"\vNOUN_COPIES\x10\x8a\x05BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_refusal_proto_rawDescOnce sync.Once

@@ -315,6 +315,10 @@ const (
 	Action_ACTION_RENAME_REPOSITORY Action = 591
 	Action_ACTION_CANCEL_RENAME     Action = 592
 	Action_ACTION_REMOVE_ALIAS      Action = 593
+	// The subject is the region. Since version 11.
+	Action_ACTION_ADD_REGION_STORE    Action = 640
+	Action_ACTION_REMOVE_REGION_STORE Action = 641
+	Action_ACTION_LOSE_REGION_STORE   Action = 642
 	// Join tokens, since version 11. Event.secret is the ID of the token.
 	Action_ACTION_CREATE_JOIN_TOKEN    Action = 500
 	Action_ACTION_REDEEM_JOIN_TOKEN    Action = 501
@@ -431,6 +435,9 @@ var (
 		591: "ACTION_RENAME_REPOSITORY",
 		592: "ACTION_CANCEL_RENAME",
 		593: "ACTION_REMOVE_ALIAS",
+		640: "ACTION_ADD_REGION_STORE",
+		641: "ACTION_REMOVE_REGION_STORE",
+		642: "ACTION_LOSE_REGION_STORE",
 		500: "ACTION_CREATE_JOIN_TOKEN",
 		501: "ACTION_REDEEM_JOIN_TOKEN",
 		502: "ACTION_REVOKE_JOIN_TOKEN",
@@ -543,6 +550,9 @@ var (
 		"ACTION_RENAME_REPOSITORY":    591,
 		"ACTION_CANCEL_RENAME":        592,
 		"ACTION_REMOVE_ALIAS":         593,
+		"ACTION_ADD_REGION_STORE":     640,
+		"ACTION_REMOVE_REGION_STORE":  641,
+		"ACTION_LOSE_REGION_STORE":    642,
 		"ACTION_CREATE_JOIN_TOKEN":    500,
 		"ACTION_REDEEM_JOIN_TOKEN":    501,
 		"ACTION_REVOKE_JOIN_TOKEN":    502,
@@ -2301,7 +2311,9 @@ type Blob struct {
 	Key   string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// True if a reader found the object missing (BLOB-7). The blob is then treated as absent, and the next commit repairs
 	// it.
-	Lost          bool `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost bool `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The IDs of the regional stores that have the object. Read it with meta.RegionStores.Holders. Since version 11.
+	Copies        []uint64 `protobuf:"varint,640,rep,packed,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2362,6 +2374,13 @@ func (x *Blob) GetLost() bool {
 		return x.Lost
 	}
 	return false
+}
+
+func (x *Blob) GetCopies() []uint64 {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
 }
 
 type Grace struct {
@@ -2904,7 +2923,11 @@ type Upload struct {
 	PartBase int32 `protobuf:"varint,18,opt,name=part_base,json=partBase,proto3" json:"part_base,omitempty"`
 	// The number of PartPage rows. If it is not 0, parts[0] is a summary of their parts: the last number and the total size.
 	// Since version 10.
-	PartPages     uint32 `protobuf:"varint,19,opt,name=part_pages,json=partPages,proto3" json:"part_pages,omitempty"`
+	PartPages uint32 `protobuf:"varint,19,opt,name=part_pages,json=partPages,proto3" json:"part_pages,omitempty"`
+	// The ID of the regional store that receives the bytes. 0 means the first store. Since version 11.
+	RegionStore uint64 `protobuf:"varint,640,opt,name=region_store,json=regionStore,proto3" json:"region_store,omitempty"`
+	// The progress of the copy in a second region. Since version 11.
+	Second        *Upload `protobuf:"bytes,650,opt,name=second,proto3" json:"second,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3070,6 +3093,20 @@ func (x *Upload) GetPartPages() uint32 {
 		return x.PartPages
 	}
 	return 0
+}
+
+func (x *Upload) GetRegionStore() uint64 {
+	if x != nil {
+		return x.RegionStore
+	}
+	return 0
+}
+
+func (x *Upload) GetSecond() *Upload {
+	if x != nil {
+		return x.Second
+	}
+	return nil
 }
 
 // PartPage holds earlier parts of an upload, so that the upload's row stays small.
@@ -5124,12 +5161,13 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"Provenance\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
 	"\arelayed\x18\x02 \x01(\bR\arelayed\x12\x16\n" +
-	"\x06source\x18\x03 \x01(\tR\x06source\"V\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\"o\n" +
 	"\x04Blob\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x12\n" +
-	"\x04lost\x18\x04 \x01(\bR\x04lost\"7\n" +
+	"\x04lost\x18\x04 \x01(\bR\x04lost\x12\x17\n" +
+	"\x06copies\x18\x80\x05 \x03(\x04R\x06copies\"7\n" +
 	"\x05Grace\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x18\n" +
 	"\aunnamed\x18\x02 \x01(\x03R\aunnamed\"\xb6\x01\n" +
@@ -5162,7 +5200,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05Piece\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x16\n" +
-	"\x06crc32c\x18\x03 \x01(\aR\x06crc32c\"\xf7\x04\n" +
+	"\x06crc32c\x18\x03 \x01(\aR\x06crc32c\"\xcd\x05\n" +
 	"\x06Upload\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -5187,7 +5225,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x04size\x18\x11 \x01(\x03R\x04size\x12\x1b\n" +
 	"\tpart_base\x18\x12 \x01(\x05R\bpartBase\x12\x1d\n" +
 	"\n" +
-	"part_pages\x18\x13 \x01(\rR\tpartPages\"7\n" +
+	"part_pages\x18\x13 \x01(\rR\tpartPages\x12\"\n" +
+	"\fregion_store\x18\x80\x05 \x01(\x04R\vregionStore\x120\n" +
+	"\x06second\x18\x8a\x05 \x01(\v2\x17.pontoon.meta.v1.UploadR\x06second\"7\n" +
 	"\bPartPage\x12+\n" +
 	"\x05parts\x18\x01 \x03(\v2\x15.pontoon.meta.v1.PartR\x05parts\"\x94\x01\n" +
 	"\x04Lock\x12\x16\n" +
@@ -5386,7 +5426,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xba\x16\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x98\x17\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5457,7 +5497,10 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x13ACTION_START_RENAME\x10\xce\x04\x12\x1d\n" +
 	"\x18ACTION_RENAME_REPOSITORY\x10\xcf\x04\x12\x19\n" +
 	"\x14ACTION_CANCEL_RENAME\x10\xd0\x04\x12\x18\n" +
-	"\x13ACTION_REMOVE_ALIAS\x10\xd1\x04\x12\x1d\n" +
+	"\x13ACTION_REMOVE_ALIAS\x10\xd1\x04\x12\x1c\n" +
+	"\x17ACTION_ADD_REGION_STORE\x10\x80\x05\x12\x1f\n" +
+	"\x1aACTION_REMOVE_REGION_STORE\x10\x81\x05\x12\x1d\n" +
+	"\x18ACTION_LOSE_REGION_STORE\x10\x82\x05\x12\x1d\n" +
 	"\x18ACTION_CREATE_JOIN_TOKEN\x10\xf4\x03\x12\x1d\n" +
 	"\x18ACTION_REDEEM_JOIN_TOKEN\x10\xf5\x03\x12\x1d\n" +
 	"\x18ACTION_REVOKE_JOIN_TOKEN\x10\xf6\x03\x12\x14\n" +
@@ -5621,38 +5664,39 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	32, // 21: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
 	33, // 22: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
 	3,  // 23: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	32, // 24: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
-	9,  // 25: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	4,  // 26: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	24, // 27: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	38, // 28: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	57, // 29: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
-	39, // 30: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	9,  // 31: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	58, // 32: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	51, // 33: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	52, // 34: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	50, // 35: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 36: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 37: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 38: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 39: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 40: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 41: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	53, // 42: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	54, // 43: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 44: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 45: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	51, // 46: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 47: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 48: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 49: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 50: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	34, // 24: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
+	32, // 25: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
+	9,  // 26: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	4,  // 27: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	24, // 28: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	38, // 29: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	57, // 30: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
+	39, // 31: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 32: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	58, // 33: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	51, // 34: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	52, // 35: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	50, // 36: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 37: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 38: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 39: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 40: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 41: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 42: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	53, // 43: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	54, // 44: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 45: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 46: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	51, // 47: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 48: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 49: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 50: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 51: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }

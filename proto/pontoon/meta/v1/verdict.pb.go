@@ -1656,9 +1656,11 @@ type PutPackageList struct {
 	// The digest of the list.
 	Digest []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The upload of OpenCopies, and the object that it wrote. Without an upload, the blob must exist.
-	Upload        string `protobuf:"bytes,4,opt,name=upload,proto3" json:"upload,omitempty"`
-	Key           string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
-	Size          int64  `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
+	Upload string `protobuf:"bytes,4,opt,name=upload,proto3" json:"upload,omitempty"`
+	Key    string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	Size   int64  `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
+	// As in CommitUpload. Since version 11.
+	Copies        []uint64 `protobuf:"varint,640,rep,packed,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1733,6 +1735,13 @@ func (x *PutPackageList) GetSize() int64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *PutPackageList) GetCopies() []uint64 {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
 }
 
 // Advisory is the part of a vulnerability that does not depend on the image. Since version 11.
@@ -2502,14 +2511,15 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"suppressed\x18\r \x01(\x05R\n" +
 	"suppressed\x12\x1a\n" +
 	"\bfailures\x18\x0e \x01(\x05R\bfailures\x12\x1b\n" +
-	"\bpackages\x18\x88\x04 \x01(\fR\bpackages\"\x96\x01\n" +
+	"\bpackages\x18\x88\x04 \x01(\fR\bpackages\"\xaf\x01\n" +
 	"\x0ePutPackageList\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\fR\x05image\x12\x18\n" +
 	"\ascanner\x18\x02 \x01(\tR\ascanner\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\fR\x06digest\x12\x16\n" +
 	"\x06upload\x18\x04 \x01(\tR\x06upload\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\tR\x03key\x12\x12\n" +
-	"\x04size\x18\x06 \x01(\x03R\x04size\"]\n" +
+	"\x04size\x18\x06 \x01(\x03R\x04size\x12\x17\n" +
+	"\x06copies\x18\x80\x05 \x03(\x04R\x06copies\"]\n" +
 	"\bAdvisory\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vcvss_tenths\x18\x02 \x01(\rR\n" +

@@ -1,0 +1,179 @@
+package replica
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	regionActor = "system:regions"
+	// markTimeout limits the writing of a store's markers, which includes tests of its conditional writes.
+	markTimeout = time.Minute
+	// scanPause is the pause between the steps of a scan, which leaves the log to pushes.
+	scanPause = 20 * time.Millisecond
+)
+
+// Prepare checks a region's store and writes its markers. It returns the command that adds the store to the cluster.
+func (r *Regions) Prepare(ctx context.Context, region string) (*metav1.Command, error) {
+	store := r.watched[region]
+	if store == nil {
+		return nil, storeError(region, errNotConfigured)
+	}
+	system, stores, err := r.currentStores(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !stores.Enabled() {
+		if err := owner.MarkIn(store.Objects, r.cfg.Log).Holds(ctx, system.GetClusterId()); err != nil {
+			return nil, storeError(region, fmt.Errorf("%w: add the region of the cluster's current store first", err))
+		}
+	}
+	if all := stores.GetStores(); len(all) == 1 { // After a restore, its marker names the old cluster.
+		err = r.mark(ctx, all[0].GetRegion(), false)
+	}
+	// A store with recorded copies is not marked again, because a missing marker means that it has lost them.
+	row := stores.Named(region)
+	if err == nil && (row == nil || row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_NEW) {
+		err = r.mark(ctx, region, true)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r.change(region, row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_ADD), nil
+}
+
+func (r *Regions) currentStores(ctx context.Context) (system *metav1.System, stores meta.RegionStores, err error) {
+	err = r.cfg.Ledger.View(ctx, meta.Read{ForWrite: true}, func(v *meta.View) (err error) {
+		if v.Stale() {
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: cannot read the list of stores")
+		}
+		stores = v.RegionStores()
+		system, err = v.System()
+		return err
+	})
+	return system, stores, err
+}
+
+// mark writes the ownership marker and the region marker of a store. create allows the creation of a missing directory.
+func (r *Regions) mark(ctx context.Context, region string, create bool) (err error) {
+	defer func() { err = storeError(region, err) }()
+	ctx, cancel := context.WithTimeout(ctx, markTimeout)
+	defer cancel()
+	store := r.watched[region]
+	if store == nil {
+		return errNotConfigured
+	}
+	system, stores, err := r.currentStores(ctx)
+	if err != nil {
+		return err
+	}
+	found, want := store.readMarker(ctx, create), regionMarker{system.GetClusterId(), region}
+	if found.err != nil {
+		return found.err
+	}
+	if other := found.marker; other.Cluster == want.Cluster && other != want && stores.Named(other.Region) != nil {
+		return fmt.Errorf("it is also the store of region %s: give each region its own bucket or directory", other.Region)
+	}
+	if meta.Accepts(stores.Named(region)) { // An emptied store must not be claimed while it has recorded copies.
+		err = owner.MarkIn(store.Objects, r.cfg.Log).Holds(ctx, want.Cluster)
+	} else {
+		err = r.cfg.Claim(ctx, region)
+	}
+	if err != nil || found.marker == want {
+		return err
+	}
+	if err := store.writeMarker(ctx, want, found.version); err != nil {
+		return fmt.Errorf("write %s: %w", regionMarkerName, err)
+	}
+	if stores.Enabled() { // All nodes should have seen the markers before the store is used.
+		pace.Sleep(ctx, 2*probeInterval)
+	}
+	return nil
+}
+
+// writeMarker replaces the given version of the marker, which is empty if there is none.
+func (w *watchedStore) writeMarker(ctx context.Context, marker regionMarker, version string) error {
+	body, err := json.Marshal(marker)
+	switch {
+	case err != nil:
+	case version == "":
+		_, err = w.Objects.PutIfAbsent(ctx, regionMarkerName, body)
+	default:
+		_, err = w.Objects.PutIfMatch(ctx, regionMarkerName, body, version)
+	}
+	return err
+}
+
+func (r *Regions) change(region string, id uint64, step metav1.RegionStoreStep) *metav1.Command {
+	c := &metav1.ChangeRegionStore{Region: region, Id: id, Step: step, Location: r.cfg.Stores[region].Location}
+	return &metav1.Command{Kind: &metav1.Command_ChangeRegionStore{ChangeRegionStore: c}}
+}
+
+func (r *Regions) propose(ctx context.Context, c *metav1.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_, err := job.Propose(ctx, r.cfg.Ledger, regionActor, c)
+	return err
+}
+
+// Lead is the leader's job: it advances fills and removals, and starts the refill of lost stores. It returns nil when ctx is canceled.
+func (r *Regions) Lead(ctx context.Context) error {
+	health.Done(ctx, nil, time.Time{})
+	var wg sync.WaitGroup
+	for region := range r.watched {
+		if region != r.cfg.Home { // They are idle unless the region has no members.
+			r.startCopiers(ctx, &wg, region)
+		}
+	}
+	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
+	runStep(ctx, "queue the layers that stores lack", r.scan)
+	wg.Wait()
+	return nil
+}
+
+func (r *Regions) claimLostStores(ctx context.Context) (failures error) {
+	for _, s := range r.Stores(ctx) {
+		if !errors.Is(s.Err, errDeclaredLost) || r.watched[s.Region].last.Load().err != nil { // Check reports it.
+			continue
+		}
+		err := r.mark(ctx, s.Region, false)
+		if err == nil {
+			err = r.propose(ctx, r.change(s.Region, s.ID, metav1.RegionStoreStep_REGION_STORE_STEP_CLAIM))
+		}
+		failures = errors.Join(failures, err)
+	}
+	return failures
+}
+
+// scan proposes steps of the stores' scans until none can make progress.
+func (r *Regions) scan(ctx context.Context) error {
+	for {
+		var steps []*metav1.Command
+		err := r.localView(ctx, func(v *meta.View) error {
+			for _, row := range v.RegionStores().GetStores() {
+				if v.CanScanRegion(row) {
+					steps = append(steps, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_SCAN))
+				}
+			}
+			return nil
+		})
+		for _, step := range steps {
+			err = errors.Join(err, r.propose(ctx, step))
+		}
+		if err != nil || len(steps) == 0 || !pace.Sleep(ctx, scanPause) {
+			return err
+		}
+		health.Progress(ctx)
+	}
+}

@@ -1,0 +1,134 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// regionMarkerName is the object that identifies a regional store. Its location cannot, because endpoints differ between nodes.
+	regionMarkerName = "pontoon-region.json"
+	// A probe reads the marker. It makes up to probeAttempts requests, probeRetry apart, within probeTimeout.
+	probeInterval, probeTimeout = time.Second, 3 * time.Second
+	probeAttempts, probeRetry   = 3, 100 * time.Millisecond
+)
+
+var (
+	errNotConfigured = errors.New("this node has no settings for it: add it to the list `regions`, and restart the node")
+	errNotProbed     = errors.New("it has not responded since this node started")
+	errDeclaredLost  = errors.New("it was declared lost, and is refilled when its bucket or directory exists again")
+)
+
+// regionMarker is the content of regionMarkerName. The zero value means that there is no valid marker.
+type regionMarker struct {
+	Cluster string `json:"cluster"`
+	Region  string `json:"region"`
+}
+
+// watchedStore is a configured regional store.
+type watchedStore struct {
+	Store
+	last atomic.Pointer[probeResult]
+	// suspects holds the layers whose reads have indicated damage, until they are checked.
+	suspects damagedKeys
+}
+
+// probeResult is what a store has responded to a probe.
+type probeResult struct {
+	marker    regionMarker
+	version   string
+	roundTrip time.Duration
+	err       error
+	// responding is canceled by the next probe that fails.
+	responding context.Context
+}
+
+func newWatchedStore(s Store) *watchedStore {
+	w := &watchedStore{Store: s}
+	w.last.Store(&probeResult{err: errNotProbed, responding: context.Background()})
+	return w
+}
+
+func (w *watchedStore) runProbes(ctx context.Context) {
+	for ctx.Err() == nil {
+		w.probeUntilFailure(ctx)
+		pace.Sleep(ctx, probeInterval)
+	}
+}
+
+func (w *watchedStore) probeUntilFailure(ctx context.Context) {
+	responding, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for {
+		result := w.probe(ctx)
+		before := cmp.Or(w.last.Load().roundTrip, result.roundTrip)
+		result.roundTrip, result.responding = min(result.roundTrip, (7*before+result.roundTrip)/8), responding
+		w.last.Store(result)
+		if result.err != nil || !pace.Wait(ctx, probeInterval) {
+			return
+		}
+	}
+}
+
+func (w *watchedStore) probe(ctx context.Context) *probeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	for attempt := 1; ; attempt++ {
+		result := w.readMarker(ctx, false)
+		if result.err == nil || attempt == probeAttempts || !pace.Sleep(ctx, probeRetry) {
+			return result
+		}
+	}
+}
+
+// readMarker reads the marker once. create allows the creation of a missing directory.
+func (w *watchedStore) readMarker(ctx context.Context, create bool) *probeResult {
+	began := time.Now()
+	if w.Prepare != nil {
+		if err := w.Prepare(create); err != nil {
+			return &probeResult{err: err}
+		}
+	}
+	body, version, err := w.Objects.Get(ctx, regionMarkerName)
+	if err != nil && !errors.Is(err, blobs.ErrNotFound) {
+		return &probeResult{err: err}
+	}
+	result := &probeResult{version: version, roundTrip: time.Since(began)}
+	_ = json.Unmarshal(body, &result.marker) // A damaged marker counts as missing.
+	return result
+}
+
+// evaluate returns an error if a probe shows that the store of a row must not be used.
+func (r *Regions) evaluate(v *meta.View, row *metav1.RegionStore, p *probeResult) error {
+	system, err := v.System()
+	switch {
+	case err != nil:
+		return err
+	case row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_NEW:
+		return errDeclaredLost
+	case r.isSingle(v): // The ownership marker identifies it. After a restore, the region marker names the old cluster.
+		return nil
+	case p.err != nil:
+		return p.err
+	case p.marker == regionMarker{}:
+		return fmt.Errorf("it lacks the marker %s: check its settings and mount; if it was emptied, see `pontoon region declare-lost --help`",
+			regionMarkerName)
+	case p.marker != regionMarker{system.GetClusterId(), row.GetRegion()}:
+		return fmt.Errorf("it belongs to region %.80q of cluster %.80q (according to %s): check its settings",
+			p.marker.Region, p.marker.Cluster, regionMarkerName)
+	}
+	return nil
+}
+
+// mayRespond reports whether a read from the store is worth trying. Unlike a write, it need not wait for the first probe.
+func (s RegionStore) mayRespond() bool { return s.Err == nil || errors.Is(s.Err, errNotProbed) }

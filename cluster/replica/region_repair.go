@@ -1,0 +1,76 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// suspect queues a check of a layer's copies in some stores. Reads prefer other copies until then.
+func (r *Regions) suspect(l paced.Layer, stores ...RegionStore) {
+	for _, s := range stores {
+		if w := r.watched[s.Region]; w != nil {
+			w.suspects.add(damagedLayer{l, s.Region})
+		}
+	}
+}
+
+// Suspect queues a check of the copy from which Fallback has returned wrong bytes. It returns false if no other store can have the
+// key, in which case the caller decides whether the layer is lost.
+func (r *Regions) Suspect(ctx context.Context, key string) bool {
+	l, err := r.locate(ctx, meta.Read{Local: true}, key)
+	if copies := r.copiesIn(l.Layer, l.holders); l.regional && len(copies.stores) > 0 {
+		r.suspect(l.Layer, copies.stores[0])
+	}
+	return l.regional || err != nil
+}
+
+// checkSuspects verifies the suspected copies in a region's store, and drops those that are damaged.
+func (r *Regions) checkSuspects(ctx context.Context, region string) (failure error) {
+	suspects := &r.watched[region].suspects
+	for _, suspect := range suspects.all() {
+		err := r.checkCopy(ctx, region, suspect.Key)
+		if err == nil {
+			suspects.remove(suspect.Key)
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return failure
+}
+
+func (r *Regions) checkCopy(ctx context.Context, region, key string) error {
+	l, err := r.locate(ctx, meta.Read{Local: true}, key)
+	i := slices.IndexFunc(l.holders, func(s RegionStore) bool { return s.Region == region && s.Err == nil })
+	if err != nil || !l.live || i < 0 {
+		return err
+	}
+	if fault, err := unlimited.Check(ctx, l.holders[i].Blobs, l.Layer); err != nil || fault == paced.Intact {
+		return err
+	}
+	return r.NoteDamaged(ctx, l.holders[i].ID, l.Layer)
+}
+
+// NoteDamaged drops a copy that the caller has found missing or damaged in the store with the given ID. The store's region copies the
+// layer again. NoteDamaged fails if the store lacks its marker, because it may then be an empty mount point.
+func (r *Regions) NoteDamaged(ctx context.Context, id uint64, l paced.Layer) error {
+	_, stores, err := r.currentStores(ctx)
+	row := stores.WithID(id)
+	if err != nil || row == nil { // A store that was removed or declared lost has no copies.
+		return err
+	}
+	store := r.watched[row.GetRegion()]
+	if store == nil {
+		return storeError(row.GetRegion(), errNotConfigured)
+	}
+	probe := store.probe(ctx)
+	if err := r.localView(ctx, func(v *meta.View) error { return r.evaluate(v, row, probe) }); err != nil {
+		return storeError(row.GetRegion(), err)
+	}
+	r.cfg.Log.WarnContext(ctx, "a region's copy of a blob is missing or damaged: it is copied again if another region has the blob",
+		"region", row.GetRegion(), "digest", l.Digest, "key", l.Key)
+	return r.note(ctx, &metav1.NoteRegionCopies{Store: id, Damaged: copyOf(l)})
+}

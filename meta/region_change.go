@@ -1,0 +1,212 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// The states of a regional store. No command rewrites all blobs: a scan goes through them in pages.
+//
+//	add ──► filling ── scanned and copied ──► filled ── remove ──► draining ── scanned ──► (none)
+//	           ▲                                │
+//	           └──── claim ──── new ◄── lose ───┘
+
+// regionScanPage is the number of blobs in one step of a scan.
+const regionScanPage = 500
+
+// regions implements the commands for the regional stores.
+type regions struct{ tx *contents }
+
+func (t regions) changeStore(c *metav1.ChangeRegionStore) (*metav1.Result, error) {
+	if err := checkName(metav1.Noun_NOUN_STORE, "region", c.GetRegion()); err != nil {
+		return nil, err
+	}
+	if len(c.GetLocation()) > maxStoreLocation {
+		return nil, invalid(metav1.Noun_NOUN_STORE, "location: got %d bytes, expected at most %d", len(c.GetLocation()), maxStoreLocation)
+	}
+	s := t.tx.regionStores()
+	store := s.Named(c.GetRegion())
+	switch step := c.GetStep(); {
+	case c.GetId() != 0 && c.GetId() != store.GetId():
+		return nil, staleRegionStore(c.GetId())
+	case step == metav1.RegionStoreStep_REGION_STORE_STEP_ADD:
+		return nil, t.add(s, c)
+	case store == nil:
+		return nil, unknown(metav1.Noun_NOUN_STORE, "region %q: has no store: see `pontoon region list`", clip(c.GetRegion()))
+	case step == metav1.RegionStoreStep_REGION_STORE_STEP_REMOVE:
+		return nil, t.remove(s, store)
+	case step == metav1.RegionStoreStep_REGION_STORE_STEP_LOSE:
+		return nil, t.lose(s, store)
+	case step == metav1.RegionStoreStep_REGION_STORE_STEP_CLAIM:
+		t.claim(s, store, c.GetLocation())
+	case step == metav1.RegionStoreStep_REGION_STORE_STEP_SCAN:
+		t.scan(s, store)
+	default:
+		return nil, invalid(metav1.Noun_NOUN_STORE, "region %q: unknown step %d", clip(c.GetRegion()), step)
+	}
+	return nil, nil
+}
+
+func staleRegionStore(id uint64) error {
+	return conflict(metav1.Noun_NOUN_STORE, "regional store %d: has been removed or declared lost", id)
+}
+
+func (t regions) add(s RegionStores, c *metav1.ChangeRegionStore) error {
+	store := s.Named(c.GetRegion())
+	switch {
+	case Accepts(store):
+		return nil
+	case t.tx.hasReplica():
+		return conflict(metav1.Noun_NOUN_STORE, "regional stores cannot be combined with a replica: remove the replica section first")
+	case !s.Enabled():
+		s = RegionStores{firstRegionStore(c.GetRegion(), c.GetLocation(), t.tx.stamp())}
+	case store == nil && len(s.GetStores()) >= MaxRegionStores:
+		return tooLarge(metav1.Noun_NOUN_STORE, "region %q: a cluster has at most %d stores", clip(c.GetRegion()), MaxRegionStores)
+	default:
+		if store == nil {
+			s.Last++
+			store = &metav1.RegionStore{Region: c.GetRegion(), Id: s.GetLast()}
+			s.Stores = append(s.Stores, store)
+		}
+		store.Location = c.GetLocation()
+		t.startScan(store, storeFilling)
+	}
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_ADD_REGION_STORE, Subject: c.GetRegion()})
+	t.save(s)
+	return nil
+}
+
+func (t regions) remove(s RegionStores, store *metav1.RegionStore) error {
+	if store.GetState() == storeDraining {
+		return nil
+	}
+	t.startScan(store, storeDraining)
+	if countAccepting(s.GetStores()) == 0 {
+		return conflict(metav1.Noun_NOUN_STORE,
+			"region %q: no other store could take its layers: add a region first", clip(store.GetRegion()))
+	}
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REGION_STORE, Subject: store.GetRegion()})
+	t.save(s)
+	return nil
+}
+
+// lose gives a store a new ID, which invalidates all its copies and the late records of further ones.
+func (t regions) lose(s RegionStores, store *metav1.RegionStore) error {
+	if len(s.GetStores()) == 1 {
+		return conflict(metav1.Noun_NOUN_STORE, "region %q: no other store could refill it", clip(store.GetRegion()))
+	}
+	s.Last++
+	store.Id = s.GetLast()
+	if store.GetState() != storeDraining {
+		t.startScan(store, storeNew)
+	}
+	restartDrains(s.GetStores())
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_LOSE_REGION_STORE, Subject: store.GetRegion()})
+	t.save(s)
+	return nil
+}
+
+// restartDrains restarts the scans of the draining stores, after the loss of copies that these scans may have counted.
+func restartDrains(stores []*metav1.RegionStore) {
+	for _, store := range stores {
+		if store.GetState() == storeDraining {
+			store.ScannedThrough = nil
+		}
+	}
+}
+
+// claim starts to use a lost store again. It scans again, because only a store that accepts layers has them queued.
+func (t regions) claim(s RegionStores, store *metav1.RegionStore, location string) {
+	if store.GetState() == storeNew {
+		store.Location = cmp.Or(location, store.GetLocation())
+		t.startScan(store, storeFilling)
+		t.save(s)
+	}
+}
+
+func (t regions) startScan(store *metav1.RegionStore, state metav1.RegionStoreState) {
+	store.State, store.Changed = state, t.tx.stamp()
+	store.Scanning, store.ScannedThrough = true, nil
+}
+
+// nextScanPage returns at most n blobs that a store's scan can finish now, and reports whether more remain. The scan of a
+// draining store stops at a blob that needs another copy first.
+func (r *rows) nextScanPage(s RegionStores, store *metav1.RegionStore, n int) (page []AdoptedBlob, more bool) {
+	prefix := prefixKey(nil, rangeBlob)
+	page, more, _ = list(r, prefix, afterDigest(prefix, Digest(store.GetScannedThrough())), n, func(rest, value []byte) (AdoptedBlob, bool) {
+		b := AdoptedBlob{Digest: Digest(rest), Blob: &metav1.Blob{}}
+		return b, r.decode(rest, value, b.Blob)
+	})
+	if store.GetState() != storeDraining {
+		return page, more
+	}
+	needed := min(safeCopies, countStores(s.GetStores(), storeNew, storeFilling, storeFilled))
+	for i, b := range page {
+		if s.holds(store, b.Blob) && countAccepting(s.Holders(b.Blob)) < needed && r.isCopied(b.Blob) {
+			return page[:i], true
+		}
+	}
+	return page, more
+}
+
+// isCopied reports whether a blob belongs in every regional store.
+func (r *rows) isCopied(blob *metav1.Blob) bool {
+	return !blob.GetLost() && r.adoptedStore(blob.GetStore()) == nil
+}
+
+// CanScanRegion reports whether a step of a store's scan would make progress.
+func (v *View) CanScanRegion(store *metav1.RegionStore) bool {
+	if !store.GetScanning() {
+		return false
+	}
+	page, more := v.nextScanPage(v.regionStores(), store, 1)
+	return len(page) > 0 || !more
+}
+
+// scan brings a store's queue up to date for one page of blobs, and marks the blobs without any copy as lost.
+func (t regions) scan(s RegionStores, store *metav1.RegionStore) {
+	if !store.GetScanning() {
+		return
+	}
+	page, more := t.tx.nextScanPage(s, store, regionScanPage)
+	var lost []AdoptedBlob
+	for _, b := range page {
+		store.ScannedThrough = b.Digest.Bytes()
+		t.unqueue(store, b.Digest, b.Blob)
+		switch {
+		case !t.tx.isCopied(b.Blob):
+		case len(s.Holders(b.Blob)) == 0:
+			lost = append(lost, b)
+		default:
+			t.queue(s, store, b.Digest, b.Blob, 0)
+		}
+	}
+	if !more {
+		store.Scanning, store.ScannedThrough = false, nil
+	}
+	t.save(s)
+	for _, b := range lost { // after save, because it changes the row too
+		t.tx.markBlobLost(b.Digest, b.Blob, metav1.BlobFault_BLOB_FAULT_MISSING)
+	}
+}
+
+// save completes the fills and removals that have no work left, and writes the row.
+func (t regions) save(s RegionStores) {
+	s.Stores = slices.DeleteFunc(s.Stores, func(store *metav1.RegionStore) bool {
+		return store.GetState() == storeDraining && !store.GetScanning()
+	})
+	for _, store := range s.GetStores() {
+		if store.GetState() == storeFilling && !store.GetScanning() && store.GetBacklog() == 0 {
+			store.State, store.Changed = storeFilled, t.tx.stamp()
+		}
+	}
+	switch {
+	case countStores(s.GetStores(), storeFilled) > safeCopies:
+		s.TwoCopies = true
+	case countStores(s.GetStores(), storeNew, storeFilling, storeFilled) <= safeCopies:
+		s.TwoCopies = false
+	}
+	t.tx.put(prefixKey(nil, rangeRegionStores), s.RegionStores)
+}
