@@ -30,7 +30,8 @@ type Line struct {
 	links  map[*link]struct{}
 	closed bool
 
-	count counters
+	count     counters
+	roundTrip atomic.Int64 // a time.Duration
 }
 
 type counters struct {
@@ -97,6 +98,9 @@ func (l *Line) Set(m Mode) {
 		k.reset()
 	}
 }
+
+// SetRoundTrip gives the line a latency that lasts in every mode. The delay of a mode is added to it.
+func (l *Line) SetRoundTrip(d time.Duration) { l.roundTrip.Store(int64(d)) }
 
 // Mode returns the current mode.
 func (l *Line) Mode() Mode { return l.currentState().mode }

@@ -126,7 +126,7 @@ func (k *link) hold(ctx context.Context, way Way, p chunk) (*state, bool) {
 	for {
 		s := k.line.currentState()
 		f := s.mode.flow(way)
-		due := p.at.Add(f.delay(p.jitter))
+		due := p.at.Add(f.delay(p.jitter) + time.Duration(k.line.roundTrip.Load())/2)
 		if limit := s.limits[way]; limit != nil {
 			if reservedIn != s {
 				reservedIn, reservedUntil = s, time.Now().Add(limit.ReserveN(time.Now(), len(p.data)).Delay())

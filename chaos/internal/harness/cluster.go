@@ -36,6 +36,7 @@ type Options struct {
 	TLS          bool   // serve TLS, with a certificate from the cluster's CA
 	NoAccessLog  bool   // disable the access log
 	NoBalancer   bool   // do not start HAProxy
+	Regional     bool   // set cluster.region, from Node.Region
 	InitialNodes int    // number of founding nodes; 0: three
 	VolumeMiB    int    // size of a loop volume for each node's data, if the machine supports that; 0: a directory
 	MaxNodes     int    // number of balancer slots for changing membership; 0: the membership is fixed
@@ -171,6 +172,9 @@ func (d *Cluster) renderConfig(n *Node, join []string) string {
 		storage = d.Options.Storage(n)
 	}
 	lines = append(lines, "cluster:")
+	if d.Options.Regional {
+		lines = append(lines, "  region: "+RegionName(n.Region()))
+	}
 	for _, line := range d.Options.ClusterYAML {
 		lines = append(lines, "  "+strings.ReplaceAll(line, "NODE", n.Name))
 	}

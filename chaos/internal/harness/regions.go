@@ -1,20 +1,20 @@
 package harness
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"math/big"
-	"net"
-	"net/http"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
+
+// RegionCount is the number of regions of a regional cluster.
+const RegionCount = 3
 
 // Round trips between regions: NearTrip between regions 0 and 1, and FarTrip between those and region 2.
 const (
@@ -22,81 +22,147 @@ const (
 	FarTrip  = 150 * time.Millisecond
 )
 
-// RegionalCluster is a cluster in three regions, with TLS and logins. Node i is in region i%3. The first three nodes vote, and
-// the first one leads initially. Clients, gossip and the store are neither delayed nor cut off.
-type RegionalCluster struct {
-	*AuthCluster
-	Mesh  *proxy.Mesh
-	roots *x509.CertPool
+// RegionName returns the name of a region. It is also the name of the region's store in a mesh.
+func RegionName(region int) string { return "region" + strconv.Itoa(region) }
+
+// Region returns the node's region in a regional cluster.
+func (n *Node) Region() int { return n.Slot % RegionCount }
+
+// InRegion returns the nodes of a region.
+func (d *Cluster) InRegion(region int) []*Node {
+	return slices.DeleteFunc(slices.Clone(d.Nodes), func(n *Node) bool { return n.Region() != region })
 }
 
-// NewRegionalCluster starts perRegion nodes in each region, with the access rules and users. It replaces the options for TLS,
-// the balancer and BeforeStart.
-func NewRegionalCluster(t *testing.T, store Store, perRegion int, o Options, rules string, people ...string) *RegionalCluster {
-	t.Helper()
-	c := &RegionalCluster{Mesh: proxy.NewMesh(), roots: x509.NewCertPool()}
-	t.Cleanup(func() { Must(t, c.Mesh.Close()) })
-	ca := NewCA(t)
-	ca.Sign("registry", &x509.Certificate{SerialNumber: big.NewInt(2), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
-	c.roots.AddCert(ca.Cert)
-	o.TLS, o.Certificate, o.NoBalancer = true, filepath.Join(ca.Dir, "registry"), true
-	o.ClusterYAML = append(o.ClusterYAML, "voters: 3")
-	var nonVoters []*Node
-	o.BeforeStart = func(d *Cluster) {
-		for slot := 3; slot < 3*perRegion; slot++ {
-			n := d.newNode(slot)
-			n.AssignAddrs()
-			nonVoters = append(nonVoters, n)
-		}
-		for _, n := range slices.Concat(d.Nodes, nonVoters) {
-			n.Env = append(n.Env, "REGISTRY_CLUSTER_REGION=region"+strconv.Itoa(n.Slot%3))
-		}
-		for range 2 { // the second pass gives every node all routes, so that no connection bypasses the mesh
-			for _, n := range slices.Concat(d.Nodes, nonVoters) {
-				JoinMesh(c.Mesh, n)
+// Regions delays and cuts the connections between regions: those between nodes, and those from nodes to the stores of other
+// regions. Clients, gossip and a shared store are not affected. It is not safe for concurrent use.
+type Regions struct {
+	Mesh    *proxy.Mesh
+	Buckets []*Bucket // by region; empty if all regions share one store
+
+	t        testing.TB
+	regionOf map[string]int // by name in the mesh
+}
+
+// NewRegions returns regions without nodes. It takes a bucket for each region, or none.
+func NewRegions(t testing.TB, mesh *proxy.Mesh, buckets []*Bucket) *Regions {
+	r := &Regions{Mesh: mesh, Buckets: buckets, t: t, regionOf: map[string]int{}}
+	for region := range buckets {
+		r.regionOf[RegionName(region)] = region
+	}
+	return r
+}
+
+// Place delays the connections of nodes that have joined the mesh.
+func (r *Regions) Place(nodes ...*Node) {
+	for _, n := range nodes {
+		r.regionOf[n.Name] = n.Region()
+	}
+	for region, trip := range []time.Duration{NearTrip, NearTrip, FarTrip} {
+		for _, pair := range r.border(region) {
+			if max(r.regionOf[pair.From], r.regionOf[pair.To]) == region {
+				r.Mesh.Line(pair.From, pair.To).SetRoundTrip(trip)
 			}
 		}
 	}
-	c.AuthCluster = NewAuthCluster(t, store, o, people...)
-	c.MustApplyRules(rules)
-	for _, n := range nonVoters {
-		Must(t, os.Link(c.HtpasswdFile(c.Nodes[0]), c.HtpasswdFile(n)))
-		c.Nodes = append(c.Nodes, n)
-		c.Restart(n)
+}
+
+// border returns the pairs that connect a region with another one.
+func (r *Regions) border(region int) (pairs []proxy.Pair) {
+	for _, pair := range r.Mesh.Pairs() {
+		from, fromPlaced := r.regionOf[pair.From]
+		to, toPlaced := r.regionOf[pair.To]
+		if fromPlaced && toPlaced && (from == region) != (to == region) {
+			pairs = append(pairs, pair)
+		}
 	}
-	if first := c.Nodes[0]; c.Leader(SettleTimeout) != first {
-		first.MustCLI("cluster", "transfer", first.Name)
-	}
-	c.set(proxy.Apart(c.names(0), c.names(1)), proxy.Slow(NearTrip/2, 0))
-	c.set(proxy.Apart(c.names(0, 1), c.names(2)), proxy.Slow(FarTrip/2, 0))
-	return c
+	return pairs
 }
 
 // CutOff drops the traffic between a region and the others until heal is called.
-func (c *RegionalCluster) CutOff(region int) (heal func()) {
-	return c.set(proxy.Apart(c.names(region), c.names((region+1)%3, (region+2)%3)), proxy.Hole())
+func (r *Regions) CutOff(region int) (heal func()) {
+	heal, err := r.Mesh.Set(r.border(region), proxy.Hole())
+	Must(r.t, err)
+	return heal
 }
 
-// Client returns a client of one node that keeps its connections open.
-func (c *RegionalCluster) Client(n *Node) *Client {
-	client := NewClient("https://" + n.Addr)
-	client.HTTP.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: c.roots}, MaxIdleConnsPerHost: 64}
-	c.T.Cleanup(client.HTTP.CloseIdleConnections)
-	return client
-}
-
-func (c *RegionalCluster) names(regions ...int) (names []string) {
-	for _, n := range c.Nodes {
-		if slices.Contains(regions, n.Slot%3) {
-			names = append(names, n.Name)
+// BytesInto returns the bytes that have entered each region from the others, including Raft's traffic and protocol overhead.
+func (r *Regions) BytesInto() (bytes [RegionCount]int64) {
+	for region := range bytes {
+		for _, pair := range r.border(region) {
+			counts := r.Mesh.Line(pair.From, pair.To).Counts()
+			if r.regionOf[pair.To] == region {
+				bytes[region] += counts.Up
+			} else {
+				bytes[region] += counts.Down
+			}
 		}
 	}
-	return names
+	return bytes
 }
 
-func (c *RegionalCluster) set(pairs []proxy.Pair, mode proxy.Mode) (heal func()) {
-	heal, err := c.Mesh.Set(pairs, mode)
-	Must(c.T, err)
-	return heal
+// Destroy kills a region's nodes and S3 server, and erases their data. The other regions get no response, not even a reset.
+// The function rebuild reconnects the region and starts the S3 server with an empty bucket, but not the nodes.
+func (r *Regions) Destroy(d *Cluster, region int) (rebuild func()) {
+	r.t.Helper()
+	reconnect, bucket := r.CutOff(region), r.Buckets[region]
+	for _, n := range d.InRegion(region) {
+		n.Proc.Kill()
+	}
+	bucket.Server.Kill()
+	for _, n := range d.InRegion(region) {
+		d.Wipe(n)
+	}
+	dir := filepath.Join(bucket.Root, bucket.Name)
+	Must(r.t, os.RemoveAll(dir))
+	return func() {
+		Must(r.t, os.Mkdir(dir, 0o755))
+		bucket.Restart()
+		reconnect()
+	}
+}
+
+// StorageYAML returns the value of Options.Storage for a node that reaches each region's store at the given host and port.
+func (r *Regions) StorageYAML(addr func(region int) string) string {
+	var yaml strings.Builder
+	for region, b := range r.Buckets {
+		driver := strings.ReplaceAll(b.YAML(), b.Endpoint, "http://"+addr(region))
+		if region == 0 {
+			fmt.Fprintf(&yaml, "%sregions:\n- name: %s\n", driver, RegionName(region))
+		} else {
+			fmt.Fprintf(&yaml, "- name: %s\n%s", RegionName(region), driver)
+		}
+	}
+	return yaml.String()
+}
+
+// AddRegions adds the stores of all regions to the node's cluster, and waits until they are filled.
+func (n *Node) AddRegions() {
+	n.T.Helper()
+	n.MustCLI("region", "add", RegionName(0), RegionName(1), RegionName(2))
+	n.WaitFilled()
+}
+
+// WaitFilled waits until the node reports that every region's store has every layer.
+func (n *Node) WaitFilled() {
+	n.T.Helper()
+	n.MustCLI("region", "list", "--wait", "110s")
+}
+
+// AwaitPlacement waits up to SettleTimeout until each region has exactly one voter.
+func (d *Cluster) AwaitPlacement() error {
+	for deadline := time.Now().Add(SettleTimeout); ; time.Sleep(500 * time.Millisecond) {
+		m, err := d.Nodes[0].Members()
+		var voters [RegionCount]int
+		for _, n := range d.Nodes {
+			if slices.ContainsFunc(m.Members, func(member Member) bool { return member.Name == n.Name && member.Voter }) {
+				voters[n.Region()]++
+			}
+		}
+		if err == nil && voters != [RegionCount]int{1, 1, 1} {
+			err = fmt.Errorf("the regions have %v voters", voters)
+		}
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
 }

@@ -126,6 +126,9 @@ func NewS3Client(endpoint, accessKey, secretKey string) *s3.Client {
 	})
 }
 
+// Addr returns the host and port of the S3 server.
+func (b *Bucket) Addr() string { return strings.TrimPrefix(b.Endpoint, "http://") }
+
 func (b *Bucket) String() string { return "s3" }
 
 // YAML implements Store.
