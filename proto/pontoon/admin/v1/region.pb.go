@@ -236,8 +236,10 @@ func (x *RegionStore) GetNodes() []string {
 }
 
 type AddRegionsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Regions       []string               `protobuf:"bytes,1,rep,name=regions,proto3" json:"regions,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Regions []string               `protobuf:"bytes,1,rep,name=regions,proto3" json:"regions,omitempty"`
+	// Adds the stores even if running nodes lack their settings. A node without any regions setting stops being ready.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,13 @@ func (x *AddRegionsRequest) GetRegions() []string {
 		return x.Regions
 	}
 	return nil
+}
+
+func (x *AddRegionsRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type AddRegionsResponse struct {
@@ -626,9 +635,10 @@ const file_pontoon_admin_v1_region_proto_rawDesc = "" +
 	"\x0epending_layers\x18\x04 \x01(\x03R\rpendingLayers\x12#\n" +
 	"\rpending_bytes\x18\x05 \x01(\x03R\fpendingBytes\x12\x18\n" +
 	"\aproblem\x18\x06 \x01(\tR\aproblem\x12\x14\n" +
-	"\x05nodes\x18\a \x03(\tR\x05nodes\"-\n" +
+	"\x05nodes\x18\a \x03(\tR\x05nodes\"C\n" +
 	"\x11AddRegionsRequest\x12\x18\n" +
-	"\aregions\x18\x01 \x03(\tR\aregions\"\x14\n" +
+	"\aregions\x18\x01 \x03(\tR\aregions\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\x14\n" +
 	"\x12AddRegionsResponse\"\\\n" +
 	"\x13RemoveRegionRequest\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x12\x17\n" +

@@ -104,7 +104,9 @@ func (x *ClockResponse) GetNow() *timestamppb.Timestamp {
 }
 
 type CheckupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Requests only the shared settings.
+	SettingsOnly  bool `protobuf:"varint,670,opt,name=settings_only,json=settingsOnly,proto3" json:"settings_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +139,13 @@ func (x *CheckupRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use CheckupRequest.ProtoReflect.Descriptor instead.
 func (*CheckupRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_checkup_v1_checkup_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CheckupRequest) GetSettingsOnly() bool {
+	if x != nil {
+		return x.SettingsOnly
+	}
+	return false
 }
 
 type CheckupResponse struct {
@@ -290,8 +299,9 @@ const file_pontoon_checkup_v1_checkup_proto_rawDesc = "" +
 	" pontoon/checkup/v1/checkup.proto\x12\x12pontoon.checkup.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/doctor.proto\"\x0e\n" +
 	"\fClockRequest\"=\n" +
 	"\rClockResponse\x12,\n" +
-	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"\x10\n" +
-	"\x0eCheckupRequest\"\xfe\x01\n" +
+	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\"6\n" +
+	"\x0eCheckupRequest\x12$\n" +
+	"\rsettings_only\x18\x9e\x05 \x01(\bR\fsettingsOnly\"\xfe\x01\n" +
 	"\x0fCheckupResponse\x127\n" +
 	"\bfindings\x18\x01 \x03(\v2\x1b.pontoon.admin.v1.DiagnosisR\bfindings\x12.\n" +
 	"\x05links\x18\x02 \x03(\v2\x18.pontoon.checkup.v1.LinkR\x05links\x12G\n" +
