@@ -53,6 +53,8 @@ type Config struct {
 	Scrub Scrub
 	// Protection verifies the backups and stores. It may be nil.
 	Protection Protection
+	// Regions gives access to the regional stores. It may be nil.
+	Regions Regions
 	// Doctor diagnoses the cluster. If nil, DoctorService is unimplemented.
 	Doctor Doctor
 	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.

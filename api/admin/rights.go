@@ -72,6 +72,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewReplicaServiceHandler)(newReplicaService(c.Storage)),
 		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
 		serve(adminv1connect.NewScrubServiceHandler)(scrubService{c.Ledger, c.Scrub}),
+		serve(adminv1connect.NewRegionServiceHandler)(regionService{c.Ledger, c.Regions}),
 		serve(adminv1connect.NewProtectionServiceHandler)(protectionService{c.Protection}),
 		serve(adminv1connect.NewTagBatchServiceHandler)(tagBatchService{&repositoryService{history, images, c.ReadOnly}, c.Audit}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
@@ -167,6 +168,12 @@ var methods = map[string]method{
 	adminv1connect.CollectionServiceGiveUpRestoreProcedure: onCluster(policy.Administer).auditCall("gc.giveup"),
 	adminv1connect.CollectionServiceVerifyStoreProcedure:   onCluster(policy.Administer).auditCall("gc.verify"),
 	adminv1connect.CollectionServiceAdoptStoreProcedure:    onCluster(policy.Administer).auditCall("gc.adopt"),
+
+	adminv1connect.RegionServiceListRegionsProcedure:  onCluster(policy.Review),
+	adminv1connect.RegionServiceAddRegionsProcedure:   onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_ADD_REGION_STORE),
+	adminv1connect.RegionServiceRemoveRegionProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_REGION_STORE),
+	adminv1connect.RegionServiceDeclareRegionLostProcedure: onCluster(policy.Administer).
+		auditEvent(metav1.Action_ACTION_LOSE_REGION_STORE),
 
 	adminv1connect.StorageServiceGetStorageProcedure:              onCluster(policy.Review),
 	adminv1connect.StorageServiceApproveReplicaDeletionsProcedure: onCluster(policy.Administer).auditCall("replica.approve"),

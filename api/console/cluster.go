@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -189,6 +190,27 @@ func (p *clusterPage) Losses() (rows []lossRow) {
 			lines = append(lines, words.Line{Text: loss.GetAdvice()})
 		}
 		rows = append(rows, lossRow{loss, sentencesOf(lines)})
+	}
+	return rows
+}
+
+// regionRow is a row of the table of regional stores. StateKey is a translation key.
+type regionRow struct {
+	*adminv1.RegionStore
+	Tone     tone
+	StateKey string
+}
+
+// RegionRows returns the rows of the table of regional stores.
+func (p *clusterPage) RegionRows() (rows []regionRow) {
+	for _, store := range p.GetRegions().GetStores() {
+		row := regionRow{store, warn, "cluster.regions.state." + strings.ToLower(strings.ReplaceAll(words.RegionState(store), " ", "_"))}
+		if store.GetProblem() != "" {
+			row.Tone = bad
+		} else if store.GetState() == "filled" {
+			row.Tone = good
+		}
+		rows = append(rows, row)
 	}
 	return rows
 }

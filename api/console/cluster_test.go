@@ -229,3 +229,16 @@ func TestClusterPageShowsJobsAndProtection(t *testing.T) {
 	s.Protection.LostImages, s.Protection.LostImageCount = []string{"shop/app:v1"}, 1
 	g.get(clusterPath).has("something needs attention", "shop/app:v1")
 }
+
+func TestClusterPageListsRegionalStores(t *testing.T) {
+	s := threeNodes()
+	s.Protection = &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: "regional_store"}, {Kind: "whole_region"}}}
+	s.Regions = &adminv1.ListRegionsResponse{Stores: []*adminv1.RegionStore{
+		{Region: "ap", State: "filled", Problem: "no <b>response</b>", PendingLayers: 1200, PendingBytes: 3 << 30, Nodes: []string{"a", "b"}},
+		{Region: "eu", State: "filling", Location: "s3 eu-west-1/layers"},
+		{Region: "us", State: "not added"},
+	}}
+	g := newHarness(t, s.serve)
+	g.get(clusterPath).has("ap Unusable no <b>response</b> 1,200 (3.0 GiB) a, b", "eu Filling 0 - s3 eu-west-1/layers", "us Not added",
+		"The store of one region Not protected", "One whole region Not protected")
+}

@@ -12,6 +12,7 @@ import (
 // lossNames describes the values of Loss.kind.
 var lossNames = map[string]string{
 	"node": "a node", "region": "a region's nodes", "disks": "all disks", "bucket": "the bucket", "site": "the site",
+	"regional_store": "a region's store", "whole_region": "a whole region",
 }
 
 // Protection returns a line named "survives" or "at risk" for each kind of loss, and a line named "lost" if images are lost.

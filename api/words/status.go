@@ -29,6 +29,7 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 	out.add("quorum", "%s", Tolerance(c))
 	out.add("elections", "%s", Elections(c.GetElections(), now))
 	out = append(out, storeStatus(s.GetStore(), formatTime)...)
+	out = append(out, regionStatus(s.GetRegions())...)
 	if s.GetAgents() != nil {
 		out.add("agents", "%s", Agents(s.GetAgents()))
 	}

@@ -252,7 +252,7 @@ func (w *monitored) causeNodeFailures() {
 }
 
 // untriggeredAlerts lists the alerts that this test does not trigger, because they need an imported store, another cluster
-// secret, a restore, a scanner, a replica, a standby, a pass of the scrub or anomaly detection.
+// secret, a restore, a scanner, a replica, a standby, regional stores, a pass of the scrub or anomaly detection.
 var untriggeredAlerts = map[string]bool{
 	"PontoonLayersDamaged": true, "PontoonScrubOverdue": true,
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
@@ -261,6 +261,7 @@ var untriggeredAlerts = map[string]bool{
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true, "PontoonJiraFails": true,
 	"PontoonReplicaBehind": true, "PontoonReplicaIncomplete": true, "PontoonReplicaFails": true, "PontoonReplicaDeletionHeld": true,
 	"PontoonStandbyBehind": true, "PontoonStandbyFails": true,
+	"PontoonRegionStoreUnusable": true, "PontoonLayersInOneRegion": true,
 }
 
 // causeMirrorFailures makes mirrors fail for later pushes: one target is unavailable, one rejects all images, and the creator of

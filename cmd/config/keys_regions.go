@@ -217,13 +217,26 @@ func (c *Config) checkRegionUnique(p *parser, section string, r RegionConfig) {
 	}
 }
 
-// sharedRegions describes the regions list for a comparison between nodes. It omits endpoints and mount points, which may differ.
+// summary describes an entry for a comparison between nodes. It omits endpoints and mount points, which may differ.
+func (c *RegionConfig) summary() string {
+	f := c.Storage.fields()
+	return c.Name + ": " + cmp.Or(path.Join(*f.name, *f.root), "directory")
+}
+
+// sharedRegions returns the value of the regions list in Loaded.Shared.
 func (c *Config) sharedRegions() string {
 	var entries []string
 	for _, r := range c.Regions {
-		f := r.Storage.fields()
-		entries = append(entries, r.Name+": "+cmp.Or(path.Join(*f.name, *f.root), "directory"))
+		entries = append(entries, r.summary())
 	}
 	slices.Sort(entries)
 	return strings.Join(entries, ", ")
+}
+
+// AgreesOnRegions reports whether another node's Loaded.Shared has the same buckets for the named regions.
+func (c *Config) AgreesOnRegions(shared map[string]string, names []string) bool {
+	entries := strings.Split(shared[regionsPath], ", ")
+	return !slices.ContainsFunc(c.Regions, func(r RegionConfig) bool {
+		return slices.Contains(names, r.Name) && !slices.Contains(entries, r.summary())
+	})
 }

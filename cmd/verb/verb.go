@@ -115,9 +115,4 @@ func Receive[Req, Res any](
 }
 
 // Count formats a number and a noun, such as "1 tag" or "2 tags".
-func Count[N int | int32 | int64](n N, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
-}
+func Count[N int | int32 | int64](n N, noun string) string { return units.Count(int64(n), noun) }

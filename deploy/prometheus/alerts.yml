@@ -278,6 +278,22 @@ groups:
           summary: "The deletion of {{ $value }} layers from the replica waits for approval."
           description: "An unusually large share of the replica's layers has expired."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/replica.md#approve-a-large-deletion
+      - alert: PontoonRegionStoreUnusable
+        expr: min by (job, store) (pontoon_region_store_usable{job=~"pontoon.*"}) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node cannot use the store of region {{ $labels.store }}."
+          description: "A regional store is unreachable, emptied, declared lost, or missing from a node's settings."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/regional-stores.md#troubleshoot-regional-stores
+      - alert: PontoonLayersInOneRegion
+        expr: min by (job) (pontoon_region_single_copy_layers{job=~"pontoon.*"} and pontoon_region_two_copies{job=~"pontoon.*"} == 1) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "At least {{ $value }} layers have no copy in a second region."
+          description: "For 30 minutes, the loss of one region would have lost layers."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/regional-stores.md#troubleshoot-regional-stores
       - alert: PontoonStandbyBehind
         expr: pontoon_standby_lag_seconds{job=~"pontoon.*"} > 300
         for: 5m

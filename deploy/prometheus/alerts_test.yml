@@ -545,6 +545,25 @@ tests:
         exp_samples:
           - {labels: '{alertname="PontoonJobFails", severity="warning", job="pontoon", name="backup"}', value: 1}
 
+  - name: an unusable regional store, and single copies except during the first fill
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_region_store_usable{job="pontoon", instance="1", store="ap"}', values: 0x6 1x30}
+      - {series: 'pontoon_region_store_usable{job="pontoon", instance="2", store="ap"}', values: 1x36}
+      - {series: 'pontoon_region_single_copy_layers{job="pontoon", instance="1"}', values: 4x36}
+      - {series: 'pontoon_region_two_copies{job="pontoon", instance="1"}', values: 1x36}
+      - {series: 'pontoon_region_single_copy_layers{job="pontoon-filling", instance="1"}', values: 4x36}
+      - {series: 'pontoon_region_two_copies{job="pontoon-filling", instance="1"}', values: 0x36}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="PontoonRegionStoreUnusable", severity="warning", job="pontoon", store="ap"}', value: 1}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="PontoonLayersInOneRegion", severity="warning", job="pontoon"}', value: 1}
+
   - name: a job of another name is no silent success
     interval: 1m
     input_series:

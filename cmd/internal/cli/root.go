@@ -56,7 +56,7 @@ func newRoot(a *app) *cobra.Command {
 		newPolicy(a), newSignature(a), newVulnerability(a), newPackage(a), newVerdict(a),
 		newApply(a), newExport(a),
 		newRemote(a), newReplication(a), newCache(a), newAgent(a), newWebhook(a), newLock(a),
-		newStatus(a), newDoctor(a), newCluster(a), newBackup(a), newStorage(a),
+		newStatus(a), newDoctor(a), newCluster(a), newBackup(a), newStorage(a), newRegion(a),
 		newStandby(a), newConfig(a), newCertificate(a), newVersion(a),
 	)
 	addTopics(root)

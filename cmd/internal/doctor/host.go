@@ -64,6 +64,7 @@ func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, result node
 	host := target{
 		config: c, outsideNode: true, standby: isStandby, now: time.Now,
 		layers: open(c.Storage, isStandby), backups: open(c.BackupLocation(), false), replica: open(c.Replica.Storage, true),
+		region: func(r config.RegionConfig) bucketOpener { return open(r.Storage, false) },
 		space: func() (disk.Figures, error) {
 			return disk.NewSpace(nearestExisting(c.Cluster.DataDir), c.Cluster.MinFree, c.Cluster.Ballast).Look()
 		},

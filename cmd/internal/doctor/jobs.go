@@ -75,7 +75,8 @@ func diagnoseProtection(s *adminv1.GetStatusResponse) (out findings) {
 			continue
 		}
 		text := strings.TrimSuffix(loss.GetDetail()+": "+loss.GetAdvice(), ": ")
-		out = append(out, note("protection", "not protected against the loss of the %s: %s", loss.GetKind(), text)...)
+		kind := strings.ReplaceAll(loss.GetKind(), "_", " ")
+		out = append(out, note("protection", "not protected against the loss of the %s: %s", kind, text)...)
 	}
 	if n := p.GetLostImageCount(); n > 0 {
 		names := p.GetLostImages()[:min(len(p.GetLostImages()), maxLostImages)]

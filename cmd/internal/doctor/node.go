@@ -37,6 +37,8 @@ type Config struct {
 	// LayerBucket, BackupBucket and ReplicaBucket are the node's buckets, with the credentials in use. They are nil for a
 	// directory.
 	LayerBucket, BackupBucket, ReplicaBucket *bucket.Bucket
+	// RegionBucket returns the bucket of an entry of InUse.Regions.
+	RegionBucket func(region string) *bucket.Bucket
 	// Layers and Backups are the released fields for S3. If set, they replace LayerBucket and BackupBucket.
 	Layers, Backups *s3.Store
 	// Now is the node's wall clock. The default is time.Now.
@@ -85,7 +87,10 @@ func (n *Node) Clock(context.Context, *checkupv1.ClockRequest) (*checkupv1.Clock
 }
 
 // Checkup implements CheckupService.
-func (n *Node) Checkup(ctx context.Context, _ *checkupv1.CheckupRequest) (*checkupv1.CheckupResponse, error) {
+func (n *Node) Checkup(ctx context.Context, req *checkupv1.CheckupRequest) (*checkupv1.CheckupResponse, error) {
+	if req.GetSettingsOnly() {
+		return &checkupv1.CheckupResponse{Shared: n.sharedSettings(ctx)}, nil
+	}
 	if !n.busy.TryRLock() {
 		return nil, refusal.ToStatus(errShuttingDown())
 	}
@@ -99,7 +104,10 @@ func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
 		layers:  func() (*bucket.Bucket, error) { return n.LayerBucket, nil },
 		backups: func() (*bucket.Bucket, error) { return n.BackupBucket, nil },
 		replica: func() (*bucket.Bucket, error) { return n.ReplicaBucket, nil },
-		space:   func() (disk.Figures, error) { return n.Cluster.Space(), nil },
+		region: func(r config.RegionConfig) bucketOpener {
+			return func() (*bucket.Bucket, error) { return n.RegionBucket(r.Name), nil }
+		},
+		space: func() (disk.Figures, error) { return n.Cluster.Space(), nil },
 	}
 	out := &checkupv1.CheckupResponse{}
 	var wg sync.WaitGroup // timeouts are ignored: if these calls hang, so does a check, which reports it

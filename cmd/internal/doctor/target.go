@@ -20,6 +20,7 @@ type target struct {
 	config *config.Config
 	// layers, backups and replica are called only if the configuration has a bucket for them.
 	layers, backups, replica bucketOpener
+	region                   func(config.RegionConfig) bucketOpener
 	now                      func() time.Time
 	space                    func() (disk.Figures, error)
 	// outsideNode is set if the checks do not run in the node's process.
@@ -53,6 +54,7 @@ func (t target) checks() []check {
 	if t.config.Replica.Storage.IsBucket() {
 		all = append(all, check{"bucket", "the replica", t.checkReplicaSettings})
 	}
+	all = append(all, t.regionChecks()...)
 	if t.config.Auth.Has("ldap") {
 		all = append(all, check{"ldap", "the directory", t.checkLDAP})
 	}

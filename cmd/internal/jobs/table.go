@@ -59,6 +59,7 @@ var table = map[string]kind{
 	"layer-cache":     {"Maintains the node's layer cache", "check the permissions and free space of the cache directory", warns},
 	"region-fill":     {"Fills, refills and removes regional stores", checkRegionStores, storage},
 	"region-stores":   {"Checks the regional stores, and copies layers to the node's region", checkRegionStores, storage},
+	"region-copies":   {"Checks that layers reach every region", "see `pontoon region list`", storage},
 	"rename":          {"Renames and moves repositories", readLog, warns},
 	"replica":         {"Copies layers and backups to the replica", checkReplica, storage},
 	"replica-watch":   {"Checks the replica, and detects a failover", checkReplica, storage},

@@ -17,12 +17,18 @@ const maxLeaderSilence = 5 * time.Second
 // AddRegionLoss adds the loss of one region's nodes to p, unless all members have the same region or none. Call it after AddNodeLoss.
 // The location of the store is unknown, so the result states that it depends on the store.
 func AddRegionLoss(p *adminv1.Protection, members []*adminv1.Member, sharedStore bool) {
+	if l := regionLoss(members, sharedStore); l != nil {
+		p.Losses = slices.Insert(p.GetLosses(), 1, l)
+	}
+}
+
+func regionLoss(members []*adminv1.Member, sharedStore bool) *adminv1.Loss {
 	regions := map[string][]string{}
 	for _, m := range members {
 		regions[m.GetRegion()] = append(regions[m.GetRegion()], m.GetName())
 	}
 	if len(regions) < 2 {
-		return
+		return nil
 	}
 	needed := slices.DeleteFunc(slices.Sorted(maps.Keys(regions)), func(region string) bool { return hasQuorumWithout(members, region) })
 	l := &adminv1.Loss{Kind: lossOfRegion}
@@ -39,7 +45,7 @@ func AddRegionLoss(p *adminv1.Protection, members []*adminv1.Member, sharedStore
 		l.Survivable, l.AtRisk = true, durationpb.New(0)
 		l.Detail = "if the shared store is still reachable, the other regions continue"
 	}
-	p.Losses = slices.Insert(p.GetLosses(), 1, l)
+	return l
 }
 
 // hasQuorumWithout reports whether the healthy voters outside a region are a majority of all voters.

@@ -21,6 +21,9 @@ const (
 	lossOfDisks  = "disks"
 	lossOfBucket = "bucket"
 	lossOfSite   = "site"
+
+	lossOfRegionalStore = "regional_store"
+	lossOfWholeRegion   = "whole_region"
 )
 
 // otherJobAdvice applies to a problem that has its own line and advice in the status.

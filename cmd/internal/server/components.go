@@ -92,6 +92,7 @@ func (r *registry) components() []component {
 		{onBoth, r.openHealth, nil},
 		{onBoth, r.registerMetrics, func() { r.addNodeJob(untilShutdown, "traces", r.process.tracing.Run) }},
 		{onMember, r.registerMemberMetrics, nil},
+		{onMember, r.openRegionStatus, nil},
 		{onMember, r.openDoctor, nil},
 		{onBoth, r.configureServer, nil},
 		{onMember, r.openMemberRoutes, nil},

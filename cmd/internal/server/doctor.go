@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 )
 
@@ -16,6 +17,7 @@ func (r *registry) openDoctor(context.Context) error {
 	if r.hasReplica() {
 		c.ReplicaBucket = r.roles.stores[1].bucket
 	}
+	c.RegionBucket = func(region string) *bucket.Bucket { return r.regionStores[region].bucket }
 	r.doctor = doctor.NewNode(c)
 	return nil
 }

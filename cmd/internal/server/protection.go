@@ -217,9 +217,13 @@ func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.
 	return marker, r.pause().Require(ctx, outdated.Replica, outdated.Ever)
 }
 
-func (r *registry) addMemberLosses(p *adminv1.Protection, tolerance int, members []*adminv1.Member) {
+func (r *registry) addMemberLosses(p *adminv1.Protection, tolerance int, members []*adminv1.Member, regions protection.Regions) {
 	sharedStore := !r.backup.storeInDataDir[r.roles.state.Load().primary]
 	protection.AddNodeLoss(p, tolerance, sharedStore)
+	if regions.Added {
+		regions.AddLosses(p, members, r.cfg.Backup.OwnLocation())
+		return
+	}
 	protection.AddRegionLoss(p, members, sharedStore)
 }
 
@@ -236,7 +240,11 @@ func (r *registry) VerifyProtection(ctx context.Context, send func(*adminv1.Veri
 	if err != nil {
 		return err
 	}
+	regions, err := r.readRegions(ctx)
+	if err != nil {
+		return err
+	}
 	s := r.node.Status(ctx)
-	r.addMemberLosses(out.GetProtection(), s.FailureTolerance, membersToProto(s.Members))
+	r.addMemberLosses(out.GetProtection(), s.FailureTolerance, membersToProto(s.Members), regions)
 	return send(out)
 }

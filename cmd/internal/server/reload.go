@@ -169,7 +169,12 @@ func (r *registry) reloadStore(ctx context.Context) error {
 	if reason := c.HiddenKeys(); reason != "" {
 		r.log.Warn("the credentials in the configuration file are not in use: "+reason, "config", c.File)
 	}
-	err = r.renewCredentials(ctx, "storage", r.store.bucket, c.Storage)
+	err = r.renewCredentials(ctx, c.StorageSection(), r.store.bucket, c.Storage)
+	for _, region := range c.OtherRegions() {
+		if s := r.regionStores[region.Name]; s != nil { // A new entry needs a restart.
+			err = errors.Join(err, r.renewCredentials(ctx, region.Section, s.bucket, region.Storage))
+		}
+	}
 	if r.isMember() {
 		r.notifier.Renew(c.Notifications.Endpoints)
 		err = errors.Join(err, r.renewCredentials(ctx, "backup", r.backup.bucket, c.BackupLocation()))

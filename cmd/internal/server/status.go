@@ -16,7 +16,9 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 	out := r.nodeStatus(ctx)
 	out.Jobs = r.jobHealth().Collect(ctx, out.GetMembers())
 	out.Protection = r.backup.verification.Status(ctx)
-	r.addMemberLosses(out.GetProtection(), int(out.GetCluster().GetFailureTolerance()), out.GetMembers())
+	regions, _ := r.readRegions(ctx) // A node without metadata has a status too.
+	out.Regions = regions.ListRegionsResponse
+	r.addMemberLosses(out.GetProtection(), int(out.GetCluster().GetFailureTolerance()), out.GetMembers(), regions)
 	return out, nil
 }
 

@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+const regionWaitUsage = "wait at most this long until every added store is filled and usable, and all removals have finished"
+
+func newRegionList(a *app) *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the regional stores, and the layers that they lack",
+		Long: "List the store of each region. Its state is one of:\n\n" +
+			"  not added   only configured; see `pontoon region add --help`\n" +
+			"  filling     in use, and receiving the layers from before it was added\n" +
+			"  filled      in use, and receiving new layers\n" +
+			"  draining    being removed\n" +
+			"  lost        declared lost, and refilled as soon as its location responds\n" +
+			"  UNUSABLE    the responding node cannot use it",
+		Example: "  pontoon region list\n  pontoon region list --wait 1h", Args: exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.showRegions(cmd.Context(), wait) },
+	}
+	cmd.Flags().Var(newDurationFlag(&wait, 0), "wait", regionWaitUsage)
+	return cmd
+}
+
+// showRegions prints the stores. With a timeout, it first waits until they are settled.
+func (a *app) showRegions(ctx context.Context, timeout time.Duration) error {
+	for deadline := time.After(timeout); ; {
+		res, err := call(ctx, a, regionService, regionClient.ListRegions, &adminv1.ListRegionsRequest{})
+		retry := timeout > 0 && connect.CodeOf(err) == connect.CodeUnavailable // An election must not end the wait.
+		if err != nil && !retry {
+			return err
+		}
+		text := func(w io.Writer) { a.writeRegions(w, res) }
+		settled := err == nil && !slices.ContainsFunc(res.GetStores(), isUnsettled)
+		if settled || timeout == 0 {
+			return a.show(res, text)
+		}
+		select {
+		case <-time.After(replicaPollInterval):
+		case <-deadline:
+			if err != nil {
+				return err
+			}
+			return errors.Join(a.show(res, text), connect.NewError(connect.CodeDeadlineExceeded,
+				fmt.Errorf("not every store is filled and usable after %v; copying continues", timeout)))
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func isUnsettled(s *adminv1.RegionStore) bool {
+	state := words.RegionState(s)
+	return state != "filled" && state != "not added"
+}
+
+func (a *app) writeRegions(w io.Writer, res *adminv1.ListRegionsResponse) {
+	if len(res.GetStores()) == 0 {
+		verb.Say(w, "all nodes share one store; for a store in each region, see `pontoon region add --help`")
+		return
+	}
+	var rows [][]string
+	for _, s := range res.GetStores() {
+		rows = append(rows, []string{s.GetRegion(), words.RegionState(s), words.RegionPending(s), verb.Cell(s.GetNodes()...), s.GetLocation()})
+	}
+	a.writeTable(w, "REGION\tSTATE\tPENDING\tNODES\tLOCATION", rows)
+	verb.Say(w, "%s", words.RegionCopies(res))
+	for _, s := range res.GetStores() {
+		if s.GetProblem() != "" {
+			verb.Say(w, "problem: %s: %s", s.GetRegion(), s.GetProblem())
+		}
+	}
+}

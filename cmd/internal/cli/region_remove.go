@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func newRegionRemove(a *app) *cobra.Command {
+	var flags deleteFlags
+	var force bool
+	cmd := &cobra.Command{
+		Use: "remove REGION", Short: "Stop using the store of a region",
+		Long: "Remove the store of a region whose nodes have left the cluster. The store receives no more layers. It is read until\n" +
+			"its layers have two other copies, or one if only one store remains. Pontoon does not empty it.",
+		Example: "  pontoon region remove ap --dry-run\n  pontoon region remove ap", Args: exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			send := func(preview bool) (*adminv1.RemoveRegionResponse, error) {
+				req := &adminv1.RemoveRegionRequest{Region: args[0], DryRun: preview, Force: force}
+				return call(cmd.Context(), a, regionService.withTimeout(noTimeout), regionClient.RemoveRegion, req)
+			}
+			return previewAndDelete(a, cmd, flags, send, func(w io.Writer, action string, res *adminv1.RemoveRegionResponse) {
+				verb.Say(w, "%s region %s; keep its store until `pontoon region list` shows it as not added", action, args[0])
+				writeRegionImpact(w, res.GetImpact(), "they are copied first")
+			})
+		},
+	}
+	flags.addTo(cmd)
+	cmd.Flags().BoolVar(&force, "force", false, "remove the store even if the region has nodes, which then stop being ready")
+	return cmd
+}

@@ -1,0 +1,1 @@
+deniedCalls: [{method: ListRegions}, {method: AddRegions}, {method: RemoveRegion}, {method: DeclareRegionLost}]

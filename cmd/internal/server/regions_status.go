@@ -1,0 +1,74 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// openRegionStatus adds the regional stores to the health report and the metrics.
+func (r *registry) openRegionStatus(context.Context) error {
+	if r.regions == nil {
+		return nil
+	}
+	addLeaderJob(r.node, "region-copies", func(ctx context.Context) error {
+		health.Watch(ctx, func(ctx context.Context) error {
+			report, err := r.readRegions(ctx)
+			return cmp.Or(err, report.Err())
+		})
+		health.Done(ctx, nil, time.Time{})
+		<-ctx.Done()
+		return nil
+	})
+	return r.metrics.WatchRegions(func() metrics.RegionStats {
+		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
+		defer cancel()
+		status, _ := r.RegionStatus(ctx) // The gauges are absent without it.
+		stats := r.regions.Stats()
+		return metrics.RegionStats{Status: status, CopiedBytes: stats.CopiedBytes, RemoteReads: stats.RemoteReads}
+	})
+}
+
+// readRegions reports on the regional stores from the local state and the last probes. It sends no request.
+func (r *registry) readRegions(ctx context.Context) (report protection.Regions, err error) {
+	errs, configured := map[string]error{}, map[string]protection.ConfiguredStore{}
+	if r.regions != nil {
+		for _, s := range r.regions.Stores(ctx) {
+			errs[s.Region] = s.Err
+		}
+	}
+	for _, c := range r.cfg.Regions {
+		configured[c.Name] = protection.ConfiguredStore{Location: c.Storage.Place(), Err: errs[c.Name]}
+	}
+	err = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		report, err = protection.ReadRegions(v, configured, time.Now())
+		return err
+	})
+	return report, err
+}
+
+// RegionStatus implements admin.Regions.
+func (r *registry) RegionStatus(ctx context.Context) (*adminv1.ListRegionsResponse, error) {
+	report, err := r.readRegions(ctx)
+	return report.ListRegionsResponse, err
+}
+
+// PrepareRegion implements admin.Regions.
+func (r *registry) PrepareRegion(ctx context.Context, region string) (*metav1.Command, error) {
+	if r.regions == nil {
+		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE, "this node has no regions setting")
+	}
+	return r.regions.Prepare(ctx, region)
+}
+
+// NodesLackingRegions implements admin.Regions.
+func (r *registry) NodesLackingRegions(ctx context.Context, regions []string) []string {
+	return r.doctor.NodesLackingRegions(ctx, membersToProto(r.node.Status(ctx).Members), regions)
+}
