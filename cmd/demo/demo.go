@@ -1,6 +1,6 @@
 // Package demo implements `pontoon demo`. It runs three nodes on the local machine behind a TCP load balancer, pushes an
 // image through one node and pulls it through the others, then kills the leader and restarts it. On request, it adds
-// logins and sample projects.
+// logins and sample projects, or demonstrates the loss of a region.
 //
 // # Guarantees
 //
@@ -28,6 +28,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // Config configures a demo.
@@ -38,6 +39,8 @@ type Config struct {
 	Once, Keep bool
 	// Sample turns on logins, and adds projects with sample content after the scenario.
 	Sample bool
+	// Regions gives each node its own region and store, and destroys a region instead of a node.
+	Regions bool
 	// Out receives the progress, as lines of text or, if JSON is set, as one JSON object for each step.
 	Out  io.Writer
 	JSON bool
@@ -45,6 +48,8 @@ type Config struct {
 	Env []string
 	// Status returns the status of the node with the given data directory.
 	Status func(ctx context.Context, dataDir string) (*adminv1.GetStatusResponse, error)
+	// RegionClient returns a client of the node with the given data directory. Regions requires it.
+	RegionClient func(ctx context.Context, dataDir string) (adminv1connect.RegionServiceClient, error)
 }
 
 // demo is a running demo with its nodes.
@@ -146,12 +151,22 @@ func (d *demo) prepare(ctx context.Context) error {
 			return fmt.Errorf("create the users: %w", err)
 		}
 	}
+	if d.cfg.Regions {
+		stores, err := d.createRegionalStores()
+		if err != nil {
+			return fmt.Errorf("create the stores: %w", err)
+		}
+		settings += stores
+	}
 	var join []string
 	for i := range nodeCount {
 		name := fmt.Sprintf("node%d", i+1)
 		n := &node{
 			env: d.cfg.Env, name: name, dir: filepath.Join(d.dir, name), config: filepath.Join(d.dir, name+".yml"),
 			registry: ports[3*i], raft: ports[3*i+1], gossip: ports[3*i+2],
+		}
+		if d.cfg.Regions {
+			n.region = regions[i]
 		}
 		d.nodes = append(d.nodes, n)
 		join = append(join, n.gossip)
@@ -204,4 +219,7 @@ Try in another terminal:
   %[3]s status --config %[4]s
   kill -9 %[5]d                                # %[6]s; then push again`,
 		d.addr, repository, os.Args[0], d.nodes[0].config, d.nodes[0].cmd.Process.Pid, d.nodes[0].name)
+	if d.cfg.Regions {
+		d.printf("  %s region list --config %s", os.Args[0], d.nodes[1].config)
+	}
 }

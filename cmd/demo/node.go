@@ -20,6 +20,7 @@ import (
 type node struct {
 	name, dir, config      string
 	registry, raft, gossip string // host:port
+	region                 string // empty if all nodes share one store
 	env                    []string
 	cmd                    *exec.Cmd
 	// done is closed when the process has exited. err is then its exit error.
@@ -32,10 +33,12 @@ const nodeConfig = `version: 0.1
 log:
   accesslog:
     disabled: true
+{{- if not .Region}}
 storage:
   filesystem:
     rootdirectory: {{printf "%q" .Store}}
     shared: true
+{{- end}}
 http:
   addr: {{.Registry}}
   drain:
@@ -47,6 +50,9 @@ console:
 cluster:
   name: demo
   node: {{.Name}}
+  {{- with .Region}}
+  region: {{.}}
+  {{- end}}
   datadir: {{printf "%q" .Dir}}
   secretfile: {{printf "%q" .Secret}}
   expect: {{len .Join}}
@@ -66,9 +72,9 @@ func (n *node) writeConfig(store, secret string, join []string, settings string)
 	}
 	var buf bytes.Buffer
 	if err := t.Execute(&buf, struct {
-		Name, Dir, Store, Secret, Registry, Node, Gossip string
-		Join                                             []string
-	}{n.name, n.dir, store, secret, n.registry, n.raft, n.gossip, join}); err != nil {
+		Name, Region, Dir, Store, Secret, Registry, Node, Gossip string
+		Join                                                     []string
+	}{n.name, n.region, n.dir, store, secret, n.registry, n.raft, n.gossip, join}); err != nil {
 		return fmt.Errorf("configuration of %s: %w", n.name, err)
 	}
 	buf.WriteString(settings)

@@ -12,6 +12,12 @@ import (
 
 const repository = "demo/hello"
 
+// step is a step of a scenario. Its message is printed after it has succeeded.
+type step struct {
+	message func() string
+	do      func(context.Context) error
+}
+
 // runScenario runs the steps of the demo, and prints each with its duration.
 func (d *demo) runScenario(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, scenarioTimeout, fmt.Errorf("the demo took longer than %s", scenarioTimeout))
@@ -24,38 +30,9 @@ func (d *demo) runScenario(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var leader *node
-	var index uint64
-	first := d.nodes[0]
-	type step struct {
-		message func() string
-		do      func(context.Context) error
-	}
-	steps := []step{
-		{func() string { return fmt.Sprintf("three nodes formed one registry; the leader is %s", leader.name) },
-			func(ctx context.Context) error { leader, err = d.startCluster(ctx); return err }},
-		{func() string {
-			return fmt.Sprintf("pushed an image of %.1f MiB through %s", float64(before.size())/(1<<20), first.name)
-		},
-			func(ctx context.Context) error {
-				return d.client.Push(ctx, []string{first.url()}, repository, "before", before)
-			}},
-		{func() string { return "pulled and verified it through the other two nodes" },
-			func(ctx context.Context) error { return d.pullFrom(ctx, d.nodes[1:], "before", before) }},
-		{func() string { return fmt.Sprintf("killed the leader, %s, with SIGKILL", leader.name) },
-			func(context.Context) error { leader.kill(); return nil }},
-		{func() string {
-			return "pushed another image through the load balancer, which sends each request to the next node"
-		},
-			func(ctx context.Context) error { return d.pushWithRetry(ctx, "after", after) }},
-		{func() string { return "pulled and verified both images through the two remaining nodes" },
-			func(ctx context.Context) error {
-				return errors.Join(d.pullFrom(ctx, d.others(leader), "before", before), d.pullFrom(ctx, d.others(leader), "after", after))
-			}},
-		{func() string { return fmt.Sprintf("restarted %s; it has caught up to index %d", leader.name, index) },
-			func(ctx context.Context) error { index, err = d.restart(ctx, leader); return err }},
-		{func() string { return fmt.Sprintf("pulled the image that it had missed through %s", leader.name) },
-			func(ctx context.Context) error { return d.pullFrom(ctx, []*node{leader}, "after", after) }},
+	steps := d.failoverSteps(before, after)
+	if d.cfg.Regions {
+		steps = d.regionSteps(before, after)
 	}
 	if d.cfg.Sample {
 		steps = append(steps, step{func() string {
@@ -81,6 +58,39 @@ func (d *demo) runScenario(ctx context.Context) error {
 	return nil
 }
 
+// failoverSteps returns the scenario in which the leader is killed and restarted.
+func (d *demo) failoverSteps(before, after *Image) []step {
+	var leader *node
+	var index uint64
+	first := d.nodes[0]
+	return []step{
+		{func() string { return fmt.Sprintf("three nodes formed one registry; the leader is %s", leader.name) },
+			func(ctx context.Context) (err error) { leader, err = d.startCluster(ctx); return err }},
+		{func() string {
+			return fmt.Sprintf("pushed an image of %.1f MiB through %s", float64(before.size())/(1<<20), first.name)
+		},
+			func(ctx context.Context) error {
+				return d.client.Push(ctx, []string{first.url()}, repository, "before", before)
+			}},
+		{func() string { return "pulled and verified it through the other two nodes" },
+			func(ctx context.Context) error { return d.pullFrom(ctx, d.nodes[1:], "before", before) }},
+		{func() string { return fmt.Sprintf("killed the leader, %s, with SIGKILL", leader.name) },
+			func(context.Context) error { leader.kill(); return nil }},
+		{func() string {
+			return "pushed another image through the load balancer, which sends each request to the next node"
+		},
+			func(ctx context.Context) error { return d.pushWithRetry(ctx, "after", after) }},
+		{func() string { return "pulled and verified both images through the two remaining nodes" },
+			func(ctx context.Context) error {
+				return errors.Join(d.pullFrom(ctx, d.others(leader), "before", before), d.pullFrom(ctx, d.others(leader), "after", after))
+			}},
+		{func() string { return fmt.Sprintf("restarted %s; it has caught up to index %d", leader.name, index) },
+			func(ctx context.Context) (err error) { index, err = d.restart(ctx, leader); return err }},
+		{func() string { return fmt.Sprintf("pulled the image that it had missed through %s", leader.name) },
+			func(ctx context.Context) error { return d.pullFrom(ctx, []*node{leader}, "after", after) }},
+	}
+}
+
 // reportStep prints a finished step with its duration.
 func (d *demo) reportStep(text string, took time.Duration) error {
 	if d.cfg.JSON {
@@ -99,6 +109,11 @@ func (d *demo) reportStep(text string, took time.Duration) error {
 func (d *demo) startCluster(ctx context.Context) (*node, error) {
 	for _, n := range d.nodes {
 		if err := n.start(); err != nil {
+			return nil, err
+		}
+	}
+	if d.cfg.Regions {
+		if err := d.addRegions(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/demo"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 func newDemo(a *app) *cobra.Command {
@@ -26,11 +27,13 @@ func newDemo(a *app) *cobra.Command {
 			"directory.",
 		Example: "  pontoon demo\n" +
 			"  pontoon demo --sample                      # with logins and sample projects\n" +
+			"  pontoon demo --regions                     # destroy and rebuild one of three regions\n" +
 			"  pontoon demo --once --addr 127.0.0.1:0     # exit after the demonstration",
 		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withQueuedOutput(func() error {
 				c.Out, c.JSON, c.Env, c.Status = a.out, a.wantsJSON(), withoutSettings(os.Environ()), nodeStatus
+				c.RegionClient = nodeRegionClient
 				return demo.Run(cmd.Context(), c)
 			})
 		},
@@ -39,6 +42,7 @@ func newDemo(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&c.Keep, "keep", false, "keep the temporary directory with data and logs")
 	cmd.Flags().BoolVar(&c.Sample, "sample", false,
 		"require logins, print them, and add projects with images, a chart, signatures, a policy and a robot account")
+	cmd.Flags().BoolVar(&c.Regions, "regions", false, "give each node its own region and store, and demonstrate the loss of a region")
 	cmd.Flags().StringVar(&c.Addr, "addr", "127.0.0.1:5000", "listen address of the load balancer")
 	return cmd
 }
@@ -50,7 +54,20 @@ func withoutSettings(env []string) []string {
 
 // nodeStatus returns the status of the node with this data directory.
 func nodeStatus(ctx context.Context, dataDir string) (*adminv1.GetStatusResponse, error) {
+	return appForNode(dataDir).getStatus(ctx)
+}
+
+func nodeRegionClient(ctx context.Context, dataDir string) (regionClient, error) {
+	conn, err := appForNode(dataDir).connectToNode(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return adminv1connect.NewRegionServiceClient(conn.http, conn.url), nil
+}
+
+// appForNode returns an app for the node with this data directory. It ignores the environment, which may select a real registry.
+func appForNode(dataDir string) *app {
 	a := newApp(stdio{}, server.Process{})
 	a.socket = filepath.Join(dataDir, config.SocketName)
-	return a.getStatus(ctx)
+	return a
 }
