@@ -28,7 +28,7 @@ func allExecutors() executorTable {
 		accessExecutors, contentExecutors, packageExecutors, trashExecutors, secretsExecutors, protectionExecutors,
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
 		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors, offboardingExecutors,
-		userExecutors, importedExecutors, renameExecutors,
+		userExecutors, importedExecutors, renameExecutors, regionExecutors,
 	} {
 		add(executors)
 	}
@@ -83,6 +83,9 @@ func siteConfig(ops []model.Op) site.Config {
 	config.Scanner = uses("set-vulnerability-rule")
 	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup"))
 	config.Settings["console.enabled"] = "true"
+	if uses("add-regions") {
+		maps.Copy(config.Settings, regionSettings)
+	}
 	return config
 }
 

@@ -72,7 +72,7 @@ func restoreBackup(s *Site, p *Prediction, op Op) {
 			s.Freezes[key] = f
 		}
 		s.world.downtime += margin
-		s.orphaned = s.paused
+		s.orphaned, s.regions = s.paused, nil
 		s.backup, s.paused = nil, true
 		s.touchAll("backup")
 	}

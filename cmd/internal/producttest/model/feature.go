@@ -55,7 +55,7 @@ func Features() []Feature {
 		accessFeature(), contentFeature(), trashFeature(), timeFeature(), secretsFeature(), protectionFeature(),
 		pinsFeature(), freezesFeature(), quotasFeature(), retentionFeature(), collectionFeature(),
 		signaturesFeature(), scansFeature(), promotionFeature(), mirrorsFeature(), applyFeature(), backupFeature(),
-		usersFeature(), offboardingFeature(), importedFeature(), renamesFeature(),
+		usersFeature(), offboardingFeature(), importedFeature(), renamesFeature(), regionsFeature(),
 	}
 }
 

@@ -135,6 +135,10 @@ func repairLayer(s *Site, p *Prediction, op Op) {
 		p.Allow(Unrepaired(Unavailable), Unrepaired(NotFound), Unrepaired(Refused))
 		return
 	}
+	if len(s.regions) > 1 { // another region serves the layer
+		p.Expect(Repaired, string(OK))
+		return
+	}
 	if s.orphaned { // the cluster need not recognize the store, and then marks no layer as lost
 		p.Expect(Repaired)
 		p.Allow(string(NotFound), string(Unavailable), Unrepaired(Unavailable))

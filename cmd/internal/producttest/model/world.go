@@ -54,6 +54,7 @@ type Site struct {
 	recovered time.Duration            // the last restore from a backup
 	garbage   garbage
 	backup    *snapshot
+	regions   []string                 // those whose stores are added
 	paused    bool                     // after a restore from a backup
 	orphaned  bool                     // restored again before it took ownership of the store
 	linkDown  bool                     // the second site is unreachable

@@ -66,6 +66,7 @@ func (w *World) openSite(ctx context.Context, name string, settings map[string]s
 	path := filepath.Join(dir, "config.yml")
 	env := []string{"HOME=" + dir, config.PathVariable + "=" + path, "GOGC=100", "GOMEMLIMIT=off"}
 	for key, value := range settings {
+		value = strings.ReplaceAll(value, "$dir", dir)
 		env = append(env, config.EnvPrefix+strings.ToUpper(strings.ReplaceAll(key, ".", "_"))+"="+value)
 	}
 	s.process = server.Process{

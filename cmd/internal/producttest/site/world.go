@@ -46,7 +46,8 @@ const (
 type Config struct {
 	// Users can log in to both sites, in addition to Admin.
 	Users []string
-	// Settings and PeerSettings override settings of the main site and of the peer, such as "trash.keep". Values are YAML.
+	// Settings and PeerSettings override settings of the main site and of the peer, such as "trash.keep". Values are YAML,
+	// in which $dir is the directory of the site.
 	Settings, PeerSettings map[string]string
 	// Scanner makes the main site use World.Scanner.
 	Scanner bool

@@ -1,0 +1,77 @@
+package producttest
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing/synctest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// regionSettings gives the main site a store in each of model.Regions.
+var regionSettings = map[string]string{
+	"cluster.region": model.HomeRegion,
+	"regions": `[{name: home}, {name: near, filesystem: {rootdirectory: "$dir/store-near"}},
+		{name: far, filesystem: {rootdirectory: "$dir/store-far"}}]`,
+}
+
+func regionExecutors(executors executorTable) {
+	executors["add-regions"] = func(ctx context.Context, c *call) ([]string, error) {
+		if _, err := c.regions().AddRegions(ctx, &adminv1.AddRegionsRequest{Regions: model.Regions}); err != nil {
+			return nil, err
+		}
+		return c.filledRegions(ctx)
+	}
+	executors["remove-region"] = func(ctx context.Context, c *call) ([]string, error) {
+		if _, err := c.regions().RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: c.Name}); err != nil {
+			return nil, err
+		}
+		return c.filledRegions(ctx)
+	}
+	executors["destroy-store"] = destroyStore
+}
+
+func (c *call) regions() adminv1connect.RegionServiceClient {
+	return site.API(c.client, adminv1connect.NewRegionServiceClient)
+}
+
+func (c *call) regionDir(region string) string {
+	if region == model.HomeRegion {
+		return c.site.StoreDir
+	}
+	return c.site.StoreDir + "-" + region
+}
+
+// destroyStore empties a store only after it has seen that the user can declare it lost.
+func destroyStore(ctx context.Context, c *call) ([]string, error) {
+	if _, err := c.regions().DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: c.Name, DryRun: true}); err != nil {
+		return nil, err
+	}
+	synctest.Wait()
+	if err := errors.Join(os.RemoveAll(c.regionDir(c.Name)), os.Mkdir(c.regionDir(c.Name), 0o700)); err != nil {
+		return nil, err
+	}
+	if _, err := c.regions().DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: c.Name}); err != nil {
+		return nil, err
+	}
+	return c.filledRegions(ctx)
+}
+
+// filledRegions waits for model.FillTime. It returns the region of each complete store, and describes the other added stores.
+func (c *call) filledRegions(ctx context.Context) (values []string, _ error) {
+	time.Sleep(model.FillTime)
+	res, err := c.asOperator().regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
+	for _, s := range res.GetStores() {
+		if s.GetState() == "filled" && s.GetProblem() == "" && s.GetPendingLayers() == 0 {
+			values = append(values, s.GetRegion())
+		} else if s.GetState() != "not added" {
+			values = append(values, s.String())
+		}
+	}
+	return values, err
+}
