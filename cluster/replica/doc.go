@@ -5,6 +5,9 @@
 // ownership marker ([Marker]). When it starts, and once a day, it compares the replica with the metadata and deletes expired
 // objects. Every node reads the marker, and serves a layer from the replica if the primary store cannot.
 //
+// [Regions] uses the same copier and fallback for a cluster with a store in each region. There, each layer is copied by one node of
+// the region that lacks it, and the region's readers follow that download.
+//
 // # Guarantees
 //
 //   - REPLICA-1: if the marker reports the replica as complete up to an index, the replica has received a backup that restores
@@ -30,9 +33,15 @@
 //   - REPLICA-10: a directory that has lost its marker is filled again only after an operator has confirmed it, because it may
 //     be an empty mount point. No layer is marked as lost until then.
 //   - REPLICA-11: a segment of the audit log is deleted from the replica only after the audit retention has passed.
+//   - REGION-1: the copier records a copy only after it has read it back, and writes only to a store that was recently seen to have
+//     the marker of its region. Clients are redirected only to recorded copies.
+//   - REGION-2: a layer crosses to a region once, however many of its nodes read it meanwhile.
+//   - REGION-3: a read succeeds while any store with an intact recorded copy responds, unless it has returned wrong bytes.
 //
 // # Non-guarantees
 //
+//   - A layer crosses to a region again if a node or store fails during the download, or if a reader has waited 20 s for its next
+//     bytes. That can happen to a range far ahead of the download, and to a layer for which the node's disk has no room.
 //   - An object that is deleted from the replica externally is noticed only by the next comparison, unless the marker is
 //     deleted or rolled back too. The comparison checks sizes, not contents.
 //   - Backups from before the replica was first complete may need layers that were deleted before they could be copied.

@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -69,6 +70,9 @@ func (q regionQueue) readPage(ctx context.Context, after *metav1.ReplicaCopy) (p
 		}
 		return err
 	})
+	if next != nil { // A long queue of layers that this node cannot copy must not occupy a core.
+		pace.Sleep(ctx, scanPause)
+	}
 	return page, next, err
 }
 

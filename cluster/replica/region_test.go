@@ -1,0 +1,180 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+)
+
+const testTransit = 1 << 30
+
+func TestALayerCrossesToARegionOnce(t *testing.T) {
+	for name, test := range map[string]struct {
+		size    int
+		transit int64
+	}{"small": {100, testTransit}, "buffered": {4 << 20, testTransit}, "without disk space": {4 << 20, 0}} {
+		t.Run(name, func(t *testing.T) {
+			withRegions(t, test.transit, "eu1 us1 ap1 ap2 ap3", func(t *testing.T, c *testRegions) {
+				c.addAll()
+				l := c.pushTo(test.size, "eu", "us")
+				if _, err := c.storeOf("ap1").Presign(t.Context(), l.Key, time.Minute); !errors.Is(err, blobs.ErrUnsupported) {
+					t.Errorf("redirect to a copy that has not arrived: %v", err)
+				}
+				var readers sync.WaitGroup
+				for i := range 12 {
+					offset := int64(i%4) * l.Size / 8
+					readers.Go(func() {
+						time.Sleep(time.Duration(i/4) * time.Second)
+						if err := c.pull(fmt.Sprint("ap", 1+i%3), l, offset, l.Size-2*offset); err != nil {
+							t.Error(err)
+						}
+					})
+				}
+				check(t, c.nodes["eu1"].Fetch(t.Context(), "ap", l.Layer))
+				c.expectIn("ap", l)
+				readers.Wait()
+				time.Sleep(untilCopied)
+				if got := c.regions["ap"].received.Load(); got != l.Size || c.regions["us"].blobs.Calls("open") > 0 {
+					t.Errorf("%d bytes have crossed, want %d from the nearest region", got, l.Size)
+				}
+				_, err := c.storeOf("ap1").Presign(t.Context(), l.Key, time.Minute)
+				check(t, err)
+			})
+		})
+	}
+}
+
+func TestARegionalReadSurvivesFailuresDuringTheDownload(t *testing.T) {
+	for name, fail := range map[string]func(c *testRegions, downloader string){
+		"source":     func(c *testRegions, _ string) { c.regions["eu"].silent.Store(true) },
+		"downloader": func(c *testRegions, downloader string) { c.stops[downloader]() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1 us1 ap1 ap2", func(t *testing.T, c *testRegions) {
+				c.addAll()
+				l := c.pushTo(4<<20, "eu", "us")
+				nodes := rankNodes([]string{"ap1", "ap2"}, l.Key)
+				check(t, c.pull(nodes[1], l, 0, 1<<20))
+				if c.regions["ap"].has(l.Layer) {
+					t.Error("the first bytes have waited for the whole copy")
+				}
+				began := time.Now()
+				time.AfterFunc(time.Second, func() { fail(c, nodes[0]) })
+				check(t, c.pull(nodes[1], l, 0, l.Size))
+				if took := time.Since(began); took > 10*time.Second {
+					t.Errorf("the read took %v of simulated time", took)
+				}
+				time.Sleep(time.Second)
+				c.expectIn("ap", l)
+			})
+		})
+	}
+}
+
+func TestARegionWhoseStoreRejectsCopiesStillServesLayers(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		c.regions["us"].rejectPuts()
+		l := c.pushTo(1<<20, "eu")
+		check(t, c.pull("us1", l, 0, l.Size))
+		c.regions["us"].acceptPuts()
+		time.Sleep(2 * untilCopied)
+		c.expectIn("us", l)
+	})
+}
+
+func TestACutOffRegionFailsAtOnceAndCatchesUp(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1 ap1", func(t *testing.T, c *testRegions) {
+		old := c.push(10)
+		c.addAll()
+		c.regions["eu"].silent.Store(true)
+		c.regions["us"].silent.Store(true)
+		time.Sleep(untilCopied)
+		l, began := c.pushTo(10, "eu", "us"), time.Now()
+		check(t, c.pull("ap1", old, 0, old.Size))
+		if err := c.pull("ap1", l, 0, l.Size); !errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, blobs.ErrNotFound) || time.Since(began) > 0 {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+		c.regions["us"].silent.Store(false)
+		time.Sleep(untilCopied)
+		c.expectIn("eu us ap", l)
+	})
+}
+
+func TestDamagedRegionalCopiesAreReplaced(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1 ap1", func(t *testing.T, c *testRegions) {
+		missing, wrong, gone := c.push(10), c.push(10), c.push(10)
+		c.addAll()
+		check(t, c.regions["us"].Delete(t.Context(), missing.Key))
+		check(t, c.pull("us1", missing, 0, missing.Size))
+		c.damage(c.regions["us"].testStore, wrong)
+		c.nodes["us1"].Suspect(t.Context(), wrong.Key)
+		check(t, c.pull("us1", wrong, 0, wrong.Size))
+		for _, region := range c.regions {
+			check(t, region.Delete(t.Context(), gone.Key))
+		}
+		if err := c.pull("us1", gone, 0, gone.Size); !errors.Is(err, blobs.ErrUnavailable) {
+			t.Errorf("a layer without copies: %v", err)
+		}
+		c.regions["ap"].rejectPuts()
+		badSource := c.pushTo(1<<20, "eu", "us")
+		c.damage(c.primary, badSource)
+		c.regions["ap"].acceptPuts()
+		time.Sleep(3 * untilCopied)
+		c.expectIn("eu us ap", missing, wrong, badSource)
+		if !c.isLost(gone) {
+			t.Error("a layer without copies is not marked as lost")
+		}
+	})
+}
+
+func TestRegionalStoresAreFilledRefilledAndRemoved(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1 us2", func(t *testing.T, c *testRegions) { // ap has no node.
+		layers, imported := c.pushMany(pageSize+20), c.importInPlace(newLayer(10))
+		if _, err := c.nodes["eu1"].Prepare(t.Context(), "us"); err == nil {
+			t.Fatal("an empty store can become the first store")
+		}
+		c.addAll()
+		time.Sleep(time.Minute)
+		c.expectIn("eu us ap", layers...)
+		if c.stores().Required() != 2 {
+			t.Fatalf("the two-copy rule has not started: %v", c.stores())
+		}
+
+		// An emptied store may be a missing mount. It is not written to until it is declared lost.
+		c.primary.empty(t)
+		time.Sleep(untilCopied)
+		check(t, c.pull("eu1", layers[0], 0, layers[0].Size))
+		time.Sleep(untilCopied)
+		if err := c.nodes["us1"].Check(t.Context()); !strings.Contains(fmt.Sprint(err), "declare-lost") || c.primary.has(layers[0].Layer) {
+			t.Fatalf("an emptied store: %v", err)
+		}
+		c.must(`change_region_store {region: "eu" step: REGION_STORE_STEP_LOSE}`)
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		for deadline := time.Now().Add(time.Minute); c.stores().Named("us") != nil; time.Sleep(100 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatalf("the store is not removed: %v", c.stores())
+			}
+		}
+		c.expectIn("eu ap", layers...)
+		if c.isLost(imported) {
+			t.Error("an imported layer was lost with the first store")
+		}
+	})
+}
+
+func TestTwoRegionsCannotShareAStore(t *testing.T) {
+	withRegions(t, 0, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		cfg := c.nodes["eu1"].cfg
+		cfg.Stores = map[string]Store{"sa": cfg.Stores["us"]}
+		if _, err := NewRegions(cfg).Prepare(t.Context(), "sa"); !strings.Contains(fmt.Sprint(err), "also the store of region us") {
+			t.Error(err)
+		}
+	})
+}
