@@ -56,6 +56,8 @@ func (l Layer) at(key string) paced.Layer {
 type LayerSources struct {
 	// Store is the layer's own store. Replica is read if that store has no intact copy, or fails.
 	Store, Replica blobs.Source
+	// Regions are read in the same cases as Replica. It may be nil.
+	Regions *OtherRegions
 }
 
 // copyTo copies a layer from the first source that has it intact. See copyLayer for the results.
@@ -64,7 +66,15 @@ func (s LayerSources) copyTo(ctx context.Context, to blobs.KeyWriter, l Layer) (
 	if s.Store != nil && !l.GetLost() {
 		defect, err = copyLayer(ctx, to, l.saved().Key, s.Store, l.at(l.GetKey()))
 	}
-	if (defect == nil && err == nil) || s.Replica == nil || errors.Is(err, blobs.ErrNoRoom) {
+	if (defect == nil && err == nil) || errors.Is(err, blobs.ErrNoRoom) {
+		return defect, err
+	}
+	if s.Regions != nil && !l.GetLost() {
+		if found, err := s.Regions.copyTo(ctx, to, l.saved().Key, l); found || err != nil {
+			return nil, err
+		}
+	}
+	if s.Replica == nil {
 		return defect, err
 	}
 	switch copyDefect, copyErr := copyLayer(ctx, to, l.saved().Key, s.Replica, l.at(meta.ReplicaKey(l.GetKey()))); {

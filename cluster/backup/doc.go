@@ -18,6 +18,8 @@
 //   - BACKUP-7: [LoadNewest] produces the newest readable state of a cluster, and reports any sign in the archive that a
 //     newer one existed.
 //   - BACKUP-8: a snapshot appears in a [Directory] only after its layers are durable there, and is removed before them.
+//   - BACKUP-9: with a store in each region, every available store gets each object, and backups continue while any store is
+//     available. A store that is new or has returned gets the objects that it lacks ([Regional]).
 //
 // # Non-guarantees
 //

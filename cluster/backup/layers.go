@@ -75,7 +75,7 @@ func Layers(ctx context.Context, v *meta.View, store blobs.Store, storeName stri
 type layerChecker struct {
 	ctx   context.Context // the context of the call of Layers
 	v     *meta.View
-	store blobs.Store
+	store blobs.Source
 	each  func(Layer) error
 	// epoch is the prefix that is being listed, and next and stop control that listing. If hasCurrent is true, current is
 	// the first listed object at or after the last key.

@@ -66,6 +66,8 @@ type Loaded struct {
 	WallTime    int64
 	// Replayed is the number of log entries that were applied after the snapshot.
 	Replayed int64
+	// Regional is true if the cluster had a store in each region. No single store is then known to have all layers.
+	Regional bool
 	// reachedEnd is true if the log was read to its end.
 	reachedEnd bool
 }
@@ -95,6 +97,7 @@ func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress
 	at := l.result()
 	v := l.state.View()
 	defer v.Close()
+	at.Regional = v.RegionStores().Enabled()
 	at.System, err = v.System()
 	return at, err
 }

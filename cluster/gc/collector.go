@@ -51,6 +51,9 @@ type Collector struct {
 	deleteLimiter *rate.Limiter
 	// imported is true if cfg.Store is an imported store. See forImportedStore.
 	imported bool
+	// region is the zero value unless cfg.Store is a regional store. See perStore. regionApplied is the last result of region.Applied.
+	region        Region
+	regionApplied uint64
 	// failedCycle is the ID of the last cycle in which this node had trouble other than not owning the store.
 	failedCycle *atomic.Uint64
 }

@@ -53,6 +53,8 @@ type Config struct {
 	// Store is the cluster's blob store, and StoreName is its name in the metadata.
 	Store     blobs.Store
 	StoreName string
+	// Regions returns the regional stores, which replace Store and Mark unless there are none. It may be nil.
+	Regions func(context.Context) []Region
 	// Adopted provides the imported stores. Their keys are not deleted until the store is decommissioned. It may be nil.
 	Adopted Adopted
 	// Mark is checked before every delete. Warning: if it always returns nil, two clusters that share a bucket can delete
@@ -96,6 +98,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Poll == 0 {
 		c.Poll = defaultPoll
+	}
+	if c.Regions == nil {
+		c.Regions = func(context.Context) []Region { return nil }
 	}
 	if c.Adopted == nil {
 		c.Adopted = noImportedStores{}

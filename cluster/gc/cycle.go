@@ -102,7 +102,8 @@ func (r *cycleRun) report(ctx context.Context, id uint64) error {
 type cursor struct {
 	Repository string `json:"repository,omitempty"`
 	Digest     string `json:"digest,omitempty"`
-	// Epoch and Multiparts select a listing of the orphans phase, and Key is the position in it.
+	// Region, Epoch and Multiparts select a listing of the orphans phase, and Key is the position in it.
+	Region     string `json:"region,omitempty"`
 	Epoch      string `json:"epoch,omitempty"`
 	Multiparts bool   `json:"multiparts,omitempty"`
 	Key        []byte `json:"key,omitempty"` // bytes, so that JSON escaping cannot exceed the cursor's size limit
@@ -131,6 +132,7 @@ func (c cursor) digest() meta.Digest {
 
 // checkpoint saves the position of the current phase.
 func (r *cycleRun) checkpoint(ctx context.Context, p cursor) error {
+	p.Region = r.region.Name
 	encoded, err := json.Marshal(p)
 	if err != nil {
 		return fmt.Errorf("encode the cursor: %w", err)
@@ -184,6 +186,7 @@ func (r *cycleRun) resetCheckpoint() {
 
 // recordTrouble notes work that is left for the next cycle. Only the first failure in each phase is logged.
 func (r *cycleRun) recordTrouble(action string, err error) {
+	action = r.inRegion(action)
 	if r.warnedPhase != r.row.GetPhase() {
 		r.warnedPhase = r.row.GetPhase()
 		r.cfg.Log.Warn("garbage collection: some work is left for the next cycle",

@@ -10,8 +10,11 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// raise calls Mark.Raise with a timeout.
+// raise calls Mark.Raise with a timeout. It fails for a regional store that is unavailable or must keep the keys.
 func (c *Collector) raise(ctx context.Context, sweptThrough uint64) error {
+	if err := c.awaitRegion(ctx, sweptThrough); err != nil {
+		return err
+	}
 	return c.callStore(ctx, "ownership marker", func(ctx context.Context) error { return c.cfg.Mark.Raise(ctx, sweptThrough) })
 }
 

@@ -19,6 +19,8 @@
 //     for deletion. A cycle must be running in that view.
 //   - Nothing is deleted until the ownership marker has proved that the store belongs to this cluster, and records the
 //     log index up to which keys may have been deleted (GC-9).
+//   - GC-10: a key is deleted from a region's store only after that region's nodes have applied its marking, so a region that
+//     is cut off keeps the layers of its last state. The other stores do not wait. The key's row stays until all have deleted it.
 //   - A cycle resumes after the loss of the leader at any point, and completed work is counted once.
 //
 // # Non-guarantees

@@ -108,7 +108,8 @@ func (s *sweeper) sweepDecommissioned(ctx context.Context) error {
 			s.recordTrouble("delete from an imported store", err)
 			continue
 		}
-		s.Collector, s.halted, s.failedInARow = original.forImportedStore(row.Name, store), s.notOwner, 0
+		s.Collector = original.forImportedStore(row.Name, store)
+		s.stores = []*sweptStore{{collector: s.Collector, halted: s.notOwner}}
 		for page := (condemnedPage{}); !page.done; {
 			if page, err = s.findCondemned(ctx, page.next); err != nil {
 				return err

@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// errHalted ends a phase early. The cause has already been recorded as trouble.
+// errHalted ends a phase early for one store. The cause has already been recorded as trouble.
 var errHalted = errors.New("the phase is over")
 
 // runOrphans deletes data in the store that the metadata does not record: data of upload attempts whose progress was
@@ -20,9 +20,16 @@ var errHalted = errors.New("the phase is over")
 // either to an upload in the view or can never be committed. It is garbage unless its upload is open or its key has a
 // row. It must also be older than Config.OrphanAge.
 func (r *cycleRun) runOrphans(ctx context.Context) error {
-	err := r.sweepOrphans(ctx)
-	if err != nil && !errors.Is(err, errHalted) {
-		return err
+	original, resumeAt := r.Collector, r.loadCursor().Region
+	defer func() { r.Collector = original }()
+	for _, c := range original.perStore(ctx) {
+		if c.region.Name != "" && c.region.Name < resumeAt {
+			continue
+		}
+		r.Collector, r.failedInARow = c, 0
+		if err := r.sweepOrphans(ctx); err != nil && !errors.Is(err, errHalted) {
+			return err
+		}
 	}
 	return r.finish(ctx)
 }
@@ -36,7 +43,7 @@ func (r *cycleRun) sweepOrphans(ctx context.Context) error {
 		return err
 	}
 	at := r.loadCursor()
-	if i := slices.Index(epochs, at.Epoch); i >= 0 {
+	if i := slices.Index(epochs, at.Epoch); i >= 0 && at.Region == r.region.Name {
 		epochs = epochs[i:]
 	} else {
 		at = cursor{}

@@ -94,6 +94,9 @@ func (c *Collector) isOrphan(v *meta.View, s listedEntry, cutoff time.Time) (boo
 	}
 	row, err := v.Object(c.cfg.StoreName, s.key)
 	switch {
+	case err == nil && s.multipart && row.GetLive() != nil && c.region.Name != "": // It may be an unfinished copy.
+		blob, err := v.StoredBlob(meta.Digest(row.GetLive().GetDigest()))
+		return c.expects(v, blob, s.key), err
 	case err == nil:
 		return s.multipart && row.GetLive() != nil, nil
 	case meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN:

@@ -73,9 +73,15 @@ func (c *Collector) Plan(ctx context.Context, o PlanOptions, report func(Item) e
 	if err != nil {
 		return fmt.Errorf("plan orphans: %w", err)
 	}
-	for _, epoch := range epochs {
-		if err := p.planOrphans(ctx, epoch); err != nil {
-			return fmt.Errorf("plan orphans of epoch %s: %w", epoch, err)
+	for _, store := range c.perStore(ctx) {
+		if store.region.Err != nil { // A cycle would skip it too.
+			continue
+		}
+		p.Collector = store
+		for _, epoch := range epochs {
+			if err := p.planOrphans(ctx, epoch); err != nil {
+				return fmt.Errorf("%s of epoch %s: %w", p.inRegion("plan orphans"), epoch, err)
+			}
 		}
 	}
 	return nil
@@ -200,5 +206,6 @@ func (p *planner) planOrphans(ctx context.Context, epoch string) error {
 }
 
 func (p *planner) orphanReason(date time.Time) string {
-	return fmt.Sprintf("it is not in the metadata and belongs to no open upload; %v old", p.cfg.Now().Sub(date).Round(time.Second))
+	age := p.cfg.Now().Sub(date).Round(time.Second)
+	return p.inRegion(fmt.Sprintf("it is not in the metadata and belongs to no open upload; %v old", age))
 }

@@ -50,10 +50,7 @@ func (c *Collector) deleteSuperseded(ctx context.Context) (failed error) {
 			return errors.Join(failed, err)
 		}
 		after = keys[len(keys)-1]
-		if err := c.raise(ctx, 0); err != nil { // GC-9
-			return err
-		}
-		deleted, err := c.deleteKeys(ctx, keys)
+		deleted, err := c.deletePieces(ctx, keys)
 		if len(deleted) == 0 {
 			return err
 		}
@@ -68,4 +65,24 @@ func (c *Collector) deleteSuperseded(ctx context.Context) (failed error) {
 		}
 	}
 	return failed
+}
+
+// deletePieces deletes superseded pieces from every available store, and returns the largest set that one store has deleted.
+// Pieces that remain in another region become orphans. Keeping their rows would repeat all deletes during its outage.
+func (c *Collector) deletePieces(ctx context.Context, keys []string) (most []string, failed error) {
+	for _, store := range c.perStore(ctx) {
+		if store.region.Err != nil { // Another job reports it.
+			continue
+		}
+		var deleted []string
+		err := store.raise(ctx, 0) // GC-9
+		if err == nil {
+			deleted, err = store.deleteKeys(ctx, keys)
+		}
+		if len(deleted) > len(most) {
+			most = deleted
+		}
+		failed = errors.Join(failed, err)
+	}
+	return most, failed
 }

@@ -22,9 +22,18 @@ import (
 type sweeper struct {
 	*cycleRun
 	kept *metav1.CycleKept
-	// halted is true once the phase only counts keys and no longer deletes them. notOwner is true if the reason is that
-	// the store does not belong to this cluster.
+	// stores are the stores that may have the keys.
+	stores []*sweptStore
+	// halted is true once the phase no longer deletes keys from the current store. notOwner is true once a store is found not
+	// to belong to this cluster.
 	halted, notOwner bool
+}
+
+// sweptStore keeps the sweeper's state for one store between batches.
+type sweptStore struct {
+	collector    *Collector
+	halted       bool
+	failedInARow int
 }
 
 func (r *cycleRun) runSweep(ctx context.Context) error {
@@ -32,6 +41,9 @@ func (r *cycleRun) runSweep(ctx context.Context) error {
 	s := &sweeper{cycleRun: r, kept: &metav1.CycleKept{}}
 	if at != "" && r.row.GetKept() != nil {
 		s.kept = proto.CloneOf(r.row.GetKept())
+	}
+	for _, c := range r.perStore(ctx) {
+		s.stores = append(s.stores, &sweptStore{collector: c})
 	}
 	for {
 		page, err := r.findCondemned(ctx, at)
@@ -147,42 +159,56 @@ func (s *sweeper) countKept(rows ...meta.CondemnedKey) {
 	}
 }
 
-// sweepBatch deletes a batch of due keys with one call to the store.
+// sweepBatch deletes a batch of due keys with one call to each store, and removes the rows of the keys that no store has left.
 func (s *sweeper) sweepBatch(ctx context.Context, due []meta.CondemnedKey) error {
-	if !s.halted {
-		if err := s.raiseMarker(ctx, due); err != nil {
+	deletions := map[string]int{}
+	for _, store := range s.stores {
+		deleted, err := s.deleteFrom(ctx, store, due)
+		if err != nil {
 			return err
 		}
-	}
-	if s.halted {
-		s.countKept(due...)
-		if s.notOwner {
-			s.kept.ForMark += int64(len(due))
+		for _, key := range deleted {
+			deletions[key]++
 		}
-		return nil
+	}
+	if s.notOwner {
+		s.kept.ForMark += int64(len(due))
+	}
+	var gone []string
+	for _, row := range due {
+		if deletions[row.Key] == len(s.stores) {
+			gone = append(gone, row.Key)
+		} else {
+			s.countKept(row)
+		}
+	}
+	return s.forget(ctx, gone)
+}
+
+// deleteFrom deletes due keys from one store, and returns the keys that are certainly deleted.
+func (s *sweeper) deleteFrom(ctx context.Context, store *sweptStore, due []meta.CondemnedKey) ([]string, error) {
+	if store.halted {
+		return nil, nil
+	}
+	original := s.Collector
+	s.Collector, s.halted, s.failedInARow = store.collector, false, store.failedInARow
+	defer func() { s.Collector, store.halted, store.failedInARow = original, s.halted, s.failedInARow }()
+	if err := s.raiseMarker(ctx, due); err != nil || s.halted {
+		return nil, err
 	}
 	ready, err := s.abortAll(ctx, due)
 	if err != nil || s.halted {
-		s.countKept(due...)
-		return err
+		return nil, err
 	}
 	deleted, err := s.deleteKeys(ctx, ready)
 	if ctx.Err() != nil {
-		return context.Cause(ctx)
+		return nil, context.Cause(ctx)
 	}
 	if err != nil {
 		s.recordTrouble("delete keys marked for deletion", err)
 	}
 	s.halted = s.countFailedDeletes(len(ready), len(deleted), err)
-	if err := s.forget(ctx, deleted); err != nil {
-		return err
-	}
-	for _, row := range due {
-		if !slices.Contains(deleted, row.Key) {
-			s.countKept(row)
-		}
-	}
-	return nil
+	return deleted, nil
 }
 
 // raiseMarker raises the ownership marker to the highest log index of the keys that are about to be deleted (GC-9). If
@@ -199,6 +225,9 @@ func (s *sweeper) raiseMarker(ctx context.Context, due []meta.CondemnedKey) erro
 	case errors.Is(err, ErrNotOwner):
 		s.recordTrouble("skip all deletions (`pontoon gc take-ownership` takes ownership of the store)", err)
 		s.halted, s.notOwner = true, true
+	case errors.Is(err, errCutOff):
+		s.recordTrouble("postpone deletions", err)
+		s.halted = true
 	case err != nil:
 		s.recordTrouble("update the ownership marker", err)
 		s.halted = true
@@ -233,7 +262,9 @@ func (s *sweeper) abortForKey(ctx context.Context, row meta.CondemnedKey) error 
 		if err := s.abortMultipart(ctx, row.Key, id); err != nil {
 			return err
 		}
-		s.count.AbortedMultiparts++
+		if s.Collector == s.stores[0].collector { // The upload is in only one of the stores.
+			s.count.AbortedMultiparts++
+		}
 	}
 	return nil
 }

@@ -35,6 +35,8 @@ const (
 	Lost Kind = "lost"
 	// Orphan means that the store has an object that the metadata does not record and that a cycle should have deleted.
 	Orphan Kind = "orphan"
+	// Unchecked means that the store of a region is unavailable.
+	Unchecked Kind = "unchecked"
 )
 
 // Difference is an inconsistency that Verify found. Only the fields that apply to it are set.
@@ -95,8 +97,10 @@ func (c *Collector) Verify(ctx context.Context, o VerifyOptions, report func(Dif
 	if err != nil {
 		return sum, fmt.Errorf("verify the metadata: %w", err)
 	}
-	if err := w.checkStore(""); err != nil {
-		return sum, fmt.Errorf("verify the store: %w", err)
+	for _, store := range c.perStore(ctx) {
+		if err := w.checkRegion(store); err != nil {
+			return sum, fmt.Errorf("%s: %w", store.inRegion("verify the store"), err)
+		}
 	}
 	if err := w.checkImportedObjects(); err != nil {
 		return sum, fmt.Errorf("verify layers imported in place: %w", err)
@@ -118,6 +122,7 @@ type verifier struct {
 
 func (w *verifier) reportDifference(d Difference) error {
 	w.sum.Differences++
+	d.Detail = w.inRegion(d.Detail)
 	return w.report(d)
 }
 

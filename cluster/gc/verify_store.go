@@ -107,7 +107,7 @@ func (w *verifier) findMismatch(v *meta.View, row meta.ObjectItem, listed []blob
 		return nil, nil
 	}
 	blob, err := v.StoredBlob(d)
-	if err != nil || blob.GetKey() != row.Key || blob.GetStore() != w.cfg.StoreName || blob.GetLost() {
+	if err != nil || !w.expects(v, blob, row.Key) {
 		return nil, err
 	}
 	i, found := slices.BinarySearchFunc(listed, row.Key, func(o blobs.Object, key string) int { return strings.Compare(o.Key, key) })
@@ -135,7 +135,7 @@ func (w *verifier) confirmMismatch(live liveKey) error {
 	stillLive := false
 	err = w.view(w.ctx, func(v *meta.View) error {
 		blob, err := v.StoredBlob(live.digest)
-		stillLive = blob.GetKey() == live.key && blob.GetStore() == w.cfg.StoreName && !blob.GetLost()
+		stillLive = w.expects(v, blob, live.key)
 		return err
 	})
 	if err != nil || !stillLive {
@@ -166,6 +166,9 @@ func (w *verifier) confirmMismatch(live liveKey) error {
 func (w *verifier) markLost(live liveKey) error {
 	if !w.options.MarkLost {
 		return nil
+	}
+	if w.region.Name != "" {
+		return w.dropCopy(live)
 	}
 	if w.imported {
 		if err := w.cfg.Adopted.MayBeLost(w.ctx, w.cfg.StoreName, live.key, live.size); err != nil {

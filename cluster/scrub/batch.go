@@ -37,6 +37,7 @@ type batch struct {
 	to      *metav1.ScrubCursor
 	problem string
 	epoch   string
+	regions meta.RegionStores
 	// requested is true if an operator has requested the pass.
 	requested bool
 	// replicaID is empty unless both this node and the cluster have a replica. replicaFull is true if the replica should
@@ -87,6 +88,7 @@ func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) 
 		Job:       j,
 		to:        &metav1.ScrubCursor{Slice: end},
 		problem:   row.GetProblem(),
+		regions:   v.RegionStores(),
 		requested: pass.GetRequested(),
 		skipped:   map[string]error{},
 		note: &metav1.NoteScrub{
@@ -123,6 +125,9 @@ func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) 
 
 // run checks the layers and returns the results. After an error, they are partial and do not move the cursor.
 func (b *batch) run(ctx context.Context) (*metav1.NoteScrub, error) {
+	if len(b.regions.GetStores()) > 1 && b.cfg.Regions == nil {
+		return b.note, errors.New("the cluster has a store in each region, but the leader's configuration has no regions")
+	}
 	if err := b.cfg.Admit(ctx); err != nil {
 		return b.note, err
 	}
@@ -144,7 +149,8 @@ func (b *batch) run(ctx context.Context) (*metav1.NoteScrub, error) {
 		return b.note, err
 	}
 	totals := b.note.GetTotals()
-	b.note.To, totals.Layers, totals.Recopied = b.to, int64(len(b.layers)), int64(len(b.badCopies))
+	b.note.To, totals.Layers = b.to, int64(len(b.layers))
+	totals.Recopied += int64(len(b.badCopies))
 	for _, l := range b.layers {
 		totals.Bytes += l.GetSize()
 	}

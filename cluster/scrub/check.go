@@ -24,14 +24,19 @@ func layerAt(key string, l meta.ScrubLayer) paced.Layer {
 
 // resuming returns a reader that continues a large layer where an earlier attempt of this pass has stopped. where is
 // "replica" or "layer".
-func (b *batch) resuming(where string) *paced.Reader {
-	checkpoints := job.Checkpoints{Ledger: b.cfg.Ledger, Actor: actor, Scope: fmt.Sprint(where, " in pass ", b.note.GetPass())}
-	return b.reader.Resuming(checkpoints, b.batchBytes)
+func (b *batch) resuming(where string) *paced.Reader { return b.resumingIn(where, b.note.GetPass()) }
+
+func (j *Job) resumingIn(where string, pass uint64) *paced.Reader {
+	checkpoints := job.Checkpoints{Ledger: j.cfg.Ledger, Actor: actor, Scope: fmt.Sprint(where, " in pass ", pass)}
+	return j.reader.Resuming(checkpoints, j.batchBytes)
 }
 
 // check reads a layer, repairs it if necessary, and records the result. After an error, it has recorded nothing.
 func (b *batch) check(ctx context.Context, l meta.ScrubLayer) error {
 	health.Progress(ctx)
+	if b.regions.Enabled() && b.cfg.Regions != nil && l.GetStore() == b.cfg.PrimaryName {
+		return b.checkRegions(ctx, l)
+	}
 	if !l.GetLost() && b.resuming("replica").Verifying(ctx, layerAt(meta.ReplicaKey(l.GetKey()), l)) { // The layer itself was intact.
 		b.addIntact(l, false)
 		b.checkCopy(ctx, l)

@@ -14,6 +14,8 @@
 //     pass waits, for a limited time.
 //   - SCRUB-4: nothing is written to a store that was imported in place. Its layers are repaired in the primary store.
 //   - SCRUB-5: between slices, the job sends no request to a store or to another node.
+//   - SCRUB-6: with a store in each region, every recorded copy is checked. A damaged copy is replaced from another region, and
+//     the layer is lost only with its last copy. An unavailable store is skipped, and its copies wait for the next pass.
 //
 // # Non-guarantees
 //
@@ -28,6 +30,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -39,7 +42,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Config configures a Job. All fields except Replica are required.
+// Config configures a Job. All fields except Replica and Regions are required.
 type Config struct {
 	Ledger   meta.Ledger
 	Schedule Schedule
@@ -57,6 +60,8 @@ type Config struct {
 	Probe, MayBeLost func(ctx context.Context, store, key string, size int64) error
 	// Replica is nil if this node has no replica configured.
 	Replica *Replica
+	// Regions is nil if this node has no regional stores configured.
+	Regions Regions
 	Log     *slog.Logger
 }
 
@@ -93,6 +98,8 @@ type Job struct {
 	starts *throttle
 	// batchBytes limits a batch of several layers. It is also the least distance between the checkpoints of a larger layer.
 	batchBytes int64
+	// warnedPass is the last pass for which a skipped region was logged.
+	warnedPass atomic.Uint64
 }
 
 const (

@@ -115,17 +115,21 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 		return err
 	}
 	defer func() { err = errors.Join(err, into.Close()) }()
+	if len(c.Regions) > 0 {
+		into.Region, into.Location = c.Cluster.Region, store.Location()
+	}
 	result := &restoredSnapshot{from: from.Manifest()}
 	if result.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
 		return opts.suggestReplicaCopy(source, result.from.ClusterID, err)
 	}
 	dir, inUse := from.source.directory, false
+	regional := result.Regional || len(c.Regions) > 0
 	if dir != nil {
 		if result.storeOwner, err = checkStoreMayBeFilled(ctx, store, result.System); err == nil && result.storeOwner == "" {
 			inUse, err = store.MayBeInUse(ctx)
 		}
 	} else if result.notCopied, err = prepareForReplica(ctx, store, into.Store(), result.Loaded); err == nil {
-		err = result.checkLayersKept(ctx, store.OwnerMark(log), opts.acceptMissing)
+		err = result.checkLayersKept(ctx, store.OwnerMark(log), opts.acceptMissing || regional)
 	}
 	if err != nil {
 		return err
@@ -151,6 +155,8 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 		result.filled, err = a.restoreLayers(ctx, dir, into, store, opts.acceptMissing)
 	case result.notCopied != nil:
 		err = a.finishRestoreFromReplica(ctx, into, store, result, opts.acceptMissing)
+	case regional:
+		err = a.restoreFromRegions(ctx, c.Config, into, store, result, opts.acceptMissing)
 	case opts.acceptMissing:
 		err = a.markMissingLayers(ctx, into, store, result)
 	}
@@ -187,8 +193,8 @@ type restoredSnapshot struct {
 	// not found.
 	checkReason string
 	missing     []backup.Layer
-	// filled describes the layers that were restored from a self-contained backup, and is nil otherwise. ownsStore is true if
-	// the store now belongs to the new cluster.
+	// filled describes the layers that were restored from a self-contained backup or other regions, and is nil otherwise.
+	// ownsStore is true if the store now belongs to the new cluster.
 	filled    *layerTally
 	ownsStore bool
 	// storeOwner is the cluster that the store's ownership marker named, or empty.
@@ -240,7 +246,7 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 	each := func(l backup.Layer) error {
 		checked++
 		line.count("checking layers", checked, 0, formatDecimal)
-		if l.Wrong == nil {
+		if l.Wrong == nil || (restored.filled != nil && l.GetStore() == config.OwnStore) { // Those are in filled.
 			return nil
 		}
 		restored.missing = append(restored.missing, l)
@@ -360,6 +366,10 @@ func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSna
 	}
 	_, _ = fmt.Fprintf(w,
 		"  4. Replication, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
+	if len(c.Regions) > 1 {
+		_, _ = fmt.Fprintf(w, "  5. The cluster uses only the store of region %s. "+
+			"The nodes of another region are ready after: pontoon region add NAME\n", c.Cluster.Region)
+	}
 	if c.Cluster.ID != "" && c.Cluster.ID != restored.system.GetClusterId() {
 		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. "+
 			"Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, restored.system.GetClusterId())

@@ -82,6 +82,9 @@ func checkOutsideStores(c *config.Config, path string) error {
 	for _, imported := range c.Stores {
 		stores = append(stores, imported.Storage)
 	}
+	for _, region := range c.Regions {
+		stores = append(stores, region.Storage)
+	}
 	for at := path; ; at = filepath.Dir(at) {
 		if resolved, err := filepath.EvalSymlinks(at); err == nil {
 			at = resolved
@@ -166,7 +169,12 @@ func (a *app) saveLayers(
 	defer func() { err = errors.Join(err, stores.Close()) }()
 	tally := a.newLayerTally("saving layers")
 	defer tally.line.end()
+	others := a.openOtherRegions(ctx, c)
+	defer func() { err = errors.Join(err, others.Close()) }()
 	err = stores.EachSource(ctx, v, func(name string, from backup.LayerSources) error {
+		if name == config.OwnStore {
+			from.Regions = &others.Layers
+		}
 		return dir.SaveLayers(ctx, v, name, from, opts.quick, tally.add)
 	})
 	if err != nil {

@@ -172,12 +172,19 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 	if err != nil {
 		return err
 	}
+	others := a.openOtherRegions(ctx, c)
+	defer func() { err = errors.Join(err, others.Close()) }()
 	line := a.startProgress()
 	defer line.end()
 	result.Layers, result.Bytes = 0, 0
 	each := func(l backup.Layer) error {
 		result.Layers++
 		result.Bytes += l.GetSize()
+		if l.Wrong != nil && !l.GetLost() && l.GetStore() == config.OwnStore {
+			if found, err := others.Layers.Have(ctx, l, deep); found || err != nil {
+				return err
+			}
+		}
 		if l.Wrong != nil {
 			result.Wrong = append(result.Wrong, newMissingLayer(l))
 		}

@@ -186,7 +186,7 @@ func describeScrubTotals(pass *adminv1.ScrubPass) string {
 		text += fmt.Sprintf(", %d repaired", n)
 	}
 	if n := pass.GetRecopied(); n > 0 {
-		text += fmt.Sprintf(", %d queued for a new copy in the replica", n)
+		text += fmt.Sprintf(", %d queued for a new copy in the replica or a region", n)
 	}
 	return text
 }

@@ -53,6 +53,7 @@ var table = map[string]kind{
 	// Stored data.
 	"imported-layers": {"Verifies and migrates layers that were imported in place", checkImports, storage},
 	"backup":          {"Backs up the metadata", "check the backup location and the backup key, then run `pontoon backup save`", storage},
+	"region-backups":  {"Copies missing backups and audit records between regions", checkStore, storage},
 	"backup-key":      {"Checks that the node's key decrypts the backups", "check backup.encryption.identityfile", storage},
 	"gc":              {"Deletes unreferenced layers", "see `pontoon gc status`, fix the cause, and run `pontoon gc run`", warns},
 	"imported-stores": {"Checks the imported stores", checkImports, storage},

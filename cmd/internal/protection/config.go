@@ -45,6 +45,8 @@ type Site struct {
 	Archive blobs.Archive
 	// Source returns the store that holds the layers with the given store name.
 	Source func(name string) (blobs.Source, error)
+	// Awaits reports whether a layer has yet to arrive from another region. It may be nil.
+	Awaits func(*meta.View, *metav1.Blob) bool
 	// Directory is the path of a backup directory that holds no store, and so has no ownership marker. Otherwise it is empty.
 	Directory string
 	// InDataDir is true if the store or the backups would be lost with the data directory.

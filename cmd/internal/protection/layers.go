@@ -97,7 +97,8 @@ func (j *Job) sample(ctx context.Context, a *attempt, first []meta.Digest, n int
 			if err != nil {
 				return err
 			}
-			if blob != nil && !blob.GetLost() && !skip[blob.GetKey()] {
+			awaited := a.site.Awaits != nil && a.site.Awaits(v, blob)
+			if blob != nil && !blob.GetLost() && !awaited && !skip[blob.GetKey()] {
 				skip[blob.GetKey()] = true
 				sample = append(sample, meta.ScrubLayer{Digest: d, Blob: blob})
 			}

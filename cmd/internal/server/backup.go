@@ -60,6 +60,9 @@ func (r *registry) openBackups(ctx context.Context) error {
 		location.archive = switchingArchive{byRole[blobs.Archive]{r.roles, [2]blobs.Archive{location.archive, second}}}
 		location.description = "the primary store"
 	}
+	if r.regions != nil && location.archive != nil && backupsFollowLayers(r.cfg) {
+		location.archive, location.description = r.openRegionalArchive(location.archive), "the stores of all regions"
+	}
 	r.backup = &backups{cfg: r.cfg, ledger: r.ledger, keys: keys, clusterID: r.node.ClusterID, backupLocation: location}
 	backupConfig := r.cfg.Backup
 	c := backup.Config{

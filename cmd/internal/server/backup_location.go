@@ -72,7 +72,7 @@ type StoredBackups struct {
 }
 
 // OpenBackups opens the configured backup location, even if backups are disabled.
-func OpenBackups(ctx context.Context, c *config.Config) (_ StoredBackups, err error) {
+func OpenBackups(ctx context.Context, c *config.Config) (stored StoredBackups, err error) {
 	if backupsFollowLayers(c) {
 		if c, _, err = applyStoreRoles(ctx, c); err != nil {
 			return StoredBackups{}, err
@@ -81,9 +81,14 @@ func OpenBackups(ctx context.Context, c *config.Config) (_ StoredBackups, err er
 	where := c.BackupLocation()
 	if where.IsBucket() {
 		where.Marker = c.Storage.Marker
-		return OpenBucketArchive(ctx, where)
+		stored, err = OpenBucketArchive(ctx, where)
+	} else {
+		stored, err = OpenDirectoryArchive(ctx, where.Filesystem.RootDirectory)
 	}
-	return OpenDirectoryArchive(ctx, where.Filesystem.RootDirectory)
+	if err == nil && len(c.Regions) > 1 && backupsFollowLayers(c) {
+		stored = stored.withOtherRegions(ctx, c)
+	}
+	return stored, err
 }
 
 // OpenBucketArchive opens the backups in a bucket, which must exist.

@@ -38,6 +38,9 @@ type garbageCollection struct {
 	// one.
 	storeIdentity *owner.Watch
 	collector     *gc.Collector
+	// regions returns the regional stores, if any, the usable ones first. regionMarks has their markers by region.
+	regions     func(context.Context) []gc.Region
+	regionMarks map[string]regionMark
 	// pause is nil outside a node.
 	pause *outdated.Guard
 	// hasReplica is true if this node has a replica configured. backups is nil if it has no backup location.
@@ -89,6 +92,7 @@ func (r *registry) openGC(context.Context) (err error) {
 			}
 		}
 	}
+	r.openRegionalGC()
 	r.gc.registerJob(r.node)
 	return nil
 }
@@ -99,6 +103,7 @@ func newGarbageCollection(
 ) (*garbageCollection, error) {
 	g := &garbageCollection{cfg: c.GC, ledger: ledger, store: s, scratch: filepath.Join(c.Cluster.DataDir, scratchDirName), log: log}
 	g.observed.Store(&gcObservation{})
+	g.regions = func(context.Context) []gc.Region { return nil }
 	if err := resetDir(g.scratch); err != nil {
 		return nil, err
 	}
@@ -108,6 +113,7 @@ func newGarbageCollection(
 		Ledger:           ledger,
 		Store:            injector.Store("gc", s.blobs),
 		StoreName:        s.name,
+		Regions:          func(ctx context.Context) []gc.Region { return g.regions(ctx) },
 		Adopted:          s.adopted,
 		Mark:             g,
 		Schedule:         c.GC.Schedule,
@@ -152,14 +158,22 @@ func (g *garbageCollection) registerJob(n *cluster.Node) {
 }
 
 // Raise implements gc.Mark. It also fails if this node does not use the cluster's store, or the cluster is outdated.
+// With regional stores, it uses the nearest usable one, so that no job depends on the store of the leader's region.
 func (g *garbageCollection) Raise(ctx context.Context, sweptThrough uint64) error {
+	if all := g.regions(ctx); len(all) > 0 && all[0].Err == nil {
+		return all[0].Mark.Raise(ctx, sweptThrough)
+	}
 	if reason := g.wrongStoreReason(); reason != "" {
 		return fmt.Errorf("%w: %w: %s", gc.ErrNotOwner, owner.ErrNotOwner, reason)
 	}
+	return g.raiseMark(ctx, g.mark, sweptThrough)
+}
+
+func (g *garbageCollection) raiseMark(ctx context.Context, mark *owner.HeldMark, sweptThrough uint64) error {
 	if err := g.pause.Require(ctx, outdated.Primary, time.Minute); err != nil {
 		return err
 	}
-	err := g.mark.Raise(ctx, sweptThrough)
+	err := mark.Raise(ctx, sweptThrough)
 	if errors.Is(err, owner.ErrNotOwner) {
 		return fmt.Errorf("%w: %w", gc.ErrNotOwner, err)
 	}

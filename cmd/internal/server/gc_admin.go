@@ -129,6 +129,10 @@ func (g *garbageCollection) verify(
 func (g *garbageCollection) Adopt(
 	ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error,
 ) (*adminv1.Adoption, error) {
+	if req.GetNewStore() && len(g.regions(ctx)) > 0 {
+		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE,
+			"take ownership: the cluster has a store in each region: to replace one, see `pontoon region declare-lost --help`")
+	}
 	canRefill, err := g.canRefill(ctx)
 	if err != nil {
 		return nil, err

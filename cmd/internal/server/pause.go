@@ -71,6 +71,9 @@ func (r *registry) locations() map[outdated.Role]outdated.Location {
 	}
 	primary := r.roles.state.Load().primary
 	all := map[outdated.Role]outdated.Location{outdated.Primary: locate(r.roles.stores[primary], r.storeIdentity.Admit)}
+	if s := r.nearestRegionalStore(context.Background()); s != nil { // This node's own store may be lost.
+		all[outdated.Primary] = locate(s, func(context.Context) error { return nil })
+	}
 	if r.backup.archive != nil && !backupsFollowLayers(r.cfg) {
 		all[outdated.Backups] = outdated.Location{Archive: r.backup.decrypted(r.backup.archive)}
 	}

@@ -109,6 +109,10 @@ func (r *registry) primarySite(a roleAssignment) *protection.Site {
 	return &protection.Site{
 		Location: s.location + ", " + backups.Place(), Archive: r.backup.archive, Owns: r.gc.checkOwner, Lag: r.backupLag,
 		InDataDir: r.backup.storeInDataDir[a.primary] || r.inDataDir(backups), Directory: directory,
+		Awaits: func(v *meta.View, blob *metav1.Blob) bool {
+			regions := v.RegionStores()
+			return regions.Enabled() && blob.GetStore() == s.name && !regions.Has(blob, r.cfg.Cluster.Region)
+		},
 		Source: func(name string) (blobs.Source, error) {
 			if name == s.name {
 				return s.blobs, nil

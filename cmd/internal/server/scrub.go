@@ -23,7 +23,10 @@ func (r *registry) openScrub(context.Context) error {
 	if r.backup.archive != nil {
 		r.gc.backups = r.backup
 	}
-	addLeaderJob(r.node, "scrub", r.roles.restarting(r.runScrub))
+	regions := r.openCopyChecker()
+	addLeaderJob(r.node, "scrub", r.roles.restarting(func(ctx context.Context, a roleAssignment) error {
+		return r.runScrub(ctx, a, regions)
+	}))
 	return r.metrics.WatchScrub(func() metrics.ScrubStats {
 		s := r.scrubSummary(context.Background())
 		out := metrics.ScrubStats{Damaged: s.Damaged, Paused: s.Problem != ""}
@@ -37,12 +40,12 @@ func (r *registry) openScrub(context.Context) error {
 	})
 }
 
-func (r *registry) runScrub(ctx context.Context, a roleAssignment) error {
+func (r *registry) runScrub(ctx context.Context, a roleAssignment, regions scrub.Regions) error {
 	primary, second := r.roles.stores[a.primary], r.roles.stores[1-a.primary]
 	c := scrub.Config{
 		Ledger: r.ledger, Schedule: r.scrubSchedule(), BytesPerSecond: r.cfg.Scrub.Bandwidth,
 		Primary: primary.blobs, PrimaryName: primary.name, Imported: r.legacyStores.Source,
-		Admit: r.admitScrub, Probe: r.probeLayerStore, MayBeLost: r.checkMayBeLost, Log: r.log,
+		Admit: r.admitScrub, Probe: r.probeLayerStore, MayBeLost: r.checkMayBeLost, Regions: regions, Log: r.log,
 	}
 	if second != nil {
 		c.Replica = &scrub.Replica{
@@ -80,6 +83,9 @@ func (r *registry) addScrubStatus(ctx context.Context, to *adminv1.StoreStatus, 
 
 // admitScrub returns an error while this node's store is not the cluster's. Unlike the error for clients, it has the details.
 func (r *registry) admitScrub(ctx context.Context) error {
+	if all := r.regionalStores(ctx); len(all) > 0 { // The scrub continues while any region's store is usable.
+		return all[0].Err
+	}
 	if err := r.storeIdentity.Right(); err != nil {
 		return err
 	}
@@ -90,6 +96,9 @@ func (r *registry) admitScrub(ctx context.Context) error {
 func (r *registry) probeLayerStore(ctx context.Context, store, key string, size int64) error {
 	if store != r.store.name {
 		return r.legacyStores.MayBeLost(ctx, store, key, size)
+	}
+	if len(r.regionalStores(ctx)) > 0 {
+		return r.admitScrub(ctx)
 	}
 	if err := r.storeIdentity.Look(ctx); err != nil {
 		return err

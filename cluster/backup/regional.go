@@ -1,0 +1,210 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+)
+
+// Region is the archive in one region's store.
+type Region struct {
+	Name string
+	// ID changes when the store is replaced.
+	ID      uint64
+	Archive blobs.Archive
+	// Owns must return nil before objects are deleted (GC-9).
+	Owns func(context.Context) error
+}
+
+// Regional is a blobs.Archive that keeps each object in every region (BACKUP-9). It writes to all available regions, and reads
+// their union. A call succeeds if it succeeds in one region, and Run copies the objects that a region has missed.
+type Regional struct {
+	// Available returns the regions whose stores respond, nearest first. It must not send a request.
+	Available func(context.Context) []Region
+	Logger    *slog.Logger
+
+	// missed is set when a write has failed in an available region.
+	missed atomic.Bool
+}
+
+var (
+	errNoRegion   = fmt.Errorf("no region's store responds: %w", blobs.ErrUnavailable)
+	errRegionGone = fmt.Errorf("the store has stopped responding: %w", blobs.ErrUnavailable)
+)
+
+func (r Region) is(other Region) bool { return r.Name == other.Name && r.ID == other.ID }
+
+// call runs fn, and cancels it when the region becomes unavailable, because a request to such a store can hang for minutes.
+func (a *Regional) call(ctx context.Context, r Region, fn func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	watcher.Go(func() {
+		for pace.Sleep(ctx, pollInterval) {
+			if !slices.ContainsFunc(a.Available(ctx), r.is) {
+				cancel(errRegionGone)
+			}
+		}
+	})
+	if err := fn(ctx); err != nil {
+		return fmt.Errorf("region %s: %w", r.Name, cmp.Or(context.Cause(ctx), err))
+	}
+	return nil
+}
+
+// callAll runs fn for the regions concurrently, and returns the errors that are not nil.
+func (a *Regional) callAll(ctx context.Context, regions []Region, fn func(context.Context, Region) error) []error {
+	errs := make([]error, len(regions))
+	var calls sync.WaitGroup
+	for i, r := range regions {
+		calls.Go(func() {
+			errs[i] = a.call(ctx, r, func(ctx context.Context) error { return fn(ctx, r) })
+		})
+	}
+	calls.Wait()
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+}
+
+// Put implements blobs.Archive. The nearest region that accepts writes decides whether the object exists.
+func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
+	regions := a.Available(ctx)
+	var failed error
+	for i, r := range regions {
+		err := a.call(ctx, r, func(ctx context.Context) error { return r.Archive.Put(ctx, name, body) })
+		if errors.Is(err, blobs.ErrExists) {
+			return err
+		}
+		if err != nil {
+			a.missed.Store(true)
+			failed = errors.Join(failed, err)
+			continue
+		}
+		errs := a.callAll(ctx, regions[i+1:], func(ctx context.Context, r Region) error {
+			_, err := Copier{To: r.Archive}.putCopy(ctx, name, body)
+			return err
+		})
+		if len(errs) > 0 {
+			a.missed.Store(true)
+		}
+		return nil
+	}
+	return cmp.Or(failed, errNoRegion)
+}
+
+// Get implements blobs.Archive. It returns the nearest copy.
+func (a *Regional) Get(ctx context.Context, name string) (body []byte, err error) {
+	var failed, missing, unavailable error
+	for _, r := range a.Available(ctx) {
+		err = a.call(ctx, r, func(ctx context.Context) (err error) {
+			body, err = r.Archive.Get(ctx, name)
+			return err
+		})
+		switch {
+		case err == nil:
+			return body, nil
+		case errors.Is(err, blobs.ErrNotFound):
+			missing = err
+		case errors.Is(err, errRegionGone):
+			unavailable = err
+		default:
+			failed = err
+		}
+	}
+	return nil, cmp.Or(failed, missing, unavailable, errNoRegion)
+}
+
+// Delete implements blobs.Archive. An object that remains in a region is listed again, so a later sweep deletes it.
+func (a *Regional) Delete(ctx context.Context, names ...string) error {
+	regions := a.Available(ctx)
+	errs := a.callAll(ctx, regions, func(ctx context.Context, r Region) error {
+		if err := r.Owns(ctx); err != nil {
+			return err
+		}
+		return r.Archive.Delete(ctx, names...)
+	})
+	if len(errs) == len(regions) {
+		return cmp.Or(errors.Join(errs...), errNoRegion)
+	}
+	if len(errs) > 0 {
+		a.Logger.WarnContext(ctx, "expired backups or audit records remain in a region until the next sweep", "error", errors.Join(errs...))
+	}
+	return nil
+}
+
+// regionListing is the listing of one region, which a goroutine reads.
+type regionListing struct {
+	objects chan blobs.Object
+	// err is valid once objects is closed.
+	err error
+	// head is the next object. Its key is empty at the end.
+	head blobs.Object
+}
+
+func (l *regionListing) fill(ctx context.Context, objects iter.Seq2[blobs.Object, error]) error {
+	for o, err := range objects {
+		if err != nil {
+			return err
+		}
+		select {
+		case l.objects <- o:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// List implements blobs.Archive. It merges the listings of the regions.
+func (a *Regional) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+	return func(yield func(blobs.Object, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		defer cancel()
+		var listings []*regionListing
+		for _, r := range a.Available(ctx) {
+			l := &regionListing{objects: make(chan blobs.Object)}
+			listings = append(listings, l)
+			readers.Go(func() {
+				defer close(l.objects)
+				l.err = a.call(ctx, r, func(ctx context.Context) error { return l.fill(ctx, r.Archive.List(ctx, prefix, after)) })
+			})
+		}
+		for o := nextListed(listings, ""); o.Key != ""; o = nextListed(listings, o.Key) {
+			if !yield(o, nil) {
+				return
+			}
+		}
+		var failed error
+		for _, l := range listings {
+			if l.err == nil && ctx.Err() == nil {
+				return
+			}
+			failed = errors.Join(failed, l.err)
+		}
+		yield(blobs.Object{}, cmp.Or(context.Cause(ctx), failed, errNoRegion))
+	}
+}
+
+// nextListed advances the listings that are at the key last, and returns the lowest object, or the zero value at the end.
+func nextListed(listings []*regionListing, last string) (lowest blobs.Object) {
+	for _, l := range listings {
+		if l.head.Key == last {
+			l.head = <-l.objects
+		}
+		if l.head.Key != "" && (lowest.Key == "" || l.head.Key < lowest.Key) {
+			lowest = l.head
+		}
+	}
+	return lowest
+}

@@ -1,0 +1,112 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// compareInterval is how often the regions are compared without a known cause. That finds the failed writes of other nodes.
+	compareInterval = time.Hour
+	// auditPrefix starts the names of the archived audit log.
+	auditPrefix = "pontoon-audit/"
+)
+
+// Run is the leader job that copies the backups of k and the archived audit log to the regions that lack them. It compares the
+// regions at its start, when one becomes available, after a failed write, and every hour. It returns when ctx is canceled.
+func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
+	var known []Region
+	var due time.Time
+	var backoff time.Duration
+	health.Schedule(ctx, time.Time{}, time.Time{})
+	for pace.Wait(ctx, pollInterval) {
+		regions := a.Available(ctx)
+		appeared := slices.ContainsFunc(regions, func(r Region) bool { return !slices.ContainsFunc(known, r.is) })
+		missed := backoff == 0 && a.missed.Swap(false)
+		known = regions
+		if !appeared && !missed && time.Now().Before(due) {
+			continue
+		}
+		health.Progress(ctx)
+		writing, err := a.equalize(ctx, k, keys, regions)
+		if err != nil || writing {
+			backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(backoff)
+			due = time.Now().Add(backoff)
+		} else {
+			backoff, due = 0, time.Now().Add(compareInterval)
+		}
+		health.Done(ctx, err, due)
+	}
+	return nil
+}
+
+// equalize copies the objects that the nearest region lacks to it, and then its objects to the others. writing is true if it
+// has skipped a snapshot that is still being written.
+func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, regions []Region) (writing bool, err error) {
+	if len(regions) < 2 {
+		return false, nil
+	}
+	s, err := k.readState(ctx, meta.Read{})
+	if err != nil {
+		return false, err
+	}
+	hub, others := regions[0], regions[1:]
+	transfer := func(ctx context.Context, from, to Region) error {
+		if err := to.Owns(ctx); err != nil { // A damaged copy is deleted.
+			return err
+		}
+		return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys}.copyNeeded(ctx, s)
+	}
+	var errs []error
+	for _, r := range others { // One at a time, so that each object is fetched once.
+		errs = append(errs, a.call(ctx, r, func(ctx context.Context) error { return transfer(ctx, r, hub) }))
+	}
+	errs = append(errs, a.callAll(ctx, others, func(ctx context.Context, r Region) error { return transfer(ctx, hub, r) })...)
+	writing = slices.ContainsFunc(s.rows, func(b meta.BackupItem) bool {
+		return b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN
+	})
+	return writing, errors.Join(errs...)
+}
+
+// copyNeeded copies the kept snapshots, their log and the audit log. It skips expired backups, which a region still has after an
+// outage. A snapshot may be spread over several regions, so the originals cannot be verified as a whole.
+func (c Copier) copyNeeded(ctx context.Context, s *backupState) error {
+	var oldest uint64
+	for _, b := range s.rows {
+		p, ok := parseName(b.GetName() + manifestName)
+		kept := ok && p.Incarnation == s.incarnation && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
+		if kept && (oldest == 0 || p.Index < oldest) {
+			oldest = p.Index
+		}
+	}
+	var manifests []string
+	err := c.CopyMissing(ctx, Prefix+c.ClusterID+"/", func(name string) bool {
+		p, ok := parseName(name)
+		switch {
+		case !ok:
+			return false
+		case p.First > 0:
+			return p.Incarnation != s.incarnation || p.Last > oldest
+		case s.isUnneeded(Stored{Place: p}) || !s.isRestorable(Stored{Place: p}):
+			return false
+		case p.File == manifestName: // It marks the snapshot as complete, so it is copied last.
+			manifests = append(manifests, name)
+			return false
+		}
+		return true
+	}, nil)
+	all := func(string) bool { return true }
+	for i := 0; i < len(manifests) && err == nil; i++ {
+		err = c.CopyMissing(ctx, manifests[i], all, nil)
+	}
+	return errors.Join(err, c.CopyMissing(ctx, auditPrefix, all, nil))
+}

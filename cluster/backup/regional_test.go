@@ -1,0 +1,172 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
+)
+
+type testRegion struct {
+	store  *mem.Archive
+	faults *blobstest.FaultyArchive
+	// down is true while the region is known to be unavailable, and foreign while another cluster owns its store.
+	down, foreign atomic.Bool
+}
+
+func (r *testRegion) owns(context.Context) error {
+	if r.foreign.Load() {
+		return errors.New("another cluster owns the store")
+	}
+	return nil
+}
+
+// regionalFixture is a running Keeper that writes to three regions.
+type regionalFixture struct {
+	*fixture
+	*Regional
+	regions [3]testRegion
+}
+
+func withRegions(t *testing.T, fn func(*testing.T, *regionalFixture)) {
+	withFixture(t, Config{Schedule: "@every 10m", Keep: 1, KeepFor: time.Hour}, func(w *fixture) {
+		w.emptied = true // The fixture's own archive is not used.
+		f := &regionalFixture{fixture: w}
+		for i := range f.regions {
+			r := &f.regions[i]
+			r.store = mem.New(0).Archive()
+			r.faults = blobstest.NewFaultyArchive(r.store)
+		}
+		f.Regional = &Regional{Logger: newTestLogger(), Available: f.available}
+		w.cfg.Archive = f.Regional
+		k, err := New(w.cfg)
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(w.t.Context())
+		var jobs sync.WaitGroup
+		defer jobs.Wait()
+		defer cancel()
+		jobs.Go(func() { w.check(k.Run(ctx)) })
+		jobs.Go(func() { w.check(f.Run(ctx, k, crypt.Keys{})) })
+		time.Sleep(time.Minute)
+		fn(w.t, f)
+	})
+}
+
+func (f *regionalFixture) available(context.Context) (all []Region) {
+	for i := range f.regions {
+		if r := &f.regions[i]; !r.down.Load() {
+			all = append(all, Region{Name: fmt.Sprint(i), Archive: r.faults, Owns: r.owns})
+		}
+	}
+	return all
+}
+
+// expectCurrent checks that each of the regions alone restores the current state.
+func (f *regionalFixture) expectCurrent(regions ...int) {
+	f.t.Helper()
+	place, _ := parseName((&backupState{rows: f.rows()}).latest().GetName() + manifestName)
+	for _, i := range regions {
+		(&fixture{t: f.t, state: f.state, store: f.regions[i].store}).checkRestore(place)
+	}
+}
+
+func (f *regionalFixture) names(archive blobs.Archive, prefix string) (names []string) {
+	for o, err := range archive.List(f.t.Context(), prefix, "") {
+		f.check(err)
+		names = append(names, o.Key)
+	}
+	return names
+}
+
+// BACKUP-9
+func TestBackupsContinueWithoutAnyRegionWhichThenCatchesUp(t *testing.T) {
+	for lost := range 3 {
+		withRegions(t, func(t *testing.T, f *regionalFixture) {
+			f.expectCurrent(0, 1, 2)
+			r, others := &f.regions[lost], []int{(lost + 1) % 3, (lost + 2) % 3}
+			r.faults.Set(blobstest.Fault{Action: "put", Wait: make(chan struct{})})
+			f.write(1)
+			time.Sleep(5 * time.Second)
+			r.down.Store(true)
+			f.write(2)
+			time.Sleep(5 * time.Second)
+			f.expectCurrent(others...)
+
+			expired := f.rows()[0].GetName()
+			f.skipHour()
+			f.skipHour()
+			f.check(r.store.Put(t.Context(), auditPrefix+"inside", []byte("a")))
+			f.check(f.Put(t.Context(), auditPrefix+"outside", []byte("b")))
+			time.Sleep(15 * time.Minute)
+			r.faults.Set()
+			r.down.Store(false)
+			time.Sleep(5 * time.Second)
+			f.expectCurrent(0, 1, 2)
+			for i := range f.regions {
+				if got := f.names(f.regions[i].store, auditPrefix); len(got) != 2 {
+					t.Errorf("region %d has the audit segments %q", i, got)
+				}
+			}
+			if got := f.names(f.regions[others[0]].store, expired); len(got) > 0 {
+				t.Errorf("an expired backup was copied back: %q", got)
+			}
+			time.Sleep(11 * time.Minute)
+			if got := f.names(r.store, expired); len(got) > 0 {
+				t.Errorf("an expired backup remains: %q", got)
+			}
+		})
+	}
+}
+
+func TestAFailedWriteInOneRegionIsRepeated(t *testing.T) {
+	withRegions(t, func(_ *testing.T, f *regionalFixture) {
+		for i := range f.regions {
+			f.regions[i].faults.Set(blobstest.Fault{Action: "put", N: 1, Before: blobs.ErrNoRoom})
+			f.write(i)
+			time.Sleep(5 * time.Second)
+			f.expectCurrent(0, 1, 2)
+		}
+	})
+}
+
+func TestTheRegionsAreReadAsOneArchive(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		ctx := t.Context()
+		f.check(f.Put(ctx, "x-y/b", nil))
+		f.check(f.regions[2].store.Put(ctx, "x-y/a", []byte("far")))
+		f.check(f.regions[1].store.Put(ctx, "x-y/c", nil))
+		if got := f.names(f.Regional, "x-y/"); !slices.Equal(got, []string{"x-y/a", "x-y/b", "x-y/c"}) {
+			t.Errorf("listed %q", got)
+		}
+		if got, err := f.Get(ctx, "x-y/a"); string(got) != "far" {
+			t.Errorf("read %q, %v", got, err)
+		}
+		if err := f.Put(ctx, "x-y/b", []byte("other")); !errors.Is(err, blobs.ErrExists) {
+			t.Errorf("overwrote an object: %v", err)
+		}
+		f.regions[1].foreign.Store(true) // GC-9
+		f.check(f.Delete(ctx, "x-y/a", "x-y/c"))
+		if got := f.names(f.Regional, "x-y/"); !slices.Equal(got, []string{"x-y/b", "x-y/c"}) {
+			t.Errorf("listed %q after the delete", got)
+		}
+		for i := range f.regions {
+			f.regions[i].faults.Set(blobstest.Fault{Action: "list", Before: blobs.ErrUnavailable},
+				blobstest.Fault{Action: "put", Before: blobs.ErrUnavailable})
+		}
+		_, listErr := List(ctx, f.Regional, "")
+		if putErr := f.Put(ctx, "x-y/d", nil); listErr == nil || putErr == nil {
+			t.Errorf("without any store: list: %v, put: %v", listErr, putErr)
+		}
+	})
+}
