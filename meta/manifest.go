@@ -96,6 +96,9 @@ func (t *txn) putManifest(c *metav1.PutManifest) (*metav1.Result, error) {
 			return nil, err
 		}
 	}
+	if err := t.checkCopies(repository, m.digest); err != nil { // last, so that a denied push does not wait
+		return nil, err
+	}
 	return &metav1.Result{Value: &metav1.Result_Manifest{Manifest: &metav1.ManifestResult{Created: old == nil}}}, nil
 }
 

@@ -125,8 +125,9 @@ func (t *txn) unpackManifest(
 		t.link(repository, Digest(packed), blob.GetSize())
 	}
 	absent, err := t.checkReferences(repository, m)
-	if err == nil {
-		t.writeManifest(c, m, old, absent, copied)
+	if err != nil {
+		return err
 	}
-	return err
+	t.writeManifest(c, m, old, absent, copied)
+	return t.checkCopies(repository, d)
 }

@@ -274,6 +274,7 @@ func (t uploads) endUpload(id string, u *metav1.Upload, outcome metav1.UploadOut
 		}
 		t.tx.discard(u.GetStore(), key, partsSize(u.GetParts()), multipart)
 	}
+	t.endSecondCopy(id, u, end)
 	if outcome == metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED {
 		quotas(t).refund(u.GetRepository(), u.GetOffset())
 	}

@@ -33,6 +33,9 @@ func (t uploads) saveUpload(c *metav1.SaveUpload) (*metav1.Result, error) {
 		return nil, invalid(metav1.Noun_NOUN_RANGE,
 			"upload %s: got offset %d, %d bytes are saved already", c.GetId(), c.GetOffset(), u.GetOffset())
 	}
+	if err := t.saveRegions(u, c); err != nil {
+		return nil, err
+	}
 	if err := t.saveMultipart(u, c); err != nil {
 		return nil, err
 	}

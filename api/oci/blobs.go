@@ -65,6 +65,9 @@ func (c *call) lookupBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool,
 		}
 		return err
 	})
+	if err == nil && head && c.Regions != nil && c.proxied == nil && c.mayPush() {
+		err = c.pushService.CheckReachable(c.r.Context(), d)
+	}
 	return b, renew, err
 }
 

@@ -117,6 +117,8 @@ type Config struct {
 	// Admit returns an error if no blob push may start on this node now. It is not called for requests that transfer
 	// bytes, because Store rejects those itself. It may be nil.
 	Admit func(context.Context) error
+	// Regions is nil unless regions have their own stores.
+	Regions push.Regions
 	// Limit applies the rate limit to an authorized request. An error from Limit or Access that has the method
 	// RetryAfter() string results in 429. If nil, there is no limit.
 	Limit func(*http.Request, policy.Identity) error
@@ -175,6 +177,7 @@ func (c *Config) ForPush() push.Config {
 	return push.Config{
 		Ledger: c.Ledger, Store: c.Store, StoreName: c.StoreName, Admit: c.Admit, Log: c.Log, Metrics: c.Metrics, Timing: c.Timing,
 		ProposeTimeout: c.ProposeTimeout, SaveBytes: c.SaveBytes, SaveInterval: c.SaveInterval, UploadKeys: c.UploadKeys,
+		Regions: c.Regions,
 	}
 }
 

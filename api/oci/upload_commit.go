@@ -23,6 +23,9 @@ func (c uploader) putUpload() error {
 		return err
 	}
 	defer s.release()
+	if done, err := s.commitSmall(d); done {
+		return err
+	}
 	u, err := c.lookupUpload()
 	if err != nil {
 		return err
@@ -75,8 +78,14 @@ func (c uploader) respondCommitted(u *push.Upload, d meta.Digest) error {
 		}
 		return err
 	})
+	if err == nil {
+		err = c.repo.CheckReachable(c.r.Context(), d)
+	}
 	if err == nil && renew {
 		err = c.confirm(&metav1.ConfirmContent{Repository: c.name, Blobs: [][]byte{d.Bytes()}})
+	}
+	if err == nil {
+		err = c.repo.AwaitCopies(c.r.Context(), d)
 	}
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: its blob no longer exists, start over", u.ID)

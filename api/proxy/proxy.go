@@ -82,6 +82,7 @@ func New(c Config) (*Proxy, error) {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
+	c.Push.OneCopy = true
 	pusher, err := push.New(c.Push)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -29,6 +30,14 @@ type Attempt struct {
 	id       string
 	keys     blobs.Name
 	revision uint64
+	// from is the upload as it was before the attempt.
+	from *Upload
+	// store receives the bytes. With regions, selectStores replaces it, and sets storeID and second.
+	store   blobs.Store
+	storeID uint64
+	second  secondCopy
+	// claimed is the digest that Commit will get, or empty if it is not known yet.
+	claimed meta.Digest
 	// deferred is nil unless the upload has no row yet.
 	deferred *deferral
 	// saved is the progress recorded in the metadata. written is what the store last reported as durable.
@@ -68,7 +77,7 @@ func (r *Repository) Attempt(u *Upload, length int64) *Attempt {
 	a := &Attempt{
 		target: &r.target, id: u.ID, revision: u.GetRevision(), saved: progressOf(u), partPages: u.GetPartPages(), end: -1,
 		keys:   blobs.Name{Epoch: u.epoch, Upload: u.ID, Attempt: randomName()},
-		offset: u.GetOffset(), hasQuota: u.hasQuota,
+		offset: u.GetOffset(), hasQuota: u.hasQuota, from: u, store: r.cfg.Store,
 	}
 	if length >= 0 {
 		a.end = a.offset + length
@@ -117,8 +126,11 @@ const briefChunk = 8 << 20
 
 // begin opens the store writer. ctx must outlive the request and last until the attempt ends.
 func (a *Attempt) begin(ctx context.Context) error {
+	if err := a.selectStores(ctx); err != nil {
+		return err
+	}
 	base, length := a.saved.Next, a.remaining(a.offset)
-	reserve := a.cfg.Store.Reserve(a.saved, length)
+	reserve := a.store.Reserve(a.saved, length)
 	isBrief := a.saved.Incremental && reserve == 0 && length >= 0 && length <= briefChunk
 	if a.offset > 0 && !isBrief {
 		res, err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_TakeUpload{TakeUpload: &metav1.TakeUpload{
@@ -130,18 +142,20 @@ func (a *Attempt) begin(ctx context.Context) error {
 		}
 		a.revision, base = res.GetUpload().GetRevision(), res.GetUpload().GetPartBase()
 	}
-	w, err := a.cfg.Store.Writer(ctx, blobs.Attempt{
+	attempt := blobs.Attempt{
 		Name:     a.keys,
 		From:     a.saved,
 		PartBase: base,
 		Length:   length,
 		Chunk:    a.Chunk,
 		Last:     a.last,
-	})
+	}
+	w, err := a.store.Writer(ctx, attempt)
 	if err != nil {
 		return lostUpload(a.id, a.explainLimit(fmt.Errorf("open writer of upload %s: %w", a.id, err)))
 	}
-	a.out, a.nextBoundary = w, a.cfg.Store.Boundary(a.offset)
+	a.second.begin(ctx, attempt)
+	a.out, a.nextBoundary = w, a.store.Boundary(a.offset)
 	a.savedAt, a.savedTo = time.Now(), a.offset
 	return nil
 }
@@ -196,7 +210,7 @@ func (a *Attempt) Receive(ctx context.Context, in io.Reader) error {
 // because a store limits the number of unsaved parts.
 func (a *Attempt) atBoundary(ctx context.Context) error {
 	a.checkpoints = append(a.checkpoints, checkpoint{a.offset, a.sum.state()})
-	a.nextBoundary = a.cfg.Store.Boundary(a.offset)
+	a.nextBoundary = a.store.Boundary(a.offset)
 	if a.offset-a.savedTo < a.cfg.SaveBytes && len(a.checkpoints) < blobs.MaxUnsaved/4 {
 		return nil
 	}
@@ -221,6 +235,7 @@ func (a *Attempt) write(ctx context.Context, p []byte) error {
 			}
 			return a.wrapIfLost(fmt.Errorf("write upload %s: %w", a.id, err))
 		}
+		a.second.write(ctx, p[:n])
 		if a.sum != nil {
 			_, _ = a.sum.Write(p[:n]) // a hash never fails
 		}
@@ -246,11 +261,12 @@ func (a *Attempt) save(ctx context.Context) error {
 	if err != nil {
 		return a.wrapIfLost(fmt.Errorf("save upload %s: %w", a.id, err))
 	}
+	a.second.save(ctx)
 	if p.Size <= a.saved.Size {
 		return nil
 	}
 	p.Incremental = a.saved.Incremental
-	return a.record(ctx, p, a.cfg.Store.Reserve(p, a.remaining(p.Size)))
+	return a.record(ctx, p, a.store.Reserve(p, a.remaining(p.Size)))
 }
 
 // closeWriter makes all bytes durable and closes the writer. Without a writer it returns the saved progress.
@@ -260,6 +276,9 @@ func (a *Attempt) closeWriter(ctx context.Context) (blobs.Progress, error) {
 	}
 	started := time.Now()
 	p, err := a.out.Close(ctx)
+	if err == nil {
+		a.second.close(ctx)
+	}
 	a.cfg.Timing(ctx, "store", time.Since(started))
 	if err != nil {
 		a.Abandon()
@@ -298,6 +317,7 @@ func (a *Attempt) Keep(ctx context.Context) error {
 
 // Abandon closes the writer and leaves unsaved bytes to garbage collection. It is idempotent.
 func (a *Attempt) Abandon() {
+	a.second.abandon()
 	if a.out != nil {
 		a.out.Abandon()
 		a.out = nil
@@ -317,11 +337,13 @@ func (a *Attempt) record(ctx context.Context, p blobs.Progress, reserve int32) e
 		MultipartKey: p.MultipartKey, MultipartId: p.MultipartID,
 		Parts: newParts(a.saved.Parts, p.Parts), Reserve: reserve,
 		Incremental: p.Incremental, KeptPieces: uint32(kept), Pieces: piecesToProto(p.Pieces[kept:]), Open: a.deferredOpen(),
+		RegionStore: a.storeID, Second: a.second.unsaved(),
 	}}})
 	if err != nil {
 		return a.cancelIfOverQuota(ctx, a.explainLimit(err))
 	}
 	a.revision, a.saved, a.deferred = res.GetUpload().GetRevision(), p, nil
+	a.second.saved = a.second.written
 	for len(a.checkpoints) > 0 && a.checkpoints[0].offset <= p.Size {
 		a.checkpoints = a.checkpoints[1:]
 	}

@@ -14,7 +14,7 @@ import (
 // HashFor prepares the attempt for a Commit of d, and selects the hash algorithm of d. If bytes were already hashed with
 // another algorithm, that state is discarded and the finished object is hashed again (BLOB-4).
 func (a *Attempt) HashFor(d meta.Digest) {
-	a.last = true
+	a.last, a.claimed = true, d
 	switch {
 	case a.offset == 0:
 		a.sum = NewSum(d.Algorithm())
@@ -23,9 +23,12 @@ func (a *Attempt) HashFor(d meta.Digest) {
 	}
 }
 
-// Commit commits the upload's bytes as the blob d. A digest mismatch cancels the upload.
+// Commit commits the upload's bytes as the blob d, and calls AwaitCopies. A digest mismatch cancels the upload.
 func (a *Attempt) Commit(ctx context.Context, d meta.Digest) error {
-	return a.rewriteIfCollected(ctx, func() error { return a.commit(ctx, d) })
+	if err := a.rewriteIfCollected(ctx, func() error { return a.commit(ctx, d) }); err != nil {
+		return err
+	}
+	return a.AwaitCopies(ctx, d)
 }
 
 func (a *Attempt) commit(ctx context.Context, d meta.Digest) error {
@@ -33,16 +36,27 @@ func (a *Attempt) commit(ctx context.Context, d meta.Digest) error {
 	if err != nil {
 		return err
 	}
-	if _, err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: cmd}}); err != nil {
-		return a.cancelIfOverQuota(ctx, err, cmd.GetKey())
+	if err := a.proposeCommit(ctx, cmd); err != nil {
+		return err
 	}
 	a.cfg.Metrics.Pushed("blobs")
 	return nil
 }
 
+func (a *Attempt) proposeCommit(ctx context.Context, cmd *metav1.CommitUpload) error {
+	_, err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: cmd}})
+	if a.storeID != 0 && meta.KindOf(err) == metav1.Kind_KIND_CONFLICT && meta.NounOf(err) == metav1.Noun_NOUN_STORE {
+		return lostUpload(a.id, blobs.ErrNotFound) // its store was removed; clients would not retry after a conflict
+	}
+	return a.cancelIfOverQuota(ctx, err, cmd.GetKey())
+}
+
 // finishBytes verifies the digest, completes the object in the store, and returns the commit command. A mismatch cancels
 // the upload.
 func (a *Attempt) finishBytes(ctx context.Context, d meta.Digest) (*metav1.CommitUpload, error) {
+	if err := a.selectStores(ctx); err != nil {
+		return nil, err
+	}
 	p, err := a.closeWriter(ctx)
 	if err != nil {
 		return nil, err
@@ -55,11 +69,11 @@ func (a *Attempt) finishBytes(ctx context.Context, d meta.Digest) (*metav1.Commi
 	if err := a.saveBeforeFinish(ctx, p); err != nil {
 		return nil, err
 	}
-	if p.Parts, err = a.expandParts(ctx, p.Parts); err != nil {
+	if p.Parts, err = a.expandParts(ctx, a.id, a.partPages, p.Parts); err != nil {
 		return nil, err
 	}
 	started := time.Now()
-	done, err := a.cfg.Store.Finish(ctx, a.keys, p)
+	done, err := a.store.Finish(ctx, a.keys, p)
 	a.cfg.Timing(ctx, "store", time.Since(started))
 	if err != nil {
 		return nil, lostUpload(a.id, a.explainLimit(fmt.Errorf("finish upload %s: %w", a.id, err)))
@@ -76,19 +90,19 @@ func (a *Attempt) finishBytes(ctx context.Context, d meta.Digest) (*metav1.Commi
 		}
 	}
 	return &metav1.CommitUpload{
-		Id: a.id, Repository: a.repository, Revision: a.revision, Digest: d.Bytes(), Open: a.deferredOpen(),
+		Id: a.id, Repository: a.repository, Revision: a.revision, Digest: d.Bytes(), Open: a.deferredOpen(), Copies: a.finishCopies(ctx, done),
 		Size: done.Size, Key: done.Key, Completed: done.Completed, Superseded: piecesToProto(a.supersededUnsaved(p, done)),
 	}, nil
 }
 
 // expandParts replaces the summary at the start of parts with the parts that it summarizes.
-func (a *Attempt) expandParts(ctx context.Context, parts []blobs.Part) ([]blobs.Part, error) {
-	if a.partPages == 0 {
+func (a *Attempt) expandParts(ctx context.Context, id string, pages uint32, parts []blobs.Part) ([]blobs.Part, error) {
+	if pages == 0 {
 		return parts, nil
 	}
 	// Pages never change, and this node has applied them, because it read the upload's row.
 	err := a.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		paged, err := v.PagedParts(a.id, a.partPages)
+		paged, err := v.PagedParts(id, pages)
 		parts = append(partsFromProto(paged), parts[1:]...)
 		return err
 	})
@@ -122,7 +136,7 @@ func (a *Attempt) verify(ctx context.Context, d meta.Digest) error {
 // changed (BLOB-4).
 func (a *Attempt) rehash(ctx context.Context, done blobs.Finished, algorithm byte) (*Sum, error) {
 	s := NewSum(algorithm)
-	in, err := a.cfg.Store.Open(ctx, done.Key, 0, done.Size)
+	in, err := a.store.Open(ctx, done.Key, 0, done.Size)
 	if err != nil {
 		return nil, fmt.Errorf("read %s again: %w", done.Key, err)
 	}
@@ -146,11 +160,15 @@ func (a *Attempt) rehash(ctx context.Context, done blobs.Finished, algorithm byt
 //
 // It also saves a piece that was added to others, because Finish may then cut them to their lengths.
 func (a *Attempt) saveBeforeFinish(ctx context.Context, p blobs.Progress) error {
-	addsPiece := p.Incremental && len(p.Pieces) > max(1, len(a.saved.Pieces))
-	if (a.saved.MultipartID == "" && !addsPiece) || p.Size == a.saved.Size {
+	if !mustSave(a.saved, p) && !mustSave(a.second.saved, a.second.written) {
 		return nil
 	}
 	return a.record(ctx, p, 0)
+}
+
+func mustSave(saved, p blobs.Progress) bool {
+	addsPiece := saved.Incremental && len(p.Pieces) > max(1, len(saved.Pieces))
+	return (saved.MultipartID != "" || addsPiece) && p.Size != saved.Size
 }
 
 // Holds reports whether the saved bytes already have the digest d.

@@ -34,6 +34,11 @@ type Config struct {
 	Store     blobs.Store
 	StoreName string
 
+	// Regions is nil unless regions have their own stores. They then replace Store.
+	Regions Regions
+	// OneCopy exempts blobs from the two-copy rule. It is for pull-through caches.
+	OneCopy bool
+
 	// Admit returns an error if no upload or mount may start on this node now. It is not called for transfers of bytes,
 	// because Store rejects those itself. It may be nil.
 	Admit func(context.Context) error

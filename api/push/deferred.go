@@ -158,6 +158,7 @@ func (a *Attempt) rewriteIfCollected(ctx context.Context, step func() error) err
 		return err
 	}
 	a.keys.Attempt, a.offset, a.written, a.checkpoints, a.sum = randomName(), 0, blobs.Progress{}, nil, NewSum(a.sum.algorithm)
+	a.storeID, a.second = 0, secondCopy{}
 	if len(body) > 0 {
 		if err := a.write(ctx, body); err != nil {
 			a.Abandon()

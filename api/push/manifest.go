@@ -70,7 +70,7 @@ func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condit
 		err = r.putLarge(ctx, m, cmd)
 	} else {
 		put.Body = m.Body
-		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.propose)
+		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeAfterCopies)
 		r.releaseIfOverQuota(ctx, err)
 	}
 	if err == nil {
@@ -99,7 +99,16 @@ func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Comm
 		return a.endPrivate(ctx, err)
 	}
 	cmd.GetPutManifest().Upload = commit
-	_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.propose)
+	if len(commit.GetCopies()) == 1 && a.needsSecondCopy(ctx) {
+		// Only a committed blob can be copied. The manifest's command then repeats the commit, and a rejection must not delete the object.
+		if err := a.proposeCommit(ctx, commit); err != nil {
+			return a.endPrivate(ctx, err)
+		}
+		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeAfterCopies)
+		r.releaseIfOverQuota(ctx, err)
+		return err
+	}
+	_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeAfterCopies)
 	return a.endPrivate(ctx, a.cancelIfOverQuota(ctx, err, commit.GetKey()))
 }
 

@@ -15,6 +15,8 @@
 //   - A failed push leaves nothing that can be pulled, and can be retried from the start. After KIND_OUTCOME_UNKNOWN,
 //     however, the push may have succeeded.
 //   - An upload that exceeds a quota is cancelled, before its bytes are read if its length is known.
+//   - Under the two-copy rule, a blob, mount or manifest succeeds only when two regions have its bytes. The second copy is written
+//     during the upload. If it is missing, the call waits up to 20 seconds, and then fails with KIND_UNAVAILABLE.
 //   - Content that is reported to exist is kept for the garbage collection grace period (GC-8).
 //
 // # Non-guarantees
@@ -105,7 +107,8 @@ func (r *Repository) Blob(ctx context.Context, d meta.Digest, size int64, in io.
 	return a.endPrivate(ctx, a.Commit(ctx, d))
 }
 
-// Mount links a blob from another repository. It returns false if that repository does not have the blob.
+// Mount links a blob from another repository. It returns false if that repository does not have the blob, or if
+// CheckReachable fails.
 func (r *Repository) Mount(ctx context.Context, d meta.Digest, from string) (bool, error) {
 	if err := meta.ParseRepository(r.repository); err != nil {
 		return false, err
@@ -113,10 +116,16 @@ func (r *Repository) Mount(ctx context.Context, d meta.Digest, from string) (boo
 	if err := r.cfg.Admit(ctx); err != nil {
 		return false, err
 	}
+	if err := r.CheckReachable(ctx, d); err != nil {
+		return exists(err)
+	}
 	_, err := r.propose(ctx, &metav1.Command{Kind: &metav1.Command_MountBlob{MountBlob: &metav1.MountBlob{
 		Repository: r.repository, From: from, Digest: d.Bytes(),
 	}}})
 	r.releaseIfOverQuota(ctx, err)
+	if err == nil {
+		err = r.AwaitCopies(ctx, d)
+	}
 	return exists(err)
 }
 
@@ -154,6 +163,9 @@ func (t *target) has(ctx context.Context, d meta.Digest, content *metav1.Confirm
 		}
 		return err
 	})
+	if err == nil {
+		err = t.CheckReachable(ctx, d)
+	}
 	if err == nil && renew {
 		err = t.confirm(ctx, content)
 	}

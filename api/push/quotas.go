@@ -68,21 +68,28 @@ func (a *Attempt) discard(ctx context.Context, finished ...string) {
 	a.cancelUpload(ctx)
 	ctx, cancel := cleanupContext(ctx)
 	defer cancel()
-	var cleanupErr error
-	if p := a.written; p.MultipartID != "" && a.isUnsaved(p.MultipartKey) {
-		cleanupErr = a.cfg.Store.AbortMultipart(ctx, p.MultipartKey, p.MultipartID)
+	err := a.deleteUnsaved(ctx, a.store, a.written, finished)
+	if a.second.active() {
+		err = errors.Join(err, a.deleteUnsaved(ctx, a.second.Store, a.second.written, finished))
+	}
+	if err != nil {
+		a.cfg.Log.InfoContext(ctx, "bytes of a rejected upload are left to garbage collection", "upload", a.id, "error", err)
+	}
+}
+
+func (a *Attempt) deleteUnsaved(ctx context.Context, store blobs.Store, p blobs.Progress, finished []string) (err error) {
+	if p.MultipartID != "" && a.isUnsaved(p.MultipartKey) {
+		err = store.AbortMultipart(ctx, p.MultipartKey, p.MultipartID)
 	}
 	keys := slices.Clone(finished)
-	for _, piece := range a.written.Pieces {
+	for _, piece := range p.Pieces {
 		keys = append(keys, piece.Key)
 	}
 	keys = slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return !a.isUnsaved(key) })
 	if len(keys) > 0 {
-		cleanupErr = errors.Join(cleanupErr, a.cfg.Store.Delete(ctx, keys...))
+		err = errors.Join(err, store.Delete(ctx, keys...))
 	}
-	if cleanupErr != nil {
-		a.cfg.Log.InfoContext(ctx, "bytes of a rejected upload are left to garbage collection", "upload", a.id, "error", cleanupErr)
-	}
+	return err
 }
 
 // isUnsaved reports whether key belongs to this attempt and is not in the metadata, so that no other attempt can commit

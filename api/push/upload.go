@@ -22,6 +22,8 @@ type Upload struct {
 	hasQuota bool
 	// incremental is true if all nodes support blobs.Progress.Incremental.
 	incremental bool
+	// regions lists the regional stores. It is read only if Config.Regions is set.
+	regions meta.RegionStores
 	// deferred is nil unless the upload has no row yet.
 	deferred *deferral
 }
@@ -57,7 +59,7 @@ func (r *Repository) openPrivate(ctx context.Context, d meta.Digest, length int6
 		return nil, err
 	}
 	a := r.Attempt(u, length)
-	a.last = true
+	a.last, a.claimed = true, d
 	return a, nil
 }
 
@@ -99,6 +101,9 @@ func (r *Repository) loadEpochAndQuota(v *meta.View, u *Upload) error {
 	system, err := v.System()
 	if err != nil {
 		return err
+	}
+	if r.cfg.Regions != nil {
+		u.regions = v.RegionStores()
 	}
 	s, err := r.quotaUsage(v)
 	u.epoch, u.hasQuota, u.incremental = system.GetEpoch(), s.Quota != nil, v.IncrementalUploads()
@@ -173,10 +178,7 @@ func keptPieces(before, after blobs.Progress) (n int) {
 
 // newParts returns the parts of after that are numbered above those of before. Part numbers are ascending.
 func newParts(before, after []blobs.Part) []*metav1.Part {
-	last := int32(0)
-	if len(before) > 0 {
-		last = before[len(before)-1].Number
-	}
+	last := lastPart(before)
 	var parts []*metav1.Part
 	for _, p := range after {
 		if p.Number > last {
@@ -184,6 +186,14 @@ func newParts(before, after []blobs.Part) []*metav1.Part {
 		}
 	}
 	return parts
+}
+
+// lastPart returns the highest part number, or 0.
+func lastPart(parts []blobs.Part) int32 {
+	if len(parts) == 0 {
+		return 0
+	}
+	return parts[len(parts)-1].Number
 }
 
 func piecesToProto(pieces []blobs.Piece) []*metav1.Piece {

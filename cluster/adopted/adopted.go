@@ -73,7 +73,7 @@ type Peer struct {
 	Conn grpc.ClientConnInterface
 }
 
-// Config configures Stores. All fields except Stores, Peers, OwnKeys and BatchBytes are required.
+// Config configures Stores. All fields except Stores, Peers, OwnKeys, Replicate and BatchBytes are required.
 type Config struct {
 	Ledger meta.Ledger
 	Stores []Store
@@ -84,6 +84,8 @@ type Config struct {
 	Admit   func(context.Context) error
 	// OwnKeys returns the driver of Own. Without it, the interrupted copy of a large layer starts again.
 	OwnKeys func() blobs.KeyWriter
+	// Replicate copies new objects to other regions as required, and returns the IDs of the stores that have them. It may be nil.
+	Replicate func(context.Context, ...*metav1.CopiedBlob) ([]uint64, error)
 	// BatchBytes limits a batch of several layers. It is also the least distance between the checkpoints of a larger layer. The
 	// default is 1 GiB.
 	BatchBytes int64

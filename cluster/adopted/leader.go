@@ -220,6 +220,11 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 		return copyErr
 	}
 	commit := &metav1.CommitCopies{Id: id, From: p.name, Blobs: b.copied}
+	if p.cfg.Replicate != nil {
+		if commit.Copies, err = p.cfg.Replicate(ctx, b.copied...); err != nil {
+			return fmt.Errorf("copy %d blobs to another region: %w", len(b.copied), err)
+		}
+	}
 	if err := p.propose(ctx, nil, &metav1.Command{Kind: &metav1.Command_CommitCopies{CommitCopies: commit}}); err != nil {
 		return fmt.Errorf("commit %d copies: %w", len(b.copied), err)
 	}

@@ -107,6 +107,11 @@ func (p *pipeline) storePackages(ctx context.Context, image meta.Digest, list []
 		if put.Key, err = p.upload(ctx, name, list); err != nil {
 			return fmt.Errorf("store the package list: %w", err)
 		}
+		if p.Replicate != nil {
+			if put.Copies, err = p.Replicate(ctx, &metav1.CopiedBlob{Digest: put.Digest, Size: put.Size, Key: put.Key}); err != nil {
+				return fmt.Errorf("copy the package list to another region: %w", err)
+			}
+		}
 	} else if linked {
 		return nil
 	}

@@ -56,9 +56,9 @@ type writer struct {
 	mu    sync.Mutex
 	parts []blobs.Part // this attempt's parts, in order; ETag is empty until a part is finished
 	err   error
-	// objects is the number of keys that the attempt has used.
-	objects int
-	saved   bool // Save has returned this attempt's multipart upload
+	// spills is the number of objects that the attempt has spilled.
+	spills int
+	saved  bool // Save has returned this attempt's multipart upload
 }
 
 // MaxCorruptReads is how many times an object that fails verification is read before giving up.
@@ -262,7 +262,7 @@ func (w *writer) sendPart(index int, number int32, c Content, spilled []blobs.Pi
 // spill frees the slabs of the pending part by writing them to an object.
 func (w *writer) spill(ctx context.Context) error {
 	slabs, err := w.pending.spill(func(c Content) (blobs.Piece, error) {
-		return w.u.PutPiece(ctx, w.nextKey(), c)
+		return w.u.PutPiece(ctx, w.spillKey(), c)
 	})
 	w.u.Pool.releaseFilling(w.account, slabs)
 	return err
@@ -283,20 +283,24 @@ func (w *writer) deleteSpilled(spilled []blobs.Piece) {
 	_ = w.u.Store.Delete(ctx, keys...) // best effort
 }
 
-// nextKey returns an unused key of the attempt.
-func (w *writer) nextKey() string {
+// spillKey returns an unused key of the attempt. The numbers 0 and 1 are for resultKey.
+func (w *writer) spillKey() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.objects++
-	return w.attempt.Key(w.objects - 1)
+	w.spills++
+	return w.attempt.Key(1 + w.spills)
 }
 
-// resultKey returns the key for a multipart upload or tail, which may become the finished object.
+// resultKey returns the key for a multipart upload or tail, which may become the finished object. It does not depend on spills, so
+// that two stores which get the same attempts finish under the same key.
 func (w *writer) resultKey() string {
 	if w.target != "" {
 		return w.target
 	}
-	return w.nextKey()
+	if w.key == w.attempt.Key(0) {
+		return w.attempt.Key(1)
+	}
+	return w.attempt.Key(0)
 }
 
 // fail records the first error, cancels the running uploads, and returns the first error.

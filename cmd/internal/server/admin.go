@@ -22,7 +22,7 @@ func (r *registry) imageConfigOpener() anatomy.Open {
 // extra paths of the registry's listener.
 func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, error) {
 	c := admin.Config{
-		Ledger:         r.ledger,
+		Ledger:         r.ledgerForImages(),
 		Members:        r,
 		Membership:     r,
 		Trust:          r,

@@ -17,14 +17,15 @@ import (
 // is only needed once layers are copied.
 func (r *registry) openLegacyStores(context.Context) error {
 	r.legacyStores = JoinLegacyStores(adopted.Config{
-		Ledger:  r.ledger,
-		Stores:  r.store.legacy.Stores,
-		Own:     r.store.blobs,
-		OwnName: r.store.name,
-		Node:    r.cfg.Cluster.NodeName,
-		Log:     r.log,
-		Admit:   func(ctx context.Context) error { return r.storeIdentity.Admit(ctx) },
-		OwnKeys: func() blobs.KeyWriter { return r.store.current().keys },
+		Ledger:    r.ledger,
+		Stores:    r.store.legacy.Stores,
+		Own:       r.store.blobs,
+		OwnName:   r.store.name,
+		Node:      r.cfg.Cluster.NodeName,
+		Log:       r.log,
+		Admit:     func(ctx context.Context) error { return r.storeIdentity.Admit(ctx) },
+		Replicate: r.replicateUncommitted,
+		OwnKeys:   func() blobs.KeyWriter { return r.store.current().keys },
 	}, r.node)
 	r.store.adopted = r.legacyStores
 	return r.metrics.WatchAdopted(func() metrics.AdoptedStats { return metrics.AdoptedStats(r.legacyStores.Figures()) })
@@ -34,7 +35,7 @@ func (r *registry) openLegacyStores(context.Context) error {
 // takes.
 func (r *registry) newAdopter() *adopt.Adopter {
 	return &adopt.Adopter{
-		Ledger:   r.ledger,
+		Ledger:   r.ledgerForImages(),
 		Stores:   r.legacyStores,
 		Remote:   r.remotes.Client,
 		Untagged: r.cfg.GC.Untagged,

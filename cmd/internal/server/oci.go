@@ -25,6 +25,7 @@ func (r *registry) openLayers(context.Context) error {
 	r.clientStore = r.storeForClients(func(s blobs.Store) blobs.Store { return r.faults.Store("store", s) })
 	c := &r.ociConfig
 	c.Store, c.Adopted = r.clientStore, importedStores{r}
+	c.Regions = r.regionsForPush()
 	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.checkNotElsewhere
 	r.configureRegionalPulls(c)
 	if err := r.openCache(c); err != nil {

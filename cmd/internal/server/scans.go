@@ -21,7 +21,7 @@ func (r *registry) openScans(context.Context) error {
 	c.Ledger, c.Log, c.Transport = r.ledger, r.log, r.egress.Transport
 	c.Open, c.Scanned = r.blobReader(r.clientStore), r.metrics.ScanCounter()
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
-	c.Cache = r.proxy
+	c.Cache, c.Replicate = r.proxy, r.replicateUncommitted
 	c.Store, c.StoreName, c.Admit = r.clientStore, r.store.name, r.storeIdentity.Admit
 	if r.cfg.ScansNeedCertificate() {
 		c.Loopback = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
