@@ -142,8 +142,8 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 			"repair it, or see `pontoon region declare-lost %[1]s --dry-run`", region, units.Count(impact.GetLayers(), "layer"))
 	}
 	if len(store.GetNodes()) > 0 && !req.GetForce() {
-		return nil, field.See(regionConflict("region %s still has nodes (%s), which would have no store: remove them from the cluster first",
-			region, strings.Join(store.GetNodes(), ", ")), "force")
+		return nil, field.See(regionConflict("region %s still has nodes (%s), which would have no store: "+
+			"remove them from the cluster first", region, strings.Join(store.GetNodes(), ", ")), "force")
 	}
 	remaining := slices.DeleteFunc(slices.Clone(state.rows.GetStores()), func(row *metav1.RegionStore) bool {
 		return row.GetRegion() == region || row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
@@ -173,7 +173,8 @@ func (s regionService) DeclareRegionLost(
 	case req.GetDryRun():
 	case impact.GetLayers() > 0 && !req.GetAcceptLoss():
 		err = field.See(regionConflict("the store of region %s has the only usable copy of %s: "+
-			"`pontoon region declare-lost %[1]s --dry-run` lists the images", region, units.Count(impact.GetLayers(), "layer")), "accept_loss")
+			"`pontoon region declare-lost %[1]s --dry-run` lists the images",
+			region, units.Count(impact.GetLayers(), "layer")), "accept_loss")
 	default:
 		_, err = propose(ctx, s.ledger, changeRegion(step, region, state.rows.Named(region).GetId()))
 	}

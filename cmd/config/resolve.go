@@ -173,7 +173,8 @@ func (c *Config) checkStorage(p *parser) {
 	}
 	c.readRegions(p)
 	isAzure := func(s StorageConfig) bool { return s.Driver == "azure" }
-	if slices.ContainsFunc(append(c.regionalStores(), c.inOwnRegion().Storage, c.Replica.Storage), isAzure) && c.GC.Uploads >= azure.BlockLifetime {
+	stores := append(c.regionalStores(), c.inOwnRegion().Storage, c.Replica.Storage)
+	if slices.ContainsFunc(stores, isAzure) && c.GC.Uploads >= azure.BlockLifetime {
 		p.problem("gc.uploads", "is %s, but Azure discards the blocks of an unfinished upload after 7d: set a shorter time, such as 1d",
 			shortDuration(c.GC.Uploads))
 	}

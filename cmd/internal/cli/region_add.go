@@ -28,6 +28,7 @@ func newRegionAdd(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().Var(newDurationFlag(&wait, 0), "wait", regionWaitUsage)
-	cmd.Flags().BoolVar(&force, "force", false, "continue even if running nodes lack these stores; those without any regions stop being ready")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"continue even if running nodes lack these stores; those without any regions stop being ready")
 	return cmd
 }

@@ -75,7 +75,8 @@ func (a *app) writeRegions(w io.Writer, res *adminv1.ListRegionsResponse) {
 	}
 	var rows [][]string
 	for _, s := range res.GetStores() {
-		rows = append(rows, []string{s.GetRegion(), words.RegionState(s), words.RegionPending(s), verb.Cell(s.GetNodes()...), s.GetLocation()})
+		nodes := verb.Cell(s.GetNodes()...)
+		rows = append(rows, []string{s.GetRegion(), words.RegionState(s), words.RegionPending(s), nodes, s.GetLocation()})
 	}
 	a.writeTable(w, "REGION\tSTATE\tPENDING\tNODES\tLOCATION", rows)
 	verb.Say(w, "%s", words.RegionCopies(res))

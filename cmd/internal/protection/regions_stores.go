@@ -211,6 +211,8 @@ func (r Regions) AddLosses(p *adminv1.Protection, members []*adminv1.Member, own
 	if ownBackups {
 		recovery += " (backups depend on their one location)"
 	}
-	p.Losses = slices.DeleteFunc(p.GetLosses(), func(l *adminv1.Loss) bool { return l.GetKind() == lossOfBucket || l.GetKind() == lossOfSite })
+	p.Losses = slices.DeleteFunc(p.GetLosses(), func(l *adminv1.Loss) bool {
+		return l.GetKind() == lossOfBucket || l.GetKind() == lossOfSite
+	})
 	p.Losses = slices.Insert(p.GetLosses(), 1, store, asLoss(lossOfWholeRegion, region, recovery))
 }
