@@ -46,7 +46,7 @@ func TestSmallPutOnAnOutdatedNode(t *testing.T) {
 	cancel := func(r *rig, upload string) { r.want(r.do("DELETE", upload, nil), http.StatusNoContent) }
 	revoke := func(r *rig, _ string) {
 		rule := &metav1.Rule{Name: "admin", Who: []string{"user:admin"}, Role: "admin", Repositories: []string{"**"}}
-		apply := &metav1.ApplyPolicy{Policy: &metav1.Policy{Rules: []*metav1.Rule{rule}}, Sections: []string{"rules"}}
+		apply := &metav1.ApplyPolicy{Policy: &metav1.Policy{Rules: []*metav1.Rule{rule}}, Sections: []string{"rules"}, Revision: 1}
 		if _, err := r.ledger.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: apply}}); err != nil {
 			r.t.Fatal(err)
 		}
