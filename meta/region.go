@@ -128,9 +128,11 @@ func (s RegionStores) Holders(blob *metav1.Blob) (holders []*metav1.RegionStore)
 	return holders
 }
 
-// hasLaterCopy reports whether a store other than the first has a blob. A node without regional settings cannot see that copy.
+// hasLaterCopy reports whether there are several stores, and one other than the first has a blob. A node without regional settings
+// cannot see that copy.
 func (s RegionStores) hasLaterCopy(blob *metav1.Blob) bool {
-	return slices.ContainsFunc(s.Holders(blob), func(store *metav1.RegionStore) bool { return store.GetId() != s.GetFirst() })
+	return len(s.GetStores()) > 1 &&
+		slices.ContainsFunc(s.Holders(blob), func(store *metav1.RegionStore) bool { return store.GetId() != s.GetFirst() })
 }
 
 // acceptCopies returns the value of Blob.copies for an object that was written to the given stores. It ignores the stores that

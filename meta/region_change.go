@@ -135,7 +135,8 @@ func (t regions) startScan(store *metav1.RegionStore, state metav1.RegionStoreSt
 // draining store stops at a blob that needs another copy first.
 func (r *rows) nextScanPage(s RegionStores, store *metav1.RegionStore, n int) (page []AdoptedBlob, more bool) {
 	prefix := prefixKey(nil, rangeBlob)
-	page, more, _ = list(r, prefix, afterDigest(prefix, Digest(store.GetScannedThrough())), n, func(rest, value []byte) (AdoptedBlob, bool) {
+	after := afterDigest(prefix, Digest(store.GetScannedThrough()))
+	page, more, _ = list(r, prefix, after, n, func(rest, value []byte) (AdoptedBlob, bool) {
 		b := AdoptedBlob{Digest: Digest(rest), Blob: &metav1.Blob{}}
 		return b, r.decode(rest, value, b.Blob)
 	})

@@ -35,7 +35,8 @@ type regionQueue struct {
 
 // startCopiers starts the copiers for a region's queue in wg.
 func (r *Regions) startCopiers(ctx context.Context, wg *sync.WaitGroup, region string) {
-	for _, queue := range []regionQueue{{r, region, "pushed layers for " + region, false}, {r, region, "older layers for " + region, true}} {
+	queues := []regionQueue{{r, region, "pushed layers for " + region, false}, {r, region, "older layers for " + region, true}}
+	for _, queue := range queues {
 		wg.Go(func() {
 			copier := newLayerCopier(queue, nil)
 			runStep(ctx, "read the queue of "+queue.name, copier.dispatch)

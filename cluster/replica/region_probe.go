@@ -121,8 +121,8 @@ func (r *Regions) evaluate(v *meta.View, row *metav1.RegionStore, p *probeResult
 	case p.err != nil:
 		return p.err
 	case p.marker == regionMarker{}:
-		return fmt.Errorf("it lacks the marker %s: check its settings and mount; if it was emptied, see `pontoon region declare-lost --help`",
-			regionMarkerName)
+		return fmt.Errorf("it lacks the marker %s: check its settings and mount; "+
+			"if it was emptied, see `pontoon region declare-lost --help`", regionMarkerName)
 	case p.marker != regionMarker{system.GetClusterId(), row.GetRegion()}:
 		return fmt.Errorf("it belongs to region %.80q of cluster %.80q (according to %s): check its settings",
 			p.marker.Region, p.marker.Cluster, regionMarkerName)

@@ -111,7 +111,7 @@ func (r *registry) checkHomeStore(ctx context.Context, marked bool) (decided boo
 	case !several:
 		return false, ""
 	case home.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_NEW:
-		return true, fmt.Sprintf("the store of region %s was declared lost, and its refill has not begun: see `pontoon region list`", region)
+		return true, fmt.Sprintf("the store of region %s was declared lost, and is not refilling yet: see `pontoon region list`", region)
 	case !marked:
 		return true, fmt.Sprintf("the store of region %s lacks the cluster's ownership marker: %s "+
 			"If it was emptied, see `pontoon region declare-lost --help`", region, r.store.question)
